@@ -36,6 +36,7 @@
 
 mod builder;
 mod client;
+mod compat;
 mod election;
 mod fallback;
 mod leader_watch;
@@ -63,30 +64,36 @@ use crate::engine::deadlock::nesting;
 pub use builder::Builder;
 pub use client::Leasehold;
 pub use election::Election;
-pub use fallback::{Backed, BackedLock, Held, OpenLock};
+pub use fallback::{FailOpenLock, FallbackLease, FallbackLock, Held};
 pub use leader_watch::LeaderWatch;
 pub use lease::Lease;
 pub use lease_set::LeaseSet;
 pub use multi::LockAll;
 pub use mutex::Lock;
 pub use once::{Once, OnceRun};
-pub use pair::{Both, LeasePair};
+pub use pair::{LeasePair, LockPair};
 pub use reentrant::Scope;
 pub use rwlock::RwLock;
 pub use term::Term;
 pub use transfer::HandOver;
 
+// Released names.
+#[doc(hidden)]
+pub use self::{
+    FailOpenLock as OpenLock, FallbackLease as Backed, FallbackLock as BackedLock, LockPair as Both,
+};
+
 /// Blocks this thread until the future completes.
 fn wait<T>(future: impl Future<Output = T>) -> T {
     // `pollster` tracks wake-ups separately from the thread's park token, so an enclosing runtime or a `park`
     // call in the program cannot consume one.
-    pollster::block_on(nesting::blocked_for(future))
+    pollster::block_on(nesting::poll_as_thread(future))
 }
 
-/// Blocks on the future for up to `most` by the client's clock. On timeout, drops it and returns `None`.
-fn wait_within<T>(client: &Client, most: Duration, future: impl Future<Output = T>) -> Option<T> {
+/// Blocks on the future for up to `timeout` by the client's clock. On timeout, drops it and returns `None`.
+fn wait_within<T>(client: &Client, timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
     wait(async {
-        match select(pin!(future), pin!(client.sleep(most))).await {
+        match select(pin!(future), pin!(client.sleep(timeout))).await {
             Either::Left((value, _)) => Some(value),
             Either::Right(_) => None,
         }

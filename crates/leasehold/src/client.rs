@@ -24,8 +24,8 @@ use crate::config::{Config, Overrides};
 use crate::engine::panics;
 use crate::engine::release;
 use crate::engine::retry;
-use crate::engine::state::Hold;
-use crate::engine::wait_queue::{Party, Waiter};
+use crate::engine::state::LeaseInner;
+use crate::engine::wait_queue::{WaitQueue, Waiter};
 use crate::engine::{self, Command, Engine, Handle, Settings};
 use crate::store::open::Opened;
 use crate::telemetry::event::Event;
@@ -113,61 +113,62 @@ impl Client {
     /// Returns whether both clients are known to use the same store. Distinct in-process stores can have the
     /// same name, so those are compared by address.
     pub(crate) fn shares_store_with(&self, other: &Self) -> bool {
-        let alike = self.store_name == other.store_name && self.capabilities.reach != Reach::Process;
-        alike || Arc::ptr_eq(&self.store, &other.store)
+        let same_name = self.store_name == other.store_name && self.capabilities.reach != Reach::Process;
+        same_name || Arc::ptr_eq(&self.store, &other.store)
     }
 
     /// Sends an event to all observers, on the engine thread.
-    pub(crate) fn tell(&self, event: Event) {
+    pub(crate) fn emit(&self, event: Event) {
         // A closed client drops its events.
-        drop(self.send(Command::Tell(event)));
+        drop(self.send(Command::Emit(event)));
     }
 
-    /// Like `tell`, for local handoffs. Without observers, it logs the event directly on this thread.
-    pub(crate) fn announce(&self, event: &Event) {
+    /// Like `emit`, for local handoffs. Without observers, it logs the event directly on this thread.
+    pub(crate) fn emit_direct(&self, event: &Event) {
         if self.settings.observers.is_empty() {
             panics::contain(|| log::trace(event));
         } else {
-            self.tell(event.clone());
+            self.emit(event.clone());
         }
     }
 
     /// Adds a waiter to the local queue for its lock.
-    pub(crate) fn join(&self, waiter: Waiter) -> Result<Arc<Party>> {
+    pub(crate) fn join(&self, waiter: Waiter) -> Result<Arc<WaitQueue>> {
         self.check_fork()?;
-        let lines = &self.settings.lines;
-        let (party, attend) = lines.join(waiter).ok_or_else(|| lines.refusal(&self.store_name))?;
-        if attend && let Err(error) = self.send(Command::Attend(party.clone())) {
-            self.settings.lines.forget(&party);
+        let queues = &self.settings.queues;
+        let (queue, notify_engine) = queues.join(waiter).ok_or_else(|| queues.rejection(&self.store_name))?;
+        if notify_engine && let Err(error) = self.send(Command::ServiceQueue(queue.clone())) {
+            self.settings.queues.forget(&queue);
             return Err(error);
         }
-        Ok(party)
+        Ok(queue)
     }
 
     /// Releases a lease from any thread, by a local handoff if possible and otherwise through the engine. In the
     /// latter case, returns a receiver for the store's result if `awaited` is set.
     pub(crate) fn release_lease(
         &self,
-        hold: &Arc<Hold>,
-        leave: ReleaseMode,
+        shared: &Arc<LeaseInner>,
+        mode: ReleaseMode,
         awaited: bool,
     ) -> Result<Option<oneshot::Receiver<Result<()>>>> {
         let clock = self.clock();
-        let hand_on = |party: Arc<Party>| party.hand_on(hold, clock.now(), |event| self.announce(event));
-        if let Some(next) = hold.party().filter(|_| leave == ReleaseMode::Open).and_then(hand_on) {
+        let hand_off =
+            |queue: Arc<WaitQueue>| queue.hand_off(shared, clock.now(), |event| self.emit_direct(event));
+        if let Some(next) = shared.queue().filter(|_| mode == ReleaseMode::Open).and_then(hand_off) {
             if next.is_limited {
-                self.send(Command::Look(vec![hold.watch]))?;
+                self.send(Command::Recheck(vec![shared.renewal_id]))?;
             }
             return Ok(None);
         }
-        let (reply, answer) = if awaited { Some(oneshot::channel()).unzip() } else { (None, None) };
-        self.send(Command::Release { hold: hold.clone(), leave, reply })?;
-        Ok(answer)
+        let (reply, response) = if awaited { Some(oneshot::channel()).unzip() } else { (None, None) };
+        self.send(Command::Release { lease: shared.clone(), mode, reply })?;
+        Ok(response)
     }
 
     /// Ensures that this lease's listeners are notified of its expiry even if the engine thread is blocked.
-    pub(crate) fn watch_expiry(&self, hold: &Arc<Hold>) {
-        self.settings.expiry.watch(hold);
+    pub(crate) fn watch_expiry(&self, shared: &Arc<LeaseInner>) {
+        self.settings.expiry.watch(shared);
     }
 
     pub(crate) fn next_seq(&self) -> u64 {
@@ -181,7 +182,7 @@ impl Client {
             Some(handle) => handle,
             None => self.start()?,
         };
-        handle.send(command).map_err(|_| release::ended())
+        handle.send(command).map_err(|_| release::client_closed())
     }
 
     pub(crate) fn check_fork(&self) -> Result<()> {
@@ -195,13 +196,13 @@ impl Client {
     }
 
     fn start(&self) -> Result<&Handle> {
-        let _alone = self.starting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.starting.lock().unwrap_or_else(PoisonError::into_inner);
         if self.handle.get().is_none() {
             let store = self.store.clone();
             let (handle, _opened) = engine::start(self.settings.clone(), Box::new(move || Ok(store)))?;
             return Ok(self.handle.get_or_init(|| handle));
         }
-        self.handle.get().ok_or_else(release::ended)
+        self.handle.get().ok_or_else(release::client_closed)
     }
 
     /// Returns the scheme of the store's URL.
@@ -219,26 +220,26 @@ impl Client {
         &self,
         work: impl FnOnce(Rc<Engine>) -> LocalBoxFuture<'static, T> + Send + 'static,
     ) -> Result<T> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.send(Command::Run(Box::new(move |engine| {
             let work = work(engine);
             // The caller may have been cancelled.
             async move { drop(reply.send(work.await)) }.boxed_local()
         })))?;
-        answer.await.map_err(|_| release::ended())
+        response.await.map_err(|_| release::client_closed())
     }
 
     /// Sleeps on the engine thread, so that public futures do not need a timer from the caller's runtime.
-    pub(crate) async fn pause(&self, lasting: Duration) -> Result<()> {
+    pub(crate) async fn pause(&self, duration: Duration) -> Result<()> {
         let wait = move |engine: Rc<Engine>| {
-            async move { engine.clock.sleep_until(engine.clock.now().after(lasting)).await }.boxed_local()
+            async move { engine.clock.sleep_until(engine.clock.now().after(duration)).await }.boxed_local()
         };
         self.on_engine(wait).await
     }
 
     /// Sleeps for `time` by the client's clock, on any executor. Dropping the future cancels the timer.
     pub(crate) async fn sleep(&self, time: Duration) -> Result<()> {
-        let (mut reply, passed) = oneshot::channel();
+        let (mut reply, elapsed) = oneshot::channel();
         self.send(Command::Run(Box::new(move |engine| {
             async move {
                 let clock = &engine.clock;
@@ -249,11 +250,11 @@ impl Client {
             }
             .boxed_local()
         })))?;
-        passed.await.map_err(|_| release::ended())
+        elapsed.await.map_err(|_| release::client_closed())
     }
 
     /// Runs a store request on the engine thread, bounded by the client's timeout.
-    pub(crate) async fn ask<T: Send + 'static>(
+    pub(crate) async fn request<T: Send + 'static>(
         &self,
         op: Op,
         name: Option<LockName>,
@@ -269,16 +270,16 @@ impl Client {
         self.on_engine(work).await?
     }
 
-    /// Like `ask`, for read-only requests. Retries until the client's timeout, as claims do, to ride out a
-    /// leader election or a restart of the store.
-    pub(crate) async fn look<T: Send + 'static>(
+    /// Like `request`, for read-only requests. Retries until the client's timeout, as claims do, to ride out
+    /// a leader election or a restart of the store.
+    pub(crate) async fn request_with_retry<T: Send + 'static>(
         &self,
         op: Op,
         name: Option<LockName>,
         work: impl Fn(Arc<dyn Store>) -> BoxFuture<'static, Result<T>> + Send + 'static,
     ) -> Result<T> {
         let work = move |engine: Rc<Engine>| {
-            async move { retry::retry(&engine, op, name.as_ref(), || work(engine.store.clone())).await }
+            async move { retry::request(&engine, op, name.as_ref(), || work(engine.store.clone())).await }
                 .boxed_local()
         };
         self.on_engine(work).await?
@@ -349,12 +350,12 @@ impl Leasehold {
     /// Dropping the future has no effect.
     pub async fn inspect(&self, name: impl AsRef<str>) -> Result<Snapshot> {
         let name = LockName::parse(name.as_ref())?.within(&self.namespace)?;
-        let about = name.clone();
-        let ask = move |store: Arc<dyn Store>| {
-            let about = about.clone();
-            async move { store.inspect(&about).await }.boxed()
+        let target = name.clone();
+        let request = move |store: Arc<dyn Store>| {
+            let target = target.clone();
+            async move { store.inspect(&target).await }.boxed()
         };
-        self.client.look(Op::Inspect, Some(name), ask).await
+        self.client.request_with_retry(Op::Inspect, Some(name), request).await
     }
 
     /// Lists the locks in this client's namespace that start with `prefix` and are held, have waiters or are
@@ -368,9 +369,10 @@ impl Leasehold {
     ///
     /// Dropping the future has no effect.
     pub async fn list(&self, prefix: &str) -> Result<Vec<LockName>> {
-        let space = if self.namespace.is_empty() { String::new() } else { format!("{}:", self.namespace) };
-        let prefix = format!("{space}{prefix}");
-        let ask = move |store: Arc<dyn Store>| {
+        let namespace =
+            if self.namespace.is_empty() { String::new() } else { format!("{}:", self.namespace) };
+        let prefix = format!("{namespace}{prefix}");
+        let request = move |store: Arc<dyn Store>| {
             let prefix = prefix.clone();
             async move {
                 let mut names: Vec<LockName> = Vec::new();
@@ -384,7 +386,7 @@ impl Leasehold {
             }
             .boxed()
         };
-        self.client.look(Op::List, None, ask).await
+        self.client.request_with_retry(Op::List, None, request).await
     }
 
     /// Returns the features that the store supports.
@@ -437,8 +439,8 @@ impl Leasehold {
     /// # Cancel safety
     ///
     /// Dropping the future has no effect.
-    pub async fn life(&self) -> Result<Option<OwnedFd>> {
-        self.client.ask(Op::Open, None, |store| async move { store.anchor().await }.boxed()).await
+    pub async fn liveness_fd(&self) -> Result<Option<OwnedFd>> {
+        self.client.request(Op::Open, None, |store| async move { store.anchor().await }.boxed()).await
     }
 
     /// Closes the store and stops the background thread.
@@ -484,9 +486,9 @@ impl Leasehold {
         if self.client.handle.get().is_none() {
             return self.client.store.close().await;
         }
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.client.send(Command::Close { within, reply })?;
-        answer.await.map_err(|_| release::ended())?
+        response.await.map_err(|_| release::client_closed())?
     }
 }
 

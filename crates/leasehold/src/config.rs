@@ -37,7 +37,7 @@ use std::time::Duration;
 
 pub use choice::{Descendants, OnBusy, OnFail, OnLost, OnPaused, OnceAfter, Scope, StoreDown, Wait};
 pub use duration::{exact, parse_duration};
-use error::said_by;
+use error::with_source;
 use file::{Contents, File};
 use leasehold_core::{Code, ConfigError};
 pub use lock::{DEFAULT_TTL, LockSettings};
@@ -187,7 +187,7 @@ fn from_environment(lookup: Lookup<'_>) -> Result<Overrides, ConfigError> {
         Some(Err(_)) => Err(ConfigError::new(format!("{name} is not UTF-8 text")).code(Code::VALUE)),
         None => Ok(None),
     };
-    let named = |name: &'static str| move |error| said_by(&name, error);
+    let named = |name: &'static str| move |error| with_source(&name, error);
     let timeout = text("LEASEHOLD_TIMEOUT")?.map(|text| parse_duration(&text)).transpose();
     let scope = text("LEASEHOLD_SCOPE")?.map(|text| text.parse()).transpose();
     let log = text("LEASEHOLD_LOG")?.map(|text| text.parse()).transpose();

@@ -15,18 +15,18 @@ use crate::client::Leasehold;
 use crate::config::exact;
 
 /// Number of latency samples, and the time limit for collecting them.
-const ASKS: usize = 100;
-const MEASURING: Duration = Duration::from_secs(2);
+const SAMPLES: usize = 100;
+const SAMPLING_TIME: Duration = Duration::from_secs(2);
 /// Minimum TTL in round trips. A lease is renewed after a third of its TTL and must survive a few slow or
 /// failed requests.
-const ROUND_TRIPS: u32 = 20;
+const MIN_ROUND_TRIPS: u32 = 20;
 /// Below this TTL, an ordinary process stall can expire a lease.
-const SHORT: Duration = Duration::from_secs(5);
+const MIN_TTL: Duration = Duration::from_secs(5);
 /// Maximum clock skew. Beyond it, the host and the store disagree on schedules such as "02:00" or "once a
 /// day".
-const APART: Duration = Duration::from_millis(500);
+const MAX_SKEW: Duration = Duration::from_millis(500);
 /// TTL of the trial lock.
-const TRIAL: Duration = Duration::from_secs(10);
+const TRIAL_TTL: Duration = Duration::from_secs(10);
 
 impl Leasehold {
     /// Runs health checks on the store for locks with the given TTL.
@@ -55,16 +55,17 @@ impl Leasehold {
     /// # });
     /// ```
     pub async fn checkup(&self, ttl: Duration) -> Result<Vec<Check>> {
-        let mut checks = vec![Check::ok("reachable", self.ask_store(|store| greet(store).boxed()).await?)];
+        let mut checks =
+            vec![Check::ok("reachable", self.store_request(|store| greet(store).boxed()).await?)];
         let clock = self.clock().clone();
         match self.sample(clock).await {
             Ok(samples) => {
-                let trips = Trips::of(&samples);
+                let trips = RoundTrips::of(&samples);
                 checks.extend([trips.check(), trips.check_ttl(ttl), check_clock(&samples, self.reach())]);
             }
             Err(error) => checks.push(Check::untold("round_trip", &error)),
         }
-        let trial = self.try_out().await;
+        let trial = self.try_lock().await;
         let locks_work = trial.health == Health::Ok;
         checks.push(trial);
         if locks_work {
@@ -87,7 +88,7 @@ impl Leasehold {
 
     /// Benchmarks the store's cheapest native lock and unlock, as a baseline for [`lock`](Self::lock).
     ///
-    /// Runs `at_once` concurrent loops for `lasting`. Each uses `prefix` plus a number as its name, and
+    /// Runs `concurrency` concurrent loops for `duration`. Each uses `prefix` plus a number as its name, and
     /// leaves nothing in the store. Returns `None` if the store has no baseline operation.
     ///
     /// # Errors
@@ -96,15 +97,20 @@ impl Leasehold {
     ///
     /// # Cancel safety
     ///
-    /// The benchmark continues in the background until `lasting` has passed.
-    pub async fn bare(&self, prefix: &str, at_once: usize, lasting: Duration) -> Result<Option<Bare>> {
-        let names: Result<Vec<_>> = (0..at_once)
+    /// The benchmark continues in the background until `duration` has passed.
+    pub async fn baseline(
+        &self,
+        prefix: &str,
+        concurrency: usize,
+        duration: Duration,
+    ) -> Result<Option<Baseline>> {
+        let names: Result<Vec<_>> = (0..concurrency)
             .map(|at| Ok(LockName::parse(&format!("{prefix}{at}"))?.within(&self.namespace)?))
             .collect();
         let (names, clock) = (names?, self.clock().clone());
         let work = move |store: Arc<dyn Store>| {
             async move {
-                let until = clock.now().after(lasting);
+                let until = clock.now().after(duration);
                 let each = names.iter().map(|name| {
                     let (store, clock) = (&store, &clock);
                     async move {
@@ -125,7 +131,7 @@ impl Leasehold {
                 let done = futures_util::future::try_join_all(each).await?;
                 let what = done.iter().find_map(|(what, _)| *what);
                 let took = done.into_iter().flat_map(|(_, took)| took).collect();
-                Ok(what.map(|what| Bare { what, took }))
+                Ok(what.map(|what| Baseline { what, took }))
             }
             .boxed()
         };
@@ -136,15 +142,15 @@ impl Leasehold {
         self.capabilities().reach
     }
 
-    async fn ask_store<T: Send + 'static>(
+    async fn store_request<T: Send + 'static>(
         &self,
         work: impl FnOnce(Arc<dyn Store>) -> BoxFuture<'static, Result<T>> + Send + 'static,
     ) -> Result<T> {
-        self.client.ask(Op::Check, None, work).await
+        self.client.request(Op::Check, None, work).await
     }
 
-    /// Like [`ask_store`](Self::ask_store) without the overall timeout, for work whose requests have their
-    /// own timeouts.
+    /// Like [`store_request`](Self::store_request) without the overall timeout, for work whose requests have
+    /// their own timeouts.
     async fn with_store<T: Send + 'static>(
         &self,
         work: impl FnOnce(Arc<dyn Store>) -> BoxFuture<'static, T> + Send + 'static,
@@ -154,12 +160,12 @@ impl Leasehold {
 
     /// Samples the round-trip time and the store's clock.
     async fn sample(&self, clock: Clock) -> Result<Vec<Sample>> {
-        let mut samples = Vec::with_capacity(ASKS);
-        let until = clock.now().after(MEASURING);
+        let mut samples = Vec::with_capacity(SAMPLES);
+        let until = clock.now().after(SAMPLING_TIME);
         // Discard the first sample, which may include connecting.
-        for at in 0..=ASKS {
+        for at in 0..=SAMPLES {
             let clock = clock.clone();
-            let sample = self.ask_store(|store| ask(store, clock).boxed()).await?;
+            let sample = self.store_request(|store| ping(store, clock).boxed()).await?;
             if at > 0 {
                 samples.push(sample);
             }
@@ -171,13 +177,13 @@ impl Leasehold {
     }
 
     /// Checks that a lock can be acquired and released.
-    async fn try_out(&self) -> Check {
+    async fn try_lock(&self) -> Check {
         const NAME: &str = "trial";
         let started = self.clock().now();
         let tried = async {
             let name =
                 format!("leasehold-doctor:{:08x}", u128::from_be_bytes(ClaimId::random()?.to_bytes()) >> 96);
-            let lease = self.lock(name).ttl(TRIAL).note("leasehold doctor test").try_acquire().await?;
+            let lease = self.lock(name).ttl(TRIAL_TTL).note("leasehold doctor test").try_acquire().await?;
             if let Some(lease) = lease {
                 lease.release().await?;
             }
@@ -194,7 +200,7 @@ impl Leasehold {
 
     /// Writes one record, and returns a warning if the store keeps records but refuses it.
     async fn try_record(&self) -> Option<Check> {
-        let name = LockName::parse(NOBODYS).and_then(|name| name.within(&self.namespace)).ok()?;
+        let name = LockName::parse(PROBE_NAME).and_then(|name| name.within(&self.namespace)).ok()?;
         let (by, text) = (self.owner().id(), r#"{"event":"doctor"}"#.to_owned());
         let record = Record { kind: RecordKind::Event, name, by, text, age: Duration::ZERO };
         let write = move |store: Arc<dyn Store>| {
@@ -206,17 +212,17 @@ impl Leasehold {
             }
             .boxed()
         };
-        let error = self.client.ask(Op::Ledger, None, write).await.err()?;
+        let error = self.client.request(Op::Ledger, None, write).await.err()?;
         let says = format!("cannot write a record, so history and --overdue will miss runs: {error}");
         let fix = error.help().unwrap_or_else(|| format!("leasehold explain {}", error.code()));
         Some(Check::warning("records", error.code(), says, fix))
     }
 }
 
-/// The result of the baseline benchmark [`Leasehold::bare`].
+/// The result of the baseline benchmark [`Leasehold::baseline`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Bare {
+pub struct Baseline {
     /// A short description of the measured operation.
     pub what: &'static str,
     /// The duration of each operation, in no particular order.
@@ -233,71 +239,71 @@ struct Sample {
 }
 
 /// An unused lock name. Inspecting it costs one round trip on any store.
-const NOBODYS: &str = "leasehold-doctor";
+const PROBE_NAME: &str = "leasehold-doctor";
 
 async fn greet(store: Arc<dyn Store>) -> Result<String> {
     match store.doctor() {
         Some(doctor) => doctor.greet().await,
         None => {
-            store.inspect(&LockName::parse(NOBODYS)?).await?;
+            store.inspect(&LockName::parse(PROBE_NAME)?).await?;
             Ok(store.to_string())
         }
     }
 }
 
-async fn ask(store: Arc<dyn Store>, clock: Clock) -> Result<Sample> {
+async fn ping(store: Arc<dyn Store>, clock: Clock) -> Result<Sample> {
     let (sent, before) = (clock.now(), clock.wall_micros());
     let time: Option<ServerTime> = match store.doctor() {
         Some(doctor) => doctor.ping().await?,
-        None => store.inspect(&LockName::parse(NOBODYS)?).await?.server_time,
+        None => store.inspect(&LockName::parse(PROBE_NAME)?).await?.server_time,
     };
     let took = clock.now().since(sent);
     let middle = i128::from(before) + i128::try_from(took.as_micros() / 2).unwrap_or(0);
     Ok(Sample { took, ahead: time.map(|time| i128::from(time.as_micros()) - middle) })
 }
 
-/// Round-trip statistics: `half` is the median and `most` the 99th percentile.
-struct Trips {
+/// Round-trip statistics: `p50` is the median and `p99` the 99th percentile.
+struct RoundTrips {
     count: usize,
-    half: Duration,
-    most: Duration,
+    p50: Duration,
+    p99: Duration,
 }
 
-impl Trips {
+impl RoundTrips {
     fn of(samples: &[Sample]) -> Self {
         let mut took: Vec<_> = samples.iter().map(|sample| sample.took).collect();
         took.sort();
         let at = |percent: usize| {
             took.get(took.len() * percent / 100).or(took.last()).copied().unwrap_or_default()
         };
-        Self { count: took.len(), half: at(50), most: at(99) }
+        Self { count: took.len(), p50: at(50), p99: at(99) }
     }
 
     fn check(&self) -> Check {
-        let Self { count, half, most } = self;
-        Check::ok("round_trip", format!("p50 {}, p99 {} over {count} requests", millis(*half), millis(*most)))
+        let Self { count, p50, p99 } = self;
+        Check::ok("round_trip", format!("p50 {}, p99 {} over {count} requests", millis(*p50), millis(*p99)))
     }
 
     fn check_ttl(&self, ttl: Duration) -> Check {
         const NAME: &str = "ttl";
-        let least = self.half.saturating_mul(ROUND_TRIPS);
-        if ttl < least {
+        let min_ttl = self.p50.saturating_mul(MIN_ROUND_TRIPS);
+        if ttl < min_ttl {
             return Check::warning(
                 NAME,
                 Code::SHORT_TTL,
-                format!("{} is less than {ROUND_TRIPS} round trips of {}", exact(ttl), millis(self.half)),
-                format!("--ttl {}s or more", least.max(SHORT).as_secs() + 1),
+                format!("{} is less than {MIN_ROUND_TRIPS} round trips of {}", exact(ttl), millis(self.p50)),
+                format!("--ttl {}s or more", min_ttl.max(MIN_TTL).as_secs() + 1),
             );
         }
-        if ttl < SHORT {
+        if ttl < MIN_TTL {
             return Check::warning(
                 NAME,
                 Code::SHORT_TTL,
                 format!("{} is so short that an ordinary pause can expire the lease", exact(ttl)),
-                format!("--ttl {} or more", exact(SHORT)),
+                format!("--ttl {} or more", exact(MIN_TTL)),
             );
         }
-        Check::ok(NAME, format!("{} is more than {ROUND_TRIPS} round trips", exact(ttl)))
+        Check::ok(NAME, format!("{} is more than {MIN_ROUND_TRIPS} round trips", exact(ttl)))
     }
 }
 
@@ -315,16 +321,16 @@ fn check_clock(samples: &[Sample], reach: Reach) -> Check {
             ),
         };
     };
-    let apart = Duration::from_micros(u64::try_from(ahead.unsigned_abs()).unwrap_or(u64::MAX));
-    let give_or_take = took / 2;
-    let way = if ahead < 0 { "ahead of" } else { "behind" };
+    let skew = Duration::from_micros(u64::try_from(ahead.unsigned_abs()).unwrap_or(u64::MAX));
+    let uncertainty = took / 2;
+    let direction = if ahead < 0 { "ahead of" } else { "behind" };
     let says = format!(
-        "this host is {} {way} the store, give or take {} (limit {})",
-        millis(apart),
-        millis(give_or_take),
-        exact(APART)
+        "this host is {} {direction} the store, give or take {} (limit {})",
+        millis(skew),
+        millis(uncertainty),
+        exact(MAX_SKEW)
     );
-    if apart.saturating_sub(give_or_take) <= APART {
+    if skew.saturating_sub(uncertainty) <= MAX_SKEW {
         return Check::ok(NAME, says);
     }
     let fix = "synchronize both clocks with NTP; skew does not affect leases, but it affects --once periods, \
@@ -378,18 +384,18 @@ mod tests {
     }
 
     #[test]
-    fn a_ttl_of_few_round_trips_is_too_short() {
-        let trips = Trips::of(&[sample(400, None), sample(400, None), sample(900, None)]);
+    fn ttl_of_few_round_trips_warns() {
+        let trips = RoundTrips::of(&[sample(400, None), sample(400, None), sample(900, None)]);
         assert_eq!(trips.check_ttl(Duration::from_secs(30)).health, Health::Ok);
         let check = trips.check_ttl(Duration::from_secs(7));
         assert_eq!((check.health, check.code), (Health::Warning, Some(Code::SHORT_TTL)), "{check:?}");
-        let near = Trips::of(&[sample(1, None)]);
+        let near = RoundTrips::of(&[sample(1, None)]);
         assert_eq!(near.check_ttl(Duration::from_secs(2)).health, Health::Warning);
         assert_eq!(near.check_ttl(Duration::from_secs(5)).health, Health::Ok);
     }
 
     #[test]
-    fn clocks_are_apart_only_beyond_what_the_way_may_hide() {
+    fn clock_skew_warns_only_beyond_the_measurement_error() {
         let health = |samples: &[Sample]| check_clock(samples, Reach::Fleet).health;
         assert_eq!(health(&[sample(1, Some(12))]), Health::Ok);
         assert_eq!(health(&[sample(1, Some(-2000))]), Health::Warning);
@@ -402,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_differ_by_case_alone_are_told() {
+    fn names_that_differ_only_by_case_warn() {
         let names = |texts: &[&str]| Ok(texts.iter().map(|text| LockName::parse(text).unwrap()).collect());
         assert_eq!(check_case(names(&["Report", "report:x"])).health, Health::Ok);
         let check = check_case(names(&["Report", "other", "report"]));

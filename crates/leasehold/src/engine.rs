@@ -1,5 +1,9 @@
 //! The engine: the client's background thread. It runs all I/O, timers, renewals and releases, so that none
 //! of them depends on which async runtime the user's program has, if any.
+//!
+//! An acquire joins the lock's local [`wait_queue`], whose first waiter drives the [`acquire`] loop. The
+//! granted lease's [`state`] is shared with its holder. The watchdog in [`renew`] keeps it alive until
+//! [`release`].
 
 mod acquire;
 pub(crate) mod acquire_all;
@@ -35,44 +39,44 @@ use leasehold_core::{
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use self::deadlock::Knots;
+use self::deadlock::DeadlockDetector;
 use self::dispatch::Dispatcher;
 use self::expiry::ExpiryTimer;
-use self::idle::Rests;
+use self::idle::IdleCounter;
 use self::latency::Latency;
-use self::release::Janitor;
+use self::release::CleanupTracker;
 use self::release::local;
 use self::renew::Watchdog;
-use self::state::Hold;
-use self::wait_queue::registry::Lines;
-use self::wait_queue::{Late, Party, Stage, Waiter};
-use self::wake_batch::Bell;
+use self::state::LeaseInner;
+use self::wait_queue::registry::QueueRegistry;
+use self::wait_queue::{Stage, TimedOutWaiter, WaitQueue, Waiter};
+use self::wake_batch::WakeBatch;
 use crate::telemetry::event::{Event, Observer};
 pub(crate) use tasks::stopped;
 
 /// How long a claim may be in flight, by the store's clock, before the store rejects it.
-pub(crate) const CLAIM_UNDER_WAY: Duration = Duration::from_secs(5);
+pub(crate) const MAX_CLAIM_IN_FLIGHT: Duration = Duration::from_secs(5);
 
 /// A request to the engine from another thread or task.
 pub(crate) enum Command {
     /// A waiter has joined this local queue and needs the engine.
-    Attend(Arc<Party>),
+    ServiceQueue(Arc<WaitQueue>),
     /// Delivers an event to the observers.
-    Tell(Event),
+    Emit(Event),
     Release {
-        hold: Arc<Hold>,
-        leave: ReleaseMode,
+        lease: Arc<LeaseInner>,
+        mode: ReleaseMode,
         reply: Option<oneshot::Sender<Result<()>>>,
     },
     /// Stops renewing a lease without releasing it.
     Keep {
-        hold: Arc<Hold>,
+        lease: Arc<LeaseInner>,
     },
     /// Rechecks these leases now, because their state has changed.
-    Look(Vec<u64>),
+    Recheck(Vec<u64>),
     /// Renews a lease now, and replies with the result.
     Ensure {
-        hold: Arc<Hold>,
+        lease: Arc<LeaseInner>,
         reply: oneshot::Sender<Result<()>>,
     },
     /// Runs any other work on the engine's thread.
@@ -96,12 +100,12 @@ pub(crate) struct Settings {
     pub(crate) timeout: Duration,
     pub(crate) observers: Vec<Arc<dyn Observer>>,
     /// The local wait queues.
-    pub(crate) lines: Arc<Lines>,
+    pub(crate) queues: Arc<QueueRegistry>,
     pub(crate) expiry: Arc<ExpiryTimer>,
     /// Whether the engine runs as a task on the current thread instead of on a thread of its own.
-    pub(crate) here: bool,
+    pub(crate) on_local_set: bool,
     /// Notified when the thread goes idle, which a simulation waits for.
-    pub(crate) rests: Option<Rests>,
+    pub(crate) idle: Option<IdleCounter>,
 }
 
 /// Opens the store. Runs on the engine's thread, because opening may block.
@@ -114,14 +118,14 @@ pub(crate) type Opening = oneshot::Receiver<Result<Arc<dyn Store>>>;
 pub(crate) fn start(settings: Settings, open: Opener) -> Result<(Handle, Opening)> {
     let (handle, commands) = mpsc::unbounded_channel();
     let (opened, opening) = oneshot::channel();
-    if settings.here {
+    if settings.on_local_set {
         let store = open()?;
         drop(opened.send(Ok(store.clone())));
-        tokio::task::spawn_local(live(settings, store, commands, None));
+        tokio::task::spawn_local(run(settings, store, commands, None));
         return Ok((handle, opening));
     }
     // No exit hook for a simulation, whose clock stands still at exit.
-    let at_exit = settings.rests.is_none().then(|| exit::register(&handle)).flatten();
+    let at_exit = settings.idle.is_none().then(|| exit::register(&handle)).flatten();
     let body = move || match open() {
         Ok(store) => {
             // The caller may have gone away, in which case no commands follow either.
@@ -143,101 +147,104 @@ fn serve(
     at_exit: Option<exit::Registration>,
 ) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
-    if let Some(rests) = &settings.rests {
-        runtime.on_thread_park(rests.bell());
+    if let Some(idle) = &settings.idle {
+        runtime.on_thread_park(idle.park_hook());
     }
     let runtime = match runtime.enable_all().build() {
         Ok(runtime) => runtime,
         // For example, out of file descriptors. Dropping the commands fails each of them.
         Err(error) => return tracing::error!(%error, "the client's runtime could not be started"),
     };
-    tokio::task::LocalSet::new().block_on(&runtime, live(settings, store, commands, at_exit));
+    tokio::task::LocalSet::new().block_on(&runtime, run(settings, store, commands, at_exit));
 }
 
 /// Runs the engine, from the first command until the last lease ends.
-async fn live(
+async fn run(
     settings: Settings,
     store: Arc<dyn Store>,
     mut commands: mpsc::UnboundedReceiver<Command>,
     mut at_exit: Option<exit::Registration>,
 ) {
-    let engine = Rc::new_cyclic(|me| Engine::new(settings, store, me.clone()));
-    let watch = engine.spawn(renew::watch(engine.clone()));
-    let doubts = engine.spawn(renew::doubts(engine.clone()));
-    let knots = engine.spawn(deadlock::watch(engine.clone()));
-    let (mut closing, mut bound) = (None, engine.settings.timeout);
+    let engine = Rc::new_cyclic(|this| Engine::new(settings, store, this.clone()));
+    let renewer = engine.spawn(renew::run(engine.clone()));
+    let loss_watcher = engine.spawn(renew::watch_data_loss(engine.clone()));
+    let deadlocks = engine.spawn(deadlock::run(engine.clone()));
+    let (mut closing, mut timeout) = (None, engine.settings.timeout);
     while let Some(command) = commands.recv().await {
         if let Command::Close { within, reply } = command {
-            (closing, bound) = (Some(reply), within);
+            (closing, timeout) = (Some(reply), within);
             // The caller decides how long to wait for this close.
             drop(at_exit.take());
             break;
         }
-        engine.clone().obey(command);
+        engine.clone().handle(command);
     }
     // Later commands fail with "the client was closed" when their reply senders are dropped.
     commands.close();
     while let Ok(command) = commands.try_recv() {
-        engine.clone().obey(command);
+        engine.clone().handle(command);
     }
-    let closed = shutdown::close(&engine, bound).await;
-    watch.abort();
-    doubts.abort();
-    knots.abort();
+    let closed = shutdown::close(&engine, timeout).await;
+    renewer.abort();
+    loss_watcher.abort();
+    deadlocks.abort();
     engine.dispatcher.flush();
     drop(at_exit);
     if let Some(reply) = closing {
         panics::contain(|| drop(reply.send(closed)));
     }
-    shutdown::run_out(&engine).await;
+    shutdown::expire_remaining(&engine).await;
 }
 
 /// The client state that lives on the engine's thread.
 #[derive(Debug)]
 pub(crate) struct Engine {
     /// A reference to this engine, for the tasks that it spawns.
-    pub(crate) me: Weak<Engine>,
+    pub(crate) this: Weak<Engine>,
     pub(crate) store: Arc<dyn Store>,
     /// The store's name for errors.
     pub(crate) store_name: String,
     pub(crate) clock: Clock,
     pub(crate) settings: Settings,
     pub(crate) watchdog: Watchdog,
-    pub(crate) janitor: Janitor,
-    pub(crate) bell: Rc<Bell>,
+    pub(crate) cleanup: CleanupTracker,
+    pub(crate) wakeups: Rc<WakeBatch>,
     /// Cancelled when the client starts closing, so that tasks stop waiting for the store.
     pub(crate) closing: CancellationToken,
-    pub(crate) knots: Knots,
+    pub(crate) deadlocks: DeadlockDetector,
     pub(crate) latency: Latency,
     dispatcher: Dispatcher,
     /// The highest token seen. Sent with claims, so that tokens keep increasing after the store loses its
     /// data.
-    pub(crate) seen: Cell<Option<Token>>,
+    pub(crate) highest_token: Cell<Option<Token>>,
     /// The store's time in its last response, and when that response arrived.
-    server: Cell<Option<(ServerTime, BootTime)>>,
+    server_time: Cell<Option<(ServerTime, BootTime)>>,
 }
 
 impl Engine {
-    fn new(settings: Settings, store: Arc<dyn Store>, me: Weak<Self>) -> Self {
+    fn new(settings: Settings, store: Arc<dyn Store>, this: Weak<Self>) -> Self {
         Self {
-            me,
+            this,
             store_name: store.to_string(),
             store,
             clock: settings.clock.clone(),
             watchdog: Watchdog::new(settings.clock.clone()),
-            janitor: Janitor::default(),
-            bell: Bell::new(),
+            cleanup: CleanupTracker::default(),
+            wakeups: WakeBatch::new(),
             closing: CancellationToken::new(),
-            knots: Knots::default(),
+            deadlocks: DeadlockDetector::default(),
             latency: Latency::new(settings.timeout),
-            dispatcher: Dispatcher::new(&settings.observers, settings.here || settings.rests.is_some()),
-            seen: Cell::default(),
-            server: Cell::default(),
+            dispatcher: Dispatcher::new(
+                &settings.observers,
+                settings.on_local_set || settings.idle.is_some(),
+            ),
+            highest_token: Cell::default(),
+            server_time: Cell::default(),
             settings,
         }
     }
 
-    fn obey(self: Rc<Self>, command: Command) {
+    fn handle(self: Rc<Self>, command: Command) {
         if panics::contain(|| self.clone().execute(command)).is_none() {
             self.stop();
         }
@@ -245,12 +252,12 @@ impl Engine {
 
     fn execute(self: Rc<Self>, command: Command) {
         match command {
-            Command::Attend(party) => self.attend(&party),
-            Command::Tell(event) => self.emit(&event),
-            Command::Release { hold, leave, reply } => local::release(&self, &hold, leave, reply),
-            Command::Keep { hold } => local::keep(&self, &hold),
-            Command::Look(leases) => self.watchdog.look_at(&leases),
-            Command::Ensure { hold, reply } => self.watchdog.ensure(&hold, reply),
+            Command::ServiceQueue(queue) => self.service_queue(&queue),
+            Command::Emit(event) => self.emit(&event),
+            Command::Release { lease, mode, reply } => local::release(&self, &lease, mode, reply),
+            Command::Keep { lease } => local::keep(&self, &lease),
+            Command::Recheck(leases) => self.watchdog.recheck(&leases),
+            Command::Ensure { lease, reply } => self.watchdog.ensure(&lease, reply),
             Command::Run(work) => drop(tokio::task::spawn_local(work(self))),
             Command::Close { reply, .. } => drop(reply.send(Ok(()))),
         }
@@ -258,17 +265,17 @@ impl Engine {
 
     /// Starts the background work that a local queue needs: deadlock detection, timeouts and the acquire
     /// loop.
-    pub(crate) fn attend(self: &Rc<Self>, party: &Arc<Party>) {
-        self.settings.lines.is_watched(true);
-        self.knots.somebody_waits();
-        if party.is_untimed() {
+    pub(crate) fn service_queue(self: &Rc<Self>, queue: &Arc<WaitQueue>) {
+        self.settings.queues.set_detector_running(true);
+        self.deadlocks.wake();
+        if queue.needs_timeout_task() {
             // From now on it is timed, whatever happens until the task runs.
-            let next = party.next_deadline(self.first_attempt());
-            let timekeeper = self.spawn(keep_time(self.clone(), party.clone(), next));
-            party.is_timed_by(timekeeper.abort_handle());
+            let next = queue.next_deadline(self.first_attempt());
+            let timeout_task = self.spawn(time_out_waiters(self.clone(), queue.clone(), next));
+            queue.set_timeout_task(timeout_task.abort_handle());
         }
-        if party.stage() == Stage::Idle {
-            self.go_on(party);
+        if queue.stage() == Stage::Idle {
+            self.resume_queue(queue);
         }
     }
 
@@ -278,46 +285,46 @@ impl Engine {
     }
 
     /// Starts the acquire loop if the local queue still has waiters, and otherwise removes the queue.
-    pub(crate) fn go_on(self: &Rc<Self>, party: &Arc<Party>) {
-        if self.settings.lines.goes_on(party) {
-            self.spawn(acquire::pursue(self.clone(), party.clone()));
+    pub(crate) fn resume_queue(self: &Rc<Self>, queue: &Arc<WaitQueue>) {
+        if self.settings.queues.resume(queue) {
+            self.spawn(acquire::run(self.clone(), queue.clone()));
         }
     }
 
     /// Fails all waiters, and waits until every acquire loop has started to release its claim. An abandoned
     /// queue entry would block other clients until it expired.
-    pub(crate) async fn turn_all_away(&self) {
-        let parties = self.settings.lines.close();
-        for party in &parties {
-            self.fail(party, &release::ended());
+    pub(crate) async fn fail_all_waiters(&self) {
+        let queues = self.settings.queues.close();
+        for queue in &queues {
+            self.fail(queue, &release::client_closed());
         }
-        for party in parties {
-            party.pursued().await;
+        for queue in queues {
+            queue.acquire_loop_ended().await;
         }
     }
 
     /// Fails a waiter that has timed out and left its queue, naming the holder if possible.
-    async fn time_out(&self, late: Late) {
-        let answer = tokio::select! {
+    async fn time_out(&self, timed_out: TimedOutWaiter) {
+        let error = tokio::select! {
             biased;
-            answer = self.timeout_error(&late) => answer,
-            () = self.closing.cancelled() => release::ended(),
+            error = self.timeout_error(&timed_out) => error,
+            () = self.closing.cancelled() => release::client_closed(),
         };
         // The waiter's future may have been dropped in the meantime.
-        if late.waiter.ticket.fail(&answer) {
-            self.not_acquired(&late.waiter, answer);
+        if timed_out.waiter.reply.fail(&error) {
+            self.not_acquired(&timed_out.waiter, error);
         }
     }
 
     /// Returns the error for a wait that timed out: "busy" only with evidence, otherwise a store error.
-    async fn timeout_error(&self, late: &Late) -> Error {
-        let Late { waiter, ahead, trouble, unheard, held_here } = late;
-        if let Some(error) = trouble {
+    async fn timeout_error(&self, timed_out: &TimedOutWaiter) -> Error {
+        let TimedOutWaiter { waiter, ahead, last_error, store_silent, held_here } = timed_out;
+        if let Some(error) = last_error {
             return error.clone();
         }
-        let name = &waiter.terms.name;
-        let unanswered = unheard.then(|| self.clock.now().since(waiter.asked));
-        let (busy, silence) = match self.look(name, *ahead).await {
+        let name = &waiter.options.name;
+        let unanswered = store_silent.then(|| self.clock.now().since(waiter.requested_at));
+        let (busy, silence) = match self.look_up_holder(name, *ahead).await {
             Ok(busy) if busy.holder.is_some() || busy.closed.is_some() => (busy, None),
             Ok(busy) => (busy, unanswered),
             Err(_) => {
@@ -326,29 +333,29 @@ impl Engine {
             }
         };
         match silence {
-            Some(silence) => self.no_answer(Op::Claim, Some(name), silence),
+            Some(silence) => self.no_response(Op::Claim, Some(name), silence),
             None => Error::TimedOut { waited: waiter.wait.unwrap_or_default(), busy: Box::new(busy) },
         }
     }
 
     /// Fails every waiter in a local queue with this error.
-    pub(crate) fn fail(&self, party: &Party, error: &Error) {
-        for waiter in party.fail(error) {
+    pub(crate) fn fail(&self, queue: &WaitQueue, error: &Error) {
+        for waiter in queue.fail(error) {
             self.not_acquired(&waiter, error.clone());
         }
     }
 
     fn not_acquired(&self, waiter: &Waiter, error: Error) {
-        let (name, waited) = (waiter.terms.name.clone(), self.clock.now().since(waiter.asked));
+        let (name, waited) = (waiter.options.name.clone(), self.clock.now().since(waiter.requested_at));
         self.emit(&Event::NotAcquired { name, waited, error });
     }
 
     /// Looks up who holds a lock, with a short timeout.
     pub(crate) async fn busy(&self, name: &LockName, ahead: Option<u32>) -> Busy {
-        self.look(name, ahead).await.unwrap_or_else(|_| Busy::unknown(name.clone(), ahead))
+        self.look_up_holder(name, ahead).await.unwrap_or_else(|_| Busy::unknown(name.clone(), ahead))
     }
 
-    async fn look(&self, name: &LockName, ahead: Option<u32>) -> Result<Busy> {
+    async fn look_up_holder(&self, name: &LockName, ahead: Option<u32>) -> Result<Busy> {
         let snapshot =
             self.call(Op::Inspect, Some(name), self.latency.lookup(), self.store.inspect(name)).await?;
         Ok(Busy::from_snapshot(&snapshot, ahead, &self.settings.owner))
@@ -361,23 +368,23 @@ impl Engine {
         op: Op,
         name: Option<&LockName>,
         deadline: Duration,
-        ask: impl Future<Output = Result<T>>,
+        request: impl Future<Output = Result<T>>,
     ) -> Result<T> {
         let sent = self.clock.now();
-        let mut ask = std::pin::pin!(self.guarded(op, name, ask));
-        let mut answer = self.clock.within(deadline, ask.as_mut()).await;
-        if answer.is_none() && !self.store.extra_time().is_zero() {
-            answer = self.clock.within(self.store.extra_time(), ask).await;
+        let mut request = std::pin::pin!(self.guarded(op, name, request));
+        let mut response = self.clock.within(deadline, request.as_mut()).await;
+        if response.is_none() && !self.store.extra_time().is_zero() {
+            response = self.clock.within(self.store.extra_time(), request).await;
         }
-        let answer = answer.unwrap_or_else(|| Err(self.no_answer(op, name, deadline)));
-        if answer.is_ok() {
+        let response = response.unwrap_or_else(|| Err(self.no_response(op, name, deadline)));
+        if response.is_ok() {
             self.latency.record(sent, self.clock.now());
         }
-        self.asked(op, name, sent, answer.as_ref().err());
-        answer
+        self.report_request(op, name, sent, response.as_ref().err());
+        response
     }
 
-    pub(crate) fn no_answer(&self, op: Op, name: Option<&LockName>, deadline: Duration) -> Error {
+    pub(crate) fn no_response(&self, op: Op, name: Option<&LockName>, deadline: Duration) -> Error {
         let error = StoreError::new(StoreErrorKind::Unavailable, op, &self.store_name)
             .saying(format!("no response in {deadline:.1?}"))
             .unknown();
@@ -385,13 +392,19 @@ impl Engine {
     }
 
     /// Returns whether an observer or trace-level subscriber wants high-volume events.
-    pub(crate) fn is_followed(&self) -> bool {
+    pub(crate) fn is_observed(&self) -> bool {
         !self.settings.observers.is_empty()
             || panics::contain(|| tracing::enabled!(tracing::Level::TRACE)).unwrap_or(false)
     }
 
-    pub(crate) fn asked(&self, op: Op, name: Option<&LockName>, sent: BootTime, error: Option<&Error>) {
-        if !self.is_followed() {
+    pub(crate) fn report_request(
+        &self,
+        op: Op,
+        name: Option<&LockName>,
+        sent: BootTime,
+        error: Option<&Error>,
+    ) {
+        if !self.is_observed() {
             return;
         }
         let took = self.clock.now().since(sent);
@@ -403,50 +416,50 @@ impl Engine {
     }
 
     /// Updates the highest token seen.
-    pub(crate) fn saw(&self, token: Token) {
-        self.seen.set(self.seen.get().max(Some(token)));
+    pub(crate) fn record_token(&self, token: Token) {
+        self.highest_token.set(self.highest_token.get().max(Some(token)));
     }
 
     /// Records the store's time. `None` clears it, after an error that may mean that the store's clock
     /// stepped.
-    pub(crate) fn tick(&self, server: Option<ServerTime>) {
-        self.server.set(server.map(|server| (server, self.clock.now())));
+    pub(crate) fn record_server_time(&self, server_time: Option<ServerTime>) {
+        self.server_time.set(server_time.map(|server_time| (server_time, self.clock.now())));
     }
 
     /// Returns the deadline, by the store's clock, for executing a claim that is sent now.
     pub(crate) fn not_after(&self) -> Option<ServerTime> {
-        let (server, then) = self.server.get()?;
-        Some(server.after(self.clock.now().since(then)).after(CLAIM_UNDER_WAY))
+        let (server_time, then) = self.server_time.get()?;
+        Some(server_time.after(self.clock.now().since(then)).after(MAX_CLAIM_IN_FLIGHT))
     }
 }
 
 impl Drop for Engine {
     /// Fails the remaining waiters, which would otherwise wait forever.
     fn drop(&mut self) {
-        for party in self.settings.lines.close() {
-            party.fail(&release::ended());
+        for queue in self.settings.queues.close() {
+            queue.fail(&release::client_closed());
         }
         // No task is left to renew these leases or to report their expiry.
-        for hold in self.watchdog.unfinished() {
-            hold.end(LostReason::Expired);
+        for lease in self.watchdog.unfinished() {
+            lease.end(LostReason::Expired);
         }
         self.settings.expiry.stop();
     }
 }
 
 /// Times out the waiters of a local queue, for as long as any of them has a deadline.
-async fn keep_time(engine: Rc<Engine>, party: Arc<Party>, mut next: Option<BootTime>) {
+async fn time_out_waiters(engine: Rc<Engine>, queue: Arc<WaitQueue>, mut next: Option<BootTime>) {
     while let Some(deadline) = next {
         tokio::select! {
             () = engine.clock.sleep_until(deadline) => {}
-            () = party.hurried() => {}
+            () = queue.deadline_moved() => {}
         }
         let first_attempt = engine.first_attempt();
-        for late in party.late(engine.clock.now(), first_attempt) {
+        for timed_out in queue.take_timed_out(engine.clock.now(), first_attempt) {
             let shared = engine.clone();
-            engine.spawn(async move { shared.janitor.sees_to(shared.time_out(late)).await });
+            engine.spawn(async move { shared.cleanup.track(shared.time_out(timed_out)).await });
         }
-        next = party.next_deadline(first_attempt);
+        next = queue.next_deadline(first_attempt);
     }
 }
 
@@ -459,13 +472,13 @@ mod tests {
 
     /// A leftover queue would leak memory in a program that acquires locks repeatedly.
     #[tokio::test]
-    async fn nothing_is_remembered_of_who_had_a_lease() {
+    async fn idle_queues_are_removed() {
         let client = Leasehold::memory();
         for lock in [client.lock("x"), client.rwlock("x").read(), client.semaphore("y", 2)] {
             lock.acquire().await.unwrap().release().await.unwrap();
             lock.try_acquire().await.unwrap().expect("it is free").release().await.unwrap();
         }
-        let known = |engine: Rc<Engine>| async move { engine.settings.lines.all().len() }.boxed_local();
+        let known = |engine: Rc<Engine>| async move { engine.settings.queues.all().len() }.boxed_local();
         assert_eq!(client.client.on_engine(known).await.unwrap(), 0, "idle queues must be removed");
     }
 }

@@ -1,4 +1,4 @@
-//! The lease: the guard of a held lock.
+//! The lease, which is the guard of a held lock, and the operations that create, convert and transfer one.
 
 pub(crate) mod acquire;
 mod admin;
@@ -23,10 +23,10 @@ use tracing::Span;
 use crate::client::Client;
 use crate::engine::options::parse_note;
 use crate::engine::release;
-use crate::engine::state::Hold;
+use crate::engine::state::LeaseInner;
 use crate::engine::state::status::LeaseState;
 use crate::engine::{Command, Engine};
-use crate::lease::refcount::{Counted, End};
+use crate::lease::refcount::{End, ScopeRef};
 use crate::lease::ticket::LeaseTicket;
 
 /// A held lock. The lease is renewed in the background and reports when it is lost. It is released by
@@ -57,69 +57,70 @@ use crate::lease::ticket::LeaseTicket;
 /// ```
 #[must_use = "dropping a lease releases it immediately"]
 pub struct Lease {
-    hold: Arc<Hold>,
+    shared: Arc<LeaseInner>,
     client: Arc<Client>,
     released: bool,
     /// Set if this lease is reference-counted by a scope.
-    counted: Option<Counted>,
+    scope_ref: Option<ScopeRef>,
     /// Open while the lease is held.
     span: Span,
 }
 
 impl Lease {
-    pub(crate) fn new(hold: Arc<Hold>, client: Arc<Client>) -> Self {
-        let span = span::lease_span(&hold);
-        Self { hold, client, released: false, counted: None, span }
+    pub(crate) fn new(shared: Arc<LeaseInner>, client: Arc<Client>) -> Self {
+        let span = span::lease_span(&shared);
+        Self { shared, client, released: false, scope_ref: None, span }
     }
 
     /// Attaches this lease to a scope's reference count.
-    pub(crate) fn counted(mut self, counted: Counted) -> Self {
-        self.counted = Some(counted);
+    pub(crate) fn with_scope_ref(mut self, scope_ref: ScopeRef) -> Self {
+        self.scope_ref = Some(scope_ref);
         self
     }
 
-    pub(crate) fn hold(&self) -> &Arc<Hold> {
-        &self.hold
+    pub(crate) fn shared(&self) -> &Arc<LeaseInner> {
+        &self.shared
     }
 
     pub(crate) fn client(&self) -> &Arc<Client> {
         &self.client
     }
 
-    /// Returns the hold and registers it with the expiry timer, for callers that wait for a state change.
-    fn listen(&self) -> &Hold {
-        self.client.watch_expiry(&self.hold);
-        &self.hold
+    /// Returns the shared state and registers it with the expiry timer, for callers that wait for a state
+    /// change.
+    fn listen(&self) -> &LeaseInner {
+        self.client.watch_expiry(&self.shared);
+        &self.shared
     }
 
     /// Returns a non-owning view of this lease. Dropping the view releases nothing.
     pub(crate) fn view(&self) -> Self {
-        let Self { hold, client, released: _, counted: _, span: _ } = self;
-        let (hold, client) = (hold.clone(), client.clone());
-        Self { hold, client, released: true, counted: None, span: Span::none() }
+        let Self { shared, client, released: _, scope_ref: _, span: _ } = self;
+        let (shared, client) = (shared.clone(), client.clone());
+        Self { shared, client, released: true, scope_ref: None, span: Span::none() }
     }
 
-    /// Decrements the scope's reference count. Returns how to end the hold if this was its last lease.
+    /// Decrements the scope's reference count. Returns how to end the lock if this was its last lease.
     fn leave(&mut self, end: End) -> Option<End> {
-        match self.counted.take() {
-            Some(counted) => counted.leave(&self.hold, end),
+        match self.scope_ref.take() {
+            Some(scope_ref) => scope_ref.leave(&self.shared, end),
             None => Some(end),
         }
     }
 
-    /// Drops this lease without releasing its hold, which has been transferred. The scope can no longer
+    /// Drops this lease without releasing its lock, which has been transferred. The scope can no longer
     /// re-enter it.
     pub(crate) fn forget(mut self) {
         self.released = true;
-        if let Some(counted) = self.counted.take() {
-            counted.forget(&self.hold);
+        if let Some(scope_ref) = self.scope_ref.take() {
+            scope_ref.forget(&self.shared);
         }
     }
 
     /// Returns the lock name, including its namespace.
     #[must_use]
     pub fn name(&self) -> &LockName {
-        &self.hold.name
+        &self.shared.name
     }
 
     /// Returns the fencing token. An [`upgrade`](Self::upgrade) changes it.
@@ -128,32 +129,32 @@ impl Lease {
     /// [`check`](Self::check) instead.
     #[must_use]
     pub fn token(&self) -> Token {
-        self.hold.token()
+        self.shared.token()
     }
 
     /// Returns the holder's public ID: `host/pid/tag`.
     #[must_use]
     pub fn owner_id(&self) -> &str {
-        self.hold.owner_id()
+        self.shared.owner_id()
     }
 
     /// Returns the requested TTL.
     #[must_use]
     pub fn ttl(&self) -> Duration {
-        self.hold.ttl
+        self.shared.ttl
     }
 
     /// Returns the time until expiry if no further renewal succeeds, or zero if the lease is lost. Uses the
     /// boot clock, which keeps running while the machine is suspended.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        self.hold.remaining()
+        self.shared.remaining()
     }
 
     /// Returns whether the lease is held, endangered or lost.
     #[must_use]
     pub fn state(&self) -> LeaseState {
-        self.hold.state()
+        self.shared.state()
     }
 
     /// Returns the fencing token if the lease is still valid.
@@ -166,38 +167,38 @@ impl Lease {
     /// Returns [`Lost`] if the lease is lost. A loss is permanent, even if the store keeps the lease a little
     /// longer.
     pub fn check(&self) -> Result<Token, Lost> {
-        self.hold.check()
+        self.shared.check()
     }
 
-    /// Ensures that the lease is valid for at least `least`, renewing it if necessary.
+    /// Ensures that the lease is valid for at least `min_validity`, renewing it if necessary.
     ///
     /// # Errors
     ///
     /// - [`Error::Lost`](crate::Error::Lost) if the lease is lost.
     /// - [`Error::Store`](crate::Error::Store) if the renewal failed. The lease is still valid for
     ///   [`remaining`](Self::remaining).
-    /// - [`Error::Config`](crate::Error::Config) if the TTL is too short for `least`.
+    /// - [`Error::Config`](crate::Error::Config) if the TTL is too short for `min_validity`.
     ///
     /// # Cancel safety
     ///
     /// The renewal continues in the background.
-    pub async fn ensure(&self, least: Duration) -> Result<()> {
+    pub async fn ensure(&self, min_validity: Duration) -> Result<()> {
         self.check()?;
-        if self.remaining() >= least {
+        if self.remaining() >= min_validity {
             return Ok(());
         }
-        let (reply, answer) = oneshot::channel();
-        self.client.send(Command::Ensure { hold: self.hold.clone(), reply })?;
-        answer.await.map_err(|_| release::ended())??;
+        let (reply, response) = oneshot::channel();
+        self.client.send(Command::Ensure { lease: self.shared.clone(), reply })?;
+        response.await.map_err(|_| release::client_closed())??;
         self.check()?;
-        let got = self.remaining();
-        if got >= least {
+        let remaining = self.remaining();
+        if remaining >= min_validity {
             return Ok(());
         }
         // The store may grant less than the requested TTL.
         let message = format!(
-            "cannot ensure {least:?} of validity: with a TTL of {:?}, a renewal gave {got:.1?}",
-            self.hold.ttl
+            "cannot ensure {min_validity:?} of validity: with a TTL of {:?}, a renewal gave {remaining:.1?}",
+            self.shared.ttl
         );
         Err(ConfigError::new(message).help("acquire the lock with a longer TTL").into())
     }
@@ -208,9 +209,10 @@ impl Lease {
     ///
     /// Dropping the future has no effect.
     pub async fn lost(&self) -> Lost {
-        let mut news = self.listen().news();
-        // The hold owns the sender, so only a loss ends this wait.
-        let reason = news.wait_for(|news| news.reason.is_some()).await.ok().and_then(|news| news.reason);
+        let mut status = self.listen().status();
+        // The shared state owns the sender, so only a loss ends this wait.
+        let reason =
+            status.wait_for(|status| status.reason.is_some()).await.ok().and_then(|status| status.reason);
         Lost::new(reason.unwrap_or(LostReason::Expired))
     }
 
@@ -221,8 +223,8 @@ impl Lease {
     ///
     /// Dropping the future has no effect.
     pub async fn endangered(&self) {
-        let mut news = self.listen().news();
-        drop(news.wait_for(|news| news.state != LeaseState::Held).await);
+        let mut status = self.listen().status();
+        drop(status.wait_for(|status| status.state != LeaseState::Held).await);
     }
 
     /// Waits for the next renewal or state change, for example to update a countdown to expiry.
@@ -232,8 +234,8 @@ impl Lease {
     /// Dropping the future has no effect. Changes between two calls are not reported; read
     /// [`remaining`](Self::remaining) and [`state`](Self::state) to see them.
     pub async fn changed(&self) {
-        let mut news = self.listen().news();
-        drop(news.changed().await);
+        let mut status = self.listen().status();
+        drop(status.changed().await);
     }
 
     /// Returns a cancellation token that is cancelled when the lease is lost.
@@ -255,17 +257,17 @@ impl Lease {
     ///
     /// The release continues in the background.
     pub async fn release(self) -> Result<()> {
-        self.give_back(ReleaseMode::Open).await
+        self.release_as(ReleaseMode::Open).await
     }
 
     /// Marks the lease as unused, so releasing it skips the [`at_least`](crate::Lock::at_least) cooldown.
     pub fn unused(self) -> Self {
-        self.hold.was_idle();
+        self.shared.mark_unused();
         self
     }
 
-    /// Releases the lease and starts a cooldown of `lasting`, during which no client, including this one, can
-    /// acquire the lock. Other clients see `note` as the reason.
+    /// Releases the lease and starts a cooldown of `duration`, during which no client, including this one,
+    /// can acquire the lock. Other clients see `note` as the reason.
     ///
     /// # Errors
     ///
@@ -274,31 +276,35 @@ impl Lease {
     /// # Cancel safety
     ///
     /// Same as [`release`](Self::release).
-    pub async fn release_closed(self, lasting: Duration, note: &str) -> Result<()> {
+    pub async fn release_with_cooldown(self, duration: Duration, note: &str) -> Result<()> {
         let note = parse_note(note)?;
-        let leave = if lasting.is_zero() { ReleaseMode::Open } else { ReleaseMode::Closed { lasting, note } };
-        self.give_back(leave).await
+        let mode = if duration.is_zero() {
+            ReleaseMode::Open
+        } else {
+            ReleaseMode::Closed { lasting: duration, note }
+        };
+        self.release_as(mode).await
     }
 
-    async fn give_back(mut self, leave: ReleaseMode) -> Result<()> {
+    async fn release_as(mut self, mode: ReleaseMode) -> Result<()> {
         self.released = true;
-        if self.hold.is_forked() {
+        if self.shared.is_forked() {
             return Err(Lost::new(LostReason::Forked).into());
         }
         // Check now, so that a lease that expired unnoticed is not reported as released successfully.
-        let stands = self.hold.check();
-        let leave = match self.leave(End::GiveBack(leave)) {
-            Some(End::GiveBack(leave)) => leave,
+        let validity = self.shared.check();
+        let mode = match self.leave(End::Release(mode)) {
+            Some(End::Release(mode)) => mode,
             Some(End::Keep) => {
-                self.let_go();
-                return stands.map(drop).map_err(Into::into);
+                self.stop_renewing();
+                return validity.map(drop).map_err(Into::into);
             }
-            None => return stands.map(drop).map_err(Into::into),
+            None => return validity.map(drop).map_err(Into::into),
         };
-        let Some(answer) = self.client.release_lease(&self.hold, leave, true)? else { return Ok(()) };
-        let answer = answer.await.map_err(|_| release::ended())?;
-        stands?;
-        answer
+        let Some(response) = self.client.release_lease(&self.shared, mode, true)? else { return Ok(()) };
+        let response = response.await.map_err(|_| release::client_closed())?;
+        validity?;
+        response
     }
 
     /// Returns a ticket with which another client or process can [resume](crate::Leasehold::resume) this
@@ -313,10 +319,11 @@ impl Lease {
     /// Dropping the future has no effect.
     pub async fn ticket(&self) -> Result<LeaseTicket> {
         self.check()?;
-        let hold = self.hold.clone();
-        let look = move |engine: Rc<Engine>| async move { engine.watchdog.credentials(&hold) }.boxed_local();
-        let (claim, tenure) = self.client.on_engine(look).await?.ok_or(Lost::new(LostReason::Released))?;
-        Ok(LeaseTicket { claim, tenure, given: false })
+        let shared = self.shared.clone();
+        let read =
+            move |engine: Rc<Engine>| async move { engine.watchdog.credentials(&shared) }.boxed_local();
+        let (claim, tenure) = self.client.on_engine(read).await?.ok_or(Lost::new(LostReason::Released))?;
+        Ok(LeaseTicket { claim, tenure, transferring: false })
     }
 
     /// Stops renewing the lease without releasing it. It expires at the end of its TTL unless a client
@@ -326,28 +333,28 @@ impl Lease {
     pub fn keep(mut self) {
         self.released = true;
         if self.leave(End::Keep).is_some() {
-            self.let_go();
+            self.stop_renewing();
         }
     }
 
-    fn let_go(&self) {
+    fn stop_renewing(&self) {
         // A closed client has already stopped renewing.
-        drop(self.client.send(Command::Keep { hold: self.hold.clone() }));
+        drop(self.client.send(Command::Keep { lease: self.shared.clone() }));
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        span::record_end(&self.span, &self.hold, self.released);
-        if self.released || self.hold.is_forked() || fault!("no_release_on_drop") {
+        span::record_end(&self.span, &self.shared, self.released);
+        if self.released || self.shared.is_forked() || fault!("no_release_on_drop") {
             return;
         }
-        match self.leave(End::GiveBack(ReleaseMode::Open)) {
+        match self.leave(End::Release(ReleaseMode::Open)) {
             // A closed client has already released what it could.
-            Some(End::GiveBack(leave)) => {
-                drop(self.client.release_lease(&self.hold, leave, false));
+            Some(End::Release(mode)) => {
+                drop(self.client.release_lease(&self.shared, mode, false));
             }
-            Some(End::Keep) => self.let_go(),
+            Some(End::Keep) => self.stop_renewing(),
             None => {}
         }
     }

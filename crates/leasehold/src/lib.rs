@@ -28,7 +28,7 @@
 //! | Semaphore | [`Leasehold::semaphore`], [`Lock::permits`] |
 //! | Acquire several locks, all or none | [`Leasehold::lock_all`] |
 //! | Reentrant lock | [`Leasehold::scope`] |
-//! | Fail open or fall back when the store is down | [`Lock::or_open`], [`Lock::or_else`] |
+//! | Fail open or fall back when the store is down | [`Lock::fail_open`], [`Lock::or_else`] |
 //! | Migrate to another lock name or store | [`Lock::and`] |
 //! | Transfer a lease to another process | [`Lease::hand_over`], [`Leasehold::take_over`] |
 //! | Check that a lease is still valid | [`Lease::check`], [`Lease::ensure`], [`Lease::lost`] |
@@ -81,6 +81,8 @@
 #![deny(unsafe_code)]
 
 // Layers, from top to bottom. A module imports only from those below it.
+mod compat;
+
 pub mod blocking;
 
 pub mod sim;
@@ -108,7 +110,7 @@ pub use client::Leasehold;
 pub use client::builder::Builder;
 pub use client::ledger::AsyncLedger;
 pub use config::period::{Period, Zone};
-pub use doctor::Bare;
+pub use doctor::Baseline;
 pub use engine::state::status::LeaseState;
 pub use lease::Lease;
 pub use lease::set::LeaseSet;
@@ -124,25 +126,27 @@ pub use leasehold_core::{
 pub use primitives::election::leader_watch::LeaderWatch;
 pub use primitives::election::term::Term;
 pub use primitives::election::{AfterTerm, Election};
-pub use primitives::fallback::{Backed, BackedLock, Held, OpenLock, OpenRun};
+pub use primitives::fallback::{FailOpenLock, FailOpenRun, FallbackLease, FallbackLock, Held};
 pub use primitives::multi::LockAll;
 pub use primitives::mutex::Lock;
 pub use primitives::once::{Once, OnceOutcome, OnceRun, Remembered};
-pub use primitives::pair::{Both, LeasePair};
+pub use primitives::pair::{LeasePair, LockPair};
 pub use primitives::reentrant::Scope;
 pub use primitives::run::Outcome;
 pub use primitives::rwlock::RwLock;
 pub use store::open::{Setup, setup};
 pub use store::quorum::{Quorum, QuorumBuilder};
-pub use telemetry::event::{Event, Observer, Stuck};
+pub use telemetry::event::{DeadlockedWaiter, Event, Observer};
 #[cfg(feature = "metrics")]
 pub use telemetry::metrics::Metrics;
 
 // Released names. They are not deprecated, because users build with `-D warnings`.
 #[doc(hidden)]
 pub use self::{
-    Cooldown as Closure, LockMode as Share, LockModeSupport as Shares, Marker as Mark,
-    MarkerKind as MarkKind, MarkerOutcome as MarkOutcome, StopDeadlines as Timetable, TokenSource as Minting,
+    Baseline as Bare, Cooldown as Closure, DeadlockedWaiter as Stuck, FailOpenLock as OpenLock,
+    FailOpenRun as OpenRun, FallbackLease as Backed, FallbackLock as BackedLock, LockMode as Share,
+    LockModeSupport as Shares, LockPair as Both, Marker as Mark, MarkerKind as MarkKind,
+    MarkerOutcome as MarkOutcome, StopDeadlines as Timetable, TokenSource as Minting,
 };
 
 /// Runs an async doctest.

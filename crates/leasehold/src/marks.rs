@@ -33,11 +33,11 @@ pub(crate) struct Slot {
 
 impl Slot {
     /// Returns this period's marker, if it exists.
-    pub(crate) async fn mark(&self) -> Result<Option<Marker>> {
-        let marks = self.client.read_ledger(ops::List(self.name.clone())).await?;
+    pub(crate) async fn read_marker(&self) -> Result<Option<Marker>> {
+        let markers = self.client.read_ledger(ops::List(self.name.clone())).await?;
         let now = self.client.clock().wall_micros();
-        let found = self.slot.find(&marks, now).filter(|_| !fault!("once_looks_away"));
-        if let Some(warning) = found.and_then(|mark| self.slot.offset_warning(mark, now)) {
+        let found = self.slot.find(&markers, now).filter(|_| !fault!("once_looks_away"));
+        if let Some(warning) = found.and_then(|marker| self.slot.offset_warning(marker, now)) {
             tracing::warn!(name = %self.name, "{warning}; set the time zone with Once::tz");
         }
         Ok(found.cloned())
@@ -50,13 +50,13 @@ impl Slot {
 
     /// Writes the marker, retrying while the lease is valid. Returns the existing marker if another run wrote
     /// one first.
-    pub(crate) async fn make_mark(
+    pub(crate) async fn write_marker(
         &self,
         lease: &Lease,
         remembered: Option<String>,
     ) -> Result<Option<Marker>> {
         let Self { client, name, slot, keep, after: _ } = self;
-        let token = lease.check().map_err(|lost| self.unmarked(None, Some(lost)))?;
+        let token = lease.check().map_err(|lost| self.write_error(None, Some(lost)))?;
         let marker = slot.marker(name.clone(), client.owner().id(), token, *keep, remembered);
         let mut lost = None;
         let while_held = |_: &Error| {
@@ -64,8 +64,8 @@ impl Slot {
             lost.is_none()
         };
         let written = write(client, &marker, while_held).await;
-        match written.map_err(|error| self.unmarked(Some(error), lost))? {
-            Written::Already(standing) => return Ok(Some(*standing)),
+        match written.map_err(|error| self.write_error(Some(error), lost))? {
+            Written::Already(existing) => return Ok(Some(*existing)),
             Written::Made => {}
             Written::WithoutAlias(error) => {
                 tracing::warn!(%name, %error, "marked as done, but an older version may do the work again");
@@ -84,9 +84,9 @@ impl Slot {
     }
 
     /// Builds the error for a job that finished here after another client had already marked it as done.
-    pub(crate) fn done_before(&self, mark: &Marker) -> Error {
+    pub(crate) fn ran_twice_error(&self, marker: &Marker) -> Error {
         let message =
-            format!("the work is done, but {} had already marked it as done, so it ran twice", mark.by);
+            format!("the work is done, but {} had already marked it as done, so it ran twice", marker.by);
         StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, self.client.store())
             .about(&self.name)
             .saying(message)
@@ -99,7 +99,7 @@ impl Slot {
     }
 
     /// Builds the error for a marker write that failed or has an unknown outcome.
-    fn unmarked(&self, failed: Option<Error>, lost: Option<Lost>) -> Error {
+    fn write_error(&self, failed: Option<Error>, lost: Option<Lost>) -> Error {
         let (what, help) = match self.after {
             OnceAfter::Success => (
                 "the work is done, but could not be marked as done, so it may run again",

@@ -16,14 +16,14 @@
 //! let stopped = sim.until(worker(sim.client())).await;
 //! assert!(matches!(stopped, Err(Error::Store(_))), "it never got the lock");
 //!
-//! sim.mend(&sim.client()).await;
+//! sim.heal(&sim.client()).await;
 //! let worker = tokio::spawn(worker(sim.client()));
 //! sim.advance(Duration::from_secs(3600)).await; // the lease is renewed throughout the hour
 //! assert!(!worker.is_finished());
 //! sim.cut_off(&sim.client());
 //! sim.advance(Duration::from_secs(31)).await; // longer than the TTL
 //! assert!(matches!(worker.await, Ok(Err(Error::Lost(_)))));
-//! assert!(sim.host("b").lock("reindex").try_acquire().await?.is_some(), "and another host gets in");
+//! assert!(sim.host("b").lock("reindex").try_acquire().await?.is_some(), "another host acquires it");
 //! # Ok(()) });
 //! ```
 //!
@@ -58,12 +58,12 @@ use tokio::sync::Mutex;
 
 use crate::client::Leasehold;
 use crate::client::builder::Builder;
-use crate::engine::idle::Rests;
+use crate::engine::idle::IdleCounter;
 use crate::lease::Lease;
 pub use fault_store::{Mishap, Wire};
 
 /// The name of the host behind [`Sim::client`].
-const FIRST: &str = "a";
+const DEFAULT_HOST: &str = "a";
 /// Duration of a failover. It moves the store's clock past every token issued before.
 const FAIL_OVER: Duration = Duration::from_millis(1);
 
@@ -83,7 +83,7 @@ struct World {
     /// Counts requests, responses and events, to detect when the simulation is idle.
     activity: Arc<AtomicU64>,
     /// Serializes clock advances.
-    moving: Mutex<()>,
+    advancing: Mutex<()>,
 }
 
 #[derive(Clone)]
@@ -92,7 +92,7 @@ struct Host {
     client: Leasehold,
     clock: Clock,
     wire: Arc<Wire>,
-    rests: Rests,
+    idle: IdleCounter,
     frozen: bool,
 }
 
@@ -131,14 +131,14 @@ impl Sim {
             hosts: StdMutex::default(),
             delay: StdMutex::default(),
             activity: Arc::default(),
-            moving: Mutex::default(),
+            advancing: Mutex::default(),
         }))
     }
 
     /// Returns the client of the default host, named `a`.
     #[must_use]
     pub fn client(&self) -> Leasehold {
-        self.host(FIRST)
+        self.host(DEFAULT_HOST)
     }
 
     /// Returns the client of the host `name`, creating the host on first use. Hosts behave like processes on
@@ -167,7 +167,7 @@ impl Sim {
         // arrive before the delay has passed on the host.
         let wire = Wire::new(Arc::new(self.0.store.clone()), clock.clone(), self.0.activity.clone());
         wire.delay(*self.0.delay.lock().unwrap_or_else(PoisonError::into_inner));
-        let (wire, rests) = (Arc::new(wire), Rests::default());
+        let (wire, idle) = (Arc::new(wire), IdleCounter::default());
         let number = u32::try_from(hosts.len()).unwrap_or(0);
         let owner = Owner {
             host: name.to_owned(),
@@ -176,10 +176,11 @@ impl Sim {
             program: "sim".to_owned(),
             tag: format!("{number:04}"),
         };
-        let builder = options(Leasehold::builder()).owner(owner).clock(clock.clone()).rests(rests.clone());
+        let builder =
+            options(Leasehold::builder()).owner(owner).clock(clock.clone()).idle_counter(idle.clone());
         let builder = builder.observer(Arc::new(activity::EventCounter(self.0.activity.clone())));
         let client = builder.store(wire.clone());
-        hosts.push(Host { name: name.to_owned(), client: client.clone(), clock, wire, rests, frozen: false });
+        hosts.push(Host { name: name.to_owned(), client: client.clone(), clock, wire, idle, frozen: false });
         client
     }
 
@@ -190,7 +191,7 @@ impl Sim {
     }
 
     /// Partitions this host from the store. Requests and responses are held until the host is
-    /// [healed](Self::mend).
+    /// [healed](Self::heal).
     ///
     /// # Panics
     ///
@@ -206,7 +207,7 @@ impl Sim {
     }
 
     /// Freezes this host: its clock stops and its requests are held. Like a suspended process, it considers
-    /// its leases valid until it is [healed](Self::mend) and sees the elapsed time.
+    /// its leases valid until it is [healed](Self::heal) and sees the elapsed time.
     pub fn freeze(&self, host: &impl OnHost) {
         self.find(host).wire.freeze();
         let id = host.owner_id();
@@ -240,14 +241,14 @@ impl Sim {
     /// # Cancel safety
     ///
     /// The host is healed even if the future is dropped after its first poll.
-    pub async fn mend(&self, host: &impl OnHost) {
+    pub async fn heal(&self, host: &impl OnHost) {
         let Host { wire, clock, .. } = self.find(host);
         let id = host.owner_id();
         for host in self.hosts().iter_mut().filter(|host| host.client.owner().id() == id) {
             host.frozen = false;
         }
         clock.advance(self.0.clock.now().since(clock.now()));
-        wire.mend();
+        wire.heal();
         wire.delay(*self.0.delay.lock().unwrap_or_else(PoisonError::into_inner));
         self.settle().await;
     }

@@ -8,7 +8,7 @@ use leasehold_core::{Capabilities, Check, Clock, Holder, LockName, Owner, Result
 use super::builder::Builder;
 use super::election::Election;
 use super::lease::Lease;
-use super::mirror::{both_ways, mirror};
+use super::mirror::{conversions, mirror};
 use super::multi::LockAll;
 use super::mutex::Lock;
 use super::once::Once;
@@ -16,7 +16,7 @@ use super::reentrant::Scope;
 use super::rwlock::RwLock;
 use super::wait;
 use crate::client::ledger::AsyncLedger;
-use crate::doctor::Bare;
+use crate::doctor::Baseline;
 use crate::lease::ticket::LeaseTicket;
 use crate::sim::OnHost;
 
@@ -70,13 +70,13 @@ impl Leasehold {
         wait inspect(name: impl AsRef<str>) -> Result<Snapshot>;
         wait list(prefix: &str) -> Result<Vec<LockName>>;
         wait checkup(ttl: Duration) -> Result<Vec<Check>>;
-        wait bare(prefix: &str, at_once: usize, lasting: Duration) -> Result<Option<Bare>>;
+        wait baseline(prefix: &str, concurrency: usize, duration: Duration) -> Result<Option<Baseline>>;
         wait find(name: impl AsRef<str>, token: Token) -> Result<Option<LeaseTicket>>;
         wait break_lease(name: impl AsRef<str>, token: Token) -> Result<Option<Holder>>;
         wait break_lease_with_cooldown(name: impl AsRef<str>, token: Token, cooldown: Duration, note: &str) -> Result<Option<Holder>>;
         wait end_cooldown(name: impl AsRef<str>, by: &Owner) -> Result<bool>;
         end close_within(within: Duration) -> Result<()>;
-        wait life() -> Result<Option<OwnedFd>>;
+        wait liveness_fd() -> Result<Option<OwnedFd>>;
         look capabilities() -> &Capabilities;
         look store() -> &str;
         look owner() -> &Owner;
@@ -113,7 +113,7 @@ impl Leasehold {
     }
 }
 
-both_ways!(Leasehold);
+conversions!(Leasehold);
 
 impl OnHost for Leasehold {
     fn owner_id(&self) -> String {

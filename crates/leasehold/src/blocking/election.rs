@@ -5,11 +5,11 @@ use std::time::Duration;
 use leasehold_core::Result;
 
 use super::leader_watch::LeaderWatch;
-use super::mirror::{both_ways, mirror};
+use super::mirror::{conversions, mirror};
 use super::term::Term;
 use super::wait;
 use crate::primitives::election::{self, AfterTerm};
-use crate::primitives::run::called_under;
+use crate::primitives::run::call_under;
 
 /// A reusable handle to a leader election. Blocking version of [`crate::Election`].
 ///
@@ -68,9 +68,9 @@ impl Election {
     pub fn lead<V: AfterTerm>(&self, mut work: impl FnMut(Term) -> V) -> Result<V::Stop> {
         loop {
             let term = wait(self.0.next_term())?;
-            let verdict = called_under(&term.leases(), || work(term.view().into()));
+            let verdict = call_under(&term.leases(), || work(term.view().into()));
             if term.check().is_ok() {
-                wait(election::give_up(term));
+                wait(election::resign_after_work(term));
             } else {
                 // Release in the background: the store is either unreachable or has already ended the lease.
                 drop(term);
@@ -88,4 +88,4 @@ impl Election {
     }
 }
 
-both_ways!(Election);
+conversions!(Election);

@@ -5,50 +5,50 @@ use std::time::Duration;
 use leasehold_core::Result;
 
 use super::lease::Lease;
-use super::mirror::{both_ways, mirror};
+use super::mirror::{conversions, mirror};
 use super::wait;
-use crate::primitives::fallback::OpenRun;
-use crate::primitives::run::Proof;
+use crate::primitives::fallback::FailOpenRun;
+use crate::primitives::run::LeaseGroup;
 
 /// A fail-open lock: if the store is unreachable, the caller proceeds without a lease. Blocking version of
-/// [`crate::OpenLock`], created by [`Lock::or_open`](super::Lock::or_open).
+/// [`crate::FailOpenLock`], created by [`Lock::fail_open`](super::Lock::fail_open).
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
 /// use leasehold::blocking::{Held, Leasehold};
 ///
 /// # let client = Leasehold::memory();
-/// match client.lock("thumbnails").or_open().acquire()? {
-///     Held::Lease(lease) => println!("alone, under token {}", lease.token()),
-///     Held::Open(run) => println!("perhaps not alone: {}", run.why()),
+/// match client.lock("thumbnails").fail_open().acquire()? {
+///     Held::Lease(lease) => println!("locked, with token {}", lease.token()),
+///     Held::Open(run) => println!("running without a lock: {}", run.why()),
 /// }
 /// # Ok(()) }
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "a lock does nothing until you call `acquire` or `run`"]
-pub struct OpenLock(crate::OpenLock);
+pub struct FailOpenLock(crate::FailOpenLock);
 
-impl OpenLock {
-    mirror! { "OpenLock"
+impl FailOpenLock {
+    mirror! { "FailOpenLock"
         lease acquire() -> Held;
-        lease acquire_within(most: Duration) -> Held;
+        lease acquire_within(timeout: Duration) -> Held;
         lease attempt() -> Held;
         run run() by acquire() -> Held;
-        run run_within(most: Duration) by acquire_within() -> Held;
+        run run_within(timeout: Duration) by acquire_within() -> Held;
         run try_run() by attempt() -> Held;
     }
 }
 
-both_ways!(OpenLock);
+conversions!(FailOpenLock);
 
-/// The result of acquiring an [`OpenLock`]. Blocking version of [`crate::Held`].
+/// The result of acquiring an [`FailOpenLock`]. Blocking version of [`crate::Held`].
 #[derive(Debug)]
 #[must_use = "dropping a lease releases it immediately"]
 pub enum Held {
     /// The lock is held.
     Lease(Lease),
     /// The store was unreachable, so no lock is held.
-    Open(OpenRun),
+    Open(FailOpenRun),
 }
 
 impl Held {
@@ -67,7 +67,7 @@ impl Held {
     ///
     /// Same as the async [`Held::release`](crate::Held::release).
     pub fn release(self) -> Result<()> {
-        wait(Proof::release(self))
+        wait(LeaseGroup::release(self))
     }
 
     /// Converts into the async type.
@@ -88,9 +88,9 @@ impl From<crate::Held> for Held {
     }
 }
 
-impl Proof for Held {
+impl LeaseGroup for Held {
     fn leases(&self) -> Vec<&crate::Lease> {
-        self.lease().map(Lease::twin).into_iter().collect()
+        self.lease().map(Lease::inner).into_iter().collect()
     }
 
     fn release(self) -> impl Future<Output = Result<()>> + Send {
@@ -99,7 +99,7 @@ impl Proof for Held {
 }
 
 /// A lock that falls back to a second store if the first is unreachable. Blocking version of
-/// [`crate::BackedLock`], created by [`Lock::or_else`](super::Lock::or_else).
+/// [`crate::FallbackLock`], created by [`Lock::or_else`](super::Lock::or_else).
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
@@ -111,32 +111,32 @@ impl Proof for Held {
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "a lock does nothing until you call `acquire` or `run`"]
-pub struct BackedLock(crate::BackedLock);
+pub struct FallbackLock(crate::FallbackLock);
 
-impl BackedLock {
-    mirror! { "BackedLock"
-        lease acquire() -> Backed;
-        lease acquire_within(most: Duration) -> Backed;
-        lease attempt() -> Backed;
-        run run() by acquire() -> Backed;
-        run run_within(most: Duration) by acquire_within() -> Backed;
-        run try_run() by attempt() -> Backed;
+impl FallbackLock {
+    mirror! { "FallbackLock"
+        lease acquire() -> FallbackLease;
+        lease acquire_within(timeout: Duration) -> FallbackLease;
+        lease attempt() -> FallbackLease;
+        run run() by acquire() -> FallbackLease;
+        run run_within(timeout: Duration) by acquire_within() -> FallbackLease;
+        run try_run() by attempt() -> FallbackLease;
     }
 }
 
-both_ways!(BackedLock);
+conversions!(FallbackLock);
 
-/// The result of acquiring a [`BackedLock`]. Blocking version of [`crate::Backed`].
+/// The result of acquiring a [`FallbackLock`]. Blocking version of [`crate::FallbackLease`].
 #[derive(Debug)]
 #[must_use = "dropping a lease releases it immediately"]
-pub enum Backed {
+pub enum FallbackLease {
     /// The lock is held in the first store.
     First(Lease),
     /// The lock is held in the fallback store, because the first was unreachable.
     Second(Lease),
 }
 
-impl Backed {
+impl FallbackLease {
     /// Returns the lease, regardless of which store granted it.
     pub fn lease(&self) -> &Lease {
         match self {
@@ -152,26 +152,26 @@ impl Backed {
     }
 
     /// Converts into the async type.
-    pub fn into_async(self) -> crate::Backed {
+    pub fn into_async(self) -> crate::FallbackLease {
         match self {
-            Self::First(lease) => crate::Backed::First(lease.into_async()),
-            Self::Second(lease) => crate::Backed::Second(lease.into_async()),
+            Self::First(lease) => crate::FallbackLease::First(lease.into_async()),
+            Self::Second(lease) => crate::FallbackLease::Second(lease.into_async()),
         }
     }
 }
 
-impl From<crate::Backed> for Backed {
-    fn from(backed: crate::Backed) -> Self {
-        match backed {
-            crate::Backed::First(lease) => Self::First(lease.into()),
-            crate::Backed::Second(lease) => Self::Second(lease.into()),
+impl From<crate::FallbackLease> for FallbackLease {
+    fn from(fallback: crate::FallbackLease) -> Self {
+        match fallback {
+            crate::FallbackLease::First(lease) => Self::First(lease.into()),
+            crate::FallbackLease::Second(lease) => Self::Second(lease.into()),
         }
     }
 }
 
-impl Proof for Backed {
+impl LeaseGroup for FallbackLease {
     fn leases(&self) -> Vec<&crate::Lease> {
-        vec![self.lease().twin()]
+        vec![self.lease().inner()]
     }
 
     fn release(self) -> impl Future<Output = Result<()>> + Send {

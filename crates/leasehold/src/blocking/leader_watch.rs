@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_core::{Holder, Result};
 
-use super::mirror::{both_ways, mirror};
+use super::mirror::{conversions, mirror};
 use super::wait_within;
 
 /// Observes the leader of an election. Blocking version of [`crate::LeaderWatch`], created by
@@ -18,16 +18,16 @@ impl LeaderWatch {
         change changed() -> Result<Option<Holder>>;
     }
 
-    /// Like [`changed`](Self::changed), but waits up to `most` and returns whether the leader changed. Get
+    /// Like [`changed`](Self::changed), but waits up to `timeout` and returns whether the leader changed. Get
     /// the new leader from [`latest`](Self::latest).
     ///
     /// # Errors
     ///
     /// Same as [`changed`](Self::changed).
-    pub fn changed_within(&mut self, most: Duration) -> Result<bool> {
+    pub fn changed_within(&mut self, timeout: Duration) -> Result<bool> {
         let client = self.0.client().clone();
-        wait_within(&client, most, self.0.changed()).map_or(Ok(false), |changed| changed.map(|_| true))
+        wait_within(&client, timeout, self.0.changed()).map_or(Ok(false), |changed| changed.map(|_| true))
     }
 }
 
-both_ways!(LeaderWatch);
+conversions!(LeaderWatch);

@@ -5,12 +5,12 @@ use std::time::Duration;
 use leasehold_core::{LockMode, LockName, Lost, Result, Token};
 use tokio_util::sync::CancellationToken;
 
-use super::mirror::{both_ways, mirror};
+use super::mirror::{conversions, mirror};
 use super::transfer::HandOver;
 use super::{wait, wait_within};
 use crate::engine::state::status::LeaseState;
 use crate::lease::ticket::LeaseTicket;
-use crate::primitives::run::Proof;
+use crate::primitives::run::LeaseGroup;
 use crate::sim::OnHost;
 
 /// A held lock, renewed in the background and released by [`release`](Self::release) or on drop. Blocking
@@ -45,10 +45,10 @@ impl Lease {
         look cancelled() -> CancellationToken;
         look share() -> LockMode;
         change upgrade() -> Result<Token>;
-        change upgrade_within(most: Duration) -> Result<Token>;
+        change upgrade_within(timeout: Duration) -> Result<Token>;
         change try_upgrade() -> Result<Option<Token>>;
         change downgrade() -> Result<()>;
-        wait ensure(least: Duration) -> Result<()>;
+        wait ensure(min_validity: Duration) -> Result<()>;
         wait lost() -> Lost;
         wait endangered() -> ();
         wait changed() -> ();
@@ -56,7 +56,7 @@ impl Lease {
         option unused();
     }
 
-    pub(super) fn twin(&self) -> &crate::Lease {
+    pub(super) fn inner(&self) -> &crate::Lease {
         &self.0
     }
 
@@ -75,10 +75,10 @@ impl Lease {
         self.check().is_err()
     }
 
-    /// Waits up to `most` for the lease to be lost. Returns `None` if it is still valid.
+    /// Waits up to `timeout` for the lease to be lost. Returns `None` if it is still valid.
     #[must_use]
-    pub fn lost_within(&self, most: Duration) -> Option<Lost> {
-        wait_within(self.0.client(), most, self.0.lost()).or_else(|| self.check().err())
+    pub fn lost_within(&self, timeout: Duration) -> Option<Lost> {
+        wait_within(self.0.client(), timeout, self.0.lost()).or_else(|| self.check().err())
     }
 
     /// Releases the lease and waits for the store to acknowledge it.
@@ -90,13 +90,13 @@ impl Lease {
         wait(self.0.release())
     }
 
-    /// Releases the lease and starts a cooldown of `lasting`.
+    /// Releases the lease and starts a cooldown of `duration`.
     ///
     /// # Errors
     ///
-    /// Same as the async [`Lease::release_closed`](crate::Lease::release_closed).
-    pub fn release_closed(self, lasting: Duration, note: &str) -> Result<()> {
-        wait(self.0.release_closed(lasting, note))
+    /// Same as the async [`Lease::release_with_cooldown`](crate::Lease::release_with_cooldown).
+    pub fn release_with_cooldown(self, duration: Duration, note: &str) -> Result<()> {
+        wait(self.0.release_with_cooldown(duration, note))
     }
 
     /// Stops renewing the lease without releasing it. See [`Lease::keep`](crate::Lease::keep).
@@ -114,9 +114,9 @@ impl Lease {
     }
 }
 
-both_ways!(Lease);
+conversions!(Lease);
 
-impl Proof for Lease {
+impl LeaseGroup for Lease {
     fn leases(&self) -> Vec<&crate::Lease> {
         vec![&self.0]
     }

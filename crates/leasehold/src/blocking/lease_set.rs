@@ -10,7 +10,7 @@ use super::lease::Lease;
 use super::mirror::mirror;
 use super::wait_within;
 use crate::engine::state::status::LeaseState;
-use crate::primitives::run::Proof;
+use crate::primitives::run::LeaseGroup;
 
 /// The leases on a set of locks, released by [`release`](Self::release) or on drop. Blocking version of
 /// [`crate::LeaseSet`].
@@ -35,7 +35,7 @@ impl LeaseSet {
         look remaining() -> Duration;
         look state() -> LeaseState;
         look cancelled() -> CancellationToken;
-        wait ensure(least: Duration) -> Result<()>;
+        wait ensure(min_validity: Duration) -> Result<()>;
         wait lost() -> Lost;
         end release() -> Result<()>;
     }
@@ -65,10 +65,10 @@ impl LeaseSet {
         self.0.check()
     }
 
-    /// Waits up to `most` for any lease to be lost. Returns `None` if all are still valid.
+    /// Waits up to `timeout` for any lease to be lost. Returns `None` if all are still valid.
     #[must_use]
-    pub fn lost_within(&self, most: Duration) -> Option<Lost> {
-        wait_within(self.0.client(), most, self.0.lost()).or_else(|| self.check().err())
+    pub fn lost_within(&self, timeout: Duration) -> Option<Lost> {
+        wait_within(self.0.client(), timeout, self.0.lost()).or_else(|| self.check().err())
     }
 
     /// Converts into the async type.
@@ -84,9 +84,9 @@ impl From<crate::LeaseSet> for LeaseSet {
     }
 }
 
-impl Proof for LeaseSet {
+impl LeaseGroup for LeaseSet {
     fn leases(&self) -> Vec<&crate::Lease> {
-        Proof::leases(&self.0)
+        LeaseGroup::leases(&self.0)
     }
 
     fn release(self) -> impl Future<Output = Result<()>> + Send {

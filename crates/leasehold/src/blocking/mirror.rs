@@ -11,81 +11,81 @@
 /// | `lease`, `maybe` | `&self` | the acquired value as its blocking type; `maybe` returns an `Option` |
 /// | `run .. by ..` | `&self` and a closure | the closure's result, run after the acquire method named by `by` |
 macro_rules! mirror {
-    ($twin:literal) => {};
-    ($twin:literal option $name:ident($($arg:ident: $type:ty),*); $($rest:tt)*) => {
-        #[doc = mirror!(@doc $twin, $name)]
+    ($inner:literal) => {};
+    ($inner:literal option $name:ident($($arg:ident: $type:ty),*); $($rest:tt)*) => {
+        #[doc = mirror!(@doc $inner, $name)]
         pub fn $name(self, $($arg: $type),*) -> Self {
             Self(self.0.$name($($arg),*))
         }
-        mirror!($twin $($rest)*);
+        mirror!($inner $($rest)*);
     };
-    ($twin:literal look $name:ident() -> $gives:ty; $($rest:tt)*) => {
-        #[doc = mirror!(@doc $twin, $name)]
+    ($inner:literal look $name:ident() -> $output:ty; $($rest:tt)*) => {
+        #[doc = mirror!(@doc $inner, $name)]
         #[must_use]
-        pub fn $name(&self) -> $gives {
+        pub fn $name(&self) -> $output {
             self.0.$name()
         }
-        mirror!($twin $($rest)*);
+        mirror!($inner $($rest)*);
     };
-    ($twin:literal call $name:ident($($arg:ident: $type:ty),*) -> $gives:ty; $($rest:tt)*) => {
-        #[doc = mirror!(@doc $twin, $name)]
-        pub fn $name(&self, $($arg: $type),*) -> $gives {
+    ($inner:literal call $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
+        #[doc = mirror!(@doc $inner, $name)]
+        pub fn $name(&self, $($arg: $type),*) -> $output {
             self.0.$name($($arg),*)
         }
-        mirror!($twin $($rest)*);
+        mirror!($inner $($rest)*);
     };
-    ($twin:literal describe $name:ident($($arg:ident: $type:ty),*) -> $gives:ty; $($rest:tt)*) => {
-        #[doc = mirror!(@doc $twin, $name)]
-        pub fn $name(&self, $($arg: $type),*) -> $gives {
+    ($inner:literal describe $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
+        #[doc = mirror!(@doc $inner, $name)]
+        pub fn $name(&self, $($arg: $type),*) -> $output {
             self.0.$name($($arg),*).into()
         }
-        mirror!($twin $($rest)*);
+        mirror!($inner $($rest)*);
     };
-    ($twin:literal wait $name:ident($($arg:ident: $type:ty),*) -> $gives:ty; $($rest:tt)*) => {
-        #[doc = mirror!(@doc $twin, $name)]
-        pub fn $name(&self, $($arg: $type),*) -> $gives {
+    ($inner:literal wait $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
+        #[doc = mirror!(@doc $inner, $name)]
+        pub fn $name(&self, $($arg: $type),*) -> $output {
             crate::blocking::wait(self.0.$name($($arg),*))
         }
-        mirror!($twin $($rest)*);
+        mirror!($inner $($rest)*);
     };
-    ($twin:literal change $name:ident($($arg:ident: $type:ty),*) -> $gives:ty; $($rest:tt)*) => {
-        #[doc = mirror!(@doc $twin, $name)]
-        pub fn $name(&mut self, $($arg: $type),*) -> $gives {
+    ($inner:literal change $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
+        #[doc = mirror!(@doc $inner, $name)]
+        pub fn $name(&mut self, $($arg: $type),*) -> $output {
             crate::blocking::wait(self.0.$name($($arg),*))
         }
-        mirror!($twin $($rest)*);
+        mirror!($inner $($rest)*);
     };
-    ($twin:literal end $name:ident($($arg:ident: $type:ty),*) -> $gives:ty; $($rest:tt)*) => {
-        #[doc = mirror!(@doc $twin, $name)]
-        pub fn $name(self, $($arg: $type),*) -> $gives {
+    ($inner:literal end $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
+        #[doc = mirror!(@doc $inner, $name)]
+        pub fn $name(self, $($arg: $type),*) -> $output {
             crate::blocking::wait(self.0.$name($($arg),*))
         }
-        mirror!($twin $($rest)*);
+        mirror!($inner $($rest)*);
     };
-    ($twin:literal lease $name:ident($($arg:ident: $type:ty),*) -> $gives:ty; $($rest:tt)*) => {
-        #[doc = mirror!(@doc $twin, $name)]
+    ($inner:literal lease $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
+        #[doc = mirror!(@doc $inner, $name)]
         ///
         /// # Errors
         ///
         /// Same as the async method.
-        pub fn $name(&self, $($arg: $type),*) -> leasehold_core::Result<$gives> {
-            crate::blocking::wait(self.0.$name($($arg),*)).map(<$gives>::from)
+        pub fn $name(&self, $($arg: $type),*) -> leasehold_core::Result<$output> {
+            crate::blocking::wait(self.0.$name($($arg),*)).map(<$output>::from)
         }
-        mirror!($twin $($rest)*);
+        mirror!($inner $($rest)*);
     };
-    ($twin:literal maybe $name:ident() -> $gives:ty; $($rest:tt)*) => {
-        #[doc = mirror!(@doc $twin, $name)]
+    ($inner:literal maybe $name:ident() -> $output:ty; $($rest:tt)*) => {
+        #[doc = mirror!(@doc $inner, $name)]
         ///
         /// # Errors
         ///
         /// Same as the async method.
-        pub fn $name(&self) -> leasehold_core::Result<Option<$gives>> {
-            Ok(crate::blocking::wait(self.0.$name())?.map(<$gives>::from))
+        pub fn $name(&self) -> leasehold_core::Result<Option<$output>> {
+            Ok(crate::blocking::wait(self.0.$name())?.map(<$output>::from))
         }
-        mirror!($twin $($rest)*);
+        mirror!($inner $($rest)*);
     };
-    ($twin:literal run $name:ident() by attempt() -> $proof:ty; $($rest:tt)*) => {
-        #[doc = mirror!(@doc $twin, $name)]
+    ($inner:literal run $name:ident() by attempt() -> $group:ty; $($rest:tt)*) => {
+        #[doc = mirror!(@doc $inner, $name)]
         /// The closure cannot be interrupted; see the blocking [`Lock::run`](crate::blocking::Lock::run).
         ///
         /// # Errors
@@ -94,14 +94,14 @@ macro_rules! mirror {
         /// discarded.
         pub fn $name<T>(
             &self,
-            work: impl FnOnce(&$proof) -> T,
+            work: impl FnOnce(&$group) -> T,
         ) -> leasehold_core::Result<crate::Outcome<T>> {
             crate::blocking::run::try_under(self.attempt(), work)
         }
-        mirror!($twin $($rest)*);
+        mirror!($inner $($rest)*);
     };
-    ($twin:literal run $name:ident($($arg:ident: $type:ty)?) by $verb:ident() -> $proof:ty; $($rest:tt)*) => {
-        #[doc = mirror!(@doc $twin, $name)]
+    ($inner:literal run $name:ident($($arg:ident: $type:ty)?) by $acquire:ident() -> $group:ty; $($rest:tt)*) => {
+        #[doc = mirror!(@doc $inner, $name)]
         /// The closure cannot be interrupted; see the blocking [`Lock::run`](crate::blocking::Lock::run).
         ///
         /// # Errors
@@ -111,22 +111,22 @@ macro_rules! mirror {
         pub fn $name<T>(
             &self,
             $($arg: $type,)?
-            work: impl FnOnce(&$proof) -> T,
+            work: impl FnOnce(&$group) -> T,
         ) -> leasehold_core::Result<T> {
-            crate::blocking::run::run_under(self.$verb($($arg)?)?, work)
+            crate::blocking::run::run_under(self.$acquire($($arg)?)?, work)
         }
-        mirror!($twin $($rest)*);
+        mirror!($inner $($rest)*);
     };
-    (@doc $twin:literal, $name:ident) => {
+    (@doc $inner:literal, $name:ident) => {
         concat!(
-            "Blocking version of [`", $twin, "::", stringify!($name),
-            "`](crate::", $twin, "::", stringify!($name), ")."
+            "Blocking version of [`", $inner, "::", stringify!($name),
+            "`](crate::", $inner, "::", stringify!($name), ")."
         )
     };
 }
 
 /// Generates the conversions between a blocking type and its async counterpart.
-macro_rules! both_ways {
+macro_rules! conversions {
     ($type:ident) => {
         impl $type {
             /// Converts into the async type.
@@ -136,11 +136,11 @@ macro_rules! both_ways {
         }
 
         impl From<crate::$type> for $type {
-            fn from(twin: crate::$type) -> Self {
-                Self(twin)
+            fn from(inner: crate::$type) -> Self {
+                Self(inner)
             }
         }
     };
 }
 
-pub(super) use {both_ways, mirror};
+pub(super) use {conversions, mirror};

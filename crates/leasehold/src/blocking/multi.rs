@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::lease_set::LeaseSet;
-use super::mirror::{both_ways, mirror};
+use super::mirror::{conversions, mirror};
 
 /// A reusable handle to a set of locks that are acquired together. Blocking version of [`crate::LockAll`].
 ///
@@ -25,19 +25,19 @@ impl LockAll {
     mirror! { "LockAll"
         option ttl(ttl: Duration);
         option grace(grace: Duration);
-        option max_hold(most: Duration);
+        option max_hold(limit: Duration);
         option note(note: impl AsRef<str>);
         option fair();
         option anchored();
-        option at_least(least: Duration);
+        option at_least(duration: Duration);
         lease acquire() -> LeaseSet;
-        lease acquire_within(most: Duration) -> LeaseSet;
+        lease acquire_within(timeout: Duration) -> LeaseSet;
         maybe try_acquire() -> LeaseSet;
         lease attempt() -> LeaseSet;
         run run() by acquire() -> LeaseSet;
-        run run_within(most: Duration) by acquire_within() -> LeaseSet;
+        run run_within(timeout: Duration) by acquire_within() -> LeaseSet;
         run try_run() by attempt() -> LeaseSet;
     }
 }
 
-both_ways!(LockAll);
+conversions!(LockAll);

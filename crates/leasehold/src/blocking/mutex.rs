@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use leasehold_core::Result;
 
-use super::fallback::{BackedLock, OpenLock};
+use super::fallback::{FailOpenLock, FallbackLock};
 use super::lease::Lease;
-use super::mirror::{both_ways, mirror};
-use super::pair::Both;
+use super::mirror::{conversions, mirror};
+use super::pair::LockPair;
 use super::reentrant::Scope;
 use super::run::run_under;
 
@@ -33,39 +33,39 @@ impl Lock {
     mirror! { "Lock"
         option ttl(ttl: Duration);
         option grace(grace: Duration);
-        option max_hold(most: Duration);
+        option max_hold(limit: Duration);
         option note(note: impl AsRef<str>);
         option fair();
         option anchored();
         option lock_delay(delay: Duration);
-        option at_least(least: Duration);
+        option at_least(duration: Duration);
         option permits(permits: u32);
         lease acquire() -> Lease;
-        lease acquire_within(most: Duration) -> Lease;
+        lease acquire_within(timeout: Duration) -> Lease;
         maybe try_acquire() -> Lease;
         lease attempt() -> Lease;
-        run run_within(most: Duration) by acquire_within() -> Lease;
+        run run_within(timeout: Duration) by acquire_within() -> Lease;
         run try_run() by attempt() -> Lease;
     }
 
     /// Makes the lock reentrant within `scope`. See [`Lock::within`](crate::Lock::within).
     pub fn within(self, scope: &Scope) -> Self {
-        Self(self.0.within(scope.twin()))
+        Self(self.0.within(scope.inner()))
     }
 
     /// Combines this lock with another, so that both are held together. See [`Lock::and`](crate::Lock::and).
-    pub fn and(self, other: Self) -> Both {
+    pub fn and(self, other: Self) -> LockPair {
         self.0.and(other.0).into()
     }
 
-    /// Makes the lock fail open if the store is unreachable. See [`Lock::or_open`](crate::Lock::or_open).
-    pub fn or_open(self) -> OpenLock {
-        self.0.or_open().into()
+    /// Makes the lock fail open if the store is unreachable. See [`Lock::fail_open`](crate::Lock::fail_open).
+    pub fn fail_open(self) -> FailOpenLock {
+        self.0.fail_open().into()
     }
 
     /// Falls back to `second` if this lock's store is unreachable. See
     /// [`Lock::or_else`](crate::Lock::or_else).
-    pub fn or_else(self, second: Self) -> BackedLock {
+    pub fn or_else(self, second: Self) -> FallbackLock {
         self.0.or_else(second.0).into()
     }
 
@@ -92,4 +92,4 @@ impl Lock {
     }
 }
 
-both_ways!(Lock);
+conversions!(Lock);

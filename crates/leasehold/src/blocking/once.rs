@@ -8,11 +8,11 @@ use leasehold_core::{Lost, Result, Token};
 use serde::Serialize;
 
 use super::lease::Lease;
-use super::mirror::{both_ways, mirror};
+use super::mirror::{conversions, mirror};
 use super::wait;
 use crate::config::OnceAfter;
 use crate::primitives::once::OnceOutcome;
-use crate::primitives::run::called_under;
+use crate::primitives::run::call_under;
 
 /// A reusable handle to a job that should run once. Blocking version of [`crate::Once`].
 ///
@@ -30,7 +30,7 @@ use crate::primitives::run::called_under;
 /// };
 /// assert!(matches!(pay.run(charge)?, OnceOutcome::Ran(Ok(4711))));
 /// let receipt = match pay.run(charge)? {
-///     OnceOutcome::AlreadyDone { remembered: Some(told), .. } => told.value::<(String, u32)>()?.1,
+///     OnceOutcome::AlreadyDone { remembered: Some(stored), .. } => stored.value::<(String, u32)>()?.1,
 ///     other => unreachable!("{other:?}"),
 /// };
 /// assert_eq!(receipt, 4711);
@@ -42,11 +42,11 @@ pub struct Once(crate::Once);
 
 impl Once {
     mirror! { "Once"
-        option remember(lasting: Duration);
+        option remember(duration: Duration);
         option tz(zone: impl AsRef<str>);
         option after(after: OnceAfter);
         option ttl(ttl: Duration);
-        option max_hold(most: Duration);
+        option max_hold(limit: Duration);
         option note(note: impl AsRef<str>);
         wait forget() -> Result<bool>;
     }
@@ -69,37 +69,37 @@ impl Once {
         self.run_when(None, work)
     }
 
-    /// Like [`run`](Self::run), but waits up to `most` for a run in progress elsewhere.
+    /// Like [`run`](Self::run), but waits up to `timeout` for a run in progress elsewhere.
     ///
     /// # Errors
     ///
     /// Same as [`run`](Self::run).
     pub fn run_within<T, E>(
         &self,
-        most: Duration,
+        timeout: Duration,
         work: impl FnOnce(&OnceRun) -> Result<T, E>,
     ) -> Result<OnceOutcome<T, E>> {
-        self.run_when(Some(most), work)
+        self.run_when(Some(timeout), work)
     }
 
     fn run_when<T, E>(
         &self,
-        most: Option<Duration>,
+        timeout: Option<Duration>,
         work: impl FnOnce(&OnceRun) -> Result<T, E>,
     ) -> Result<OnceOutcome<T, E>> {
-        let (slot, run) = match wait(self.0.begin(most))? {
+        let (slot, run) = match wait(self.0.begin(timeout))? {
             ControlFlow::Continue(begun) => begun,
             ControlFlow::Break(outcome) => return Ok(outcome),
         };
         let view = run.lease().view().into();
         let run = OnceRun(run, view);
-        let result = called_under(&[run.0.lease()], || work(&run));
+        let result = call_under(&[run.0.lease()], || work(&run));
         run.check()?;
         wait(self.0.end(&slot, run.0, result))
     }
 }
 
-both_ways!(Once);
+conversions!(Once);
 
 /// The context that a [`Once`] passes to its job. Blocking version of [`crate::OnceRun`].
 pub struct OnceRun(crate::OnceRun, Lease);

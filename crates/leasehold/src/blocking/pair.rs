@@ -6,12 +6,12 @@ use std::time::Duration;
 use leasehold_core::{Lost, Result, Token};
 
 use super::lease::Lease;
-use super::mirror::{both_ways, mirror};
+use super::mirror::{conversions, mirror};
 use super::wait_within;
 use crate::engine::state::status::LeaseState;
-use crate::primitives::run::Proof;
+use crate::primitives::run::LeaseGroup;
 
-/// A pair of locks that are held together. Blocking version of [`crate::Both`], created by
+/// A pair of locks that are held together. Blocking version of [`crate::LockPair`], created by
 /// [`Lock::and`](super::Lock::and).
 ///
 /// ```
@@ -24,23 +24,24 @@ use crate::primitives::run::Proof;
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "a lock does nothing until you call `acquire` or `run`"]
-pub struct Both(crate::Both);
+pub struct LockPair(crate::LockPair);
 
-impl Both {
-    mirror! { "Both"
+impl LockPair {
+    mirror! { "LockPair"
         lease acquire() -> LeasePair;
-        lease acquire_within(most: Duration) -> LeasePair;
+        lease acquire_within(timeout: Duration) -> LeasePair;
         maybe try_acquire() -> LeasePair;
         lease attempt() -> LeasePair;
         run run() by acquire() -> LeasePair;
-        run run_within(most: Duration) by acquire_within() -> LeasePair;
+        run run_within(timeout: Duration) by acquire_within() -> LeasePair;
         run try_run() by attempt() -> LeasePair;
     }
 }
 
-both_ways!(Both);
+conversions!(LockPair);
 
-/// The leases on a [lock pair](Both). Dropping it releases both. Blocking version of [`crate::LeasePair`].
+/// The leases on a [lock pair](LockPair). Dropping it releases both. Blocking version of
+/// [`crate::LeasePair`].
 #[must_use = "dropping a lease releases it immediately"]
 pub struct LeasePair(crate::LeasePair, [Lease; 2]);
 
@@ -48,7 +49,7 @@ impl LeasePair {
     mirror! { "LeasePair"
         look remaining() -> Duration;
         look state() -> LeaseState;
-        wait ensure(least: Duration) -> Result<()>;
+        wait ensure(min_validity: Duration) -> Result<()>;
         wait lost() -> Lost;
         end release() -> Result<()>;
     }
@@ -74,11 +75,11 @@ impl LeasePair {
         self.0.check()
     }
 
-    /// Waits up to `most`, by the first lock's client clock, for either lease to be lost. Returns `None` if
-    /// both are still valid.
+    /// Waits up to `timeout`, by the first lock's client clock, for either lease to be lost. Returns `None`
+    /// if both are still valid.
     #[must_use]
-    pub fn lost_within(&self, most: Duration) -> Option<Lost> {
-        wait_within(self.0.first().client(), most, self.0.lost()).or_else(|| self.check().err())
+    pub fn lost_within(&self, timeout: Duration) -> Option<Lost> {
+        wait_within(self.0.first().client(), timeout, self.0.lost()).or_else(|| self.check().err())
     }
 
     /// Converts into the async type.
@@ -94,7 +95,7 @@ impl From<crate::LeasePair> for LeasePair {
     }
 }
 
-impl Proof for LeasePair {
+impl LeaseGroup for LeasePair {
     fn leases(&self) -> Vec<&crate::Lease> {
         self.0.leases()
     }

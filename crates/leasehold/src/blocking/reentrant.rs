@@ -1,6 +1,6 @@
 //! Blocking reentrant locking.
 
-use super::mirror::{both_ways, mirror};
+use super::mirror::{conversions, mirror};
 use super::mutex::Lock;
 
 /// An owner identity for reentrant locking. Blocking version of [`crate::Scope`].
@@ -35,9 +35,9 @@ impl Scope {
         look label() -> &str;
     }
 
-    pub(super) fn twin(&self) -> &crate::Scope {
+    pub(super) fn inner(&self) -> &crate::Scope {
         &self.0
     }
 }
 
-both_ways!(Scope);
+conversions!(Scope);

@@ -3,25 +3,28 @@
 use leasehold_core::{Error, Result};
 
 use super::wait;
-use crate::primitives::run::{self, Outcome, Proof};
+use crate::primitives::run::{self, LeaseGroup, Outcome};
 
 /// Runs `work`, checks that the leases stayed valid, and releases them.
-pub(super) fn run_under<P: Proof, T>(proof: P, work: impl FnOnce(&P) -> T) -> Result<T> {
+pub(super) fn run_under<P: LeaseGroup, T>(group: P, work: impl FnOnce(&P) -> T) -> Result<T> {
     let value = {
-        let leases = proof.leases();
-        let work = || run::called_under(&leases, || work(&proof));
+        let leases = group.leases();
+        let work = || run::call_under(&leases, || work(&group));
         let value = run::span_of(&leases).in_scope(work);
         leases.iter().try_for_each(|lease| lease.check().map(drop))?;
         value
     };
-    wait(run::give_back(proof))?;
+    wait(run::release_after_run(group))?;
     Ok(value)
 }
 
 /// Like `run_under`, for the result of an attempt. A busy lock becomes `Outcome::Skipped`.
-pub(super) fn try_under<P: Proof, T>(attempt: Result<P>, work: impl FnOnce(&P) -> T) -> Result<Outcome<T>> {
+pub(super) fn try_under<P: LeaseGroup, T>(
+    attempt: Result<P>,
+    work: impl FnOnce(&P) -> T,
+) -> Result<Outcome<T>> {
     match attempt {
-        Ok(proof) => run_under(proof, work).map(Outcome::Ran),
+        Ok(group) => run_under(group, work).map(Outcome::Ran),
         Err(Error::Busy(busy)) => Ok(Outcome::Skipped(busy)),
         Err(error) => Err(error),
     }

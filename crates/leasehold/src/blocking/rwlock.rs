@@ -1,6 +1,6 @@
 //! The blocking read-write lock.
 
-use super::mirror::{both_ways, mirror};
+use super::mirror::{conversions, mirror};
 use super::mutex::Lock;
 
 /// A reusable handle to a read-write lock. Blocking version of [`crate::RwLock`].
@@ -34,4 +34,4 @@ impl RwLock {
     }
 }
 
-both_ways!(RwLock);
+conversions!(RwLock);

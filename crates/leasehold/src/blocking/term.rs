@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_core::{LockName, Lost, Result, Token};
 use tokio_util::sync::CancellationToken;
 
-use super::mirror::{both_ways, mirror};
+use super::mirror::{conversions, mirror};
 use super::wait_within;
 
 /// A term of leadership, which ends slightly before its lease. Dropping it resigns. Blocking version of
@@ -56,11 +56,11 @@ impl Term {
         self.check().is_err() || self.0.cancelled().is_cancelled()
     }
 
-    /// Waits up to `most` for the term to end. Returns `None` if it is still valid.
+    /// Waits up to `timeout` for the term to end. Returns `None` if it is still valid.
     #[must_use]
-    pub fn ends_within(&self, most: Duration) -> Option<Lost> {
-        wait_within(self.0.client(), most, self.0.ends()).or_else(|| self.check().err())
+    pub fn ends_within(&self, timeout: Duration) -> Option<Lost> {
+        wait_within(self.0.client(), timeout, self.0.ends()).or_else(|| self.check().err())
     }
 }
 
-both_ways!(Term);
+conversions!(Term);

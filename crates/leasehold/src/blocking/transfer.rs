@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_core::{LockName, Result};
 
-use super::mirror::{both_ways, mirror};
+use super::mirror::{conversions, mirror};
 use super::wait_within;
 use crate::lease::ticket::LeaseTicket;
 
@@ -40,16 +40,16 @@ impl HandOver {
         end taken() -> Result<()>;
     }
 
-    /// Like [`taken`](Self::taken), but waits up to `most`. On timeout, returns `false` and releases the
+    /// Like [`taken`](Self::taken), but waits up to `timeout`. On timeout, returns `false` and releases the
     /// lease, unless it was taken over at that same moment.
     ///
     /// # Errors
     ///
     /// Same as [`taken`](Self::taken).
-    pub fn taken_within(self, most: Duration) -> Result<bool> {
+    pub fn taken_within(self, timeout: Duration) -> Result<bool> {
         let client = self.0.client().clone();
-        wait_within(&client, most, self.0.taken()).map_or(Ok(false), |taken| taken.map(|()| true))
+        wait_within(&client, timeout, self.0.taken()).map_or(Ok(false), |taken| taken.map(|()| true))
     }
 }
 
-both_ways!(HandOver);
+conversions!(HandOver);

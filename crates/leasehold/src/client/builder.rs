@@ -8,7 +8,7 @@ use leasehold_core::{Clock, MemoryStore, Owner, Result, Store, StoreUrl};
 use crate::client::identity;
 use crate::client::{Client, Leasehold};
 use crate::config::DEFAULT_TIMEOUT;
-use crate::engine::idle::Rests;
+use crate::engine::idle::IdleCounter;
 use crate::engine::release;
 use crate::engine::{self, Settings};
 use crate::store::open::{self, Opened};
@@ -25,8 +25,8 @@ pub struct Builder {
     observers: Vec<Arc<dyn Observer>>,
     clock: Option<Clock>,
     detached: bool,
-    here: bool,
-    rests: Option<Rests>,
+    on_local_set: bool,
+    idle: Option<IdleCounter>,
 }
 
 impl Builder {
@@ -90,22 +90,22 @@ impl Builder {
     /// let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build()?;
     /// tokio::task::LocalSet::new().block_on(&runtime, async {
     ///     let start = tokio::time::Instant::now();
-    ///     let client = Leasehold::builder().here().clock(Clock::kept(move || start.elapsed())).memory();
+    ///     let client = Leasehold::builder().on_local_set().clock(Clock::kept(move || start.elapsed())).memory();
     ///     let lease = client.lock("report").acquire().await?;
     ///     tokio::time::sleep(Duration::from_secs(3600)).await; // returns immediately in paused time
-    ///     assert!(lease.check().is_ok(), "it was renewed all the time");
+    ///     assert!(lease.check().is_ok(), "the lease was renewed");
     ///     lease.release().await
     /// })?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn here(mut self) -> Self {
-        self.here = true;
+    pub fn on_local_set(mut self) -> Self {
+        self.on_local_set = true;
         self
     }
 
     /// Sets the handle through which the engine thread reports that it is idle.
-    pub(crate) fn rests(mut self, rests: Rests) -> Self {
-        self.rests = Some(rests);
+    pub(crate) fn idle_counter(mut self, idle: IdleCounter) -> Self {
+        self.idle = Some(idle);
         self
     }
 
@@ -135,17 +135,17 @@ impl Builder {
     pub async fn open(self, url: StoreUrl) -> Result<Leasehold> {
         let detached = self.detached;
         let (namespace, settings) = self.settings();
-        let (note, noted) = std::sync::mpsc::channel();
+        let (created_sender, created_receiver) = std::sync::mpsc::channel();
         let clock = settings.clock.clone();
         let opener = move || {
             let Opened { store, created } = open::open(&url, clock, detached)?;
             // Received below, after the store has opened.
-            drop(note.send(created));
+            drop(created_sender.send(created));
             Ok(store)
         };
         let (handle, opening) = engine::start(settings.clone(), Box::new(opener))?;
-        let store = opening.await.map_err(|_| release::ended())??;
-        let opened = Opened { store, created: noted.try_recv().ok().flatten() };
+        let store = opening.await.map_err(|_| release::client_closed())??;
+        let opened = Opened { store, created: created_receiver.try_recv().ok().flatten() };
         Ok(Leasehold { client: Client::new(opened, settings, Some(handle)), namespace, config: None })
     }
 
@@ -163,7 +163,8 @@ impl Builder {
     }
 
     fn settings(self) -> (Arc<str>, Settings) {
-        let Self { namespace, timeout, owner, program, observers, clock, detached: _, here, rests } = self;
+        let Self { namespace, timeout, owner, program, observers, clock, detached: _, on_local_set, idle } =
+            self;
         let mut owner = owner.unwrap_or_else(identity::this_process);
         if let Some(program) = program {
             owner.program = program;
@@ -176,10 +177,10 @@ impl Builder {
                 owner: owner.into(),
                 timeout,
                 observers,
-                lines: Arc::default(),
+                queues: Arc::default(),
                 expiry: Arc::default(),
-                here,
-                rests,
+                on_local_set,
+                idle,
             },
         )
     }

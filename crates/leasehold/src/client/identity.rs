@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use leasehold_core::Owner;
 
 /// Length of the random tag that distinguishes clients in one process.
-const TAG: usize = 4;
+const TAG_LENGTH: usize = 4;
 
 /// Returns this process's identity with a new random tag.
 pub(crate) fn this_process() -> Owner {
@@ -15,16 +15,19 @@ pub(crate) fn this_process() -> Owner {
     let program = std::env::args_os().next();
     let program = program.as_deref().and_then(|path| Path::new(path).file_name().map(|name| name.to_owned()));
     Owner {
-        host: shown(&host),
-        user: shown(&user()),
+        host: sanitize(&host),
+        user: sanitize(&user()),
         pid: std::process::id(),
-        program: shown(&program.map_or_else(String::new, |name| name.to_string_lossy().into_owned())),
-        tag: std::iter::repeat_with(fastrand::alphanumeric).take(TAG).collect::<String>().to_lowercase(),
+        program: sanitize(&program.map_or_else(String::new, |name| name.to_string_lossy().into_owned())),
+        tag: std::iter::repeat_with(fastrand::alphanumeric)
+            .take(TAG_LENGTH)
+            .collect::<String>()
+            .to_lowercase(),
     }
 }
 
-/// Returns the effective user's name from the user database, because under sudo and cron `$USER` may be wrong or
-/// unset.
+/// Returns the effective user's name from the user database, because under sudo and cron `$USER` may be wrong
+/// or unset.
 fn user() -> String {
     // A lookup may reach a directory server, so it is repeated only if the process changes its user.
     static FIRST: OnceLock<(u32, String)> = OnceLock::new();
@@ -38,7 +41,7 @@ fn user() -> String {
 }
 
 /// Truncates the text and replaces control characters, because it is printed in other users' terminals.
-fn shown(text: &str) -> String {
+fn sanitize(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '?' } else { c }).take(128).collect()
 }
 
@@ -47,10 +50,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_knows_itself() {
+    fn identity_describes_this_process() {
         let owner = this_process();
         assert_eq!(owner.pid, std::process::id());
         assert!(!owner.host.is_empty() && !owner.user.is_empty() && !owner.program.is_empty());
-        assert_ne!(owner.tag, this_process().tag, "two clients of one process are told apart");
+        assert_ne!(owner.tag, this_process().tag, "each client must get its own tag");
     }
 }

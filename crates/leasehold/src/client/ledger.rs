@@ -20,7 +20,7 @@ impl Leasehold {
     ///
     /// `work` continues in the background.
     pub async fn with_ledger<T: Send + 'static>(&self, work: impl AsyncLedger<T>) -> Result<T> {
-        self.client.ask(Op::Ledger, None, move |store| in_ledger(store, work)).await
+        self.client.request(Op::Ledger, None, move |store| in_ledger(store, work)).await
     }
 
     /// Like [`with_ledger`](Self::with_ledger), for read-only work. Retries until the client's timeout while
@@ -34,7 +34,7 @@ impl Leasehold {
     ///
     /// Dropping the future has no effect.
     pub async fn read_ledger<T: Send + 'static>(&self, work: impl AsyncLedger<T> + Clone) -> Result<T> {
-        self.client.look(Op::Ledger, None, move |store| in_ledger(store, work.clone())).await
+        self.client.request_with_retry(Op::Ledger, None, move |store| in_ledger(store, work.clone())).await
     }
 }
 

@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_go_both_ways_and_wrong_ones_list_the_right_ones() {
+    fn choices_round_trip_and_errors_list_valid_values() {
         assert_eq!("skip".parse::<OnBusy>().unwrap(), OnBusy::Skip);
         assert_eq!("forever".parse::<Wait>().unwrap(), Wait::Forever);
         assert_eq!(Wait::For(Duration::from_secs(90)).to_string(), "1m30s");

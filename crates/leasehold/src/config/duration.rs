@@ -11,7 +11,7 @@ use super::error::one_line;
 /// Units and their length in milliseconds. A duration uses each at most once, in this order.
 const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
 /// Maximum accepted duration.
-pub(super) const MOST: Duration = Duration::from_secs(100 * 366 * 86_400);
+pub(super) const MAX_DURATION: Duration = Duration::from_secs(100 * 366 * 86_400);
 
 /// Parses `250ms`, `90s`, `2m`, `1h30m`, `1d` or the ISO 8601 form `PT2M`. `0` needs no unit.
 ///
@@ -28,32 +28,32 @@ pub fn parse_duration(text: &str) -> Result<Duration, ConfigError> {
     if let Some(positive) = text.strip_prefix('-') {
         let missing = positive.starts_with(|c: char| c == '-' || c.is_ascii_alphabetic());
         return Err(if missing {
-            wrong("the duration is missing").help("write a duration such as 90s, 2m or 1h30m")
+            invalid_duration("the duration is missing").help("write a duration such as 90s, 2m or 1h30m")
         } else {
-            wrong("a duration cannot be negative")
+            invalid_duration("a duration cannot be negative")
         });
     }
     if !text.is_empty() && text.chars().all(|c| c.is_ascii_digit()) {
-        return Err(wrong(bare(text)));
+        return Err(invalid_duration(missing_unit(text)));
     }
     let parsed = match text.strip_prefix(['P', 'p']) {
         Some(iso) => parse_iso(iso),
         None => parse_units(text, &UNITS),
     };
     match parsed {
-        Some(duration) if duration <= MOST => Ok(duration),
-        Some(_) => Err(wrong("the duration is longer than 100 years")),
-        None => Err(wrong("invalid duration")
+        Some(duration) if duration <= MAX_DURATION => Ok(duration),
+        Some(_) => Err(invalid_duration("the duration is longer than 100 years")),
+        None => Err(invalid_duration("invalid duration")
             .help("write a duration such as 250ms, 90s, 2m, 1h30m or 1d, without spaces")),
     }
 }
 
-fn wrong(message: impl Into<String>) -> ConfigError {
+fn invalid_duration(message: impl Into<String>) -> ConfigError {
     ConfigError::new(message).code(Code::DURATION)
 }
 
 /// Returns the error message for a number without a unit.
-fn bare(digits: &str) -> String {
+fn missing_unit(digits: &str) -> String {
     format!("missing unit: write {digits}s, {digits}m or {digits}h")
 }
 
@@ -120,40 +120,40 @@ pub fn exact(duration: Duration) -> String {
 
 /// A duration in a configuration file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Written(pub(super) Duration);
+pub(super) struct DurationValue(pub(super) Duration);
 
-impl From<Written> for Duration {
-    fn from(value: Written) -> Self {
+impl From<DurationValue> for Duration {
+    fn from(value: DurationValue) -> Self {
         value.0
     }
 }
 
-impl<'de> Deserialize<'de> for Written {
+impl<'de> Deserialize<'de> for DurationValue {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(WrittenVisitor)
+        deserializer.deserialize_any(DurationVisitor)
     }
 }
 
-struct WrittenVisitor;
+struct DurationVisitor;
 
-impl Visitor<'_> for WrittenVisitor {
-    type Value = Written;
+impl Visitor<'_> for DurationVisitor {
+    type Value = DurationValue;
 
     fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(r#"a duration in quotes, such as "2m""#)
     }
 
-    fn visit_str<E: de::Error>(self, text: &str) -> Result<Written, E> {
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<DurationValue, E> {
         parse_duration(text)
-            .map(Written)
+            .map(DurationValue)
             .map_err(|error| E::custom(format!("{text:?}: {}", one_line(&error))))
     }
 
-    fn visit_i64<E: de::Error>(self, number: i64) -> Result<Written, E> {
+    fn visit_i64<E: de::Error>(self, number: i64) -> Result<DurationValue, E> {
         Err(E::custom(if number < 0 {
             "a duration cannot be negative".to_owned()
         } else {
-            format!("{} (in quotes)", bare(&number.to_string()))
+            format!("{} (in quotes)", missing_unit(&number.to_string()))
         }))
     }
 }
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_have_units_and_come_back_as_they_were_written() {
+    fn durations_round_trip() {
         for (text, millis) in [
             ("250ms", 250),
             ("90s", 90_000),
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn guesses_are_refused() {
+    fn ambiguous_or_malformed_durations_are_rejected() {
         for bad in [
             "",
             "s",

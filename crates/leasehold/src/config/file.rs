@@ -10,14 +10,14 @@ use serde::Deserialize;
 use serde::de::{self, Deserializer};
 
 use super::choice::{Descendants, OnBusy, OnFail, OnLost, OnPaused, OnceAfter, Scope, StoreDown, Wait};
-use super::duration::Written;
-use super::error::said_by;
+use super::duration::DurationValue;
+use super::error::with_source;
 use super::log_to::LogTo;
 use super::pattern::Pattern;
 use super::{Origin, Setting};
 
 /// Maximum size of a configuration file.
-const MOST_BYTES: u64 = 1 << 20;
+const MAX_BYTES: u64 = 1 << 20;
 
 /// The contents of one file. An unknown key is an error that lists the valid keys, so a misspelled `ttl`
 /// cannot silently fall back to the default.
@@ -27,12 +27,12 @@ pub(super) struct Contents {
     pub(super) store: Option<String>,
     pub(super) namespace: Option<String>,
     pub(super) scope: Option<Scope>,
-    pub(super) timeout: Option<Written>,
+    pub(super) timeout: Option<DurationValue>,
     /// Named `stores` because the TOML key `store` cannot be both a string and a table.
     #[serde(default)]
     pub(super) stores: BTreeMap<String, StoreTable>,
     #[serde(default)]
-    pub(super) run: Terms,
+    pub(super) run: LockOptions,
     #[serde(default, rename = "lock")]
     pub(super) rules: Vec<Rule>,
 }
@@ -44,7 +44,7 @@ pub(super) struct StoreTable {
     pub(super) url: String,
     pub(super) password_file: Option<PathBuf>,
     pub(super) password_env: Option<String>,
-    pub(super) timeout: Option<Written>,
+    pub(super) timeout: Option<DurationValue>,
 }
 
 impl std::fmt::Debug for StoreTable {
@@ -65,7 +65,7 @@ macro_rules! lock_tables {
         /// The lock options of `[run]` and of each `[[lock]]` rule.
         #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
         #[serde(deny_unknown_fields)]
-        pub(super) struct Terms {
+        pub(super) struct LockOptions {
             $(pub(super) $key: Option<$type>,)+
         }
 
@@ -80,34 +80,34 @@ macro_rules! lock_tables {
         }
 
         impl Rule {
-            pub(super) fn terms(&self) -> Terms {
-                Terms { $($key: self.$key.clone(),)+ }
+            pub(super) fn options(&self) -> LockOptions {
+                LockOptions { $($key: self.$key.clone(),)+ }
             }
         }
     };
 }
 
 lock_tables! {
-    ttl: Written,
+    ttl: DurationValue,
     wait: Wait,
     fair: bool,
-    grace: Written,
+    grace: DurationValue,
     busy: OnBusy,
     paused: OnPaused,
     store_down: StoreDown,
     note: String,
-    at_least: Written,
+    at_least: DurationValue,
     once: String,
     once_key: String,
     once_after: OnceAfter,
-    once_keep: Written,
+    once_keep: DurationValue,
     tz: String,
-    overdue: Written,
+    overdue: DurationValue,
     on_fail: OnFail,
     only_errors: bool,
     on_lost: OnLost,
     descendants: Descendants,
-    at_most: Written,
+    at_most: DurationValue,
     shared: bool,
     slots: NonZeroU32,
     also: Vec<String>,
@@ -159,19 +159,16 @@ impl File {
         // read.
         let mode = rustix::fs::fstat(&file).map_err(|error| unreadable(error.into()))?.st_mode;
         let mut bytes = Vec::new();
-        file.take(MOST_BYTES + 1).read_to_end(&mut bytes).map_err(unreadable)?;
-        if bytes.len() as u64 > MOST_BYTES {
+        file.take(MAX_BYTES + 1).read_to_end(&mut bytes).map_err(unreadable)?;
+        if bytes.len() as u64 > MAX_BYTES {
             return Err(ConfigError::new(format!("the configuration file {shown} is over 1 MiB")));
         }
         let text = String::from_utf8(bytes)
             .map_err(|_| ConfigError::new(format!("the configuration file {shown} is not UTF-8 text")))?;
         let contents = parse(&text).map_err(|error| {
             let place = error.line.map_or_else(String::new, |line| format!(" line {line}"));
-            let fault = ConfigError::new(format!("{shown}{place}: {}", error.message));
-            match error.help {
-                Some(help) => fault.help(help),
-                None => fault.help("leasehold explain config   lists all keys"),
-            }
+            let help = error.help.as_deref().unwrap_or("leasehold explain config   lists all keys");
+            ConfigError::new(format!("{shown}{place}: {}", error.message)).help(help)
         })?;
         contents.check(path, mode & 0o004 != 0)?;
         Ok(Some(Self { path: path.to_owned(), contents }))
@@ -180,13 +177,13 @@ impl File {
 
 /// A parse error in a configuration file.
 #[derive(Debug)]
-pub(super) struct ParseFault {
+pub(super) struct ParseError {
     pub(super) line: Option<usize>,
     pub(super) message: String,
     pub(super) help: Option<String>,
 }
 
-pub(super) fn parse(text: &str) -> Result<Contents, ParseFault> {
+pub(super) fn parse(text: &str) -> Result<Contents, ParseError> {
     toml::from_str(text).map_err(|error| {
         // Use only the message and line number. The error's `Display` quotes the line, which may contain a
         // password.
@@ -195,12 +192,12 @@ pub(super) fn parse(text: &str) -> Result<Contents, ParseFault> {
         let help = old_table.then(|| {
             "define a store in a [stores.NAME] table, and select it with store = \"NAME\"".to_owned()
         });
-        ParseFault { line, message: without_logins(&error.message().trim().replace('\n', "; ")), help }
+        ParseError { line, message: redact_credentials(&error.message().trim().replace('\n', "; ")), help }
     })
 }
 
 /// Redacts URL credentials. A message quotes the URL if it appears where a table is expected.
-fn without_logins(message: &str) -> String {
+fn redact_credentials(message: &str) -> String {
     match (message.find(['"', '`']), message.rfind('@')) {
         (Some(quote), Some(at)) if quote < at => format!("{}***{}", &message[..=quote], &message[at..]),
         _ => message.to_owned(),
@@ -209,36 +206,36 @@ fn without_logins(message: &str) -> String {
 
 impl Contents {
     /// Validates the constraints that the types cannot express.
-    pub(super) fn check(&self, path: &Path, read_by_all: bool) -> Result<(), ConfigError> {
+    pub(super) fn check(&self, path: &Path, world_readable: bool) -> Result<(), ConfigError> {
         let shown = path.display();
         for (name, table) in &self.stores {
-            let wrong = |message: String| ConfigError::new(format!("{shown} [stores.{name}]: {message}"));
+            let invalid = |message: String| ConfigError::new(format!("{shown} [stores.{name}]: {message}"));
             if name.contains(':') || name.is_empty() {
-                return Err(wrong(
+                return Err(invalid(
                     "invalid store name: it must not be empty or contain a colon, which marks a URL"
                         .to_owned(),
                 ));
             }
             let url = url_from(path, &format!("[stores.{name}]"), &table.url)?;
-            if url.password.is_some() && read_by_all {
-                return Err(wrong("the URL has a password, and all users may read the file".to_owned())
+            if url.password.is_some() && world_readable {
+                return Err(invalid("the URL has a password, and all users may read the file".to_owned())
                     .code(Code::READABLE_SECRET)
                     .help(format!("chmod o-r {shown}   or move the password to a password_file")));
             }
             let passwords =
                 [url.password.is_some(), table.password_file.is_some(), table.password_env.is_some()];
             if passwords.into_iter().filter(|given| *given).count() > 1 {
-                return Err(wrong("the password is given twice".to_owned()).help("give it once"));
+                return Err(invalid("the password is given twice".to_owned()).help("give it once"));
             }
             if let Some(file) = &table.password_file
                 && !file.is_absolute()
             {
-                return Err(wrong(format!("password_file {} is a relative path", file.display()))
+                return Err(invalid(format!("password_file {} is a relative path", file.display()))
                     .help("use an absolute path"));
             }
         }
-        let mut tables = self.rules.iter().map(Rule::terms).chain([self.run.clone()]);
-        if tables.any(|terms| terms.once.is_some() && terms.once_key.is_some()) {
+        let mut tables = self.rules.iter().map(Rule::options).chain([self.run.clone()]);
+        if tables.any(|options| options.once.is_some() && options.once_key.is_some()) {
             return Err(
                 ConfigError::new(format!("{shown}: a table has both once and once_key")).help("keep one")
             );
@@ -248,7 +245,7 @@ impl Contents {
             self.rules.iter().filter_map(|rule| rule.store.as_deref().map(|text| ("[[lock]] store", text)));
         for (key, text) in store.into_iter().chain(of_rules).filter(|(_, text)| text.contains(':')) {
             let url = url_from(path, key, text)?;
-            if url.password.is_some() && read_by_all {
+            if url.password.is_some() && world_readable {
                 let message =
                     format!("{shown} {key}: the URL has a password, and all users may read the file");
                 return Err(ConfigError::new(message)
@@ -263,8 +260,9 @@ impl Contents {
 /// Parses a store URL from a file. Rejects relative paths, which would depend on the working directory.
 fn url_from(path: &Path, key: &str, text: &str) -> Result<StoreUrl, ConfigError> {
     let shown = path.display();
-    let url: StoreUrl =
-        text.parse().map_err(|error| said_by(&format_args!("{shown} {key}"), ConfigError::from(error)))?;
+    let url: StoreUrl = text
+        .parse()
+        .map_err(|error| with_source(&format_args!("{shown} {key}"), ConfigError::from(error)))?;
     let relative = url.hosts.is_empty() && !url.path.is_empty() && !url.path.starts_with('/');
     if relative {
         return Err(ConfigError::new(format!("{shown} {key}: the path {} is relative", url.path))
@@ -280,42 +278,45 @@ mod tests {
 
     use super::*;
 
-    fn fault(text: &str) -> String {
-        let fault = parse(text).err().unwrap();
-        format!("{:?} {} {}", fault.line, fault.message, fault.help.unwrap_or_default())
+    fn error_text(text: &str) -> String {
+        let error = parse(text).err().unwrap();
+        format!("{:?} {} {}", error.line, error.message, error.help.unwrap_or_default())
     }
 
     #[test]
-    fn the_example_of_the_documentation_is_read() {
+    fn example_file_parses() {
         let contents = parse(crate::config::EXAMPLE).ok().unwrap();
         assert_eq!(contents.store.as_deref(), Some("main"));
         assert_eq!(contents.stores.len(), 2);
         assert_eq!(contents.rules[1].pattern.as_str(), "payment:*");
-        assert_eq!(contents.rules[0].terms().wait, Some(Wait::Forever));
+        assert_eq!(contents.rules[0].options().wait, Some(Wait::Forever));
     }
 
     #[test]
-    fn wrong_keys_and_values_name_the_line_and_the_known_ones() {
-        let said = fault("namespace = 'prod'\nstoer = 'x'\n");
-        assert!(said.contains("Some(2)") && said.contains("stoer") && said.contains("`store`"), "{said}");
-        let said = fault("[run]\nttl = 30\n");
-        assert!(said.contains("missing unit: write 30s, 30m or 30h"), "{said}");
-        let said = fault("[[lock]]\nttl = '30s'\n");
-        assert!(said.contains("match"), "{said}");
-        let said = fault("[[lock]]\nmatch = 'a'\nat_lest = '3s'\n");
-        assert!(said.contains("at_lest") && said.contains("`ttl`"), "{said}");
-        let said = fault("scope = 'world'");
-        assert!(said.contains("write host or fleet"), "{said}");
-        let said = fault("store = 'main'\n[store.main]\nurl = 'memory:'\n");
-        assert!(said.contains("[stores.NAME]"), "{said}");
-        let said = fault("[stores.a]\nurl = 'redis://u:hunter2@h'\ncolour = 'red'\n");
-        assert!(!said.contains("hunter2"), "{said}");
-        let said = fault("[stores]\nmain = 'redis://u:hunter2@h'\n");
-        assert!(!said.contains("hunter2") && said.contains("***@h"), "{said}");
+    fn errors_name_the_line_and_valid_keys() {
+        let message = error_text("namespace = 'prod'\nstoer = 'x'\n");
+        assert!(
+            message.contains("Some(2)") && message.contains("stoer") && message.contains("`store`"),
+            "{message}"
+        );
+        let message = error_text("[run]\nttl = 30\n");
+        assert!(message.contains("missing unit: write 30s, 30m or 30h"), "{message}");
+        let message = error_text("[[lock]]\nttl = '30s'\n");
+        assert!(message.contains("match"), "{message}");
+        let message = error_text("[[lock]]\nmatch = 'a'\nat_lest = '3s'\n");
+        assert!(message.contains("at_lest") && message.contains("`ttl`"), "{message}");
+        let message = error_text("scope = 'world'");
+        assert!(message.contains("write host or fleet"), "{message}");
+        let message = error_text("store = 'main'\n[store.main]\nurl = 'memory:'\n");
+        assert!(message.contains("[stores.NAME]"), "{message}");
+        let message = error_text("[stores.a]\nurl = 'redis://u:hunter2@h'\ncolour = 'red'\n");
+        assert!(!message.contains("hunter2"), "{message}");
+        let message = error_text("[stores]\nmain = 'redis://u:hunter2@h'\n");
+        assert!(!message.contains("hunter2") && message.contains("***@h"), "{message}");
     }
 
     #[test]
-    fn a_password_that_all_may_read_is_refused() {
+    fn world_readable_password_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("config.toml");
         let write = |text: &str, mode: u32| {

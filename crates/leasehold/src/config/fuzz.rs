@@ -11,7 +11,7 @@ use super::{Wait, exact, parse_duration};
 /// A password in a URL, which must never appear in an error.
 const SECRET: &str = ":hunter2@";
 /// The maximum duration: 100 years of 366 days.
-const MOST: Duration = Duration::from_secs(100 * 366 * 86_400);
+const MAX_DURATION: Duration = Duration::from_secs(100 * 366 * 86_400);
 
 /// Parses the first line as a duration, a wait and a period. Each must round-trip to the millisecond or be
 /// rejected with a message. Optional further lines give a zone and a time, which select a slot of the period.
@@ -21,7 +21,7 @@ pub fn times(input: &[u8]) {
     let text = lines.next().unwrap_or_default();
     match parse_duration(text) {
         Ok(duration) => {
-            assert!(duration <= MOST);
+            assert!(duration <= MAX_DURATION);
             let whole = millis(duration);
             assert_eq!(parse_duration(&exact(duration)).map_err(|error| error.message), Ok(whole));
             assert_eq!(text.parse::<Wait>().ok(), Some(Wait::For(duration)));
@@ -69,33 +69,35 @@ pub fn file(input: &[u8]) {
     match parse(text) {
         Ok(contents) => {
             let path = Path::new("/etc/leasehold/config.toml");
-            for read_by_all in [false, true] {
-                if let Err(error) = contents.check(path, read_by_all) {
+            for world_readable in [false, true] {
+                if let Err(error) = contents.check(path, world_readable) {
                     assert!(error.message.starts_with("/etc/leasehold/config.toml"), "{error}");
                     hides(text, &format!("{error} {error:?}"));
                 }
             }
-            let terms = contents.rules.iter().map(|rule| rule.terms());
-            for span in
-                terms.chain([contents.run.clone()]).flat_map(|terms| [terms.ttl, terms.grace]).flatten()
+            let options = contents.rules.iter().map(|rule| rule.options());
+            for span in options
+                .chain([contents.run.clone()])
+                .flat_map(|options| [options.ttl, options.grace])
+                .flatten()
             {
                 assert!(parse_duration(&exact(span.0)).is_ok());
             }
         }
-        Err(fault) => {
+        Err(error) => {
             let lines = text.matches('\n').count() + 1;
-            assert!(fault.line.is_none_or(|line| (1..=lines).contains(&line)), "{:?} of {lines}", fault.line);
-            assert!(!fault.message.is_empty() && !fault.message.contains('\n'), "{:?}", fault.message);
-            hides(text, &format!("{} {}", fault.message, fault.help.unwrap_or_default()));
+            assert!(error.line.is_none_or(|line| (1..=lines).contains(&line)), "{:?} of {lines}", error.line);
+            assert!(!error.message.is_empty() && !error.message.contains('\n'), "{:?}", error.message);
+            hides(text, &format!("{} {}", error.message, error.help.unwrap_or_default()));
         }
     }
 }
 
 /// Asserts that the message omits the password, provided that the input has it only in `url` keys.
-fn hides(text: &str, told: &str) {
+fn hides(text: &str, message: &str) {
     let mut lines = text.lines().filter(|line| line.contains(SECRET));
     let is_secret = lines.all(|line| line.trim_start().starts_with("url"));
-    assert!(!is_secret || !told.contains(SECRET), "{told}");
+    assert!(!is_secret || !message.contains(SECRET), "{message}");
 }
 
 #[cfg(test)]
@@ -103,12 +105,12 @@ mod tests {
     use leasehold_conformance::corpus::hold;
 
     #[test]
-    fn times_are_printed_as_they_are_read() {
+    fn durations_and_periods_round_trip() {
         hold("times", super::times);
     }
 
     #[test]
-    fn a_file_that_is_refused_keeps_its_passwords() {
+    fn file_errors_hide_passwords() {
         hold("config", super::file);
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold_core::ConfigError;
 
 use super::choice::{Descendants, OnBusy, OnFail, OnLost, OnPaused, OnceAfter, StoreDown, Wait};
-use super::file::{File, Rule, Terms};
+use super::file::{File, LockOptions, Rule};
 use super::log_to::LogTo;
 use super::{Config, Pattern, Setting, StoreChoice};
 
@@ -102,16 +102,16 @@ impl Config {
     }
 
     fn settings(&self, name: Option<&str>) -> LockSettings {
-        let mut layers: Vec<(Terms, &File, String)> = Vec::new();
+        let mut layers: Vec<(LockOptions, &File, String)> = Vec::new();
         if let Some(name) = name {
             for (file, rule) in self.rules_for(name) {
-                layers.push((rule.terms(), file, format!("[[lock]] {:?}", rule.pattern.as_str())));
+                layers.push((rule.options(), file, format!("[[lock]] {:?}", rule.pattern.as_str())));
             }
         }
         layers.extend(self.files.iter().map(|file| (file.contents.run.clone(), file, "[run]".to_owned())));
         let mut settings = LockSettings::default();
-        for (terms, file, table) in layers {
-            settings.fill(terms, file, &table);
+        for (options, file, table) in layers {
+            settings.fill(options, file, &table);
         }
         settings
     }
@@ -127,12 +127,12 @@ impl Config {
 
 impl LockSettings {
     /// Fills unset options from `table` of `file`, which has lower precedence.
-    fn fill(&mut self, weaker: Terms, file: &File, table: &str) {
+    fn fill(&mut self, weaker: LockOptions, file: &File, table: &str) {
         let key = |name: &str| format!("{table} {name}");
         macro_rules! fill {
             ($($key:ident)+) => {
                 // No `..`: a new key must be listed.
-                let Terms { once_key, $($key),+ } = weaker;
+                let LockOptions { once_key, $($key),+ } = weaker;
                 if self.once.is_none() && let Some(value) = once_key {
                     (self.once, self.once_is_key) = (Some(file.setting(key("once_key"), value)), true);
                 }

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slip_is_no_file() {
+    fn typo_is_not_taken_as_a_file_name() {
         for text in ["stderr", "journal", "syslog", "/var/log/jobs.log", "./jobs", "jobs.log"] {
             assert_eq!(text.parse::<LogTo>().unwrap().to_string(), text);
         }

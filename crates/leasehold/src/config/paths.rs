@@ -7,10 +7,10 @@ use leasehold_core::ConfigError;
 use super::Lookup;
 
 /// The system-wide configuration file.
-const OF_THE_MACHINE: &str = "/etc/leasehold/config.toml";
+const SYSTEM_CONFIG: &str = "/etc/leasehold/config.toml";
 /// The default database for root. It is a fixed path, so all of root's cron jobs share it regardless of
 /// `HOME`.
-const OF_ROOT: &str = "/var/lib/leasehold/leasehold.db";
+const ROOT_DATABASE: &str = "/var/lib/leasehold/leasehold.db";
 
 /// Reads an absolute path from an environment variable. Ignores a relative one, as the XDG specification
 /// requires, because it would depend on the working directory.
@@ -20,16 +20,16 @@ fn absolute(lookup: Lookup<'_>, name: &str) -> Option<PathBuf> {
 
 /// Returns the default configuration files, in order of precedence.
 pub(super) fn files(lookup: Lookup<'_>) -> Vec<PathBuf> {
-    let of_the_user = absolute(lookup, "XDG_CONFIG_HOME")
+    let user_config = absolute(lookup, "XDG_CONFIG_HOME")
         .or_else(|| absolute(lookup, "HOME").map(|home| home.join(".config")));
-    let of_the_user = of_the_user.map(|folder| folder.join("leasehold/config.toml"));
-    of_the_user.into_iter().chain([PathBuf::from(OF_THE_MACHINE)]).collect()
+    let user_config = user_config.map(|folder| folder.join("leasehold/config.toml"));
+    user_config.into_iter().chain([PathBuf::from(SYSTEM_CONFIG)]).collect()
 }
 
 /// Returns the default database path for this user and environment.
 pub(super) fn database(lookup: Lookup<'_>) -> Result<PathBuf, ConfigError> {
     if rustix::process::geteuid().is_root() {
-        return Ok(PathBuf::from(OF_ROOT));
+        return Ok(PathBuf::from(ROOT_DATABASE));
     }
     absolute(lookup, "XDG_STATE_HOME")
         .or_else(|| absolute(lookup, "HOME").map(|home| home.join(".local/state")))

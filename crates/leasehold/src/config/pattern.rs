@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stars_take_any_text_and_question_marks_one_character() {
+    fn wildcards_match_text_and_single_characters() {
         for (pattern, good, bad) in [
             ("report:*", vec!["report:daily", "report:"], vec!["report", "xreport:daily"]),
             ("*", vec!["a", "a:b/c"], vec![]),

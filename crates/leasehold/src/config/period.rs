@@ -17,13 +17,13 @@ use super::error::invalid;
 use super::{exact, parse_duration};
 
 /// Default marker lifetime for a constant key, which has no period to derive one from.
-const KEEP_TEXT: Duration = Duration::from_secs(30 * DAY);
+const KEY_LIFETIME: Duration = Duration::from_secs(30 * DAY);
 const HOUR: Duration = Duration::from_secs(3600);
 const DAY: u64 = 86_400;
 /// Maximum key length. A longer key is probably a mistake, such as a whole file.
-const MOST_BYTES: usize = 200;
+const MAX_BYTES: usize = 200;
 /// Minimum period. Schedules have at most one-second resolution.
-const LEAST: Duration = Duration::from_secs(1);
+const MIN_PERIOD: Duration = Duration::from_secs(1);
 /// Common unit names that durations do not accept.
 const MISSPELT: [&str; 20] = [
     "sec", "secs", "second", "seconds", "min", "mins", "minute", "minutes", "hr", "hrs", "hour", "hours",
@@ -81,7 +81,7 @@ impl Period {
             _ => {}
         }
         if let Ok(length) = parse_duration(text) {
-            if length < LEAST {
+            if length < MIN_PERIOD {
                 return Err(invalid("the period must be at least 1s", "write a duration such as 15m"));
             }
             return Ok(Self::Every(length));
@@ -90,10 +90,10 @@ impl Period {
         // Reject likely typos. As a constant key, one would make the job run only once in 30 days.
         let unit = text.trim_start_matches(|c: char| c.is_ascii_digit()).trim_start();
         let letters = text.chars().all(|c| c.is_ascii_alphabetic());
-        let slip = (letters && text.to_ascii_lowercase().ends_with("ly"))
+        let typo = (letters && text.to_ascii_lowercase().ends_with("ly"))
             || (unit != text && MISSPELT.contains(&unit.to_ascii_lowercase().as_str()))
             || (letters && MISSPELT.contains(&text.to_ascii_lowercase().as_str()));
-        if slip {
+        if typo {
             return Err(invalid(
                 "invalid period",
                 "write hourly, daily, weekly, monthly, a duration such as 15m, or a custom key",
@@ -107,7 +107,7 @@ impl Period {
         if text.trim().is_empty() {
             return Err(invalid("it is empty", "write a period or a key; check for an unset shell variable"));
         }
-        if text.len() > MOST_BYTES || text.chars().any(char::is_control) {
+        if text.len() > MAX_BYTES || text.chars().any(char::is_control) {
             return Err(invalid(
                 "it must be one line of at most 200 bytes",
                 "write a key such as order-10017",
@@ -190,7 +190,7 @@ impl Period {
             Self::Monthly => Duration::from_secs(31 * DAY),
             Self::Every(length) => *length,
             Self::Cron(expression) => cron::longest_gap(expression),
-            Self::Text(_) => return KEEP_TEXT,
+            Self::Text(_) => return KEY_LIFETIME,
         };
         period.saturating_mul(2)
     }

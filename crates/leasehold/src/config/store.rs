@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use leasehold_core::{Code, ConfigError, Scheme, Secret, StoreUrl};
 
-use super::error::{invalid, said_by};
+use super::error::{invalid, with_source};
 use super::file::{File, StoreTable};
 use super::{Config, Origin, Setting};
 
 /// The default time to wait for a store to respond.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum password length. A longer file is probably the wrong file.
-const MOST_PASSWORD_BYTES: usize = 4096;
+const MAX_PASSWORD_BYTES: usize = 4096;
 
 /// The store that the configuration selects.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,8 +66,8 @@ impl Config {
             ));
         }
         let mut url: StoreUrl =
-            value.parse().map_err(ConfigError::from).map_err(|error| said_by(&origin, error))?;
-        self.settle(&mut url)?;
+            value.parse().map_err(ConfigError::from).map_err(|error| with_source(&origin, error))?;
+        self.resolve_default_path(&mut url)?;
         Ok(StoreChoice { url, name: None, timeout: self.timeout(None)?, origin })
     }
 
@@ -101,7 +101,7 @@ impl Config {
     }
 
     /// Resolves a bare `sqlite:` to the default database.
-    fn settle(&self, url: &mut StoreUrl) -> Result<(), ConfigError> {
+    fn resolve_default_path(&self, url: &mut StoreUrl) -> Result<(), ConfigError> {
         if url.scheme == Scheme::Sqlite && url.path.is_empty() {
             let path = self.database.clone()?;
             let Some(path) = path.to_str() else {
@@ -114,7 +114,7 @@ impl Config {
     }
 
     /// Returns whether a rule selects a different store for this name. Does no I/O.
-    pub(crate) fn names_a_store_for(&self, name: &str) -> bool {
+    pub(crate) fn has_store_rule(&self, name: &str) -> bool {
         self.store_text(Some(name)).value != self.store_text(None).value
     }
 
@@ -149,7 +149,7 @@ impl Config {
         let timeout = self.timeout(Some((name, file, table)))?;
         let shown = file.path.display();
         let password =
-            password(table).map_err(|error| said_by(&format_args!("{shown} [stores.{name}]"), error))?;
+            password(table).map_err(|error| with_source(&format_args!("{shown} [stores.{name}]"), error))?;
         if password.is_some() {
             if url.hosts.is_empty() {
                 let message = format!("{shown} [stores.{name}]: {}: takes no password", url.scheme.as_str());
@@ -157,7 +157,7 @@ impl Config {
             }
             url.password = password;
         }
-        self.settle(&mut url)?;
+        self.resolve_default_path(&mut url)?;
         Ok(StoreChoice { url, name: Some(name.to_owned()), origin, timeout })
     }
 
@@ -173,7 +173,7 @@ impl Config {
             .unwrap_or(Setting::default(DEFAULT_TIMEOUT));
         if found.value.is_zero() {
             let error = invalid("invalid timeout: expected more than 0", "write a duration such as 5s");
-            return Err(said_by(&found.origin, error));
+            return Err(with_source(&found.origin, error));
         }
         Ok(found)
     }
@@ -188,7 +188,7 @@ fn password(table: &StoreTable) -> Result<Option<Secret>, ConfigError> {
         })?;
         let text = text.strip_suffix('\n').unwrap_or(&text);
         let text = text.strip_suffix('\r').unwrap_or(text);
-        if text.is_empty() || text.len() > MOST_PASSWORD_BYTES || text.contains(['\n', '\0']) {
+        if text.is_empty() || text.len() > MAX_PASSWORD_BYTES || text.contains(['\n', '\0']) {
             let message = format!("password_file {} must contain exactly one line of text", path.display());
             return Err(ConfigError::new(message));
         }

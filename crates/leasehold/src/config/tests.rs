@@ -22,7 +22,7 @@ fn load(flags: Overrides, env: &[(&str, &str)]) -> Result<Config, ConfigError> {
 }
 
 #[test]
-fn the_first_who_says_something_wins_key_by_key() {
+fn each_key_comes_from_the_first_source_that_sets_it() {
     let folder = folder(&[
         ("one.toml", "namespace = 'one'\n[run]\nttl = '1m'\n"),
         (
@@ -55,7 +55,7 @@ fn the_first_who_says_something_wins_key_by_key() {
 }
 
 #[test]
-fn rules_go_by_name_and_the_later_wins() {
+fn later_matching_rule_wins() {
     let text = "[run]\nttl = '9s'\nnote = 'all'\n[[lock]]\nmatch = '*'\nttl = '3s'\n[[lock]]\nmatch = 'pay:*'\nttl = '5s'\nstore = 'money'\n[stores.money]\nurl = 'memory:'\n";
     let folder = folder(&[("leasehold/config.toml", text)]);
     let env = [("XDG_CONFIG_HOME", folder.path().to_str().unwrap()), ("HOME", "/nonexistent")];
@@ -69,7 +69,7 @@ fn rules_go_by_name_and_the_later_wins() {
 }
 
 #[test]
-fn a_store_is_a_url_or_a_name_and_its_password_is_put_in() {
+fn named_store_resolves_with_its_password() {
     let secret = folder(&[("secret", "hun:ter/2\n")]);
     let path = secret.path().join("secret");
     let text =
@@ -88,7 +88,7 @@ fn a_store_is_a_url_or_a_name_and_its_password_is_put_in() {
 }
 
 #[test]
-fn sqlite_alone_means_the_default_file() {
+fn sqlite_url_without_a_path_uses_the_default_file() {
     let env = [("HOME", "/home/a b"), ("LEASEHOLD_STORE", "sqlite:?group=locks")];
     let choice = load(Overrides::default(), &env).unwrap().store(None).unwrap();
     if rustix::process::geteuid().is_root() {
@@ -100,7 +100,7 @@ fn sqlite_alone_means_the_default_file() {
 }
 
 #[test]
-fn what_cannot_be_used_names_itself() {
+fn errors_name_the_invalid_source() {
     let error = load(Overrides::default(), &[("LEASEHOLD_TIMEOUT", "5")]).unwrap_err();
     assert_eq!(error.message, "LEASEHOLD_TIMEOUT: missing unit: write 5s, 5m or 5h");
     let error = load(Overrides::default(), &[("LEASEHOLD_CONFIG", "/nonexistent.toml")]).unwrap_err();

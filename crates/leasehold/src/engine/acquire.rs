@@ -12,15 +12,15 @@ use leasehold_core::{
 };
 use tokio::sync::oneshot;
 
-use self::allowance::Latency;
+use self::allowance::ClaimLatency;
 use crate::engine::Engine;
-use crate::engine::options::{self, Terms};
+use crate::engine::options::{self, AcquireOptions};
 use crate::engine::release::local;
-use crate::engine::release::{self, GivenBack};
-use crate::engine::renew::Tenancy;
-use crate::engine::retry::Patience;
-use crate::engine::wait_queue::{Party, Stage, Waiter};
-use crate::engine::wake_batch::Call;
+use crate::engine::release::{self, ReleaseOutcome};
+use crate::engine::renew::RenewalState;
+use crate::engine::retry::Retry;
+use crate::engine::wait_queue::{Stage, WaitQueue, Waiter};
+use crate::engine::wake_batch::Wakeup;
 use crate::telemetry::event::Event;
 
 /// The interval for refreshing a queue entry: three times per waiter TTL, so that the entry survives one lost
@@ -30,14 +30,14 @@ pub(crate) const REFRESH: Duration = WAITER_TTL.checked_div(3).unwrap();
 /// How one claim's part of the acquire loop ended.
 enum Ended {
     /// A waiter received the lease.
-    Given,
-    /// The first waiter no longer wants these terms. Start over with the new first waiter.
-    Again,
+    Delivered,
+    /// The first waiter no longer wants these options. Start over with the new first waiter.
+    Restart,
     /// The claim was granted, but no waiter received the lease. Start over once it is released.
     Unwanted,
     /// The claim's id is spent, so retry with a new one. The backoff carries over: this response does not
     /// count as a success.
-    Spent(Patience),
+    Spent(Retry),
     /// A try that was not granted.
     Busy(Box<Busy>),
     /// The store kept failing until the timeout, or failed permanently.
@@ -46,34 +46,34 @@ enum Ended {
 
 /// Acquires the lock for the first waiter in a local queue. Runs until a waiter has the lease or none is
 /// left.
-pub(crate) async fn pursue(engine: Rc<Engine>, party: Arc<Party>) {
-    let (mut patience, mut latency) = (Patience::default(), Latency::default());
-    while let Some(head) = party.head() {
-        match pursue_for(&engine, &party, &head, std::mem::take(&mut patience), &mut latency).await {
-            Ended::Given => {
+pub(crate) async fn run(engine: Rc<Engine>, queue: Arc<WaitQueue>) {
+    let (mut retry, mut latency) = (Retry::default(), ClaimLatency::default());
+    while let Some(head) = queue.head() {
+        match acquire_for(&engine, &queue, &head, std::mem::take(&mut retry), &mut latency).await {
+            Ended::Delivered => {
                 // A single-waiter queue has no other waiter to serve.
-                if party.alone.is_some() {
-                    engine.settings.lines.forget(&party);
+                if queue.single.is_some() {
+                    engine.settings.queues.forget(&queue);
                 }
                 return;
             }
-            Ended::Again | Ended::Unwanted => {}
-            Ended::Spent(kept) => patience = kept,
-            Ended::Busy(busy) => engine.fail(&party, &Error::Busy(busy)),
-            Ended::Failed(error) => engine.fail(&party, &error),
+            Ended::Restart | Ended::Unwanted => {}
+            Ended::Spent(carried) => retry = carried,
+            Ended::Busy(busy) => engine.fail(&queue, &Error::Busy(busy)),
+            Ended::Failed(error) => engine.fail(&queue, &error),
         }
     }
-    engine.go_on(&party);
+    engine.resume_queue(&queue);
 }
 
-async fn pursue_for(
+async fn acquire_for(
     engine: &Rc<Engine>,
-    party: &Arc<Party>,
+    queue: &Arc<WaitQueue>,
     head: &Waiter,
-    patience: Patience,
-    latency: &mut Latency,
+    retry: Retry,
+    latency: &mut ClaimLatency,
 ) -> Ended {
-    let mut claim = match new_claim(engine, &head.terms, party.run()) {
+    let mut claim = match new_claim(engine, &head.options, queue.tokens_to_reserve()) {
         Ok(claim) => claim,
         Err(error) => return Ended::Failed(error),
     };
@@ -81,7 +81,7 @@ async fn pursue_for(
     // After local handoffs, this process claims again before other processes hear of the release, and would
     // starve them. Go to the back of the store's queue.
     if claim.tokens > 1
-        && party.had_a_run()
+        && queue.had_handoffs()
         && capabilities.queueing == Queueing::OnRequest
         && !fault!("party_barges")
     {
@@ -90,89 +90,90 @@ async fn pursue_for(
     if let Err(error) = capabilities.check(&claim) {
         return Ended::Failed(error);
     }
-    let mut chase = Chase { engine, party, head, claim, stated: false, patience, latency, told: false };
+    let mut attempt =
+        Attempt { engine, queue, head, claim, submitted: false, retry, latency, reported_waiting: false };
     let ended = tokio::select! {
-        ended = chase.run() => ended,
-        () = party.turned_away_from(&head.terms) => Ended::Again,
+        ended = attempt.run() => ended,
+        () = queue.no_longer_wants(&head.options) => Ended::Restart,
     };
-    if matches!(ended, Ended::Given) {
+    if matches!(ended, Ended::Delivered) {
         return ended;
     }
-    let given_back = chase.withdraw();
-    if let (Ended::Unwanted, Some(given_back)) = (&ended, given_back) {
+    let released = attempt.withdraw();
+    if let (Ended::Unwanted, Some(released)) = (&ended, released) {
         // Wait for the release. Otherwise the next claim could arrive first, and a try would be blocked by
         // our own claim.
-        drop(given_back.await);
+        drop(released.await);
     }
     ended
 }
 
 /// Creates a claim with a new id.
-pub(crate) fn new_claim(engine: &Engine, terms: &Terms, tokens: u32) -> Result<Claim> {
+pub(crate) fn new_claim(engine: &Engine, options: &AcquireOptions, tokens: u32) -> Result<Claim> {
     Ok(Claim {
-        name: terms.name.clone(),
+        name: options.name.clone(),
         id: ClaimId::random()?,
         owner: engine.settings.owner.clone(),
-        share: terms.share,
+        share: options.mode,
         reshape: 0,
-        turn: terms.turn,
-        ttl: terms.ttl,
-        note: terms.note.clone(),
-        anchored: terms.anchored,
-        aftermath: terms.aftermath,
-        succeeds: terms.succeeds,
+        turn: options.policy,
+        ttl: options.ttl,
+        note: options.note.clone(),
+        anchored: options.anchored,
+        aftermath: options.lock_delay,
+        succeeds: options.predecessor,
         tokens,
-        seen: engine.seen.get(),
+        seen: engine.highest_token.get(),
         proposed: None,
         not_after: None,
     })
 }
 
 /// The acquire loop's state for one claim.
-struct Chase<'a> {
+struct Attempt<'a> {
     engine: &'a Rc<Engine>,
-    party: &'a Arc<Party>,
+    queue: &'a Arc<WaitQueue>,
     head: &'a Waiter,
     claim: Claim,
     /// Whether the store may have the claim: it was sent, and the store has not reported it gone.
-    stated: bool,
-    patience: Patience,
-    latency: &'a mut Latency,
-    told: bool,
+    submitted: bool,
+    retry: Retry,
+    latency: &'a mut ClaimLatency,
+    reported_waiting: bool,
 }
 
-impl Chase<'_> {
+impl Attempt<'_> {
     async fn run(&mut self) -> Ended {
-        self.party.hears(false);
+        self.queue.set_responded(false);
         loop {
             let sent = self.engine.clock.now();
             self.claim.not_after = self.engine.not_after();
-            let before = std::mem::replace(&mut self.stated, true);
-            let ask = match self.latency.allowance().filter(|_| self.claim.turn != QueuePolicy::Now) {
+            let was_submitted = std::mem::replace(&mut self.submitted, true);
+            let request = match self.latency.allowance().filter(|_| self.claim.turn != QueuePolicy::Now) {
                 Some(allowance) => self.engine.store.claim_with_allowance(&self.claim, allowance),
                 None => self.engine.store.claim(&self.claim),
             };
             let deadline = self.engine.settings.timeout;
-            match self.engine.call(Op::Claim, Some(&self.claim.name), deadline, ask).await {
+            match self.engine.call(Op::Claim, Some(&self.claim.name), deadline, request).await {
                 // A store without a queue has no position to lose, so retry with a new id. This leaves the
                 // backoff unchanged.
-                Ok(ClaimStatus { state: State::Spent, .. }) if self.stands_in_no_line() => {
-                    self.stated = false;
+                Ok(ClaimStatus { state: State::Spent, .. }) if self.store_has_no_queue() => {
+                    self.submitted = false;
                     match ClaimId::random() {
                         Ok(id) => self.claim.id = id,
                         Err(error) => return Ended::Failed(error),
                     }
                 }
                 Ok(ClaimStatus { state, cursor, server_time }) => {
-                    self.engine.tick(server_time);
+                    self.engine.record_server_time(server_time);
                     self.latency.record(self.engine.clock.now().since(sent));
                     if state != State::Spent {
-                        self.patience.restore();
-                        self.party.troubled_by(None);
+                        self.retry.reset();
+                        self.queue.set_last_error(None);
                     }
                     // A short wait times out once this is set, so set it only when the lock is really busy.
                     if matches!(state, State::Waiting { .. } | State::Closed(_)) {
-                        self.party.hears(true);
+                        self.queue.set_responded(true);
                     }
                     let sent = if fault!("validity_from_reply") { self.engine.clock.now() } else { sent };
                     // Boxed, so that the slow paths do not enlarge the future of every acquire.
@@ -181,7 +182,7 @@ impl Chase<'_> {
                             Some(self.granted(sent, grant, 0))
                         }
                         State::Granted(grant) => Box::pin(self.confirm(grant)).await,
-                        state => Box::pin(self.stands(state, &cursor, sent)).await,
+                        state => Box::pin(self.not_granted(state, &cursor, sent)).await,
                     };
                     if let Some(ended) = ended {
                         return ended;
@@ -190,7 +191,7 @@ impl Chase<'_> {
                 Err(error) => {
                     // A request that was certainly not executed left nothing to release.
                     if !error.outcome_unknown() {
-                        self.stated = before;
+                        self.submitted = was_submitted;
                     }
                     if let Some(ended) = Box::pin(self.failed(error)).await {
                         return ended;
@@ -214,12 +215,12 @@ impl Chase<'_> {
         let (sent, deadline) = (engine.clock.now(), engine.settings.timeout);
         let batch = [Renew::first(&self.claim, grant.token)];
         let renew = async {
-            let answer = engine.store.renew(&batch).await.pop();
-            answer.unwrap_or_else(|| Err(engine.no_answer(Op::Renew, Some(name), deadline)))
+            let response = engine.store.renew(&batch).await.pop();
+            response.unwrap_or_else(|| Err(engine.no_response(Op::Renew, Some(name), deadline)))
         };
         match engine.call(Op::Renew, Some(name), deadline, renew).await {
             Ok(Renewal::Kept { ttl, server_time }) => {
-                engine.tick(server_time);
+                engine.record_server_time(server_time);
                 Some(self.granted(sent, Grant { ttl, ..grant }, 1))
             }
             // It expired first: queue again under a new id.
@@ -228,58 +229,58 @@ impl Chase<'_> {
         }
     }
 
-    fn stands_in_no_line(&self) -> bool {
+    fn store_has_no_queue(&self) -> bool {
         self.claim.succeeds.is_none() && self.engine.store.capabilities().queueing == Queueing::Never
     }
 
     /// Handles a response that is not a grant. Returns `None` when the claim should be sent again.
-    async fn stands(&mut self, state: State, cursor: &Cursor, sent: BootTime) -> Option<Ended> {
+    async fn not_granted(&mut self, state: State, cursor: &Cursor, sent: BootTime) -> Option<Ended> {
         match state {
             State::Spent => {
-                self.stated = false;
+                self.submitted = false;
                 // The lease to take over is no longer held, and never will be again.
                 let gone = || Ended::Failed(Lost::new(LostReason::StoreForgot).into());
-                let spent = Ended::Spent(std::mem::take(&mut self.patience));
+                let spent = Ended::Spent(std::mem::take(&mut self.retry));
                 Some(self.claim.succeeds.map_or(spent, |_| gone()))
             }
             State::Waiting { ahead, .. } if self.claim.turn == QueuePolicy::Now => {
-                self.stated = fault!("try_leaves_place");
+                self.submitted = fault!("try_leaves_place");
                 Some(Ended::Busy(Box::new(self.busy(ahead).await)))
             }
-            State::Closed(closure) if self.claim.turn == QueuePolicy::Now => {
-                self.stated = false;
+            State::Closed(cooldown) if self.claim.turn == QueuePolicy::Now => {
+                self.submitted = false;
                 let mut busy = self.busy(None).await;
-                busy.closed = busy.closed.or(Some(closure));
+                busy.closed = busy.closed.or(Some(cooldown));
                 Some(Ended::Busy(Box::new(busy)))
             }
             State::Waiting { ahead, .. } => {
-                self.tell(ahead);
+                self.report_waiting(ahead);
                 self.wait(cursor, sent).await;
                 None
             }
             State::Closed(_) => {
-                self.tell(None);
+                self.report_waiting(None);
                 self.wait(cursor, sent).await;
                 None
             }
             // This loop proposes no token. If the store refuses anyway, or returns an unknown state, back off
             // as for a failure.
             _ => {
-                self.patience.pause(self.engine).await;
+                self.retry.pause(self.engine).await;
                 None
             }
         }
     }
 
-    fn tell(&mut self, ahead: Option<u32>) {
-        self.party.stands_behind(ahead);
-        if !std::mem::replace(&mut self.told, true) {
+    fn report_waiting(&mut self, ahead: Option<u32>) {
+        self.queue.set_ahead(ahead);
+        if !std::mem::replace(&mut self.reported_waiting, true) {
             self.engine.emit(&Event::Waiting { name: self.claim.name.clone(), ahead });
         }
     }
 
     async fn busy(&self, ahead: Option<u32>) -> Busy {
-        if self.head.wants_busy {
+        if self.head.identify_holder {
             self.engine.busy(&self.claim.name, ahead).await
         } else {
             Busy::unknown(self.claim.name.clone(), ahead)
@@ -292,10 +293,14 @@ impl Chase<'_> {
         let clock = &self.engine.clock;
         // The entry's lifetime may have started as soon as the claim was sent.
         let refresh = sent.after(options::jitter(REFRESH));
-        if self.patience.listen(self.engine, &self.claim.name, cursor, refresh).await {
+        if self.retry.wait_for_change(self.engine, &self.claim.name, cursor, refresh).await {
             // Check the current first waiter: the original one may have left while others still wait under
             // its claim.
-            while self.party.first_on(&self.head.terms).is_some_and(|first| !first.ticket.shows_life()) {
+            while self
+                .queue
+                .first_compatible(&self.head.options)
+                .is_some_and(|first| !first.reply.is_polled())
+            {
                 clock.sleep_until(clock.now().after(REFRESH)).await;
             }
         }
@@ -304,60 +309,60 @@ impl Chase<'_> {
     /// Backs off after a failed request, or gives up on a timeout or a permanent error. The retry uses the
     /// same id, because the claim may have been granted.
     async fn failed(&mut self, error: Error) -> Option<Ended> {
-        self.party.troubled_by(Some(error.clone()));
-        if self.patience.ends(self.engine, &error) {
+        self.queue.set_last_error(Some(error.clone()));
+        if self.retry.should_give_up(self.engine, &error) {
             return Some(Ended::Failed(error));
         }
         if fault!("retry_with_new_id") {
             self.claim.id = ClaimId::random().unwrap_or(self.claim.id);
         }
-        self.patience.pause(self.engine).await;
+        self.retry.pause(self.engine).await;
         None
     }
 
     fn granted(&mut self, sent: BootTime, grant: Grant, renewals: u32) -> Ended {
         let Grant { token, tokens, ttl } = grant;
         let engine = self.engine;
-        engine.saw(token.after(tokens.saturating_sub(1)).unwrap_or(token));
+        engine.record_token(token.after(tokens.saturating_sub(1)).unwrap_or(token));
         let until = options::valid_until(sent, ttl);
         if engine.clock.now() >= until {
             // The grant expired before its response arrived. Release it and retry with a new id.
             return Ended::Unwanted;
         }
-        self.party.hears(true);
+        self.queue.set_responded(true);
         let claim = Arc::new(self.claim.clone());
-        while let Some(waiter) = self.party.first_on(&self.head.terms) {
-            let party = self.party.alone.is_none().then(|| self.party.clone());
-            let limits = waiter.terms.limits();
-            let mut tenancy =
-                Tenancy { party, renewals, ..Tenancy::begun(claim.clone(), limits, grant, sent) };
-            tenancy.tenure.note = waiter.terms.note.clone();
-            let hold = tenancy.hold(engine);
-            self.party.leave(waiter.seq);
-            engine.watchdog.add_for(hold.clone(), tenancy, &waiter.terms);
-            self.party.turn_to(Stage::Held);
-            if let Some(waker) = waiter.ticket.offer(|| hold.clone()) {
-                waker.into_iter().for_each(|waker| engine.bell.ring_soon(Call::Granted(waker)));
-                let (name, remaining) = (hold.name.clone(), hold.remaining());
-                let waited = engine.clock.now().since(waiter.asked);
+        while let Some(waiter) = self.queue.first_compatible(&self.head.options) {
+            let queue = self.queue.single.is_none().then(|| self.queue.clone());
+            let limits = waiter.options.limits();
+            let mut renewal =
+                RenewalState { queue, renewals, ..RenewalState::begun(claim.clone(), limits, grant, sent) };
+            renewal.tenure.note = waiter.options.note.clone();
+            let lease = renewal.create_lease(engine);
+            self.queue.leave(waiter.seq);
+            engine.watchdog.add_for(lease.clone(), renewal, &waiter.options);
+            self.queue.set_stage(Stage::Held);
+            if let Some(waker) = waiter.reply.offer(|| lease.clone()) {
+                waker.into_iter().for_each(|waker| engine.wakeups.push(Wakeup::Granted(waker)));
+                let (name, remaining) = (lease.name.clone(), lease.remaining());
+                let waited = engine.clock.now().since(waiter.requested_at);
                 engine.emit(&Event::Acquired { name, token, waited, remaining });
-                if tokens > 1 && self.party.begin_to_usher() {
-                    tokio::task::spawn_local(local::usher(engine.clone(), self.party.clone()));
+                if tokens > 1 && self.queue.start_handoff_watch() {
+                    tokio::task::spawn_local(local::watch_handoffs(engine.clone(), self.queue.clone()));
                 }
-                return Ended::Given;
+                return Ended::Delivered;
             }
-            engine.watchdog.remove(&hold);
+            engine.watchdog.remove(&lease);
         }
-        self.party.turn_to(Stage::Pursuing);
+        self.queue.set_stage(Stage::Acquiring);
         Ended::Unwanted
     }
 
     /// Releases the claim if the store may have it. The receiver gets the result.
-    fn withdraw(&self) -> Option<oneshot::Receiver<Result<GivenBack>>> {
-        if !self.stated || fault!("no_release_on_drop") {
+    fn withdraw(&self) -> Option<oneshot::Receiver<Result<ReleaseOutcome>>> {
+        if !self.submitted || fault!("no_release_on_drop") {
             return None;
         }
         let expires = self.engine.clock.now().after(self.claim.ttl.max(WAITER_TTL));
-        Some(release::give_back(self.engine, &self.claim, ReleaseMode::Open, expires))
+        Some(release::start(self.engine, &self.claim, ReleaseMode::Open, expires))
     }
 }

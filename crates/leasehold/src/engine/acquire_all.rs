@@ -13,127 +13,139 @@ use tokio::sync::oneshot;
 
 use crate::engine::Engine;
 use crate::engine::acquire::new_claim;
-use crate::engine::options::{self, Terms};
+use crate::engine::options::{self, AcquireOptions};
 use crate::engine::release;
 use crate::engine::release::local;
-use crate::engine::renew::Tenancy;
-use crate::engine::retry::Patience;
-use crate::engine::state::Hold;
+use crate::engine::renew::RenewalState;
+use crate::engine::retry::Retry;
+use crate::engine::state::LeaseInner;
 use crate::telemetry::event::Event;
 
 /// A request for several locks at once.
 #[derive(Debug)]
-pub(crate) struct Order {
-    pub(crate) terms: Vec<Arc<Terms>>,
+pub(crate) struct BatchRequest {
+    pub(crate) options: Vec<Arc<AcquireOptions>>,
     /// When to stop retrying if the store does not respond.
     pub(crate) until: Option<BootTime>,
     /// Whether a failure should look up the holder of the busy lock.
-    pub(crate) wants_busy: bool,
+    pub(crate) identify_holder: bool,
 }
 
 /// The result of a batch.
 #[derive(Debug)]
-pub(crate) enum Stood {
+pub(crate) enum BatchOutcome {
     /// All locks were acquired.
     All {
-        holds: Vec<Arc<Hold>>,
+        leases: Vec<Arc<LeaseInner>>,
         /// Confirms that the caller received the leases. If it is dropped instead, they are released.
-        taken: oneshot::Sender<()>,
+        received: oneshot::Sender<()>,
     },
     /// No lock was acquired.
-    Behind {
+    Blocked {
         /// The index of the first lock that was busy.
         index: usize,
         busy: Box<Busy>,
     },
     /// The deadline passed without a result.
-    Late,
+    TimedOut,
     /// The store cannot claim these locks atomically.
-    Cannot,
+    Unsupported,
 }
 
 /// Acquires several locks atomically, or reports which one is busy. Leaves nothing in the store unless the
 /// caller receives all the leases.
-pub(crate) async fn acquire(engine: Rc<Engine>, order: Order, reply: oneshot::Sender<Result<Stood>>) {
-    let work = acquire_counted(&engine, order, reply);
-    engine.janitor.sees_to(work).await;
+pub(crate) async fn acquire(
+    engine: Rc<Engine>,
+    batch: BatchRequest,
+    reply: oneshot::Sender<Result<BatchOutcome>>,
+) {
+    let work = acquire_tracked(&engine, batch, reply);
+    engine.cleanup.track(work).await;
 }
 
-async fn acquire_counted(engine: &Rc<Engine>, order: Order, mut reply: oneshot::Sender<Result<Stood>>) {
-    let asked = engine.clock.now();
-    let mut step = Step {
+async fn acquire_tracked(
+    engine: &Rc<Engine>,
+    batch: BatchRequest,
+    mut reply: oneshot::Sender<Result<BatchOutcome>>,
+) {
+    let requested_at = engine.clock.now();
+    let mut attempt = Attempt {
         engine,
-        order: &order,
+        batch: &batch,
         claims: Vec::new(),
-        stated: false,
-        patience: Patience::default(),
-        trouble: None,
+        submitted: false,
+        retry: Retry::default(),
+        last_error: None,
     };
-    let late = async {
-        match order.until {
+    let deadline = async {
+        match batch.until {
             // Allow time for the first attempt, however short the wait.
             Some(until) => {
-                engine.clock.sleep_until(until.max(asked.after(engine.latency.first_attempt()))).await;
+                engine.clock.sleep_until(until.max(requested_at.after(engine.latency.first_attempt()))).await;
             }
             None => std::future::pending().await,
         }
     };
-    let answer = {
-        let run = pin!(step.run());
+    let response = {
+        let run = pin!(attempt.run());
         tokio::select! {
             biased;
-            () = reply.closed() => Ok(Ended::Late),
-            () = engine.closing.cancelled() => Err(release::ended()),
-            answer = run => answer,
-            () = late => Ok(Ended::Late),
+            () = reply.closed() => Ok(Ended::TimedOut),
+            () = engine.closing.cancelled() => Err(release::client_closed()),
+            response = run => response,
+            () = deadline => Ok(Ended::TimedOut),
         }
     };
-    let (sent, grants) = match answer {
+    let (sent, grants) = match response {
         Ok(Ended::All(sent, grants)) => (sent, grants),
-        Ok(Ended::Behind { index, ahead, closed }) => {
-            step.withdraw();
-            let name = &order.terms[index].name;
-            let mut busy = if order.wants_busy {
+        Ok(Ended::Blocked { index, ahead, closed }) => {
+            attempt.withdraw();
+            let name = &batch.options[index].name;
+            let mut busy = if batch.identify_holder {
                 engine.busy(name, ahead).await
             } else {
                 Busy::unknown(name.clone(), ahead)
             };
             busy.closed = busy.closed.or(closed);
-            return drop(reply.send(Ok(Stood::Behind { index, busy: Box::new(busy) })));
+            return drop(reply.send(Ok(BatchOutcome::Blocked { index, busy: Box::new(busy) })));
         }
-        Ok(Ended::Late) => {
-            let waited = engine.clock.now().since(asked);
-            let silent = step.stated.then(|| engine.no_answer(Op::Claim, Some(&order.terms[0].name), waited));
-            step.withdraw();
+        Ok(Ended::TimedOut) => {
+            let waited = engine.clock.now().since(requested_at);
+            let silent = attempt
+                .submitted
+                .then(|| engine.no_response(Op::Claim, Some(&batch.options[0].name), waited));
+            attempt.withdraw();
             // If the last request failed or got no response, report that: "busy" would be a guess.
-            return drop(reply.send(step.trouble.take().or(silent).map_or(Ok(Stood::Late), Err)));
+            return drop(
+                reply.send(attempt.last_error.take().or(silent).map_or(Ok(BatchOutcome::TimedOut), Err)),
+            );
         }
-        Ok(Ended::Cannot) => {
-            step.withdraw();
-            return drop(reply.send(Ok(Stood::Cannot)));
+        Ok(Ended::Unsupported) => {
+            attempt.withdraw();
+            return drop(reply.send(Ok(BatchOutcome::Unsupported)));
         }
         Err(error) => {
-            step.withdraw();
+            attempt.withdraw();
             return drop(reply.send(Err(error)));
         }
     };
-    let holds = step.hold(sent, &grants);
-    let (taken, was_taken) = oneshot::channel();
-    let answered = reply.send(Ok(Stood::All { holds: holds.clone(), taken })).is_ok();
-    let all_taken = answered
+    let leases = attempt.register(sent, &grants);
+    let (received, receipt) = oneshot::channel();
+    let sent_reply = reply.send(Ok(BatchOutcome::All { leases: leases.clone(), received })).is_ok();
+    let all_received = sent_reply
         && tokio::select! {
-            taken = was_taken => taken.is_ok(),
+            received = receipt => received.is_ok(),
             () = engine.closing.cancelled() => false,
         };
-    if !all_taken && !fault!("no_release_on_drop") {
-        for hold in holds {
-            local::release(engine, &hold, ReleaseMode::Open, None);
+    if !all_received && !fault!("no_release_on_drop") {
+        for lease in leases {
+            local::release(engine, &lease, ReleaseMode::Open, None);
         }
         return;
     }
-    let waited = engine.clock.now().since(asked);
-    for hold in holds {
-        let (name, token, remaining) = (hold.name.clone(), hold.token(), hold.remaining());
+    let waited = engine.clock.now().since(requested_at);
+    for lease in leases {
+        let (name, token, remaining) = (lease.name.clone(), lease.token(), lease.remaining());
         engine.emit(&Event::Acquired { name, token, waited, remaining });
     }
 }
@@ -141,26 +153,26 @@ async fn acquire_counted(engine: &Rc<Engine>, order: Order, mut reply: oneshot::
 /// How the retry loop ended.
 enum Ended {
     All(BootTime, Vec<Grant>),
-    Behind { index: usize, ahead: Option<u32>, closed: Option<Cooldown> },
-    Late,
-    Cannot,
+    Blocked { index: usize, ahead: Option<u32>, closed: Option<Cooldown> },
+    TimedOut,
+    Unsupported,
 }
 
-struct Step<'a> {
+struct Attempt<'a> {
     engine: &'a Rc<Engine>,
-    order: &'a Order,
+    batch: &'a BatchRequest,
     claims: Vec<Claim>,
     /// Whether the store may have granted any of the claims.
-    stated: bool,
-    patience: Patience,
+    submitted: bool,
+    retry: Retry,
     /// The store's last error, if no request has succeeded since.
-    trouble: Option<Error>,
+    last_error: Option<Error>,
 }
 
-impl Step<'_> {
+impl Attempt<'_> {
     async fn run(&mut self) -> Result<Ended> {
         let engine = self.engine;
-        self.renew_ids()?;
+        self.new_claims()?;
         for claim in &self.claims {
             engine.store.capabilities().check(claim)?;
         }
@@ -171,94 +183,96 @@ impl Step<'_> {
                 claim.not_after = not_after;
             }
             // An earlier attempt's outcome stays unknown, whatever this one returns.
-            let unknown = std::mem::replace(&mut self.stated, true);
-            let ask = engine.store.claim_all(&self.claims);
+            let unknown = std::mem::replace(&mut self.submitted, true);
+            let request = engine.store.claim_all(&self.claims);
             let name: Option<&LockName> = self.claims.first().map(|claim| &claim.name);
-            match engine.call(Op::Claim, name, engine.settings.timeout, ask).await {
-                Ok(together) => {
-                    self.patience.restore();
-                    self.trouble = None;
-                    self.stated = unknown || matches!(together, BatchResult::All(_));
-                    if let Some(ended) = self.judge(sent, together) {
+            match engine.call(Op::Claim, name, engine.settings.timeout, request).await {
+                Ok(result) => {
+                    self.retry.reset();
+                    self.last_error = None;
+                    self.submitted = unknown || matches!(result, BatchResult::All(_));
+                    if let Some(ended) = self.interpret(sent, result) {
                         return Ok(ended);
                     }
                     // An id is spent, or the grants expired before the response arrived.
                     self.withdraw();
-                    self.renew_ids()?;
+                    self.new_claims()?;
                 }
-                Err(Error::Unsupported(_)) => return Ok(Ended::Cannot),
+                Err(Error::Unsupported(_)) => return Ok(Ended::Unsupported),
                 Err(error) => {
-                    self.stated = unknown || error.outcome_unknown();
-                    self.trouble = Some(error.clone());
-                    let over = self.order.until.is_some_and(|until| engine.clock.now() >= until);
-                    if self.patience.ends(engine, &error) || over {
+                    self.submitted = unknown || error.outcome_unknown();
+                    self.last_error = Some(error.clone());
+                    let over = self.batch.until.is_some_and(|until| engine.clock.now() >= until);
+                    if self.retry.should_give_up(engine, &error) || over {
                         return Err(error);
                     }
                     if fault!("retry_with_new_id") {
-                        self.renew_ids()?;
+                        self.new_claims()?;
                     }
                 }
             }
-            self.patience.pause(engine).await;
+            self.retry.pause(engine).await;
         }
     }
 
     /// Interprets the response. Returns `None` if the batch must be retried with new ids.
-    fn judge(&self, sent: BootTime, together: BatchResult) -> Option<Ended> {
+    fn interpret(&self, sent: BootTime, result: BatchResult) -> Option<Ended> {
         let engine = self.engine;
-        match together {
-            BatchResult::All(standings) => {
-                let mut grants = Vec::with_capacity(standings.len());
-                for standing in standings {
-                    engine.tick(standing.server_time);
-                    let State::Granted(grant) = standing.state else { return None };
-                    engine.saw(grant.token);
+        match result {
+            BatchResult::All(statuses) => {
+                let mut grants = Vec::with_capacity(statuses.len());
+                for status in statuses {
+                    engine.record_server_time(status.server_time);
+                    let State::Granted(grant) = status.state else { return None };
+                    engine.record_token(grant.token);
                     grants.push(grant);
                 }
                 let now = engine.clock.now();
-                let holds = |grant: &Grant| now < options::valid_until(sent, grant.ttl);
-                let all = grants.len() == self.claims.len() && grants.iter().all(holds);
+                let is_valid = |grant: &Grant| now < options::valid_until(sent, grant.ttl);
+                let all = grants.len() == self.claims.len() && grants.iter().all(is_valid);
                 all.then_some(Ended::All(sent, grants))
             }
-            BatchResult::None { index, standing } => {
-                engine.tick(standing.server_time);
+            BatchResult::None { index, standing: status } => {
+                engine.record_server_time(status.server_time);
                 let index = index.min(self.claims.len().saturating_sub(1));
-                match standing.state {
-                    State::Waiting { ahead, .. } => Some(Ended::Behind { index, ahead, closed: None }),
-                    State::Closed(closed) => Some(Ended::Behind { index, ahead: None, closed: Some(closed) }),
+                match status.state {
+                    State::Waiting { ahead, .. } => Some(Ended::Blocked { index, ahead, closed: None }),
+                    State::Closed(closed) => {
+                        Some(Ended::Blocked { index, ahead: None, closed: Some(closed) })
+                    }
                     _ => None,
                 }
             }
         }
     }
 
-    fn renew_ids(&mut self) -> Result<()> {
-        let claims = self.order.terms.iter().map(|terms| new_claim(self.engine, terms, 1));
+    fn new_claims(&mut self) -> Result<()> {
+        let claims = self.batch.options.iter().map(|options| new_claim(self.engine, options, 1));
         self.claims = claims.collect::<Result<_>>()?;
-        self.stated = false;
+        self.submitted = false;
         Ok(())
     }
 
     /// Creates the leases and registers them with the watchdog.
-    fn hold(&self, sent: BootTime, grants: &[Grant]) -> Vec<Arc<Hold>> {
-        let all = self.claims.iter().zip(&self.order.terms).zip(grants);
-        let holds = all.map(|((claim, terms), grant)| {
-            let tenancy = Tenancy::begun(Arc::new(claim.clone()), terms.limits(), *grant, sent);
-            let hold = tenancy.hold(self.engine);
-            self.engine.watchdog.add(hold.clone(), tenancy);
-            hold
+    fn register(&self, sent: BootTime, grants: &[Grant]) -> Vec<Arc<LeaseInner>> {
+        let all = self.claims.iter().zip(&self.batch.options).zip(grants);
+        let leases = all.map(|((claim, options), grant)| {
+            let renewal = RenewalState::begun(Arc::new(claim.clone()), options.limits(), *grant, sent);
+            let lease = renewal.create_lease(self.engine);
+            self.engine.watchdog.add(lease.clone(), renewal);
+            lease
         });
-        holds.collect()
+        leases.collect()
     }
 
     /// Releases the claims that the store may have granted.
     fn withdraw(&mut self) {
-        if !std::mem::replace(&mut self.stated, false) || fault!("no_release_on_drop") {
+        if !std::mem::replace(&mut self.submitted, false) || fault!("no_release_on_drop") {
             return;
         }
         for claim in &self.claims {
             let expires = self.engine.clock.now().after(claim.ttl);
-            drop(release::give_back(self.engine, claim, ReleaseMode::Open, expires));
+            drop(release::start(self.engine, claim, ReleaseMode::Open, expires));
         }
     }
 }

@@ -20,8 +20,8 @@ use crate::engine::acquire::REFRESH;
 use crate::engine::options;
 use crate::engine::release;
 use crate::engine::renew;
-use crate::engine::retry::Patience;
-use crate::engine::state::Hold;
+use crate::engine::retry::Retry;
+use crate::engine::state::LeaseInner;
 use crate::telemetry::event::Event;
 
 /// How long an upgrade may wait.
@@ -35,104 +35,112 @@ pub(crate) enum Wait {
 
 /// The result of a successful upgrade.
 #[derive(Debug)]
-pub(crate) struct Grown {
+pub(crate) struct Upgraded {
     pub(crate) token: Token,
     /// Confirms that the caller received the result. If it is dropped instead, the upgrade is undone.
-    pub(crate) taken: oneshot::Sender<()>,
+    pub(crate) received: oneshot::Sender<()>,
 }
 
 /// Upgrades a reader to a writer once the other readers have left.
-pub(crate) async fn grow(
+pub(crate) async fn upgrade_lease(
     engine: Rc<Engine>,
-    hold: Arc<Hold>,
+    lease: Arc<LeaseInner>,
     wait: Wait,
-    reply: oneshot::Sender<Result<Grown>>,
+    reply: oneshot::Sender<Result<Upgraded>>,
 ) {
-    let work = grow_counted(&engine, &hold, wait, reply);
-    engine.janitor.sees_to(work).await;
+    let work = upgrade_tracked(&engine, &lease, wait, reply);
+    engine.cleanup.track(work).await;
 }
 
-async fn grow_counted(
+async fn upgrade_tracked(
     engine: &Rc<Engine>,
-    hold: &Arc<Hold>,
+    lease: &Arc<LeaseInner>,
     wait: Wait,
-    mut reply: oneshot::Sender<Result<Grown>>,
+    mut reply: oneshot::Sender<Result<Upgraded>>,
 ) {
-    let change = Change::of(engine, hold);
+    let conversion = Conversion::new(engine, lease);
     let limit = if let Wait::For(limit) = wait { limit } else { None };
-    let mut more = pin!(change.more(wait));
-    // Stop `more` instead of dropping it: an abandoned request could reach the store after the request that
-    // undoes it.
+    let mut upgrade = pin!(conversion.request_upgrade(wait));
+    // Stop `upgrade` instead of dropping it: an abandoned request could reach the store after the request
+    // that undoes it.
     tokio::select! {
         biased;
-        lost = ended(hold) => drop(reply.send(Err(lost.into()))),
-        () = engine.closing.cancelled() => drop(reply.send(Err(release::ended()))),
+        lost = wait_for_end(lease) => drop(reply.send(Err(lost.into()))),
+        () = engine.closing.cancelled() => drop(reply.send(Err(release::client_closed()))),
         () = reply.closed() => {}
-        () = change.wait_ends(limit) => {
-            change.stop.cancel();
-            let tell = async { drop(reply.send(Err(change.timed_out(limit.unwrap_or_default()).await))) };
-            join(tell, async { change.undo(more.await.ok()).await }).await;
+        () = conversion.wait_ends(limit) => {
+            conversion.stop.cancel();
+            let report = async { drop(reply.send(Err(conversion.timed_out(limit.unwrap_or_default()).await))) };
+            join(report, async { conversion.undo(upgrade.await.ok()).await }).await;
             return;
         }
-        answer = &mut more => return match answer {
-            Ok(token) => change.hand_over(token, reply).await,
-            Err(error) if wait == Wait::Try => change.refuse(error, reply).await,
+        response = &mut upgrade => return match response {
+            Ok(token) => conversion.deliver(token, reply).await,
+            Err(error) if wait == Wait::Try => conversion.refuse(error, reply).await,
             Err(error) => {
                 drop(reply.send(Err(error)));
-                change.settle(None).await;
+                conversion.settle(None).await;
             }
         },
     }
-    change.stop.cancel();
-    change.undo(more.await.ok()).await;
+    conversion.stop.cancel();
+    conversion.undo(upgrade.await.ok()).await;
 }
 
 /// Downgrades a lease by one step. The downgrade takes effect locally at once; `reply` is sent when the store
 /// has acknowledged it.
-pub(crate) async fn shrink(engine: Rc<Engine>, hold: Arc<Hold>, reply: oneshot::Sender<Result<()>>) {
+pub(crate) async fn downgrade_lease(
+    engine: Rc<Engine>,
+    lease: Arc<LeaseInner>,
+    reply: oneshot::Sender<Result<()>>,
+) {
     let work = async {
-        let change = Change::of(&engine, &hold);
-        change.begin().await;
-        match hold.shape.less() {
+        let conversion = Conversion::new(&engine, &lease);
+        conversion.begin().await;
+        match lease.mode_state.downgraded() {
             // The lease must not be a reader locally while it remains the writer in the store.
-            Some(less) if less != hold.shape.share() && !engine.store.capabilities().reshaping => {
-                let cannot = Unsupported::new("downgrades: release the lock, then acquire it for reading");
-                drop(reply.send(Err(cannot.into())));
+            Some(downgraded)
+                if downgraded != lease.mode_state.mode() && !engine.store.capabilities().reshaping =>
+            {
+                let unsupported =
+                    Unsupported::new("downgrades: release the lock, then acquire it for reading");
+                drop(reply.send(Err(unsupported.into())));
             }
-            Some(less) => {
-                if less != hold.shape.share() {
-                    hold.shape.unsettled.store(true, Ordering::SeqCst);
-                    change.becomes(less, None);
+            Some(downgraded) => {
+                if downgraded != lease.mode_state.mode() {
+                    lease.mode_state.unsettled.store(true, Ordering::SeqCst);
+                    conversion.apply_mode(downgraded, None);
                 }
-                change.settle(Some(reply)).await;
+                conversion.settle(Some(reply)).await;
             }
             None => {
                 let message =
-                    format!("{}: {} is neither a reader nor a writer", hold.name, hold.shape.share());
+                    format!("{}: {} is neither a reader nor a writer", lease.name, lease.mode_state.mode());
                 let error = ConfigError::new(message).help("release the lease, then acquire fewer permits");
                 drop(reply.send(Err(error.into())));
             }
         }
     };
-    engine.janitor.sees_to(work).await;
+    engine.cleanup.track(work).await;
 }
 
-async fn ended(hold: &Hold) -> Lost {
-    let mut news = hold.news();
-    let reason = news.wait_for(|news| news.reason.is_some()).await.ok().and_then(|news| news.reason);
+async fn wait_for_end(lease: &LeaseInner) -> Lost {
+    let mut status = lease.status();
+    let reason =
+        status.wait_for(|status| status.reason.is_some()).await.ok().and_then(|status| status.reason);
     Lost::new(reason.unwrap_or(LostReason::Expired))
 }
 
 /// One conversion (upgrade or downgrade) of a lease.
-struct Change<'a> {
+struct Conversion<'a> {
     engine: &'a Rc<Engine>,
-    hold: &'a Arc<Hold>,
+    lease: &'a Arc<LeaseInner>,
     /// Excludes other conversions of the same lease.
-    turn: RefCell<Option<OwnedMutexGuard<()>>>,
+    guard: RefCell<Option<OwnedMutexGuard<()>>>,
     /// Cancelled when the caller no longer wants the upgrade.
     stop: CancellationToken,
     /// The store's last error, if no request has succeeded since.
-    trouble: RefCell<Option<Error>>,
+    last_error: RefCell<Option<Error>>,
     started: BootTime,
     /// Cancelled once the store has answered or failed the first request.
     attempted: CancellationToken,
@@ -143,11 +151,11 @@ fn stopped() -> Error {
     Lost::new(LostReason::Released).into()
 }
 
-impl<'a> Change<'a> {
-    fn of(engine: &'a Rc<Engine>, hold: &'a Arc<Hold>) -> Self {
-        let (turn, stop, trouble) = (RefCell::default(), CancellationToken::new(), RefCell::default());
+impl<'a> Conversion<'a> {
+    fn new(engine: &'a Rc<Engine>, lease: &'a Arc<LeaseInner>) -> Self {
+        let (guard, stop, last_error) = (RefCell::default(), CancellationToken::new(), RefCell::default());
         let (started, attempted) = (engine.clock.now(), CancellationToken::new());
-        Self { engine, hold, turn, stop, trouble, started, attempted }
+        Self { engine, lease, guard, stop, last_error, started, attempted }
     }
 
     /// Returns once the wait is over and the first attempt has completed or timed out.
@@ -163,49 +171,49 @@ impl<'a> Change<'a> {
 
     /// Waits until no other conversion of this lease is in progress.
     async fn begin(&self) {
-        if self.turn.borrow().is_some() {
+        if self.guard.borrow().is_some() {
             return;
         }
-        let shape = &self.hold.shape;
-        let _waits = Waits::new(&shape.turns().waiting);
-        let turn = shape.turns().turn.clone().lock_owned().await;
-        self.turn.replace(Some(turn));
+        let mode_state = &self.lease.mode_state;
+        let _waiting = WaitGuard::new(&mode_state.conversions().waiting);
+        let guard = mode_state.conversions().guard.clone().lock_owned().await;
+        self.guard.replace(Some(guard));
     }
 
     /// Returns the lease's claim, prepared so that resending it can convert the lease but never create one.
     fn claim(&self) -> Option<Claim> {
-        let claim = self.engine.watchdog.restate(self.hold)?;
+        let claim = self.engine.watchdog.next_claim(self.lease)?;
         // The claim succeeds itself, so a store that has lost the lease reports that. An ordinary claim would
         // be granted again or queued, and a lost lease would seem to have been held throughout.
-        let succeeds = Some(claim.id);
-        Some(Claim { succeeds, tokens: 1, seen: self.engine.seen.get(), ..claim })
+        let predecessor = Some(claim.id);
+        Some(Claim { succeeds: predecessor, tokens: 1, seen: self.engine.highest_token.get(), ..claim })
     }
 
-    async fn ask(&self, claim: &mut Claim) -> Result<ClaimStatus> {
+    async fn send_claim(&self, claim: &mut Claim) -> Result<ClaimStatus> {
         let engine = self.engine;
         claim.not_after = engine.not_after();
-        let ask = engine.store.claim(claim);
-        let answer = engine.call(Op::Claim, Some(&self.hold.name), engine.settings.timeout, ask).await;
-        if let Ok(standing) = &answer {
-            engine.tick(standing.server_time);
+        let request = engine.store.claim(claim);
+        let response = engine.call(Op::Claim, Some(&self.lease.name), engine.settings.timeout, request).await;
+        if let Ok(status) = &response {
+            engine.record_server_time(status.server_time);
         }
-        answer
+        response
     }
 
-    /// Requests the exclusive share until it is granted, the request fails or `stop` is cancelled.
-    async fn more(&self, wait: Wait) -> Result<Token> {
-        let (engine, shape) = (self.engine, &self.hold.shape);
+    /// Requests the exclusive mode until it is granted, the request fails or `stop` is cancelled.
+    async fn request_upgrade(&self, wait: Wait) -> Result<Token> {
+        let (engine, mode_state) = (self.engine, &self.lease.mode_state);
         tokio::select! {
             () = self.begin() => {}
             () = self.stop.cancelled() => return Err(stopped()),
         }
         let Some(mut claim) = self.claim() else { return Err(Lost::new(LostReason::Released).into()) };
         match claim.share {
-            LockMode::EXCLUSIVE => return Ok(self.hold.token()),
+            LockMode::EXCLUSIVE => return Ok(self.lease.token()),
             LockMode::UPGRADEABLE => {}
-            share => {
-                let name = &self.hold.name;
-                let message = format!("{name}: a lease that is {share} cannot become the writer");
+            mode => {
+                let name = &self.lease.name;
+                let message = format!("{name}: a lease that is {mode} cannot become the writer");
                 let help = "acquire it with `rwlock(name).upgradeable()`: two plain readers that upgrade would \
                      deadlock";
                 return Err(ConfigError::new(message).help(help).into());
@@ -215,39 +223,39 @@ impl<'a> Change<'a> {
             return Err(Unsupported::new("upgrades: release the lock, then acquire it for writing").into());
         }
         claim.share = LockMode::EXCLUSIVE;
-        let mut patience = Patience::default();
+        let mut retry = Retry::default();
         while !self.stop.is_cancelled() {
-            shape.unsettled.store(true, Ordering::SeqCst);
-            let answer = self.ask(&mut claim).await;
+            mode_state.unsettled.store(true, Ordering::SeqCst);
+            let response = self.send_claim(&mut claim).await;
             self.attempted.cancel();
-            match answer {
+            match response {
                 Ok(ClaimStatus { state, cursor, server_time: _ }) => {
-                    patience.restore();
-                    self.trouble.replace(None);
+                    retry.reset();
+                    self.last_error.replace(None);
                     match state {
                         State::Granted(grant) => return Ok(grant.token),
-                        State::Spent => return Err(self.forgotten().into()),
+                        State::Spent => return Err(self.mark_forgotten().into()),
                         State::Waiting { ahead, .. } if wait == Wait::Try => {
-                            let busy = Busy::unknown(self.hold.name.clone(), ahead);
+                            let busy = Busy::unknown(self.lease.name.clone(), ahead);
                             return Err(Error::Busy(Box::new(busy)));
                         }
                         State::Waiting { .. } => {
                             let until = engine.clock.now().after(options::jitter(REFRESH));
                             tokio::select! {
-                                _ = patience.listen(engine, &self.hold.name, &cursor, until) => {}
+                                _ = retry.wait_for_change(engine, &self.lease.name, &cursor, until) => {}
                                 () = self.stop.cancelled() => {}
                             }
                         }
-                        _ => patience.pause(engine).await,
+                        _ => retry.pause(engine).await,
                     }
                 }
                 Err(error) => {
-                    self.trouble.replace(Some(error.clone()));
-                    if patience.ends(engine, &error) {
+                    self.last_error.replace(Some(error.clone()));
+                    if retry.should_give_up(engine, &error) {
                         return Err(error);
                     }
                     tokio::select! {
-                        () = patience.pause(engine) => {}
+                        () = retry.pause(engine) => {}
                         () = self.stop.cancelled() => {}
                     }
                 }
@@ -257,60 +265,60 @@ impl<'a> Change<'a> {
     }
 
     /// Marks the lease as lost because the store no longer has it.
-    fn forgotten(&self) -> Lost {
-        renew::lose(self.engine, self.hold.watch, LostReason::StoreForgot);
-        Lost::new(self.hold.reason().unwrap_or(LostReason::StoreForgot))
+    fn mark_forgotten(&self) -> Lost {
+        renew::lose(self.engine, self.lease.renewal_id, LostReason::StoreForgot);
+        Lost::new(self.lease.reason().unwrap_or(LostReason::StoreForgot))
     }
 
-    /// Records the lease's new share locally.
-    fn becomes(&self, share: LockMode, token: Option<Token>) {
-        let party = self.engine.watchdog.reshape(self.hold, share, token);
+    /// Records the lease's new mode locally.
+    fn apply_mode(&self, mode: LockMode, token: Option<Token>) {
+        let queue = self.engine.watchdog.set_mode(self.lease, mode, token);
         if let Some(token) = token {
-            self.engine.saw(token);
+            self.engine.record_token(token);
         }
-        let (name, token) = (self.hold.name.clone(), self.hold.token());
-        self.engine.emit(&Event::Reshaped { name, token, share });
+        let (name, token) = (self.lease.name.clone(), self.lease.token());
+        self.engine.emit(&Event::Reshaped { name, token, share: mode });
         // Local waiters move to the store's queue, where they keep new claims from overtaking them.
-        if let Some(party) = party {
-            self.engine.go_on(&party);
+        if let Some(queue) = queue {
+            self.engine.resume_queue(&queue);
         }
     }
 
     /// Returns the upgraded lease to the caller, or undoes the upgrade if the caller has gone.
-    async fn hand_over(&self, token: Token, reply: oneshot::Sender<Result<Grown>>) {
-        let shape = &self.hold.shape;
-        let before = shape.share();
+    async fn deliver(&self, token: Token, reply: oneshot::Sender<Result<Upgraded>>) {
+        let mode_state = &self.lease.mode_state;
+        let before = mode_state.mode();
         if before != LockMode::EXCLUSIVE {
-            self.becomes(LockMode::EXCLUSIVE, Some(token));
-            shape.unsettled.store(false, Ordering::SeqCst);
+            self.apply_mode(LockMode::EXCLUSIVE, Some(token));
+            mode_state.unsettled.store(false, Ordering::SeqCst);
         }
-        if let Err(lost) = self.hold.check() {
+        if let Err(lost) = self.lease.check() {
             // The lease ended before the response arrived.
             drop(reply.send(Err(lost.into())));
             return;
         }
-        let (taken, was_taken) = oneshot::channel();
-        let answered = reply.send(Ok(Grown { token: self.hold.token(), taken })).is_ok();
-        let gone = !answered
+        let (received, receipt) = oneshot::channel();
+        let sent_reply = reply.send(Ok(Upgraded { token: self.lease.token(), received })).is_ok();
+        let gone = !sent_reply
             || tokio::select! {
-                taken = was_taken => taken.is_err(),
+                received = receipt => received.is_err(),
                 () = self.engine.closing.cancelled() => true,
             };
         if gone && before != LockMode::EXCLUSIVE {
-            self.becomes(before, None);
-            shape.unsettled.store(true, Ordering::SeqCst);
+            self.apply_mode(before, None);
+            mode_state.unsettled.store(true, Ordering::SeqCst);
             self.settle(None).await;
         }
     }
 
     /// Reports a failed try after cancelling its pending upgrade, or after the timeout if the store does not
     /// respond.
-    async fn refuse(&self, error: Error, reply: oneshot::Sender<Result<Grown>>) {
-        let patience = self.engine.clock.now().after(self.engine.settings.timeout);
+    async fn refuse(&self, error: Error, reply: oneshot::Sender<Result<Upgraded>>) {
+        let retry = self.engine.clock.now().after(self.engine.settings.timeout);
         let mut settled = pin!(self.settle(None));
         let done = tokio::select! {
             () = &mut settled => true,
-            () = self.engine.clock.sleep_until(patience) => false,
+            () = self.engine.clock.sleep_until(retry) => false,
         };
         drop(reply.send(Err(error)));
         if !done {
@@ -318,89 +326,89 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Restores the previous share. The store may have `granted` the upgrade in the meantime.
+    /// Restores the previous mode. The store may have `granted` the upgrade in the meantime.
     async fn undo(&self, granted: Option<Token>) {
-        if let Some(token) = granted.filter(|_| self.hold.shape.share() != LockMode::EXCLUSIVE) {
+        if let Some(token) = granted.filter(|_| self.lease.mode_state.mode() != LockMode::EXCLUSIVE) {
             // Keep the new token that the store issued.
-            self.becomes(self.hold.shape.share(), Some(token));
+            self.apply_mode(self.lease.mode_state.mode(), Some(token));
         }
         self.settle(None).await;
     }
 
-    /// Resends the held share until the store acknowledges it or the lease ends. An abandoned pending upgrade
+    /// Resends the held mode until the store acknowledges it or the lease ends. An abandoned pending upgrade
     /// would otherwise block new claims for the rest of the lease.
     async fn settle(&self, mut reply: Option<oneshot::Sender<Result<()>>>) {
-        let (engine, shape) = (self.engine, &self.hold.shape);
-        let mut patience = Patience::default();
-        let mut answer = |result| {
+        let (engine, mode_state) = (self.engine, &self.lease.mode_state);
+        let mut retry = Retry::default();
+        let mut send_reply = |result| {
             if let Some(reply) = reply.take() {
                 // The caller may have stopped waiting.
                 drop(reply.send(result));
             }
         };
         self.begin_if_unsettled().await;
-        while shape.unsettled.load(Ordering::SeqCst) && !fault!("dropped_upgrade_waits_on") {
-            let claim = self.claim().filter(|_| self.hold.check().is_ok());
+        while mode_state.unsettled.load(Ordering::SeqCst) && !fault!("dropped_upgrade_waits_on") {
+            let claim = self.claim().filter(|_| self.lease.check().is_ok());
             let Some(mut claim) = claim else {
-                let lost = self.hold.check().err().unwrap_or(Lost::new(LostReason::Released));
-                return answer(Err(lost.into()));
+                let lost = self.lease.check().err().unwrap_or(Lost::new(LostReason::Released));
+                return send_reply(Err(lost.into()));
             };
-            let again = match self.ask(&mut claim).await.map(|standing| standing.state) {
+            let retry_at = match self.send_claim(&mut claim).await.map(|status| status.state) {
                 Ok(State::Granted(_)) => {
                     // Earlier unanswered requests have lower sequence numbers, so they have no effect if they
                     // still arrive.
-                    shape.unsettled.store(false, Ordering::SeqCst);
-                    return answer(Ok(()));
+                    mode_state.unsettled.store(false, Ordering::SeqCst);
+                    return send_reply(Ok(()));
                 }
                 Ok(state) => {
                     if state != State::Spent {
                         let expires = engine.clock.now().after(claim.ttl);
-                        drop(release::give_back(engine, &claim, ReleaseMode::Open, expires));
+                        drop(release::start(engine, &claim, ReleaseMode::Open, expires));
                     }
-                    return answer(Err(self.forgotten().into()));
+                    return send_reply(Err(self.mark_forgotten().into()));
                 }
                 Err(error) => {
-                    let hopeless = !(error.is_retryable() || error.outcome_unknown());
-                    if patience.ends(engine, &error) {
-                        answer(Err(error));
+                    let permanent = !(error.is_retryable() || error.outcome_unknown());
+                    if retry.should_give_up(engine, &error) {
+                        send_reply(Err(error));
                     }
-                    if hopeless {
+                    if permanent {
                         return;
                     }
-                    engine.clock.now().after(patience.next())
+                    engine.clock.now().after(retry.next_delay())
                 }
             };
-            // Yield to a waiting conversion, which sends its own share and settles it.
-            let mut waiting = shape.turns().waiting.subscribe();
+            // Yield to a waiting conversion, which sends its own mode and settles it.
+            let mut waiting = mode_state.conversions().waiting.subscribe();
             tokio::select! {
-                () = engine.clock.sleep_until(again) => {}
+                () = engine.clock.sleep_until(retry_at) => {}
                 _ = waiting.wait_for(|waiting| *waiting > 0) => return,
-                _ = ended(self.hold) => {}
+                _ = wait_for_end(self.lease) => {}
             }
         }
-        answer(Ok(()));
+        send_reply(Ok(()));
     }
 
     async fn begin_if_unsettled(&self) {
-        if self.hold.shape.unsettled.load(Ordering::SeqCst) {
+        if self.lease.mode_state.unsettled.load(Ordering::SeqCst) {
             self.begin().await;
         }
     }
 
     /// Returns the error for an upgrade that timed out, naming a holder other than this lease.
     async fn timed_out(&self, waited: Duration) -> Error {
-        let trouble = self.trouble.borrow().clone();
-        if let Some(trouble) = trouble {
-            return trouble;
+        let last_error = self.last_error.borrow().clone();
+        if let Some(last_error) = last_error {
+            return last_error;
         }
-        let (engine, name) = (self.engine, &self.hold.name);
+        let (engine, name) = (self.engine, &self.lease.name);
         if !self.attempted.is_cancelled() {
-            return engine.no_answer(Op::Claim, Some(name), engine.clock.now().since(self.started));
+            return engine.no_response(Op::Claim, Some(name), engine.clock.now().since(self.started));
         }
-        let id = engine.watchdog.claim(self.hold).map(|claim| claim.id);
-        let looked =
+        let id = engine.watchdog.claim(self.lease).map(|claim| claim.id);
+        let inspected =
             engine.call(Op::Inspect, Some(name), engine.latency.lookup(), engine.store.inspect(name)).await;
-        let busy = match looked {
+        let busy = match inspected {
             Ok(mut snapshot) => {
                 snapshot.holders.retain(|holder| Some(holder.id) != id);
                 Busy::from_snapshot(&snapshot, None, &engine.settings.owner)
@@ -412,16 +420,16 @@ impl<'a> Change<'a> {
 }
 
 /// Counts one waiting conversion until it is dropped.
-struct Waits<'a>(&'a watch::Sender<u32>);
+struct WaitGuard<'a>(&'a watch::Sender<u32>);
 
-impl<'a> Waits<'a> {
+impl<'a> WaitGuard<'a> {
     fn new(waiting: &'a watch::Sender<u32>) -> Self {
         waiting.send_modify(|waiting| *waiting += 1);
         Self(waiting)
     }
 }
 
-impl Drop for Waits<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         self.0.send_modify(|waiting| *waiting -= 1);
     }

@@ -43,8 +43,8 @@ impl Backlog {
         self.count.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn wait_until_empty(&self, most: Duration) {
-        drop(self.emptied.wait_timeout_while(self.count(), most, |count| *count > 0));
+    fn wait_until_empty(&self, timeout: Duration) {
+        drop(self.emptied.wait_timeout_while(self.count(), timeout, |count| *count > 0));
     }
 }
 
@@ -61,8 +61,9 @@ impl Dispatcher {
     }
 
     pub(super) fn emit(&self, event: &Event) {
-        let heard = !self.observers.is_empty() || log::may_be_traced(event);
-        let Some(queue) = heard.then(|| self.queue.get_or_init(|| self.start()).as_ref()).flatten() else {
+        let has_listener = !self.observers.is_empty() || log::may_be_traced(event);
+        let Some(queue) = has_listener.then(|| self.queue.get_or_init(|| self.start()).as_ref()).flatten()
+        else {
             return deliver(&self.observers, event);
         };
         let mut count = self.backlog.count();

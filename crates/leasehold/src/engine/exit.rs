@@ -50,7 +50,7 @@ impl Flush {
             async move {
                 // An acquire that was just dropped withdraws its claim first.
                 tokio::task::yield_now().await;
-                engine.janitor.releases_done().await;
+                engine.cleanup.releases_done().await;
                 engine.dispatcher.flush();
                 flush.finish();
             }

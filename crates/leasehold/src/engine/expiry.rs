@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock};
 
-use crate::engine::state::Hold;
+use crate::engine::state::LeaseInner;
 
 /// Minimum time between scans.
 const MIN_PAUSE: Duration = Duration::from_millis(5);
@@ -22,7 +22,7 @@ pub(crate) struct ExpiryTimer {
 
 #[derive(Debug, Default)]
 struct State {
-    holds: Vec<Weak<Hold>>,
+    leases: Vec<Weak<LeaseInner>>,
     /// The time of the next scan, or `None` if no lease is watched.
     next_scan: Option<BootTime>,
     started: bool,
@@ -35,25 +35,25 @@ impl ExpiryTimer {
     }
 
     /// Marks this lease as lost when it expires.
-    pub(crate) fn watch(self: &Arc<Self>, hold: &Arc<Hold>) {
-        if hold.is_forked() || !hold.clock.is_the_machines() || !hold.first_listener() {
+    pub(crate) fn watch(self: &Arc<Self>, lease: &Arc<LeaseInner>) {
+        if lease.is_forked() || !lease.clock.is_the_machines() || !lease.first_listener() {
             return;
         }
         let mut state = self.state();
-        if state.holds.len() == state.holds.capacity() {
-            state.holds.retain(|hold| hold.strong_count() > 0);
+        if state.leases.len() == state.leases.capacity() {
+            state.leases.retain(|lease| lease.strong_count() > 0);
             // Keeps this cleanup rare where most of them are still held.
-            let live = state.holds.len();
-            state.holds.reserve(live);
+            let live = state.leases.len();
+            state.leases.reserve(live);
         }
-        state.holds.push(Arc::downgrade(hold));
+        state.leases.push(Arc::downgrade(lease));
         if !state.started {
-            let (timer, clock) = (self.clone(), hold.clock.clone());
+            let (timer, clock) = (self.clone(), lease.clock.clone());
             let thread = std::thread::Builder::new().name("leasehold-timer".to_owned());
             state.started = thread.spawn(move || timer.run(&clock)).is_ok();
         }
-        if state.next_scan.is_none_or(|next| hold.until() < next) {
-            state.next_scan = Some(hold.until());
+        if state.next_scan.is_none_or(|next| lease.until() < next) {
+            state.next_scan = Some(lease.until());
             self.changed.notify_one();
         }
     }
@@ -73,7 +73,7 @@ impl ExpiryTimer {
                     let expired = state.take_expired(clock.now());
                     // Unlock first: a waker may run its task inline.
                     drop(state);
-                    expired.iter().for_each(|hold| drop(hold.check()));
+                    expired.iter().for_each(|lease| drop(lease.check()));
                     self.state()
                 }
                 Some(pause) => {
@@ -86,13 +86,13 @@ impl ExpiryTimer {
 
 impl State {
     /// Drops the leases that have ended, returns those that have expired, and schedules the next scan.
-    fn take_expired(&mut self, now: BootTime) -> Vec<Arc<Hold>> {
+    fn take_expired(&mut self, now: BootTime) -> Vec<Arc<LeaseInner>> {
         let (mut expired, mut next) = (Vec::new(), None::<BootTime>);
-        self.holds.retain(|hold| {
-            let Some(hold) = hold.upgrade() else { return false };
-            let until = hold.until();
+        self.leases.retain(|lease| {
+            let Some(lease) = lease.upgrade() else { return false };
+            let until = lease.until();
             if until <= now {
-                expired.push(hold);
+                expired.push(lease);
                 return false;
             }
             next = Some(next.map_or(until, |next| next.min(until)));

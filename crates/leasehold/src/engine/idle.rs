@@ -6,23 +6,23 @@ use tokio::sync::watch;
 
 /// Counts how often an engine thread has gone idle.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Rests(Arc<watch::Sender<u64>>);
+pub(crate) struct IdleCounter(Arc<watch::Sender<u64>>);
 
 /// The engine thread's handle to the counter. Dropping it sets the maximum, so no caller waits for a stopped
 /// thread.
-struct Bell(Rests);
+struct ParkHook(IdleCounter);
 
-impl Drop for Bell {
+impl Drop for ParkHook {
     fn drop(&mut self) {
         self.0.0.send_replace(u64::MAX);
     }
 }
 
-impl Rests {
+impl IdleCounter {
     /// Returns the callback that the engine thread runs each time it goes idle.
-    pub(crate) fn bell(&self) -> impl Fn() + Send + Sync + 'static {
-        let bell = Bell(self.clone());
-        move || bell.0.0.send_modify(|rests| *rests = rests.saturating_add(1))
+    pub(crate) fn park_hook(&self) -> impl Fn() + Send + Sync + 'static {
+        let hook = ParkHook(self.clone());
+        move || hook.0.0.send_modify(|count| *count = count.saturating_add(1))
     }
 
     /// Returns how often the thread has gone idle so far.

@@ -13,10 +13,10 @@ pub(crate) const STORE_BACKOFF: Backoff =
 
 /// The options of one acquire.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Terms {
+pub(crate) struct AcquireOptions {
     pub(crate) name: LockName,
-    pub(crate) share: LockMode,
-    pub(crate) turn: QueuePolicy,
+    pub(crate) mode: LockMode,
+    pub(crate) policy: QueuePolicy,
     pub(crate) ttl: Duration,
     /// How long before expiry to warn a holder whose renewals are failing.
     pub(crate) grace: Duration,
@@ -25,10 +25,10 @@ pub(crate) struct Terms {
     /// Whether the lease outlasts its TTL while a process of the holder is known to be alive.
     pub(crate) anchored: bool,
     /// The cooldown: `delay` after an unclean end, and `at_least` from the grant however the lease ends.
-    pub(crate) aftermath: LockDelay,
+    pub(crate) lock_delay: LockDelay,
     pub(crate) note: Note,
     /// The claim whose lease this one takes over.
-    pub(crate) succeeds: Option<ClaimId>,
+    pub(crate) predecessor: Option<ClaimId>,
 }
 
 /// The time limits that a holder sets for its own tenure.
@@ -38,18 +38,29 @@ pub(crate) struct Limits {
     pub(crate) max_hold: Option<Duration>,
 }
 
-impl Terms {
+impl AcquireOptions {
     pub(crate) fn limits(&self) -> Limits {
         Limits { grace: self.grace, max_hold: self.max_hold }
     }
 
     /// Returns whether a lease acquired with these options can be handed off to a waiter with the `other`
     /// options.
-    pub(crate) fn agree(&self, other: &Self) -> bool {
-        let Self { name, share, turn, ttl, grace: _, max_hold: _, anchored, aftermath, note: _, succeeds } =
-            self;
-        let same = (name, share, turn, succeeds) == (&other.name, &other.share, &other.turn, &other.succeeds);
-        same && (ttl, anchored, aftermath) == (&other.ttl, &other.anchored, &other.aftermath)
+    pub(crate) fn is_compatible(&self, other: &Self) -> bool {
+        let Self {
+            name,
+            mode,
+            policy,
+            ttl,
+            grace: _,
+            max_hold: _,
+            anchored,
+            lock_delay,
+            note: _,
+            predecessor,
+        } = self;
+        let same = (name, mode, policy, predecessor)
+            == (&other.name, &other.mode, &other.policy, &other.predecessor);
+        same && (ttl, anchored, lock_delay) == (&other.ttl, &other.anchored, &other.lock_delay)
     }
 }
 
@@ -69,12 +80,12 @@ pub(crate) fn renew_after(ttl: Duration) -> Duration {
 /// s it starts lower, so that several retries fit before expiry.
 pub(crate) fn retry_after(ttl: Duration, failures: u32) -> Duration {
     let first = (ttl / 60).clamp(Duration::from_millis(5), Duration::from_millis(500));
-    let most = (ttl / 12).clamp(first, Duration::from_secs(8));
-    Backoff::new(first, most).with_jitter(JITTER).delay(failures)
+    let max = (ttl / 12).clamp(first, Duration::from_secs(8));
+    Backoff::new(first, max).with_jitter(JITTER).delay(failures)
 }
 
 /// Returns the timeout for one renewal request.
-pub(crate) fn renewal_deadline(ttl: Duration, timeout: Duration) -> Duration {
+pub(crate) fn renewal_timeout(ttl: Duration, timeout: Duration) -> Duration {
     (ttl / 4).max(Duration::from_millis(25)).min(timeout)
 }
 
@@ -96,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn several_retries_fit_into_what_is_left_after_the_first_renewal() {
+    fn three_renewal_retries_fit_before_the_grace_period() {
         for ttl in [100, 1000, 3000, 30_000, 120_000].map(Duration::from_millis) {
             let left = ttl - renew_after(ttl) - margin(ttl) - default_grace(ttl);
             let tries: Duration = (0..3).map(|n| retry_after(ttl, n)).sum();

@@ -23,11 +23,11 @@ use crate::telemetry::event::Event;
 /// The delays between attempts to release a claim.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(2)).with_jitter(JITTER);
 /// The map capacity that is kept after a burst of releases.
-const SPARE: usize = 1024;
+const SPARE_CAPACITY: usize = 1024;
 
 /// The result of a release.
 #[derive(Debug)]
-pub(crate) struct GivenBack {
+pub(crate) struct ReleaseOutcome {
     pub(crate) release: Release,
     /// Whether the release was retried. If so, `NotHeld` may mean that an earlier attempt succeeded.
     pub(crate) repeated: bool,
@@ -35,9 +35,9 @@ pub(crate) struct GivenBack {
 
 /// Tracks the background work in progress.
 #[derive(Debug, Default)]
-pub(crate) struct Janitor {
-    open: Cell<usize>,
-    /// How many of the `open` operations are releases.
+pub(crate) struct CleanupTracker {
+    in_progress: Cell<usize>,
+    /// How many of the `in_progress` operations are releases.
     releases: Cell<usize>,
     done: Notify,
     unacknowledged: RefCell<HashMap<ClaimId, Unacknowledged>>,
@@ -58,19 +58,19 @@ impl Unacknowledged {
     }
 }
 
-impl Janitor {
+impl CleanupTracker {
     /// Runs `work`, counting it as in progress so that closing waits for it.
-    pub(crate) async fn sees_to<T>(&self, work: impl Future<Output = T>) -> T {
-        self.open.set(self.open.get() + 1);
+    pub(crate) async fn track<T>(&self, work: impl Future<Output = T>) -> T {
+        self.in_progress.set(self.in_progress.get() + 1);
         let done = work.await;
-        self.open.set(self.open.get() - 1);
+        self.in_progress.set(self.in_progress.get() - 1);
         self.done.notify_waiters();
         done
     }
 
     /// Waits until no work is in progress.
     pub(crate) async fn idle(&self) {
-        while self.open.get() > 0 {
+        while self.in_progress.get() > 0 {
             self.done.notified().await;
         }
     }
@@ -97,7 +97,7 @@ impl Janitor {
         let mut claims = self.unacknowledged.borrow_mut();
         claims.remove(&id);
         if claims.is_empty() {
-            claims.shrink_to(SPARE);
+            claims.shrink_to(SPARE_CAPACITY);
         }
     }
 
@@ -106,7 +106,7 @@ impl Janitor {
     fn gave_up(&self, id: ClaimId, now: BootTime) {
         let mut claims = self.unacknowledged.borrow_mut();
         let Some(claim) = claims.remove(&id).filter(|claim| !claim.remaining(now).is_zero()) else { return };
-        if claims.len() >= SPARE && claims.len().is_power_of_two() {
+        if claims.len() >= SPARE_CAPACITY && claims.len().is_power_of_two() {
             claims.retain(|_, claim| !claim.remaining(now).is_zero());
         }
         let expires = Some(now.after(claim.remaining(now)));
@@ -114,52 +114,53 @@ impl Janitor {
     }
 }
 
-/// Releases a claim. The receiver gets the result, as described for [`give_back_and`].
-pub(crate) fn give_back(
+/// Releases a claim. The receiver gets the result, as described for [`start_with`].
+pub(crate) fn start(
     engine: &Rc<Engine>,
     claim: &Claim,
-    leave: ReleaseMode,
+    mode: ReleaseMode,
     expires: BootTime,
-) -> oneshot::Receiver<Result<GivenBack>> {
+) -> oneshot::Receiver<Result<ReleaseOutcome>> {
     let (reply, receiver) = oneshot::channel();
     // The receiver may be gone: a dropped lease is released anyway.
-    give_back_and(engine, claim, leave, expires, |outcome| drop(reply.send(outcome)));
+    start_with(engine, claim, mode, expires, |outcome| drop(reply.send(outcome)));
     receiver
 }
 
-/// Releases a claim in the background. Calls `then` with the result, or with an error if the store keeps
+/// Releases a claim in the background. Calls `on_result` with the result, or with an error if the store keeps
 /// failing until the timeout.
 ///
 /// Retries continue until `expires`, when the store has dropped the claim itself. If claims end only with
 /// their session, retries continue indefinitely, because the session may carry other claims and last for
 /// days. A permanent error stops the retries.
-pub(crate) fn give_back_and(
+pub(crate) fn start_with(
     engine: &Rc<Engine>,
     claim: &Claim,
-    leave: ReleaseMode,
+    mode: ReleaseMode,
     expires: BootTime,
-    then: impl FnOnce(Result<GivenBack>) + 'static,
+    on_result: impl FnOnce(Result<ReleaseOutcome>) + 'static,
 ) {
     let (engine, name, id) = (engine.clone(), claim.name.clone(), claim.id);
-    engine.janitor.open.set(engine.janitor.open.get() + 1);
-    engine.janitor.releases.update(|count| count + 1);
-    let runs_out =
+    engine.cleanup.in_progress.set(engine.cleanup.in_progress.get() + 1);
+    engine.cleanup.releases.update(|count| count + 1);
+    let expires_itself =
         engine.store.capabilities().expiry == Expiry::PerClaim || fault!("session_claim_left_to_itself");
-    let pending = Unacknowledged { name: name.clone(), ttl: claim.ttl, expires: runs_out.then_some(expires) };
-    engine.janitor.unacknowledged.borrow_mut().insert(id, pending);
+    let pending =
+        Unacknowledged { name: name.clone(), ttl: claim.ttl, expires: expires_itself.then_some(expires) };
+    engine.cleanup.unacknowledged.borrow_mut().insert(id, pending);
     engine.clone().spawn(async move {
-        let patience = engine.clock.now().after(engine.settings.timeout);
-        let mut then = Some(then);
+        let report_by = engine.clock.now().after(engine.settings.timeout);
+        let mut on_result = Some(on_result);
         let mut tries = 0_u32;
         loop {
-            let deadline = engine.settings.timeout;
-            let ask = engine.store.release(&name, id, leave.clone());
-            match engine.call(Op::Release, Some(&name), deadline, ask).await {
+            let timeout = engine.settings.timeout;
+            let request = engine.store.release(&name, id, mode.clone());
+            match engine.call(Op::Release, Some(&name), timeout, request).await {
                 Ok(release) => {
-                    engine.janitor.acknowledged(id);
-                    let given = GivenBack { release, repeated: tries > 0 };
-                    if let Some(then) = then.take() {
-                        then(Ok(given));
+                    engine.cleanup.acknowledged(id);
+                    let outcome = ReleaseOutcome { release, repeated: tries > 0 };
+                    if let Some(on_result) = on_result.take() {
+                        on_result(Ok(outcome));
                     }
                     break;
                 }
@@ -168,32 +169,32 @@ pub(crate) fn give_back_and(
                         engine.emit(&Event::ReleaseFailed { name: name.clone(), error: error.clone() });
                     }
                     let now = engine.clock.now();
-                    let hopeless = !error.is_retryable() && !error.outcome_unknown();
+                    let permanent = !error.is_retryable() && !error.outcome_unknown();
                     // The TTL may be shorter than the timeout. In that case, report the store's error at
                     // expiry.
-                    if (now >= patience || now >= expires || hopeless)
-                        && let Some(then) = then.take()
+                    if (now >= report_by || now >= expires || permanent)
+                        && let Some(on_result) = on_result.take()
                     {
-                        then(Err(error));
+                        on_result(Err(error));
                     }
-                    if hopeless || (runs_out && now >= expires) {
-                        engine.janitor.gave_up(id, now);
+                    if permanent || (expires_itself && now >= expires) {
+                        engine.cleanup.gave_up(id, now);
                         break;
                     }
                 }
             }
-            let pause = BACKOFF.delay(tries);
+            let delay = BACKOFF.delay(tries);
             tries += 1;
-            Box::pin(engine.clock.sleep_until(engine.clock.now().after(pause))).await;
+            Box::pin(engine.clock.sleep_until(engine.clock.now().after(delay))).await;
         }
-        engine.janitor.open.set(engine.janitor.open.get() - 1);
-        engine.janitor.releases.update(|count| count - 1);
-        engine.janitor.done.notify_waiters();
+        engine.cleanup.in_progress.set(engine.cleanup.in_progress.get() - 1);
+        engine.cleanup.releases.update(|count| count - 1);
+        engine.cleanup.done.notify_waiters();
     });
 }
 
 /// Returns the error for a request that got no reply because the engine has shut down.
-pub(crate) fn ended() -> Error {
+pub(crate) fn client_closed() -> Error {
     leasehold_core::ConfigError::new("the client was closed")
         .help("keep it open while leases are held")
         .into()

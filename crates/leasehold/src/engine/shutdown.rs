@@ -17,52 +17,52 @@ const MIN_CLEANUP: Duration = Duration::from_secs(1);
 /// The extra time for closing connections.
 const DISCONNECT: Duration = Duration::from_millis(250);
 
-/// Withdraws all waiters, waits up to `bound` for releases to be acknowledged, and closes the store.
-pub(crate) async fn close(engine: &Engine, bound: Duration) -> Result<()> {
-    let (clock, bound) = (&engine.clock, bound.max(MIN_CLEANUP));
-    let deadline = clock.now().after(bound);
+/// Withdraws all waiters, waits up to `timeout` for releases to be acknowledged, and closes the store.
+pub(crate) async fn close(engine: &Engine, timeout: Duration) -> Result<()> {
+    let (clock, timeout) = (&engine.clock, timeout.max(MIN_CLEANUP));
+    let deadline = clock.now().after(timeout);
     engine.closing.cancel();
-    let cleanup = async {
-        engine.turn_all_away().await;
-        // Tasks that were just spawned have yet to register with the janitor.
+    let drain = async {
+        engine.fail_all_waiters().await;
+        // Tasks that were just spawned have yet to register with the cleanup tracker.
         tokio::task::yield_now().await;
-        engine.janitor.idle().await;
+        engine.cleanup.idle().await;
     };
-    let left = match clock.within(bound, cleanup).await {
+    let left = match clock.within(timeout, drain).await {
         // A quorum finishes its releases on slow nodes while it closes.
         Some(()) => deadline.since(clock.now()).max(MIN_CLEANUP),
         None => Duration::ZERO,
     };
     let left = left.saturating_add(DISCONNECT);
     let closed = clock.within(left, engine.guarded(Op::Close, None, engine.store.close())).await;
-    let leftovers = engine.janitor.leftovers(clock.now());
+    let leftovers = engine.cleanup.leftovers(clock.now());
     if !leftovers.is_empty() {
         return Err(may_remain(&engine.store_name, &leftovers));
     }
-    closed.unwrap_or_else(|| Err(engine.no_answer(Op::Close, None, left)))
+    closed.unwrap_or_else(|| Err(engine.no_response(Op::Close, None, left)))
 }
 
 /// Marks the leases that are still held as endangered, and reports each as lost when it expires.
-pub(crate) async fn run_out(engine: &Rc<Engine>) {
+pub(crate) async fn expire_remaining(engine: &Rc<Engine>) {
     if fault!("closes_in_silence") {
         return;
     }
     let mut ends = BTreeMap::new();
-    for (hold, _) in engine.watchdog.holds(|_| true).await {
-        if hold.endanger() {
-            let (name, token, remaining) = (hold.name.clone(), hold.token(), hold.remaining());
+    for (lease, _) in engine.watchdog.leases(|_| true).await {
+        if lease.endanger() {
+            let (name, token, remaining) = (lease.name.clone(), lease.token(), lease.remaining());
             engine.emit(&Event::Endangered { name, token, remaining });
         }
-        ends.insert((hold.until(), hold.id), hold);
+        ends.insert((lease.until(), lease.id), lease);
     }
-    while let Some(((end, id), hold)) = ends.pop_first() {
+    while let Some(((end, id), lease)) = ends.pop_first() {
         // A lease that has already ended is not waited for.
-        engine.clock.sleep_until(end.min(hold.until())).await;
-        if engine.clock.now() < hold.until() {
+        engine.clock.sleep_until(end.min(lease.until())).await;
+        if engine.clock.now() < lease.until() {
             // A renewal that was in flight has extended it.
-            ends.insert((hold.until(), id), hold);
-        } else if hold.reason().is_none() {
-            renew::lose(engine, hold.watch, LostReason::Expired);
+            ends.insert((lease.until(), id), lease);
+        } else if lease.reason().is_none() {
+            renew::lose(engine, lease.renewal_id, LostReason::Expired);
         }
     }
 }

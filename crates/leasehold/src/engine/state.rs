@@ -12,25 +12,25 @@ use leasehold_core::{BootTime, Claim, Clock, LockName, Lost, LostReason, Owner, 
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::deadlock::nesting::Asker;
-use crate::engine::state::heartbeat::Pulse;
-use crate::engine::state::mode::Shape;
-use crate::engine::state::status::{Board, LeaseState, News, Untold};
-use crate::engine::wait_queue::Party;
+use crate::engine::deadlock::nesting::Caller;
+use crate::engine::state::heartbeat::Heartbeat;
+use crate::engine::state::mode::ModeState;
+use crate::engine::state::status::{LeaseState, PendingNotification, Status, StatusCell};
+use crate::engine::wait_queue::WaitQueue;
 
 /// The id of the next tenure.
-static NEXT: AtomicU64 = AtomicU64::new(1);
+static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
 /// The shared state of one tenure of a lease.
 #[derive(Debug)]
-pub(crate) struct Hold {
+pub(crate) struct LeaseInner {
     /// The tenure's unique id.
     pub(crate) id: u64,
     /// The watchdog's id for the claim, which is the id of its first tenure.
-    pub(crate) watch: u64,
+    pub(crate) renewal_id: u64,
     pub(crate) name: LockName,
-    /// The current share and token.
-    pub(crate) shape: Shape,
+    /// The current mode and token.
+    pub(crate) mode_state: ModeState,
     pub(crate) ttl: Duration,
     owner: Arc<Owner>,
     owner_id: OnceLock<String>,
@@ -41,59 +41,67 @@ pub(crate) struct Hold {
     /// The expiry, in nanoseconds on the boot clock. Permanently 0 once the lease has ended.
     until: AtomicU64,
     /// Set once the acquire has returned the lease. Until then it is not renewed.
-    taken: AtomicBool,
+    received: AtomicBool,
     /// Set once a task listens for the loss of the lease.
     listened_to: AtomicBool,
     /// The liveness of the future that holds this lease while it waits for other locks, if there is one.
-    pulse: Mutex<Option<Arc<Pulse>>>,
+    heartbeat: Mutex<Option<Arc<Heartbeat>>>,
     /// When the holder could start work. Time spent waiting for the other locks of a set does not count.
     begun: AtomicU64,
     /// Set if the holder marked the lease as unused, so that releasing it skips the `at_least` cooldown.
-    idle: AtomicBool,
+    unused: AtomicBool,
     /// The caller, if the lease came from an acquire.
-    asker: OnceLock<Asker>,
-    board: Board,
+    caller: OnceLock<Caller>,
+    status_cell: StatusCell,
     /// The local queue that the lease can be handed off to.
-    party: Weak<Party>,
+    queue: Weak<WaitQueue>,
 }
 
-impl Hold {
+impl LeaseInner {
     /// Creates the first tenure of a claim.
     pub(crate) fn first(
         claim: &Claim,
         token: Token,
         (since, until): (BootTime, BootTime),
         clock: &Clock,
-        party: Weak<Party>,
+        queue: Weak<WaitQueue>,
     ) -> Self {
-        let Claim { name, ttl, owner, share, .. } = claim;
+        let Claim { name, ttl, owner, share: mode, .. } = claim;
         let owned = (name.clone(), owner.clone(), clock.clone());
-        Self::new(None, owned, *ttl, Process::this(), Shape::new(*share, token), (since, until), party)
+        Self::new(None, owned, *ttl, Process::this(), ModeState::new(*mode, token), (since, until), queue)
     }
 
     /// Creates the next tenure of the same claim, with the same expiry.
     pub(crate) fn next(&self, token: Token, since: BootTime) -> Self {
         let owned = (self.name.clone(), self.owner.clone(), self.clock.clone());
-        let shape = Shape::new(self.shape.share(), token);
-        let party = self.party.clone();
-        Self::new(Some(self.watch), owned, self.ttl, self.process, shape, (since, self.until()), party)
+        let mode_state = ModeState::new(self.mode_state.mode(), token);
+        let queue = self.queue.clone();
+        Self::new(
+            Some(self.renewal_id),
+            owned,
+            self.ttl,
+            self.process,
+            mode_state,
+            (since, self.until()),
+            queue,
+        )
     }
 
     fn new(
-        watch: Option<u64>,
+        renewal_id: Option<u64>,
         (name, owner, clock): (LockName, Arc<Owner>, Clock),
         ttl: Duration,
         process: Process,
-        shape: Shape,
+        mode_state: ModeState,
         (since, until): (BootTime, BootTime),
-        party: Weak<Party>,
+        queue: Weak<WaitQueue>,
     ) -> Self {
-        let id = NEXT.fetch_add(1, Ordering::Relaxed);
+        let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
         Self {
             id,
-            watch: watch.unwrap_or(id),
+            renewal_id: renewal_id.unwrap_or(id),
             name,
-            shape,
+            mode_state,
             ttl,
             owner,
             owner_id: OnceLock::new(),
@@ -101,20 +109,20 @@ impl Hold {
             clock,
             process,
             until: AtomicU64::new(until.as_nanos()),
-            taken: AtomicBool::new(false),
+            received: AtomicBool::new(false),
             listened_to: AtomicBool::new(false),
-            pulse: Mutex::default(),
+            heartbeat: Mutex::default(),
             begun: AtomicU64::new(since.as_nanos()),
-            idle: AtomicBool::new(false),
-            asker: OnceLock::new(),
-            board: Board::new(),
-            party,
+            unused: AtomicBool::new(false),
+            caller: OnceLock::new(),
+            status_cell: StatusCell::new(),
+            queue,
         }
     }
 
     /// Returns the local queue that the lease can be handed off to, if there is one.
-    pub(crate) fn party(&self) -> Option<Arc<Party>> {
-        self.party.upgrade()
+    pub(crate) fn queue(&self) -> Option<Arc<WaitQueue>> {
+        self.queue.upgrade()
     }
 
     /// Returns the owner's public id, `host/pid/tag`.
@@ -150,7 +158,7 @@ impl Hold {
 
     /// Returns the current token. It increases on an upgrade.
     pub(crate) fn token(&self) -> Token {
-        self.shape.token()
+        self.mode_state.token()
     }
 
     /// Extends the lease unless it has ended or expired. A lost lease is never revived, even if the store
@@ -161,85 +169,85 @@ impl Hold {
             let alive = end != 0 && now < end;
             (alive || fault!("lost_comes_back")).then(|| end.max(until.as_nanos()))
         });
-        let untold = extended.ok().and_then(|_| {
-            self.board.write(|news| {
-                let stands = news.reason.is_none() || fault!("lost_comes_back");
-                if stands {
-                    (news.state, news.reason) = (LeaseState::Held, None);
+        let notification = extended.ok().and_then(|_| {
+            self.status_cell.write(|status| {
+                let effective = status.reason.is_none() || fault!("lost_comes_back");
+                if effective {
+                    (status.state, status.reason) = (LeaseState::Held, None);
                 }
-                stands
+                effective
             })
         });
-        Extended { holds: extended.is_ok(), untold }
+        Extended { valid: extended.is_ok(), notification }
     }
 
     /// Marks the lease as endangered and notifies its listeners. Returns `false` if it was already endangered
     /// or lost.
     pub(crate) fn endanger(&self) -> bool {
-        let warned = self.board.write(|news| {
-            let warn = news.state == LeaseState::Held;
+        let warned = self.status_cell.write(|status| {
+            let warn = status.state == LeaseState::Held;
             if warn {
-                news.state = LeaseState::Endangered;
+                status.state = LeaseState::Endangered;
             }
             warn
         });
-        let was_time = warned.is_some();
-        warned.into_iter().for_each(Untold::tell);
-        was_time
+        let changed = warned.is_some();
+        warned.into_iter().for_each(PendingNotification::send);
+        changed
     }
 
     /// Ends the lease and notifies its listeners. Returns this reason, or the earlier one if it had already
     /// ended.
     pub(crate) fn end(&self, reason: LostReason) -> Lost {
-        let (lost, untold) = self.end_untold(reason);
-        untold.into_iter().for_each(Untold::tell);
+        let (lost, notification) = self.end_deferred(reason);
+        notification.into_iter().for_each(PendingNotification::send);
         lost
     }
 
     /// Like `end`, but returns the notification, for a caller that must release its locks before sending it.
-    pub(crate) fn end_untold(&self, reason: LostReason) -> (Lost, Option<Untold>) {
-        let mut stands = reason;
-        let untold = self.board.write(|news| {
+    pub(crate) fn end_deferred(&self, reason: LostReason) -> (Lost, Option<PendingNotification>) {
+        let mut effective = reason;
+        let notification = self.status_cell.write(|status| {
             // Set under the status lock, so that a reader that sees the end blocks until the reason is set.
             self.until.store(0, Ordering::SeqCst);
-            match news.reason {
+            match status.reason {
                 Some(earlier) => {
-                    stands = earlier;
+                    effective = earlier;
                     false
                 }
                 None => {
-                    (news.state, news.reason) = (LeaseState::Lost, Some(reason));
+                    (status.state, status.reason) = (LeaseState::Lost, Some(reason));
                     true
                 }
             }
         });
-        (Lost::new(stands), untold)
+        (Lost::new(effective), notification)
     }
 
     /// Returns why the lease ended, if it has.
     pub(crate) fn reason(&self) -> Option<LostReason> {
-        self.with_board(|board| board.read().reason)
+        self.with_status_cell(|status_cell| status_cell.read().reason)
     }
 
     pub(crate) fn state(&self) -> LeaseState {
         match self.check() {
-            Ok(_) => self.board.read().state,
+            Ok(_) => self.status_cell.read().state,
             Err(_) => LeaseState::Lost,
         }
     }
 
-    pub(crate) fn news(&self) -> watch::Receiver<News> {
-        self.with_board(Board::listen)
+    pub(crate) fn status(&self) -> watch::Receiver<Status> {
+        self.with_status_cell(StatusCell::listen)
     }
 
     pub(crate) fn cancelled(&self) -> CancellationToken {
-        self.with_board(Board::cancelled)
+        self.with_status_cell(StatusCell::cancelled)
     }
 
     /// Reads the status. A forked child must not use its copy, which is never updated and may be locked
     /// forever.
-    fn with_board<T>(&self, read: impl FnOnce(&Board) -> T) -> T {
-        if self.is_forked() { read(&Board::lost(LostReason::Forked)) } else { read(&self.board) }
+    fn with_status_cell<T>(&self, read: impl FnOnce(&StatusCell) -> T) -> T {
+        if self.is_forked() { read(&StatusCell::lost(LostReason::Forked)) } else { read(&self.status_cell) }
     }
 
     /// Records that a task listens for the loss of the lease, and returns whether it is the first.
@@ -248,43 +256,43 @@ impl Hold {
     }
 
     /// Records the caller that acquired the lease.
-    pub(crate) fn asked_by(&self, asker: Asker) {
-        // A hold is acquired only once.
-        drop(self.asker.set(asker));
+    pub(crate) fn set_caller(&self, caller: Caller) {
+        // A lease is acquired only once.
+        drop(self.caller.set(caller));
     }
 
     /// Returns the caller, if the lease came from an acquire.
-    pub(crate) fn asker(&self) -> Option<&Asker> {
-        self.asker.get()
+    pub(crate) fn caller(&self) -> Option<&Caller> {
+        self.caller.get()
     }
 
-    pub(crate) fn take(&self) {
-        self.taken.store(true, Ordering::SeqCst);
+    pub(crate) fn mark_received(&self) {
+        self.received.store(true, Ordering::SeqCst);
     }
 
-    pub(crate) fn was_idle(&self) {
-        self.idle.store(true, Ordering::SeqCst);
+    pub(crate) fn mark_unused(&self) {
+        self.unused.store(true, Ordering::SeqCst);
     }
 
-    pub(crate) fn is_idle(&self) -> bool {
-        self.idle.load(Ordering::SeqCst)
+    pub(crate) fn is_unused(&self) -> bool {
+        self.unused.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn is_taken(&self) -> bool {
-        self.taken.load(Ordering::SeqCst)
+    pub(crate) fn is_received(&self) -> bool {
+        self.received.load(Ordering::SeqCst)
     }
 
     /// Ties the lease to a future that is still waiting for other locks. It is renewed only while that future
     /// is polled.
-    pub(crate) fn follow(&self, pulse: &Arc<Pulse>) {
+    pub(crate) fn tie_to(&self, heartbeat: &Arc<Heartbeat>) {
         self.begun.store(u64::MAX, Ordering::SeqCst);
-        *self.pulse.lock().unwrap_or_else(PoisonError::into_inner) = Some(pulse.clone());
+        *self.heartbeat.lock().unwrap_or_else(PoisonError::into_inner) = Some(heartbeat.clone());
     }
 
     /// Unties the lease from that future once all locks are held, and starts its hold time.
     pub(crate) fn begin(&self) {
         self.begun.store(self.clock.now().as_nanos(), Ordering::SeqCst);
-        *self.pulse.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.heartbeat.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
     /// Returns the start of the hold time, or `None` while other locks are still being acquired.
@@ -294,9 +302,9 @@ impl Hold {
 
     /// Returns whether the lease should be renewed: it was received, and any future that it is tied to was
     /// polled in the last `within`.
-    pub(crate) fn is_wanted(&self, within: Duration) -> bool {
-        let pulse = self.pulse.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        self.is_taken() && pulse.is_none_or(|pulse| pulse.shows_life(within))
+    pub(crate) fn should_renew(&self, within: Duration) -> bool {
+        let heartbeat = self.heartbeat.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        self.is_received() && heartbeat.is_none_or(|heartbeat| heartbeat.is_polled(within))
     }
 }
 
@@ -304,12 +312,12 @@ impl Hold {
 #[must_use = "listeners are not notified until this is sent"]
 pub(crate) struct Extended {
     /// Whether the lease is still valid, and so was extended.
-    pub(crate) holds: bool,
-    untold: Option<Untold>,
+    pub(crate) valid: bool,
+    notification: Option<PendingNotification>,
 }
 
 impl Extended {
-    pub(crate) fn tell(self) {
-        self.untold.into_iter().for_each(Untold::tell);
+    pub(crate) fn send(self) {
+        self.notification.into_iter().for_each(PendingNotification::send);
     }
 }

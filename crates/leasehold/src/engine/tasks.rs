@@ -13,7 +13,7 @@ use crate::engine::renew;
 impl Engine {
     /// Spawns an essential task. If it panics, the client [stops](Self::stop).
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
-        let engine = self.me.clone();
+        let engine = self.this.clone();
         tokio::task::spawn_local(AssertUnwindSafe(task).catch_unwind().map(move |outcome| {
             if let (Err(_), Some(engine)) = (outcome, engine.upgrade()) {
                 engine.stop();
@@ -25,13 +25,13 @@ impl Engine {
     pub(super) fn stop(&self) {
         let error = stopped(&self.store_name);
         panics::contain(|| tracing::error!(%error, "all leases of this client are lost"));
-        self.settings.lines.mark_stopped();
+        self.settings.queues.mark_stopped();
         self.closing.cancel();
-        for party in self.settings.lines.close() {
-            self.fail(&party, &error);
+        for queue in self.settings.queues.close() {
+            self.fail(&queue, &error);
         }
-        for hold in self.watchdog.unfinished() {
-            renew::lose(self, hold.watch, LostReason::Expired);
+        for lease in self.watchdog.unfinished() {
+            renew::lose(self, lease.renewal_id, LostReason::Expired);
         }
     }
 

@@ -15,43 +15,43 @@ use leasehold_core::{BootTime, Error, LockName};
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
-pub(crate) use handoff::Baton;
+pub(crate) use handoff::Handoff;
 
-use crate::engine::deadlock::nesting::Asker;
-use crate::engine::options::Terms;
-use crate::engine::wait_queue::reply::Ticket;
+use crate::engine::deadlock::nesting::Caller;
+use crate::engine::options::AcquireOptions;
+use crate::engine::wait_queue::reply::ReplySlot;
 
 /// A task that waits for a lock.
 #[derive(Debug, Clone)]
 pub(crate) struct Waiter {
     /// Identifies the acquire within its client.
     pub(crate) seq: u64,
-    pub(crate) ticket: Arc<Ticket>,
-    pub(crate) terms: Arc<Terms>,
-    pub(crate) asked: BootTime,
-    /// The timeout, counted from `asked`.
+    pub(crate) reply: Arc<ReplySlot>,
+    pub(crate) options: Arc<AcquireOptions>,
+    pub(crate) requested_at: BootTime,
+    /// The timeout, counted from `requested_at`.
     pub(crate) wait: Option<Duration>,
     /// Whether a failure should look up the holder.
-    pub(crate) wants_busy: bool,
-    pub(crate) asker: Asker,
+    pub(crate) identify_holder: bool,
+    pub(crate) caller: Caller,
 }
 
 impl Waiter {
     fn deadline(&self) -> Option<BootTime> {
-        Some(self.asked.after(self.wait?))
+        Some(self.requested_at.after(self.wait?))
     }
 }
 
 /// A waiter that has timed out, and what was known at that time.
 #[derive(Debug)]
-pub(crate) struct Late {
+pub(crate) struct TimedOutWaiter {
     pub(crate) waiter: Waiter,
     /// The number of holders and waiters that were ahead of it.
     pub(crate) ahead: Option<u32>,
     /// The store's last error, if no request has succeeded since.
-    pub(crate) trouble: Option<Error>,
+    pub(crate) last_error: Option<Error>,
     /// Whether the store had not yet responded in the current acquire loop.
-    pub(crate) unheard: bool,
+    pub(crate) store_silent: bool,
     /// Whether a task of this process holds the lock.
     pub(crate) held_here: bool,
 }
@@ -62,66 +62,66 @@ pub(crate) enum Stage {
     /// No claim is in progress.
     Idle,
     /// The acquire loop is running for the first waiter.
-    Pursuing,
+    Acquiring,
     /// A local task holds the lease.
     Held,
 }
 
 /// The local wait queue of one lock.
 #[derive(Debug)]
-pub(crate) struct Party {
+pub(crate) struct WaitQueue {
     pub(crate) name: LockName,
     /// The sequence number of the only waiter, if the queue is private to one acquire: a try, a reader or a
     /// semaphore. If `None`, other tasks may join.
-    pub(crate) alone: Option<u64>,
+    pub(crate) single: Option<u64>,
     state: Mutex<State>,
-    turned: Notify,
-    moved: Notify,
+    stage_changed: Notify,
+    changed: Notify,
     /// Notified when a deadline may have moved earlier.
-    hurried: Notify,
+    deadline_moved: Notify,
 }
 
 #[derive(Debug)]
 struct State {
     stage: Stage,
-    line: VecDeque<Waiter>,
+    waiters: VecDeque<Waiter>,
     /// The handoff state, while a local task holds the lease and can pass it on.
-    baton: Option<Box<Baton>>,
+    handoff: Option<Box<Handoff>>,
     /// How many tokens to reserve with the next claim.
     reserve: u32,
     /// Whether this queue has already had a lease with local handoffs enabled.
-    had_a_run: bool,
+    had_handoffs: bool,
     /// The next deadline of the timeout task, if that task is running.
     alarm: Option<BootTime>,
     /// The timeout task.
-    timekeeper: Option<AbortHandle>,
+    timeout_task: Option<AbortHandle>,
     /// Whether a task is watching for unclaimed handoffs.
-    ushered: bool,
+    handoffs_watched: bool,
     /// The store's last error, if no request has succeeded since.
-    trouble: Option<Box<Error>>,
+    last_error: Option<Box<Error>>,
     /// Whether the store has responded in the current acquire loop.
-    heard: bool,
+    responded: bool,
     /// The number of claims ahead of this queue's claim, as last reported by the store.
     ahead: Option<u32>,
 }
 
-impl Party {
-    pub(crate) fn new(name: LockName, alone: Option<u64>) -> Self {
+impl WaitQueue {
+    pub(crate) fn new(name: LockName, single: Option<u64>) -> Self {
         let state = State {
             stage: Stage::Idle,
-            line: VecDeque::with_capacity(1),
-            baton: None,
-            reserve: handoff::RUN,
-            had_a_run: false,
+            waiters: VecDeque::with_capacity(1),
+            handoff: None,
+            reserve: handoff::INITIAL_RESERVE,
+            had_handoffs: false,
             alarm: None,
-            timekeeper: None,
-            ushered: false,
-            trouble: None,
-            heard: false,
+            timeout_task: None,
+            handoffs_watched: false,
+            last_error: None,
+            responded: false,
             ahead: None,
         };
-        let (turned, moved, hurried) = (Notify::new(), Notify::new(), Notify::new());
-        Self { name, alone, state: Mutex::new(state), turned, moved, hurried }
+        let (stage_changed, changed, deadline_moved) = (Notify::new(), Notify::new(), Notify::new());
+        Self { name, single, state: Mutex::new(state), stage_changed, changed, deadline_moved }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -132,15 +132,15 @@ impl Party {
         self.lock().stage
     }
 
-    pub(crate) fn turn_to(&self, stage: Stage) {
+    pub(crate) fn set_stage(&self, stage: Stage) {
         self.lock().stage = stage;
-        self.turned.notify_waiters();
+        self.stage_changed.notify_waiters();
     }
 
     /// Waits until the acquire loop has ended.
-    pub(crate) async fn pursued(&self) {
-        while self.stage() == Stage::Pursuing {
-            self.turned.notified().await;
+    pub(crate) async fn acquire_loop_ended(&self) {
+        while self.stage() == Stage::Acquiring {
+            self.stage_changed.notified().await;
         }
     }
 
@@ -148,16 +148,16 @@ impl Party {
     pub(crate) fn join(&self, waiter: Waiter) -> bool {
         let mut state = self.lock();
         let deadline = waiter.deadline();
-        if state.stage == Stage::Pursuing && state.head().is_none() {
+        if state.stage == Stage::Acquiring && state.head().is_none() {
             // The last response was for waiters that have left.
-            state.heard = false;
+            state.responded = false;
         }
-        state.line.push_back(waiter);
-        let untimed = deadline.is_some() && state.alarm.is_none();
+        state.waiters.push_back(waiter);
+        let needs_timer = deadline.is_some() && state.alarm.is_none();
         if deadline.zip(state.alarm).is_some_and(|(deadline, alarm)| deadline < alarm) {
-            self.hurried.notify_one();
+            self.deadline_moved.notify_one();
         }
-        untimed || state.stage == Stage::Idle
+        needs_timer || state.stage == Stage::Idle
     }
 
     /// Returns the first task that is still waiting.
@@ -165,76 +165,76 @@ impl Party {
         self.lock().head().cloned()
     }
 
-    /// Moves to `Pursuing` if there is a waiter, and otherwise to `Idle`. Returns whether there is a waiter.
-    pub(crate) fn goes_on(&self) -> bool {
+    /// Moves to `Acquiring` if there is a waiter, and otherwise to `Idle`. Returns whether there is a waiter.
+    pub(crate) fn resume(&self) -> bool {
         let mut state = self.lock();
         let wanted = state.head().is_some();
-        state.stage = if wanted { Stage::Pursuing } else { Stage::Idle };
-        state.heard = false;
+        state.stage = if wanted { Stage::Acquiring } else { Stage::Idle };
+        state.responded = false;
         if !wanted {
             state.alarm = None;
-            state.timekeeper.take().iter().for_each(AbortHandle::abort);
+            state.timeout_task.take().iter().for_each(AbortHandle::abort);
         }
         drop(state);
-        self.turned.notify_waiters();
+        self.stage_changed.notify_waiters();
         wanted
     }
 
-    /// Returns the first waiter whose options are compatible with `terms`.
-    pub(crate) fn first_on(&self, terms: &Terms) -> Option<Waiter> {
+    /// Returns the first waiter whose options are compatible with `options`.
+    pub(crate) fn first_compatible(&self, options: &AcquireOptions) -> Option<Waiter> {
         let state = self.lock();
-        state.first_on(terms).and_then(|index| state.line.get(index)).cloned()
+        state.first_compatible(options).and_then(|index| state.waiters.get(index)).cloned()
     }
 
     /// Removes a waiter.
     pub(crate) fn leave(&self, seq: u64) {
         let mut state = self.lock();
-        if let Some(index) = state.line.iter().position(|waiter| waiter.seq == seq) {
-            state.line.remove(index);
+        if let Some(index) = state.waiters.iter().position(|waiter| waiter.seq == seq) {
+            state.waiters.remove(index);
         }
-        if state.line.is_empty() {
+        if state.waiters.is_empty() {
             // Free the buffer: most leases are held for a long time without waiters.
-            state.line = VecDeque::new();
+            state.waiters = VecDeque::new();
         }
         drop(state);
-        self.moved.notify_one();
+        self.changed.notify_one();
     }
 
     /// Returns whether the queue will stay empty until a task joins. That requires handoffs to be off,
     /// because a task that does not claim its handoff is queued again.
-    pub(crate) fn rests(&self) -> bool {
+    pub(crate) fn is_dormant(&self) -> bool {
         let state = self.lock();
-        state.line.is_empty() && state.baton.is_none()
+        state.waiters.is_empty() && state.handoff.is_none()
     }
 
     /// Returns the tasks that are still waiting.
     pub(crate) fn waiting(&self) -> Vec<Waiter> {
         let state = self.lock();
-        state.line.iter().filter(|waiter| waiter.ticket.is_waiting()).cloned().collect()
+        state.waiters.iter().filter(|waiter| waiter.reply.is_waiting()).cloned().collect()
     }
 
     /// Fails all waiters with this error. Returns those that were still waiting.
     pub(crate) fn fail(&self, error: &Error) -> Vec<Waiter> {
-        let line = std::mem::take(&mut self.lock().line);
-        self.moved.notify_one();
-        line.into_iter().filter(|waiter| waiter.ticket.fail(error)).collect()
+        let waiters = std::mem::take(&mut self.lock().waiters);
+        self.changed.notify_one();
+        waiters.into_iter().filter(|waiter| waiter.reply.fail(error)).collect()
     }
 
-    /// Waits until the queue is empty or its first waiter's options are incompatible with `terms`.
-    pub(crate) async fn turned_away_from(&self, terms: &Terms) {
-        while self.lock().head().is_some_and(|head| head.terms.agree(terms)) {
-            self.moved.notified().await;
+    /// Waits until the queue is empty or its first waiter's options are incompatible with `options`.
+    pub(crate) async fn no_longer_wants(&self, options: &AcquireOptions) {
+        while self.lock().head().is_some_and(|head| head.options.is_compatible(options)) {
+            self.changed.notified().await;
         }
     }
 
     /// Records the store's last error, or `None` after a success.
-    pub(crate) fn troubled_by(&self, trouble: Option<Error>) {
-        self.update_attempt(|state| state.trouble = trouble.map(Box::new));
+    pub(crate) fn set_last_error(&self, last_error: Option<Error>) {
+        self.update_attempt(|state| state.last_error = last_error.map(Box::new));
     }
 
     /// Records whether the store has responded in the current acquire loop.
-    pub(crate) fn hears(&self, heard: bool) {
-        self.update_attempt(|state| state.heard = heard);
+    pub(crate) fn set_responded(&self, responded: bool) {
+        self.update_attempt(|state| state.responded = responded);
     }
 
     /// Applies a change, and has the deadlines checked again if it completes the first attempt.
@@ -243,91 +243,99 @@ impl Party {
         let pending = state.attempt_pending();
         change(&mut state);
         if pending && !state.attempt_pending() && state.alarm.is_some() {
-            self.hurried.notify_one();
+            self.deadline_moved.notify_one();
         }
     }
 
-    pub(crate) fn stands_behind(&self, ahead: Option<u32>) {
+    pub(crate) fn set_ahead(&self, ahead: Option<u32>) {
         self.lock().ahead = ahead;
     }
 
     /// Returns whether a waiter has a timeout but no timeout task is running.
-    pub(crate) fn is_untimed(&self) -> bool {
+    pub(crate) fn needs_timeout_task(&self) -> bool {
         let state = self.lock();
-        state.alarm.is_none() && state.line.iter().any(|waiter| waiter.wait.is_some())
+        state.alarm.is_none() && state.waiters.iter().any(|waiter| waiter.wait.is_some())
     }
 
     /// Records the timeout task.
-    pub(crate) fn is_timed_by(&self, timekeeper: AbortHandle) {
-        self.lock().timekeeper = Some(timekeeper);
+    pub(crate) fn set_timeout_task(&self, timeout_task: AbortHandle) {
+        self.lock().timeout_task = Some(timeout_task);
     }
 
     /// Records and returns the earliest deadline. On `None`, the timeout task must end.
     pub(crate) fn next_deadline(&self, first_attempt: Duration) -> Option<BootTime> {
         let mut state = self.lock();
-        state.alarm = state.line.iter().filter_map(|waiter| state.deadline(waiter, first_attempt)).min();
+        state.alarm = state.waiters.iter().filter_map(|waiter| state.deadline(waiter, first_attempt)).min();
         state.alarm
     }
 
     /// Waits until a deadline may have moved earlier.
-    pub(crate) async fn hurried(&self) {
-        self.hurried.notified().await;
+    pub(crate) async fn deadline_moved(&self) {
+        self.deadline_moved.notified().await;
     }
 
     /// Removes and returns the waiters that have timed out.
-    pub(crate) fn late(&self, now: BootTime, first_attempt: Duration) -> Vec<Late> {
+    pub(crate) fn take_timed_out(&self, now: BootTime, first_attempt: Duration) -> Vec<TimedOutWaiter> {
         let mut state = self.lock();
-        let mut late = Vec::new();
+        let mut timed_out = Vec::new();
         let mut index = 0;
-        while let Some(waiter) = state.line.get(index) {
+        while let Some(waiter) = state.waiters.get(index) {
             if state.deadline(waiter, first_attempt).is_none_or(|deadline| now < deadline) {
                 index += 1;
                 continue;
             }
-            let (ahead, trouble) = (state.ahead_of(index), state.trouble.as_deref().cloned());
-            let (unheard, held_here) = (!state.heard, state.stage == Stage::Held);
-            let waiter = state.line.remove(index);
-            late.extend(waiter.map(|waiter| Late { waiter, ahead, trouble, unheard, held_here }));
+            let (ahead, last_error) = (state.ahead_of(index), state.last_error.as_deref().cloned());
+            let (store_silent, held_here) = (!state.responded, state.stage == Stage::Held);
+            let waiter = state.waiters.remove(index);
+            timed_out.extend(waiter.map(|waiter| TimedOutWaiter {
+                waiter,
+                ahead,
+                last_error,
+                store_silent,
+                held_here,
+            }));
         }
         drop(state);
-        if !late.is_empty() {
-            self.moved.notify_one();
+        if !timed_out.is_empty() {
+            self.changed.notify_one();
         }
-        late
+        timed_out
     }
 }
 
 impl State {
     /// Returns whether the first claim has neither been answered nor failed yet.
     fn attempt_pending(&self) -> bool {
-        !self.heard && self.trouble.is_none()
+        !self.responded && self.last_error.is_none()
     }
 
     /// Returns when a wait ends. Until the first attempt is complete, it lasts at least `first_attempt`.
     fn deadline(&self, waiter: &Waiter, first_attempt: Duration) -> Option<BootTime> {
-        let least = if self.attempt_pending() { first_attempt } else { Duration::ZERO };
-        Some(waiter.deadline()?.max(waiter.asked.after(least)))
+        let min_wait = if self.attempt_pending() { first_attempt } else { Duration::ZERO };
+        Some(waiter.deadline()?.max(waiter.requested_at.after(min_wait)))
     }
 
     fn head(&mut self) -> Option<&Waiter> {
-        while self.line.front().is_some_and(|waiter| waiter.ticket.is_over()) {
-            self.line.pop_front();
+        while self.waiters.front().is_some_and(|waiter| waiter.reply.is_over()) {
+            self.waiters.pop_front();
         }
-        self.line.iter().find(|waiter| waiter.ticket.is_waiting())
+        self.waiters.iter().find(|waiter| waiter.reply.is_waiting())
     }
 
-    fn first_on(&self, terms: &Terms) -> Option<usize> {
-        self.line.iter().position(|waiter| waiter.ticket.is_waiting() && waiter.terms.agree(terms))
+    fn first_compatible(&self, options: &AcquireOptions) -> Option<usize> {
+        self.waiters
+            .iter()
+            .position(|waiter| waiter.reply.is_waiting() && waiter.options.is_compatible(options))
     }
 
     /// Returns the number of holders and waiters ahead of the waiter at `index`, if known.
     fn ahead_of(&self, index: usize) -> Option<u32> {
         let others = match self.stage {
             Stage::Idle => return None,
-            Stage::Pursuing => self.ahead?,
+            Stage::Acquiring => self.ahead?,
             Stage::Held => 1,
         };
-        let before = self.line.iter().take(index).filter(|waiter| waiter.ticket.is_waiting()).count();
+        let before = self.waiters.iter().take(index).filter(|waiter| waiter.reply.is_waiting()).count();
         Some(others.saturating_add(u32::try_from(before).unwrap_or(u32::MAX)))
     }
 }

@@ -15,7 +15,7 @@ use crate::engine::panics;
 
 /// A pending wake-up.
 #[derive(Debug)]
-pub(crate) enum Call {
+pub(crate) enum Wakeup {
     /// A waiter's lease is ready.
     Granted(Waker),
     /// The result of a release, and where to send it.
@@ -24,49 +24,49 @@ pub(crate) enum Call {
 
 /// The batch of pending wake-ups. Dropping it also delivers them.
 #[derive(Debug, Default)]
-pub(crate) struct Bell {
-    calls: RefCell<Vec<Call>>,
+pub(crate) struct WakeBatch {
+    wakeups: RefCell<Vec<Wakeup>>,
     /// The waker of the delivery task, while that task is idle.
-    ringer: RefCell<Option<Waker>>,
+    deliverer: RefCell<Option<Waker>>,
 }
 
-impl Bell {
+impl WakeBatch {
     /// Creates an empty batch and spawns its delivery task, which ends when the batch is dropped.
     pub(crate) fn new() -> Rc<Self> {
-        let bell = Rc::<Self>::default();
-        let weak = Rc::downgrade(&bell);
+        let batch = Rc::<Self>::default();
+        let weak = Rc::downgrade(&batch);
         tokio::task::spawn_local(poll_fn(move |context| {
-            let Some(bell) = weak.upgrade() else { return Poll::Ready(()) };
-            bell.ring();
-            bell.ringer.replace(Some(context.waker().clone()));
+            let Some(batch) = weak.upgrade() else { return Poll::Ready(()) };
+            batch.deliver();
+            batch.deliverer.replace(Some(context.waker().clone()));
             Poll::Pending
         }));
-        bell
+        batch
     }
 
     /// Queues a wake-up, to be delivered after the tasks that are now ready on this thread have run.
-    pub(crate) fn ring_soon(&self, call: Call) {
-        self.calls.borrow_mut().push(call);
-        self.ringer.take().into_iter().for_each(Waker::wake);
+    pub(crate) fn push(&self, wakeup: Wakeup) {
+        self.wakeups.borrow_mut().push(wakeup);
+        self.deliverer.take().into_iter().for_each(Waker::wake);
     }
 
-    fn ring(&self) {
+    fn deliver(&self) {
         // A woken task may run inline, but it reaches the engine only through commands, so the borrow is
         // safe.
-        for call in self.calls.borrow_mut().drain(..) {
-            match call {
-                Call::Granted(waker) => panics::wake(waker),
+        for wakeup in self.wakeups.borrow_mut().drain(..) {
+            match wakeup {
+                Wakeup::Granted(waker) => panics::wake(waker),
                 // The caller may have stopped waiting.
-                Call::Released(reply, result) => _ = panics::contain(|| drop(reply.send(result))),
+                Wakeup::Released(reply, result) => _ = panics::contain(|| drop(reply.send(result))),
             }
         }
     }
 }
 
-impl Drop for Bell {
+impl Drop for WakeBatch {
     fn drop(&mut self) {
-        self.ring();
-        self.ringer.take().into_iter().for_each(Waker::wake);
+        self.deliver();
+        self.deliverer.take().into_iter().for_each(Waker::wake);
     }
 }
 
@@ -75,13 +75,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_was_answered_hears_it_although_the_thread_ends_first() {
-        let (tasks, (reply, mut answer)) = (tokio::task::LocalSet::new(), oneshot::channel());
+    fn pending_wakeups_are_delivered_on_drop() {
+        let (tasks, (reply, mut response)) = (tokio::task::LocalSet::new(), oneshot::channel());
         let entered = tasks.enter();
-        let bell = Bell::new();
-        bell.ring_soon(Call::Released(reply, Ok(())));
-        assert!(answer.try_recv().is_err(), "the wake-up is deferred so that it can be batched");
-        drop((entered, tasks, bell));
-        assert!(matches!(answer.try_recv(), Ok(Ok(()))));
+        let batch = WakeBatch::new();
+        batch.push(Wakeup::Released(reply, Ok(())));
+        assert!(response.try_recv().is_err(), "the wake-up is deferred so that it can be batched");
+        drop((entered, tasks, batch));
+        assert!(matches!(response.try_recv(), Ok(Ok(()))));
     }
 }

@@ -9,11 +9,11 @@ use leasehold_core::{QueuePolicy, ReleaseMode, Result, fault};
 use tracing::Span;
 
 use crate::client::Client;
-use crate::engine::deadlock::nesting::{Asker, ScopeMark};
-use crate::engine::options::Terms;
-use crate::engine::state::Hold;
-use crate::engine::wait_queue::reply::Ticket;
-use crate::engine::wait_queue::{Party, Waiter};
+use crate::engine::deadlock::nesting::{Caller, ScopeId};
+use crate::engine::options::AcquireOptions;
+use crate::engine::state::LeaseInner;
+use crate::engine::wait_queue::reply::ReplySlot;
+use crate::engine::wait_queue::{WaitQueue, Waiter};
 use crate::lease::Lease;
 use crate::lease::span;
 
@@ -22,14 +22,14 @@ use crate::lease::span;
 pub(crate) struct Acquire {
     client: Arc<Client>,
     stage: Stage,
-    ticket: Arc<Ticket>,
+    reply: Arc<ReplySlot>,
     seq: u64,
-    terms: Arc<Terms>,
+    options: Arc<AcquireOptions>,
     wait: Option<Duration>,
-    wants_busy: bool,
-    scope: Option<ScopeMark>,
+    identify_holder: bool,
+    scope: Option<ScopeId>,
     /// The caller's identity and the local queue it joined. Set on the first poll.
-    asked: Option<(Asker, Arc<Party>)>,
+    joined: Option<(Caller, Arc<WaitQueue>)>,
     span: Span,
 }
 
@@ -37,60 +37,60 @@ pub(crate) struct Acquire {
 enum Stage {
     /// Not polled yet, so not in the queue.
     New,
-    Asked,
+    Queued,
     Done,
 }
 
 impl Acquire {
     pub(crate) fn new(
         client: Arc<Client>,
-        terms: Arc<Terms>,
+        options: Arc<AcquireOptions>,
         wait: Option<Duration>,
-        wants_busy: bool,
+        identify_holder: bool,
     ) -> Self {
         let seq = client.next_seq();
-        let ticket = Ticket::new();
-        let span = span::acquire_span(&client, &terms, wait);
-        let (scope, asked) = (None, None);
-        Self { client, stage: Stage::New, ticket, seq, terms, wait, wants_busy, scope, asked, span }
+        let reply = ReplySlot::new();
+        let span = span::acquire_span(&client, &options, wait);
+        let (scope, joined) = (None, None);
+        Self { client, stage: Stage::New, reply, seq, options, wait, identify_holder, scope, joined, span }
     }
 
     /// Attributes the acquire to a reentrant scope.
-    pub(crate) fn of(mut self, scope: ScopeMark) -> Self {
+    pub(crate) fn in_scope(mut self, scope: ScopeId) -> Self {
         self.scope = Some(scope);
         self
     }
 
-    fn ask(&mut self, context: &Context<'_>) -> Result<()> {
-        let Terms { name, share, .. } = &*self.terms;
+    fn join(&mut self, context: &Context<'_>) -> Result<()> {
+        let AcquireOptions { name, mode, .. } = &*self.options;
         let scope = self.scope.take();
-        let (asker, waits_for_itself) = Asker::now(context.waker(), self.client.id(), name, *share, scope);
+        let (caller, waits_for_itself) = Caller::now(context.waker(), self.client.id(), name, *mode, scope);
         if waits_for_itself && !fault!("waits_for_itself") {
             // The enclosing `run` holds this lock, so waiting would deadlock. Make a single attempt instead,
             // so that the holder in the error comes from the store.
-            self.terms = Arc::new(Terms { turn: QueuePolicy::Now, ..(*self.terms).clone() });
-            (self.wait, self.wants_busy) = (None, true);
+            self.options = Arc::new(AcquireOptions { policy: QueuePolicy::Now, ..(*self.options).clone() });
+            (self.wait, self.identify_holder) = (None, true);
         }
-        let party = self.client.join(Waiter {
+        let queue = self.client.join(Waiter {
             seq: self.seq,
-            ticket: self.ticket.clone(),
-            terms: self.terms.clone(),
-            asked: self.client.clock().now(),
+            reply: self.reply.clone(),
+            options: self.options.clone(),
+            requested_at: self.client.clock().now(),
             wait: self.wait,
-            wants_busy: self.wants_busy,
-            asker: asker.clone(),
+            identify_holder: self.identify_holder,
+            caller: caller.clone(),
         })?;
-        self.asked = Some((asker, party));
+        self.joined = Some((caller, queue));
         Ok(())
     }
 
-    fn finish(&mut self, answer: Result<Arc<Hold>>) -> Poll<Result<Lease>> {
+    fn finish(&mut self, response: Result<Arc<LeaseInner>>) -> Poll<Result<Lease>> {
         self.stage = Stage::Done;
-        if let (Ok(hold), Some((asker, _))) = (&answer, self.asked.take()) {
-            hold.asked_by(asker);
+        if let (Ok(shared), Some((caller, _))) = (&response, self.joined.take()) {
+            shared.set_caller(caller);
         }
-        span::record_acquire(&self.span, &answer);
-        Poll::Ready(answer.map(|hold| Lease::new(hold, self.client.clone())))
+        span::record_acquire(&self.span, &response);
+        Poll::Ready(response.map(|shared| Lease::new(shared, self.client.clone())))
     }
 }
 
@@ -99,14 +99,14 @@ impl Future for Acquire {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         if self.stage == Stage::New {
-            if let Err(error) = self.ask(context) {
+            if let Err(error) = self.join(context) {
                 return self.finish(Err(error));
             }
-            self.stage = Stage::Asked;
+            self.stage = Stage::Queued;
         }
-        let answer = self.span.in_scope(|| self.ticket.poll(context));
-        match answer {
-            Poll::Ready(answer) => self.finish(answer),
+        let response = self.span.in_scope(|| self.reply.poll(context));
+        match response {
+            Poll::Ready(response) => self.finish(response),
             Poll::Pending => Poll::Pending,
         }
     }
@@ -114,17 +114,17 @@ impl Future for Acquire {
 
 impl Drop for Acquire {
     fn drop(&mut self) {
-        if self.stage != Stage::Asked || leasehold_core::fault!("no_release_on_drop") {
+        if self.stage != Stage::Queued || leasehold_core::fault!("no_release_on_drop") {
             return;
         }
-        let (tell, hold) = self.ticket.abandon();
+        let (was_queued, shared) = self.reply.abandon();
         // Errors are ignored: a stopped engine has nothing to release.
-        if let Some(hold) = hold {
-            hold.was_idle();
-            drop(self.client.release_lease(&hold, ReleaseMode::Open, false));
+        if let Some(shared) = shared {
+            shared.mark_unused();
+            drop(self.client.release_lease(&shared, ReleaseMode::Open, false));
         }
-        if let Some((_, party)) = self.asked.take().filter(|_| tell) {
-            party.leave(self.seq);
+        if let Some((_, queue)) = self.joined.take().filter(|_| was_queued) {
+            queue.leave(self.seq);
         }
     }
 }

@@ -106,8 +106,8 @@ impl LeaseSet {
         })
     }
 
-    /// Ensures that every lease is valid for at least `least`. Renews those that are not, in one request if
-    /// possible.
+    /// Ensures that every lease is valid for at least `min_validity`. Renews those that are not, in one
+    /// request if possible.
     ///
     /// # Errors
     ///
@@ -116,9 +116,9 @@ impl LeaseSet {
     /// # Cancel safety
     ///
     /// The renewals continue in the background.
-    pub async fn ensure(&self, least: Duration) -> Result<()> {
+    pub async fn ensure(&self, min_validity: Duration) -> Result<()> {
         self.check()?;
-        try_join_all(self.leases.iter().map(|lease| lease.ensure(least))).await.map(drop)
+        try_join_all(self.leases.iter().map(|lease| lease.ensure(min_validity))).await.map(drop)
     }
 
     /// Waits until any lease is lost and returns the reason. Suitable for `select!`.

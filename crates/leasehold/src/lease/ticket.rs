@@ -28,12 +28,12 @@ pub struct LeaseTicket {
     pub(crate) claim: Claim,
     pub(crate) tenure: Tenure,
     /// Whether the holder has handed the lease over, which permits a takeover.
-    pub(crate) given: bool,
+    pub(crate) transferring: bool,
 }
 
 /// The serialized form of a ticket.
 #[derive(Serialize, Deserialize)]
-struct Written {
+struct Serialized {
     name: String,
     id: [u8; 16],
     owner: (String, String, u32, String, String),
@@ -55,9 +55,9 @@ impl LeaseTicket {
         let token = entry.token?;
         let tenure = Tenure { count: entry.tenure, token, note: entry.note.clone() };
         let (id, owner) = (entry.id, Arc::new(entry.owner.clone()));
-        let shape = (entry.share, entry.reshape);
-        let claim = claim(name.clone(), id, owner, shape, entry.ttl, entry.note.clone(), false);
-        Some(Self { claim, tenure, given: false })
+        let mode = (entry.share, entry.reshape);
+        let claim = claim(name.clone(), id, owner, mode, entry.ttl, entry.note.clone(), false);
+        Some(Self { claim, tenure, transferring: false })
     }
 
     /// Returns the lock name.
@@ -85,7 +85,7 @@ impl LeaseTicket {
             &self.claim;
         let nanos = |duration: Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         let Owner { host, user, pid, program, tag } = Owner::clone(owner);
-        let written = Written {
+        let serialized = Serialized {
             name: name.to_string(),
             id: id.to_bytes(),
             owner: (host, user, pid, program, tag),
@@ -95,13 +95,13 @@ impl LeaseTicket {
             delay_ns: nanos(aftermath.delay),
             at_least_ns: nanos(aftermath.at_least),
             anchored: *anchored,
-            given: self.given,
+            given: self.transferring,
             note: self.tenure.note.text().unwrap_or("").to_owned(),
             tenure: self.tenure.count,
             token: self.tenure.token.get(),
         };
         // Serializing numbers and strings cannot fail.
-        serde_json::to_vec(&written).unwrap_or_default()
+        serde_json::to_vec(&serialized).unwrap_or_default()
     }
 
     /// Parses the output of [`to_bytes`](Self::to_bytes).
@@ -110,22 +110,22 @@ impl LeaseTicket {
     ///
     /// Returns an error if the bytes are not a ticket in this version's format.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self> {
-        let wrong =
+        let invalid =
             || ConfigError::new("invalid lease ticket: it is malformed or from an incompatible version");
-        let written: Written = serde_json::from_slice(bytes).map_err(|_| wrong())?;
-        let Written { name, id, owner, share, reshape, ttl_ns, delay_ns, at_least_ns, .. } = written;
-        let Written { anchored, given, note, tenure, token, .. } = written;
+        let serialized: Serialized = serde_json::from_slice(bytes).map_err(|_| invalid())?;
+        let Serialized { name, id, owner, share, reshape, ttl_ns, delay_ns, at_least_ns, .. } = serialized;
+        let Serialized { anchored, given: transferring, note, tenure, token, .. } = serialized;
         let (host, user, pid, program, tag) = owner;
         let owner = Arc::new(Owner { host, user, pid, program, tag });
-        let share = LockMode::from_parts(share.0, share.1).map_err(|_| wrong())?;
-        let note = Note::parse(&note).map_err(|_| wrong())?;
-        let token = Token::new(token).ok_or_else(wrong)?;
+        let share = LockMode::from_parts(share.0, share.1).map_err(|_| invalid())?;
+        let note = Note::parse(&note).map_err(|_| invalid())?;
+        let token = Token::new(token).ok_or_else(invalid)?;
         let (name, id) = (LockName::parse(&name)?, ClaimId::from_bytes(id));
         let ttl = Duration::from_nanos(ttl_ns);
         let (delay, at_least) = (Duration::from_nanos(delay_ns), Duration::from_nanos(at_least_ns));
         let claim = claim(name, id, owner, (share, reshape), ttl, note.clone(), anchored);
         let claim = Claim { aftermath: LockDelay { delay, at_least }, ..claim };
-        Ok(Self { claim, tenure: Tenure { count: tenure, token, note }, given })
+        Ok(Self { claim, tenure: Tenure { count: tenure, token, note }, transferring })
     }
 }
 
@@ -159,15 +159,15 @@ impl Leasehold {
     ///
     /// If the future is dropped, the lease may have been renewed once.
     pub async fn resume(&self, ticket: LeaseTicket) -> Result<Lease> {
-        if ticket.given {
+        if ticket.transferring {
             let message = format!("the lease of {} is being handed over to another owner", ticket.name());
             return Err(ConfigError::new(message).help("take it over instead of resuming it").into());
         }
         let adopt = move |engine: Rc<Engine>| {
             async move { renew::adopt(&engine, ticket.claim, ticket.tenure).await }.boxed_local()
         };
-        let hold = self.client.on_engine(adopt).await??;
-        Ok(Lease::new(hold, self.client.clone()))
+        let shared = self.client.on_engine(adopt).await??;
+        Ok(Lease::new(shared, self.client.clone()))
     }
 }
 
@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ticket_reads_back_as_it_was_written_and_does_not_print_its_id() {
+    fn ticket_round_trips_and_debug_hides_its_id() {
         let owner =
             Owner { host: "h".into(), user: "u".into(), pid: 7, program: "p".into(), tag: "t".into() };
         let (name, id) = (LockName::parse("a \"b\"").unwrap(), ClaimId::random().unwrap());
@@ -235,10 +235,10 @@ mod tests {
         let aftermath = LockDelay { delay: Duration::from_secs(2), at_least: Duration::from_secs(9) };
         let claim = Claim { aftermath, ..claim };
         let tenure = Tenure { count: 3, token: Token::new(99).unwrap(), note };
-        let ticket = LeaseTicket { claim, tenure, given: true };
+        let ticket = LeaseTicket { claim, tenure, transferring: true };
         let back = LeaseTicket::from_bytes(&ticket.to_bytes()).unwrap();
-        let LeaseTicket { claim, tenure, given } = &ticket;
-        assert_eq!((&back.claim, &back.tenure, back.given), (claim, tenure, *given));
+        let LeaseTicket { claim, tenure, transferring } = &ticket;
+        assert_eq!((&back.claim, &back.tenure, back.transferring), (claim, tenure, *transferring));
         assert!(LeaseTicket::from_bytes(b"{}").is_err());
         assert!(!format!("{ticket:?}").contains(&format!("{id:?}")));
     }

@@ -12,15 +12,15 @@ use tokio::sync::oneshot;
 
 use crate::client::{Client, Leasehold};
 use crate::engine::Engine;
-use crate::engine::options::{self, Terms};
+use crate::engine::options::{self, AcquireOptions};
 use crate::engine::renew;
-use crate::engine::state::Hold;
+use crate::engine::state::LeaseInner;
 use crate::lease::Lease;
 use crate::lease::acquire::Acquire;
 use crate::lease::ticket::LeaseTicket;
 
 /// Minimum interval between checks for a completed takeover.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A pending lease transfer. The lease is renewed until its successor takes it over.
 ///
@@ -75,24 +75,24 @@ impl Lease {
         if !self.client().capabilities().succession {
             return Err(leasehold_core::Unsupported::here("handing a lease to another owner").into());
         }
-        let (hold, client) = (self.hold().clone(), self.client().clone());
-        let give = {
+        let (shared, client) = (self.shared().clone(), self.client().clone());
+        let begin = {
             let client = client.clone();
             move |engine: Rc<Engine>| {
                 async move {
-                    let (hold, claim, tenure) = renew::give(&engine, &hold)?;
-                    let ticket = LeaseTicket { claim, tenure, given: true };
-                    // Wrap the hold in a lease now, so that it is released if the caller was cancelled.
-                    Ok(HandOver { lease: Lease::new(hold, client), ticket })
+                    let (shared, claim, tenure) = renew::begin_transfer(&engine, &shared)?;
+                    let ticket = LeaseTicket { claim, tenure, transferring: true };
+                    // Create the `Lease` now, so that it is released if the caller was cancelled.
+                    Ok(HandOver { lease: Lease::new(shared, client), ticket })
                 }
                 .boxed_local()
             }
         };
-        let given = client.on_engine(give).await?;
-        if given.is_ok() {
+        let transferring = client.on_engine(begin).await?;
+        if transferring.is_ok() {
             self.forget();
         }
-        given
+        transferring
     }
 }
 
@@ -126,18 +126,19 @@ impl HandOver {
     ///
     /// Dropping the future releases the lease unless it has been taken over.
     pub async fn taken(self) -> Result<()> {
-        let hold = self.lease.hold().clone();
-        let ask = move |engine: Rc<Engine>| async move { ask_until_gone(&engine, &hold).await }.boxed_local();
+        let shared = self.lease.shared().clone();
+        let poll =
+            move |engine: Rc<Engine>| async move { poll_until_taken(&engine, &shared).await }.boxed_local();
         // The polling task runs until the lease ends. If the client is closed, it fails and ends the wait
         // below.
-        let asking = self.lease.client().on_engine(ask);
+        let polling = self.lease.client().on_engine(poll);
         let lost = {
             let lost = std::pin::pin!(self.lease.lost());
-            let asking = std::pin::pin!(asking);
-            match futures_util::future::select(lost, asking).await {
+            let polling = std::pin::pin!(polling);
+            match futures_util::future::select(lost, polling).await {
                 futures_util::future::Either::Left((lost, _)) => lost,
-                futures_util::future::Either::Right((asked, lost)) => {
-                    asked?;
+                futures_util::future::Either::Right((polled, lost)) => {
+                    polled?;
                     lost.await
                 }
             }
@@ -147,14 +148,14 @@ impl HandOver {
 }
 
 /// Polls for the takeover by renewing early: the renewal is rejected once the successor holds the lock.
-async fn ask_until_gone(engine: &Rc<Engine>, hold: &Arc<Hold>) {
-    let pause = (hold.ttl / 20).max(LOOK_EVERY);
-    while hold.reason().is_none() {
-        let (reply, answer) = oneshot::channel();
-        engine.watchdog.ensure(hold, reply);
-        // The loop retries failed renewals, and the hold records every other outcome.
-        drop(answer.await);
-        engine.clock.sleep_until(engine.clock.now().after(pause)).await;
+async fn poll_until_taken(engine: &Rc<Engine>, shared: &Arc<LeaseInner>) {
+    let interval = (shared.ttl / 20).max(MIN_POLL_INTERVAL);
+    while shared.reason().is_none() {
+        let (reply, response) = oneshot::channel();
+        engine.watchdog.ensure(shared, reply);
+        // The loop retries failed renewals, and the lease's status records every other outcome.
+        drop(response.await);
+        engine.clock.sleep_until(engine.clock.now().after(interval)).await;
     }
 }
 
@@ -174,8 +175,8 @@ impl Leasehold {
     ///
     /// If the future is dropped after the takeover, the lease is released in the background.
     pub async fn take_over(&self, ticket: LeaseTicket) -> Result<Lease> {
-        let LeaseTicket { claim, tenure, given } = ticket;
-        if !given {
+        let LeaseTicket { claim, tenure, transferring } = ticket;
+        if !transferring {
             let message = format!("the lease of {} is still used by its holder", claim.name);
             return Err(ConfigError::new(message)
                 .help(
@@ -184,19 +185,19 @@ impl Leasehold {
                 )
                 .into());
         }
-        let terms = Terms {
+        let options = AcquireOptions {
             name: claim.name,
-            share: claim.share,
-            turn: QueuePolicy::Now,
+            mode: claim.share,
+            policy: QueuePolicy::Now,
             ttl: claim.ttl,
             grace: options::default_grace(claim.ttl),
             max_hold: None,
             anchored: claim.anchored,
-            aftermath: claim.aftermath,
+            lock_delay: claim.aftermath,
             note: tenure.note,
-            succeeds: Some(claim.id),
+            predecessor: Some(claim.id),
         };
-        Acquire::new(self.client.clone(), terms.into(), None, false).await
+        Acquire::new(self.client.clone(), options.into(), None, false).await
     }
 }
 

@@ -16,7 +16,7 @@ impl Lease {
     /// [`upgrade`](Self::upgrade) and [`downgrade`](Self::downgrade) change it.
     #[must_use]
     pub fn share(&self) -> LockMode {
-        self.hold().shape.share()
+        self.shared().mode_state.mode()
     }
 
     /// Upgrades an [upgradeable](crate::RwLock::upgradeable) read lease to a write lease and returns its new
@@ -61,7 +61,7 @@ impl Lease {
     /// # });
     /// ```
     pub async fn upgrade(&mut self) -> Result<Token> {
-        self.grow(Wait::For(None)).await
+        self.upgrade_lease(Wait::For(None)).await
     }
 
     /// Like [`upgrade`](Self::upgrade), but waits up to `wait`.
@@ -86,13 +86,13 @@ impl Lease {
     /// let reader = config.read().acquire().await?;
     /// let mut lease = config.upgradeable().acquire().await?;
     /// let upgraded = lease.upgrade_within(Duration::from_millis(10)).await;
-    /// assert!(matches!(upgraded, Err(Error::TimedOut { .. })), "somebody still reads");
+    /// assert!(matches!(upgraded, Err(Error::TimedOut { .. })), "a reader remains");
     /// reader.release().await?;
     /// lease.upgrade_within(Duration::from_secs(1)).await?;
     /// # Ok(()) });
     /// ```
     pub async fn upgrade_within(&mut self, wait: Duration) -> Result<Token> {
-        self.grow(Wait::For(Some(wait))).await
+        self.upgrade_lease(Wait::For(Some(wait))).await
     }
 
     /// Like [`upgrade`](Self::upgrade), but returns `None` if there are other readers. A failed attempt
@@ -118,7 +118,7 @@ impl Lease {
     /// # Ok(()) });
     /// ```
     pub async fn try_upgrade(&mut self) -> Result<Option<Token>> {
-        match self.grow(Wait::Try).await {
+        match self.upgrade_lease(Wait::Try).await {
             Ok(token) => Ok(Some(token)),
             Err(Error::Busy(_)) => Ok(None),
             Err(error) => Err(error),
@@ -154,30 +154,33 @@ impl Lease {
     /// let mut lease = config.write().acquire().await?;
     /// assert!(config.read().try_acquire().await?.is_none());
     /// lease.downgrade().await?;
-    /// assert!(config.read().try_acquire().await?.is_some(), "readers get in beside it");
+    /// assert!(config.read().try_acquire().await?.is_some(), "readers are admitted");
     /// # Ok(()) });
     /// ```
     pub async fn downgrade(&mut self) -> Result<()> {
-        let (hold, client) = (self.hold(), self.client());
-        hold.check()?;
-        let (reply, answer) = oneshot::channel();
-        let hold = hold.clone();
-        let shrink = move |engine: std::rc::Rc<Engine>| convert::shrink(engine, hold, reply).boxed_local();
-        client.send(Command::Run(Box::new(shrink)))?;
-        answer.await.map_err(|_| release::ended())?
+        let (shared, client) = (self.shared(), self.client());
+        shared.check()?;
+        let (reply, response) = oneshot::channel();
+        let shared = shared.clone();
+        let downgrade_lease =
+            move |engine: std::rc::Rc<Engine>| convert::downgrade_lease(engine, shared, reply).boxed_local();
+        client.send(Command::Run(Box::new(downgrade_lease)))?;
+        response.await.map_err(|_| release::client_closed())?
     }
 
-    async fn grow(&mut self, wait: Wait) -> Result<Token> {
-        let (hold, client) = (self.hold(), self.client());
-        hold.check()?;
-        let (reply, answer) = oneshot::channel();
-        let hold = hold.clone();
-        let grow = move |engine: std::rc::Rc<Engine>| convert::grow(engine, hold, wait, reply).boxed_local();
-        client.send(Command::Run(Box::new(grow)))?;
-        let grown = answer.await.map_err(|_| release::ended())??;
+    async fn upgrade_lease(&mut self, wait: Wait) -> Result<Token> {
+        let (shared, client) = (self.shared(), self.client());
+        shared.check()?;
+        let (reply, response) = oneshot::channel();
+        let shared = shared.clone();
+        let upgrade_lease = move |engine: std::rc::Rc<Engine>| {
+            convert::upgrade_lease(engine, shared, wait, reply).boxed_local()
+        };
+        client.send(Command::Run(Box::new(upgrade_lease)))?;
+        let upgraded = response.await.map_err(|_| release::client_closed())??;
         // No await separates the result from this acknowledgement, so a dropped future never accepts the
         // upgrade.
-        let _heard = grown.taken.send(());
-        Ok(grown.token)
+        let _sent = upgraded.received.send(());
+        Ok(upgraded.token)
     }
 }

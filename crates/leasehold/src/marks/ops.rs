@@ -30,15 +30,15 @@ pub enum Written {
 /// The marker may still be written.
 pub async fn write(
     client: &Leasehold,
-    marker: &SlotMarker,
+    slot_marker: &SlotMarker,
     mut retry: impl FnMut(&Error) -> bool,
 ) -> Result<Written> {
-    if let Some(standing) = put(client, &marker.mark, is_alias, &mut retry).await? {
-        return Ok(Written::Already(standing));
+    if let Some(existing) = put(client, &slot_marker.marker, is_alias, &mut retry).await? {
+        return Ok(Written::Already(existing));
     }
-    let Some(alias) = &marker.alias else { return Ok(Written::Made) };
+    let Some(alias) = &slot_marker.alias else { return Ok(Written::Made) };
     // A current marker under the alias's key is left alone, since it also makes older versions skip the job.
-    Ok(match put(client, alias, |mark| is_alias(mark) || is_old(mark), &mut retry).await {
+    Ok(match put(client, alias, |marker| is_alias(marker) || is_old(marker), &mut retry).await {
         Ok(_) => Written::Made,
         Err(error) => Written::WithoutAlias(error),
     })
@@ -47,21 +47,21 @@ pub async fn write(
 /// Stores a marker, replacing an existing one if it is `replaceable`. Otherwise returns the existing marker.
 async fn put(
     client: &Leasehold,
-    mark: &Marker,
+    marker: &Marker,
     replaceable: fn(&Marker) -> bool,
     retry: &mut impl FnMut(&Error) -> bool,
 ) -> Result<Option<Box<Marker>>> {
     let mut replaced = false;
     loop {
-        match persist(client, Put(mark.clone()), retry).await? {
+        match persist(client, Put(marker.clone()), retry).await? {
             MarkerOutcome::Made => return Ok(None),
             // An earlier attempt stored it, and the reply was lost.
-            MarkerOutcome::Already(standing) if standing.text == mark.text => return Ok(None),
-            MarkerOutcome::Already(standing) if replaced || !replaceable(&standing) => {
-                return Ok(Some(standing));
+            MarkerOutcome::Already(existing) if existing.text == marker.text => return Ok(None),
+            MarkerOutcome::Already(existing) if replaced || !replaceable(&existing) => {
+                return Ok(Some(existing));
             }
             MarkerOutcome::Already(_) => {
-                persist(client, Remove(mark.name.clone(), mark.key.clone()), retry).await?;
+                persist(client, Remove(marker.name.clone(), marker.key.clone()), retry).await?;
                 replaced = true;
             }
         }
@@ -79,12 +79,12 @@ async fn put(
 /// The marker may still be removed.
 pub async fn withdraw(
     client: &Leasehold,
-    marker: &SlotMarker,
+    slot_marker: &SlotMarker,
     mut retry: impl FnMut(&Error) -> bool,
 ) -> Result<bool> {
     let mut found = false;
-    for mark in std::iter::once(&marker.mark).chain(&marker.alias) {
-        found |= persist(client, RemoveOwn(mark.clone()), &mut retry).await?;
+    for marker in std::iter::once(&slot_marker.marker).chain(&slot_marker.alias) {
+        found |= persist(client, RemoveOwn(marker.clone()), &mut retry).await?;
     }
     Ok(found)
 }
@@ -99,13 +99,13 @@ pub async fn withdraw(
 ///
 /// Some of the markers may have been removed.
 pub async fn forget(client: &Leasehold, name: &LockName, slot: &PeriodSlot) -> Result<bool> {
-    let marks = client.read_ledger(List(name.clone())).await?;
+    let markers = client.read_ledger(List(name.clone())).await?;
     let now = client.clock().wall_micros();
     let (mut was_done, mut changed) = (false, false);
-    for mark in &marks {
-        let counts = slot.is_done_by(mark, now);
-        if counts || slot.blocks_old_versions(mark) {
-            let removed = client.with_ledger(Remove(name.clone(), mark.key.clone())).await;
+    for marker in &markers {
+        let counts = slot.is_done_by(marker, now);
+        if counts || slot.blocks_old_versions(marker) {
+            let removed = client.with_ledger(Remove(name.clone(), marker.key.clone())).await;
             let removed = removed.map_err(|error| match error {
                 Error::Store(error) if changed => Error::from((*error).unknown()),
                 error => error,
@@ -182,8 +182,8 @@ impl AsyncLedger<bool> for RemoveOwn {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<bool>> {
         Box::pin(async move {
             let Marker { kind, name, key, text, .. } = self.0;
-            let marks = ledger.marks(kind, &name).await?;
-            let is_own = marks.iter().any(|mark| mark.key == key && mark.text == text);
+            let markers = ledger.marks(kind, &name).await?;
+            let is_own = markers.iter().any(|marker| marker.key == key && marker.text == text);
             Ok(is_own && ledger.unmark(kind, &name, &key).await?)
         })
     }

@@ -32,23 +32,23 @@ pub struct PeriodSlot {
 /// What one run writes to record that its slot is done.
 #[derive(Debug, Clone)]
 pub struct SlotMarker {
-    pub(super) mark: Marker,
+    pub(super) marker: Marker,
     pub(super) alias: Option<Marker>,
 }
 
 /// Whether the marker only exists for older versions.
 #[must_use]
-pub fn is_alias(mark: &Marker) -> bool {
-    fields(mark)["kind"] == ALIAS
+pub fn is_alias(marker: &Marker) -> bool {
+    fields(marker)["kind"] == ALIAS
 }
 
 /// Whether an older version wrote the marker.
-pub(super) fn is_old(mark: &Marker) -> bool {
-    fields(mark)["kind"].is_null()
+pub(super) fn is_old(marker: &Marker) -> bool {
+    fields(marker)["kind"].is_null()
 }
 
-fn fields(mark: &Marker) -> Value {
-    serde_json::from_str(&mark.text).unwrap_or(Value::Null)
+fn fields(marker: &Marker) -> Value {
+    serde_json::from_str(&marker.text).unwrap_or(Value::Null)
 }
 
 fn shifted(time: Timestamp, millis: i64) -> Timestamp {
@@ -65,10 +65,10 @@ impl PeriodSlot {
         Self { key: spec.period.slot_at(at, &zone), spec, zone, at }
     }
 
-    /// Returns the slot at `wall_micros`, using the period and zone recorded in `mark`.
+    /// Returns the slot at `wall_micros`, using the period and zone recorded in `marker`.
     #[must_use]
-    pub fn like(mark: &Marker, wall_micros: u64) -> Option<Self> {
-        let fields = fields(mark);
+    pub fn like(marker: &Marker, wall_micros: u64) -> Option<Self> {
+        let fields = fields(marker);
         let period = fields["period"].as_str()?;
         let spec = if fields["kind"] == "key" { OnceSpec::key(period) } else { period.parse() };
         Some(Self::new(spec.ok()?, wall_micros, fields["tz"].as_str()?.parse().ok()?))
@@ -101,32 +101,32 @@ impl PeriodSlot {
 
     /// Returns the marker that says that this slot is done. `now_micros` is when the markers were read.
     #[must_use]
-    pub fn find<'a>(&self, marks: &'a [Marker], now_micros: u64) -> Option<&'a Marker> {
-        marks.iter().find(|mark| self.is_done_by(mark, now_micros))
+    pub fn find<'a>(&self, markers: &'a [Marker], now_micros: u64) -> Option<&'a Marker> {
+        markers.iter().find(|marker| self.is_done_by(marker, now_micros))
     }
 
-    pub(super) fn is_done_by(&self, mark: &Marker, now_micros: u64) -> bool {
-        if mark.key == self.key {
-            return !is_alias(mark);
+    pub(super) fn is_done_by(&self, marker: &Marker, now_micros: u64) -> bool {
+        if marker.key == self.key {
+            return !is_alias(marker);
         }
-        is_old(mark) && self.contains_old(mark, shifted(timestamp(now_micros), -millis(mark.age)))
+        is_old(marker) && self.contains_old(marker, shifted(timestamp(now_micros), -millis(marker.age)))
     }
 
     /// Returns whether an older version's marker, under a different key, may belong to a run that began in
     /// this slot.
-    fn contains_old(&self, mark: &Marker, written: Timestamp) -> bool {
+    fn contains_old(&self, marker: &Marker, written: Timestamp) -> bool {
         let period = self.period();
         let same_period = |text: &str| text.parse::<Period>().is_ok_and(|theirs| theirs == *period);
-        if matches!(period, Period::Text(_)) || !fields(mark)["period"].as_str().is_some_and(same_period) {
+        if matches!(period, Period::Text(_)) || !fields(marker)["period"].as_str().is_some_and(same_period) {
             return false;
         }
         let tolerance = AGE_TOLERANCE.min(self.keep() / 20);
         let latest_start = shifted(written, millis(tolerance)).min(self.at);
         let contains = |time| period.slot_at(time, &self.zone) == self.key;
         match period {
-            _ if same_period(&mark.key) => contains(latest_start),
-            Period::Hourly => old_hour_start(&mark.key).is_some_and(|start| hour_key(start) == self.key),
-            Period::Every(length) => mark.key.parse::<Timestamp>().is_ok_and(|start| {
+            _ if same_period(&marker.key) => contains(latest_start),
+            Period::Hourly => old_hour_start(&marker.key).is_some_and(|start| hour_key(start) == self.key),
+            Period::Every(length) => marker.key.parse::<Timestamp>().is_ok_and(|start| {
                 start <= self.at && contains(latest_start.min(shifted(start, millis(*length) - 1)))
             }),
             _ => false,
@@ -147,11 +147,11 @@ impl PeriodSlot {
     }
 
     /// Whether the marker would make an older version skip this slot.
-    pub(super) fn blocks_old_versions(&self, mark: &Marker) -> bool {
-        if is_alias(mark) && fields(mark)["slot"] == self.key.as_str() {
+    pub(super) fn blocks_old_versions(&self, marker: &Marker) -> bool {
+        if is_alias(marker) && fields(marker)["slot"] == self.key.as_str() {
             return true;
         }
-        (is_alias(mark) || is_old(mark)) && self.old_key().is_some_and(|key| key == mark.key)
+        (is_alias(marker) || is_old(marker)) && self.old_key().is_some_and(|key| key == marker.key)
     }
 
     /// Builds the marker of one run. The token makes its text unique, so a retry recognises it.
@@ -161,7 +161,7 @@ impl PeriodSlot {
         name: LockName,
         by: String,
         token: Token,
-        lasting: Duration,
+        duration: Duration,
         remembered: Option<String>,
     ) -> SlotMarker {
         let mut text = json!({
@@ -172,24 +172,24 @@ impl PeriodSlot {
             text["remembered"] = remembered.into();
         }
         let (kind, key, age) = (MarkerKind::Once, self.key.clone(), Duration::ZERO);
-        let mark = Marker { kind, name, key, by, text: text.to_string(), lasting, age };
+        let marker = Marker { kind, name, key, by, text: text.to_string(), lasting: duration, age };
         let alias = self.old_key().map(|key| {
             text["kind"] = ALIAS.into();
             text["slot"] = self.key.as_str().into();
-            Marker { key, text: text.to_string(), ..mark.clone() }
+            Marker { key, text: text.to_string(), ..marker.clone() }
         });
-        SlotMarker { mark, alias }
+        SlotMarker { marker, alias }
     }
 
     /// Returns a warning if this slot is done only because the host's UTC offset changed since the marker's run.
     #[must_use]
-    pub fn offset_warning(&self, mark: &Marker, now_micros: u64) -> Option<String> {
+    pub fn offset_warning(&self, marker: &Marker, now_micros: u64) -> Option<String> {
         let period = self.period();
         if matches!(period, Period::Text(_)) {
             return None;
         }
-        let asked = fields(mark)["at_ms"].as_i64().and_then(|at| Timestamp::from_millisecond(at).ok());
-        let then = asked.unwrap_or_else(|| shifted(timestamp(now_micros), -millis(mark.age)));
+        let started = fields(marker)["at_ms"].as_i64().and_then(|at| Timestamp::from_millisecond(at).ok());
+        let then = started.unwrap_or_else(|| shifted(timestamp(now_micros), -millis(marker.age)));
         let host = Zone::local();
         let offset = |time| i64::from(host.rules.to_offset(time).seconds()) * 1000;
         // The moment at which the host's clock would show the same time under the earlier offset.

@@ -17,10 +17,10 @@ use crate::engine::options;
 use crate::primitives::election::leader_watch::LeaderWatch;
 use crate::primitives::election::term::Term;
 use crate::primitives::mutex::Lock;
-use crate::primitives::run::{first_of, polled_under, while_valid};
+use crate::primitives::run::{first_of, poll_under, while_valid};
 
 /// How long to wait before campaigning again after the store has failed for longer than the client's timeout.
-const STORE_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A handle to a leader election: its name and options. The handle does nothing by itself and can be reused.
 ///
 /// | Method | Purpose |
@@ -147,7 +147,7 @@ impl Election {
                 // unprotected.
                 let over = pin!(term.ends());
                 let leases = term.leases();
-                let work = pin!(polled_under(&leases, work(term.view())));
+                let work = pin!(poll_under(&leases, work(term.view())));
                 match first_of(over, while_valid(work, || term.check().map(drop))).await {
                     Either::Left(_) => None,
                     Either::Right(verdict) => verdict.ok(),
@@ -157,7 +157,7 @@ impl Election {
                 // Release in the background: the store is either unreachable or has already ended the lease.
                 None => drop(term),
                 Some(verdict) => {
-                    give_up(term).await;
+                    resign_after_work(term).await;
                     if let Some(stop) = verdict.stop() {
                         return Ok(stop);
                     }
@@ -171,10 +171,13 @@ impl Election {
         loop {
             match self.campaign().await {
                 Err(error) if error.is_retryable() || error.outcome_unknown() => {
-                    tracing::warn!(target: "leasehold::election", %error, "cannot campaign now, trying again");
-                    self.client.pause(options::jitter(STORE_PAUSE)).await?;
+                    tracing::warn!(
+                        target: "leasehold::election",
+                        %error, "cannot campaign now, trying again"
+                    );
+                    self.client.pause(options::jitter(RETRY_DELAY)).await?;
                 }
-                answer => return answer,
+                response => return response,
             }
         }
     }
@@ -193,7 +196,7 @@ impl Election {
     /// let mut leader = client.election("indexer").watch();
     /// assert!(leader.changed().await?.is_none());
     /// let term = client.election("indexer").note("10.0.0.7:80").campaign().await?;
-    /// let holder = leader.changed().await?.expect("somebody leads");
+    /// let holder = leader.changed().await?.expect("there is a leader");
     /// assert_eq!((holder.token, holder.note.text()), (term.token(), Some("10.0.0.7:80")));
     /// # term.resign().await });
     /// ```
@@ -204,10 +207,13 @@ impl Election {
 }
 
 /// Resigns after the work has finished. A failure is only logged, so the work's result is kept.
-pub(crate) async fn give_up(term: Term) {
+pub(crate) async fn resign_after_work(term: Term) {
     let (name, token) = (term.name().clone(), term.token());
     if let Err(error) = term.resign().await {
-        tracing::warn!(target: "leasehold::election", %name, %token, %error, "the work is done, but resigning failed");
+        tracing::warn!(
+            target: "leasehold::election",
+            %name, %token, %error, "the work is done, but resigning failed"
+        );
     }
 }
 

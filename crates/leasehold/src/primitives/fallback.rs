@@ -7,12 +7,12 @@ use leasehold_core::{Busy, Error, LockName, Result, StoreErrorKind, fault};
 
 use crate::lease::Lease;
 use crate::primitives::mutex::Lock;
-use crate::primitives::run::{Outcome, Proof, run_under};
+use crate::primitives::run::{LeaseGroup, Outcome, run_under};
 use crate::telemetry::event::Event;
 
 /// A fail-open lock: if the store is unreachable, the caller proceeds without a lease.
 ///
-/// Created by [`Lock::or_open`]. Use it for work that is better done twice than not at all. Only an
+/// Created by [`Lock::fail_open`]. Use it for work that is better done twice than not at all. Only an
 /// unreachable store triggers it: a busy lock is waited for as usual, and a store that denies access or is
 /// corrupt is still an error.
 ///
@@ -21,29 +21,29 @@ use crate::telemetry::event::Event;
 /// A claim that the store may have granted anyway is released by its ID in the background.
 #[derive(Debug, Clone)]
 #[must_use = "a lock does nothing until you call `acquire` or `run`"]
-pub struct OpenLock {
+pub struct FailOpenLock {
     lock: Lock,
 }
 
-/// The result of acquiring an [`OpenLock`].
+/// The result of acquiring an [`FailOpenLock`].
 #[derive(Debug)]
 #[must_use = "dropping a lease releases it immediately"]
 pub enum Held {
     /// The lock is held.
     Lease(Lease),
     /// The store was unreachable, so no lock is held.
-    Open(OpenRun),
+    Open(FailOpenRun),
 }
 
 /// Permission to proceed without a lease. It excludes no other client, is never lost, and has no fencing
 /// token, so a resource that checks tokens must either reject the write or be configured to allow it.
 #[derive(Debug)]
-pub struct OpenRun {
+pub struct FailOpenRun {
     name: LockName,
     why: Error,
 }
 
-impl OpenRun {
+impl FailOpenRun {
     /// Returns the name of the lock that is *not* held.
     #[must_use]
     pub fn name(&self) -> &LockName {
@@ -89,25 +89,25 @@ impl Held {
 /// Created by [`Lock::or_else`]. A lease in the second store excludes only clients that also use the second
 /// store. If one host can reach the first store and another cannot, both may hold the lock, and their tokens
 /// are not comparable. Use it for work that is better done twice than not at all. Duplicate runs are less
-/// likely than with [`Lock::or_open`].
+/// likely than with [`Lock::fail_open`].
 #[derive(Debug, Clone)]
 #[must_use = "a lock does nothing until you call `acquire` or `run`"]
-pub struct BackedLock {
+pub struct FallbackLock {
     first: Lock,
     second: Lock,
 }
 
-/// The result of acquiring a [`BackedLock`].
+/// The result of acquiring a [`FallbackLock`].
 #[derive(Debug)]
 #[must_use = "dropping a lease releases it immediately"]
-pub enum Backed {
+pub enum FallbackLease {
     /// The lock is held in the first store.
     First(Lease),
     /// The lock is held in the fallback store, because the first was unreachable.
     Second(Lease),
 }
 
-impl Backed {
+impl FallbackLease {
     /// Returns the lease, regardless of which store granted it.
     pub fn lease(&self) -> &Lease {
         match self {
@@ -124,7 +124,7 @@ impl Backed {
 }
 
 /// Returns whether the error means that the store was unreachable, as opposed to an error response.
-fn cannot_be_reached(error: &Error) -> bool {
+fn is_unreachable(error: &Error) -> bool {
     match error {
         Error::Store(error) => error.kind == StoreErrorKind::Unavailable,
         Error::Busy(_) | Error::TimedOut { .. } => fault!("open_when_busy"),
@@ -133,8 +133,8 @@ fn cannot_be_reached(error: &Error) -> bool {
 }
 
 /// Moves a busy error into the inner `Result`.
-fn unless_busy<T>(answer: Result<T>) -> Result<Result<T, Box<Busy>>> {
-    match answer {
+fn unless_busy<T>(response: Result<T>) -> Result<Result<T, Box<Busy>>> {
+    match response {
         Ok(value) => Ok(Ok(value)),
         Err(Error::Busy(busy)) => Ok(Err(busy)),
         Err(error) => Err(error),
@@ -150,14 +150,14 @@ impl Lock {
     /// # let client = leasehold::Leasehold::memory();
     /// use leasehold::Held;
     ///
-    /// match client.lock("thumbnails").or_open().acquire().await? {
-    ///     Held::Lease(lease) => println!("alone, under token {}", lease.token()),
-    ///     Held::Open(run) => println!("perhaps not alone: {}", run.why()),
+    /// match client.lock("thumbnails").fail_open().acquire().await? {
+    ///     Held::Lease(lease) => println!("locked, with token {}", lease.token()),
+    ///     Held::Open(run) => println!("running without a lock: {}", run.why()),
     /// }
     /// # Ok(()) });
     /// ```
-    pub fn or_open(self) -> OpenLock {
-        OpenLock { lock: self }
+    pub fn fail_open(self) -> FailOpenLock {
+        FailOpenLock { lock: self }
     }
 
     /// Falls back to `second`, a lock in another store, if this lock's store is unreachable.
@@ -169,12 +169,12 @@ impl Lock {
     /// lock.acquire().await?.into_lease().release().await
     /// # });
     /// ```
-    pub fn or_else(self, second: Self) -> BackedLock {
-        BackedLock { first: self, second }
+    pub fn or_else(self, second: Self) -> FallbackLock {
+        FallbackLock { first: self, second }
     }
 }
 
-impl OpenLock {
+impl FailOpenLock {
     /// Like [`Lock::acquire`], but fails open.
     ///
     /// # Errors
@@ -185,7 +185,7 @@ impl OpenLock {
     ///
     /// Same as [`Lock::acquire`].
     pub async fn acquire(&self) -> Result<Held> {
-        self.held(self.lock.acquire().await)
+        self.or_fail_open(self.lock.acquire().await)
     }
 
     /// Like [`Lock::acquire_within`], but fails open.
@@ -198,7 +198,7 @@ impl OpenLock {
     ///
     /// Same as [`Lock::acquire`].
     pub async fn acquire_within(&self, wait: Duration) -> Result<Held> {
-        self.held(self.lock.acquire_within(wait).await)
+        self.or_fail_open(self.lock.acquire_within(wait).await)
     }
 
     /// Like [`Lock::attempt`], but fails open.
@@ -211,7 +211,7 @@ impl OpenLock {
     ///
     /// Same as [`Lock::acquire`].
     pub async fn attempt(&self) -> Result<Held> {
-        self.held(self.lock.attempt().await)
+        self.or_fail_open(self.lock.attempt().await)
     }
 
     /// Like [`Lock::run`], but runs `work` without a lease if the store is unreachable.
@@ -256,21 +256,21 @@ impl OpenLock {
         }
     }
 
-    fn held(&self, answer: Result<Lease>) -> Result<Held> {
-        match answer {
+    fn or_fail_open(&self, response: Result<Lease>) -> Result<Held> {
+        match response {
             Ok(lease) => Ok(Held::Lease(lease)),
-            Err(why) if cannot_be_reached(&why) => {
+            Err(why) if is_unreachable(&why) => {
                 let name = self.lock.full_name()?.clone();
                 let event = Event::WithoutStore { name: name.clone(), error: why.clone(), instead: None };
-                self.lock.client().tell(event);
-                Ok(Held::Open(OpenRun { name, why }))
+                self.lock.client().emit(event);
+                Ok(Held::Open(FailOpenRun { name, why }))
             }
             Err(error) => Err(error),
         }
     }
 }
 
-impl Proof for Held {
+impl LeaseGroup for Held {
     fn leases(&self) -> Vec<&Lease> {
         self.lease().into_iter().collect()
     }
@@ -280,7 +280,7 @@ impl Proof for Held {
     }
 }
 
-impl BackedLock {
+impl FallbackLock {
     /// Like [`Lock::acquire`], with fallback to the second store.
     ///
     /// # Errors
@@ -290,10 +290,12 @@ impl BackedLock {
     /// # Cancel safety
     ///
     /// Same as [`Lock::acquire`].
-    pub async fn acquire(&self) -> Result<Backed> {
+    pub async fn acquire(&self) -> Result<FallbackLease> {
         match self.first.acquire().await {
-            Err(error) if self.goes_on(&error)? => self.second.acquire().await.map(Backed::Second),
-            answer => answer.map(Backed::First),
+            Err(error) if self.should_fall_back(&error)? => {
+                self.second.acquire().await.map(FallbackLease::Second)
+            }
+            response => response.map(FallbackLease::First),
         }
     }
 
@@ -307,10 +309,12 @@ impl BackedLock {
     /// # Cancel safety
     ///
     /// Same as [`Lock::acquire`].
-    pub async fn acquire_within(&self, wait: Duration) -> Result<Backed> {
+    pub async fn acquire_within(&self, wait: Duration) -> Result<FallbackLease> {
         match self.first.acquire_within(wait).await {
-            Err(error) if self.goes_on(&error)? => self.second.acquire_within(wait).await.map(Backed::Second),
-            answer => answer.map(Backed::First),
+            Err(error) if self.should_fall_back(&error)? => {
+                self.second.acquire_within(wait).await.map(FallbackLease::Second)
+            }
+            response => response.map(FallbackLease::First),
         }
     }
 
@@ -323,10 +327,12 @@ impl BackedLock {
     /// # Cancel safety
     ///
     /// Same as [`Lock::acquire`].
-    pub async fn attempt(&self) -> Result<Backed> {
+    pub async fn attempt(&self) -> Result<FallbackLease> {
         match self.first.attempt().await {
-            Err(error) if self.goes_on(&error)? => self.second.attempt().await.map(Backed::Second),
-            answer => answer.map(Backed::First),
+            Err(error) if self.should_fall_back(&error)? => {
+                self.second.attempt().await.map(FallbackLease::Second)
+            }
+            response => response.map(FallbackLease::First),
         }
     }
 
@@ -339,7 +345,7 @@ impl BackedLock {
     /// # Cancel safety
     ///
     /// Same as [`Lock::run`].
-    pub async fn run<T>(&self, work: impl AsyncFnOnce(&Backed) -> T) -> Result<T> {
+    pub async fn run<T>(&self, work: impl AsyncFnOnce(&FallbackLease) -> T) -> Result<T> {
         run_under(self.acquire().await?, work).await
     }
 
@@ -353,7 +359,11 @@ impl BackedLock {
     /// # Cancel safety
     ///
     /// Same as [`Lock::run`].
-    pub async fn run_within<T>(&self, wait: Duration, work: impl AsyncFnOnce(&Backed) -> T) -> Result<T> {
+    pub async fn run_within<T>(
+        &self,
+        wait: Duration,
+        work: impl AsyncFnOnce(&FallbackLease) -> T,
+    ) -> Result<T> {
         run_under(self.acquire_within(wait).await?, work).await
     }
 
@@ -367,26 +377,26 @@ impl BackedLock {
     /// # Cancel safety
     ///
     /// Same as [`Lock::run`].
-    pub async fn try_run<T>(&self, work: impl AsyncFnOnce(&Backed) -> T) -> Result<Outcome<T>> {
+    pub async fn try_run<T>(&self, work: impl AsyncFnOnce(&FallbackLease) -> T) -> Result<Outcome<T>> {
         match unless_busy(self.attempt().await)? {
-            Ok(backed) => run_under(backed, work).await.map(Outcome::Ran),
+            Ok(fallback) => run_under(fallback, work).await.map(Outcome::Ran),
             Err(busy) => Ok(Outcome::Skipped(busy)),
         }
     }
 
     /// Returns whether this error from the first store triggers the fallback, and emits an event if so.
-    fn goes_on(&self, error: &Error) -> Result<bool> {
-        if !cannot_be_reached(error) {
+    fn should_fall_back(&self, error: &Error) -> Result<bool> {
+        if !is_unreachable(error) {
             return Ok(false);
         }
         let name = self.first.full_name()?.clone();
         let instead = Some(self.second.client().store_name().to_owned());
-        self.first.client().tell(Event::WithoutStore { name, error: error.clone(), instead });
+        self.first.client().emit(Event::WithoutStore { name, error: error.clone(), instead });
         Ok(true)
     }
 }
 
-impl Proof for Backed {
+impl LeaseGroup for FallbackLease {
     fn leases(&self) -> Vec<&Lease> {
         vec![self.lease()]
     }

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use leasehold_core::{ConfigError, Error, Result};
 
-use self::acquire::Asks;
+use self::acquire::WaitMode;
 use crate::client::{Client, Leasehold};
 use crate::lease::set::LeaseSet;
 use crate::primitives::mutex::Lock;
 use crate::primitives::run::{Outcome, run_under};
 
 /// Maximum number of locks in one set.
-const MOST: usize = 64;
+const MAX_LOCKS: usize = 64;
 
 /// A handle to a set of locks that are acquired together: all or none. The handle holds nothing itself and
 /// can be reused.
@@ -63,17 +63,17 @@ impl Leasehold {
     /// # });
     /// ```
     pub fn lock_all(&self, names: impl IntoIterator<Item = impl AsRef<str>>) -> LockAll {
-        let mut typed: Vec<String> = Vec::new();
+        let mut short_name: Vec<String> = Vec::new();
         for name in names {
-            if !typed.iter().any(|other| other == name.as_ref()) {
-                typed.push(name.as_ref().to_owned());
+            if !short_name.iter().any(|other| other == name.as_ref()) {
+                short_name.push(name.as_ref().to_owned());
             }
             // One name over the limit is enough to report the error.
-            if typed.len() > MOST {
+            if short_name.len() > MAX_LOCKS {
                 break;
             }
         }
-        let locks = typed.iter().map(|name| self.lock(name)).collect();
+        let locks = short_name.iter().map(|name| self.lock(name)).collect();
         LockAll { client: self.client.clone(), namespace: self.namespace.clone(), locks }
     }
 }
@@ -94,8 +94,8 @@ impl LockAll {
     }
 
     /// Sets [`Lock::max_hold`] for each lock, counted from when all are held. Defaults to no limit.
-    pub fn max_hold(self, most: Duration) -> Self {
-        self.each(|lock| lock.max_hold(most))
+    pub fn max_hold(self, limit: Duration) -> Self {
+        self.each(|lock| lock.max_hold(limit))
     }
 
     /// Sets [`Lock::note`] for each lock.
@@ -108,31 +108,32 @@ impl LockAll {
         self.each(Lock::fair)
     }
 
-    /// Keeps each lock held past its TTL while any copy of [`Leasehold::life`](crate::Leasehold::life) is
-    /// open. See [`Lock::anchored`](crate::Lock::anchored).
+    /// Keeps each lock held past its TTL while any copy of
+    /// [`Leasehold::liveness_fd`](crate::Leasehold::liveness_fd) is open. See
+    /// [`Lock::anchored`](crate::Lock::anchored).
     pub fn anchored(self) -> Self {
         self.each(Lock::anchored)
     }
 
-    /// Keeps each lock in cooldown until `least` after the grant. See
+    /// Keeps each lock in cooldown until `duration` after the grant. See
     /// [`Lock::at_least`](crate::Lock::at_least).
-    pub fn at_least(self, least: Duration) -> Self {
-        self.each(|lock| lock.at_least(least))
+    pub fn at_least(self, duration: Duration) -> Self {
+        self.each(|lock| lock.at_least(duration))
     }
 
-    async fn ask(&self, asks: Asks) -> Result<LeaseSet> {
-        if self.locks.is_empty() || self.locks.len() > MOST {
+    async fn acquire_with(&self, wait_mode: WaitMode) -> Result<LeaseSet> {
+        if self.locks.is_empty() || self.locks.len() > MAX_LOCKS {
             let given = if self.locks.is_empty() {
                 "none were given".to_owned()
             } else {
-                format!("the limit is {MOST}")
+                format!("the limit is {MAX_LOCKS}")
             };
             let message = format!("invalid number of lock names: {given}");
             return Err(ConfigError::new(message).help("pass 1 to 64 names").into());
         }
-        let now = matches!(asks, Asks::Tries { .. });
-        let terms = self.locks.iter().map(|lock| lock.terms(now)).collect::<Result<Vec<_>>>()?;
-        let leases = acquire::gather(&self.client, acquire::in_order(terms), asks).await?;
+        let no_wait = matches!(wait_mode, WaitMode::Try { .. });
+        let options = self.locks.iter().map(|lock| lock.options(no_wait)).collect::<Result<Vec<_>>>()?;
+        let leases = acquire::acquire_all(&self.client, acquire::sorted(options), wait_mode).await?;
         Ok(LeaseSet::new(self.client.clone(), self.namespace.clone(), leases))
     }
 
@@ -160,7 +161,7 @@ impl LockAll {
     /// # });
     /// ```
     pub async fn acquire(&self) -> Result<LeaseSet> {
-        self.ask(Asks::Waits(None)).await
+        self.acquire_with(WaitMode::Wait(None)).await
     }
 
     /// Acquires all the locks, waiting up to `wait` in total.
@@ -190,7 +191,7 @@ impl LockAll {
     /// # one.release().await });
     /// ```
     pub async fn acquire_within(&self, wait: Duration) -> Result<LeaseSet> {
-        self.ask(Asks::Waits(Some(wait))).await
+        self.acquire_with(WaitMode::Wait(Some(wait))).await
     }
 
     /// Acquires the locks if all are free, and returns `None` otherwise.
@@ -203,7 +204,7 @@ impl LockAll {
     ///
     /// If the future is dropped, any leases that were granted are released in the background.
     pub async fn try_acquire(&self) -> Result<Option<LeaseSet>> {
-        match self.ask(Asks::Tries { wants_busy: false }).await {
+        match self.acquire_with(WaitMode::Try { identify_holder: false }).await {
             Ok(leases) => Ok(Some(leases)),
             Err(Error::Busy(_)) => Ok(None),
             Err(error) => Err(error),
@@ -221,7 +222,7 @@ impl LockAll {
     ///
     /// Same as [`try_acquire`](Self::try_acquire).
     pub async fn attempt(&self) -> Result<LeaseSet> {
-        self.ask(Asks::Tries { wants_busy: true }).await
+        self.acquire_with(WaitMode::Try { identify_holder: true }).await
     }
 
     /// Acquires all the locks, runs `work`, and releases them. If any lease is lost, `work` is cancelled by

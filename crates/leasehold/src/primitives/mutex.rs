@@ -9,7 +9,7 @@ use leasehold_core::{
 
 use crate::client::{Client, Leasehold};
 use crate::config::{Config, DEFAULT_TTL};
-use crate::engine::options::{self, Terms};
+use crate::engine::options::{self, AcquireOptions};
 use crate::lease::Lease;
 use crate::lease::acquire::Acquire;
 use crate::primitives::reentrant::Scope;
@@ -36,27 +36,27 @@ pub struct Lock {
     grace: Option<Duration>,
     max_hold: Option<Duration>,
     note: Result<Note, ConfigError>,
-    share: Result<LockMode, ConfigError>,
+    mode: Result<LockMode, ConfigError>,
     fair: bool,
     anchored: bool,
-    aftermath: LockDelay,
+    lock_delay: LockDelay,
     /// The reentrant scope that acquires this lock, if any.
     pub(crate) scope: Option<Scope>,
     /// A configuration error, reported on acquire.
-    refused: Option<ConfigError>,
+    config_error: Option<ConfigError>,
     /// The resolved options, cached on first use: index 0 for waiting acquires, 1 for non-waiting ones.
-    terms: [OnceLock<Arc<Terms>>; 2],
+    options: [OnceLock<Arc<AcquireOptions>>; 2],
 }
 
 impl Leasehold {
     /// Returns a handle to the mutex `name`. This does not contact the store. An invalid name is reported on
     /// acquire.
     pub fn lock(&self, name: impl AsRef<str>) -> Lock {
-        let typed = name.as_ref();
-        let name = LockName::parse(typed).and_then(|name| name.within(&self.namespace));
+        let short_name = name.as_ref();
+        let name = LockName::parse(short_name).and_then(|name| name.within(&self.namespace));
         let lock = Lock::new(self.client.clone(), name);
         match &self.config {
-            Some(config) => lock.configured(config, typed),
+            Some(config) => lock.configured(config, short_name),
             None => lock,
         }
     }
@@ -72,19 +72,19 @@ impl Lock {
             grace: None,
             max_hold: None,
             note: Ok(Note::NONE),
-            share: Ok(LockMode::EXCLUSIVE),
+            mode: Ok(LockMode::EXCLUSIVE),
             fair: false,
             anchored: false,
-            aftermath: LockDelay::NONE,
+            lock_delay: LockDelay::NONE,
             scope: None,
-            refused: None,
-            terms: Default::default(),
+            config_error: None,
+            options: Default::default(),
         }
     }
 
-    /// Applies the configuration rules for `typed`, the name without its namespace.
-    pub(crate) fn configured(mut self, config: &Config, typed: &str) -> Self {
-        let settings = config.lock(typed);
+    /// Applies the configuration rules for `short_name`, the name without its namespace.
+    pub(crate) fn configured(mut self, config: &Config, short_name: &str) -> Self {
+        let settings = config.lock(short_name);
         if let Some(ttl) = settings.ttl {
             self.ttl = ttl.value;
         }
@@ -95,12 +95,12 @@ impl Lock {
         }
         // This runs for every lock, so avoid resolving stores and reading their passwords unless a rule needs
         // it.
-        if !config.names_a_store_for(typed) {
+        if !config.has_store_rule(short_name) {
             return self;
         }
-        self.refused = match (config.store(None), config.store(Some(typed))) {
-            (Ok(usual), Ok(wanted)) if usual.url != wanted.url => {
-                let message = format!("{} assigns {typed} to the store {}", wanted.origin, wanted.url);
+        self.config_error = match (config.store(None), config.store(Some(short_name))) {
+            (Ok(default), Ok(wanted)) if default.url != wanted.url => {
+                let message = format!("{} assigns {short_name} to the store {}", wanted.origin, wanted.url);
                 Some(ConfigError::new(message).help("connect to that store to use this lock"))
             }
             (_, Err(error)) => Some(error),
@@ -115,55 +115,56 @@ impl Lock {
     /// Defaults to 30 s. The valid range is 100 ms to 24 h, and some stores have a higher minimum.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;
-        self.changed()
+        self.clear_cache()
     }
 
     /// Sets how long before expiry the lease becomes endangered if renewals are failing. Defaults to a sixth
     /// of the TTL, and is capped at half of it.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = Some(grace);
-        self.changed()
+        self.clear_cache()
     }
 
     /// Limits how long the lease can be held. After that it is lost even if renewals succeed, so a hung
     /// holder cannot keep the lock forever. Defaults to no limit.
-    pub fn max_hold(mut self, most: Duration) -> Self {
-        self.max_hold = Some(most);
-        self.changed()
+    pub fn max_hold(mut self, limit: Duration) -> Self {
+        self.max_hold = Some(limit);
+        self.clear_cache()
     }
 
     /// Attaches a note that other clients can read: at most 1,000 bytes, with no control characters.
     pub fn note(mut self, note: impl AsRef<str>) -> Self {
         self.note = options::parse_note(note.as_ref());
-        self.changed()
+        self.clear_cache()
     }
 
     /// Waits in strict FIFO order. By default a new caller may take a free lock ahead of the queue, unless a
     /// waiter has already waited for a long time.
     pub fn fair(mut self) -> Self {
         self.fair = true;
-        self.changed()
+        self.clear_cache()
     }
 
     /// Keeps the lock held past its TTL while any process has a copy of the
-    /// [`Leasehold::life`](crate::Leasehold::life) descriptor open, on stores that support this.
+    /// [`Leasehold::liveness_fd`](crate::Leasehold::liveness_fd) descriptor open, on stores that support
+    /// this.
     ///
     /// Use it when child processes run under the lock and must exit before the next holder starts. The
     /// holder's own lease still expires as usual.
     pub fn anchored(mut self) -> Self {
         self.anchored = true;
-        self.changed()
+        self.clear_cache()
     }
 
     /// Sets the lock mode.
-    pub(crate) fn sharing(mut self, share: Result<LockMode, ConfigError>) -> Self {
-        self.share = share;
-        self.changed()
+    pub(crate) fn with_mode(mut self, mode: Result<LockMode, ConfigError>) -> Self {
+        self.mode = mode;
+        self.clear_cache()
     }
 
     /// Returns the lock mode, or the error that makes it invalid.
-    pub(crate) fn share(&self) -> &Result<LockMode, ConfigError> {
-        &self.share
+    pub(crate) fn mode(&self) -> &Result<LockMode, ConfigError> {
+        &self.mode
     }
 
     /// Sets a cooldown that applies if the lease ends without a release, because it expired or the holder
@@ -172,18 +173,18 @@ impl Lock {
     /// Use it for resources that cannot check [`Lease::token`]: the delay gives the previous holder's
     /// in-flight writes time to arrive before the next holder starts. Chubby and Consul call this lock-delay.
     pub fn lock_delay(mut self, delay: Duration) -> Self {
-        self.aftermath.delay = delay;
-        self.changed()
+        self.lock_delay.delay = delay;
+        self.clear_cache()
     }
 
-    /// Keeps the lock in cooldown until `least` after the grant, even if it is released earlier or the holder
-    /// dies. Defaults to zero.
+    /// Keeps the lock in cooldown until `duration` after the grant, even if it is released earlier or the
+    /// holder dies. Defaults to zero.
     ///
     /// For example, with 10 s, a one-second task runs only once when five hosts try to start it within ten
     /// seconds.
-    pub fn at_least(mut self, least: Duration) -> Self {
-        self.aftermath.at_least = least;
-        self.changed()
+    pub fn at_least(mut self, duration: Duration) -> Self {
+        self.lock_delay.at_least = duration;
+        self.clear_cache()
     }
 
     pub(crate) fn client(&self) -> &Arc<Client> {
@@ -195,15 +196,15 @@ impl Lock {
         self.name.as_ref().map_err(|error| error.clone().into())
     }
 
-    pub(crate) fn terms(&self, now: bool) -> Result<Terms> {
-        if let Some(refused) = &self.refused {
-            return Err(refused.clone().into());
+    pub(crate) fn options(&self, no_wait: bool) -> Result<AcquireOptions> {
+        if let Some(config_error) = &self.config_error {
+            return Err(config_error.clone().into());
         }
         let ttl = self.ttl;
-        Ok(Terms {
+        Ok(AcquireOptions {
             name: self.name.clone()?,
-            share: self.share.clone()?,
-            turn: match (now, self.fair) {
+            mode: self.mode.clone()?,
+            policy: match (no_wait, self.fair) {
                 (true, _) => QueuePolicy::Now,
                 (false, true) => QueuePolicy::Fifo,
                 (false, false) => QueuePolicy::Any,
@@ -212,37 +213,42 @@ impl Lock {
             grace: self.grace.unwrap_or_else(|| options::default_grace(ttl)),
             max_hold: self.max_hold,
             anchored: self.anchored,
-            aftermath: self.aftermath,
+            lock_delay: self.lock_delay,
             note: self.note.clone()?,
-            succeeds: None,
+            predecessor: None,
         })
     }
 
     /// Returns the resolved options, cached.
-    fn shared_terms(&self, now: bool) -> Result<Arc<Terms>> {
-        let kept = &self.terms[usize::from(now)];
-        if let Some(terms) = kept.get() {
+    fn cached_options(&self, no_wait: bool) -> Result<Arc<AcquireOptions>> {
+        let cache = &self.options[usize::from(no_wait)];
+        if let Some(options) = cache.get() {
             debug_assert_eq!(
-                **terms,
-                self.terms(now)?,
+                **options,
+                self.options(no_wait)?,
                 "every setter must call `changed` to clear the cached options"
             );
-            return Ok(terms.clone());
+            return Ok(options.clone());
         }
-        let terms = Arc::new(self.terms(now)?);
-        Ok(kept.get_or_init(|| terms).clone())
+        let options = Arc::new(self.options(no_wait)?);
+        Ok(cache.get_or_init(|| options).clone())
     }
 
-    fn changed(self) -> Self {
-        Self { terms: Default::default(), ..self }
+    fn clear_cache(self) -> Self {
+        Self { options: Default::default(), ..self }
     }
 
-    async fn ask(&self, wait: Option<Duration>, now: bool, wants_busy: bool) -> Result<Lease> {
-        let terms = self.shared_terms(now)?;
+    async fn acquire_with(
+        &self,
+        wait: Option<Duration>,
+        no_wait: bool,
+        identify_holder: bool,
+    ) -> Result<Lease> {
+        let options = self.cached_options(no_wait)?;
         match &self.scope {
             // Boxed to keep the future small for callers that use no scope.
-            Some(scope) => Box::pin(scope.acquire(&self.client, terms, wait, wants_busy)).await,
-            None => Acquire::new(self.client.clone(), terms, wait, wants_busy).await,
+            Some(scope) => Box::pin(scope.acquire(&self.client, options, wait, identify_holder)).await,
+            None => Acquire::new(self.client.clone(), options, wait, identify_holder).await,
         }
     }
 
@@ -269,7 +275,7 @@ impl Lock {
     /// # Ok(()) });
     /// ```
     pub async fn acquire(&self) -> Result<Lease> {
-        self.ask(None, false, false).await
+        self.acquire_with(None, false, false).await
     }
 
     /// Acquires the lock, waiting up to `wait`.
@@ -296,14 +302,14 @@ impl Lock {
     ///
     /// let first = client.lock("import").acquire().await?;
     /// match client.lock("import").acquire_within(Duration::from_millis(10)).await {
-    ///     Ok(_) => unreachable!("the first has it"),
-    ///     Err(Error::TimedOut { busy, .. }) => println!("held by {}", busy.holder.expect("the first")),
+    ///     Ok(_) => unreachable!("the lock is held"),
+    ///     Err(Error::TimedOut { busy, .. }) => println!("held by {}", busy.holder.expect("a holder")),
     ///     Err(error) => return Err(error),
     /// }
     /// # first.release().await });
     /// ```
     pub async fn acquire_within(&self, wait: Duration) -> Result<Lease> {
-        self.ask(Some(wait), false, true).await
+        self.acquire_with(Some(wait), false, true).await
     }
 
     /// Acquires the lock if it is free, and returns `None` otherwise. Makes one attempt and does not join the
@@ -317,7 +323,7 @@ impl Lock {
     ///
     /// If the future is dropped, any lease that was granted is released in the background.
     pub async fn try_acquire(&self) -> Result<Option<Lease>> {
-        match self.ask(None, true, false).await {
+        match self.acquire_with(None, true, false).await {
             Ok(lease) => Ok(Some(lease)),
             Err(Error::Busy(_)) => Ok(None),
             Err(error) => Err(error),
@@ -334,7 +340,7 @@ impl Lock {
     ///
     /// Same as [`try_acquire`](Self::try_acquire).
     pub async fn attempt(&self) -> Result<Lease> {
-        self.ask(None, true, true).await
+        self.acquire_with(None, true, true).await
     }
 
     /// Acquires the lock, runs `work`, and releases the lock. If the lease is lost, `work` is cancelled by

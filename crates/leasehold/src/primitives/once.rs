@@ -19,7 +19,7 @@ use crate::primitives::run::work_under;
 /// The marker key of a job that has no period. `leasehold run NAME --once done` uses the same key.
 const DONE: &str = "done";
 /// Maximum size of a remembered result, in bytes. Larger results belong in a database.
-const MOST_REMEMBERED: usize = 64 << 10;
+const MAX_REMEMBERED_BYTES: usize = 64 << 10;
 
 /// A handle to a job that should run once. The handle does nothing by itself and can be reused.
 ///
@@ -112,12 +112,12 @@ impl Leasehold {
         self.once_in(name.as_ref(), period.as_ref().parse())
     }
 
-    fn once_in(&self, typed: &str, period: Result<OnceSpec, ConfigError>) -> Once {
-        let settings = self.config.as_ref().map(|config| config.lock(typed)).unwrap_or_default();
+    fn once_in(&self, short_name: &str, period: Result<OnceSpec, ConfigError>) -> Once {
+        let settings = self.config.as_ref().map(|config| config.lock(short_name)).unwrap_or_default();
         Once {
             client: self.clone(),
-            lock: self.lock(typed),
-            name: LockName::parse(typed).and_then(|name| name.within(&self.namespace)),
+            lock: self.lock(short_name),
+            name: LockName::parse(short_name).and_then(|name| name.within(&self.namespace)),
             period,
             zone: settings.tz.map(|zone| zone.value.parse()).transpose(),
             remember: settings.once_keep.map(|keep| keep.value),
@@ -163,9 +163,9 @@ impl Remembered {
     ///
     /// Returns an error if the stored text is not valid JSON for `T`.
     pub fn value<T: DeserializeOwned>(&self) -> Result<T> {
-        let wrong = |error| ConfigError::new(format!("cannot deserialize the remembered value: {error}"));
+        let invalid = |error| ConfigError::new(format!("cannot deserialize the remembered value: {error}"));
         let help = "check whether another version of the program stored it";
-        Ok(serde_json::from_str(&self.0).map_err(|error| wrong(error).code(Code::VALUE).help(help))?)
+        Ok(serde_json::from_str(&self.0).map_err(|error| invalid(error).code(Code::VALUE).help(help))?)
     }
 }
 
@@ -209,9 +209,9 @@ impl OnceRun {
     /// Returns an error if the text is longer than 64 KiB.
     pub fn remember_text(&self, text: impl Into<String>) -> Result<()> {
         let text = text.into();
-        if text.len() > MOST_REMEMBERED {
+        if text.len() > MAX_REMEMBERED_BYTES {
             let message = format!(
-                "the result is too large to remember: {} bytes, the limit is {MOST_REMEMBERED}",
+                "the result is too large to remember: {} bytes, the limit is {MAX_REMEMBERED_BYTES}",
                 text.len()
             );
             let help = "store it elsewhere and remember its location";
@@ -228,17 +228,17 @@ impl OnceRun {
     ///
     /// Returns an error if the value cannot be serialized, or its JSON is longer than 64 KiB.
     pub fn remember_value(&self, value: &impl Serialize) -> Result<()> {
-        let wrong = |error| {
+        let invalid = |error| {
             ConfigError::new(format!("cannot serialize the value to remember: {error}")).code(Code::VALUE)
         };
-        self.remember_text(serde_json::to_string(value).map_err(wrong)?)
+        self.remember_text(serde_json::to_string(value).map_err(invalid)?)
     }
 }
 
 impl Once {
     /// Sets how long the marker is kept. Defaults to two periods, or to 30 days if there is no period.
-    pub fn remember(mut self, lasting: Duration) -> Self {
-        self.remember = Some(lasting);
+    pub fn remember(mut self, duration: Duration) -> Self {
+        self.remember = Some(duration);
         self
     }
 
@@ -262,10 +262,10 @@ impl Once {
         self
     }
 
-    /// Cancels the job after `most`, so that another caller can try. Defaults to no limit. See
+    /// Cancels the job after `limit`, so that another caller can try. Defaults to no limit. See
     /// [`Lock::max_hold`].
-    pub fn max_hold(mut self, most: Duration) -> Self {
-        self.lock = self.lock.max_hold(most);
+    pub fn max_hold(mut self, limit: Duration) -> Self {
+        self.lock = self.lock.max_hold(limit);
         self
     }
 
@@ -309,7 +309,7 @@ impl Once {
     /// };
     /// let receipt = match pay.run(charge).await? {
     ///     OnceOutcome::Ran(result) => result?,
-    ///     OnceOutcome::AlreadyDone { remembered: Some(told), .. } => told.value::<(String, u32)>()?.1,
+    ///     OnceOutcome::AlreadyDone { remembered: Some(stored), .. } => stored.value::<(String, u32)>()?.1,
     ///     other => unreachable!("{other:?}"),
     /// };
     /// assert_eq!(receipt, 4711);
@@ -393,8 +393,8 @@ impl Once {
         if let Some(warning) = self.period.as_ref().ok().and_then(OnceSpec::lookalike_warning) {
             tracing::warn!(target: "leasehold::once", name = %slot.name, "{warning}");
         }
-        if let Some(mark) = slot.mark().await? {
-            return Ok(ControlFlow::Break(already(mark)));
+        if let Some(marker) = slot.read_marker().await? {
+            return Ok(ControlFlow::Break(already_done(marker)));
         }
         let lease = match wait {
             None => self.lock.attempt().await,
@@ -408,16 +408,16 @@ impl Once {
             Err(error) => return Err(error),
         };
         // The previous holder may have just completed the job.
-        if let Some(mark) = slot.mark().await? {
+        if let Some(marker) = slot.read_marker().await? {
             unused(lease).await;
-            return Ok(ControlFlow::Break(already(mark)));
+            return Ok(ControlFlow::Break(already_done(marker)));
         }
         let run = OnceRun { lease, remembered: Mutex::default() };
         if self.after == OnceAfter::Start
-            && let Some(mark) = slot.make_mark(&run.lease, run.remembered()).await?
+            && let Some(marker) = slot.write_marker(&run.lease, run.remembered()).await?
         {
             unused(run.lease).await;
-            return Ok(ControlFlow::Break(already(mark)));
+            return Ok(ControlFlow::Break(already_done(marker)));
         }
         Ok(ControlFlow::Continue((slot, run)))
     }
@@ -432,13 +432,16 @@ impl Once {
         if result.is_ok() && self.after == OnceAfter::Success {
             // An existing marker means that this lease ended during the write, and the next holder also ran
             // the job.
-            if let Some(mark) = slot.make_mark(&run.lease, run.remembered()).await? {
-                return Err(slot.done_before(&mark));
+            if let Some(marker) = slot.write_marker(&run.lease, run.remembered()).await? {
+                return Err(slot.ran_twice_error(&marker));
             }
         }
         let (name, token) = (run.lease.name().clone(), run.token());
         if let Err(error) = run.lease.release().await {
-            tracing::warn!(target: "leasehold::once", %name, %token, %error, "the work is done, but its lease could not be released");
+            tracing::warn!(
+                target: "leasehold::once",
+                %name, %token, %error, "the work is done, but its lease could not be released"
+            );
         } else if result.is_ok() || self.after == OnceAfter::Start {
             slot.warn_of_eviction().await;
         }
@@ -450,11 +453,14 @@ impl Once {
 async fn unused(lease: Lease) {
     let (name, token) = (lease.name().clone(), lease.token());
     if let Err(error) = lease.unused().release().await {
-        tracing::warn!(target: "leasehold::once", %name, %token, %error, "an unused lease could not be released");
+        tracing::warn!(
+            target: "leasehold::once",
+            %name, %token, %error, "an unused lease could not be released"
+        );
     }
 }
 
-fn already<T, E>(mark: Marker) -> OnceOutcome<T, E> {
-    let Marker { by, text, age, .. } = mark;
+fn already_done<T, E>(marker: Marker) -> OnceOutcome<T, E> {
+    let Marker { by, text, age, .. } = marker;
     OnceOutcome::AlreadyDone { by, age, remembered: marks::remembered(&text).map(Remembered) }
 }

@@ -23,12 +23,12 @@ use crate::primitives::run::{self, Outcome};
 /// URLs the same way.
 #[derive(Debug, Clone)]
 #[must_use = "a lock does nothing until you call `acquire` or `run`"]
-pub struct Both {
+pub struct LockPair {
     first: Lock,
     second: Lock,
 }
 
-/// The leases on a [lock pair](Both). Dropping it releases both.
+/// The leases on a [lock pair](LockPair). Dropping it releases both.
 #[derive(Debug)]
 #[must_use = "dropping a lease releases it immediately"]
 pub struct LeasePair {
@@ -39,13 +39,13 @@ pub struct LeasePair {
 /// How long an acquire waits.
 #[derive(Debug, Clone, Copy)]
 enum Wait {
-    Not,
+    Try,
     Within(Duration),
-    AsLongAsItTakes,
+    Forever,
 }
 
 impl Lock {
-    /// Combines this lock with another, so that both are held together. See [`Both`].
+    /// Combines this lock with another, so that both are held together. See [`LockPair`].
     ///
     /// ```
     /// # leasehold::doc_test(async {
@@ -55,12 +55,12 @@ impl Lock {
     ///     .await
     /// # });
     /// ```
-    pub fn and(self, other: Self) -> Both {
-        Both { first: self, second: other }
+    pub fn and(self, other: Self) -> LockPair {
+        LockPair { first: self, second: other }
     }
 }
 
-impl Both {
+impl LockPair {
     /// Acquires both locks, waiting indefinitely.
     ///
     /// # Errors
@@ -71,7 +71,7 @@ impl Both {
     ///
     /// Same as [`Lock::acquire`], for both locks.
     pub async fn acquire(&self) -> Result<LeasePair> {
-        self.ask(Wait::AsLongAsItTakes).await
+        self.acquire_with(Wait::Forever).await
     }
 
     /// Acquires both locks, waiting up to `wait` in total.
@@ -85,7 +85,7 @@ impl Both {
     ///
     /// Same as [`Lock::acquire`], for both locks.
     pub async fn acquire_within(&self, wait: Duration) -> Result<LeasePair> {
-        self.ask(Wait::Within(wait)).await
+        self.acquire_with(Wait::Within(wait)).await
     }
 
     /// Acquires both locks if both are free, and otherwise returns an error that identifies the holder.
@@ -99,7 +99,7 @@ impl Both {
     ///
     /// Same as [`Lock::acquire`], for both locks.
     pub async fn attempt(&self) -> Result<LeasePair> {
-        self.ask(Wait::Not).await
+        self.acquire_with(Wait::Try).await
     }
 
     /// Acquires both locks if both are free, and returns `None` otherwise.
@@ -165,43 +165,46 @@ impl Both {
         }
     }
 
-    async fn ask(&self, wait: Wait) -> Result<LeasePair> {
+    async fn acquire_with(&self, wait: Wait) -> Result<LeasePair> {
         let clock = self.first.client().clock();
         let started = clock.now();
         let swapped = self.swapped()?;
         let (one, other) = if swapped { (&self.second, &self.first) } else { (&self.first, &self.second) };
         let left = || match wait {
-            Wait::Within(most) => Wait::Within(most.saturating_sub(clock.now().since(started))),
+            Wait::Within(limit) => Wait::Within(limit.saturating_sub(clock.now().since(started))),
             other => other,
         };
-        let in_all = |error| match error {
+        let with_total_wait = |error| match error {
             Error::TimedOut { busy, .. } => Error::TimedOut { waited: clock.now().since(started), busy },
             error => error,
         };
         loop {
-            let had = Partial(Some(take(one, left()).await.map_err(in_all)?));
-            let got = {
-                let lost = pin!(had.lost());
-                let taking = pin!(take(other, left()));
-                match select(lost, taking).await {
+            let held = Partial(Some(acquire_one(one, left()).await.map_err(with_total_wait)?));
+            let acquired = {
+                let lost = pin!(held.lost());
+                let acquiring = pin!(acquire_one(other, left()));
+                match select(lost, acquiring).await {
                     // The first lease was lost while waiting for the second. Start over with the same
                     // deadline.
                     Either::Left(_) => continue,
-                    Either::Right((got, _)) => got,
+                    Either::Right((acquired, _)) => acquired,
                 }
             };
-            let Some(had) = had.into_inner() else { continue };
-            match got {
-                Ok(got) if had.check().is_err() => drop([had, got].map(Lease::unused)),
-                Ok(got) if swapped => return Ok(LeasePair { first: got, second: had }),
-                Ok(got) => return Ok(LeasePair { first: had, second: got }),
+            let Some(held) = held.into_inner() else { continue };
+            match acquired {
+                Ok(acquired) if held.check().is_err() => drop([held, acquired].map(Lease::unused)),
+                Ok(acquired) if swapped => return Ok(LeasePair { first: acquired, second: held }),
+                Ok(acquired) => return Ok(LeasePair { first: held, second: acquired }),
                 Err(error) => {
                     if fault!("half_of_both_stays") {
-                        had.keep();
-                    } else if let Err(error) = had.unused().release().await {
-                        tracing::debug!(target: "leasehold::migrate", %error, "could not release the first lock of a pair");
+                        held.keep();
+                    } else if let Err(error) = held.unused().release().await {
+                        tracing::debug!(
+                            target: "leasehold::migrate",
+                            %error, "could not release the first lock of a pair"
+                        );
                     }
-                    return Err(in_all(error));
+                    return Err(with_total_wait(error));
                 }
             }
         }
@@ -245,11 +248,11 @@ impl Drop for Partial {
     }
 }
 
-async fn take(lock: &Lock, wait: Wait) -> Result<Lease> {
+async fn acquire_one(lock: &Lock, wait: Wait) -> Result<Lease> {
     match wait {
-        Wait::Not => lock.attempt().await,
+        Wait::Try => lock.attempt().await,
         Wait::Within(wait) => lock.acquire_within(wait).await,
-        Wait::AsLongAsItTakes => lock.acquire().await,
+        Wait::Forever => lock.acquire().await,
     }
 }
 
@@ -273,7 +276,7 @@ impl LeasePair {
         Ok((self.first.check()?, self.second.check()?))
     }
 
-    /// Ensures that both leases are valid for at least `least`. See [`Lease::ensure`].
+    /// Ensures that both leases are valid for at least `min_validity`. See [`Lease::ensure`].
     ///
     /// # Errors
     ///
@@ -282,9 +285,9 @@ impl LeasePair {
     /// # Cancel safety
     ///
     /// Renewals that have started continue in the background.
-    pub async fn ensure(&self, least: Duration) -> Result<()> {
-        self.first.ensure(least).await?;
-        self.second.ensure(least).await?;
+    pub async fn ensure(&self, min_validity: Duration) -> Result<()> {
+        self.first.ensure(min_validity).await?;
+        self.second.ensure(min_validity).await?;
         self.check()?;
         Ok(())
     }

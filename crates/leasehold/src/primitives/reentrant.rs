@@ -9,11 +9,11 @@ use futures_util::future::{Either, select};
 use leasehold_core::Result;
 
 use crate::client::{Client, Leasehold};
-use crate::engine::deadlock::nesting::ScopeMark;
-use crate::engine::options::Terms;
+use crate::engine::deadlock::nesting::ScopeId;
+use crate::engine::options::AcquireOptions;
 use crate::lease::Lease;
 use crate::lease::acquire::Acquire;
-use crate::lease::refcount::{Inner, Visit};
+use crate::lease::refcount::{ScopeState, ScopedAcquire};
 use crate::primitives::mutex::Lock;
 
 /// An owner identity for reentrant locking: a scope can acquire a lock that it already holds.
@@ -31,7 +31,8 @@ use crate::primitives::mutex::Lock;
 ///   scopes, or none.
 /// - The first acquire sets the TTL, note and other options; later options are ignored while the lock is
 ///   held. If a later acquire asks for more (a longer `ttl`, `at_least` or `lock_delay`, a shorter
-///   `max_hold`, or `anchored`), the client warns with [`Event::OptionsIgnored`](crate::Event::OptionsIgnored).
+///   `max_hold`, or `anchored`), the client warns with
+/// [`Event::OptionsIgnored`](crate::Event::OptionsIgnored).
 /// - An exclusive lease also satisfies a shared acquire. The reverse could deadlock two readers, so it fails
 ///   with [`Error::Config`](crate::Error::Config) and [`Code::GROW`](crate::Code::GROW).
 ///
@@ -58,7 +59,7 @@ use crate::primitives::mutex::Lock;
 #[derive(Clone)]
 pub struct Scope {
     client: Leasehold,
-    inner: Arc<Inner>,
+    inner: Arc<ScopeState>,
 }
 
 impl Scope {
@@ -74,32 +75,33 @@ impl Scope {
     }
 
     /// Returns the scope's identity. Its address is unique while it holds or waits for a lock.
-    fn mark(&self) -> ScopeMark {
-        ScopeMark { id: Arc::as_ptr(&self.inner).addr(), label: self.inner.label.clone() }
+    fn id(&self) -> ScopeId {
+        ScopeId { id: Arc::as_ptr(&self.inner).addr(), label: self.inner.label.clone() }
     }
 
     /// Acquires a lock through this scope. All acquire methods of a scoped lock call this.
     pub(crate) async fn acquire(
         &self,
         client: &Arc<Client>,
-        terms: Arc<Terms>,
+        options: Arc<AcquireOptions>,
         wait: Option<Duration>,
-        wants_busy: bool,
+        identify_holder: bool,
     ) -> Result<Lease> {
-        let visit = Visit::new(&self.inner, client, terms.name.clone());
-        let acquire = Acquire::new(client.clone(), terms.clone(), wait, wants_busy).of(self.mark());
+        let scoped = ScopedAcquire::new(&self.inner, client, options.name.clone());
+        let acquire =
+            Acquire::new(client.clone(), options.clone(), wait, identify_holder).in_scope(self.id());
         // The acquire does nothing until polled, and then waits in the local queue. The scope's first waiter
         // gets the grant, and the others join its lease.
         let mut acquire = pin!(acquire);
         loop {
-            let mut moved = pin!(visit.moved.notified());
+            let mut granted = pin!(scoped.granted.notified());
             // Register before checking, so that a grant between the check and the wait is not missed.
-            moved.as_mut().enable();
-            if let Some(lease) = visit.join(&terms)? {
+            granted.as_mut().enable();
+            if let Some(lease) = scoped.join(&options)? {
                 return Ok(lease);
             }
-            match select(acquire.as_mut(), moved).await {
-                Either::Left((lease, _)) => return visit.admit(lease?, terms),
+            match select(acquire.as_mut(), granted).await {
+                Either::Left((lease, _)) => return scoped.admit(lease?, options),
                 Either::Right(((), _)) => {}
             }
         }
@@ -111,7 +113,7 @@ impl Leasehold {
     ///
     /// Each call creates a distinct identity, even with the same label. Clone the scope to share it.
     pub fn scope(&self, label: impl AsRef<str>) -> Scope {
-        let inner = Inner::new(label.as_ref());
+        let inner = ScopeState::new(label.as_ref());
         Scope { client: self.clone(), inner: Arc::new(inner) }
     }
 }

@@ -8,7 +8,7 @@ use futures_util::future::{Either, select};
 use leasehold_core::{Busy, Error, LockName, Lost, LostReason, Result};
 use tracing::{Instrument, Span};
 
-use crate::engine::deadlock::nesting::{Around, TaskMark};
+use crate::engine::deadlock::nesting::{RunGuard, TaskId};
 use crate::lease::set::LeaseSet;
 use crate::lease::{Lease, span};
 use crate::primitives::pair::LeasePair;
@@ -23,14 +23,14 @@ pub enum Outcome<T> {
 }
 
 /// One or more leases that are held together. Losing any of them counts as losing all.
-pub(crate) trait Proof {
+pub(crate) trait LeaseGroup {
     /// Returns the individual leases.
     fn leases(&self) -> Vec<&Lease>;
     /// Releases all the leases.
     fn release(self) -> impl Future<Output = Result<()>> + Send;
 }
 
-impl Proof for Lease {
+impl LeaseGroup for Lease {
     fn leases(&self) -> Vec<&Lease> {
         vec![self]
     }
@@ -40,7 +40,7 @@ impl Proof for Lease {
     }
 }
 
-impl Proof for LeaseSet {
+impl LeaseGroup for LeaseSet {
     fn leases(&self) -> Vec<&Lease> {
         Self::leases(self).iter().collect()
     }
@@ -50,7 +50,7 @@ impl Proof for LeaseSet {
     }
 }
 
-impl Proof for LeasePair {
+impl LeaseGroup for LeasePair {
     fn leases(&self) -> Vec<&Lease> {
         vec![self.first(), self.second()]
     }
@@ -61,9 +61,9 @@ impl Proof for LeasePair {
 }
 
 /// Runs `work` until it finishes or a lease is lost, then releases the leases.
-pub(crate) async fn run_under<P: Proof, T>(proof: P, work: impl AsyncFnOnce(&P) -> T) -> Result<T> {
-    let value = work_under(&proof.leases(), work(&proof)).await?;
-    give_back(proof).await?;
+pub(crate) async fn run_under<P: LeaseGroup, T>(group: P, work: impl AsyncFnOnce(&P) -> T) -> Result<T> {
+    let value = work_under(&group.leases(), work(&group)).await?;
+    release_after_run(group).await?;
     Ok(value)
 }
 
@@ -71,7 +71,7 @@ pub(crate) async fn run_under<P: Proof, T>(proof: P, work: impl AsyncFnOnce(&P) 
 pub(crate) async fn work_under<T>(leases: &[&Lease], work: impl Future<Output = T>) -> Result<T, Lost> {
     // Poll the loss first: work that finishes at the same moment counts as unprotected.
     let lost = pin!(first_lost(leases));
-    let work = pin!(polled_under(leases, work.instrument(span_of(leases))));
+    let work = pin!(poll_under(leases, work.instrument(span_of(leases))));
     let check = || leases.iter().try_for_each(|lease| lease.check().map(drop));
     match select(lost, while_valid(work, check)).await {
         Either::Left((lost, _)) => Err(lost),
@@ -110,15 +110,18 @@ pub(crate) async fn first_lost(leases: &[&Lease]) -> Lost {
 
 /// Releases the leases after the work has finished. A failure is only logged, unless it shows that the store
 /// had already ended the lease, in which case another holder may have run concurrently.
-pub(crate) async fn give_back(proof: impl Proof) -> Result<(), Lost> {
-    let told = proof.leases().first().map(|lease| (lease.name().clone(), lease.token().get()));
-    match proof.release().await {
+pub(crate) async fn release_after_run(group: impl LeaseGroup) -> Result<(), Lost> {
+    let first = group.leases().first().map(|lease| (lease.name().clone(), lease.token().get()));
+    match group.release().await {
         Ok(()) => {}
         Err(Error::Lost(lost)) if lost.reason == LostReason::StoreForgot => return Err(lost),
         Err(error) => {
-            let (name, token) = told.unzip();
+            let (name, token) = first.unzip();
             let name = name.as_ref().map(LockName::as_str);
-            tracing::warn!(target: "leasehold::lock", name, token, %error, "the work is done, but its lease could not be released");
+            tracing::warn!(
+                target: "leasehold::lock",
+                name, token, %error, "the work is done, but its lease could not be released"
+            );
         }
     }
     Ok(())
@@ -136,21 +139,21 @@ pub(crate) async fn first_of<A: Future + Unpin, B: Future + Unpin>(
 }
 
 /// Polls a run's work with its leases recorded, so that a nested acquire can see them.
-pub(crate) async fn polled_under<T>(leases: &[&Lease], work: impl Future<Output = T>) -> T {
+pub(crate) async fn poll_under<T>(leases: &[&Lease], work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     poll_fn(|context| {
-        let _around = enter(leases, TaskMark::of(context.waker()));
+        let _guard = enter(leases, TaskId::of(context.waker()));
         work.as_mut().poll(context)
     })
     .await
 }
 
 /// Calls a run's blocking work with its leases recorded, so that a nested acquire can see them.
-pub(crate) fn called_under<T>(leases: &[&Lease], work: impl FnOnce() -> T) -> T {
-    let _around = enter(leases, TaskMark::this_thread());
+pub(crate) fn call_under<T>(leases: &[&Lease], work: impl FnOnce() -> T) -> T {
+    let _guard = enter(leases, TaskId::this_thread());
     work()
 }
 
-fn enter(leases: &[&Lease], task: TaskMark) -> Around {
-    Around::enter(leases.iter().map(|lease| (lease.client().id(), lease.hold().clone())), task)
+fn enter(leases: &[&Lease], task: TaskId) -> RunGuard {
+    RunGuard::enter(leases.iter().map(|lease| (lease.client().id(), lease.shared().clone())), task)
 }

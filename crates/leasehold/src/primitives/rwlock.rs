@@ -49,18 +49,18 @@ pub struct RwLock {
 impl RwLock {
     /// Returns the shared (read) lock, which excludes writers.
     pub fn read(&self) -> Lock {
-        self.lock.clone().sharing(Ok(LockMode::SHARED)).fair()
+        self.lock.clone().with_mode(Ok(LockMode::SHARED)).fair()
     }
 
     /// Returns the exclusive (write) lock, which excludes readers and other writers.
     pub fn write(&self) -> Lock {
-        self.lock.clone().sharing(Ok(LockMode::EXCLUSIVE)).fair()
+        self.lock.clone().with_mode(Ok(LockMode::EXCLUSIVE)).fair()
     }
 
     /// Returns a read lock that [`Lease::upgrade`](crate::Lease::upgrade) can turn into the write lock. It
     /// admits plain readers but no second upgradeable reader, so two upgrades cannot deadlock.
     pub fn upgradeable(&self) -> Lock {
-        self.lock.clone().sharing(Ok(LockMode::UPGRADEABLE)).fair()
+        self.lock.clone().with_mode(Ok(LockMode::UPGRADEABLE)).fair()
     }
 }
 

@@ -35,7 +35,7 @@ impl Leasehold {
     /// # });
     /// ```
     pub fn semaphore(&self, name: impl AsRef<str>, permits: u32) -> Lock {
-        self.lock(name).sharing(LockMode::permits(1, permits).map_err(bad))
+        self.lock(name).with_mode(LockMode::permits(1, permits).map_err(invalid_permits))
     }
 }
 
@@ -63,19 +63,19 @@ impl Lock {
     /// # });
     /// ```
     pub fn permits(self, permits: u32) -> Self {
-        let share = match self.share() {
-            Ok(share) if share.of() == LockMode::EXCLUSIVE.of() => {
+        let mode = match self.mode() {
+            Ok(mode) if mode.of() == LockMode::EXCLUSIVE.of() => {
                 Err(ConfigError::new("cannot request permits: this lock is not a semaphore")
                     .help("create it with `semaphore(name, permits)`"))
             }
-            Ok(share) => LockMode::permits(permits, share.of()).map_err(bad),
+            Ok(mode) => LockMode::permits(permits, mode.of()).map_err(invalid_permits),
             Err(error) => Err(error.clone()),
         };
-        self.sharing(share)
+        self.with_mode(mode)
     }
 }
 
-fn bad(error: LockModeError) -> ConfigError {
+fn invalid_permits(error: LockModeError) -> ConfigError {
     ConfigError::new(error.to_string())
         .help("give the semaphore at least as many permits as one acquire requests")
 }

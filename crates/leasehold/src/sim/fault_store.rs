@@ -53,14 +53,14 @@ pub struct Wire {
     clock: Clock,
     state: Mutex<State>,
     /// Wakes held requests when the state changes.
-    moved: watch::Sender<()>,
+    changed: watch::Sender<()>,
     /// Incremented on each request and each response.
     activity: Arc<AtomicU64>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    ordered: Vec<(Op, Mishap, u32)>,
+    faults: Vec<(Op, Mishap, u32)>,
     replies_to_lose: u32,
     cut: bool,
     frozen: bool,
@@ -68,8 +68,8 @@ struct State {
     /// The locks whose renewals fail.
     unrenewed: BTreeSet<LockName>,
     delay: Duration,
-    doubts: VecDeque<SuspectedLoss>,
-    asked: HashMap<Op, usize>,
+    suspicions: VecDeque<SuspectedLoss>,
+    requests: HashMap<Op, usize>,
 }
 
 impl State {
@@ -77,12 +77,12 @@ impl State {
         !(self.cut || self.frozen || (self.no_renewals && op == Op::Renew))
     }
 
-    fn mishap(&mut self, op: Op) -> Option<Mishap> {
-        if let Some((_, mishap, times)) =
-            self.ordered.iter_mut().find(|(other, _, times)| *other == op && *times > 0)
+    fn next_fault(&mut self, op: Op) -> Option<Mishap> {
+        if let Some((_, fault, times)) =
+            self.faults.iter_mut().find(|(other, _, times)| *other == op && *times > 0)
         {
             *times = if *times == u32::MAX { u32::MAX } else { *times - 1 };
-            return Some(*mishap);
+            return Some(*fault);
         }
         // Skip waits: they are repeated anyway, so a lost response would have no effect.
         if self.replies_to_lose > 0 && op != Op::Wait {
@@ -101,20 +101,20 @@ impl Wire {
     }
 
     pub(super) fn new(inner: Arc<dyn Store>, clock: Clock, activity: Arc<AtomicU64>) -> Self {
-        Self { inner, clock, state: Mutex::default(), moved: watch::Sender::new(()), activity }
+        Self { inner, clock, state: Mutex::default(), changed: watch::Sender::new(()), activity }
     }
 
-    /// Injects `mishap` into the next `times` requests of type `op`. Replaces any fault already set for `op`.
-    pub fn next(&self, op: Op, mishap: Mishap, times: u32) {
+    /// Injects `fault` into the next `times` requests of type `op`. Replaces any fault already set for `op`.
+    pub fn next(&self, op: Op, fault: Mishap, times: u32) {
         self.change(|state| {
-            state.ordered.retain(|(other, ..)| *other != op);
-            state.ordered.push((op, mishap, times));
+            state.faults.retain(|(other, ..)| *other != op);
+            state.faults.push((op, fault, times));
         });
     }
 
-    /// Injects `mishap` into every request of type `op`, until [`mend`](Self::mend) is called.
-    pub fn always(&self, op: Op, mishap: Mishap) {
-        self.next(op, mishap, u32::MAX);
+    /// Injects `fault` into every request of type `op`, until [`heal`](Self::heal) is called.
+    pub fn always(&self, op: Op, fault: Mishap) {
+        self.next(op, fault, u32::MAX);
     }
 
     /// Executes the next `times` requests, other than waits, but drops their responses.
@@ -134,22 +134,22 @@ impl Wire {
     }
 
     /// Heals the connection by clearing all faults. Held requests and responses proceed.
-    pub fn mend(&self) {
+    pub fn heal(&self) {
         self.change(|state| {
-            let asked = std::mem::take(&mut state.asked);
-            *state = State { asked, ..State::default() };
+            let requests = std::mem::take(&mut state.requests);
+            *state = State { requests, ..State::default() };
         });
     }
 
     /// Signals to the client that the store may have lost its leases.
     pub fn doubts(&self, doubt: SuspectedLoss) {
-        self.change(|state| state.doubts.push_back(doubt));
+        self.change(|state| state.suspicions.push_back(doubt));
     }
 
     /// Returns the number of requests of type `op` so far.
     #[must_use]
     pub fn asked(&self, op: Op) -> usize {
-        self.state().asked.get(&op).copied().unwrap_or(0)
+        self.state().requests.get(&op).copied().unwrap_or(0)
     }
 
     /// Returns the wrapped store.
@@ -192,46 +192,46 @@ impl Wire {
 
     fn change(&self, change: impl FnOnce(&mut State)) {
         change(&mut self.state());
-        self.moved.send_replace(());
+        self.changed.send_replace(());
     }
 
     /// Waits until requests of type `op` can pass.
-    async fn open(&self, op: Op) {
-        let mut moved = self.moved.subscribe();
+    async fn wait_until_open(&self, op: Op) {
+        let mut changed = self.changed.subscribe();
         while !self.state().lets_through(op) {
             // The sender lives as long as `self`.
-            drop(moved.changed().await);
+            drop(changed.changed().await);
         }
     }
 
-    async fn go<T>(&self, op: Op, call: impl Future<Output = Result<T>>) -> Result<T> {
+    async fn forward<T>(&self, op: Op, call: impl Future<Output = Result<T>>) -> Result<T> {
         let error = || StoreError::new(StoreErrorKind::Unavailable, op, self).saying("simulated failure");
-        let mishap = {
+        let fault = {
             let mut state = self.state();
-            *state.asked.entry(op).or_default() += 1;
-            state.mishap(op)
+            *state.requests.entry(op).or_default() += 1;
+            state.next_fault(op)
         };
         self.activity.fetch_add(1, Ordering::SeqCst);
-        self.open(op).await;
-        match mishap {
+        self.wait_until_open(op).await;
+        match fault {
             Some(Mishap::Refused) => return Err(error().into()),
             Some(Mishap::Silent) => std::future::pending().await,
             Some(Mishap::ReplyLost | Mishap::Late(_)) | None => {}
         }
-        let answer = call.await;
-        let late = if let Some(Mishap::Late(by)) = mishap { by } else { Duration::ZERO };
+        let response = call.await;
+        let late = if let Some(Mishap::Late(by)) = fault { by } else { Duration::ZERO };
         let late = late + self.state().delay;
         if !late.is_zero() {
             self.clock.sleep_until(self.clock.now().after(late)).await;
         }
         // A cut also holds the response.
-        self.open(op).await;
+        self.wait_until_open(op).await;
         self.activity.fetch_add(1, Ordering::SeqCst);
-        if mishap == Some(Mishap::ReplyLost) {
-            answer?;
+        if fault == Some(Mishap::ReplyLost) {
+            response?;
             return Err(error().unknown().into());
         }
-        answer
+        response
     }
 }
 
@@ -255,50 +255,50 @@ impl Store for Wire {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.go(Op::Claim, self.inner.claim(claim)).await
+        self.forward(Op::Claim, self.inner.claim(claim)).await
     }
 
     async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        self.go(Op::Claim, self.inner.claim_with_allowance(claim, allowance)).await
+        self.forward(Op::Claim, self.inner.claim_with_allowance(claim, allowance)).await
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
-        self.go(Op::Claim, self.inner.claim_all(claims)).await
+        self.forward(Op::Claim, self.inner.claim_all(claims)).await
     }
 
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
-        self.go(Op::Wait, self.inner.changed(name, since)).await
+        self.forward(Op::Wait, self.inner.changed(name, since)).await
     }
 
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
         let unrenewed = self.state().unrenewed.clone();
         let passes = |renew: &&Renew| !unrenewed.contains(&renew.claim.name);
-        let asked: Vec<Renew> = batch.iter().filter(passes).cloned().collect();
-        let answers = self.go(Op::Renew, async { Ok(self.inner.renew(&asked).await) }).await;
+        let requests: Vec<Renew> = batch.iter().filter(passes).cloned().collect();
+        let responses = self.forward(Op::Renew, async { Ok(self.inner.renew(&requests).await) }).await;
         let error = StoreError::new(StoreErrorKind::Unavailable, Op::Renew, self).saying("simulated failure");
-        let mut answers = answers.map(Vec::into_iter);
-        let mut answer = |renew: &Renew| match &mut answers {
+        let mut responses = responses.map(Vec::into_iter);
+        let mut response = |renew: &Renew| match &mut responses {
             Err(error) => Err(error.clone()),
-            Ok(answers) if passes(&renew) => answers.next().unwrap_or_else(|| Err(error.clone().into())),
+            Ok(responses) if passes(&renew) => responses.next().unwrap_or_else(|| Err(error.clone().into())),
             Ok(_) => Err(error.clone().unknown().into()),
         };
-        batch.iter().map(&mut answer).collect()
+        batch.iter().map(&mut response).collect()
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
-        self.go(Op::Release, self.inner.release(name, id, leave)).await
+    async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
+        self.forward(Op::Release, self.inner.release(name, id, mode)).await
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
-        self.go(Op::Release, self.inner.end_cooldown(name, by)).await
+        self.forward(Op::Release, self.inner.end_cooldown(name, by)).await
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
-        self.go(Op::Inspect, self.inner.inspect(name)).await
+        self.forward(Op::Inspect, self.inner.inspect(name)).await
     }
 
     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
-        self.go(Op::List, self.inner.list(prefix, after)).await
+        self.forward(Op::List, self.inner.list(prefix, after)).await
     }
 
     async fn anchor(&self) -> Result<Option<OwnedFd>> {
@@ -314,18 +314,18 @@ impl Store for Wire {
     }
 
     async fn doubt(&self) -> SuspectedLoss {
-        let mut moved = self.moved.subscribe();
-        let told = async {
+        let mut changed = self.changed.subscribe();
+        let injected = async {
             loop {
-                if let Some(doubt) = self.state().doubts.pop_front() {
+                if let Some(doubt) = self.state().suspicions.pop_front() {
                     return doubt;
                 }
                 // The sender lives as long as `self`.
-                drop(moved.changed().await);
+                drop(changed.changed().await);
             }
         };
         tokio::select! {
-            doubt = told => doubt,
+            doubt = injected => doubt,
             doubt = self.inner.doubt() => doubt,
         }
     }

@@ -11,9 +11,9 @@ use leasehold_core::Clock;
 use super::Sim;
 
 /// Maximum rounds to wait for a program that never goes idle.
-const MOST_ROUNDS: usize = 1000;
+const MAX_ROUNDS: usize = 1000;
 /// How often each round yields to the test's own tasks.
-const CHANCES: usize = 3;
+const YIELDS: usize = 3;
 impl Sim {
     /// Waits until simulated time has advanced by `time`. Does not advance it.
     ///
@@ -68,18 +68,18 @@ impl Sim {
         }
     }
 
-    /// Advances to the next timer, by at most `most`, and waits until all clients are idle. Returns `false`
+    /// Advances to the next timer, by at most `limit`, and waits until all clients are idle. Returns `false`
     /// if there is neither a timer nor a limit.
-    async fn step(&self, most: Option<Duration>) -> bool {
-        let moving = self.0.moving.lock().await;
+    async fn step(&self, limit: Option<Duration>) -> bool {
+        let advancing = self.0.advancing.lock().await;
         let clocks = self.running();
         let due = clocks.iter().filter_map(|clock| Some(clock.next_alarm()?.since(clock.now()))).min();
-        let Some(by) = due.into_iter().chain(most).min() else { return false };
+        let Some(by) = due.into_iter().chain(limit).min() else { return false };
         // The store's clock advances first, so that a woken client sees the store at the new time.
         for clock in clocks {
             clock.advance(by);
         }
-        drop(moving);
+        drop(advancing);
         self.settle().await;
         true
     }
@@ -94,14 +94,14 @@ impl Sim {
     /// Waits until all clients are idle, and returns whether there was any activity.
     pub(super) async fn settle(&self) -> bool {
         let (mut happened, mut quiet) = (false, 0);
-        for _ in 0..MOST_ROUNDS {
+        for _ in 0..MAX_ROUNDS {
             let before = self.0.activity.load(Ordering::SeqCst);
             let hosts = self.hosts().clone();
             for host in hosts {
                 host.until_idle().await;
             }
-            for _ in 0..CHANCES {
-                give_way().await;
+            for _ in 0..YIELDS {
+                yield_now().await;
             }
             // One host may have woken another that was already checked, so require two quiet rounds.
             if self.0.activity.load(Ordering::SeqCst) == before {
@@ -125,10 +125,10 @@ fn ready<T>(poll: Poll<T>) -> Option<T> {
 }
 
 /// Yields to the other tasks on this executor.
-async fn give_way() {
-    let mut gave = false;
+async fn yield_now() {
+    let mut yielded = false;
     poll_fn(|context| {
-        if std::mem::replace(&mut gave, true) {
+        if std::mem::replace(&mut yielded, true) {
             return Poll::Ready(());
         }
         context.waker().wake_by_ref();

@@ -28,8 +28,8 @@ use leasehold_core::{
 };
 use tokio::sync::watch;
 
-use broadcast::{Heard, request};
-use node::{Known, Node};
+use broadcast::{Report, node_request};
+use node::{LockCache, Node};
 use spent::Spent;
 use unreleased::Unreleased;
 
@@ -38,13 +38,13 @@ use super::leftovers::may_remain;
 /// Default timeout for a request to one node.
 const NODE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The node timeout is capped at the TTL divided by this, so that most of the lease remains.
-const PART_OF_TTL: u32 = 10;
+const TTL_DIVISOR: u32 = 10;
 /// Default maximum TTL. A node whose clock jumped is excluded from votes for this long.
 const LONGEST_TTL: Duration = Duration::from_secs(10 * 60);
 /// How long `close` waits for releases on slow nodes.
 const CLEANUP: Duration = Duration::from_secs(1);
 /// Maximum number of lock names in the cache. A cache miss costs one round trip.
-const MOST_KNOWN: usize = 10_000;
+const MAX_CACHED: usize = 10_000;
 
 /// A store that combines independent stores and grants a lock when a majority of them does. It tolerates a
 /// minority of nodes that crash, restart without their data, or are unreachable.
@@ -76,8 +76,8 @@ struct Inner {
     clock: Clock,
     node_timeout: Duration,
     label: String,
-    may: Capabilities,
-    known: Mutex<HashMap<LockName, Known>>,
+    capabilities: Capabilities,
+    cache: Mutex<HashMap<LockName, LockCache>>,
     /// The claims granted to this client, and when each entry expires.
     granted: Mutex<HashMap<ClaimId, BootTime>>,
     spent: Spent,
@@ -136,7 +136,7 @@ impl QuorumBuilder {
                 "use an odd number of nodes, at least three: four tolerate no more failures than three";
             return Err(ConfigError::new(message).help(help).into());
         }
-        let may = common(&nodes, longest_ttl)?;
+        let capabilities = common(&nodes, longest_ttl)?;
         let label = label.unwrap_or_else(|| {
             format!("quorum of {}", nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
         });
@@ -147,8 +147,8 @@ impl QuorumBuilder {
             clock,
             node_timeout,
             label,
-            may,
-            known: Mutex::default(),
+            capabilities,
+            cache: Mutex::default(),
             granted: Mutex::default(),
             spent: Spent::default(),
             unreleased: Arc::default(),
@@ -159,7 +159,7 @@ impl QuorumBuilder {
 
 /// Returns the capabilities that the quorum algorithm and all nodes support.
 fn common(nodes: &[Arc<dyn Store>], longest_ttl: Duration) -> Result<Capabilities> {
-    let mut may = Capabilities {
+    let mut capabilities = Capabilities {
         fencing: Fencing::Strong,
         // The quorum issues one token per grant and does not itself accept proposed tokens.
         minting: TokenSource::Revision,
@@ -182,14 +182,15 @@ fn common(nodes: &[Arc<dyn Store>], longest_ttl: Duration) -> Result<Capabilitie
             return Err(ConfigError::new(message).into());
         }
         if fencing == Fencing::BestEffort {
-            may.fencing = Fencing::BestEffort;
+            capabilities.fencing = Fencing::BestEffort;
         }
-        may.closing &= closing;
-        may.aftermath &= aftermath;
-        may.reach = may.reach.min(reach);
-        may.ttl = *may.ttl.start().max(ttl.start())..=*may.ttl.end().min(ttl.end());
+        capabilities.closing &= closing;
+        capabilities.aftermath &= aftermath;
+        capabilities.reach = capabilities.reach.min(reach);
+        capabilities.ttl =
+            *capabilities.ttl.start().max(ttl.start())..=*capabilities.ttl.end().min(ttl.end());
     }
-    Ok(may)
+    Ok(capabilities)
 }
 
 impl Quorum {
@@ -213,17 +214,17 @@ impl Quorum {
         }
     }
 
-    fn needed(&self) -> usize {
+    fn majority_size(&self) -> usize {
         majority(self.0.nodes.len())
     }
 
     /// Returns the node timeout for a lease with this TTL.
-    fn limit(&self, ttl: Duration) -> Duration {
-        self.0.node_timeout.min(ttl / PART_OF_TTL).max(Duration::from_millis(5))
+    fn timeout_for(&self, ttl: Duration) -> Duration {
+        self.0.node_timeout.min(ttl / TTL_DIVISOR).max(Duration::from_millis(5))
     }
 
-    fn known(&self) -> MutexGuard<'_, HashMap<LockName, Known>> {
-        self.0.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn cache(&self) -> MutexGuard<'_, HashMap<LockName, LockCache>> {
+        self.0.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records a grant, so that a retry of the claim returns the same grant. The entry lasts as long as the
@@ -231,10 +232,10 @@ impl Quorum {
     fn remember(&self, claim: &Claim) {
         let now = self.0.clock.now();
         let mut granted = self.0.granted.lock().unwrap_or_else(PoisonError::into_inner);
-        if granted.len() >= MOST_KNOWN {
+        if granted.len() >= MAX_CACHED {
             granted.retain(|_, until| *until > now);
         }
-        granted.insert(claim.id, now.after(claim::remembered(claim.ttl)));
+        granted.insert(claim.id, now.after(claim::id_lifetime(claim.ttl)));
     }
 
     fn was_granted(&self, id: ClaimId) -> bool {
@@ -243,12 +244,12 @@ impl Quorum {
     }
 
     /// Updates the cached state of a lock.
-    fn learn(&self, name: &LockName, learn: impl FnOnce(&mut Known)) {
-        let mut known = self.known();
-        if known.len() >= MOST_KNOWN && !known.contains_key(name) {
-            known.clear();
+    fn update_cache(&self, name: &LockName, update: impl FnOnce(&mut LockCache)) {
+        let mut cache = self.cache();
+        if cache.len() >= MAX_CACHED && !cache.contains_key(name) {
+            cache.clear();
         }
-        learn(known.entry(name.clone()).or_default());
+        update(cache.entry(name.clone()).or_default());
     }
 }
 
@@ -256,11 +257,11 @@ impl Quorum {
 #[async_trait]
 impl Store for Quorum {
     fn capabilities(&self) -> Capabilities {
-        self.0.may.clone()
+        self.0.capabilities.clone()
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.0.may.check(claim)?;
+        self.0.capabilities.check(claim)?;
         self.propose(claim).await
     }
 
@@ -278,55 +279,56 @@ impl Store for Quorum {
     }
 
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
-        self.prolong(batch).await
+        self.renew_on_nodes(batch).await
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
-        let mut answers = self.give_back(name, id, &leave, *self.0.may.ttl.end());
-        let (mut had, mut had_not, mut what, mut heard) = (0, 0, Release::NotHeld, Heard::default());
-        while let Some(answer) = answers.recv().await {
-            match answer.said {
-                Ok(Release::NotHeld) => had_not += 1,
-                Ok(said) => (had, what) = (had + 1, said),
+    async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
+        let mut responses = self.release_everywhere(name, id, &mode, *self.0.capabilities.ttl.end());
+        let (mut released, mut not_held, mut outcome, mut report) =
+            (0, 0, Release::NotHeld, Report::default());
+        while let Some(response) = responses.recv().await {
+            match response.result {
+                Ok(Release::NotHeld) => not_held += 1,
+                Ok(result) => (released, outcome) = (released + 1, result),
                 Err(error) => {
-                    heard.failed(&answer.node, &error);
+                    report.failed(&response.node, &error);
                     continue;
                 }
             }
-            heard.ok(&answer.node);
+            report.ok(&response.node);
             // Decide by majority: one node may still hold a lease that expired on the others, or may never
             // have held it.
-            if had >= self.needed() {
-                return Ok(what);
+            if released >= self.majority_size() {
+                return Ok(outcome);
             }
-            if had_not >= self.in_the_way() {
+            if not_held >= self.blocking_minority() {
                 return Ok(Release::NotHeld);
             }
         }
-        if had + had_not >= self.needed() {
-            return Ok(what);
+        if released + not_held >= self.majority_size() {
+            return Ok(outcome);
         }
-        Err(self.too_few(Op::Release, Some(name), &heard))
+        Err(self.no_majority(Op::Release, Some(name), &report))
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
-        let mut answers = self.ask(Op::Release, Some(name), self.0.node_timeout, |node| {
+        let mut responses = self.request(Op::Release, Some(name), self.0.node_timeout, |node| {
             let (name, by) = (name.clone(), by.clone());
-            request(node, async move |store| store.end_cooldown(&name, &by).await)
+            node_request(node, async move |store| store.end_cooldown(&name, &by).await)
         });
-        let (mut answered, mut ended, mut heard) = (0, false, Heard::default());
-        while let Some((_, ended_there)) = answers.good(&mut heard).await {
+        let (mut answered, mut ended, mut report) = (0, false, Report::default());
+        while let Some((_, ended_there)) = responses.next_ok(&mut report).await {
             answered += 1;
             ended |= ended_there;
         }
-        if answered < self.needed() {
-            return Err(self.too_few(Op::Release, Some(name), &heard));
+        if answered < self.majority_size() {
+            return Err(self.no_majority(Op::Release, Some(name), &report));
         }
         Ok(ended)
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
-        self.look(name).await
+        self.inspect_majority(name).await
     }
 
     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
@@ -347,9 +349,10 @@ impl Store for Quorum {
     }
 
     async fn doubt(&self) -> SuspectedLoss {
-        let mut doubts: FuturesUnordered<_> = self.0.nodes.iter().map(|node| node.store.doubt()).collect();
+        let mut suspicions: FuturesUnordered<_> =
+            self.0.nodes.iter().map(|node| node.store.doubt()).collect();
         // One replaced node does not endanger a lease: the next renewal restores the lease on it.
-        match doubts.next().await {
+        match suspicions.next().await {
             Some(SuspectedLoss::Cut | SuspectedLoss::Replaced) => SuspectedLoss::Cut,
             None => std::future::pending().await,
         }
@@ -363,7 +366,7 @@ impl Store for Quorum {
         // A release returns once a majority has responded. A claim left on a slower node would deny other
         // clients its vote.
         self.0.clock.within(CLEANUP, self.0.cleanup.closed()).await;
-        let leftovers = self.0.unreleased.on_at_least(self.in_the_way(), self.0.clock.now());
+        let leftovers = self.0.unreleased.on_at_least(self.blocking_minority(), self.0.clock.now());
         let mut first =
             if leftovers.is_empty() { Ok(()) } else { Err(may_remain(&self.0.label, &leftovers)) };
         for node in &self.0.nodes {

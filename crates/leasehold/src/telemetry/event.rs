@@ -128,10 +128,10 @@ pub enum Event {
     Deadlock {
         /// The members of the cycle. Each waits for a lock that the next holds, and the last waits for the
         /// first.
-        circle: Vec<Stuck>,
+        circle: Vec<DeadlockedWaiter>,
     },
-    /// The store was unreachable, so the lock failed open ([`Lock::or_open`](crate::Lock::or_open)) or fell
-    /// back to another store ([`Lock::or_else`](crate::Lock::or_else)).
+    /// The store was unreachable, so the lock failed open ([`Lock::fail_open`](crate::Lock::fail_open)) or
+    /// fell back to another store ([`Lock::or_else`](crate::Lock::or_else)).
     WithoutStore {
         /// The lock.
         name: LockName,
@@ -164,7 +164,7 @@ pub enum Event {
 /// A deadlocked waiter: one member of a deadlock cycle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Stuck {
+pub struct DeadlockedWaiter {
     /// A description of the waiter, such as `scope request-8c1f` or `run of account:17`.
     pub who: String,
     /// The lock that it holds and the previous member waits for.
@@ -173,7 +173,7 @@ pub struct Stuck {
     pub waits_for: LockName,
 }
 
-impl fmt::Display for Stuck {
+impl fmt::Display for DeadlockedWaiter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { who, holds, waits_for } = self;
         write!(f, "{who} holds {holds} and waits for {waits_for}")

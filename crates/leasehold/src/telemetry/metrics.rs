@@ -109,7 +109,7 @@ impl Metrics {
         metrics::counter!(metric, self.labels(Some(name), more)).increment(1);
     }
 
-    fn took<const N: usize>(
+    fn record_time<const N: usize>(
         &self,
         metric: &'static str,
         name: Option<&LockName>,
@@ -121,7 +121,7 @@ impl Metrics {
 
     fn acquire(&self, name: &LockName, outcome: &'static str, waited: Duration) {
         self.count("leasehold_acquire_total", name, [("outcome", outcome)]);
-        self.took("leasehold_acquire_wait_seconds", Some(name), [("outcome", outcome)], waited);
+        self.record_time("leasehold_acquire_wait_seconds", Some(name), [("outcome", outcome)], waited);
     }
 }
 
@@ -137,8 +137,8 @@ impl Observer for Metrics {
                 self.count("leasehold_stuck_total", name, [("kind", "itself")]);
             }
             Event::Deadlock { circle } => {
-                if let Some(stuck) = circle.first() {
-                    self.count("leasehold_stuck_total", &stuck.waits_for, [("kind", "circle")]);
+                if let Some(waiter) = circle.first() {
+                    self.count("leasehold_stuck_total", &waiter.waits_for, [("kind", "circle")]);
                 }
             }
             Event::WithoutStore { name, .. } => self.count("leasehold_open_run_total", name, []),
@@ -146,19 +146,19 @@ impl Observer for Metrics {
             Event::NotAcquired { name, waited, error } => self.acquire(name, log::outcome(error), *waited),
             Event::Renewed { name, left, .. } => {
                 self.count("leasehold_renew_total", name, [("outcome", "kept")]);
-                self.took("leasehold_renew_left_seconds", Some(name), [], *left);
+                self.record_time("leasehold_renew_left_seconds", Some(name), [], *left);
             }
             Event::RenewalFailed { name, .. } => {
                 self.count("leasehold_renew_total", name, [("outcome", "failed")]);
             }
             Event::Endangered { name, .. } => self.count("leasehold_endangered_total", name, []),
             Event::Lost { name, reason, .. } => {
-                self.count("leasehold_lost_total", name, [("reason", reason_word(*reason))]);
+                self.count("leasehold_lost_total", name, [("reason", reason_label(*reason))]);
             }
             Event::Released { name, held, handed_on, .. } => {
                 let outcome = if *handed_on { "handed_on" } else { "acknowledged" };
                 self.count("leasehold_release_total", name, [("outcome", outcome)]);
-                self.took("leasehold_hold_seconds", Some(name), [], *held);
+                self.record_time("leasehold_hold_seconds", Some(name), [], *held);
             }
             Event::ReleaseFailed { name, .. } => {
                 self.count("leasehold_release_total", name, [("outcome", "unanswered")]);
@@ -169,8 +169,8 @@ impl Observer for Metrics {
                     Some(error) if unknown(error) => "unknown",
                     Some(_) => "failed",
                 };
-                let more = [("op", op_word(*op)), ("outcome", outcome)];
-                self.took("leasehold_store_request_seconds", name.as_ref(), more, *took);
+                let more = [("op", op_label(*op)), ("outcome", outcome)];
+                self.record_time("leasehold_store_request_seconds", name.as_ref(), more, *took);
             }
         }
     }
@@ -180,7 +180,7 @@ fn unknown(error: &Error) -> bool {
     matches!(error, Error::Store(error) if error.effect == Effect::Unknown)
 }
 
-fn op_word(op: Op) -> &'static str {
+fn op_label(op: Op) -> &'static str {
     match op {
         Op::Open => "open",
         Op::Claim => "claim",
@@ -195,7 +195,7 @@ fn op_word(op: Op) -> &'static str {
     }
 }
 
-fn reason_word(reason: LostReason) -> &'static str {
+fn reason_label(reason: LostReason) -> &'static str {
     match reason {
         LostReason::Expired => "expired",
         LostReason::Broken => "broken",

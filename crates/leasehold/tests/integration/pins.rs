@@ -7,110 +7,110 @@ use std::time::Duration;
 
 use leasehold::sim::{Mishap, Sim, Wire};
 use leasehold::{
-    Backed, BackedLock, Bare, Both, Builder, Election, Event, HandOver, Held, LeaderWatch, Lease, LeasePair,
-    LeaseSet, LeaseState, LeaseTicket, Leasehold, Ledger, Lock, LockAll, Once, OnceOutcome, OnceRun,
-    OpenLock, OpenRun, Outcome, Period, Quorum, QuorumBuilder, Remembered, Result, RwLock, Scope, Setup,
-    Stuck, Term, Token, Zone, blocking, config,
+    Baseline, Builder, DeadlockedWaiter, Election, Event, FailOpenLock, FailOpenRun, FallbackLease,
+    FallbackLock, HandOver, Held, LeaderWatch, Lease, LeasePair, LeaseSet, LeaseState, LeaseTicket,
+    Leasehold, Ledger, Lock, LockAll, LockPair, Once, OnceOutcome, OnceRun, Outcome, Period, Quorum,
+    QuorumBuilder, Remembered, Result, RwLock, Scope, Setup, Term, Token, Zone, blocking, config,
 };
 
-fn everything<T: Send + Sync + Unpin + 'static>() {}
+fn thread_safe<T: Send + Sync + Unpin + 'static>() {}
 fn send<T: Send>(future: T) -> T {
     future
 }
 
 /// Types that need no pin, and why.
-const NO_TYPE: &[(&str, &str)] = &[
-    ("Observer", "a trait that asks for it"),
-    ("AsyncLedger", "a trait that asks for it"),
-    ("AfterTerm", "a trait of what the work answers, which stays where the work is"),
+const EXEMPT: &[(&str, &str)] = &[
+    ("Observer", "a trait that requires `Send`"),
+    ("AsyncLedger", "a trait that requires `Send`"),
+    ("AfterTerm", "a trait for a closure's result, which stays on its thread"),
 ];
 
 /// Checks the store types that the store crates export.
 #[test]
-fn every_store_may_be_sent_and_shared() {
+fn stores_are_send_and_sync() {
     #[cfg(feature = "etcd")]
-    everything::<leasehold_etcd::EtcdStore>();
+    thread_safe::<leasehold_etcd::EtcdStore>();
     #[cfg(feature = "redis")]
-    everything::<leasehold_redis::RedisStore>();
+    thread_safe::<leasehold_redis::RedisStore>();
     #[cfg(feature = "sqlite")]
-    everything::<leasehold_sqlite::SqliteStore>();
+    thread_safe::<leasehold_sqlite::SqliteStore>();
     #[cfg(feature = "mysql")]
-    everything::<leasehold_mysql::MySqlStore>();
+    thread_safe::<leasehold_mysql::MySqlStore>();
     #[cfg(feature = "postgres")]
-    everything::<leasehold_postgres::PostgresStore>();
+    thread_safe::<leasehold_postgres::PostgresStore>();
     #[cfg(feature = "zookeeper")]
-    everything::<leasehold_zookeeper::ZooKeeperStore>();
+    thread_safe::<leasehold_zookeeper::ZooKeeperStore>();
 }
 
 #[test]
-fn every_type_may_be_sent_and_shared() {
-    everything::<Backed>();
-    everything::<BackedLock>();
-    everything::<Bare>();
-    everything::<Both>();
-    everything::<Builder>();
-    everything::<Election>();
-    everything::<Event>();
-    everything::<HandOver>();
-    everything::<Held>();
-    everything::<LeaderWatch>();
-    everything::<Lease>();
-    everything::<LeasePair>();
-    everything::<LeaseSet>();
-    everything::<LeaseState>();
-    everything::<LeaseTicket>();
-    everything::<Leasehold>();
-    everything::<Lock>();
-    everything::<LockAll>();
-    everything::<Once>();
-    everything::<OnceOutcome<u8, u8>>();
-    everything::<OnceRun>();
-    everything::<OpenLock>();
-    everything::<OpenRun>();
-    everything::<Outcome<u8>>();
-    everything::<Period>();
-    everything::<Remembered>();
-    everything::<RwLock>();
-    everything::<Scope>();
-    everything::<Setup>();
-    everything::<Stuck>();
-    everything::<Term>();
-    everything::<Zone>();
-    everything::<config::Config>();
-    everything::<Sim>();
-    everything::<Wire>();
-    everything::<Quorum>();
-    everything::<QuorumBuilder>();
-    everything::<Mishap>();
-    everything::<leasehold::Error>();
-    everything::<leasehold::Busy>();
-    everything::<leasehold::Lost>();
+fn types_are_send_and_sync() {
+    thread_safe::<FallbackLease>();
+    thread_safe::<FallbackLock>();
+    thread_safe::<Baseline>();
+    thread_safe::<LockPair>();
+    thread_safe::<Builder>();
+    thread_safe::<Election>();
+    thread_safe::<Event>();
+    thread_safe::<HandOver>();
+    thread_safe::<Held>();
+    thread_safe::<LeaderWatch>();
+    thread_safe::<Lease>();
+    thread_safe::<LeasePair>();
+    thread_safe::<LeaseSet>();
+    thread_safe::<LeaseState>();
+    thread_safe::<LeaseTicket>();
+    thread_safe::<Leasehold>();
+    thread_safe::<Lock>();
+    thread_safe::<LockAll>();
+    thread_safe::<Once>();
+    thread_safe::<OnceOutcome<u8, u8>>();
+    thread_safe::<OnceRun>();
+    thread_safe::<FailOpenLock>();
+    thread_safe::<FailOpenRun>();
+    thread_safe::<Outcome<u8>>();
+    thread_safe::<Period>();
+    thread_safe::<Remembered>();
+    thread_safe::<RwLock>();
+    thread_safe::<Scope>();
+    thread_safe::<Setup>();
+    thread_safe::<DeadlockedWaiter>();
+    thread_safe::<Term>();
+    thread_safe::<Zone>();
+    thread_safe::<config::Config>();
+    thread_safe::<Sim>();
+    thread_safe::<Wire>();
+    thread_safe::<Quorum>();
+    thread_safe::<QuorumBuilder>();
+    thread_safe::<Mishap>();
+    thread_safe::<leasehold::Error>();
+    thread_safe::<leasehold::Busy>();
+    thread_safe::<leasehold::Lost>();
     #[cfg(feature = "metrics")]
-    everything::<leasehold::Metrics>();
+    thread_safe::<leasehold::Metrics>();
 }
 
 #[test]
-fn every_blocking_type_may_be_sent_and_shared() {
-    everything::<blocking::Backed>();
-    everything::<blocking::BackedLock>();
-    everything::<blocking::Both>();
-    everything::<blocking::Builder>();
-    everything::<blocking::Election>();
-    everything::<blocking::HandOver>();
-    everything::<blocking::Held>();
-    everything::<blocking::LeaderWatch>();
-    everything::<blocking::Lease>();
-    everything::<blocking::LeasePair>();
-    everything::<blocking::LeaseSet>();
-    everything::<blocking::Leasehold>();
-    everything::<blocking::Lock>();
-    everything::<blocking::LockAll>();
-    everything::<blocking::Once>();
-    everything::<blocking::OnceRun>();
-    everything::<blocking::OpenLock>();
-    everything::<blocking::RwLock>();
-    everything::<blocking::Scope>();
-    everything::<blocking::Term>();
+fn blocking_types_are_send_and_sync() {
+    thread_safe::<blocking::FallbackLease>();
+    thread_safe::<blocking::FallbackLock>();
+    thread_safe::<blocking::LockPair>();
+    thread_safe::<blocking::Builder>();
+    thread_safe::<blocking::Election>();
+    thread_safe::<blocking::HandOver>();
+    thread_safe::<blocking::Held>();
+    thread_safe::<blocking::LeaderWatch>();
+    thread_safe::<blocking::Lease>();
+    thread_safe::<blocking::LeasePair>();
+    thread_safe::<blocking::LeaseSet>();
+    thread_safe::<blocking::Leasehold>();
+    thread_safe::<blocking::Lock>();
+    thread_safe::<blocking::LockAll>();
+    thread_safe::<blocking::Once>();
+    thread_safe::<blocking::OnceRun>();
+    thread_safe::<blocking::FailOpenLock>();
+    thread_safe::<blocking::RwLock>();
+    thread_safe::<blocking::Scope>();
+    thread_safe::<blocking::Term>();
 }
 
 fn work(ledger: &dyn Ledger) -> futures_util::future::BoxFuture<'_, Result<()>> {
@@ -119,7 +119,7 @@ fn work(ledger: &dyn Ledger) -> futures_util::future::BoxFuture<'_, Result<()>> 
 
 /// Creates every future, checks that it is `Send`, and drops it unpolled.
 #[test]
-fn every_future_may_be_sent() {
+fn futures_are_send() {
     let (second, client) = (Duration::from_secs(1), Leasehold::memory());
     let token = Token::new(1).unwrap();
     drop(send(Leasehold::connect("memory:")));
@@ -129,14 +129,14 @@ fn every_future_may_be_sent() {
     drop(send(client.inspect("x")));
     drop(send(client.list("")));
     drop(send(client.checkup(Duration::from_secs(30))));
-    drop(send(client.bare("x", 1, Duration::ZERO)));
+    drop(send(client.baseline("x", 1, Duration::ZERO)));
     drop(send(client.with_ledger(work)));
     drop(send(client.read_ledger(work)));
     drop(send(client.find("x", token)));
     drop(send(client.break_lease("x", token)));
     drop(send(client.break_lease_with_cooldown("x", token, Duration::ZERO, "")));
     drop(send(client.end_cooldown("x", client.owner())));
-    drop(send(client.life()));
+    drop(send(client.liveness_fd()));
     drop(send(client.clone().close_within(second)));
     drop(send(client.clone().close()));
 
@@ -156,7 +156,7 @@ fn every_future_may_be_sent() {
     drop(send(lease.changed()));
     drop(send(lease.ticket()));
     drop(send(client.resume(smol::block_on(lease.ticket()).unwrap())));
-    drop(send(lease.release_closed(second, "")));
+    drop(send(lease.release_with_cooldown(second, "")));
     drop(send(smol::block_on(client.lock("y").acquire()).unwrap().release()));
 
     let mut lease = smol::block_on(client.lock("z").acquire()).unwrap();
@@ -164,16 +164,16 @@ fn every_future_may_be_sent() {
     drop(send(lease.upgrade_within(second)));
     drop(send(lease.try_upgrade()));
     drop(send(lease.downgrade()));
-    let given = smol::block_on(lease.hand_over()).unwrap();
-    drop(send(client.take_over(given.ticket().clone())));
-    drop(send(given.taken()));
+    let transfer = smol::block_on(lease.hand_over()).unwrap();
+    drop(send(client.take_over(transfer.ticket().clone())));
+    drop(send(transfer.taken()));
     drop(send(smol::block_on(client.lock("z").acquire()).unwrap().hand_over()));
 
     let sim = Sim::new();
     let lease = smol::block_on(sim.client().lock("x").acquire()).unwrap();
     drop(send(sim.advance(second)));
     drop(send(sim.until(sim.sleep(second))));
-    drop(send(sim.mend(&lease)));
+    drop(send(sim.heal(&lease)));
     drop(send(sim.expire(&lease)));
     drop(send(sim.break_lease(&lease)));
     drop(send(sim.fail_over()));
@@ -181,7 +181,7 @@ fn every_future_may_be_sent() {
 }
 
 #[test]
-fn every_future_of_several_locks_may_be_sent() {
+fn multi_lock_futures_are_send() {
     let (second, client) = (Duration::from_secs(1), Leasehold::memory());
     let all = client.lock_all(["x", "y"]);
     drop(send(all.acquire()));
@@ -211,9 +211,9 @@ fn every_future_of_several_locks_may_be_sent() {
 }
 
 #[test]
-fn every_future_of_a_lock_with_a_policy_may_be_sent() {
+fn fail_open_and_fallback_futures_are_send() {
     let (second, client) = (Duration::from_secs(1), Leasehold::memory());
-    let open = client.lock("x").or_open();
+    let open = client.lock("x").fail_open();
     drop(send(open.acquire()));
     drop(send(open.acquire_within(second)));
     drop(send(open.attempt()));
@@ -222,17 +222,17 @@ fn every_future_of_a_lock_with_a_policy_may_be_sent() {
     drop(send(open.try_run(async |held| held.lease().is_some())));
     drop(send(smol::block_on(open.acquire()).unwrap().release()));
 
-    let backed = client.lock("y").or_else(client.lock("z"));
-    drop(send(backed.acquire()));
-    drop(send(backed.acquire_within(second)));
-    drop(send(backed.attempt()));
-    drop(send(backed.run(async |backed| backed.lease().check().is_ok())));
-    drop(send(backed.run_within(second, async |backed| backed.lease().check().is_ok())));
-    drop(send(backed.try_run(async |backed| backed.lease().lost().await)));
+    let fallback = client.lock("y").or_else(client.lock("z"));
+    drop(send(fallback.acquire()));
+    drop(send(fallback.acquire_within(second)));
+    drop(send(fallback.attempt()));
+    drop(send(fallback.run(async |fallback| fallback.lease().check().is_ok())));
+    drop(send(fallback.run_within(second, async |fallback| fallback.lease().check().is_ok())));
+    drop(send(fallback.try_run(async |fallback| fallback.lease().lost().await)));
 }
 
 #[test]
-fn every_future_of_terms_and_of_what_is_done_once_may_be_sent() {
+fn election_and_once_futures_are_send() {
     let (second, client) = (Duration::from_secs(1), Leasehold::memory());
     let election = client.election("x");
     drop(send(election.campaign()));
@@ -250,7 +250,7 @@ fn every_future_of_terms_and_of_what_is_done_once_may_be_sent() {
 }
 
 /// Runs a lease's whole life cycle in one runtime-independent future.
-async fn all_of_it(client: Leasehold) -> Result<Token> {
+async fn life_cycle(client: Leasehold) -> Result<Token> {
     let lease = client.lock("x").acquire_within(Duration::from_secs(5)).await?;
     lease.ensure(Duration::from_secs(1)).await?;
     lease.release().await?;
@@ -258,11 +258,11 @@ async fn all_of_it(client: Leasehold) -> Result<Token> {
 }
 
 #[test]
-fn it_may_be_spawned_on_tokio_and_on_smol() {
+fn futures_can_be_spawned_on_tokio_and_smol() {
     let client = Leasehold::memory();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).build().unwrap();
-    let first = runtime.block_on(runtime.spawn(all_of_it(client.clone()))).unwrap().unwrap();
-    let second = smol::block_on(smol::spawn(all_of_it(client))).unwrap();
+    let first = runtime.block_on(runtime.spawn(life_cycle(client.clone()))).unwrap().unwrap();
+    let second = smol::block_on(smol::spawn(life_cycle(client))).unwrap();
     assert!(second > first);
 }
 
@@ -278,12 +278,26 @@ const _: fn(&Leasehold, &leasehold::marks::SlotMarker) = |client, marker| {
     drop(send(leasehold::marks::eviction_warning(client, "marker")));
 };
 
+/// Compiles only if the futures of the released method names can move between threads.
+const _: fn(&Leasehold, &Sim, Lease) = |client, sim, lease| {
+    drop(send(client.bare("x", 1, Duration::ZERO)));
+    drop(send(client.life()));
+    drop(send(sim.mend(client)));
+    drop(send(lease.release_closed(Duration::ZERO, "")));
+};
+
+/// Returns a file's `pub use` items, without the aliases of types that are exported under another name.
+fn exports(text: &str) -> impl Iterator<Item = &str> {
+    let items = text.split("pub use ").skip(1).map(|rest| rest.split(';').next().unwrap());
+    items.filter(|item| !item.starts_with("self::{"))
+}
+
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty())
 }
 
 #[test]
-fn nothing_public_is_without_a_pin() {
+fn every_public_item_has_a_pin() {
     let (here, src) = (include_str!("pins.rs"), Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
     let mut missing = BTreeSet::new();
     for path in sources(&src) {
@@ -296,25 +310,23 @@ fn nothing_public_is_without_a_pin() {
             }
         }
     }
-    let exports = std::fs::read_to_string(src.join("lib.rs")).unwrap();
-    for export in exports.split("pub use ").skip(1) {
-        let export = export.split(';').next().unwrap();
+    let root = std::fs::read_to_string(src.join("lib.rs")).unwrap();
+    for export in exports(&root) {
         let types = words(export).filter(|word| word.starts_with(char::is_uppercase));
         // The types re-exported from the core crate are plain values.
         for name in types.filter(|_| !export.starts_with("leasehold_core")) {
-            let exempt = NO_TYPE.iter().any(|(exempt, _)| *exempt == name);
+            let exempt = EXEMPT.iter().any(|(exempt, _)| *exempt == name);
             let pinned = [name.to_owned(), format!("leasehold::{name}")];
-            if !exempt && !pinned.iter().any(|name| here.contains(&format!("everything::<{name}"))) {
+            if !exempt && !pinned.iter().any(|name| here.contains(&format!("thread_safe::<{name}"))) {
                 missing.insert(name.to_owned());
             }
         }
     }
     let blocking = std::fs::read_to_string(src.join("blocking.rs")).unwrap();
-    for export in blocking.split("pub use ").skip(1) {
-        let types =
-            words(export.split(';').next().unwrap()).filter(|word| word.starts_with(char::is_uppercase));
+    for export in exports(&blocking) {
+        let types = words(export).filter(|word| word.starts_with(char::is_uppercase));
         let types = types.map(|name| format!("blocking::{name}"));
-        missing.extend(types.filter(|name| !here.contains(&format!("everything::<{name}>"))));
+        missing.extend(types.filter(|name| !here.contains(&format!("thread_safe::<{name}>"))));
     }
     assert!(missing.is_empty(), "pin these here: {missing:?}");
 }

@@ -14,7 +14,7 @@ fn slot(period: &str, time: &str, zone_name: &str) -> String {
 }
 
 #[test]
-fn check_19_hosts_whose_clocks_differ_agree_when_each_fires_by_its_own() {
+fn hosts_with_skewed_clocks_agree_on_the_slot() {
     let utc = Zone::default();
     for (period, fires, expected) in [
         ("daily", "2026-01-03T02:00:00Z", "2026-01-03"),
@@ -37,7 +37,7 @@ fn check_19_hosts_whose_clocks_differ_agree_when_each_fires_by_its_own() {
 }
 
 #[test]
-fn slots_start_where_people_say_they_do() {
+fn slots_start_at_calendar_boundaries() {
     assert_eq!(slot("daily", "2025-06-03T23:59:59.999Z", "UTC"), "2025-06-03");
     assert_eq!(slot("weekly", "2024-12-30T00:00:00Z", "UTC"), "2025-W01");
     assert_eq!(slot("weekly", "2024-12-29T23:59:59Z", "UTC"), "2024-W52");
@@ -48,7 +48,7 @@ fn slots_start_where_people_say_they_do() {
 }
 
 #[test]
-fn a_zone_moves_the_day_and_an_hour_that_comes_twice_is_two() {
+fn slots_follow_the_zone_and_a_repeated_hour_is_two_slots() {
     assert_eq!(slot("daily", "2025-06-03T22:30:00Z", "Europe/Berlin"), "2025-06-04");
     assert_eq!(slot("monthly", "2025-06-30T22:30:00Z", "Europe/Berlin"), "2025-07");
     let summer = slot("hourly", "2025-10-26T00:30:00Z", "Europe/Berlin");
@@ -58,9 +58,9 @@ fn a_zone_moves_the_day_and_an_hour_that_comes_twice_is_two() {
 }
 
 #[test]
-fn what_is_almost_a_period_is_refused() {
-    for slip in ["Daily", "dayly", "yearly", "15min", "2 hours", "day", "1w", "", " ", "0", "10ms", "a\nb"] {
-        assert!(slip.parse::<Period>().is_err(), "{slip:?}");
+fn misspelled_periods_are_rejected() {
+    for typo in ["Daily", "dayly", "yearly", "15min", "2 hours", "day", "1w", "", " ", "0", "10ms", "a\nb"] {
+        assert!(typo.parse::<Period>().is_err(), "{typo:?}");
     }
     for text in ["2025", "order-10017", "2025-06-03", "batch 7"] {
         assert_eq!(text.parse::<Period>().unwrap(), Period::Text(text.to_owned()));
@@ -152,7 +152,7 @@ fn the_same_hour_is_one_slot_in_every_zone() {
 }
 
 #[test]
-fn keys_that_look_like_schedules_are_told_from_ordinary_keys() {
+fn keys_that_look_like_schedules_are_detected() {
     let schedules = "24H|1h 30m|weekdays|Mon-Fri|every 5m|twice a day|Daily |1y|02:00|@reboot|@DAILY|*/5|0 2 * *|\
         0 0 2 * * ?|61 * * * *|0 0 30 2 *";
     let keys =

@@ -18,13 +18,13 @@ const MARGIN: u32 = 12;
 
 /// The durations of the last two answered claims.
 #[derive(Debug, Default)]
-pub(super) struct Latency {
+pub(super) struct ClaimLatency {
     last: Duration,
     previous: Option<Duration>,
     measured: bool,
 }
 
-impl Latency {
+impl ClaimLatency {
     pub(super) fn record(&mut self, took: Duration) {
         self.previous = self.measured.then_some(self.last);
         (self.last, self.measured) = (took, true);
@@ -52,8 +52,8 @@ mod tests {
 
     use super::*;
 
-    fn after(millis: &[u64]) -> Latency {
-        let mut latency = Latency::default();
+    fn after(millis: &[u64]) -> ClaimLatency {
+        let mut latency = ClaimLatency::default();
         millis.iter().for_each(|took| latency.record(Duration::from_millis(*took)));
         latency
     }

@@ -13,24 +13,24 @@ use std::thread::{self, ThreadId};
 
 use leasehold_core::{LockMode, LockName};
 
-use crate::engine::state::Hold;
+use crate::engine::state::LeaseInner;
 
 thread_local! {
     /// The runs whose work is currently being polled on this thread, outermost first.
-    static AROUND: RefCell<Vec<Frame>> = const { RefCell::new(Vec::new()) };
+    static RUNS: RefCell<Vec<Frame>> = const { RefCell::new(Vec::new()) };
     /// The waker of the blocking call that is currently polling on this thread.
-    static BLOCKED: Cell<Option<WakerMark>> = const { Cell::new(None) };
+    static BLOCKED: Cell<Option<WakerId>> = const { Cell::new(None) };
 }
 
 /// A waker's address.
-type WakerMark = (usize, usize);
+type WakerId = (usize, usize);
 
 /// A run whose work is being polled.
 #[derive(Debug, Clone)]
 struct Frame {
     client: usize,
-    hold: Arc<Hold>,
-    task: TaskMark,
+    lease: Arc<LeaseInner>,
+    task: TaskId,
 }
 
 /// Identifies a task on any executor by its waker: two futures with the same waker are polled by the same
@@ -39,21 +39,21 @@ struct Frame {
 /// Only the address is stored. Keeping the waker would keep its task alive, and the task may own the lease
 /// that keeps the waker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TaskMark {
-    Waker(WakerMark),
+pub(crate) enum TaskId {
+    Waker(WakerId),
     /// A thread in a blocking call. Each call creates a new waker, whose address another thread may have just
     /// used, so the thread id is used instead.
     Thread(ThreadId),
 }
 
-impl TaskMark {
+impl TaskId {
     pub(crate) fn of(waker: &Waker) -> Self {
-        let mark = mark(waker);
+        let id = waker_id(waker);
         // Thread-locals are unavailable while a thread exits. It then counts as an ordinary task.
-        if BLOCKED.try_with(Cell::get).ok().flatten() == Some(mark) {
+        if BLOCKED.try_with(Cell::get).ok().flatten() == Some(id) {
             Self::this_thread()
         } else {
-            Self::Waker(mark)
+            Self::Waker(id)
         }
     }
 
@@ -68,127 +68,130 @@ impl TaskMark {
     }
 }
 
-fn mark(waker: &Waker) -> WakerMark {
+fn waker_id(waker: &Waker) -> WakerId {
     (waker.data().addr(), std::ptr::from_ref(waker.vtable()).addr())
 }
 
 /// The identity of a scope.
 #[derive(Debug, Clone)]
-pub(crate) struct ScopeMark {
+pub(crate) struct ScopeId {
     pub(crate) id: usize,
     pub(crate) label: Arc<str>,
 }
 
 /// The caller that requests a lease.
 #[derive(Debug, Clone)]
-pub(crate) struct Asker {
-    pub(crate) task: TaskMark,
-    /// The requested share.
-    pub(crate) share: LockMode,
+pub(crate) struct Caller {
+    pub(crate) task: TaskId,
+    /// The requested mode.
+    pub(crate) mode: LockMode,
     /// `None` in the common case of no enclosing scope or run.
-    nest: Option<Arc<Nest>>,
+    nesting: Option<Arc<Nesting>>,
 }
 
 /// The scope and runs that enclose an acquire.
 #[derive(Debug)]
-pub(crate) struct Nest {
-    pub(crate) scope: Option<ScopeMark>,
-    /// The holds of runs that certainly cannot end before this acquire does, because it is part of their
+pub(crate) struct Nesting {
+    pub(crate) scope: Option<ScopeId>,
+    /// The leases of runs that certainly cannot end before this acquire does, because it is part of their
     /// work.
     pub(crate) within: Vec<u64>,
-    /// The holds of runs inside which the acquire was polled with a different waker. It is most likely part
+    /// The leases of runs inside which the acquire was polled with a different waker. It is most likely part
     /// of their work, as in a `FuturesUnordered`, but may be another task of an executor that the work
     /// drives.
     pub(crate) perhaps_within: Vec<u64>,
 }
 
-impl Asker {
+impl Caller {
     /// Returns the caller whose future is being polled, and whether it would deadlock because an enclosing
-    /// run holds a conflicting share of the same lock.
+    /// run holds a conflicting mode of the same lock.
     pub(crate) fn now(
         waker: &Waker,
         client: usize,
         name: &LockName,
-        share: LockMode,
-        scope: Option<ScopeMark>,
+        mode: LockMode,
+        scope: Option<ScopeId>,
     ) -> (Self, bool) {
-        let task = TaskMark::of(waker);
-        let frames = AROUND.try_with(|around| around.borrow().clone()).unwrap_or_default();
+        let task = TaskId::of(waker);
+        let frames = RUNS.try_with(|runs| runs.borrow().clone()).unwrap_or_default();
 
-        let (mut within, mut perhaps_within, mut own) = (Vec::new(), Vec::new(), false);
-        for Frame { client: theirs, hold, task: polled } in frames {
-            if theirs != client || hold.reason().is_some() {
+        let (mut within, mut perhaps_within, mut self_deadlock) = (Vec::new(), Vec::new(), false);
+        for Frame { client: theirs, lease, task: polled } in frames {
+            if theirs != client || lease.reason().is_some() {
                 continue;
             }
             if task.is_part_of(polled) {
-                let held = hold.asker().map_or(LockMode::EXCLUSIVE, |asker| asker.share);
-                own |= hold.name == *name && held.excludes(share);
-                within.push(hold.id);
+                let held = lease.caller().map_or(LockMode::EXCLUSIVE, |caller| caller.mode);
+                self_deadlock |= lease.name == *name && held.excludes(mode);
+                within.push(lease.id);
             } else {
-                perhaps_within.push(hold.id);
+                perhaps_within.push(lease.id);
             }
         }
         let nested = scope.is_some() || !within.is_empty() || !perhaps_within.is_empty();
-        (Self { task, share, nest: nested.then(|| Arc::new(Nest { scope, within, perhaps_within })) }, own)
+        (
+            Self { task, mode, nesting: nested.then(|| Arc::new(Nesting { scope, within, perhaps_within })) },
+            self_deadlock,
+        )
     }
 
-    pub(crate) fn nest(&self) -> &Nest {
-        static NOTHING: Nest = Nest { scope: None, within: Vec::new(), perhaps_within: Vec::new() };
-        self.nest.as_deref().unwrap_or(&NOTHING)
+    pub(crate) fn nesting(&self) -> &Nesting {
+        static EMPTY: Nesting = Nesting { scope: None, within: Vec::new(), perhaps_within: Vec::new() };
+        self.nesting.as_deref().unwrap_or(&EMPTY)
     }
 }
 
 /// Polls a future that this thread blocks on, so that an acquire inside it is attributed to the thread.
-pub(crate) async fn blocked_for<T>(future: impl Future<Output = T>) -> T {
+pub(crate) async fn poll_as_thread<T>(future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
     poll_fn(|context| {
-        let _blocked = Blocked::by(context.waker());
+        let _blocked = BlockingGuard::enter(context.waker());
         future.as_mut().poll(context)
     })
     .await
 }
 
 /// Restores the previous `BLOCKED` value on drop, including on a panic.
-struct Blocked(Option<WakerMark>);
+struct BlockingGuard(Option<WakerId>);
 
-impl Blocked {
-    fn by(waker: &Waker) -> Self {
-        Self(BLOCKED.try_with(|blocked| blocked.replace(Some(mark(waker)))).ok().flatten())
+impl BlockingGuard {
+    fn enter(waker: &Waker) -> Self {
+        Self(BLOCKED.try_with(|blocked| blocked.replace(Some(waker_id(waker)))).ok().flatten())
     }
 }
 
-impl Drop for Blocked {
+impl Drop for BlockingGuard {
     fn drop(&mut self) {
         let _ended = BLOCKED.try_with(|blocked| blocked.set(self.0));
     }
 }
 
-/// Removes the frames that it added to `AROUND` on drop, including on a panic.
-pub(crate) struct Around(usize);
+/// Removes the frames that it added to `RUNS` on drop, including on a panic.
+pub(crate) struct RunGuard(usize);
 
-impl Around {
+impl RunGuard {
     /// Adds a frame for each lease, given with the id of its client.
-    pub(crate) fn enter(leases: impl Iterator<Item = (usize, Arc<Hold>)>, task: TaskMark) -> Self {
+    pub(crate) fn enter(leases: impl Iterator<Item = (usize, Arc<LeaseInner>)>, task: TaskId) -> Self {
         // Thread-locals are unavailable while a thread exits. Nesting then goes undetected.
-        let entered = AROUND.try_with(|around| {
-            let mut around = around.borrow_mut();
-            let before = around.len();
-            around.extend(leases.map(|(client, hold)| Frame { client, hold, task }));
-            around.len() - before
+        let entered = RUNS.try_with(|runs| {
+            let mut runs = runs.borrow_mut();
+            let before = runs.len();
+            runs.extend(leases.map(|(client, lease)| Frame { client, lease, task }));
+            runs.len() - before
         });
         Self(entered.unwrap_or(0))
     }
 }
 
-impl Drop for Around {
+impl Drop for RunGuard {
     fn drop(&mut self) {
-        let left = |around: &RefCell<Vec<Frame>>| {
-            let mut around = around.borrow_mut();
-            let keep = around.len().saturating_sub(self.0);
-            around.split_off(keep)
+        let pop = |runs: &RefCell<Vec<Frame>>| {
+            let mut runs = runs.borrow_mut();
+            let keep = runs.len().saturating_sub(self.0);
+            runs.split_off(keep)
         };
-        // Drop the frames outside the borrow: dropping the last reference to a hold may run arbitrary code.
-        drop(AROUND.try_with(left));
+        // Drop the frames outside the borrow: dropping the last reference to a lease may run arbitrary code.
+        drop(RUNS.try_with(pop));
     }
 }
 
@@ -196,18 +199,18 @@ impl Drop for Around {
 mod tests {
     use super::*;
 
-    fn task() -> TaskMark {
-        pollster::block_on(blocked_for(poll_fn(|context| {
-            std::task::Poll::Ready(TaskMark::of(context.waker()))
+    fn task() -> TaskId {
+        pollster::block_on(poll_as_thread(poll_fn(|context| {
+            std::task::Poll::Ready(TaskId::of(context.waker()))
         })))
     }
 
     #[test]
-    fn a_thread_that_blocks_is_one_task_and_no_other_is_the_same() {
+    fn each_blocking_thread_has_its_own_task_id() {
         assert_eq!(task(), task());
         // Run them in sequence, so that the second waker is likely to reuse the first one's address.
         assert_ne!(task(), std::thread::spawn(task).join().unwrap());
-        let driven = pollster::block_on(blocked_for(async { TaskMark::of(Waker::noop()) }));
+        let driven = pollster::block_on(poll_as_thread(async { TaskId::of(Waker::noop()) }));
         assert_ne!(driven, task(), "a future polled by a blocking call must not count as the calling task");
     }
 }

@@ -8,118 +8,120 @@ use leasehold_core::{Error, Lost, LostReason, Release, ReleaseMode, Result};
 use tokio::sync::oneshot;
 
 use crate::engine::Engine;
-use crate::engine::release::{self, GivenBack};
-use crate::engine::renew::Tenancy;
-use crate::engine::state::Hold;
-use crate::engine::wait_queue::{Party, Stage};
-use crate::engine::wake_batch::Call;
+use crate::engine::release::{self, ReleaseOutcome};
+use crate::engine::renew::RenewalState;
+use crate::engine::state::LeaseInner;
+use crate::engine::wait_queue::{Stage, WaitQueue};
+use crate::engine::wake_batch::Wakeup;
 use crate::telemetry::event::Event;
 
 /// Releases a lease in the store.
 pub(crate) fn release(
     engine: &Rc<Engine>,
-    hold: &Arc<Hold>,
-    leave: ReleaseMode,
+    lease: &Arc<LeaseInner>,
+    mode: ReleaseMode,
     reply: Option<oneshot::Sender<Result<()>>>,
 ) {
-    let Some(tenancy) = engine.watchdog.remove(hold) else {
-        answer(engine, reply, Err(Lost::new(LostReason::Released).into()));
+    let Some(renewal) = engine.watchdog.remove(lease) else {
+        send_reply(engine, reply, Err(Lost::new(LostReason::Released).into()));
         return;
     };
-    let lost = hold.reason();
-    let held = engine.clock.now().since(hold.since);
-    hold.end(LostReason::Released);
-    let leave = if hold.is_idle() { leave } else { at_least(engine, &tenancy, leave) };
+    let lost = lease.reason();
+    let held = engine.clock.now().since(lease.since);
+    lease.end(LostReason::Released);
+    let mode = if lease.is_unused() { mode } else { with_min_cooldown(engine, &renewal, mode) };
     // The holder may have noticed a loss before the watchdog, which no longer tracks this lease. Resume the
     // local queue here.
-    let mut party = tenancy.party;
-    if let Some(party) = &party {
+    let mut queue = renewal.queue;
+    if let Some(queue) = &queue {
         // The lock is about to be free, so a short wait must not end as "busy".
-        party.hears(false);
+        queue.set_responded(false);
     }
-    if let Some(party) = party.take_if(|_| lost.is_some()) {
-        engine.go_on(&party);
+    if let Some(queue) = queue.take_if(|_| lost.is_some()) {
+        engine.resume_queue(&queue);
     }
-    let expires = engine.clock.now().after(tenancy.claim.ttl);
-    let (told, hold) = (engine.clone(), hold.clone());
-    release::give_back_and(engine, &tenancy.claim, leave, expires, move |outcome| {
-        let engine = told;
+    let expires = engine.clock.now().after(renewal.claim.ttl);
+    let (owned_engine, lease) = (engine.clone(), lease.clone());
+    release::start_with(engine, &renewal.claim, mode, expires, move |outcome| {
+        let engine = owned_engine;
         if lost.is_none() && outcome.is_ok() {
             engine.emit(&Event::Released {
-                name: hold.name.clone(),
-                token: hold.token(),
+                name: lease.name.clone(),
+                token: lease.token(),
                 held,
                 handed_on: false,
             });
         }
-        answer(&engine, reply, judge(lost, outcome));
-        if let Some(party) = party {
-            engine.go_on(&party);
+        send_reply(&engine, reply, release_result(lost, outcome));
+        if let Some(queue) = queue {
+            engine.resume_queue(&queue);
         }
     });
 }
 
-/// Extends the release's cooldown to cover the rest of the lease's `at_least` time.
-fn at_least(engine: &Engine, tenancy: &Tenancy, leave: ReleaseMode) -> ReleaseMode {
-    let left = tenancy.since.after(tenancy.claim.aftermath.at_least).since(engine.clock.now());
-    match leave {
+/// Extends the release's cooldown to cover the rest of the lease's `with_min_cooldown` time.
+fn with_min_cooldown(engine: &Engine, renewal: &RenewalState, mode: ReleaseMode) -> ReleaseMode {
+    let left = renewal.since.after(renewal.claim.aftermath.at_least).since(engine.clock.now());
+    match mode {
         ReleaseMode::Open if !left.is_zero() => {
-            ReleaseMode::Closed { lasting: left, note: tenancy.tenure.note.clone() }
+            ReleaseMode::Closed { lasting: left, note: renewal.tenure.note.clone() }
         }
-        ReleaseMode::Closed { lasting, note } => ReleaseMode::Closed { lasting: lasting.max(left), note },
+        ReleaseMode::Closed { lasting: duration, note } => {
+            ReleaseMode::Closed { lasting: duration.max(left), note }
+        }
         ReleaseMode::Open => ReleaseMode::Open,
     }
 }
 
 /// Stops renewing a lease without releasing it. It lasts until its TTL expires, unless another process
 /// continues it with its ticket.
-pub(crate) fn keep(engine: &Rc<Engine>, hold: &Hold) {
-    let Some(tenancy) = engine.watchdog.remove(hold) else { return };
-    hold.end(LostReason::Released);
-    if let Some(party) = tenancy.party {
-        engine.go_on(&party);
+pub(crate) fn keep(engine: &Rc<Engine>, lease: &LeaseInner) {
+    let Some(renewal) = engine.watchdog.remove(lease) else { return };
+    lease.end(LostReason::Released);
+    if let Some(queue) = renewal.queue {
+        engine.resume_queue(&queue);
     }
 }
 
 /// Converts the store's result into the result of the holder's release.
-fn judge(lost: Option<LostReason>, outcome: Result<GivenBack>) -> Result<()> {
+fn release_result(lost: Option<LostReason>, outcome: Result<ReleaseOutcome>) -> Result<()> {
     match (lost, outcome) {
         (Some(reason), _) => Err(Lost::new(reason).into()),
         (None, Err(error)) => Err(error),
         // The lease was valid a moment ago and no earlier attempt can have released it, so something else
         // ended it.
-        (None, Ok(GivenBack { release: Release::NotHeld, repeated: false })) => {
+        (None, Ok(ReleaseOutcome { release: Release::NotHeld, repeated: false })) => {
             Err(Lost::new(LostReason::StoreForgot).into())
         }
         (None, Ok(_)) => Ok(()),
     }
 }
 
-fn answer(engine: &Engine, reply: Option<oneshot::Sender<Result<()>>>, result: Result<(), Error>) {
+fn send_reply(engine: &Engine, reply: Option<oneshot::Sender<Result<()>>>, result: Result<(), Error>) {
     if let Some(reply) = reply {
-        engine.bell.ring_soon(Call::Released(reply, result));
+        engine.wakeups.push(Wakeup::Released(reply, result));
     }
 }
 
 /// Watches for unclaimed handoffs while the local queue allows them. Passes such a lease to the next waiter,
 /// or releases it.
-pub(crate) async fn usher(engine: Rc<Engine>, party: Arc<Party>) {
-    while let Some(next) = party.next_look(engine.clock.now()) {
+pub(crate) async fn watch_handoffs(engine: Rc<Engine>, queue: Arc<WaitQueue>) {
+    while let Some(next) = queue.next_check(engine.clock.now()) {
         engine.clock.sleep_until(next).await;
         let now = engine.clock.now();
-        let Some(hold) = party.take_back(now) else { continue };
-        match party.hand_on(&hold, now, |event| engine.emit(event)) {
-            Some(_) => engine.watchdog.look_at(&[hold.watch]),
-            None => release(&engine, &hold, ReleaseMode::Open, None),
+        let Some(lease) = queue.reclaim_handoff(now) else { continue };
+        match queue.hand_off(&lease, now, |event| engine.emit(event)) {
+            Some(_) => engine.watchdog.recheck(&[lease.renewal_id]),
+            None => release(&engine, &lease, ReleaseMode::Open, None),
         }
         // The skipped waiter may have timed out, which was not checked while it had the handoff.
-        engine.attend(&party);
+        engine.service_queue(&queue);
     }
 }
 
 /// Restarts the acquire loop for the local waiters behind a lost lease.
-pub(crate) fn lost(engine: &Rc<Engine>, party: &Arc<Party>) {
-    if party.stage() == Stage::Held {
-        engine.go_on(party);
+pub(crate) fn lost(engine: &Rc<Engine>, queue: &Arc<WaitQueue>) {
+    if queue.stage() == Stage::Held {
+        engine.resume_queue(queue);
     }
 }

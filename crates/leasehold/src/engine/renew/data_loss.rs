@@ -8,22 +8,22 @@ use leasehold_core::{BootTime, Op, SuspectedLoss, fault};
 
 use super::Watchdog;
 use crate::engine::Engine;
-use crate::engine::state::Hold;
+use crate::engine::state::LeaseInner;
 use crate::telemetry::event::Event;
 
 /// Handles each suspicion that the store reports, until the engine shuts down.
-pub(crate) async fn doubts(engine: Rc<Engine>) {
+pub(crate) async fn watch_data_loss(engine: Rc<Engine>) {
     loop {
         // If the store panics here, stop calling it. Regular renewals still detect lost leases.
         let call = engine.guarded(Op::Wait, None, async { Ok(engine.store.doubt().await) });
-        let Ok(doubt) = call.await else { return };
+        let Ok(suspicion) = call.await else { return };
         if fault!("doubts_nothing") {
             continue;
         }
         let now = engine.clock.now();
-        let warned = engine.watchdog.ask_at_once(now, doubt == SuspectedLoss::Replaced);
-        for hold in warned {
-            let (name, token, remaining) = (hold.name.clone(), hold.token(), hold.remaining());
+        let warned = engine.watchdog.renew_all_now(now, suspicion == SuspectedLoss::Replaced);
+        for lease in warned {
+            let (name, token, remaining) = (lease.name.clone(), lease.token(), lease.remaining());
             engine.emit(&Event::Endangered { name, token, remaining });
         }
     }
@@ -35,17 +35,17 @@ impl Watchdog {
     ///
     /// Leases whose renewals are already failing keep their backoff, because each failed retry may raise a
     /// new suspicion.
-    fn ask_at_once(&self, now: BootTime, warn: bool) -> Vec<Arc<Hold>> {
+    fn renew_all_now(&self, now: BootTime, warn: bool) -> Vec<Arc<LeaseInner>> {
         let mut inner = self.inner.borrow_mut();
         let mut warned = Vec::new();
         let mut due = Vec::new();
-        for (id, entry) in inner.entries.iter_mut().filter(|(_, entry)| !entry.over) {
+        for (id, entry) in inner.entries.iter_mut().filter(|(_, entry)| !entry.lost) {
             entry.catch_up();
-            if warn && entry.hold.endanger() {
-                warned.push(entry.hold.clone());
+            if warn && entry.lease.endanger() {
+                warned.push(entry.lease.clone());
             }
-            entry.doubted = true;
-            if entry.tenancy.failures == 0 {
+            entry.loss_suspected = true;
+            if entry.renewal.failures == 0 {
                 entry.renew_at = now;
                 due.push(*id);
             }
@@ -53,7 +53,7 @@ impl Watchdog {
         for id in due {
             inner.schedule(id, Some(now));
         }
-        self.moved.notify_one();
+        self.changed.notify_one();
         warned
     }
 }

@@ -6,7 +6,7 @@ use leasehold_core::{BootTime, Clock};
 
 /// How often to poll the boot clock on platforms that have no timer for it.
 #[cfg(not(target_os = "linux"))]
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A reusable timer on the boot clock.
 #[derive(Debug)]
@@ -46,14 +46,14 @@ impl Timer {
         let mut moves = self.clock.moves();
         while self.clock.now() < until {
             tokio::select! {
-                () = self.ring(until) => {}
+                () = self.wait_once(until) => {}
                 _ = moves.changed() => {}
             }
         }
     }
 
     #[cfg(target_os = "linux")]
-    async fn ring(&self, until: BootTime) {
+    async fn wait_once(&self, until: BootTime) {
         use rustix::time::{Itimerspec, TimerfdTimerFlags, Timespec, timerfd_settime};
         let Some(file) = &self.file else {
             return self.clock.sleep_until(until).await;
@@ -69,14 +69,14 @@ impl Timer {
             return self.clock.sleep_until(until).await;
         }
         if let Ok(mut ready) = file.readable().await {
-            let _rung = rustix::io::read(file, &mut [0; 8]);
+            let _expirations = rustix::io::read(file, &mut [0; 8]);
             ready.clear_ready();
         }
     }
 
     #[cfg(not(target_os = "linux"))]
-    async fn ring(&self, until: BootTime) {
-        let soon = self.clock.now().after(LOOK_EVERY).min(until);
+    async fn wait_once(&self, until: BootTime) {
+        let soon = self.clock.now().after(POLL_INTERVAL).min(until);
         self.clock.sleep_until(soon).await;
     }
 }
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn it_rings_when_the_time_has_come_and_when_the_clock_jumps_there() {
+    async fn timer_fires_at_the_deadline_and_after_a_clock_jump() {
         let clock = Clock::system();
         let timer = Timer::new(clock.clone());
         let until = clock.now().after(Duration::from_millis(20));

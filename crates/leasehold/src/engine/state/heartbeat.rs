@@ -9,12 +9,12 @@ use leasehold_core::{BootTime, Clock};
 
 /// The last poll time and the waker of one future.
 #[derive(Debug)]
-pub(crate) struct Pulse {
+pub(crate) struct Heartbeat {
     clock: Clock,
     beat: Mutex<(BootTime, Option<Waker>)>,
 }
 
-impl Pulse {
+impl Heartbeat {
     pub(crate) fn new(clock: Clock) -> Arc<Self> {
         let beat = Mutex::new((clock.now(), None));
         Arc::new(Self { clock, beat })
@@ -31,7 +31,7 @@ impl Pulse {
     /// locks forever.
     ///
     /// This uses a timestamp instead of a flag because the future's leases share it and are checked together.
-    pub(crate) fn shows_life(&self, within: Duration) -> bool {
+    pub(crate) fn is_polled(&self, within: Duration) -> bool {
         let (last, waker) = self.beat.lock().unwrap_or_else(PoisonError::into_inner).clone();
         // Wake outside the lock, because a waker may poll the future inline.
         if let Some(waker) = waker {

@@ -22,94 +22,94 @@ pub enum LeaseState {
 
 /// A lease's status, as its listeners see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct News {
+pub(crate) struct Status {
     pub(crate) state: LeaseState,
     pub(crate) reason: Option<LostReason>,
     /// A sequence number. Renewals increment it too, so they notify listeners.
-    number: u64,
+    sequence: u64,
 }
 
 /// Holds a lease's status and its listeners.
 #[derive(Debug)]
-pub(crate) struct Board(Mutex<Inner>);
+pub(crate) struct StatusCell(Mutex<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    news: News,
-    listeners: Option<watch::Sender<News>>,
+    status: Status,
+    listeners: Option<watch::Sender<Status>>,
     cancelled: Option<CancellationToken>,
 }
 
 /// A status change that is recorded but not yet sent to the listeners.
 #[must_use = "listeners are not notified until this is sent"]
-pub(crate) struct Untold {
-    news: News,
-    listeners: Option<watch::Sender<News>>,
+pub(crate) struct PendingNotification {
+    status: Status,
+    listeners: Option<watch::Sender<Status>>,
     cancelled: Option<CancellationToken>,
 }
 
-impl Board {
+impl StatusCell {
     /// Creates the status of a lost lease.
     pub(crate) fn lost(reason: LostReason) -> Self {
-        let news = News { state: LeaseState::Lost, reason: Some(reason), number: 0 };
-        Self(Mutex::new(Inner { news, listeners: None, cancelled: None }))
+        let status = Status { state: LeaseState::Lost, reason: Some(reason), sequence: 0 };
+        Self(Mutex::new(Inner { status, listeners: None, cancelled: None }))
     }
 
     pub(crate) fn new() -> Self {
-        let news = News { state: LeaseState::Held, reason: None, number: 0 };
-        Self(Mutex::new(Inner { news, listeners: None, cancelled: None }))
+        let status = Status { state: LeaseState::Held, reason: None, sequence: 0 };
+        Self(Mutex::new(Inner { status, listeners: None, cancelled: None }))
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn read(&self) -> News {
-        self.lock().news
+    pub(crate) fn read(&self) -> Status {
+        self.lock().status
     }
 
     /// Applies `change` if it returns `true`, and returns the notification. The caller sends it after
     /// releasing its own locks, because a woken task may run inline.
-    pub(crate) fn write(&self, change: impl FnOnce(&mut News) -> bool) -> Option<Untold> {
+    pub(crate) fn write(&self, change: impl FnOnce(&mut Status) -> bool) -> Option<PendingNotification> {
         let mut inner = self.lock();
-        let mut news = inner.news;
-        if !change(&mut news) {
+        let mut status = inner.status;
+        if !change(&mut status) {
             return None;
         }
-        news.number += 1;
-        inner.news = news;
-        let cancelled = inner.cancelled.clone().filter(|_| news.reason.is_some());
-        Some(Untold { news, listeners: inner.listeners.clone(), cancelled })
+        status.sequence += 1;
+        inner.status = status;
+        let cancelled = inner.cancelled.clone().filter(|_| status.reason.is_some());
+        Some(PendingNotification { status, listeners: inner.listeners.clone(), cancelled })
     }
 
-    pub(crate) fn listen(&self) -> watch::Receiver<News> {
+    pub(crate) fn listen(&self) -> watch::Receiver<Status> {
         let mut inner = self.lock();
-        let news = inner.news;
-        inner.listeners.get_or_insert_with(|| watch::Sender::new(news)).subscribe()
+        let status = inner.status;
+        inner.listeners.get_or_insert_with(|| watch::Sender::new(status)).subscribe()
     }
 
     /// Returns a token that is cancelled when the lease is lost.
     pub(crate) fn cancelled(&self) -> CancellationToken {
         let mut inner = self.lock();
-        let over = inner.news.reason.is_some();
+        let ended = inner.status.reason.is_some();
         let token = inner.cancelled.get_or_insert_default().clone();
         drop(inner);
-        if over {
+        if ended {
             token.cancel();
         }
         token
     }
 }
 
-impl Untold {
-    pub(crate) fn tell(self) {
-        let Self { news, listeners, cancelled } = self;
+impl PendingNotification {
+    pub(crate) fn send(self) {
+        let Self { status, listeners, cancelled } = self;
         if let Some(listeners) = listeners {
-            let update = |seen: &mut News| {
+            let update = |seen: &mut Status| {
                 // Concurrent writers may send their notifications out of order.
-                let newer = news.number > seen.number;
+                let newer = status.sequence > seen.sequence;
                 if newer {
-                    *seen = news;
+                    *seen = status;
                 }
                 newer
             };
@@ -125,22 +125,22 @@ impl Untold {
 mod tests {
     use super::*;
 
-    fn lose(news: &mut News) -> bool {
-        (news.state, news.reason) = (LeaseState::Lost, Some(LostReason::Expired));
+    fn lose(status: &mut Status) -> bool {
+        (status.state, status.reason) = (LeaseState::Lost, Some(LostReason::Expired));
         true
     }
 
     #[test]
-    fn who_listens_late_hears_what_stands_and_no_older_news_after_newer() {
-        let board = Board::new();
-        let renewed = board.write(|_| true).unwrap();
-        let mut listener = board.listen();
-        board.write(lose).unwrap().tell();
+    fn late_listener_sees_the_current_status_and_no_stale_update() {
+        let status_cell = StatusCell::new();
+        let renewed = status_cell.write(|_| true).unwrap();
+        let mut listener = status_cell.listen();
+        status_cell.write(lose).unwrap().send();
         assert!(listener.has_changed().unwrap());
         assert_eq!(listener.borrow_and_update().state, LeaseState::Lost);
-        renewed.tell();
+        renewed.send();
         assert!(!listener.has_changed().unwrap());
-        assert!(board.cancelled().is_cancelled());
-        assert!(board.write(|_| false).is_none());
+        assert!(status_cell.cancelled().is_cancelled());
+        assert!(status_cell.write(|_| false).is_none());
     }
 }

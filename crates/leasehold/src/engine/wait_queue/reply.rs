@@ -7,11 +7,11 @@ use std::task::{Context, Poll, Waker};
 use leasehold_core::{Error, Result};
 
 use crate::engine::panics;
-use crate::engine::state::Hold;
+use crate::engine::state::LeaseInner;
 
 /// The result slot of one acquire.
 #[derive(Debug)]
-pub(crate) struct Ticket {
+pub(crate) struct ReplySlot {
     inner: Mutex<Inner>,
 }
 
@@ -26,12 +26,12 @@ struct Inner {
 #[derive(Debug)]
 enum Phase {
     Waiting,
-    Answered(Result<Arc<Hold>>),
+    Ready(Result<Arc<LeaseInner>>),
     Taken,
     Abandoned,
 }
 
-impl Ticket {
+impl ReplySlot {
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self { inner: Mutex::new(Inner { phase: Phase::Waiting, waker: None, polled: true }) })
     }
@@ -41,31 +41,31 @@ impl Ticket {
     }
 
     /// Takes the result if it is ready, and marks a lease as received. Called by the future.
-    pub(crate) fn poll(&self, context: &Context<'_>) -> Poll<Result<Arc<Hold>>> {
+    pub(crate) fn poll(&self, context: &Context<'_>) -> Poll<Result<Arc<LeaseInner>>> {
         let mut inner = self.lock();
         inner.polled = true;
-        if !matches!(inner.phase, Phase::Answered(_)) {
+        if !matches!(inner.phase, Phase::Ready(_)) {
             inner.waker = Some(context.waker().clone());
             return Poll::Pending;
         }
         match std::mem::replace(&mut inner.phase, Phase::Taken) {
-            Phase::Answered(Ok(hold)) => {
-                hold.take();
-                Poll::Ready(Ok(hold))
+            Phase::Ready(Ok(lease)) => {
+                lease.mark_received();
+                Poll::Ready(Ok(lease))
             }
-            Phase::Answered(Err(error)) => Poll::Ready(Err(error)),
+            Phase::Ready(Err(error)) => Poll::Ready(Err(error)),
             Phase::Waiting | Phase::Taken | Phase::Abandoned => Poll::Pending,
         }
     }
 
     /// Abandons the acquire when the future is dropped. Returns whether the engine must be notified, and any
     /// lease that was delivered but not received.
-    pub(crate) fn abandon(&self) -> (bool, Option<Arc<Hold>>) {
+    pub(crate) fn abandon(&self) -> (bool, Option<Arc<LeaseInner>>) {
         let mut inner = self.lock();
         match std::mem::replace(&mut inner.phase, Phase::Abandoned) {
             Phase::Waiting => (true, None),
-            Phase::Answered(Ok(hold)) => (true, Some(hold)),
-            Phase::Answered(Err(_)) | Phase::Taken | Phase::Abandoned => (false, None),
+            Phase::Ready(Ok(lease)) => (true, Some(lease)),
+            Phase::Ready(Err(_)) | Phase::Taken | Phase::Abandoned => (false, None),
         }
     }
 
@@ -76,7 +76,7 @@ impl Ticket {
             if !matches!(inner.phase, Phase::Waiting) {
                 return false;
             }
-            inner.phase = Phase::Answered(Err(error.clone()));
+            inner.phase = Phase::Ready(Err(error.clone()));
             inner.waker.take()
         };
         // Wake outside the lock, because a waker may poll the future inline.
@@ -88,20 +88,20 @@ impl Ticket {
 
     /// Stores a lease if the future is still waiting, and returns its waker. `make` is called only in that
     /// case, and its lease is not visible until it returns.
-    pub(crate) fn offer(&self, make: impl FnOnce() -> Arc<Hold>) -> Option<Option<Waker>> {
+    pub(crate) fn offer(&self, make: impl FnOnce() -> Arc<LeaseInner>) -> Option<Option<Waker>> {
         let mut inner = self.lock();
         if !matches!(inner.phase, Phase::Waiting) {
             return None;
         }
-        inner.phase = Phase::Answered(Ok(make()));
+        inner.phase = Phase::Ready(Ok(make()));
         Some(inner.waker.take())
     }
 
     /// Takes back a lease that was delivered but not yet received. Called by the engine.
-    pub(crate) fn retract(&self) -> Option<Arc<Hold>> {
+    pub(crate) fn retract(&self) -> Option<Arc<LeaseInner>> {
         let mut inner = self.lock();
         match std::mem::replace(&mut inner.phase, Phase::Waiting) {
-            Phase::Answered(Ok(hold)) => Some(hold),
+            Phase::Ready(Ok(lease)) => Some(lease),
             other => {
                 inner.phase = other;
                 None
@@ -116,14 +116,14 @@ impl Ticket {
     /// Returns whether this acquire can never get another result.
     pub(crate) fn is_over(&self) -> bool {
         match self.lock().phase {
-            Phase::Waiting | Phase::Answered(Ok(_)) => false,
-            Phase::Answered(Err(_)) | Phase::Taken | Phase::Abandoned => true,
+            Phase::Waiting | Phase::Ready(Ok(_)) => false,
+            Phase::Ready(Err(_)) | Phase::Taken | Phase::Abandoned => true,
         }
     }
 
     /// Returns whether the future was polled since the last call, and wakes it. The engine calls this before
     /// refreshing a queue entry: an unpolled future would not take the lease, so its entry may expire.
-    pub(crate) fn shows_life(&self) -> bool {
+    pub(crate) fn is_polled(&self) -> bool {
         let (alive, waker) = {
             let mut inner = self.lock();
             (std::mem::replace(&mut inner.polled, false), inner.waker.clone())

@@ -16,37 +16,37 @@ use crate::engine::{Command, Engine};
 
 /// Poll interval in the absence of notifications. A local handoff between two tasks of one process changes
 /// the leader without contacting the store.
-const LOOK_AGAIN: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Observes the leader of an election. Created by [`Election::watch`](crate::Election::watch).
 #[derive(Debug, Clone)]
 pub struct LeaderWatch {
-    seen: watch::Receiver<Seen>,
+    observed: watch::Receiver<Observation>,
     /// The client whose engine thread runs the watch.
     client: Arc<Client>,
 }
 
 /// The most recent observation.
 #[derive(Debug, Clone, Default)]
-struct Seen {
+struct Observation {
     leader: Option<Holder>,
-    trouble: Option<Error>,
+    last_error: Option<Error>,
 }
 
 impl LeaderWatch {
     /// Starts the watch on the engine thread. The first [`changed`](Self::changed) reports a failure to
     /// start.
     pub(crate) fn start(client: Arc<Client>, name: Result<LockName, NameError>) -> Self {
-        let (tell, seen) = watch::channel(Seen::default());
-        let told = tell.clone();
+        let (sender, observed) = watch::channel(Observation::default());
+        let published = sender.clone();
         let started = name.map_err(Error::from).and_then(|name| {
-            let follow = |engine: Rc<Engine>| follow(engine, name, told).boxed_local();
+            let follow = |engine: Rc<Engine>| follow(engine, name, published).boxed_local();
             client.send(Command::Run(Box::new(follow)))
         });
         if let Err(error) = started {
-            tell.send_replace(Seen { leader: None, trouble: Some(error) });
+            sender.send_replace(Observation { leader: None, last_error: Some(error) });
         }
-        Self { seen, client }
+        Self { observed, client }
     }
 
     pub(crate) fn client(&self) -> &Arc<Client> {
@@ -57,7 +57,7 @@ impl LeaderWatch {
     /// in the result are as of that observation.
     #[must_use]
     pub fn latest(&self) -> Option<Holder> {
-        self.seen.borrow().leader.clone()
+        self.observed.borrow().leader.clone()
     }
 
     /// Waits for the leader to change and returns the new one. The first call returns the current leader as
@@ -74,32 +74,34 @@ impl LeaderWatch {
     /// Dropping the future loses no change.
     pub async fn changed(&mut self) -> Result<Option<Holder>> {
         self.client.check_fork()?;
-        let more = self.seen.changed().await;
-        let Seen { leader, trouble } = self.seen.borrow_and_update().clone();
-        match (more, trouble) {
-            (_, Some(trouble)) => Err(trouble),
+        let changed = self.observed.changed().await;
+        let Observation { leader, last_error } = self.observed.borrow_and_update().clone();
+        match (changed, last_error) {
+            (_, Some(last_error)) => Err(last_error),
             (Ok(()), None) => Ok(leader),
-            (Err(_), None) => Err(release::ended()),
+            (Err(_), None) => Err(release::client_closed()),
         }
     }
 }
 
 /// Publishes leader changes until all receivers are dropped.
-async fn follow(engine: Rc<Engine>, name: LockName, tell: watch::Sender<Seen>) {
+async fn follow(engine: Rc<Engine>, name: LockName, sender: watch::Sender<Observation>) {
     let follows = async {
-        let (mut told, mut failing, mut troubled, mut backoff) = (None, None, false, options::STORE_BACKOFF);
+        let (mut published, mut failing_since, mut error_reported, mut backoff) =
+            (None, None, false, options::STORE_BACKOFF);
         loop {
-            let look = engine.store.inspect(&name);
-            let watched = match engine.call(Op::Inspect, Some(&name), engine.settings.timeout, look).await {
+            let inspect = engine.store.inspect(&name);
+            let watched = match engine.call(Op::Inspect, Some(&name), engine.settings.timeout, inspect).await
+            {
                 Ok(snapshot) => {
-                    failing = None;
+                    failing_since = None;
                     let leader = leader(&engine, &snapshot);
                     let now = Some(leader.as_ref().map(|leader| (leader.id.clone(), leader.token)));
-                    if told != now || troubled {
-                        (told, troubled) = (now, false);
-                        tell.send_replace(Seen { leader, trouble: None });
+                    if published != now || error_reported {
+                        (published, error_reported) = (now, false);
+                        sender.send_replace(Observation { leader, last_error: None });
                     }
-                    retry::watch(&engine, &name, &snapshot.cursor, options::jitter(LOOK_AGAIN)).await
+                    retry::watch_lock(&engine, &name, &snapshot.cursor, options::jitter(POLL_INTERVAL)).await
                 }
                 Err(error) => Err(error),
             };
@@ -108,18 +110,18 @@ async fn follow(engine: Rc<Engine>, name: LockName, tell: watch::Sender<Seen>) {
                 continue;
             };
             let now = engine.clock.now();
-            let silent = now.since(*failing.get_or_insert(now)) >= engine.settings.timeout;
-            let hopeless = !error.is_retryable() && !error.outcome_unknown();
-            if (silent || hopeless) && !troubled {
-                troubled = true;
-                tell.send_modify(|seen| seen.trouble = Some(error));
+            let timed_out = now.since(*failing_since.get_or_insert(now)) >= engine.settings.timeout;
+            let permanent = !error.is_retryable() && !error.outcome_unknown();
+            if (timed_out || permanent) && !error_reported {
+                error_reported = true;
+                sender.send_modify(|observed| observed.last_error = Some(error));
             }
 
             engine.clock.sleep_until(engine.clock.now().after(backoff.next_delay())).await;
         }
     };
     tokio::select! {
-        () = tell.closed() => {}
+        () = sender.closed() => {}
         () = follows => {}
     }
 }

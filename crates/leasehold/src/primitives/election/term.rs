@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use crate::client::Client;
 use crate::engine::options;
 use crate::engine::panics;
-use crate::engine::state::Hold;
+use crate::engine::state::LeaseInner;
 use crate::engine::state::status::LeaseState;
 use crate::engine::{Command, Engine};
 use crate::lease::Lease;
@@ -25,13 +25,13 @@ use crate::lease::Lease;
 /// down.
 #[must_use = "dropping a term resigns immediately"]
 pub struct Term {
-    hold: Arc<Hold>,
+    shared: Arc<LeaseInner>,
     /// The lease to release. `None` in the view that [`Election::lead`](crate::Election::lead) passes to its
     /// closure.
     lease: Option<Lease>,
     client: Arc<Client>,
     warned: CancellationToken,
-    over: CancellationToken,
+    ended: CancellationToken,
 }
 
 impl Term {
@@ -43,19 +43,19 @@ impl Term {
     pub(crate) fn begin(lease: Lease, client: &Arc<Client>) -> Result<Self> {
         // Losing the lease ends the term even if the task below does not run.
         let lost = lease.cancelled();
-        let (warned, over) = (lost.child_token(), lost.child_token());
-        let hold = lease.hold().clone();
-        let kept = (hold.clone(), (warned.clone(), over.clone()));
-        let keep = |engine: Rc<Engine>| keep(engine, kept.0, kept.1).boxed_local();
-        client.send(Command::Run(Box::new(keep)))?;
-        Ok(Self { hold, lease: Some(lease), client: client.clone(), warned, over })
+        let (warned, ended) = (lost.child_token(), lost.child_token());
+        let shared = lease.shared().clone();
+        let parts = (shared.clone(), (warned.clone(), ended.clone()));
+        let drive = |engine: Rc<Engine>| drive(engine, parts.0, parts.1).boxed_local();
+        client.send(Command::Run(Box::new(drive)))?;
+        Ok(Self { shared, lease: Some(lease), client: client.clone(), warned, ended })
     }
 
     /// Returns a view of this term that does not own the lease.
     pub(crate) fn view(&self) -> Self {
-        let Self { hold, lease: _, client, warned, over } = self;
-        let (hold, client) = (hold.clone(), client.clone());
-        Self { hold, lease: None, client, warned: warned.clone(), over: over.clone() }
+        let Self { shared, lease: _, client, warned, ended } = self;
+        let (shared, client) = (shared.clone(), client.clone());
+        Self { shared, lease: None, client, warned: warned.clone(), ended: ended.clone() }
     }
 
     pub(crate) fn client(&self) -> &Arc<Client> {
@@ -65,26 +65,26 @@ impl Term {
     /// Returns the election's name, including its namespace.
     #[must_use]
     pub fn name(&self) -> &LockName {
-        &self.hold.name
+        &self.shared.name
     }
 
     /// Returns the fencing token, which is higher than that of every earlier term. It stays readable after
     /// the term ends, for logging.
     #[must_use]
     pub fn token(&self) -> Token {
-        self.hold.token()
+        self.shared.token()
     }
 
     /// Returns the leader's public ID: `host/pid/tag`.
     #[must_use]
     pub fn owner_id(&self) -> &str {
-        self.hold.owner_id()
+        self.shared.owner_id()
     }
 
     /// Returns the time until the term ends if no further renewal succeeds, or zero if it has ended.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        if self.hold.is_forked() || self.over.is_cancelled() { Duration::ZERO } else { left(&self.hold) }
+        if self.shared.is_forked() || self.ended.is_cancelled() { Duration::ZERO } else { left(&self.shared) }
     }
 
     /// Returns the fencing token if the term is still valid.
@@ -95,11 +95,11 @@ impl Term {
     ///
     /// Returns [`Lost`] if the term has ended. This is permanent.
     pub fn check(&self) -> Result<Token, Lost> {
-        let token = self.hold.check()?;
+        let token = self.shared.check()?;
         if self.remaining().is_zero() {
             // A renewal that completes concurrently must not revive the term.
             self.warned.cancel();
-            self.over.cancel();
+            self.ended.cancel();
             return Err(Lost::new(LostReason::Expired));
         }
         Ok(token)
@@ -109,7 +109,7 @@ impl Term {
     /// near, or the lease is lost. All work must stop before the term [ends](Self::ends).
     #[must_use]
     pub fn cancelled(&self) -> CancellationToken {
-        if self.hold.is_forked() { self.hold.cancelled() } else { self.warned.clone() }
+        if self.shared.is_forked() { self.shared.cancelled() } else { self.warned.clone() }
     }
 
     /// Waits until the term ends and returns the reason. Suitable for `select!`.
@@ -118,10 +118,10 @@ impl Term {
     ///
     /// Dropping the future has no effect.
     pub async fn ends(&self) -> Lost {
-        if !self.hold.is_forked() {
-            self.over.cancelled().await;
+        if !self.shared.is_forked() {
+            self.ended.cancelled().await;
         }
-        Lost::new(self.hold.reason().unwrap_or(LostReason::Expired))
+        Lost::new(self.shared.reason().unwrap_or(LostReason::Expired))
     }
 
     /// Resigns and waits for the store to acknowledge it. Inside the closure of
@@ -135,9 +135,9 @@ impl Term {
     ///
     /// Same as [`Lease::release`].
     pub async fn resign(self) -> Result<()> {
-        let Self { hold: _, lease, client: _, warned, over } = self;
+        let Self { shared: _, lease, client: _, warned, ended } = self;
         warned.cancel();
-        over.cancel();
+        ended.cancel();
         match lease {
             Some(lease) => lease.release().await,
             None => Ok(()),
@@ -157,36 +157,40 @@ impl fmt::Debug for Term {
 }
 
 /// Returns the time left in the term: the lease's remaining time minus a second drift margin.
-fn left(hold: &Hold) -> Duration {
+fn left(shared: &LeaseInner) -> Duration {
     if fault!("term_outlives_lease") {
         return Duration::MAX;
     }
-    hold.remaining().saturating_sub(options::margin(hold.ttl))
+    shared.remaining().saturating_sub(options::margin(shared.ttl))
 }
 
-/// Drives a term's cancellation tokens. Cancels `warned` when the lease becomes endangered, and `over` one
+/// Drives a term's cancellation tokens. Cancels `warned` when the lease becomes endangered, and `ended` one
 /// drift margin before the lease expires.
-async fn keep(engine: Rc<Engine>, hold: Arc<Hold>, (warned, over): (CancellationToken, CancellationToken)) {
-    let mut news = hold.news();
+async fn drive(
+    engine: Rc<Engine>,
+    shared: Arc<LeaseInner>,
+    (warned, ended): (CancellationToken, CancellationToken),
+) {
+    let mut status = shared.status();
     let clock = &engine.clock;
     let stop = loop {
-        let held = news.borrow_and_update().state == LeaseState::Held;
-        let stop = clock.now().after(left(&hold));
-        if !held || stop <= clock.now() || over.is_cancelled() {
+        let held = status.borrow_and_update().state == LeaseState::Held;
+        let stop = clock.now().after(left(&shared));
+        if !held || stop <= clock.now() || ended.is_cancelled() {
             break stop;
         }
         tokio::select! {
-            // The hold owns the sender, so this completes only on a status update. A clock jump also causes
-            // one.
-            _ = news.changed() => {}
+            // The shared state owns the sender, so this completes only on a status update. A clock jump also
+            // causes one.
+            _ = status.changed() => {}
             () = clock.sleep_until(stop) => {}
         }
     };
     panics::contain(|| warned.cancel());
     tokio::select! {
-        _ = news.wait_for(|news| news.reason.is_some()) => {}
+        _ = status.wait_for(|status| status.reason.is_some()) => {}
         () = clock.sleep_until(stop) => {}
-        () = over.cancelled() => {}
+        () = ended.cancelled() => {}
     }
-    over.cancel();
+    ended.cancel();
 }

@@ -13,57 +13,63 @@ use leasehold_core::{BootTime, Error, LockName, Result, fault};
 use tokio::sync::oneshot;
 
 use crate::client::Client;
-use crate::engine::acquire_all::{self, Order, Stood};
-use crate::engine::options::Terms;
+use crate::engine::acquire_all::{self, BatchOutcome, BatchRequest};
+use crate::engine::options::AcquireOptions;
 use crate::engine::release;
-use crate::engine::state::heartbeat::Pulse;
+use crate::engine::state::heartbeat::Heartbeat;
 use crate::engine::{Command, Engine};
 use crate::lease::Lease;
 use crate::lease::acquire::Acquire;
 
 /// Whether a multi-lock acquire waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Asks {
+pub(crate) enum WaitMode {
     /// Waits up to this long for the whole set, or indefinitely if `None`.
-    Waits(Option<Duration>),
+    Wait(Option<Duration>),
     /// Does not wait.
-    Tries {
+    Try {
         /// Whether the busy error must identify the holder.
-        wants_busy: bool,
+        identify_holder: bool,
     },
 }
 
-/// Acquires all of these locks or none. `terms` must be sorted by name and free of duplicates.
-pub(crate) async fn gather(client: &Arc<Client>, terms: Vec<Arc<Terms>>, asks: Asks) -> Result<Vec<Lease>> {
+/// Acquires all of these locks or none. `options` must be sorted by name and free of duplicates.
+pub(crate) async fn acquire_all(
+    client: &Arc<Client>,
+    options: Vec<Arc<AcquireOptions>>,
+    wait_mode: WaitMode,
+) -> Result<Vec<Lease>> {
     let clock = client.clock();
-    let pulse = Pulse::new(clock.clone());
-    let until = match asks {
-        Asks::Waits(Some(wait)) => Some(clock.now().after(wait)),
-        Asks::Waits(None) | Asks::Tries { .. } => None,
+    let heartbeat = Heartbeat::new(clock.clone());
+    let until = match wait_mode {
+        WaitMode::Wait(Some(wait)) => Some(clock.now().after(wait)),
+        WaitMode::Wait(None) | WaitMode::Try { .. } => None,
     };
-    let gathering = Gathering { client, terms: &terms, asks, until, pulse: &pulse };
-    let mut all = pin!(gathering.all());
-    let beating = poll_fn(|context| {
-        pulse.beat(context);
+    let multi = MultiAcquire { client, options: &options, wait_mode, until, heartbeat: &heartbeat };
+    let mut all = pin!(multi.all());
+    let polled = poll_fn(|context| {
+        heartbeat.beat(context);
         all.as_mut().poll(context)
     });
-    let error = match beating.await {
+    let error = match polled.await {
         Ok(leases) => return Ok(leases),
         Err(error) => error,
     };
     // Report the wait for the whole set, not for the lock that timed out.
-    Err(match (error, asks) {
-        (Error::TimedOut { waited: _, busy }, Asks::Waits(Some(waited))) => Error::TimedOut { waited, busy },
+    Err(match (error, wait_mode) {
+        (Error::TimedOut { waited: _, busy }, WaitMode::Wait(Some(waited))) => {
+            Error::TimedOut { waited, busy }
+        }
         (error, _) => error,
     })
 }
 
-struct Gathering<'a> {
+struct MultiAcquire<'a> {
     client: &'a Arc<Client>,
-    terms: &'a [Arc<Terms>],
-    asks: Asks,
+    options: &'a [Arc<AcquireOptions>],
+    wait_mode: WaitMode,
     until: Option<BootTime>,
-    pulse: &'a Arc<Pulse>,
+    heartbeat: &'a Arc<Heartbeat>,
 }
 
 /// The reason an attempt stopped.
@@ -79,11 +85,11 @@ impl From<Error> for Stopped {
     }
 }
 
-impl Gathering<'_> {
+impl MultiAcquire<'_> {
     async fn all(&self) -> Result<Vec<Lease>> {
         loop {
-            let mut held = Held { leases: Vec::new() };
-            match self.gather(&mut held.leases).await {
+            let mut held = Partial { leases: Vec::new() };
+            match self.acquire_all(&mut held.leases).await {
                 Ok(()) if held.leases.iter().all(|lease| lease.check().is_ok()) => {
                     let leases = std::mem::take(&mut held.leases);
                     self.begin(&leases)?;
@@ -91,7 +97,7 @@ impl Gathering<'_> {
                 }
                 Ok(()) | Err(Stopped::LostOne) => {}
                 Err(Stopped::Failed(error)) => {
-                    if matches!(self.asks, Asks::Tries { .. }) {
+                    if matches!(self.wait_mode, WaitMode::Try { .. }) {
                         // A failed try must hold nothing when it returns. Releases that fail here are retried
                         // in the background.
                         let leases = std::mem::take(&mut held.leases);
@@ -106,79 +112,80 @@ impl Gathering<'_> {
     /// Activates the complete set: renewal no longer depends on the future being polled, and `max_hold`
     /// starts counting.
     fn begin(&self, leases: &[Lease]) -> Result<()> {
-        let holds = leases.iter().map(|lease| lease.hold());
-        let ids: Vec<u64> = holds
-            .map(|hold| {
-                hold.begin();
-                hold.watch
+        let shared_leases = leases.iter().map(|lease| lease.shared());
+        let ids: Vec<u64> = shared_leases
+            .map(|shared| {
+                shared.begin();
+                shared.renewal_id
             })
             .collect();
-        if self.terms.iter().all(|terms| terms.max_hold.is_none()) {
+        if self.options.iter().all(|options| options.max_hold.is_none()) {
             return Ok(());
         }
-        self.client.send(Command::Look(ids))
+        self.client.send(Command::Recheck(ids))
     }
 
-    async fn gather(&self, held: &mut Vec<Lease>) -> Result<(), Stopped> {
-        let mut together = self.client.capabilities().together;
-        while held.len() < self.terms.len() {
-            let rest = &self.terms[held.len()..];
+    async fn acquire_all(&self, held: &mut Vec<Lease>) -> Result<(), Stopped> {
+        let mut atomic = self.client.capabilities().together;
+        while held.len() < self.options.len() {
+            let rest = &self.options[held.len()..];
             // Wait for the locks one at a time up to the busy one, then try the rest atomically again.
             let mut last = rest.len() - 1;
-            if together && last > 0 {
-                match self.in_one_step(rest).await? {
+            if atomic && last > 0 {
+                match self.try_atomically(rest).await? {
                     Step::All(leases) => {
                         held.extend(leases);
                         return Ok(());
                     }
-                    Step::Behind(index) => last = index,
-                    Step::Cannot => together = false,
+                    Step::Blocked(index) => last = index,
+                    Step::Unsupported => atomic = false,
                 }
             }
-            for terms in &rest[..=last] {
-                let lease = self.one(terms, held).await?;
-                lease.hold().follow(self.pulse);
+            for options in &rest[..=last] {
+                let lease = self.acquire_one(options, held).await?;
+                lease.shared().tie_to(self.heartbeat);
                 held.push(lease);
             }
         }
         Ok(())
     }
 
-    async fn in_one_step(&self, rest: &[Arc<Terms>]) -> Result<Step, Stopped> {
-        let wants_busy = self.asks == Asks::Tries { wants_busy: true };
-        let order = Order { terms: rest.to_vec(), until: self.until, wants_busy };
-        let (reply, answer) = oneshot::channel();
-        let work = move |engine: Rc<Engine>| acquire_all::acquire(engine, order, reply).boxed_local();
+    async fn try_atomically(&self, rest: &[Arc<AcquireOptions>]) -> Result<Step, Stopped> {
+        let identify_holder = self.wait_mode == WaitMode::Try { identify_holder: true };
+        let batch = BatchRequest { options: rest.to_vec(), until: self.until, identify_holder };
+        let (reply, response) = oneshot::channel();
+        let work = move |engine: Rc<Engine>| acquire_all::acquire(engine, batch, reply).boxed_local();
         self.client.send(Command::Run(Box::new(work)))?;
-        let stood = answer.await.map_err(|_| release::ended())??;
-        match stood {
-            Stood::All { holds, taken } => {
-                for hold in &holds {
-                    hold.follow(self.pulse);
-                    hold.take();
+        let outcome = response.await.map_err(|_| release::client_closed())??;
+        match outcome {
+            BatchOutcome::All { leases: shared_leases, received } => {
+                for shared in &shared_leases {
+                    shared.tie_to(self.heartbeat);
+                    shared.mark_received();
                 }
-                let leases = holds.into_iter().map(|hold| Lease::new(hold, self.client.clone())).collect();
+                let leases =
+                    shared_leases.into_iter().map(|shared| Lease::new(shared, self.client.clone())).collect();
                 // No await separates the result from this acknowledgement, so a dropped future never accepts
                 // the leases.
-                let _heard = taken.send(());
+                let _sent = received.send(());
                 Ok(Step::All(leases))
             }
-            Stood::Behind { busy, .. } if matches!(self.asks, Asks::Tries { .. }) => {
+            BatchOutcome::Blocked { busy, .. } if matches!(self.wait_mode, WaitMode::Try { .. }) => {
                 Err(Error::Busy(busy).into())
             }
-            Stood::Behind { index, .. } => Ok(Step::Behind(index)),
+            BatchOutcome::Blocked { index, .. } => Ok(Step::Blocked(index)),
             // The deadline has passed. Acquiring the first lock alone produces the timeout error and its
             // holder.
-            Stood::Late => Ok(Step::Behind(0)),
-            Stood::Cannot => Ok(Step::Cannot),
+            BatchOutcome::TimedOut => Ok(Step::Blocked(0)),
+            BatchOutcome::Unsupported => Ok(Step::Unsupported),
         }
     }
 
     /// Acquires one lock, and stops early if a lease in `held` is lost.
-    async fn one(&self, terms: &Arc<Terms>, held: &[Lease]) -> Result<Lease, Stopped> {
+    async fn acquire_one(&self, options: &Arc<AcquireOptions>, held: &[Lease]) -> Result<Lease, Stopped> {
         let wait = self.until.map(|until| until.since(self.client.clock().now()));
-        let wants_busy = self.asks != Asks::Tries { wants_busy: false };
-        let acquire = pin!(Acquire::new(self.client.clone(), terms.clone(), wait, wants_busy));
+        let identify_holder = self.wait_mode != WaitMode::Try { identify_holder: false };
+        let acquire = pin!(Acquire::new(self.client.clone(), options.clone(), wait, identify_holder));
         if held.is_empty() {
             return Ok(acquire.await?);
         }
@@ -191,11 +198,11 @@ impl Gathering<'_> {
 }
 
 /// The leases acquired so far. Dropping this releases them, which makes every await cancel-safe.
-struct Held {
+struct Partial {
     leases: Vec<Lease>,
 }
 
-impl Drop for Held {
+impl Drop for Partial {
     fn drop(&mut self) {
         if fault!("half_gathered_stays") {
             self.leases.drain(..).for_each(Lease::keep);
@@ -208,18 +215,18 @@ impl Drop for Held {
 /// The result of one atomic attempt.
 enum Step {
     All(Vec<Lease>),
-    Behind(usize),
-    Cannot,
+    Blocked(usize),
+    Unsupported,
 }
 
 /// Sorts the locks into the global acquisition order and removes duplicates.
-pub(crate) fn in_order(mut terms: Vec<Terms>) -> Vec<Arc<Terms>> {
-    fn name(terms: &Terms) -> &LockName {
-        &terms.name
+pub(crate) fn sorted(mut options: Vec<AcquireOptions>) -> Vec<Arc<AcquireOptions>> {
+    fn name(options: &AcquireOptions) -> &LockName {
+        &options.name
     }
     if !fault!("gathered_as_written") {
-        terms.sort_by(|one, other| name(one).cmp(name(other)));
+        options.sort_by(|one, other| name(one).cmp(name(other)));
     }
-    terms.dedup_by(|one, other| name(one) == name(other));
-    terms.into_iter().map(Arc::new).collect()
+    options.dedup_by(|one, other| name(one) == name(other));
+    options.into_iter().map(Arc::new).collect()
 }

@@ -4,12 +4,12 @@ use leasehold_core::{Code, Error, LockMode};
 
 use super::*;
 
-async fn take(scope: &Scope, name: &str, share: LockMode) -> Result<Lease> {
-    scope.lock(name).sharing(Ok(share)).acquire().await
+async fn take(scope: &Scope, name: &str, mode: LockMode) -> Result<Lease> {
+    scope.lock(name).with_mode(Ok(mode)).acquire().await
 }
 
 #[test]
-fn who_holds_it_exclusively_has_it_shared_too_and_not_the_other_way_round() {
+fn stronger_mode_covers_weaker_but_not_the_reverse() {
     smol::block_on(async {
         let client = Leasehold::memory();
         let me = client.scope("me");
@@ -27,10 +27,14 @@ fn who_holds_it_exclusively_has_it_shared_too_and_not_the_other_way_round() {
         for (held, wanted) in fits {
             let first = take(&me, "x", held).await.unwrap();
             let second = take(&me, "x", wanted).await.unwrap();
-            assert_eq!(first.token(), second.token(), "{held} has {wanted}");
+            assert_eq!(first.token(), second.token(), "{held} must cover {wanted}");
             first.release().await.unwrap();
-            let other = client.lock("x").sharing(Ok(held)).attempt().await;
-            assert_eq!(other.is_err(), held.excludes(held), "what is left holds {held}, not {wanted}");
+            let other = client.lock("x").with_mode(Ok(held)).attempt().await;
+            assert_eq!(
+                other.is_err(),
+                held.excludes(held),
+                "the remaining lease must be {held}, not {wanted}"
+            );
             drop(other);
             second.release().await.unwrap();
         }
@@ -53,11 +57,11 @@ fn who_holds_it_exclusively_has_it_shared_too_and_not_the_other_way_round() {
 }
 
 #[test]
-fn readers_of_one_scope_that_are_granted_at_once_hold_it_once() {
+fn concurrent_readers_in_a_scope_share_one_lease() {
     smol::block_on(async {
         let client = Leasehold::memory();
         let me = client.scope("me");
-        let lock = me.lock("x").sharing(Ok(LockMode::SHARED));
+        let lock = me.lock("x").with_mode(Ok(LockMode::SHARED));
         let (one, other) = futures_util::future::join(lock.acquire(), lock.acquire()).await;
         let (one, other) = (one.unwrap(), other.unwrap());
         assert_eq!(one.token(), other.token());
@@ -69,7 +73,7 @@ fn readers_of_one_scope_that_are_granted_at_once_hold_it_once() {
 }
 
 #[test]
-fn a_scope_forgets_what_nobody_holds_or_asks_for() {
+fn unused_scope_entries_are_removed() {
     smol::block_on(async {
         let client = Leasehold::memory();
         let me = client.scope("me");

@@ -12,66 +12,66 @@ use super::Quorum;
 use super::node::Node;
 
 /// One node's response.
-pub(super) struct Answer<T> {
+pub(super) struct Response<T> {
     pub(super) node: Arc<Node>,
     pub(super) index: usize,
     pub(super) sent: BootTime,
-    pub(super) said: Result<T>,
+    pub(super) result: Result<T>,
 }
 
 /// A stream of responses.
-pub(super) struct Answers<T>(mpsc::UnboundedReceiver<Answer<T>>);
+pub(super) struct Responses<T>(mpsc::UnboundedReceiver<Response<T>>);
 
-impl<T> Answers<T> {
-    /// Returns the next successful response and records failures in `heard`. Returns `None` after the last
+impl<T> Responses<T> {
+    /// Returns the next successful response and records failures in `report`. Returns `None` after the last
     /// node.
-    pub(super) async fn good(&mut self, heard: &mut Heard) -> Option<(Answer<()>, T)> {
-        while let Some(Answer { node, index, sent, said }) = self.next().await {
-            match said {
-                Ok(said) => {
-                    heard.ok(&node);
-                    return Some((Answer { node, index, sent, said: Ok(()) }, said));
+    pub(super) async fn next_ok(&mut self, report: &mut Report) -> Option<(Response<()>, T)> {
+        while let Some(Response { node, index, sent, result }) = self.next().await {
+            match result {
+                Ok(result) => {
+                    report.ok(&node);
+                    return Some((Response { node, index, sent, result: Ok(()) }, result));
                 }
-                Err(error) => heard.failed(&node, &error),
+                Err(error) => report.failed(&node, &error),
             }
         }
         None
     }
 
     /// Returns the next response, or `None` after the last node.
-    pub(super) async fn next(&mut self) -> Option<Answer<T>> {
+    pub(super) async fn next(&mut self) -> Option<Response<T>> {
         self.0.recv().await
     }
 }
 
 impl Quorum {
     /// Sends a request to every node immediately, whether or not the caller reads the responses.
-    pub(super) fn ask<T: Send + 'static>(
+    pub(super) fn request<T: Send + 'static>(
         &self,
         op: Op,
         name: Option<&LockName>,
-        limit: Duration,
-        ask: impl Fn(&Arc<Node>) -> BoxFuture<'static, Result<T>>,
-    ) -> Answers<T> {
-        let (tell, hear) = mpsc::unbounded_channel();
+        timeout: Duration,
+        call: impl Fn(&Arc<Node>) -> BoxFuture<'static, Result<T>>,
+    ) -> Responses<T> {
+        let (sender, receiver) = mpsc::unbounded_channel();
         for (index, node) in self.0.nodes.iter().enumerate() {
-            let (node, tell, name, ask) = (node.clone(), tell.clone(), name.cloned(), ask(node));
+            let (node, sender, name, call) = (node.clone(), sender.clone(), name.cloned(), call(node));
             let sent = self.0.clock.now();
             tokio::spawn(async move {
-                let said = node.ask(op, name.as_ref(), limit, ask).await;
+                let result = node.request(op, name.as_ref(), timeout, call).await;
                 // The caller may have stopped reading responses.
-                drop(tell.send(Answer { node, index, sent, said }));
+                drop(sender.send(Response { node, index, sent, result }));
             });
         }
-        Answers(hear)
+        Responses(receiver)
     }
 
     /// Builds the error for a request that did not reach a majority.
-    pub(super) fn too_few(&self, op: Op, name: Option<&LockName>, heard: &Heard) -> Error {
-        let Heard { said, ok, failures, helps, unknown } = heard;
-        let (nodes, needed) = (self.0.nodes.len(), self.needed());
-        let message = format!("{ok} of {nodes} nodes answered, {needed} are needed: {}", said.join("; "));
-        let looks = matches!(op, Op::Inspect | Op::List | Op::Check);
+    pub(super) fn no_majority(&self, op: Op, name: Option<&LockName>, report: &Report) -> Error {
+        let Report { result, ok, failures, helps, unknown } = report;
+        let (nodes, needed) = (self.0.nodes.len(), self.majority_size());
+        let message = format!("{ok} of {nodes} nodes answered, {needed} are needed: {}", result.join("; "));
+        let is_read = matches!(op, Op::Inspect | Op::List | Op::Check);
         // If all nodes fail in the same way, such as a wrong password or a late request, keep that error's
         // kind and code. Mixed results are a quorum error.
         let refusals = failures.iter().filter(|(kind, _)| *kind != StoreErrorKind::Unavailable);
@@ -97,15 +97,15 @@ impl Quorum {
             _ => "run leasehold doctor to see what is wrong with each node",
         };
         let error = error.help(help);
-        let error = if *unknown && !looks { error.unknown() } else { error };
+        let error = if *unknown && !is_read { error.unknown() } else { error };
         name.map_or(error.clone(), |name| error.about(name)).into()
     }
 }
 
 /// The result from each node, collected for an error message.
 #[derive(Debug, Default)]
-pub(super) struct Heard {
-    said: Vec<String>,
+pub(super) struct Report {
+    result: Vec<String>,
     ok: usize,
     failures: Vec<(StoreErrorKind, Code)>,
     /// The help texts of the failures.
@@ -114,14 +114,14 @@ pub(super) struct Heard {
     unknown: bool,
 }
 
-impl Heard {
+impl Report {
     pub(super) fn ok(&mut self, node: &Node) {
-        self.said.push(format!("{} ok", node.name));
+        self.result.push(format!("{} ok", node.name));
         self.ok += 1;
     }
 
-    pub(super) fn mute(&mut self, node: &Node, why: &str) {
-        self.said.push(format!("{} cannot vote because {why}", node.name));
+    pub(super) fn excluded(&mut self, node: &Node, why: &str) {
+        self.result.push(format!("{} cannot vote because {why}", node.name));
         self.failures.push((StoreErrorKind::Unavailable, Code::QUORUM));
     }
 
@@ -133,18 +133,18 @@ impl Heard {
             Error::Store(error) => (error.kind, error.to_string()),
             other => (StoreErrorKind::Unexpected, other.to_string()),
         };
-        self.said.push(format!("{} {text}", node.name));
+        self.result.push(format!("{} {text}", node.name));
         self.failures.push((kind, error.code()));
     }
 }
 
 /// Returns an owned future for a request to a node's store.
-pub(super) fn request<T, F>(
+pub(super) fn node_request<T, F>(
     node: &Arc<Node>,
-    ask: impl FnOnce(Arc<dyn Store>) -> F,
+    call: impl FnOnce(Arc<dyn Store>) -> F,
 ) -> BoxFuture<'static, Result<T>>
 where
     F: Future<Output = Result<T>> + Send + 'static,
 {
-    Box::pin(ask(node.store.clone()))
+    Box::pin(call(node.store.clone()))
 }

@@ -4,23 +4,23 @@ use async_trait::async_trait;
 use leasehold_core::{Check, Doctor, LockName, Op, Result, ServerTime};
 
 use super::Quorum;
-use super::broadcast::{Heard, request};
+use super::broadcast::{Report, node_request};
 
 #[async_trait]
 impl Doctor for Quorum {
     async fn greet(&self) -> Result<String> {
-        let mut answers = self.ask(Op::Check, None, self.0.node_timeout, |node| {
-            request(node, async move |store| match store.doctor() {
+        let mut responses = self.request(Op::Check, None, self.0.node_timeout, |node| {
+            node_request(node, async move |store| match store.doctor() {
                 Some(doctor) => doctor.greet().await,
                 None => Ok(store.to_string()),
             })
         });
-        let (mut greetings, mut heard) = (Vec::new(), Heard::default());
-        while let Some((answer, greeting)) = answers.good(&mut heard).await {
-            greetings.push((answer.index, greeting));
+        let (mut greetings, mut report) = (Vec::new(), Report::default());
+        while let Some((response, greeting)) = responses.next_ok(&mut report).await {
+            greetings.push((response.index, greeting));
         }
-        if greetings.len() < self.needed() {
-            return Err(self.too_few(Op::Check, None, &heard));
+        if greetings.len() < self.majority_size() {
+            return Err(self.no_majority(Op::Check, None, &report));
         }
         greetings.sort_unstable();
         let each: Vec<String> = greetings.into_iter().map(|(_, greeting)| greeting).collect();
@@ -28,22 +28,22 @@ impl Doctor for Quorum {
     }
 
     async fn ping(&self) -> Result<Option<ServerTime>> {
-        let mut answers = self.ask(Op::Check, None, self.0.node_timeout, |node| {
-            request(node, async move |store| match store.doctor() {
+        let mut responses = self.request(Op::Check, None, self.0.node_timeout, |node| {
+            node_request(node, async move |store| match store.doctor() {
                 Some(doctor) => doctor.ping().await,
                 None => Ok(None),
             })
         });
-        let (mut count, mut heard) = (0, Heard::default());
-        while let Some((answer, time)) = answers.good(&mut heard).await {
-            answer.node.tell_time(answer.sent, time);
+        let (mut count, mut report) = (0, Report::default());
+        while let Some((response, time)) = responses.next_ok(&mut report).await {
+            response.node.record_time(response.sent, time);
             count += 1;
-            if count >= self.needed() {
+            if count >= self.majority_size() {
                 // No server time: each node has its own clock.
                 return Ok(None);
             }
         }
-        Err(self.too_few(Op::Check, None, &heard))
+        Err(self.no_majority(Op::Check, None, &report))
     }
 
     async fn checkup(&self) -> Vec<Check> {
@@ -56,9 +56,10 @@ impl Doctor for Quorum {
                 })
             };
             // A checkup makes many requests, each with its own timeout.
-            let told = node.ask(Op::Check, None, self.0.node_timeout * MANY, own).await;
-            let told = told.unwrap_or_else(|error| vec![Check::failed_by("nodes", &error)]);
-            for check in told {
+            let node_checks =
+                node.request(Op::Check, None, self.0.node_timeout * CHECKUP_TIMEOUTS, own).await;
+            let node_checks = node_checks.unwrap_or_else(|error| vec![Check::failed_by("nodes", &error)]);
+            for check in node_checks {
                 match checks.iter_mut().find(|(_, other)| other.name == check.name) {
                     Some((_, other)) if other.health >= check.health => {}
                     Some(worse) => *worse = (node.name.clone(), check),
@@ -80,4 +81,4 @@ impl Doctor for Quorum {
 }
 
 /// The time allowed for one node's checkup, in node timeouts.
-const MANY: u32 = 20;
+const CHECKUP_TIMEOUTS: u32 = 20;

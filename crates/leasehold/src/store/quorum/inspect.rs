@@ -7,10 +7,10 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use leasehold_core::{Cooldown, Cursor, Entry, LockName, Op, Result, Snapshot};
 
 use super::Quorum;
-use super::broadcast::{Heard, request};
+use super::broadcast::{Report, node_request};
 
 /// Poll interval when no node can report changes.
-const BLIND: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The page size of a store's `list`.
 const PAGE: usize = 1000;
 
@@ -49,24 +49,25 @@ impl Quorum {
             .filter_map(|(index, cursor)| Some((self.0.nodes.get(*index)?, cursor)))
             .map(|(node, cursor)| node.store.changed(name, cursor))
             .collect();
-        while let Some(heard) = waits.next().await {
-            if heard.is_ok() {
+        while let Some(report) = waits.next().await {
+            if report.is_ok() {
                 return Ok(());
             }
         }
-        self.0.clock.sleep_until(self.0.clock.now().after(BLIND)).await;
+        self.0.clock.sleep_until(self.0.clock.now().after(POLL_INTERVAL)).await;
         Ok(())
     }
 
     /// Returns the state of a lock according to a majority of the nodes.
-    pub(super) async fn look(&self, name: &LockName) -> Result<Snapshot> {
-        let seen = self.snapshots(name, self.0.nodes.len()).await?;
-        let cursors: Vec<_> = seen.iter().map(|(index, seen)| (*index, seen.cursor.clone())).collect();
+    pub(super) async fn inspect_majority(&self, name: &LockName) -> Result<Snapshot> {
+        let snapshots = self.snapshots(name, self.0.nodes.len()).await?;
+        let cursors: Vec<_> =
+            snapshots.iter().map(|(index, snapshots)| (*index, snapshots.cursor.clone())).collect();
         Ok(Snapshot {
             name: name.clone(),
-            holders: self.agreed(&seen),
+            holders: self.agreed(&snapshots),
             waiters: Vec::new(),
-            closed: self.shut(&seen),
+            closed: self.cooldown(&snapshots),
             cursor: pack(&cursors),
             server_time: None,
         })
@@ -75,48 +76,50 @@ impl Quorum {
     /// Inspects a lock on a majority of the nodes. Reads more responses, up to `enough`, while they can
     /// change the result.
     pub(super) async fn snapshots(&self, name: &LockName, enough: usize) -> Result<Vec<(usize, Snapshot)>> {
-        let mut answers = self.ask(Op::Inspect, Some(name), self.0.node_timeout, |node| {
+        let mut responses = self.request(Op::Inspect, Some(name), self.0.node_timeout, |node| {
             let name = name.clone();
-            request(node, async move |store| store.inspect(&name).await)
+            node_request(node, async move |store| store.inspect(&name).await)
         });
-        let (mut seen, mut heard) = (Vec::new(), Heard::default());
-        while let Some((answer, snapshot)) = answers.good(&mut heard).await {
-            seen.push((answer.index, snapshot));
-            if seen.len() >= self.needed() && (seen.len() >= enough || self.is_decided(&seen)) {
+        let (mut snapshots, mut report) = (Vec::new(), Report::default());
+        while let Some((response, snapshot)) = responses.next_ok(&mut report).await {
+            snapshots.push((response.index, snapshot));
+            if snapshots.len() >= self.majority_size()
+                && (snapshots.len() >= enough || self.is_decided(&snapshots))
+            {
                 break;
             }
         }
-        if seen.len() < self.needed() {
-            return Err(self.too_few(Op::Inspect, Some(name), &heard));
+        if snapshots.len() < self.majority_size() {
+            return Err(self.no_majority(Op::Inspect, Some(name), &report));
         }
-        Ok(seen)
+        Ok(snapshots)
     }
 
     /// Returns whether the remaining responses can no longer change the result.
-    fn is_decided(&self, seen: &[(usize, Snapshot)]) -> bool {
-        let open = self.0.nodes.len() - seen.len();
-        let needed = self.needed();
+    fn is_decided(&self, snapshots: &[(usize, Snapshot)]) -> bool {
+        let open = self.0.nodes.len() - snapshots.len();
+        let needed = self.majority_size();
         let undecided = |count: usize| count < needed && count + open >= needed;
-        let holders = holders(seen);
-        let shut = seen.iter().filter(|(_, snapshot)| snapshot.closed.is_some()).count();
-        open == 0 || !(holders.values().any(|entries| undecided(entries.len())) || undecided(shut))
+        let holders = holders(snapshots);
+        let cooldowns = snapshots.iter().filter(|(_, snapshot)| snapshot.closed.is_some()).count();
+        open == 0 || !(holders.values().any(|entries| undecided(entries.len())) || undecided(cooldowns))
     }
 
     /// Returns the holders present on a majority, each with the time until it loses that majority.
-    fn agreed(&self, seen: &[(usize, Snapshot)]) -> Vec<Entry> {
-        let needed = self.needed();
-        let agreed = holders(seen).into_values().filter_map(|mut entries| {
+    fn agreed(&self, snapshots: &[(usize, Snapshot)]) -> Vec<Entry> {
+        let needed = self.majority_size();
+        let agreed = holders(snapshots).into_values().filter_map(|mut entries| {
             entries.sort_unstable_by_key(|entry| std::cmp::Reverse(entry.left));
             entries.get(needed - 1).map(|entry| (*entry).clone())
         });
         agreed.collect()
     }
 
-    fn shut(&self, seen: &[(usize, Snapshot)]) -> Option<Cooldown> {
-        let mut shut: Vec<&Cooldown> =
-            seen.iter().filter_map(|(_, snapshot)| snapshot.closed.as_ref()).collect();
-        shut.sort_unstable_by_key(|closure| std::cmp::Reverse(closure.left));
-        shut.get(self.needed() - 1).map(|closure| (*closure).clone())
+    fn cooldown(&self, snapshots: &[(usize, Snapshot)]) -> Option<Cooldown> {
+        let mut cooldowns: Vec<&Cooldown> =
+            snapshots.iter().filter_map(|(_, snapshot)| snapshot.closed.as_ref()).collect();
+        cooldowns.sort_unstable_by_key(|cooldown| std::cmp::Reverse(cooldown.left));
+        cooldowns.get(self.majority_size() - 1).map(|cooldown| (*cooldown).clone())
     }
 
     /// Returns the next page of names that are present on a majority.
@@ -139,24 +142,25 @@ impl Quorum {
         prefix: &str,
         after: Option<&LockName>,
     ) -> Result<(Vec<LockName>, Option<LockName>)> {
-        let mut answers = self.ask(Op::List, None, self.0.node_timeout, |node| {
+        let mut responses = self.request(Op::List, None, self.0.node_timeout, |node| {
             let (prefix, after) = (prefix.to_owned(), after.cloned());
-            request(node, async move |store| store.list(&prefix, after.as_ref()).await)
+            node_request(node, async move |store| store.list(&prefix, after.as_ref()).await)
         });
-        let (mut counts, mut answered, mut heard) = (BTreeMap::<LockName, usize>::new(), 0, Heard::default());
+        let (mut counts, mut answered, mut report) =
+            (BTreeMap::<LockName, usize>::new(), 0, Report::default());
         let mut horizon: Option<LockName> = None;
-        while let Some((_, names)) = answers.good(&mut heard).await {
+        while let Some((_, names)) = responses.next_ok(&mut report).await {
             answered += 1;
             if let Some(last) = names.last().filter(|_| names.len() >= PAGE) {
-                horizon = Some(horizon.map_or_else(|| last.clone(), |known| known.min(last.clone())));
+                horizon = Some(horizon.map_or_else(|| last.clone(), |cache| cache.min(last.clone())));
             }
             for name in names {
                 *counts.entry(name).or_default() += 1;
             }
         }
-        let needed = self.needed();
+        let needed = self.majority_size();
         if answered < needed {
-            return Err(self.too_few(Op::List, None, &heard));
+            return Err(self.no_majority(Op::List, None, &report));
         }
         let within = |name: &LockName| horizon.as_ref().is_none_or(|horizon| name <= horizon);
         let names = counts.into_iter().filter(|(name, count)| *count >= needed && within(name));
@@ -164,9 +168,9 @@ impl Quorum {
     }
 }
 
-pub(super) fn holders(seen: &[(usize, Snapshot)]) -> BTreeMap<leasehold_core::ClaimId, Vec<&Entry>> {
+pub(super) fn holders(snapshots: &[(usize, Snapshot)]) -> BTreeMap<leasehold_core::ClaimId, Vec<&Entry>> {
     let mut by_id = BTreeMap::<_, Vec<&Entry>>::new();
-    for entry in seen.iter().flat_map(|(_, snapshot)| &snapshot.holders) {
+    for entry in snapshots.iter().flat_map(|(_, snapshot)| &snapshot.holders) {
         by_id.entry(entry.id).or_default().push(entry);
     }
     by_id

@@ -10,7 +10,7 @@ use leasehold_core::{
 };
 
 /// Tolerance for clock resolution, added to the usual one percent for drift.
-const GRAIN: Duration = Duration::from_millis(20);
+const CLOCK_RESOLUTION: Duration = Duration::from_millis(20);
 
 /// A member of a quorum.
 pub(super) struct Node {
@@ -18,24 +18,24 @@ pub(super) struct Node {
     pub(super) name: String,
     clock: Clock,
     /// How long the node is excluded from votes after its clock jumps.
-    sits_out: Duration,
+    exclusion: Duration,
     state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     /// The node's clock offset at its last response.
-    seen: Option<Seen>,
+    offset: Option<ClockOffset>,
     /// The end of the node's exclusion from votes, and the reason for it.
-    mute: Option<(BootTime, &'static str)>,
+    excluded: Option<(BootTime, &'static str)>,
 }
 
 /// Bounds on how far the node's clock is ahead of the local boot clock, in microseconds. They differ by the
 /// round-trip time.
 #[derive(Debug, Clone, Copy)]
-struct Seen {
-    least: i128,
-    most: i128,
+struct ClockOffset {
+    min: i128,
+    max: i128,
     at: BootTime,
 }
 
@@ -44,60 +44,60 @@ fn micros(time: BootTime) -> i128 {
 }
 
 impl Node {
-    pub(super) fn new(store: Arc<dyn Store>, clock: Clock, sits_out: Duration) -> Self {
+    pub(super) fn new(store: Arc<dyn Store>, clock: Clock, exclusion: Duration) -> Self {
         let name = store.to_string();
-        Self { store, name, clock, sits_out, state: Mutex::default() }
+        Self { store, name, clock, exclusion, state: Mutex::default() }
     }
 
     /// Runs a request with a timeout. A timeout is an error with an unknown outcome.
-    pub(super) async fn ask<T>(
+    pub(super) async fn request<T>(
         &self,
         op: Op,
         name: Option<&LockName>,
-        limit: Duration,
-        ask: impl Future<Output = Result<T>>,
+        timeout: Duration,
+        call: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        if let Some(answer) = self.clock.within(limit, ask).await {
-            return answer;
+        if let Some(response) = self.clock.within(timeout, call).await {
+            return response;
         }
         let error = StoreError::new(StoreErrorKind::Unavailable, op, &self.name)
-            .saying(format!("no response in {limit:.1?}"))
+            .saying(format!("no response in {timeout:.1?}"))
             .unknown();
         Err(name.map_or(error.clone(), |name| error.about(name)).into())
     }
 
     /// Records the server time from the response to a request sent at `sent`. Excludes the node if its clock
     /// has jumped.
-    pub(super) fn tell_time(&self, sent: BootTime, server: Option<ServerTime>) {
+    pub(super) fn record_time(&self, sent: BootTime, server: Option<ServerTime>) {
         let Some(server) = server else { return };
         let now = self.clock.now();
         let server = i128::from(server.as_micros());
-        let seen = Seen { least: server - micros(now), most: server - micros(sent), at: now };
+        let offset = ClockOffset { min: server - micros(now), max: server - micros(sent), at: now };
         let mut state = self.state();
-        if let Some(before) = state.seen {
+        if let Some(before) = state.offset {
             let since = now.since(before.at);
-            let drift = i128::try_from((since / 100 + GRAIN).as_micros()).unwrap_or(i128::MAX);
-            let jumped = seen.least > before.most + drift || seen.most < before.least - drift;
+            let drift = i128::try_from((since / 100 + CLOCK_RESOLUTION).as_micros()).unwrap_or(i128::MAX);
+            let jumped = offset.min > before.max + drift || offset.max < before.min - drift;
             if jumped && !fault!("quorum_trusts_clocks") {
-                state.mute = Some((now.after(self.sits_out), "its clock jumped"));
+                state.excluded = Some((now.after(self.exclusion), "its clock jumped"));
             }
         }
-        state.seen = Some(seen);
+        state.offset = Some(offset);
     }
 
     /// Returns an estimate of the node's current time, if it has reported one.
     pub(super) fn time(&self) -> Option<ServerTime> {
-        let seen = self.state().seen?;
-        let now = micros(self.clock.now()) + seen.least;
+        let offset = self.state().offset?;
+        let now = micros(self.clock.now()) + offset.min;
         u64::try_from(now).ok().map(ServerTime::from_micros)
     }
 
     /// Returns the reason if the node is currently excluded from votes.
-    pub(super) fn mute(&self) -> Option<&'static str> {
+    pub(super) fn excluded(&self) -> Option<&'static str> {
         let mut state = self.state();
-        let (until, why) = state.mute?;
+        let (until, why) = state.excluded?;
         if self.clock.now() >= until {
-            state.mute = None;
+            state.excluded = None;
             return None;
         }
         Some(why)
@@ -117,7 +117,7 @@ impl fmt::Debug for Node {
 /// Cached state of one lock: the highest counter seen, and the number of consecutive conflicts with other
 /// clients.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Known {
+pub(super) struct LockCache {
     pub(super) highest: Option<Token>,
     pub(super) conflicts: u32,
     /// The number of consecutive split votes.

@@ -6,17 +6,17 @@ use leasehold_core::quorum::{RenewalVote, Upshot, upshot};
 use leasehold_core::{ClaimStatus, Op, ReleaseMode, Renew, Renewal, Result, State, fault};
 
 use super::Quorum;
-use super::broadcast::{Answer, Heard, request};
-use super::claim::{ROUNDS, to_node};
+use super::broadcast::{Report, Response, node_request};
+use super::claim::{MAX_ROUNDS, to_node};
 
 /// The renewal results for one lease, by node index.
 #[derive(Debug, Clone, Default)]
-struct Words(Vec<(usize, RenewalVote)>);
+struct Votes(Vec<(usize, RenewalVote)>);
 
-impl Words {
+impl Votes {
     fn upshot(&self, nodes: usize) -> Upshot {
-        let words: Vec<RenewalVote> = self.0.iter().map(|(_, word)| *word).collect();
-        upshot(nodes, &words)
+        let votes: Vec<RenewalVote> = self.0.iter().map(|(_, vote)| *vote).collect();
+        upshot(nodes, &votes)
     }
 
     /// Returns the nodes that reported the lease as lost if `lost` is true, and the other responding nodes
@@ -24,7 +24,7 @@ impl Words {
     fn nodes(&self, lost: bool) -> Vec<usize> {
         self.0
             .iter()
-            .filter(|(_, word)| (*word == RenewalVote::Lost) == lost)
+            .filter(|(_, vote)| (*vote == RenewalVote::Lost) == lost)
             .map(|(index, _)| *index)
             .collect()
     }
@@ -32,50 +32,51 @@ impl Words {
 
 impl Quorum {
     /// Renews a batch on all nodes, and returns as soon as the result for each lease is decided.
-    pub(super) async fn prolong(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
+    pub(super) async fn renew_on_nodes(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
         let shortest = batch.iter().map(|renew| renew.claim.ttl).min().unwrap_or_default();
         let all: Arc<[Renew]> = batch.into();
-        let mut answers = self.ask(Op::Renew, None, self.limit(shortest), |node| {
+        let mut responses = self.request(Op::Renew, None, self.timeout_for(shortest), |node| {
             let all = all.clone();
-            request(node, async move |store| Ok(store.renew(&all).await))
+            node_request(node, async move |store| Ok(store.renew(&all).await))
         });
         let nodes = self.0.nodes.len();
-        let mut words = vec![Words::default(); batch.len()];
+        let mut votes = vec![Votes::default(); batch.len()];
         let mut received = Vec::with_capacity(nodes);
-        while words.iter().any(|words| words.upshot(nodes) == Upshot::Open) {
-            let Some(answer) = answers.next().await else { break };
-            for (words, word) in words.iter_mut().zip(words_of(&answer, batch.len())) {
-                words.0.push((answer.index, word));
+        while votes.iter().any(|votes| votes.upshot(nodes) == Upshot::Open) {
+            let Some(response) = responses.next().await else { break };
+            for (votes, vote) in votes.iter_mut().zip(votes_of(&response, batch.len())) {
+                votes.0.push((response.index, vote));
             }
-            received.push(answer);
+            received.push(response);
         }
         let kept: Vec<bool> =
-            words.iter().map(|words| matches!(words.upshot(nodes), Upshot::Kept(_))).collect();
-        for ((words, renew), kept) in words.iter().zip(batch).zip(&kept) {
-            words.nodes(true).into_iter().filter(|_| *kept).for_each(|index| self.mend(renew, index));
+            votes.iter().map(|votes| matches!(votes.upshot(nodes), Upshot::Kept(_))).collect();
+        for ((votes, renew), kept) in votes.iter().zip(batch).zip(&kept) {
+            votes.nodes(true).into_iter().filter(|_| *kept).for_each(|index| self.restore(renew, index));
         }
         let quorum = self.clone();
         tokio::spawn(async move {
-            while let Some(answer) = answers.next().await {
-                for ((word, renew), kept) in words_of(&answer, all.len()).into_iter().zip(&*all).zip(&kept) {
-                    if *kept && word == RenewalVote::Lost {
-                        quorum.mend(renew, answer.index);
+            while let Some(response) = responses.next().await {
+                for ((vote, renew), kept) in votes_of(&response, all.len()).into_iter().zip(&*all).zip(&kept)
+                {
+                    if *kept && vote == RenewalVote::Lost {
+                        quorum.restore(renew, response.index);
                     }
                 }
             }
         });
-        let each = words.into_iter().zip(batch).enumerate().map(|(index, (words, renew))| {
-            match words.upshot(nodes) {
+        let each = votes.into_iter().zip(batch).enumerate().map(|(index, (votes, renew))| {
+            match votes.upshot(nodes) {
                 Upshot::Kept(ttl) => Ok(Renewal::Kept { ttl, server_time: None }),
                 Upshot::Lost => {
                     // A minority may still hold the claim and would block other clients needlessly.
                     let claim = &renew.claim;
-                    let involved = words.nodes(false);
-                    drop(self.give_back_on(&involved, &claim.name, claim.id, &ReleaseMode::Open, claim.ttl));
+                    let involved = votes.nodes(false);
+                    drop(self.release_on(&involved, &claim.name, claim.id, &ReleaseMode::Open, claim.ttl));
                     Ok(Renewal::Lost)
                 }
                 Upshot::Open | Upshot::Unknown => {
-                    Err(self.too_few(Op::Renew, Some(&renew.claim.name), &heard(&received, index)))
+                    Err(self.no_majority(Op::Renew, Some(&renew.claim.name), &report(&received, index)))
                 }
             }
         });
@@ -87,16 +88,16 @@ impl Quorum {
     ///
     /// The node stores it under a token above its own counter, and so above anything it has granted since.
     /// The holder's token does not change.
-    fn mend(&self, renew: &Renew, index: usize) {
+    fn restore(&self, renew: &Renew, index: usize) {
         let Some(node) = self.0.nodes.get(index).filter(|_| !fault!("quorum_mends_nothing")) else { return };
-        let (node, claim, limit) = (node.clone(), renew.claim.clone(), self.limit(renew.claim.ttl));
+        let (node, claim, timeout) = (node.clone(), renew.claim.clone(), self.timeout_for(renew.claim.ttl));
         let mut proposal = renew.tenure.token;
         tokio::spawn(async move {
-            for _ in 0..ROUNDS {
+            for _ in 0..MAX_ROUNDS {
                 let claim = to_node(&claim, proposal, &node);
-                let ask = node.store.claim(&claim);
-                let said = node.ask(Op::Claim, Some(&claim.name), limit, ask).await;
-                let Ok(ClaimStatus { state: State::Refused { counter }, .. }) = said else { return };
+                let call = node.store.claim(&claim);
+                let result = node.request(Op::Claim, Some(&claim.name), timeout, call).await;
+                let Ok(ClaimStatus { state: State::Refused { counter }, .. }) = result else { return };
                 let Some(higher) = counter.max(proposal).after(1) else { return };
                 proposal = higher;
             }
@@ -105,32 +106,32 @@ impl Quorum {
 }
 
 /// Summarizes each node's result for the lease at `index` in the batch, for an error message.
-fn heard(answers: &[Answer<Vec<Result<Renewal>>>], index: usize) -> Heard {
-    let mut heard = Heard::default();
-    for Answer { node, said, .. } in answers {
-        match said.as_ref().map(|renewals| renewals.get(index)) {
-            Err(error) | Ok(Some(Err(error))) => heard.failed(node, error),
-            Ok(Some(Ok(Renewal::Kept { .. }))) => match node.mute() {
-                Some(why) => heard.mute(node, why),
-                None => heard.ok(node),
+fn report(responses: &[Response<Vec<Result<Renewal>>>], index: usize) -> Report {
+    let mut report = Report::default();
+    for Response { node, result, .. } in responses {
+        match result.as_ref().map(|renewals| renewals.get(index)) {
+            Err(error) | Ok(Some(Err(error))) => report.failed(node, error),
+            Ok(Some(Ok(Renewal::Kept { .. }))) => match node.excluded() {
+                Some(why) => report.excluded(node, why),
+                None => report.ok(node),
             },
-            Ok(Some(Ok(Renewal::Lost)) | None) => heard.mute(node, "it no longer has the lease"),
+            Ok(Some(Ok(Renewal::Lost)) | None) => report.excluded(node, "it no longer has the lease"),
         }
     }
-    heard
+    report
 }
 
 /// Converts a node's response into one vote for each of the `count` leases.
-fn words_of(answer: &Answer<Vec<Result<Renewal>>>, count: usize) -> Vec<RenewalVote> {
-    let mute = answer.node.mute().is_some();
-    let said = answer.said.as_deref().unwrap_or_default();
-    let word = |index: usize| match said.get(index) {
+fn votes_of(response: &Response<Vec<Result<Renewal>>>, count: usize) -> Vec<RenewalVote> {
+    let excluded = response.node.excluded().is_some();
+    let result = response.result.as_deref().unwrap_or_default();
+    let vote = |index: usize| match result.get(index) {
         Some(Ok(Renewal::Kept { ttl, server_time })) => {
-            answer.node.tell_time(answer.sent, *server_time);
-            if mute { RenewalVote::Silent } else { RenewalVote::Kept(*ttl) }
+            response.node.record_time(response.sent, *server_time);
+            if excluded { RenewalVote::Silent } else { RenewalVote::Kept(*ttl) }
         }
         Some(Ok(Renewal::Lost)) => RenewalVote::Lost,
         Some(Err(_)) | None => RenewalVote::Silent,
     };
-    (0..count).map(word).collect()
+    (0..count).map(vote).collect()
 }

@@ -33,14 +33,14 @@ impl Quorum {
     pub(super) async fn after_defeat(&self, claim: &Claim, silent: usize) -> Result<State> {
         let obstacle = self.obstacle(claim, silent).await;
         let mut splits = 0;
-        self.learn(&claim.name, |known| {
-            let again = matches!(obstacle, Ok(Obstacle::Gone)) && known.splits < MAX_SPLITS;
-            known.splits = if again { known.splits + 1 } else { 0 };
-            splits = known.splits;
-            known.behind_holder = matches!(obstacle, Ok(Obstacle::Holder)).then_some(claim.id);
+        self.update_cache(&claim.name, |cache| {
+            let again = matches!(obstacle, Ok(Obstacle::Gone)) && cache.splits < MAX_SPLITS;
+            cache.splits = if again { cache.splits + 1 } else { 0 };
+            splits = cache.splits;
+            cache.behind_holder = matches!(obstacle, Ok(Obstacle::Holder)).then_some(claim.id);
         });
         if splits > 0 {
-            self.gives_up(claim);
+            self.mark_spent(claim);
             self.back_off(splits).await;
             return Ok(State::Spent);
         }
@@ -58,19 +58,19 @@ impl Quorum {
 
     /// Whether this is a waiter that has already found a holder.
     pub(super) fn waits_behind_holder(&self, claim: &Claim) -> bool {
-        let behind = self.known().get(&claim.name).and_then(|known| known.behind_holder);
+        let behind = self.cache().get(&claim.name).and_then(|cache| cache.behind_holder);
         claim.turn != QueuePolicy::Now && behind == Some(claim.id)
     }
 
     async fn obstacle(&self, claim: &Claim, silent: usize) -> Result<Obstacle> {
-        let (clock, nodes, needed) = (&self.0.clock, self.0.nodes.len(), self.needed());
+        let (clock, nodes, needed) = (&self.0.clock, self.0.nodes.len(), self.majority_size());
         // After this long, a contender has received every response and has withdrawn.
-        let settled = self.limit(claim.ttl) * 2;
+        let settled = self.timeout_for(claim.ttl) * 2;
         let (started, mut backoff, mut before) = (clock.now(), POLL_BACKOFF, None);
         loop {
-            let seen = self.snapshots(&claim.name, nodes - silent).await?;
-            let claims = others(&seen, claim.id);
-            let cooldowns = seen.iter().filter(|(_, snapshot)| snapshot.closed.is_some()).count();
+            let snapshots = self.snapshots(&claim.name, nodes - silent).await?;
+            let claims = others(&snapshots, claim.id);
+            let cooldowns = snapshots.iter().filter(|(_, snapshot)| snapshot.closed.is_some()).count();
             if cooldowns >= needed || claims.values().any(|(count, _)| *count >= needed) {
                 return Ok(Obstacle::Holder);
             }
@@ -79,7 +79,7 @@ impl Quorum {
                 return Ok(Obstacle::Gone);
             }
             // The nodes that do not answer may complete a majority.
-            let possible = |count: usize| count > 0 && count + nodes - seen.len() >= needed;
+            let possible = |count: usize| count > 0 && count + nodes - snapshots.len() >= needed;
             let watched = clock.now().since(started);
             let stays = |(count, age): &(usize, Duration)| possible(*count) && watched.max(*age) >= settled;
             if possible(cooldowns) || claims.values().any(stays) {
@@ -94,8 +94,8 @@ impl Quorum {
 }
 
 /// Returns the node count and age of each claim other than `own`.
-fn others(seen: &[(usize, Snapshot)], own: ClaimId) -> BTreeMap<ClaimId, (usize, Duration)> {
-    let holders = inspect::holders(seen).into_iter().filter(|(id, _)| *id != own);
+fn others(snapshots: &[(usize, Snapshot)], own: ClaimId) -> BTreeMap<ClaimId, (usize, Duration)> {
+    let holders = inspect::holders(snapshots).into_iter().filter(|(id, _)| *id != own);
     let summary = holders.map(|(id, entries)| {
         (id, (entries.len(), entries.iter().map(|entry| entry.age).max().unwrap_or_default()))
     });
