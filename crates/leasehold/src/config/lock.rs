@@ -142,8 +142,8 @@ impl LockSettings {
             };
         }
         fill! {
-            ttl wait fair grace busy paused store_down note at_least once once_after once_keep tz overdue on_fail
-            only_errors on_lost descendants at_most shared slots also log
+            ttl wait fair grace busy paused store_down note at_least once once_after once_keep tz overdue
+            on_fail only_errors on_lost descendants at_most shared slots also log
         }
     }
 }

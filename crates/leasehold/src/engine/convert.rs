@@ -70,7 +70,8 @@ async fn upgrade_tracked(
         () = reply.closed() => {}
         () = conversion.wait_ends(limit) => {
             conversion.stop.cancel();
-            let report = async { drop(reply.send(Err(conversion.timed_out(limit.unwrap_or_default()).await))) };
+            let waited = limit.unwrap_or_default();
+            let report = async { drop(reply.send(Err(conversion.timed_out(waited).await))) };
             join(report, async { conversion.undo(upgrade.await.ok()).await }).await;
             return;
         }
