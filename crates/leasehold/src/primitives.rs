@@ -1,0 +1,13 @@
+//! The locking primitives that users call. Each adds its constructor to [`Leasehold`](crate::Leasehold) or
+//! [`Lock`](crate::Lock), and is built on leases.
+
+pub(crate) mod election;
+pub(crate) mod fallback;
+pub(crate) mod multi;
+pub(crate) mod mutex;
+pub(crate) mod once;
+pub(crate) mod pair;
+pub(crate) mod reentrant;
+pub(crate) mod run;
+pub(crate) mod rwlock;
+mod semaphore;

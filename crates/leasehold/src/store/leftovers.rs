@@ -1,0 +1,33 @@
+//! The error for locks whose release the store never acknowledged.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use leasehold_core::{Error, LockName, Op, StoreError, StoreErrorKind};
+
+/// An error names at most this many locks.
+const MAX_NAMED: usize = 10;
+
+/// Returns the error that names the locks that a closed client may leave behind.
+pub(crate) fn may_remain(store: &str, locks: &BTreeMap<LockName, Duration>) -> Error {
+    let describe = |(name, remaining): (&LockName, &Duration)| {
+        let seconds = remaining.as_secs() + u64::from(remaining.subsec_nanos() > 0);
+        format!("{name} may remain locked for up to {}", minutes_and_seconds(seconds))
+    };
+    let mut parts: Vec<String> = locks.iter().take(MAX_NAMED).map(describe).collect();
+    if locks.len() > MAX_NAMED {
+        parts.push(format!("so may {} more", locks.len() - MAX_NAMED));
+    }
+    StoreError::new(StoreErrorKind::Unavailable, Op::Close, store)
+        .saying(format!("a release was not acknowledged: {}", parts.join("; ")))
+        .help("the lock expires by itself; once the store responds, `leasehold break NAME` frees it sooner")
+        .into()
+}
+
+fn minutes_and_seconds(seconds: u64) -> String {
+    match (seconds / 60, seconds % 60) {
+        (0, seconds) => format!("{seconds}s"),
+        (minutes, 0) => format!("{minutes}m"),
+        (minutes, seconds) => format!("{minutes}m{seconds}s"),
+    }
+}

@@ -1,0 +1,6 @@
+//! Events, and the logs and metrics that are derived from them.
+
+pub(crate) mod event;
+pub(crate) mod log;
+#[cfg(feature = "metrics")]
+pub(crate) mod metrics;
