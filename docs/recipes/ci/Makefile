@@ -1,4 +1,4 @@
-# One `make` at a time loads the fixtures, whatever tree or job it was started in.
+# Only one `make` loads the fixtures at a time, across all checkouts and jobs.
 .PHONY: fixtures test
 fixtures:
 	leasehold run db:fixtures --wait forever -- $(MAKE) load

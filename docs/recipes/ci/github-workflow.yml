@@ -9,7 +9,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
-      # `exec`: who cancels a job interrupts the shell alone, and ten seconds later all is killed.
+      # `exec`: cancelling a job signals only the shell, and kills everything ten seconds later.
       - run: exec leasehold run deploy:prod --wait 20m --ttl 1m --note "$RUN_URL" -- ./deploy.sh
         env:
           LEASEHOLD_STORE: ${{ secrets.LEASEHOLD_STORE }}

@@ -1,7 +1,7 @@
-# LEASEHOLD_STORE stands in the settings of the project or group, under CI/CD, Variables: masked, since it may hold a password.
+# Set LEASEHOLD_STORE under Settings > CI/CD > Variables. Mask it, because it may contain a password.
 deploy:
   stage: deploy
-  # More than --wait and the deployment together.
+  # Longer than --wait plus the deployment.
   timeout: 1h
   variables:
     LEASEHOLD_SCOPE: fleet

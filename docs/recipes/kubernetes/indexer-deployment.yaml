@@ -1,4 +1,4 @@
-# Three pods, of which one runs the indexer and two stand by.
+# Three pods: one runs the indexer, and two are on standby.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -13,9 +13,9 @@ spec:
       labels:
         app: indexer
     spec:
-      # More than --grace, which is the time between TERM and KILL.
+      # Longer than --grace, which is the time between TERM and KILL.
       terminationGracePeriodSeconds: 30
-      # The next leader is on another node than one that dies.
+      # Spread the pods, so that a standby survives a node failure.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -38,6 +38,6 @@ spec:
                 secretKeyRef:
                   name: locks
                   key: store
-            # Without a store it would lead in a file of this pod alone: this makes an error of that.
+            # Fail if no shared store is set. Otherwise each pod would lock its own file.
             - name: LEASEHOLD_SCOPE
               value: fleet

@@ -1,4 +1,4 @@
-# One good run a day, of all clusters that have this CronJob and reach the same store.
+# One successful run per day, across all clusters that have this CronJob and share the store.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -6,24 +6,24 @@ metadata:
 spec:
   schedule: "0 2 * * *"
   timeZone: Etc/UTC
-  # It spares pods, and promises nothing: the lock does.
+  # This only saves pods. The lock provides the guarantee.
   concurrencyPolicy: Forbid
   startingDeadlineSeconds: 3600
   jobTemplate:
     spec:
       backoffLimit: 3
-      # Waiting counts, too.
+      # Includes the time spent waiting for the lock.
       activeDeadlineSeconds: 14400
       template:
         spec:
           restartPolicy: Never
-          # More than --grace, which is the time between TERM and KILL.
+          # Longer than --grace, which is the time between TERM and KILL.
           terminationGracePeriodSeconds: 30
           containers:
             - name: report
               image: registry.example.org/report:1
-              # It waits rather than skips: whoever finds the report done when its turn comes ends well, and whoever finds that
-              # the holder has failed or died does it.
+              # Wait instead of skipping. A waiter exits with 0 if the report is done by its turn, and runs it if the
+              # holder failed or died.
               command: ["leasehold", "run", "report:daily", "--once", "daily", "--wait", "forever", "--ttl", "1m",
                         "--at-most", "1h", "--note", "on $(NODE_NAME)", "--", "/opt/app/report.sh"]
               env:
@@ -36,6 +36,6 @@ spec:
                     secretKeyRef:
                       name: locks
                       key: store
-                # Without a store it would lock in a file of this pod alone: this makes an error of that.
+                # Fail if no shared store is set. Otherwise each pod would lock its own file.
                 - name: LEASEHOLD_SCOPE
                   value: fleet
