@@ -1,4 +1,4 @@
-# The command in an image with nothing else in it: to look at locks, and to copy /usr/bin/leasehold from into your own.
+# A minimal image. Use it to inspect locks, or copy /usr/bin/leasehold from it into your own image.
 #
 #     cargo xtask package image        or  podman build --tag leasehold .
 #     podman run --rm --env LEASEHOLD_STORE=redis://cache-1 leasehold status report:daily
@@ -8,9 +8,9 @@
 FROM docker.io/library/rust:1.95.0-bookworm AS build
 WORKDIR /src
 COPY . .
-# Without git, files are dated by this.
+# The timestamp of packaged files, because the build has no git history.
 ARG SOURCE_DATE_EPOCH=0
-# That of the image, without the tools that tests use.
+# Use the image's toolchain, which omits the components that only tests need.
 RUN RUSTUP_TOOLCHAIN=$RUST_VERSION cargo xtask package static
 RUN mkdir -p /image/usr /image/etc/ssl/certs /image/tmp /image/var/lib /state \
     && tar --extract --gzip --strip-components 1 --directory /image/usr --file target/package/leasehold-*.tar.gz \
@@ -20,7 +20,7 @@ RUN mkdir -p /image/usr /image/etc/ssl/certs /image/tmp /image/var/lib /state \
 
 FROM scratch
 COPY --from=build /image/ /
-# The default store is a file in here. It locks for the containers of one host that share the folder.
+# The default SQLite store is in this directory. It covers the containers on one host that share it.
 COPY --from=build --chown=65532:65532 /state /var/lib/leasehold
 ENV XDG_STATE_HOME=/var/lib
 USER 65532:65532
