@@ -3,6 +3,7 @@
 mod contract;
 mod files;
 mod imports;
+mod layers;
 mod links;
 mod store_calls;
 mod surface;
@@ -20,6 +21,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<Vec<String>> {
     let stores: Vec<String> = names.filter(|name| name != "leasehold" && name != "leasehold_core").collect();
     let problems = [
         imports::check(workspace, &files)?,
+        layers::check(&files)?,
         surface::check(workspace, &libraries, &files)?,
         store_calls::check(&files, &stores)?,
         files::check(&files),
