@@ -12,41 +12,41 @@ macro_rules! caught {
 
 /// Each fault, and the test that must fail while it is active: the package, its test target, and the test's name.
 pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
-    "clock_monotonic": "leasehold-core", "boot_clock", "time_counts_on_while_the_machine_sleeps",
+    "clock_monotonic": "leasehold-core", "boot_clock", "clock_counts_time_in_suspend",
         "the clock stood still while the machine slept";
     "rule_ignores_line": "leasehold-core", "conformance", "c03_no_newcomer_passes_a_line_in_strict_order",
         "c3 should have to wait: Granted";
     "claim_twice_granted": "leasehold-core", "conformance", "c01_a_released_id_is_spent",
         "has ended and must be spent: Granted";
     "repeat_prolongs": "leasehold-core", "conformance", "c01_a_repeat_prolongs_nothing",
-        "a repeat prolonged the lease";
+        "a repeat extended the lease";
     "try_leaves_place": "leasehold-core", "conformance", "c02_a_failed_try_leaves_no_place",
-        "a try left a place behind";
+        "a try left a queue entry behind";
     "token_per_tenure": "leasehold-core", "conformance", "c04_tokens_rise_across_releases",
         "tokens must rise";
     "token_follows_wall": "leasehold-core", "conformance",
         "c04_tokens_rise_although_the_wall_clock_steps_back",
         "tokens must rise";
     "renew_creates": "leasehold-core", "conformance", "c08_a_renewal_never_creates",
-        "nothing is held, so nothing is kept: Kept";
+        "renewing a claim that is not held must report a loss: Kept";
     "renew_without_asking": "leasehold-core", "conformance", "c08_a_renewal_of_what_was_released_is_lost",
-        "nothing is held, so nothing is kept: Kept";
+        "renewing a claim that is not held must report a loss: Kept";
     "release_ignores_id": "leasehold-core", "conformance", "c12_nobody_else_releases_a_lease",
-        "a stranger's release should find nothing: Released";
+        "a release with another id should find nothing: Released";
     "release_without_tombstone": "leasehold-core", "conformance",
         "c11_a_claim_overtaken_by_its_own_release_is_never_granted",
         "has ended and must be spent: Granted";
     "readers_upgrade": "leasehold-core", "conformance", "c17_a_plain_reader_cannot_grow",
         "should be refused as exclusive";
     "old_statement_counts": "leasehold-core", "conformance", "c17_an_old_statement_makes_no_writer_a_reader",
-        "a later statement was executed before";
+        "a stale request must be rejected";
     "half_of_all_stays": "leasehold-core", "conformance",
         "c16_one_that_is_taken_leaves_nothing_of_the_others",
         "was left behind";
     "old_owner_stays": "leasehold-core", "conformance", "c18_the_old_owner_holds_no_longer",
-        "the old one holds nothing: Kept";
+        "the old owner must not hold the lease: Kept";
     "no_aftermath": "leasehold-core", "conformance", "c19_a_lease_that_ran_out_leaves_the_name_shut",
-        "a claim should find the name shut: Granted";
+        "a claim should find the lock in cooldown: Granted";
     "place_never_lapses": "leasehold-core", "conformance", "c09_a_dead_waiter_costs_two_seconds",
         "the turn of the first waiter that is alive did not happen in time";
     "grant_never_short": "leasehold-core", "conformance",
@@ -57,160 +57,160 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
     "expiry_wakes_nobody": "leasehold-core", "conformance", "c06_a_wait_ends_when_the_lease_ahead_runs_out",
         "the end of a wait behind a dead holder did not happen";
     "validity_from_reply": "leasehold", "integration",
-        "engine::trouble::validity_counts_from_before_the_request_was_sent",
+        "engine::faults::validity_counts_from_before_the_request_was_sent",
         "validity must count from before the claim was sent";
     "lost_comes_back": "leasehold", "integration",
-        "engine::trouble::an_answer_that_comes_after_the_end_brings_nothing_back",
+        "engine::faults::late_renewal_does_not_revive_a_lease",
         "a late renewal revived a lost lease";
     "doubts_nothing": "leasehold", "integration",
-        "engine::trouble::a_store_that_was_replaced_endangers_what_is_held_until_it_has_been_asked",
+        "engine::faults::replaced_store_endangers_leases_until_renewed",
         "a replaced store must endanger the lease";
-    "no_release_on_drop": "leasehold", "integration", "engine::promises::a_dropped_lease_is_given_back",
+    "no_release_on_drop": "leasehold", "integration", "engine::guarantees::drop_releases_the_lease",
         "a dropped lease must be released";
     "retry_with_new_id": "leasehold", "integration",
-        "engine::trouble::a_lost_answer_is_cured_by_asking_again_with_the_same_id",
+        "engine::faults::lost_reply_is_retried_with_the_same_id",
         "the retry must find its own claim";
     "renew_on_user_thread": "leasehold", "integration",
-        "engine::promises::a_program_that_blocks_its_only_thread_for_five_ttl_keeps_its_lease",
+        "engine::guarantees::blocked_runtime_keeps_its_lease",
         "the lease must be renewed while the thread is blocked";
     "hand_on_same_token": "leasehold", "integration",
-        "engine::promises::tasks_of_one_process_hand_a_lease_on_each_with_a_higher_token",
+        "engine::guarantees::tokens_rise_with_each_local_handoff",
         "tokens must rise with each handoff";
     "hand_on_for_ever": "leasehold", "integration",
-        "engine::promises::hand_on_leaves_other_processes_their_turn",
+        "engine::guarantees::local_handoffs_do_not_starve_other_clients",
         "local handoffs must not starve another client";
     "party_barges": "leasehold", "integration",
-        "engine::line::after_a_run_they_go_behind_who_waits_elsewhere",
+        "engine::queue::local_waiters_requeue_behind_other_clients",
         "local waiters queue behind the other client";
-    "term_outlives_lease": "leasehold", "integration", "engine::election::a_term_is_over_before_its_lease_is",
+    "term_outlives_lease": "leasehold", "integration", "engine::election::term_ends_before_its_lease",
         "the term must end before its lease";
     "once_looks_away": "leasehold", "integration",
-        "engine::once::it_is_done_once_and_what_was_remembered_is_told",
+        "engine::once::runs_once_and_returns_the_remembered_value",
         "the work ran a second time";
     "upgrade_keeps_token": "leasehold", "integration",
-        "engine::readers::an_upgrade_waits_for_the_readers_and_goes_under_a_new_token",
+        "engine::rwlock::upgrade_waits_for_readers_and_gets_a_new_token",
         "an upgrade must get a new token";
     "dropped_upgrade_waits_on": "leasehold", "integration",
-        "engine::readers::a_dropped_upgrade_wishes_no_more_however_often_it_was_polled",
+        "engine::rwlock::cancelled_upgrade_unblocks_readers",
         "new readers get in";
     "shrinks_late": "leasehold", "integration",
-        "engine::readers::a_request_for_less_that_arrives_late_lets_nobody_in_beside_the_writer",
+        "engine::rwlock::late_downgrade_request_is_ignored",
         "a late downgrade let a reader in beside the writer";
     "half_gathered_stays": "leasehold", "integration",
-        "engine::several::a_dropped_future_leaves_none_of_them_behind_however_often_it_was_polled",
+        "engine::lock_all::cancellation_leaves_nothing",
         "the cancelled acquire releases its locks";
     "half_gathered_lives_on": "leasehold", "integration",
-        "engine::several::a_future_that_nobody_polls_keeps_nothing",
-        "what it holds lapses";
+        "engine::lock_all::locks_of_an_unpolled_future_expire",
+        "the locks of the unpolled future expire";
     "gathered_as_written": "leasehold", "integration",
-        "engine::several::opposite_orders_never_wait_for_each_other",
+        "engine::lock_all::opposite_orders_do_not_deadlock",
         "opposite lock orders must not deadlock";
     "scope_forgets_count": "leasehold", "integration",
-        "engine::scope::what_a_scope_holds_it_takes_again_under_one_token_without_asking_the_store",
+        "engine::reentrant::reentry_shares_the_lease_until_the_last_release",
         "the lease must hold until the last release";
     "waits_for_itself": "leasehold", "integration",
-        "engine::knots::an_acquire_inside_a_run_of_the_same_name_says_that_it_is_you",
+        "engine::deadlock::nested_acquire_of_the_same_lock_is_busy",
         "a nested acquire must not wait for its own run";
     "no_deadlock_seen": "leasehold", "integration",
-        "engine::knots::scopes_that_wait_for_each_other_are_reported_once",
+        "engine::deadlock::deadlock_between_scopes_is_reported_once",
         "the deadlock is reported";
     "giver_believes_on": "leasehold", "integration",
-        "engine::succession::whoever_hands_over_believes_in_it_no_longer_nor_does_his_scope",
+        "engine::transfer::hand_over_invalidates_the_old_lease",
         "a lease that was handed over must be invalid";
     "short_grant_forgotten": "leasehold", "integration",
-        "engine::trouble::a_lease_from_the_line_outlives_a_renewal_that_is_not_answered",
+        "engine::faults::short_grant_survives_an_unanswered_renewal",
         "one renewal was not answered, and there was time for another";
     "single_stays": "leasehold", "lib", "engine::tests::nothing_is_remembered_of_who_had_a_lease",
         "idle queues must be removed";
     "closes_in_silence": "leasehold", "integration",
-        "engine::promises::a_lease_of_a_closed_client_is_endangered_at_once_and_lost_at_its_end",
+        "engine::guarantees::close_endangers_held_leases",
         "a closed client's lease must be endangered until its end";
-    "open_when_busy": "leasehold", "integration", "engine::policy::nothing_opens_a_lock_that_somebody_has",
+    "open_when_busy": "leasehold", "integration", "engine::fallback::busy_lock_does_not_fail_open",
         "a busy lock must not fail open";
-    "quorum_of_half": "leasehold-core", "lib", "quorum::tests::two_majorities_share_a_node",
+    "quorum_of_half": "leasehold-core", "lib", "quorum::tests::majorities_overlap",
         "two majorities of 3 nodes must overlap";
-    "quorum_adds_up": "leasehold-core", "lib", "quorum::tests::accepts_of_different_tokens_never_add_up",
+    "quorum_adds_up": "leasehold-core", "lib", "quorum::tests::votes_for_different_tokens_do_not_add_up",
         "votes for different tokens must not add up";
-    "quorum_trusts_clocks": "leasehold", "integration", "quorum::a_node_whose_clock_jumped_has_no_say",
+    "quorum_trusts_clocks": "leasehold", "integration", "quorum::node_whose_clock_jumped_does_not_vote",
         "nodes whose clocks jumped must not vote";
     "quorum_keeps_partial": "leasehold", "integration",
-        "quorum::a_claim_that_is_not_won_is_given_back_by_the_quorum_itself",
+        "quorum::minority_grants_are_released",
         "the minority grants are released";
     "redis_trusts_old_lists": "leasehold-harness", "integration",
         "redlock::a_client_with_a_list_that_was_replaced_is_refused",
         "a client with the replaced node list must be refused";
     "quorum_claims_what_it_gives_back": "leasehold", "integration",
-        "quorum::what_a_late_node_will_have_to_give_back_is_not_claimed_again",
+        "quorum::claim_being_rolled_back_is_not_reused",
         "a claim that is being released must not be reused";
     "quorum_mends_nothing": "leasehold", "integration",
-        "quorum::a_node_that_forgot_is_mended_by_the_holder_so_that_two_restarts_far_apart_lose_nothing",
+        "quorum::holder_restores_the_lease_on_a_node_that_lost_it",
         "the lease is restored on the node that lost it";
     "session_claim_left_to_itself": "leasehold", "integration",
-        "engine::line::what_a_session_carries_is_given_back_however_long_the_store_was_away",
+        "engine::queue::session_claim_release_is_retried_beyond_the_ttl",
         "the release is retried until it succeeds";
-    "half_of_both_stays": "leasehold", "integration", "engine::migrate::all_or_none_within_one_deadline",
+    "half_of_both_stays": "leasehold", "integration", "engine::lock_pair::acquires_both_or_neither_within_one_deadline",
         "half of the pair is still held";
     "sqlite_forgets_high_water": "leasehold-sqlite", "integration",
-        "processes::trouble::tokens_rise_over_a_power_cut_and_a_clock_that_went_back",
+        "faults::tokens_increase_across_a_power_cut_and_a_clock_reset",
         "tokens must rise over a power cut";
     "sqlite_ignores_life": "leasehold-sqlite", "integration",
-        "processes::life::a_killed_holder_frees_its_lease_at_once",
+        "liveness::killed_holder_frees_its_lease_at_once",
         "a killed holder's lease must be free";
     "sqlite_ignores_replaced_file": "leasehold-sqlite", "integration",
-        "processes::trouble::a_replaced_file_is_noticed_and_leases_of_the_old_one_are_lost",
+        "faults::replacing_the_file_loses_its_leases",
         "a lease in the replaced file must be lost";
     "redis_grants_at_once": "leasehold-redis", "integration",
-        "trouble::replaced::a_server_that_was_just_started_grants_nothing_until_what_it_forgot_has_run_out",
+        "faults::data_loss::restart_delay_blocks_grants",
         "a restarted server must not grant during its delay";
     "redis_ignores_lost": "leasehold-redis", "integration",
-        "trouble::gone::a_lease_that_is_gone_is_lost_at_the_next_renewal_and_tokens_rise",
+        "faults::lost_leases::deleted_lease_is_lost_and_tokens_rise",
         "a lease that is gone must be lost";
     "redis_renews_by_set": "leasehold-redis", "integration",
-        "trouble::full::at_maxmemory_leases_are_renewed_and_given_back_and_none_is_granted",
+        "faults::maxmemory::renews_and_releases_but_does_not_grant",
         "a full server must still renew";
     "redis_leaves_the_key_free": "leasehold-redis", "integration",
-        "trouble::foreign::the_whole_world_is_excluded_by_the_plain_key_and_excludes_us",
+        "faults::foreign_keys::plain_key_excludes_both_ways",
         "readers must occupy the plain key";
     "redis_admits_one_more": "leasehold-harness", "integration", "primitives::redis_is_linearizable",
         "no order explains it";
     "redis_batch_grants_twice": "leasehold-redis", "integration",
-        "trouble::batches::only_what_is_free_is_granted_and_only_once",
+        "faults::batches::grants_only_free_locks_and_only_once",
         "twice: a batch must grant only what is free, once";
     "redis_batch_releases_any": "leasehold-redis", "integration",
-        "trouble::batches::only_its_own_lease_is_given_back_and_who_waits_hears_of_it",
+        "faults::batches::releases_only_own_leases_and_notifies_waiters",
         "a batch must release only its own leases";
     "redis_takes_foreign_keys": "leasehold-redis", "integration",
-        "trouble::foreign::a_foreign_key_without_an_end_is_told_and_never_changed",
+        "faults::foreign_keys::key_without_a_ttl_is_reported_and_unchanged",
         "a foreign key must block us: Granted";
     "redis_keeps_silent_connection": "leasehold-cli", "command",
         "redis::interrupted::check_12_a_connection_that_is_silent_for_good_is_replaced_in_time",
-        "nobody holds demo";
+        "demo is not held";
     "cluster_ignores_moved": "leasehold-redis", "integration",
-        "cluster::moves::a_lease_is_kept_when_its_slot_has_gone_elsewhere",
+        "cluster::migration::lease_survives_a_slot_migration",
         "moved must be renewed";
     "cluster_forgets_asking": "leasehold-redis", "integration",
-        "cluster::moves::a_plain_lease_is_renewed_throughout_the_move_of_its_slot",
+        "cluster::migration::plain_lease_is_renewed_during_a_migration",
         "half must be renewed";
     "cluster_renews_two_keys": "leasehold-redis", "integration",
-        "cluster::moves::a_plain_lease_is_renewed_throughout_the_move_of_its_slot",
+        "cluster::migration::plain_lease_is_renewed_during_a_migration",
         "half must be renewed";
     "cluster_resends_unknown": "leasehold-redis", "integration",
-        "cluster::nodes::what_may_have_been_done_is_not_sent_again",
+        "cluster::nodes::unknown_outcome_is_not_resent",
         "a release with an unknown outcome must not be resent";
     "cluster_waits_for_all": "leasehold-redis", "integration",
-        "cluster::nodes::a_node_that_hangs_holds_up_no_renewal_at_another",
+        "cluster::nodes::frozen_node_does_not_block_other_renewals",
         "a frozen node must not block renewals at the others";
     "cluster_doubts_nothing": "leasehold-redis", "integration",
-        "cluster::nodes::a_replica_that_takes_over_is_a_doubt_and_renews_what_it_has",
+        "cluster::nodes::failover_reports_suspected_loss_and_keeps_the_lease",
         "the failover must be reported as possible data loss";
     "cluster_forgets_waiters": "leasehold-redis", "integration",
-        "cluster::waits::who_waits_is_told_at_once_also_after_the_slot_went_elsewhere",
+        "cluster::waiters::waiter_is_notified_after_a_migration",
         "the waiter must be notified";
     "cluster_skips_unheard": "leasehold-redis", "integration",
-        "cluster::waits::without_channels_of_slots_everybody_is_told_and_no_place_is_skipped",
+        "cluster::waiters::broadcast_replaces_denied_shard_channels",
         "a waiter at another node must keep its position";
     "redis_hears_no_events": "leasehold-redis", "integration",
-        "events::the_end_of_a_foreign_key_is_heard_where_the_server_tells_of_it",
+        "keyspace_events::removal_of_a_foreign_key_wakes_the_waiter",
         "the waiter must subscribe to keyspace events";
     "sentinel_keeps_old_master": "leasehold-harness", "integration",
         "redis::sentinel::an_old_master_that_wakes_is_never_used_again_by_whoever_still_had_a_connection_to_it",
@@ -225,49 +225,49 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
         "redis::sentinel::a_server_that_the_sentinels_name_and_that_is_a_replica_is_not_asked",
         "a replica was asked";
     "sentinel_believes_the_past": "leasehold-redis", "lib",
-        "sentinel::tests::one_who_knows_less_than_we_do_is_not_believed",
+        "conn::sentinel::tests::ignores_an_old_epoch",
         "an old epoch must be ignored";
     "etcd_turn_by_an_old_place": "leasehold-etcd", "integration",
-        "counts::a_turn_is_one_request_unless_the_place_is_too_old_to_last",
+        "round_trips::queued_grant_is_one_request_unless_the_position_is_old",
         "an old queue position must be refreshed and reread";
     "etcd_turn_not_confirmed": "leasehold-etcd", "integration",
-        "trouble::a_turn_is_taken_by_a_step_that_writes",
+        "faults::queued_grant_is_confirmed_by_a_write",
         "a grant must be confirmed by a write";
     "etcd_renewed_by_keep_alive": "leasehold-etcd", "integration",
-        "trouble::a_key_that_is_deleted_by_hand_is_lost_although_its_lease_lives",
+        "faults::lease_is_lost_when_its_key_is_deleted",
         "a lease whose key was deleted must be lost";
     "etcd_terms_not_compared": "leasehold-etcd", "integration",
-        "scripted::terms::a_keep_alive_of_one_term_and_a_step_of_the_next_prolong_nothing",
+        "mock::raft_terms::renewal_across_two_terms_fails",
         "a renewal across two leader terms must fail";
     "etcd_gap_not_read": "leasehold-etcd", "lib",
-        "wake::tests::what_was_read_before_the_watch_opened_is_read_again",
-        "nobody listens yet";
+        "state::waiters::tests::reads_from_before_the_watch_opened_are_stale",
+        "a read from before the watch opened must be stale";
     "etcd_lines_nest": "leasehold-etcd", "integration",
-        "trouble::names_that_start_alike_are_locks_of_their_own",
+        "faults::names_with_a_common_prefix_are_separate_locks",
         "is blocked by a lock with another name";
     "etcd_lease_stays": "leasehold-etcd", "integration",
-        "trouble::what_is_given_up_leaves_no_key_and_no_lease",
+        "faults::release_leaves_no_key_and_no_lease",
         "etcd leases leak";
     "etcd_leaves_nothing": "leasehold-etcd", "integration",
-        "trouble::an_unclean_end_leaves_the_name_shut_for_as_long_as_was_asked",
+        "faults::unreleased_lease_starts_its_cooldown",
         "no cooldown after an unclean end: Granted";
     "etcd_no_tombstone": "leasehold-etcd", "integration",
-        "trouble::a_claim_that_comes_after_its_release_is_never_granted",
+        "faults::claim_after_its_release_is_never_granted",
         "a claim that arrives after its release must be refused";
     "sql_clock_steps_back": "leasehold-postgres", "integration",
-        "trouble::no_lease_and_no_closure_outlasts_its_time_by_a_step_of_the_clock",
+        "faults::backward_clock_step_extends_no_lease_or_cooldown",
         "a clock that steps back must not extend a lease or cooldown";
     "sql_reads_too_early": "leasehold-postgres", "integration",
-        "trouble::of_ten_who_ask_at_the_same_moment_one_is_let_in",
+        "faults::one_of_ten_concurrent_claims_is_granted",
         "concurrent claims must be serialized";
     "sql_takes_the_line_to_wait": "leasehold-postgres", "integration",
-        "trouble::who_only_goes_on_waiting_takes_no_line_to_itself",
+        "faults::waiter_refresh_needs_no_row_lock",
         "a waiter's refresh must not need the row lock";
     "postgres_prepares_anywhere": "leasehold-postgres", "integration",
-        "counts::what_is_said_often_is_prepared_but_not_behind_a_pooler",
+        "round_trips::frequent_statements_are_prepared_except_behind_a_pooler",
         "nothing may be prepared behind a pooler";
     "sql_says_nothing": "leasehold-postgres", "integration",
-        "trouble::whoever_waits_is_told_long_before_it_would_look",
+        "faults::waiter_is_notified_without_polling",
         "the release notifies the waiter";
     "etcd_passes_strangers": "leasehold-harness", "integration",
         "foreign::etcd::etcdctl_lock_and_we_exclude_each_other",
@@ -276,65 +276,65 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
         "foreign::zookeeper::kazoo_and_we_exclude_each_other",
         "entered while";
     "zookeeper_adopts_any": "leasehold-zookeeper", "integration",
-        "trouble::a_place_that_another_session_left_is_never_taken_over",
+        "faults::node_of_another_session_is_never_adopted",
         "another session's node must not be adopted";
     "zookeeper_no_tombstone": "leasehold-zookeeper", "integration",
-        "trouble::a_claim_that_comes_after_its_release_is_never_granted",
+        "faults::claim_after_its_release_is_never_granted",
         "a claim that arrives after its release must be refused";
     "zookeeper_nothing_lapses": "leasehold-zookeeper", "integration",
-        "trouble::what_nobody_asks_for_any_more_ends_although_the_session_lives_on",
+        "faults::abandoned_claims_expire_in_a_live_session",
         "the abandoned lease and queue position expire";
     "zookeeper_renewed_by_reading": "leasehold-zookeeper", "integration",
-        "trouble::a_member_that_is_cut_off_prolongs_nothing",
+        "faults::isolated_member_does_not_renew",
         "an isolated member must not renew";
     "zookeeper_renews_what_is_gone": "leasehold-zookeeper", "integration",
-        "trouble::a_lease_whose_node_is_deleted_by_hand_is_lost",
+        "faults::lease_is_lost_when_its_node_is_deleted",
         "a lease whose node was deleted must be lost";
     "zookeeper_turn_not_confirmed": "leasehold-zookeeper", "integration",
-        "trouble::a_member_that_is_cut_off_grants_nothing",
+        "faults::isolated_member_does_not_grant",
         "an isolated member must not grant";
     "zookeeper_leaves_nothing": "leasehold-zookeeper", "integration",
-        "trouble::left::a_lease_that_nobody_gave_back_leaves_its_name_shut",
+        "faults::lock_delay::unreleased_lease_starts_its_cooldown",
         "a lease with a cooldown must store a marker";
     "zookeeper_waits_by_its_lease": "leasehold-zookeeper", "integration",
-        "trouble::places::a_waiter_that_dies_costs_a_moment_whatever_its_ttl",
+        "faults::waiter_session::dead_waiter_does_not_block_for_its_ttl",
         "a dead waiter must not block the next for its ttl";
     "zookeeper_takes_over_apart": "leasehold-zookeeper", "integration",
-        "trouble::taken_over::a_name_is_never_free_while_its_lease_goes_over",
+        "faults::takeover::lock_is_never_free_during_a_takeover",
         "a takeover must be atomic";
     "zookeeper_takes_over_whatever": "leasehold-zookeeper", "integration",
-        "trouble::taken_over::who_renews_what_another_session_carries_takes_it_over_in_one_step",
+        "faults::takeover::renewal_from_another_session_takes_over",
         "a renewal with the wrong token must not take over";
     "zookeeper_takes_writers_for_readers": "leasehold-zookeeper", "integration",
-        "trouble::foreign_shares::writers_of_others_keep_out_our_readers_and_writers",
+        "faults::foreign_rwlock::foreign_writers_block_readers_and_writers",
         "a foreign writer must exclude shared";
     "zookeeper_token_of_the_new_node": "leasehold-zookeeper", "integration",
-        "trouble::taken_over::who_renews_what_another_session_carries_takes_it_over_in_one_step",
+        "faults::takeover::renewal_from_another_session_takes_over",
         "a takeover must keep the token";
     "zookeeper_trusts_watches": "leasehold-zookeeper", "integration",
-        "trouble::lost_watch::a_watch_that_is_never_told_costs_a_waiter_five_seconds",
+        "faults::lost_watch::waiter_polls_when_its_watch_event_is_lost",
         "the waiter polls although its watch is silent";
     "zookeeper_try_stands_in_line": "leasehold-zookeeper", "integration",
-        "trouble::of_many_who_try_at_once_only_the_winner_ever_has_a_node",
+        "faults::failed_try_creates_no_node",
         "a failed try must not create a node";
     "zookeeper_watches_the_first": "leasehold-zookeeper", "integration",
-        "counts::whoever_waits_for_a_mutex_asks_twice",
+        "round_trips::mutex_waiter_claims_twice",
         "waiters wake as a herd";
     "zookeeper_write_counts_itself": "leasehold-zookeeper", "lib",
-        "touches::tests::a_write_proves_what_was_answered_half_a_tick_before_it",
+        "conn::heartbeat::tests::write_confirms_heartbeats_answered_half_a_tick_earlier",
         "a write must not count as its own proof";
     "guard_ignores_deadline": "leasehold-cli", "command",
-        "any_store::guard::check_09_a_frozen_run_is_a_dead_holder",
-        "in vain: the tree is dead";
+        "any_store::guard::check_09_guard_kills_the_tree_of_a_frozen_run",
+        "timed out waiting until the tree is dead";
     "guard_ignores_end_of_run": "leasehold-cli", "command",
-        "any_store::guard::check_08_a_killed_run_takes_its_whole_tree_with_it",
-        "in vain: the tree is dead";
+        "any_store::guard::check_08_killing_run_kills_the_tree",
+        "timed out waiting until the tree is dead";
     "guard_walks_no_tree": "leasehold-cli", "command",
-        "any_store::guard::check_08_a_killed_run_takes_its_whole_tree_with_it",
-        "in vain: the tree is dead";
+        "any_store::guard::check_08_killing_run_kills_the_tree",
+        "timed out waiting until the tree is dead";
     "left_is_counted_before_the_end": "leasehold-cli", "command",
-        "any_store::descendants::what_is_left_is_counted_after_the_end",
-        "nobody holds demo";
+        "any_store::descendants::descendants_are_counted_after_the_command_exits",
+        "demo is not held";
     // The models run the shipped code, so they must find these faults too.
     "rule_ignores_line": "leasehold-models", "integration", "shipped::the_line_of_a_fair_queue_is_sound",
         "NOT TRUE: who came first is served first";
@@ -376,12 +376,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_fault_of_the_core_is_caught_by_a_case_that_there_is() {
+    fn faults_are_unique_and_name_existing_cases() {
         let mut faults = HashSet::new();
         for (fault, _, target, filter) in CAUGHT {
-            assert!(faults.insert((*fault, *filter)), "{fault} is there twice");
+            assert!(faults.insert((*fault, *filter)), "{fault} is listed twice");
             let known = *target != "conformance" || crate::cases::all().any(|case| case.name == *filter);
-            assert!(known, "{fault} is to be caught by {filter}, which is no case");
+            assert!(known, "{fault} names the unknown case {filter}");
         }
     }
 

@@ -9,9 +9,9 @@ use crate::Result;
 const STORES: [&str; 7] = ["sqlite", "redis", "zookeeper", "etcd", "postgres", "mariadb", "mysql"];
 /// Kills before 50 system calls of each victim, kills at 100 moments of each, and the largest clock skew.
 const TESTS: [&str; 3] = [
-    "any_store::points_injected::no_child_without_a_lease_at_whatever_call_run_and_guard_are_killed",
-    "any_store::points_timed::no_child_without_a_lease_wherever_run_and_guard_are_killed",
-    "any_store::clocks::check_19_five_hosts_that_fire_by_clocks_up_to_50_seconds_apart_run_it_once",
+    "any_store::kill_at_syscall::command_never_outlives_its_lease",
+    "any_store::kill_at_time::command_never_outlives_its_lease",
+    "any_store::clock_skew::check_19_job_runs_once_with_50_seconds_of_skew",
 ];
 
 pub(super) fn points(job: &mut Job) -> Result<bool> {
