@@ -87,7 +87,7 @@ fn run(seed: u64, json: bool) -> ExitCode {
         grants: report.grants,
         contended: report.contended,
         renewals: report.renewals,
-        refused: outcome.books.refused,
+        refused: outcome.writes.refused,
         faults: outcome.windows.iter().map(|window| format!("{:?}", window.what)).collect(),
         fired: outcome.fired.clone(),
         digest: format!("{:016x}", hasher.finish()),

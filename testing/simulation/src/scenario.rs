@@ -12,7 +12,7 @@ use leasehold::{Clock, Leasehold};
 use leasehold_conformance::Check;
 use leasehold_core::{BootTime, StoreUrl};
 use leasehold_redis::RedisStore;
-use leasehold_witness::{Fighter, Ground, Pen};
+use leasehold_witness::{MemoryRecorder, Worker, Workload};
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -62,7 +62,7 @@ struct Machine {
     pace: f64,
     link: Link,
     handle: RefCell<HostHandle>,
-    workers: RefCell<Vec<Arc<Fighter>>>,
+    workers: RefCell<Vec<Arc<Worker>>>,
     processes: RefCell<Vec<JoinHandle<()>>>,
 }
 
@@ -129,17 +129,17 @@ impl Scenario {
         let time = Clock::kept(move || start.elapsed());
         let server = Server::new(busy_clock(start));
         let keepers = usize::from(self.names > 1);
-        let ground = Ground::new(&NAMES[..self.names], keepers, self.ttl);
+        let workload = Workload::new(&NAMES[..self.names], keepers, self.ttl);
         let errors = Rc::new(RefCell::new(Vec::new()));
         let machines: Vec<Machine> =
             (0..self.hosts).map(|_| Machine::new(start, &server, self.latency)).collect();
         for (number, machine) in machines.iter().enumerate() {
-            self.start_process(number, machine, &ground, &time, &errors);
+            self.start_process(number, machine, &workload, &time, &errors);
         }
-        let windows = self.inject(&server, &machines, &ground, &time, &errors).await;
+        let windows = self.inject(&server, &machines, &workload, &time, &errors).await;
         let (healed, fired) = (time.now(), self.points.end());
         let recovered = self.recover(&machines, healed).await;
-        ground.stop.send_replace(true);
+        workload.stop.send_replace(true);
         for task in machines.iter().flat_map(|machine| machine.processes.take()) {
             if timeout(self.ttl * 12, task).await.is_err() {
                 errors.borrow_mut().push("a client did not end".to_owned());
@@ -154,7 +154,7 @@ impl Scenario {
             lasted: start.elapsed(),
             windows,
             fired,
-            books: ground.fence.books(),
+            writes: workload.fence.books(),
             recovered,
             leaked,
             errors: errors.take(),
@@ -167,17 +167,17 @@ impl Scenario {
         &self,
         number: usize,
         machine: &Machine,
-        ground: &Arc<Ground>,
+        workload: &Arc<Workload>,
         time: &Clock,
         errors: &Rc<RefCell<Vec<String>>>,
     ) {
         let mut tasks = Vec::new();
         for task in 0..self.tasks {
             let process = u32::try_from(number + HOSTS * machine.workers.borrow().len()).unwrap_or(u32::MAX);
-            let pen = Pen::by(time.clone(), machine.pace, process);
+            let recorder = MemoryRecorder::by(time.clone(), machine.pace, process);
             // A host's first task may get the keeper role.
             let number = number + task * self.hosts;
-            let worker = Fighter::new(number, ground.clone(), self.seed ^ u64::from(process), pen);
+            let worker = Worker::new(number, workload.clone(), self.seed ^ u64::from(process), recorder);
             machine.workers.borrow_mut().push(worker.clone());
             tasks.push(worker);
         }
@@ -216,7 +216,7 @@ impl Scenario {
         &self,
         server: &Rc<Server>,
         machines: &[Machine],
-        ground: &Arc<Ground>,
+        workload: &Arc<Workload>,
         time: &Clock,
         errors: &Rc<RefCell<Vec<String>>>,
     ) -> Vec<FaultWindow> {
@@ -258,7 +258,7 @@ impl Scenario {
                     stolen = !server.has(&key, THIRD_PARTY_VALUE);
                 }
                 if scheduled.what == Fault::HostKilled {
-                    self.start_process(scheduled.host, machine, ground, time, errors);
+                    self.start_process(scheduled.host, machine, workload, time, errors);
                 }
                 let breaks = !keeps_exclusion(scheduled.what, self.has_restart_delay);
                 FaultWindow { what: scheduled.what, breaks, from, to: time.now(), stolen }

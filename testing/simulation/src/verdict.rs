@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold_conformance::{ClaimKey, Happened, Record, Report, Violation, check_history};
 use leasehold_core::BootTime;
-use leasehold_witness::Books;
+use leasehold_witness::WriteTotals;
 
 use crate::buggify::Point;
 use crate::faults::Fault;
@@ -42,7 +42,7 @@ pub struct Outcome {
     /// How often each buggify point fired.
     pub fired: BTreeMap<Point, u64>,
     /// The ledger of protected writes.
-    pub books: Books,
+    pub writes: WriteTotals,
     /// Each host's time to acquire a lock after the last fault, or `None` if it never did.
     pub recovered: Vec<Option<Duration>>,
     /// Leaked keys.
@@ -79,12 +79,12 @@ impl Outcome {
         if stolen.into_iter().any(|window| !self.was_active(window.to, |what| !what.keeps_exclusion())) {
             violations.push("a third-party client lost its lock".to_owned());
         }
-        if self.books.lost > 0 {
-            violations.push(format!("{} fenced writes were lost", self.books.lost));
+        if self.writes.lost > 0 {
+            violations.push(format!("{} fenced writes were lost", self.writes.lost));
         }
         let breaks = self.windows.iter().any(|window| window.breaks);
-        if self.books.lost_open > 0 && !breaks {
-            violations.push(format!("{} unfenced writes were lost", self.books.lost_open));
+        if self.writes.lost_open > 0 && !breaks {
+            violations.push(format!("{} unfenced writes were lost", self.writes.lost_open));
         }
         let late = self.recovered.iter().filter(|wait| wait.is_none()).count();
         if late > 0 {

@@ -22,7 +22,7 @@ use std::time::Duration;
 use leasehold::Leasehold;
 use leasehold_conformance::{Check, Failure};
 use leasehold_core::Clock;
-use leasehold_witness::{Fighter, Ground, Pen};
+use leasehold_witness::{MemoryRecorder, Worker, Workload};
 
 use catalog::Injection;
 pub use catalog::{
@@ -161,12 +161,12 @@ fn run_round(
     let to_error = |failure: Failure| ChaosError::Broken(failure);
     let mut env = env?;
     let clock = Clock::system();
-    let ground = Ground::new(&NAMES, LONG_HOLDERS, fault.ttl);
-    let workers: Vec<Arc<Fighter>> = (0..clients)
+    let workload = Workload::new(&NAMES, LONG_HOLDERS, fault.ttl);
+    let workers: Vec<Arc<Worker>> = (0..clients)
         .map(|number| {
             let rng = seed.wrapping_mul(0x9E37_79B9).wrapping_add(number as u64);
-            let pen = Pen::new(u32::try_from(number).unwrap_or(u32::MAX) + 1);
-            Fighter::new(number, ground.clone(), rng, pen)
+            let recorder = MemoryRecorder::new(u32::try_from(number).unwrap_or(u32::MAX) + 1);
+            Worker::new(number, workload.clone(), rng, recorder)
         })
         .collect();
     let running: Vec<_> = workers
@@ -188,7 +188,7 @@ fn run_round(
         }
         std::thread::sleep(Duration::from_millis(5));
     };
-    ground.stop.send_replace(true);
+    workload.stop.send_replace(true);
     for thread in running {
         // Hold and wait times are bounded, so each thread ends.
         thread.join().unwrap_or_else(|_| Err(Failure::new("a client panicked"))).map_err(to_error)?;
@@ -200,14 +200,14 @@ fn run_round(
     let leaked = if injection_check.is_ok() { env.leaked().map_err(to_error)? } else { Vec::new() };
     let history = workers.iter().flat_map(|worker| worker.pen.take()).collect();
     Ok((
-        RoundResult::new(fault, seed, injected, history, ground.fence.books(), recovered, leaked),
+        RoundResult::new(fault, seed, injected, history, workload.fence.books(), recovered, leaked),
         injection_check,
     ))
 }
 
 /// Runs a client on its own thread and runtime, so that a stalled client does not delay the others.
 fn spawn_client(
-    worker: Arc<Fighter>,
+    worker: Arc<Worker>,
     url: String,
     ttl: Duration,
     client_host: Option<Host>,

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use leasehold_conformance::{Check, Failure, Happened, ensure};
 use leasehold_core::Clock;
-use leasehold_witness::fight::Fight;
-use leasehold_witness::handover::after_deaths;
+use leasehold_witness::contention::ContentionTest;
+use leasehold_witness::latency::takeovers;
 
 use crate::BoxError;
 use crate::chaos::runner::{ChaosError, Fault, Tally, run_chaos_test};
@@ -204,7 +204,7 @@ fn run_contention(
     let site = Standalone::open(kind, PROCESSES)?;
     let host_envs = host_fault.map(HostEnv::open).transpose()?;
     let ttl = Duration::from_secs(2);
-    let plan = Fight {
+    let plan = ContentionTest {
         name: "fight".to_owned(),
         processes: PROCESSES,
         lasting,
@@ -225,7 +225,7 @@ fn run_contention(
     let mut tally = Tally::default();
     for (result, report) in rounds.map_err(failures)? {
         let lost = result.history.iter().filter(|record| record.what == Happened::Lost).count();
-        let takeover = after_deaths(&result.history).pop().unwrap_or_default();
+        let takeover = takeovers(&result.history).pop().unwrap_or_default();
         tally += Tally {
             // Resuming a frozen process is also recorded, but is not a fault.
             injected: host_fault.map_or(u64::from(result.kills + result.freezes), |_| report.faults),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use leasehold::Leasehold;
 use leasehold_harness::BoxError;
-use leasehold_witness::contender::Part;
+use leasehold_witness::contender::ContenderArgs;
 
 /// Contends for a lock until its deadline.
 #[derive(Debug, Args)]
@@ -14,14 +14,14 @@ pub(crate) struct Arguments {
     #[arg(long)]
     store: String,
     #[command(flatten)]
-    part: Part,
+    part: ContenderArgs,
 }
 
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { store, part } = arguments;
-    part.fight(async |diary| {
-        let builder = Leasehold::builder().observer(diary).timeout(Duration::from_secs(20));
+    part.fight(async |recorder| {
+        let builder = Leasehold::builder().observer(recorder).timeout(Duration::from_secs(20));
         Ok(builder.connect(&store).await?)
     })
     .await

@@ -8,8 +8,8 @@ use leasehold_conformance::check_history;
 use leasehold_harness::BoxError;
 use leasehold_harness::servers::standalone::{Kind, Standalone};
 use leasehold_harness::workloads::contention::run_on;
-use leasehold_witness::fight::Fight;
-use leasehold_witness::handover::{after_deaths, handovers, quantile};
+use leasehold_witness::contention::ContentionTest;
+use leasehold_witness::latency::{handovers, quantile, takeovers};
 
 /// Many processes contend for one lock; holders and waiters are killed and frozen at random.
 #[derive(Debug, Args)]
@@ -50,7 +50,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let store = servers.as_ref().map(Standalone::url);
     // Servers detect a dead holder only when its TTL expires.
     let by_ttl = store.is_some();
-    let plan = Fight {
+    let plan = ContentionTest {
         name: "fight".to_owned(),
         processes,
         lasting: Duration::from_secs(seconds),
@@ -76,7 +76,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
         times.len(),
         quantile(&times, 0.5),
         quantile(&times, 0.99),
-        after_deaths(&result.history).last().copied().unwrap_or_default(),
+        takeovers(&result.history).last().copied().unwrap_or_default(),
         result.orphans,
         result.starved,
     );

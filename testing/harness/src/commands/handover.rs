@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use leasehold_harness::BoxError;
 use leasehold_harness::workloads::contention::run_on;
-use leasehold_witness::fight::Fight;
-use leasehold_witness::handover::{handovers, quantile};
+use leasehold_witness::contention::ContentionTest;
+use leasehold_witness::latency::{handovers, quantile};
 
 /// Several processes pass one SQLite lock around, without faults.
 #[derive(Debug, Args)]
@@ -28,7 +28,7 @@ pub(crate) struct Arguments {
 pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { processes, seconds, hold_us, seed } = arguments;
     let folder = tempfile::tempdir()?;
-    let plan = Fight {
+    let plan = ContentionTest {
         name: "fight".to_owned(),
         processes,
         lasting: Duration::from_secs(seconds),

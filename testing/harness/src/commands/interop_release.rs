@@ -6,7 +6,7 @@ use clap::Args;
 use leasehold_harness::BoxError;
 use leasehold_harness::interop::release::{MAX_DELAY, WaitMode, measure};
 use leasehold_harness::servers::NoServer;
-use leasehold_witness::handover::quantile;
+use leasehold_witness::latency::quantile;
 
 /// Compares waiting for a third-party holder with keyspace events, without them, and by plain polling.
 #[derive(Debug, Args)]

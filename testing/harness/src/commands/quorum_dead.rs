@@ -9,7 +9,7 @@ use leasehold_harness::BoxError;
 use leasehold_harness::servers::Server;
 use leasehold_harness::servers::nodes::Nodes;
 use leasehold_harness::servers::redis::Redis;
-use leasehold_witness::handover::quantile;
+use leasehold_witness::latency::quantile;
 use rustix::process::Signal;
 
 /// Compares node failure modes, each with its own five nodes and client.

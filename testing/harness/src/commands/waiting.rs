@@ -6,7 +6,7 @@ use clap::Args;
 use leasehold_harness::BoxError;
 use leasehold_harness::servers::redis::Redis;
 use leasehold_harness::workloads::waiting::{Plan, WaitMode, measure};
-use leasehold_witness::handover::quantile;
+use leasehold_witness::latency::quantile;
 
 /// Compares notification with polling, for one holder and several waiters with a client each.
 #[derive(Debug, Args)]

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use leasehold::Leasehold;
-use leasehold_conformance::{Least, Report, check_history};
-use leasehold_witness::contender::Part;
-use leasehold_witness::fight::{self, Fight, Fought};
+use leasehold_conformance::{MinActivity, Report, check_history};
+use leasehold_witness::contender::ContenderArgs;
+use leasehold_witness::contention::{self, ContentionResult, ContentionTest};
 use tokio::process::Command;
 
 use crate::faults::host::HostEnv;
@@ -27,13 +27,13 @@ const MAX_ROUNDS: u64 = 10;
 pub async fn run_until_conclusive(
     host_envs: &[HostEnv],
     store: &str,
-    plan: &Fight,
-    min: Least,
-) -> Result<Vec<(Fought, Report)>, BoxError> {
+    plan: &ContentionTest,
+    min: MinActivity,
+) -> Result<Vec<(ContentionResult, Report)>, BoxError> {
     let (mut rounds, mut sum) = (Vec::new(), Report::default());
     for round in 0..MAX_ROUNDS {
         let (folder, starvation) = (tempfile::tempdir()?, Starvation::watch());
-        let plan = Fight { seed: plan.seed.wrapping_add(round), ..plan.clone() };
+        let plan = ContentionTest { seed: plan.seed.wrapping_add(round), ..plan.clone() };
         let result = run_with_host_faults(host_envs, store, &plan, folder.path()).await?;
         let (starved, report) = (starvation.worst(), check_history(&result.history));
         if !report.violations.is_empty() {
@@ -62,8 +62,12 @@ pub async fn run_until_conclusive(
 ///
 /// # Errors
 ///
-/// As [`fight::fight`], or if the store does not respond.
-pub async fn run_on(store: Option<&str>, plan: &Fight, folder: &Path) -> Result<Fought, BoxError> {
+/// As [`contention::run`], or if the store does not respond.
+pub async fn run_on(
+    store: Option<&str>,
+    plan: &ContentionTest,
+    folder: &Path,
+) -> Result<ContentionResult, BoxError> {
     let default_url = || format!("sqlite:{}", folder.join("locks.db").display());
     let store = store.map_or_else(default_url, str::to_owned);
     run_with_host_faults(&[], &store, plan, folder).await
@@ -78,12 +82,12 @@ pub async fn run_on(store: Option<&str>, plan: &Fight, folder: &Path) -> Result<
 pub async fn run_with_host_faults(
     host_envs: &[HostEnv],
     store: &str,
-    plan: &Fight,
+    plan: &ContentionTest,
     folder: &Path,
-) -> Result<Fought, BoxError> {
+) -> Result<ContentionResult, BoxError> {
     let client = Leasehold::builder().timeout(Duration::from_secs(20)).connect(store).await?;
     let harness = programs::harness()?;
-    let command = |part: &Part| {
+    let command = |part: &ContenderArgs| {
         let host_env = host_envs.get(part.process as usize % (host_envs.len() + 1));
         let mut command =
             host_env.map_or_else(|| Command::new(&harness), |host_env| host_env.command(&harness).into());
@@ -93,7 +97,7 @@ pub async fn run_with_host_faults(
     let until = client.clock().now().after(plan.lasting);
     let records =
         try_join_all(host_envs.iter().map(|host_envs| host_envs.inject(plan.ttl, until, plan.seed)));
-    let (result, records) = tokio::join!(fight::fight(plan, &client, folder, &command), records);
+    let (result, records) = tokio::join!(contention::run(plan, &client, folder, &command), records);
     let mut result = result?;
     result.history.extend(records?.into_iter().flatten());
     client.close().await?;

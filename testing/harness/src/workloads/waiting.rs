@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use crate::BoxError;
 use crate::servers::Server;
 use crate::servers::redis::{ask, socket, socket_url};
-use leasehold_witness::handover::quantile;
+use leasehold_witness::latency::quantile;
 
 /// Long enough that no lease expires.
 const TTL: Duration = Duration::from_secs(30);

@@ -8,7 +8,7 @@ use leasehold_harness::servers::consensus::{Consensus, ConsensusKind};
 use leasehold_harness::servers::database::Database;
 use leasehold_harness::servers::there;
 use leasehold_harness::workloads::contention::run_until_conclusive;
-use leasehold_witness::fight::Fight;
+use leasehold_witness::contention::ContentionTest;
 
 /// The duration in TTLs.
 const DURATION_TTLS: u32 = 6;
@@ -82,7 +82,7 @@ async fn until_empty(leaked: impl Fn() -> Vec<String>) {
 }
 
 async fn contend(store: Option<String>, processes: u32, hold: Duration, ttl: Duration, calm: Duration) {
-    let plan = Fight {
+    let plan = ContentionTest {
         name: "fight".to_owned(),
         processes,
         lasting: ttl * DURATION_TTLS,

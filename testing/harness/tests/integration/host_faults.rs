@@ -3,24 +3,24 @@
 
 use std::time::Duration;
 
-use leasehold_conformance::{Happened, Least, Record};
+use leasehold_conformance::{Happened, MinActivity, Record};
 use leasehold_core::Clock;
 use leasehold_harness::faults::host::{HostEnv, HostFault};
 use leasehold_harness::servers::standalone::{Kind, Standalone};
 use leasehold_harness::servers::there;
 use leasehold_harness::workloads::contention::run_until_conclusive;
-use leasehold_witness::fight::Fight;
+use leasehold_witness::contention::ContentionTest;
 
 const PROCESSES: u32 = 8;
 /// The shortest TTL that every store supports.
 const TTL: Duration = Duration::from_secs(2);
-const MIN_COUNTS: Least = Least { grants: 50, contended: 10, faults: 20 };
+const MIN_COUNTS: MinActivity = MinActivity { grants: 50, contended: 10, faults: 20 };
 
 /// Runs the test and returns its history, or `None` if it was skipped.
 async fn run_with_faults(kind: Kind) -> Option<Vec<Record>> {
     let site = there(Standalone::open(kind, PROCESSES + 4))?;
     let host_envs: Vec<_> = there(HostFault::ALL.into_iter().map(HostEnv::open).collect())?;
-    let plan = Fight {
+    let plan = ContentionTest {
         name: "fight".to_owned(),
         processes: PROCESSES,
         lasting: TTL * 7,

@@ -13,7 +13,7 @@ use super::{NAMES, TTL};
 use crate::servers::NoServer;
 use crate::servers::cluster::{Cluster, Shape};
 use crate::servers::redis::ask;
-use leasehold_witness::Fighter;
+use leasehold_witness::Worker;
 
 /// The node timeout when failover is wanted: a replica takes over within two TTLs.
 const SHORT_NODE_TIMEOUT: Duration = Duration::from_millis(700);
@@ -103,7 +103,7 @@ impl Environment for ClusterEnv {
         self.cluster.url("?timeout=250ms")
     }
 
-    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Fighter>]) -> Check<FaultLog> {
+    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Worker>]) -> Check<FaultLog> {
         let mut injected = FaultLog::default();
         sleep_measured(clock, TTL / 2, &mut injected);
         let end = clock.now().after(duration);

@@ -14,7 +14,7 @@ use super::environment::{Environment, FaultLog, FaultWindow, sleep_measured, vic
 use crate::faults::proxy::{Mode, Proxy};
 use crate::servers::NoServer;
 use crate::servers::consensus::{Consensus, ConsensusKind};
-use leasehold_witness::Fighter;
+use leasehold_witness::Worker;
 
 /// The time for any session to expire. A read-only session uses the maximum of 20 ticks, and expiry is
 /// detected one tick late.
@@ -137,7 +137,7 @@ impl Environment for ConsensusEnv {
         }
     }
 
-    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Fighter>]) -> Check<FaultLog> {
+    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Worker>]) -> Check<FaultLog> {
         let mut injected = FaultLog::default();
         let ttl = self.fault.ttl;
         sleep_measured(clock, ttl / 2, &mut injected);

@@ -15,7 +15,7 @@ use crate::faults::proxy::{Mode, Odds, Proxy};
 use crate::servers::net::Host;
 use crate::servers::redis::{Redis, ask, socket, step};
 use crate::servers::{NoServer, Server, clock};
-use leasehold_witness::Fighter;
+use leasehold_witness::Worker;
 
 /// The request timeout. Two timeouts trigger a reconnect, which fits within one TTL.
 const TIMEOUT: Duration = Duration::from_millis(250);
@@ -48,7 +48,7 @@ pub(super) trait Environment {
         None
     }
     /// Injects the fault repeatedly for `duration`, and returns once the last one has ended.
-    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Fighter>]) -> Check<FaultLog>;
+    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Worker>]) -> Check<FaultLog>;
     /// Lists what leaked after all clients exited and all leases expired, such as orphaned holders and
     /// waiters.
     fn leaked(&self) -> Check<Vec<String>>;
@@ -198,7 +198,7 @@ impl Environment for RedisEnv {
         format!("redis://fighter:secret@{address}?timeout={timeout}ms{more}")
     }
 
-    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Fighter>]) -> Check<FaultLog> {
+    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Worker>]) -> Check<FaultLog> {
         let mut injected = FaultLog::default();
         let restart_delay = TTL.mul_f64(self.fault.restart_delay as f64 / 100.0);
         // Let the clients acquire locks first.

@@ -17,7 +17,7 @@ use crate::servers::net::{Host, Net};
 use crate::servers::nodes::Nodes;
 use crate::servers::redis::Redis;
 use crate::servers::sentinel::{self, Watched};
-use leasehold_witness::Fighter;
+use leasehold_witness::Worker;
 
 /// The servers' failure detection timeout.
 const FAILURE_TIMEOUT: Duration = Duration::from_millis(700);
@@ -135,7 +135,7 @@ impl Environment for PartitionEnv {
         Some(self.net.hosts[self.nodes + number % CLIENT_HOSTS].clone())
     }
 
-    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Fighter>]) -> Check<FaultLog> {
+    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Worker>]) -> Check<FaultLog> {
         let mut injected = FaultLog::default();
         sleep_measured(clock, self.ttl / 2, &mut injected);
         let end = clock.now().after(duration);

@@ -13,7 +13,7 @@ use crate::faults::proxy::{Mode, Odds, Proxy};
 use crate::servers::NoServer;
 use crate::servers::nodes::{Nodes, url};
 use crate::servers::redis::Redis;
-use leasehold_witness::Fighter;
+use leasehold_witness::Worker;
 
 const NODES: usize = 5;
 
@@ -125,7 +125,7 @@ impl Environment for RedlockEnv {
         url(proxies, "?restart_delay=0s&node_timeout=250ms")
     }
 
-    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Fighter>]) -> Check<FaultLog> {
+    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Worker>]) -> Check<FaultLog> {
         let mut injected = FaultLog::default();
         sleep_measured(clock, TTL / 2, &mut injected);
         let end = clock.now().after(duration);

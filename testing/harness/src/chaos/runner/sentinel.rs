@@ -12,7 +12,7 @@ use super::environment::{Environment, FaultLog, FaultWindow, leaked, sleep_measu
 use crate::servers::NoServer;
 use crate::servers::redis::Redis;
 use crate::servers::sentinel::{Shape, Watched};
-use leasehold_witness::Fighter;
+use leasehold_witness::Worker;
 
 /// The environment of a Sentinel chaos test.
 #[derive(Debug)]
@@ -111,7 +111,7 @@ impl Environment for SentinelEnv {
         self.deployment.url(if self.behind { "?timeout=250ms" } else { "?timeout=250ms&min_replicas=2" })
     }
 
-    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Fighter>]) -> Check<FaultLog> {
+    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Worker>]) -> Check<FaultLog> {
         let mut injected = FaultLog::default();
         sleep_measured(clock, TTL / 2, &mut injected);
         let end = clock.now().after(duration);

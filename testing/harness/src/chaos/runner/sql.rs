@@ -15,7 +15,7 @@ use crate::servers::clock::ToldClock;
 use crate::servers::database::{Database, Follower};
 use crate::servers::pgbouncer::PgBouncer;
 use crate::servers::{NoServer, Server};
-use leasehold_witness::Fighter;
+use leasehold_witness::Worker;
 
 const HOUR: i64 = 3_600_000_000_000;
 const MINUTE: i64 = HOUR / 60;
@@ -130,7 +130,7 @@ impl Environment for SqlEnv {
         format!("{}?timeout=500ms", self.database.url(address))
     }
 
-    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Fighter>]) -> Check<FaultLog> {
+    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Worker>]) -> Check<FaultLog> {
         let mut injected = FaultLog::default();
         let ttl = self.fault.ttl;
         sleep_measured(clock, ttl / 2, &mut injected);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use leasehold_conformance::{Check, ClaimKey, Happened, Record, Report, Violation, check_history, ensure};
 use leasehold_core::BootTime;
-use leasehold_witness::Books;
+use leasehold_witness::WriteTotals;
 
 use super::catalog::{ConsensusFault, Fault, Injection, SqlFault};
 use super::environment::{FaultLog, FaultWindow};
@@ -38,7 +38,7 @@ pub struct RoundResult {
     endangered: u64,
     /// Grants, renewals and releases while the fault struck.
     during_fault: DuringFault,
-    books: Books,
+    writes: WriteTotals,
     recovered: Vec<Option<Duration>>,
     leaked: Vec<String>,
     /// The worst observed wake-up delay.
@@ -70,7 +70,7 @@ impl RoundResult {
         seed: u64,
         injected: FaultLog,
         history: Vec<Record>,
-        books: Books,
+        writes: WriteTotals,
         recovered: Vec<Option<Duration>>,
         leaked: Vec<String>,
     ) -> Self {
@@ -100,7 +100,7 @@ impl RoundResult {
             lost,
             endangered,
             during_fault,
-            books,
+            writes,
             recovered,
             leaked,
             starved,
@@ -110,7 +110,7 @@ impl RoundResult {
     /// Returns whether there was no safety violation. Unlike missed deadlines, those cannot result from a
     /// slow machine.
     pub(super) fn is_safe(&self) -> bool {
-        self.violations().is_empty() && self.books.lost == 0
+        self.violations().is_empty() && self.writes.lost == 0
     }
 
     /// Returns the violations that this fault does not permit.
@@ -135,7 +135,7 @@ impl RoundResult {
     pub fn verify(&self) -> Check {
         let violations = self.violations();
         ensure!(violations.is_empty(), "{} of {self}", describe(&violations));
-        ensure!(self.books.lost == 0, "accepted writes were lost or reordered: {self}");
+        ensure!(self.writes.lost == 0, "accepted writes were lost or reordered: {self}");
         ensure!(self.notified_late.is_empty(), "not notified in time: {:?} of {self}", self.notified_late);
         if self.fault.revokes() || self.fault.is_failover() {
             let Self { unexplained, .. } = self;
@@ -157,7 +157,11 @@ impl RoundResult {
             );
         }
         if self.fault.exclusion && !matches!(self.fault.injection, Injection::StepBack) {
-            ensure!(self.books.lost_open == 0, "{} unfenced writes were lost: {self}", self.books.lost_open);
+            ensure!(
+                self.writes.lost_open == 0,
+                "{} unfenced writes were lost: {self}",
+                self.writes.lost_open
+            );
         }
         Ok(())
     }
@@ -338,17 +342,22 @@ mod tests {
         history
     }
 
-    fn verify_with(fault: &str, history: &History, books: Books, recovered: Option<Duration>) -> Check {
+    fn verify_with(
+        fault: &str,
+        history: &History,
+        writes: WriteTotals,
+        recovered: Option<Duration>,
+    ) -> Check {
         let at = |at: u64| BootTime::from_nanos(at * MS);
         let windows = vec![FaultWindow { from: at(1000), to: at(1010) }];
         let resumes = vec![FaultWindow { from: at(1010), to: at(1010) }];
         let injected = FaultLog { windows, resumes, ..FaultLog::default() };
         let fault = Fault::named(fault).unwrap();
-        RoundResult::new(fault, 1, injected, history.0.clone(), books, vec![recovered], Vec::new()).verify()
+        RoundResult::new(fault, 1, injected, history.0.clone(), writes, vec![recovered], Vec::new()).verify()
     }
 
     fn verify(fault: &str, history: &History) -> Check {
-        verify_with(fault, history, Books::default(), Some(TTL))
+        verify_with(fault, history, WriteTotals::default(), Some(TTL))
     }
 
     #[test]
@@ -422,16 +431,16 @@ mod tests {
 
     #[test]
     fn lost_writes_fail_if_fenced_or_exclusion_is_guaranteed() {
-        let lost = Books { lost: 1, ..Books::default() };
+        let lost = WriteTotals { lost: 1, ..WriteTotals::default() };
         assert!(verify_with("flushed", &valid_history(), lost, Some(TTL)).is_err());
-        let open = Books { lost_open: 1, ..Books::default() };
+        let open = WriteTotals { lost_open: 1, ..WriteTotals::default() };
         verify_with("flushed", &valid_history(), open, Some(TTL)).unwrap();
         assert!(verify_with("cut", &valid_history(), open, Some(TTL)).is_err());
     }
 
     #[test]
     fn client_that_never_recovers_fails() {
-        assert!(verify_with("cut", &valid_history(), Books::default(), None).is_err());
+        assert!(verify_with("cut", &valid_history(), WriteTotals::default(), None).is_err());
     }
 
     #[test]

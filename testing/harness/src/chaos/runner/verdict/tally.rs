@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::AddAssign;
 use std::time::Duration;
 
-use leasehold_witness::Books;
+use leasehold_witness::WriteTotals;
 
 use super::RoundResult;
 
@@ -38,7 +38,7 @@ impl From<&RoundResult> for Tally {
             renewals: result.report.renewals,
             lost: result.lost,
             overlaps: result.overlaps() as u64,
-            refused: result.books.refused,
+            refused: result.writes.refused,
             recovered: result.recovered_after(),
         }
     }
@@ -69,8 +69,8 @@ impl RoundResult {
 impl fmt::Display for RoundResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { fault, seed, windows, report, lost, endangered, during_fault, .. } = self;
-        let Self { books, starved, .. } = self;
-        let Books { accepted, refused, lost: gone, lost_open } = books;
+        let Self { writes, starved, .. } = self;
+        let WriteTotals { accepted, refused, lost: gone, lost_open } = writes;
         write!(
             f,
             "{:<16} {:>3} times, {:>5} grants ({:>5} contended), {:>4} renewals, {:>3} endangered, {:>3} lost; \
