@@ -36,7 +36,7 @@ pub(crate) const PROVEN: &[Proven] = &[
     proven("soak", ENGINE, [120, 1800]),
     proven("torture sqlite", &["crates/sqlite/src/"], [60, 600]),
     proven("torture redis", REDIS, [120, 1200]),
-    proven("torture quorum", &["crates/leasehold/src/quorum/"], [60, 1200]),
+    proven("torture quorum", &["crates/leasehold/src/store/quorum"], [60, 1200]),
     proven("torture sentinel", &["crates/redis/src/conn/sentinel"], [60, 1200]),
     proven("torture cluster", &["crates/redis/src/conn/cluster"], [60, 1200]),
     proven("torture zookeeper", &["crates/zookeeper/src/"], [120, 1200]),
@@ -48,14 +48,12 @@ pub(crate) const PROVEN: &[Proven] = &[
 /// The code that `cargo xtask bench` measures.
 pub(crate) const MEASURED: &[&str] = &[
     "testing/bench/src/",
-    "crates/leasehold/src/bell.rs",
+    "crates/leasehold/src/engine/wake_batch.rs",
     "crates/leasehold/src/engine.rs",
-    "crates/leasehold/src/janitor.rs",
-    "crates/leasehold/src/lines.rs",
-    "crates/leasehold/src/local.rs",
-    "crates/leasehold/src/party",
-    "crates/leasehold/src/pursuit.rs",
-    "crates/leasehold/src/watchdog",
+    "crates/leasehold/src/engine/release",
+    "crates/leasehold/src/engine/wait_queue",
+    "crates/leasehold/src/engine/acquire.rs",
+    "crates/leasehold/src/engine/renew",
     "crates/redis/src/ops/batch.rs",
     "crates/redis/src/ops.rs",
     "crates/redis/src/ops/acquire",
@@ -79,11 +77,10 @@ const SIMULATED: &[&str] = &[
     "testing/simulation/src/",
     "crates/core/src/queue",
     "crates/redis/src/schema/lua/",
-    "crates/leasehold/src/lines.rs",
-    "crates/leasehold/src/party",
-    "crates/leasehold/src/pursuit.rs",
-    "crates/leasehold/src/watchdog",
-    "crates/leasehold/src/janitor.rs",
+    "crates/leasehold/src/engine/wait_queue",
+    "crates/leasehold/src/engine/acquire.rs",
+    "crates/leasehold/src/engine/renew",
+    "crates/leasehold/src/engine/release",
 ];
 const REDIS: &[&str] = &[
     "crates/redis/src/schema/lua/",
@@ -100,16 +97,15 @@ const PARSERS: &[&str] = &[
     "crates/core/src/name.rs",
     "crates/core/src/url",
     "crates/core/src/encoding.rs",
-    "crates/leasehold/src/config/",
+    "crates/leasehold/src/config",
     "crates/history/src/file.rs",
     "crates/cli/src/process/guard/frame.rs",
 ];
 const ENGINE: &[&str] = &[
-    "crates/leasehold/src/lines.rs",
-    "crates/leasehold/src/party",
-    "crates/leasehold/src/pursuit.rs",
-    "crates/leasehold/src/watchdog",
-    "crates/leasehold/src/janitor.rs",
+    "crates/leasehold/src/engine/wait_queue",
+    "crates/leasehold/src/engine/acquire.rs",
+    "crates/leasehold/src/engine/renew",
+    "crates/leasehold/src/engine/release",
 ];
 
 #[derive(Debug, Clone)]

@@ -120,7 +120,7 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
     "short_grant_forgotten": "leasehold", "integration",
         "engine::faults::short_grant_survives_an_unanswered_renewal",
         "one renewal was not answered, and there was time for another";
-    "single_stays": "leasehold", "lib", "engine::tests::nothing_is_remembered_of_who_had_a_lease",
+    "single_stays": "leasehold", "lib", "engine::tests::idle_queues_are_removed",
         "idle queues must be removed";
     "closes_in_silence": "leasehold", "integration",
         "engine::guarantees::close_endangers_held_leases",
@@ -137,7 +137,7 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
         "quorum::minority_grants_are_released",
         "the minority grants are released";
     "redis_trusts_old_lists": "leasehold-harness", "integration",
-        "redlock::a_client_with_a_list_that_was_replaced_is_refused",
+        "redlock::client_with_a_replaced_node_list_is_refused",
         "a client with the replaced node list must be refused";
     "quorum_claims_what_it_gives_back": "leasehold", "integration",
         "quorum::claim_being_rolled_back_is_not_reused",
@@ -213,16 +213,16 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
         "keyspace_events::removal_of_a_foreign_key_wakes_the_waiter",
         "the waiter must subscribe to keyspace events";
     "sentinel_keeps_old_master": "leasehold-harness", "integration",
-        "redis::sentinel::an_old_master_that_wakes_is_never_used_again_by_whoever_still_had_a_connection_to_it",
+        "redis::sentinel::resumed_old_master_is_never_used_again",
         "the failover must be reported to an idle client";
     "sentinel_waits_for_all": "leasehold-harness", "integration",
-        "redis::sentinel::a_new_master_is_believed_in_once_it_was_promoted_though_nobody_follows_it",
+        "redis::sentinel::promoted_master_is_used_before_replicas_follow",
         "the loss must be reported once a replica is promoted";
     "sentinel_hears_old_master": "leasehold-harness", "integration",
-        "redis::sentinel::what_an_old_master_has_not_answered_is_waited_for_no_longer",
+        "redis::sentinel::failover_ends_requests_to_the_old_master",
         "a request to the old master must end at the failover";
     "sentinel_trusts_role": "leasehold-harness", "integration",
-        "redis::sentinel::a_server_that_the_sentinels_name_and_that_is_a_replica_is_not_asked",
+        "redis::sentinel::master_that_became_a_replica_is_not_queried",
         "a replica was asked";
     "sentinel_believes_the_past": "leasehold-redis", "lib",
         "conn::sentinel::tests::ignores_an_old_epoch",
@@ -270,10 +270,10 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
         "faults::waiter_is_notified_without_polling",
         "the release notifies the waiter";
     "etcd_passes_strangers": "leasehold-harness", "integration",
-        "foreign::etcd::etcdctl_lock_and_we_exclude_each_other",
+        "interop::etcd::etcdctl_shares_the_lock",
         "entered while";
     "zookeeper_passes_strangers": "leasehold-harness", "integration",
-        "foreign::zookeeper::kazoo_and_we_exclude_each_other",
+        "interop::zookeeper::kazoo_shares_the_lock",
         "entered while";
     "zookeeper_adopts_any": "leasehold-zookeeper", "integration",
         "faults::node_of_another_session_is_never_adopted",

@@ -99,7 +99,7 @@ async fn metrics_are_recorded_with_low_cardinality_labels() {
     held.release().await.unwrap();
     sim.wire(&client).next(Op::Claim, Mishap::Refused, 1000);
     assert!(sim.until(client.lock("x").acquire()).await.is_err());
-    sim.mend(&client).await;
+    sim.heal(&client).await;
     let lost = client.lock("x").ttl(Duration::from_secs(30)).acquire().await.unwrap();
     sim.wire(&client).next(Op::Renew, Mishap::ReplyLost, 1000);
     sim.advance(Duration::from_secs(31)).await;

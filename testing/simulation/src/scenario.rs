@@ -190,7 +190,7 @@ impl Scenario {
             let result: Check = async {
                 let store =
                     RedisStore::open_through(&url.parse::<StoreUrl>()?, clock.clone(), Arc::new(link))?;
-                let mut builder = Leasehold::builder().here().clock(clock).timeout(ttl);
+                let mut builder = Leasehold::builder().on_local_set().clock(clock).timeout(ttl);
                 for worker in &tasks {
                     builder = builder.observer(worker.pen.clone());
                 }

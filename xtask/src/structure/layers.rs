@@ -69,7 +69,8 @@ fn check_crate(files: &Files, directory: &str, ranks: &BTreeMap<&str, usize>) ->
 
 /// Maps each name that the crate root imports from a layer to that layer.
 fn exports(root: &[Item], ranks: &BTreeMap<&str, usize>) -> BTreeMap<String, String> {
-    let trees = root.iter().filter_map(|item| if let Item::Use(item) = item { Some(&item.tree) } else { None });
+    let trees =
+        root.iter().filter_map(|item| if let Item::Use(item) = item { Some(&item.tree) } else { None });
     let paths = trees.flat_map(|tree| expand(&mut flatten(tree).as_slice(), Vec::new()));
     let export = |path: Vec<String>| {
         let layer = path.iter().find(|segment| !matches!(segment.as_str(), "crate" | "self"))?;
@@ -127,7 +128,8 @@ mod tests {
     use super::*;
 
     fn problems(file: &str, text: &str) -> String {
-        let page = "| layer in `a` | x |\n|---|---|\n| `commands`, `sim` | `low` |\n| `mid` | |\n| `low` | |\n";
+        let page =
+            "| layer in `a` | x |\n|---|---|\n| `commands`, `sim` | `low` |\n| `mid` | |\n| `low` | |\n";
         let root = "pub use commands::run::{Run, Old as New}; pub use low::Low;";
         let path = format!("crates/a/src/{file}");
         let files = sources::fixture(&[(PAGE, page), ("crates/a/src/lib.rs", root), (&path, text)]);

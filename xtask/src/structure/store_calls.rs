@@ -6,16 +6,16 @@ use crate::sources::{self, Files};
 const LIBRARY: &str = "crates/leasehold/src/";
 /// Each store method, and the files that may call it. Primitives go through the engine instead.
 const CALLERS: &[(&str, &[&str])] = &[
-    ("claim", &["pursuit.rs", "reshape.rs"]),
-    ("claim_all", &["together.rs"]),
-    ("changed", &["patience.rs"]),
-    ("renew", &["watchdog/rounds.rs", "watchdog/carried.rs", "pursuit.rs"]),
-    ("release", &["janitor.rs"]),
+    ("claim", &["engine/acquire.rs", "engine/convert.rs"]),
+    ("claim_all", &["engine/acquire_all.rs"]),
+    ("changed", &["engine/retry.rs"]),
+    ("renew", &["engine/renew/task.rs", "engine/renew/transfer.rs", "engine/acquire.rs"]),
+    ("release", &["engine/release.rs"]),
 ];
 /// Stores that wrap other stores, and so forward every call.
-const WRAPPERS: &[&str] = &["quorum/", "sim/wire.rs"];
+const WRAPPERS: &[&str] = &["store/quorum", "sim/fault_store.rs"];
 /// The only file that may name a store crate.
-const OPEN: &str = "open.rs";
+const OPEN: &str = "store/open.rs";
 
 /// `stores` are the store crates, as code spells them.
 pub(super) fn check(files: &Files, stores: &[String]) -> Result<Vec<String>> {
@@ -50,7 +50,10 @@ mod tests {
             check(&files, &["leasehold_redis".to_owned()]).unwrap().len()
         };
         let calls = "fn f() { select! { a = store.claim(&c) => lease.release() } }";
-        assert_eq!(["lock.rs", "pursuit.rs", "quorum/a.rs"].map(|file| problems(file, calls)), [1, 0, 0]);
-        assert_eq!(["lock.rs", OPEN].map(|file| problems(file, "use leasehold_redis::Store;")), [1, 0]);
+        assert_eq!(
+            ["lease.rs", "engine/acquire.rs", "store/quorum/a.rs"].map(|file| problems(file, calls)),
+            [1, 0, 0]
+        );
+        assert_eq!(["lease.rs", OPEN].map(|file| problems(file, "use leasehold_redis::Store;")), [1, 0]);
     }
 }

@@ -113,7 +113,7 @@ async fn measure(
         for row in &mut *rows {
             let clock = Clock::system();
             let started = clock.now();
-            if let Some(bare) = client.bare(prefix, row.at_once, turn).await? {
+            if let Some(bare) = client.baseline(prefix, row.at_once, turn).await? {
                 row.raw_spent += clock.now().since(started);
                 row.raw_what = Some(bare.what);
                 row.raw.extend(bare.took);

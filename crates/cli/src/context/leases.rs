@@ -152,8 +152,8 @@ impl Leases {
     }
 
     /// Releases all leases and starts a cooldown of `lasting`.
-    pub(crate) async fn release_closed(self, lasting: Duration, note: &str) -> Result<()> {
-        let released = self.into_each().map(|lease| lease.release_closed(lasting, note));
+    pub(crate) async fn release_with_cooldown(self, lasting: Duration, note: &str) -> Result<()> {
+        let released = self.into_each().map(|lease| lease.release_with_cooldown(lasting, note));
         join_all(released).await.into_iter().collect()
     }
 

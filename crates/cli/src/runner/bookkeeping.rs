@@ -249,7 +249,7 @@ impl<'a> Beside<'a> {
             return lease.unused().release().await;
         }
         self.account.borrow_mut().shut = Some(left);
-        lease.release_closed(left, &format!("at-least {}", exact(options.at_least))).await
+        lease.release_with_cooldown(left, &format!("at-least {}", exact(options.at_least))).await
     }
 
     /// Returns the lock's history for use in a message, or an empty one if it is unreadable.

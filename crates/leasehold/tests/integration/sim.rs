@@ -63,7 +63,7 @@ async fn partitioned_host_loses_its_lease_before_the_next_grant() {
     sim.advance(secs(1)).await;
     assert!(waits.await.unwrap().unwrap().token() > lease.token());
     // Healing the partition does not restore the lease.
-    sim.mend(&a).await;
+    sim.heal(&a).await;
     assert!(lease.check().is_err() && lease.ensure(secs(1)).await.is_err());
 }
 
@@ -77,7 +77,7 @@ async fn frozen_host_sees_the_loss_when_it_resumes() {
     let next =
         sim.host("b").lock("x").try_acquire().await.unwrap().expect("the lease has expired in the store");
     assert!(next.token() > lease.token());
-    sim.mend(&lease).await;
+    sim.heal(&lease).await;
     assert_eq!(lease.check().unwrap_err().reason, LostReason::Expired);
 }
 
@@ -171,7 +171,7 @@ async fn partition_drops_replies_in_flight() {
     sim.advance(secs(2)).await;
     assert!(!asks.is_finished());
     assert_eq!(sim.wire(&client).asked(Op::Claim), 1);
-    sim.mend(&client).await;
+    sim.heal(&client).await;
     let lease = asks.await.unwrap().expect("the retry succeeds");
     sim.until(lease.release()).await.unwrap();
 }
@@ -218,7 +218,7 @@ async fn arbitrary_faults_can_be_injected() {
     assert_eq!((lease.is_some(), sim.wire(&client).asked(Op::Claim)), (true, 2), "the claim is retried");
     sim.wire(&client).always(Op::Claim, Mishap::Silent);
     assert!(matches!(sim.until(client.lock("y").acquire()).await, Err(Error::Store(_))));
-    sim.mend(&client).await;
+    sim.heal(&client).await;
     client.lock("y").acquire().await.unwrap().release().await.unwrap();
 }
 

@@ -43,7 +43,7 @@ impl Baseline {
         let mut latencies = Vec::new();
         match self {
             Self::Store(client) => {
-                let bare = runtime.block_on(client.bare("bench-bare-", request.tasks, duration))?;
+                let bare = runtime.block_on(client.baseline("bench-bare-", request.tasks, duration))?;
                 latencies = bare.ok_or("this store has no baseline")?.took;
             }
             Self::File(connection) => {

@@ -68,7 +68,7 @@ async fn execute(client: &Leasehold, args: &[&str], lease: &mut Option<Lease>) -
             check(lease.as_ref().ok_or("nothing is held")?);
         }
         ["leave-child", seconds] => {
-            let life = client.life().await?.ok_or("this store has no liveness descriptor")?;
+            let life = client.liveness_fd().await?.ok_or("this store has no liveness descriptor")?;
             rustix::io::fcntl_setfd(&life, rustix::io::FdFlags::empty())?;
             let child = std::process::Command::new("sleep").arg(seconds).stdout(Stdio::null()).spawn()?;
             respond("started", &[("pid", child.id().to_string())]);

@@ -63,7 +63,7 @@ impl Carried {
             let age = lease_age(&client, &name, token).await;
             // After a failure the lease expires by itself.
             let _ = match cooldown.filter(|(left, _)| !left.is_zero()) {
-                Some((left, note)) => lease.release_closed(left, &note).await,
+                Some((left, note)) => lease.release_with_cooldown(left, &note).await,
                 None => lease.unused().release().await,
             };
             // Record the killed run. It wrote no record itself, and no later run will see it as the holder.

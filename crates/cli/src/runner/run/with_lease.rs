@@ -69,7 +69,7 @@ impl Run<'_> {
         let started = self.clock.now();
         let other = self.life.borrow().as_ref().map(OwnedFd::try_clone).transpose();
         let life = match other {
-            Ok(None) => client.life().await.map_err(|error| error.to_string()),
+            Ok(None) => client.liveness_fd().await.map_err(|error| error.to_string()),
             Ok(other) => Ok(other),
             Err(error) => Err(error.to_string()),
         };

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::blocking::{Backed, Held, Lease, Leasehold};
+use leasehold::blocking::{FallbackLease, Held, Lease, Leasehold};
 use leasehold::sim::Sim;
 use leasehold::{Clock, Error, LockMode, MemoryStore, OnceOutcome, Outcome};
 
@@ -107,9 +107,9 @@ fn lock_pair_is_held_as_one() {
 fn fail_open_and_fallback() {
     let sim = Sim::new();
     let (client, other) = (Leasehold::from(sim.client()), Leasehold::memory());
-    let (open, backed) = (client.lock("x").or_open(), client.lock("x").or_else(other.lock("x")));
+    let (open, backed) = (client.lock("x").fail_open(), client.lock("x").or_else(other.lock("x")));
     assert!(open.run(|held| held.lease().is_some()).unwrap());
-    assert!(backed.run(|backed| matches!(backed, Backed::First(_))).unwrap());
+    assert!(backed.run(|backed| matches!(backed, FallbackLease::First(_))).unwrap());
     assert!(matches!(open.acquire().unwrap().into_async(), leasehold::Held::Lease(_)));
 
     let lose = |lease: &Lease| {
@@ -146,7 +146,7 @@ fn leader_campaigns_again_after_its_term() {
             assert!(client.lock("x").try_acquire().unwrap().is_none(), "there is a leader");
             sim.pause_renewals(&client);
             advance(&sim, Duration::from_secs(31));
-            smol::block_on(sim.mend(&client));
+            smol::block_on(sim.heal(&client));
             assert!(term.is_cancelled() && term.ends_within(Duration::ZERO).is_some());
             return ControlFlow::Continue(());
         }
@@ -225,7 +225,7 @@ fn once_runs_once() {
         Ok::<_, Error>(())
     });
     assert!(matches!(lost, Err(Error::Lost(_))), "{lost:?}");
-    smol::block_on(sim.mend(&client));
+    smol::block_on(sim.heal(&client));
     let ran = once.run(|run| {
         assert_eq!(run.token(), run.lease().check()?);
         assert!(matches!(once.run(|_| Ok::<_, Error>(())), Ok(OnceOutcome::InProgress(_))));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::common::{Log, TTL, ms, until};
-use leasehold::{Error, Event, Leasehold, Lock, Result, Stuck};
+use leasehold::{DeadlockedWaiter, Error, Event, Leasehold, Lock, Result};
 
 fn client() -> (Arc<Log>, Leasehold) {
     let log = Arc::new(Log::default());
@@ -182,7 +182,7 @@ async fn unusual_but_valid_usage_succeeds() {
     assert_eq!(log.count(|event| matches!(event, Event::Deadlock { .. })), 0);
 }
 
-fn cycles(log: &Log) -> Vec<Vec<Stuck>> {
+fn cycles(log: &Log) -> Vec<Vec<DeadlockedWaiter>> {
     let events = log.events();
     let cycle = |event: &Event| match event {
         Event::Deadlock { circle: cycle } => Some(cycle.clone()),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::engine::common::{ALWAYS, Fault, FaultyStore, Log, TTL, ms, until};
-use leasehold::{Backed, Clock, Error, Event, Held, Leasehold, MemoryStore, Outcome};
+use leasehold::{Clock, Error, Event, FallbackLease, Held, Leasehold, MemoryStore, Outcome};
 use leasehold::{Op, StoreErrorKind};
 
 fn client() -> (Arc<FaultyStore>, Arc<Log>, Leasehold) {
@@ -24,7 +24,7 @@ async fn locks_fail_closed_by_default() {
 #[tokio::test]
 async fn fails_open_only_when_the_store_is_unreachable() {
     let (store, log, client) = client();
-    let lock = client.lock("x").or_open();
+    let lock = client.lock("x").fail_open();
     let Held::Lease(lease) = lock.acquire().await.unwrap() else { panic!("the store is reachable") };
     lease.release().await.unwrap();
     for fault in [Fault::Refuse, Fault::LoseReply, Fault::Hang] {
@@ -50,7 +50,7 @@ async fn fails_open_only_when_the_store_is_unreachable() {
 #[tokio::test]
 async fn fails_open_only_after_the_wait() {
     let (store, _, client) = client();
-    let lock = client.lock("x").or_open();
+    let lock = client.lock("x").fail_open();
     for fault in [Fault::Refuse, Fault::Hang] {
         for op in [Op::Claim, Op::Inspect] {
             store.inject(op, fault, ALWAYS);
@@ -68,7 +68,7 @@ async fn busy_lock_does_not_fail_open() {
     let (store, log, client) = client();
     let other = Leasehold::builder().store(store.clone());
     let held = other.lock("x").acquire().await.unwrap();
-    let lock = client.lock("x").or_open();
+    let lock = client.lock("x").fail_open();
     assert!(matches!(lock.attempt().await, Err(Error::Busy(_))), "a busy lock must not fail open");
     assert!(matches!(lock.acquire_within(ms(50)).await, Err(Error::TimedOut { .. })));
     let ran = lock.try_run(async |_| panic!("the lock is held")).await.unwrap();
@@ -86,16 +86,16 @@ async fn busy_lock_does_not_fail_open() {
 #[tokio::test]
 async fn invalid_options_do_not_fail_open() {
     let (_, _, client) = client();
-    assert!(matches!(client.lock("").or_open().acquire().await, Err(Error::Name(_))));
-    assert!(matches!(client.lock("x").ttl(ms(1)).or_open().acquire().await, Err(Error::Unsupported(_))));
+    assert!(matches!(client.lock("").fail_open().acquire().await, Err(Error::Name(_))));
+    assert!(matches!(client.lock("x").ttl(ms(1)).fail_open().acquire().await, Err(Error::Unsupported(_))));
     client.clone().close().await.unwrap();
-    assert!(client.lock("x").or_open().acquire().await.is_err(), "a closed client must not fail open");
+    assert!(client.lock("x").fail_open().acquire().await.is_err(), "a closed client must not fail open");
 }
 
 #[tokio::test]
 async fn fail_open_run_stops_on_loss() {
     let (store, _, client) = client();
-    let lock = client.lock("x").ttl(TTL).or_open();
+    let lock = client.lock("x").ttl(TTL).fail_open();
     let lost = lock
         .run(async |held| {
             let token = held.lease().unwrap().token();
@@ -115,10 +115,12 @@ async fn falls_back_to_the_second_store() {
     let (store, log, client) = client();
     let second = Leasehold::memory();
     let lock = client.lock("x").or_else(second.lock("x"));
-    let Backed::First(lease) = lock.acquire().await.unwrap() else { panic!("the first store is reachable") };
+    let FallbackLease::First(lease) = lock.acquire().await.unwrap() else {
+        panic!("the first store is reachable")
+    };
     lease.release().await.unwrap();
     store.inject(Op::Claim, Fault::LoseReply, ALWAYS);
-    let Backed::Second(lease) = lock.acquire_within(TTL / 3).await.unwrap() else {
+    let FallbackLease::Second(lease) = lock.acquire_within(TTL / 3).await.unwrap() else {
         panic!("the first store is unreachable")
     };
     assert_eq!(second.inspect("x").await.unwrap().holders[0].token, Some(lease.token()));
@@ -140,7 +142,7 @@ async fn cancellation_leaves_nothing() {
     for polls in 0..5 {
         let name = format!("x:{polls}");
         {
-            let lock = client.lock(&name).or_open();
+            let lock = client.lock(&name).fail_open();
             let mut future = std::pin::pin!(lock.acquire());
             for _ in 0..polls {
                 if future.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready() {
@@ -157,7 +159,7 @@ async fn cancellation_leaves_nothing() {
 fn futures_are_send() {
     fn send<T: Send>(_: &T) {}
     let client = Leasehold::memory();
-    let (open, backed) = (client.lock("x").or_open(), client.lock("x").or_else(client.lock("y")));
+    let (open, backed) = (client.lock("x").fail_open(), client.lock("x").or_else(client.lock("y")));
     send(&open.acquire());
     send(&open.run(async |held| held.lease().is_some()));
     send(&backed.acquire());

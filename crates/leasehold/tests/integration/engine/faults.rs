@@ -146,7 +146,7 @@ async fn persistent_renewal_failures_endanger_then_lose() {
         .await;
     assert_eq!(log.count(|event| matches!(event, Event::Endangered { .. })), 1, "reported once");
     // The store recovers and would accept a renewal, but the lease is already lost.
-    store.mend();
+    store.heal();
     assert!(lease.check().is_err());
     assert!(lease.ensure(ms(1)).await.is_err());
     assert_eq!(log.count(|event| matches!(event, Event::Lost { .. })), 1, "reported once");
@@ -321,7 +321,7 @@ async fn failed_release_continues_in_the_background() {
     store.always(Op::Release, Mishap::Refused);
     assert!(matches!(lease.release().await, Err(Error::Store(_))));
     assert_eq!(log.count(|event| matches!(event, Event::ReleaseFailed { .. })), 1, "reported once");
-    store.mend();
+    store.heal();
     until("the lease is released", async || client.inspect("x").await.unwrap().holders.is_empty()).await;
 }
 

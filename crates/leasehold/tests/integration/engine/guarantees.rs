@@ -348,7 +348,7 @@ async fn break_lease_needs_the_current_token() {
 async fn release_can_start_a_cooldown() {
     let client = Leasehold::memory();
     let lock = client.lock("x");
-    lock.acquire().await.unwrap().release_closed(TTL, "cooling").await.unwrap();
+    lock.acquire().await.unwrap().release_with_cooldown(TTL, "cooling").await.unwrap();
     let Err(Error::Busy(busy)) = lock.attempt().await else { panic!("the lock is in cooldown") };
     assert_eq!(busy.closed.unwrap().note.text(), Some("cooling"));
     lock.acquire_within(TTL * 5).await.expect("the cooldown ends").release().await.unwrap();

@@ -25,7 +25,7 @@ async fn every_run_reports_an_expiry_in_its_last_synchronous_stretch() {
     assert_lost(lock("c").try_run(async |_| clock.advance(HOUR)).await);
     assert_lost(client.lock_all(["d", "e"]).run(async |_| clock.advance(HOUR)).await);
     assert_lost(lock("f").and(lock("g")).run(async |_| clock.advance(HOUR)).await);
-    assert_lost(lock("h").or_open().run(async |_| clock.advance(HOUR)).await);
+    assert_lost(lock("h").fail_open().run(async |_| clock.advance(HOUR)).await);
     assert_lost(lock("i").or_else(lock("j")).run(async |_| clock.advance(HOUR)).await);
     let once = client.once("k");
     let failing = once.run(async |_| {

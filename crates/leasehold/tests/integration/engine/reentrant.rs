@@ -194,7 +194,7 @@ async fn last_release_applies_earlier_release_options() {
     let client = Leasehold::memory();
     let me = client.scope("me");
     let (first, second) = (me.lock("x").acquire().await.unwrap(), me.lock("x").acquire().await.unwrap());
-    first.release_closed(TTL * 100, "cooling").await.unwrap();
+    first.release_with_cooldown(TTL * 100, "cooling").await.unwrap();
     second.check().expect("the lease is held until the last release");
     drop(second);
     until("the lock is in cooldown", async || client.inspect("x").await.unwrap().closed.is_some()).await;

@@ -33,7 +33,7 @@ async fn a_short_wait_takes_a_free_lock_of_every_kind() {
         }
         client.lock_all(["a", "b"]).run_within(wait, async |_| ()).await.unwrap();
         client.lock("old").and(client.lock("new")).run_within(wait, async |_| ()).await.unwrap();
-        assert!(client.lock("open").or_open().acquire_within(wait).await.unwrap().lease().is_some());
+        assert!(client.lock("open").fail_open().acquire_within(wait).await.unwrap().lease().is_some());
         let once = client.once("once").run_within(wait, async |_| Ok::<_, ()>(())).await.unwrap();
         assert!(matches!(once, OnceOutcome::Ran(Ok(()))), "{once:?}");
         let mut reader = client.rwlock("upgraded").upgradeable().acquire_within(wait).await.unwrap();

@@ -144,7 +144,7 @@ async fn when_an_engine_task_dies_all_leases_are_lost_and_acquires_fail() {
     // Wakes the watchdog.
     clock.advance(ms(1));
     tokio::time::timeout(TTL * 20, lease.lost()).await.unwrap();
-    let error = client.lock("y").or_open().acquire().await.unwrap_err();
+    let error = client.lock("y").fail_open().acquire().await.unwrap_err();
     assert!(matches!(error, Error::Store(_)) && error.to_string().contains("panicked"), "{error}");
     client.lock_all(["a", "b"]).acquire().await.unwrap_err();
 }

@@ -158,7 +158,7 @@ async fn take_turn(
     }
     let ticket = lease.ticket().await.map_err(io::Error::other)?;
     let length = u16::try_from(ticket.len()).map_err(|_| io::ErrorKind::InvalidData)?;
-    let life = client.life().await.map_err(io::Error::other)?;
+    let life = client.liveness_fd().await.map_err(io::Error::other)?;
     // Stop renewing before sending the ticket. With two owners, one could release the other's lease.
     lease.keep();
     let bytes = [&[LEASE][..], &length.to_le_bytes(), ticket.as_bytes()].concat();
