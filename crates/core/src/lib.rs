@@ -39,6 +39,8 @@ mod queue;
 pub mod quorum;
 mod status;
 mod store;
+#[doc(hidden)]
+pub mod store_support;
 mod time;
 mod token;
 mod url;

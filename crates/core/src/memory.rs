@@ -10,12 +10,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::sync::Notify;
 
+use crate::store_support::{batch_result, check_distinct_names, queue_claim_status};
 use crate::{
-    BatchResult, BatchState, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Counters, Cursor,
-    Expiry, Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Moment, Queue,
-    QueueEntry, Queueing, Reach, Readiness, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result,
-    ServerTime, Snapshot, State, Store, TokenSource, Tombstones, Wake, Watch,
-    queue::{duplicate_name_error, first_duplicate},
+    BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Counters, Cursor, Expiry,
+    Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Moment, Queue, QueueEntry,
+    Queueing, Reach, Readiness, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime,
+    Snapshot, Store, TokenSource, Tombstones, Wake, Watch,
 };
 
 /// All queues are swept after this many operations, so that unused names do not accumulate.
@@ -196,16 +196,13 @@ impl Store for MemoryStore {
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         self.with_queue(&claim.name, |at, queue, counters| {
             let state = queue.claim(at, claim, counters.of(claim), None);
-            let state: State = state.map_err(|rejection| rejection.into_error("memory:", claim))?;
-            let cursor = queue.watch(claim.id, &state).cursor();
-            Ok(ClaimStatus { state, cursor, server_time: Some(at.wall) })
+            let state = state.map_err(|rejection| rejection.into_error("memory:", claim))?;
+            Ok(queue_claim_status(queue, claim.id, state, at))
         })
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
-        if let Some(index) = first_duplicate(claims.iter().map(|claim| &claim.name)) {
-            return Err(duplicate_name_error(&claims[index].name).into());
-        }
+        check_distinct_names(claims)?;
         let at = self.moment();
         let mut inner = self.lock();
         let inner = &mut *inner;
@@ -220,20 +217,9 @@ impl Store for MemoryStore {
             queue.sweep(at.boot, |_| false);
             pairs.push((queue, claim));
         }
-        let batch = Queue::claim_all(at, &mut pairs, inner.counters.own(), None);
-        let watch = |index: usize, state: State| {
-            let (queue, claim) = &pairs[index];
-            ClaimStatus { cursor: queue.watch(claim.id, &state).cursor(), state, server_time: Some(at.wall) }
-        };
-        let response = match batch {
-            Ok(BatchState::All(states)) => Ok(BatchResult::All(
-                states.into_iter().enumerate().map(|(index, state)| watch(index, state)).collect(),
-            )),
-            Ok(BatchState::None { index, state }) => {
-                Ok(BatchResult::None { index, standing: watch(index, state) })
-            }
-            Err((index, rejection)) => Err(rejection.into_error("memory:", &claims[index])),
-        };
+        let response = Queue::claim_all(at, &mut pairs, inner.counters.own(), None)
+            .map(|batch| batch_result(&pairs, batch, at))
+            .map_err(|(index, rejection)| rejection.into_error("memory:", &claims[index]));
         for (queue, claim) in pairs {
             let Some(slot) = inner.queues.get_mut(&claim.name) else { continue };
             let modified = slot.queue.version != queue.version;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold_core::store_support::client_identity;
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 
 /// The default key prefix.
@@ -52,15 +53,9 @@ impl Settings {
                 "write etcds:// to use TLS",
             ));
         }
-        let identity = match (cert, key) {
-            (Some(cert), Some(key)) => Some((cert, secret("key", key)?)),
-            (None, None) => None,
-            _ => {
-                return Err(UrlError::new(
-                    "cert= and key= must be used together",
-                    "set both options, or neither",
-                ));
-            }
+        let identity = match client_identity(cert, key)? {
+            Some((cert, key)) => Some((cert, secret("key", key)?)),
+            None => None,
         };
         let login = match (user.clone(), url.password_or_file()?) {
             (Some(user), Some(password)) => Some((user, password)),

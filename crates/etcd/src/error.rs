@@ -1,21 +1,16 @@
 //! The crate's internal error type, and the classification of etcd errors.
 
 use std::error::Error as StdError;
-use std::sync::Arc;
 
-use leasehold_core::{Code, Effect, Error, LockName, Op, StoreError, StoreErrorKind};
+use leasehold_core::store_support::define_failure;
+use leasehold_core::{Effect, StoreErrorKind};
 use tonic::Status;
 
-/// A store error without the operation, lock name and store label, which the caller adds.
-#[derive(Debug, Clone)]
-pub(crate) struct Failure {
-    kind: StoreErrorKind,
-    code: Option<Code>,
-    message: String,
-    help: Option<&'static str>,
-    effect: Effect,
-    category: Category,
-    source: Option<Arc<Status>>,
+define_failure! {
+    /// A store error without the operation, lock name and store label, which the caller adds.
+    pub(crate) struct Failure {
+        category: Category = Category::Other,
+    }
 }
 
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
@@ -192,26 +187,10 @@ const KNOWN_ERRORS: &[KnownError] = &[
 ];
 
 impl Failure {
-    pub(crate) fn new(kind: StoreErrorKind, message: impl Into<String>) -> Self {
-        let message = message.into();
-        Self { kind, code: None, message, help: None, effect: NONE, category: Category::Other, source: None }
-    }
-
     /// Creates the error for a malformed response.
     pub(crate) fn malformed(detail: &str) -> Self {
         Self::new(StoreErrorKind::Unexpected, format!("unexpected response from the cluster: {detail}"))
             .unknown()
-    }
-
-    /// Creates the error for an unreadable marker. Ignoring the marker would run a job that is done or
-    /// paused.
-    pub(crate) fn unreadable_marker() -> Self {
-        let failure = Self::new(
-            StoreErrorKind::Protocol,
-            "a marker or pause is in a format that this version cannot read",
-        );
-        Self { code: Some(Code::NEWER_SCHEMA), ..failure }
-            .help("a newer Leasehold uses this store: update this program too")
     }
 
     /// Creates the error for a retried transaction whose result does not show whether the first attempt was
@@ -232,46 +211,21 @@ impl Failure {
     pub(crate) fn from_status(status: &Status, address: &str) -> Self {
         let text = status.message();
         let known = KNOWN_ERRORS.iter().find(|known| text.contains(known.pattern));
-        let source = Some(Arc::new(status.clone()));
         // Server errors start with `etcdserver:`. Any other unrecognised error comes from the transport.
-        if let Some(known) = known {
-            return Self {
-                kind: known.kind,
-                code: None,
-                message: known.message.to_owned(),
-                help: Some(known.help),
-                effect: known.effect,
-                category: known.category,
-                source,
-            };
+        if let Some(&KnownError { kind, category, effect, message, help, .. }) = known {
+            return Self { category, effect, ..Self::new(kind, message).help(help).because(status.clone()) };
         }
         if text.starts_with("etcdserver:") {
-            return Self { source, ..Self::new(StoreErrorKind::Unexpected, text) }.unknown();
+            return Self::new(StoreErrorKind::Unexpected, text).because(status.clone()).unknown();
         }
-        let unavailable = Self {
-            source,
-            category: Category::Unavailable,
-            ..Self::new(StoreErrorKind::Unavailable, format!("{address}: {}", innermost(status)))
-        };
-        let unavailable = unavailable
-            .help("check hosts and ports, and that a majority of members are up; use etcds:// if they require TLS")
-            .unknown();
+        let failure = Self::new(StoreErrorKind::Unavailable, format!("{address}: {}", innermost(status)))
+            .because(status.clone())
+            .help("check hosts and ports, and that a majority of members are up; use etcds:// if they require TLS");
         if is_connect_error(status) {
-            Self { category: Category::NotConnected, effect: NONE, ..unavailable }
+            Self { category: Category::NotConnected, ..failure }
         } else {
-            unavailable
+            Self { category: Category::Unavailable, ..failure.unknown() }
         }
-    }
-
-    pub(crate) fn help(mut self, help: &'static str) -> Self {
-        self.help = Some(help);
-        self
-    }
-
-    /// Marks the outcome as unknown: the request may have been executed.
-    pub(crate) fn unknown(mut self) -> Self {
-        self.effect = UNKNOWN;
-        self
     }
 
     pub(crate) fn category(&self) -> Category {
@@ -280,27 +234,13 @@ impl Failure {
 
     /// Whether the connection failed, as opposed to a timeout or an answer from the server.
     pub(crate) fn is_transport(&self) -> bool {
-        self.source.as_ref().is_some_and(|status| !status.message().starts_with("etcdserver:"))
+        let status = self.source.as_ref().and_then(|source| source.downcast_ref::<Status>());
+        status.is_some_and(|status| !status.message().starts_with("etcdserver:"))
     }
 
     /// Whether the cluster has no space left.
     pub(crate) fn is_full(&self) -> bool {
         self.kind == StoreErrorKind::Full
-    }
-
-    pub(crate) fn is_unknown(&self) -> bool {
-        self.effect == UNKNOWN
-    }
-
-    pub(crate) fn into_error(self, op: Op, name: Option<&LockName>, store: &str) -> Error {
-        let Self { kind, code, message, help, effect, category: _, source } = self;
-        let mut error = StoreError::new(kind, op, store).saying(message);
-        error.code = code.unwrap_or(error.code);
-        error.name = name.cloned();
-        error.effect = effect;
-        error.help = help.map(str::to_owned);
-        error.source = source.map(|status| status as Arc<dyn StdError + Send + Sync>);
-        error.into()
     }
 }
 

@@ -87,7 +87,7 @@ pub(crate) async fn append_record(cx: &Context, record: &Record) -> Result<Recor
     let result = cx.conn.txn(txn).await?;
     if fastrand::i64(..PRUNE_EVERY) == 0 {
         let count = cx.conn.range(count).await?.count;
-        let max = Record::MOST.into();
+        let max = Record::MAX_PER_LOCK.into();
         if count > max {
             let oldest = RangeRequest {
                 limit: count - max,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold_core::store_support::client_identity;
 use leasehold_core::{Endpoint, Scheme, StoreUrl, UrlError};
 use leasehold_sql::{Result, shares_shedlock};
 use sqlx::ConnectOptions;
@@ -74,16 +75,9 @@ impl Settings {
         if let Some(ca) = ca {
             common = common.ssl_ca_from_pem(ca);
         }
-        common = match (cert, key) {
-            (Some(cert), Some(key)) => common.ssl_client_cert_from_pem(cert).ssl_client_key_from_pem(key),
-            (None, None) => common,
-            _ => {
-                return Err(UrlError::new(
-                    "cert= and key= must be used together",
-                    "set both options, or neither",
-                ));
-            }
-        };
+        if let Some((cert, key)) = client_identity(cert, key)? {
+            common = common.ssl_client_cert_from_pem(cert).ssl_client_key_from_pem(key);
+        }
         let hosts = url.each_once(DEFAULT_PORT, "server", "list each server once")?;
         let servers: Vec<Server> = match options.get("socket") {
             Some(_) if hosts.len() > 1 => {
@@ -92,21 +86,17 @@ impl Settings {
             Some(socket) => vec![Server { name: socket.clone(), options: common.socket(socket) }],
             None => hosts.iter().map(|host| server_at(&common, host)).collect(),
         };
-        let names: Vec<_> = servers.iter().map(|server_at| server_at.name.as_str()).collect();
+        let names: Vec<_> = servers.iter().map(|server| server.name.as_str()).collect();
         let label = format!("{}://{}/{path}", scheme.as_str(), names.join(","));
         let (shedlock, timeout) = (shares_shedlock(url)?, url.timeout_or(leasehold_sql::TIMEOUT)?);
         Ok(Self { servers, shedlock, timeout, label, user })
     }
-}
 
-impl Settings {
     /// Returns whether all servers are on this machine.
     pub(crate) fn is_local(&self) -> bool {
         let is_local =
             |name: &str| name.starts_with('/') || name.starts_with("127.") || name.starts_with("[::1]");
-        self.servers
-            .iter()
-            .all(|server_at| is_local(&server_at.name) || server_at.name.starts_with("localhost:"))
+        self.servers.iter().all(|server| is_local(&server.name) || server.name.starts_with("localhost:"))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Scheme, Secret, StoreUrl, UrlError};
+use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 use leasehold_sql::{Result, shares_shedlock};
 
 /// The default schema for Leasehold's tables.
@@ -99,7 +99,8 @@ impl Settings {
                 each.into_iter().map(|host| (host.host, host.port.unwrap_or(DEFAULT_PORT))).collect()
             }
         };
-        let addresses: Vec<_> = hosts.iter().map(|(host, port)| address(host, *port)).collect();
+        let endpoints = hosts.iter().map(|(host, port)| Endpoint { host: host.clone(), port: Some(*port) });
+        let addresses: Vec<_> = endpoints.map(|endpoint| endpoint.to_string()).collect();
         let suffix = if schema == DEFAULT_SCHEMA { String::new() } else { format!("?schema={schema}") };
         let label = format!("postgres://{}/{database}{suffix}", addresses.join(","));
         Ok(Self {
@@ -117,10 +118,6 @@ impl Settings {
             label,
         })
     }
-}
-
-fn address(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// Quotes a schema name. It is spliced into every statement, so characters that could escape the quoting are

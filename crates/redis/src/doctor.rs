@@ -27,10 +27,10 @@ const NO_PERMISSION: &str = "cannot check: this user has no permission for INFO 
 
 impl Context {
     pub(crate) async fn greet(&self) -> Result<String> {
-        let nodes = self.router.all().await.map_err(self.error_mapper(Op::Check, None))?;
+        let nodes = self.router.all().await.map_err(self.error_for(Op::Check, None))?;
         let (mut roles, mut addrs) = (Vec::new(), Vec::new());
         for node in &nodes {
-            let (role, addr) = probe_role(node).await.map_err(self.error_mapper(Op::Check, None))?;
+            let (role, addr) = probe_role(node).await.map_err(self.error_for(Op::Check, None))?;
             roles.push(role);
             addrs.push(addr);
         }
@@ -67,7 +67,7 @@ impl Context {
             self.server_micros(keys.plain()).await.map(ServerTime::from_micros)
         };
         let time: error::Result<_> = time.await;
-        time.map(Some).map_err(self.error_mapper(Op::Check, None))
+        time.map(Some).map_err(self.error_for(Op::Check, None))
     }
 
     pub(crate) async fn checkup(&self) -> Vec<Check> {
@@ -90,7 +90,7 @@ impl Context {
                     }
                 }
             }
-            Err(failure) => checks.push(Check::untold("nodes", &self.error_mapper(Op::Check, None)(failure))),
+            Err(failure) => checks.push(Check::untold("nodes", &self.error_for(Op::Check, None)(failure))),
         }
         checks.push(check_cleartext(&self.settings.topology, self.settings.password.is_some()));
         checks.push(self.check_events().await);
@@ -101,7 +101,7 @@ impl Context {
 
     pub(crate) async fn bare(&self, name: &LockName) -> Result<Option<&'static str>> {
         let key = self.keys(name)?.plain().to_owned();
-        self.set_and_delete(&key).await.map_err(self.error_mapper(Op::Check, Some(name)))?;
+        self.set_and_delete(&key).await.map_err(self.error_for(Op::Check, Some(name)))?;
         Ok(Some("SET NX PX and DEL"))
     }
 
@@ -205,7 +205,7 @@ impl Context {
                 NAME,
                 "not allowed: a release by a third-party client is detected up to 1s later (&__keyspace@*__:*)",
             ),
-            Err(failure) => Check::untold(NAME, &self.error_mapper(Op::Check, None)(failure)),
+            Err(failure) => Check::untold(NAME, &self.error_for(Op::Check, None)(failure)),
         }
     }
 

@@ -2,28 +2,21 @@
 
 mod tls;
 
-use std::error::Error as StdError;
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Code, Effect, Error, LockName, Op, StoreError, StoreErrorKind};
+use leasehold_core::StoreErrorKind;
+use leasehold_core::store_support::define_failure;
 use redis::{ErrorKind, RedisError};
 
-/// A store error without the operation, lock name and store label, which the caller adds.
-#[derive(Debug, Clone)]
-pub(crate) struct Failure {
-    kind: StoreErrorKind,
-    message: String,
-    help: Option<String>,
-    effect: Effect,
-    /// Overrides the code that follows from `kind`.
-    code: Option<Code>,
-    /// The Redis error code, such as `NOPERM`.
-    redis_code: Option<String>,
-    /// The slot and node address from a `MOVED` or `ASK` redirect.
-    redirect: Option<Box<(u16, String)>>,
-    source: Option<Arc<dyn StdError + Send + Sync>>,
+define_failure! {
+    /// A store error without the operation, lock name and store label, which the caller adds.
+    pub(crate) struct Failure {
+        /// The Redis error code, such as `NOPERM`.
+        redis_code: Option<String> = None,
+        /// The slot and node address from a `MOVED` or `ASK` redirect.
+        redirect: Option<Box<(u16, String)>> = None,
+    }
 }
 
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
@@ -150,11 +143,6 @@ const CODE_BY_TEXT: &[(&str, &str)] = &[
 ];
 
 impl Failure {
-    pub(crate) fn new(kind: StoreErrorKind, message: impl Into<String>) -> Self {
-        let (message, effect) = (message.into(), Effect::None);
-        Self { kind, message, help: None, effect, code: None, redis_code: None, redirect: None, source: None }
-    }
-
     /// Creates the error for a lock key that holds a value of another Redis type.
     pub(crate) fn foreign(plain: &str, kind: &str) -> Self {
         let value_type = match kind {
@@ -194,10 +182,7 @@ impl Failure {
             .or_else(|| KNOWN_ERRORS.iter().find(|known| embedded(known) || by_text(known)));
         if let Some(tls::TlsFailure { kind, message, help }) = tls::describe(error) {
             // A TLS error can surface after a request was written, so the outcome is reported as unknown.
-            return Self {
-                source: Some(Arc::new(error.clone())),
-                ..Self::new(kind, message).help(help).unknown()
-            };
+            return Self::new(kind, message).help(help).because(error.clone()).unknown();
         }
         let failure = match known {
             Some(known) => Self::new(known.kind, known.message).help(known.help),
@@ -231,7 +216,7 @@ impl Failure {
         };
         let redis_code = known.map(|known| known.redis_code.to_owned()).or(redis_code);
         let redirect = error.redirect_node().map(|(node, slot)| Box::new((slot, node.to_owned())));
-        Self { redis_code, redirect, source: Some(Arc::new(error.clone())), ..failure }
+        Self { redis_code, redirect, ..failure.because(error.clone()) }
     }
 
     /// Creates the error for a slot migration that did not finish within the timeout.
@@ -258,16 +243,6 @@ impl Failure {
         self
     }
 
-    pub(crate) fn help(mut self, help: impl Into<String>) -> Self {
-        self.help = Some(help.into());
-        self
-    }
-
-    pub(crate) fn code(mut self, code: Code) -> Self {
-        self.code = Some(code);
-        self
-    }
-
     /// Sets the Redis error code for an error that the client detected itself.
     pub(crate) fn redis_code(mut self, redis_code: &str) -> Self {
         self.redis_code = Some(redis_code.to_owned());
@@ -278,31 +253,6 @@ impl Failure {
     pub(crate) fn at(mut self, server: &impl std::fmt::Display) -> Self {
         self.message = format!("{} (at {server})", self.message);
         self
-    }
-
-    /// Returns the message, for use in a list of failures.
-    pub(crate) fn message(&self) -> &str {
-        &self.message
-    }
-
-    pub(crate) fn kind(&self) -> StoreErrorKind {
-        self.kind
-    }
-
-    /// Marks the outcome as unknown: the request may have been executed.
-    pub(crate) fn unknown(mut self) -> Self {
-        self.effect = Effect::Unknown;
-        self
-    }
-
-    /// Marks the request as not sent, and therefore not executed.
-    pub(crate) fn not_sent(mut self) -> Self {
-        self.effect = Effect::None;
-        self
-    }
-
-    pub(crate) fn outcome_unknown(&self) -> bool {
-        self.effect == Effect::Unknown
     }
 
     pub(crate) fn has_help(&self) -> bool {
@@ -362,17 +312,6 @@ impl Failure {
     pub(crate) fn is(&self, redis_code: &str) -> bool {
         self.redis_code.as_deref() == Some(redis_code)
     }
-
-    pub(crate) fn into_error(self, op: Op, name: Option<&LockName>, store: &str) -> Error {
-        let Self { kind, message, help, effect, code, redis_code: _, redirect: _, source } = self;
-        let mut error = StoreError::new(kind, op, store).saying(message);
-        error.name = name.cloned();
-        error.effect = effect;
-        error.code = code.unwrap_or(error.code);
-        error.help = help;
-        error.source = source;
-        error.into()
-    }
 }
 
 impl From<RedisError> for Failure {
@@ -383,6 +322,8 @@ impl From<RedisError> for Failure {
 
 #[cfg(test)]
 mod tests {
+    use leasehold_core::Effect;
+
     use super::*;
 
     fn server_error(redis_code: &str, detail: &str) -> Failure {

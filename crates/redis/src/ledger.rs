@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold_core::{
-    Code, Error, LockName, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, Op, Record, RecordId, Result,
-    StoreErrorKind,
+    Code, Error, LockName, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, Op, Result, StoreErrorKind,
 };
 
 use crate::conn::commands::Eviction;
@@ -34,7 +33,7 @@ impl Context {
             } else {
                 failure
             };
-            self.error_mapper(Op::Ledger, Some(name))(failure)
+            self.error_for(Op::Ledger, Some(name))(failure)
         }
     }
 
@@ -89,19 +88,6 @@ impl Context {
             Ok::<_, Failure>(number(&removed)? == 1)
         };
         removed.await.map_err(self.marker_error(name, &markers))
-    }
-
-    pub(crate) async fn record(&self, record: &Record) -> Result<RecordId> {
-        self.write_record(record).await.map_err(self.error_mapper(Op::Ledger, Some(&record.name)))
-    }
-
-    pub(crate) async fn records(
-        &self,
-        name: Option<&LockName>,
-        after: RecordId,
-        limit: usize,
-    ) -> Result<Vec<(RecordId, Record)>> {
-        self.read_records(name, after, limit).await.map_err(self.error_mapper(Op::Ledger, name))
     }
 
     pub(crate) async fn eviction_policy(&self) -> Option<String> {

@@ -65,7 +65,7 @@ impl Context {
         &self.settings.prefix
     }
 
-    pub(crate) fn error_mapper(&self, op: Op, name: Option<&LockName>) -> impl Fn(Failure) -> Error {
+    pub(crate) fn error_for(&self, op: Op, name: Option<&LockName>) -> impl Fn(Failure) -> Error {
         move |failure| failure.into_error(op, name, &self.settings.label)
     }
 

@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
+use leasehold_core::store_support::foreign_entry;
 use leasehold_core::{
-    BootTime, ClaimId, Cursor, Entry, Held, LockDelay, LockMode, LockName, Moment, Note, Owner, Queue,
-    QueueEntry, QueuePolicy, Readiness, SHORT_GRANT, ServerTime, Snapshot, StoredCooldown, Token, WAITER_TTL,
-    Watch,
+    BootTime, ClaimId, Cursor, Entry, Held, LockDelay, LockMode, LockName, Moment, Note, Queue, QueueEntry,
+    QueuePolicy, Readiness, SHORT_GRANT, ServerTime, Snapshot, StoredCooldown, Token, WAITER_TTL, Watch,
 };
 use redis::Value;
 
@@ -16,9 +16,6 @@ use crate::error::{Failure, Result};
 use crate::schema::keys::{OCCUPIED, parse_id};
 use crate::schema::owner;
 use crate::schema::reply::{Reply, number, text};
-
-/// The remaining time reported for a key without a TTL.
-const FOREVER: Duration = Duration::MAX;
 
 /// The state of one lock at one moment.
 #[derive(Debug)]
@@ -89,7 +86,7 @@ impl LockState {
     pub(crate) fn snapshot(&self, name: &LockName) -> Snapshot {
         let mut snapshot = self.queue.snapshot(self.at, name);
         if let Some((value, left)) = &self.foreign {
-            snapshot.holders.insert(0, foreign_entry(value, *left));
+            snapshot.holders.insert(0, foreign_holder(value, *left));
         }
         snapshot.cursor = self.cursor();
         snapshot
@@ -261,31 +258,11 @@ fn parse_cooldown(text: &str, now: u64) -> Option<StoredCooldown> {
 
 /// Builds the entry for a third-party holder. Only its value is known, which may be a secret and is therefore
 /// truncated.
-fn foreign_entry(value: &str, left: Option<Duration>) -> Entry {
+fn foreign_holder(value: &str, left: Option<Duration>) -> Entry {
     let shown: String = value.chars().filter(|c| !c.is_control()).take(8).collect();
     let note = match left {
         Some(_) => "another client owns this key",
         None => "another client owns this key, and it never expires: check that its holder is alive",
     };
-    Entry {
-        id: ClaimId::from_bytes([0; 16]),
-        owner: Owner {
-            host: "another client".to_owned(),
-            user: "unknown".to_owned(),
-            pid: 0,
-            program: "foreign".to_owned(),
-            tag: format!("{shown}.."),
-        },
-        share: LockMode::EXCLUSIVE,
-        wanted: None,
-        reshape: 0,
-        note: Note::parse(note).unwrap_or_default(),
-        token: None,
-        tenure: 0,
-        age: Duration::ZERO,
-        renewed: Duration::ZERO,
-        renewals: 0,
-        left: left.unwrap_or(FOREVER),
-        ttl: left.unwrap_or(FOREVER),
-    }
+    foreign_entry(ClaimId::from_bytes([0; 16]), format!("{shown}.."), note, left.unwrap_or(Duration::MAX))
 }

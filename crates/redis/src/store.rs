@@ -120,7 +120,7 @@ impl Store for RedisStore {
     }
 
     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
-        self.0.list(prefix, after).await.map_err(self.0.error_mapper(Op::List, None))
+        self.0.list(prefix, after).await.map_err(self.0.error_for(Op::List, None))
     }
 
     async fn anchor(&self) -> Result<Option<OwnedFd>> {
@@ -179,7 +179,7 @@ impl Ledger for RedisStore {
     }
 
     async fn record(&self, record: &Record) -> Result<RecordId> {
-        self.0.record(record).await
+        self.0.write_record(record).await.map_err(self.0.error_for(Op::Ledger, Some(&record.name)))
     }
 
     async fn records(
@@ -188,7 +188,7 @@ impl Ledger for RedisStore {
         after: RecordId,
         limit: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
-        self.0.records(name, after, limit).await
+        self.0.read_records(name, after, limit).await.map_err(self.0.error_for(Op::Ledger, name))
     }
 
     async fn eviction_policy(&self) -> Option<String> {

@@ -69,7 +69,7 @@ pub(crate) async fn append_record<D: Database>(client: &Client<D>, record: &Reco
     batch.push(Statement::new(&client.queries.last_record_id, Vec::new()));
     batch.push(Statement::new(
         &client.queries.trim_records,
-        vec![name.clone(), name, i64::from(Record::MOST).into()],
+        vec![name.clone(), name, i64::from(Record::MAX_PER_LOCK).into()],
     ));
     let id_index = batch.len() - 2;
     let mut results = client.commit(&mut conn, batch).await?;

@@ -1,33 +1,22 @@
 //! Errors raised on the worker thread, before the caller's context is added.
 
-use std::error::Error as StdError;
 use std::fmt;
-use std::sync::Arc;
 
-use leasehold_core::{Code, Effect, Error, LockName, Op, StoreError, StoreErrorKind};
+use leasehold_core::store_support::define_failure;
+use leasehold_core::{Code, StoreErrorKind};
 use rusqlite::ffi;
 
-/// An error without its operation, lock name and store, which the caller adds.
-#[derive(Debug, Clone)]
-pub(crate) struct Failure {
-    kind: StoreErrorKind,
-    code: Option<Code>,
-    message: String,
-    help: Option<String>,
-    effect: Effect,
-    /// Whether another process had the database locked (`SQLITE_BUSY` or `SQLITE_LOCKED`).
-    pub(crate) busy: bool,
-    source: Option<Arc<dyn StdError + Send + Sync>>,
+define_failure! {
+    /// An error without its operation, lock name and store, which the caller adds.
+    pub(crate) struct Failure {
+        /// Whether another process had the database locked (`SQLITE_BUSY` or `SQLITE_LOCKED`).
+        pub(crate) busy: bool = false,
+    }
 }
 
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 
 impl Failure {
-    pub(crate) fn new(kind: StoreErrorKind, message: impl Into<String>) -> Self {
-        let (message, effect) = (message.into(), Effect::None);
-        Self { kind, code: None, message, help: None, effect, busy: false, source: None }
-    }
-
     /// Creates an error for unexpected contents, left by another version, another program or a bad disk.
     pub(crate) fn protocol(code: Code, message: impl Into<String>) -> Self {
         Self::new(StoreErrorKind::Protocol, message).code(code)
@@ -58,48 +47,8 @@ impl Failure {
         Self::new(kind, format!("{context}: {}", std::io::Error::from(error))).because(error)
     }
 
-    pub(crate) fn code(mut self, code: Code) -> Self {
-        self.code = Some(code);
-        self
-    }
-
-    pub(crate) fn help(mut self, help: impl Into<String>) -> Self {
-        self.help = Some(help.into());
-        self
-    }
-
-    pub(crate) fn because(mut self, source: impl StdError + Send + Sync + 'static) -> Self {
-        self.source = Some(Arc::new(source));
-        self
-    }
-
-    /// Marks the outcome as unknown. WAL recovery may find that a failed commit did take effect.
-    pub(crate) fn unknown(mut self) -> Self {
-        self.effect = Effect::Unknown;
-        self
-    }
-
-    pub(crate) fn is_unknown(&self) -> bool {
-        self.effect == Effect::Unknown
-    }
-
-    pub(crate) fn is(&self, kind: StoreErrorKind) -> bool {
-        self.kind == kind
-    }
-
     pub(crate) fn has(&self, code: Code) -> bool {
         self.code == Some(code)
-    }
-
-    pub(crate) fn into_error(self, op: Op, name: Option<&LockName>, store: &str) -> Error {
-        let Self { kind, code, message, help, effect, busy: _, source } = self;
-        let mut error = StoreError::new(kind, op, store).saying(message);
-        error.code = code.unwrap_or(error.code);
-        error.name = name.cloned();
-        error.effect = effect;
-        error.help = help;
-        error.source = source;
-        error.into()
     }
 }
 

@@ -98,7 +98,7 @@ pub(crate) async fn append_record(client: &Client, record: &Record) -> Result<Re
                     "DELETE FROM record WHERE name = ?1 AND id <=
                        (SELECT id FROM record WHERE name = ?1 ORDER BY id DESC LIMIT 1 OFFSET ?2)",
                 )?;
-                trim.execute(params![name.as_str(), Record::MOST])?;
+                trim.execute(params![name.as_str(), Record::MAX_PER_LOCK])?;
                 Ok(RecordId(u64::try_from(id).unwrap_or(0)))
             })
         })

@@ -1,18 +1,11 @@
 //! The crate's internal error type, and the classification of ZooKeeper errors.
 
-use std::sync::Arc;
+use leasehold_core::StoreErrorKind;
+use leasehold_core::store_support::define_failure;
 
-use leasehold_core::{Code, Effect, Error, LockName, Op, StoreError, StoreErrorKind};
-
-/// A store error without the operation, lock name and store label, which the caller adds.
-#[derive(Debug, Clone)]
-pub(crate) struct Failure {
-    kind: StoreErrorKind,
-    code: Option<Code>,
-    message: String,
-    help: Option<&'static str>,
-    effect: Effect,
-    source: Option<zookeeper_client::Error>,
+define_failure! {
+    /// A store error without the operation, lock name and store label, which the caller adds.
+    pub(crate) struct Failure {}
 }
 
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
@@ -20,25 +13,10 @@ pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 const UNREACHABLE_HELP: &str = "check hosts and ports, and that a majority of servers are up and connected";
 
 impl Failure {
-    pub(crate) fn new(kind: StoreErrorKind, message: impl Into<String>) -> Self {
-        Self { kind, code: None, message: message.into(), help: None, effect: Effect::None, source: None }
-    }
-
     /// Creates the error for a node with unexpected contents.
     pub(crate) fn malformed(detail: &str) -> Self {
         Self::new(StoreErrorKind::Protocol, format!("unexpected data in ZooKeeper: {detail}"))
             .help("check whether another program or a newer Leasehold writes below the same node")
-    }
-
-    /// Creates the error for an unreadable marker. Ignoring the marker would run a job that is done or
-    /// paused.
-    pub(crate) fn unreadable_marker() -> Self {
-        let failure = Self::new(
-            StoreErrorKind::Protocol,
-            "a marker or pause is in a format that this version cannot read",
-        );
-        Self { code: Some(Code::NEWER_SCHEMA), ..failure }
-            .help("a newer Leasehold uses this store: update this program too")
     }
 
     /// Creates the error for a response that came too late to prove that the session is alive.
@@ -59,34 +37,6 @@ impl Failure {
     pub(crate) fn sequence_exhausted(queue: &str) -> Self {
         Self::new(StoreErrorKind::Full, format!("the sequence numbers of {queue} are exhausted"))
             .help("stop all holders and waiters of this lock, then delete that node")
-    }
-
-    pub(crate) fn help(mut self, help: &'static str) -> Self {
-        self.help = Some(help);
-        self
-    }
-
-    /// Marks the outcome as unknown: the request may have been executed.
-    pub(crate) fn unknown(mut self) -> Self {
-        self.effect = Effect::Unknown;
-        self
-    }
-
-    /// Marks the request as not executed.
-    pub(crate) fn not_executed(mut self) -> Self {
-        self.effect = Effect::None;
-        self
-    }
-
-    pub(crate) fn into_error(self, op: Op, name: Option<&LockName>, store: &str) -> Error {
-        let Self { kind, code, message, help, effect, source } = self;
-        let mut error = StoreError::new(kind, op, store).saying(message);
-        error.code = code.unwrap_or(error.code);
-        error.name = name.cloned();
-        error.effect = effect;
-        error.help = help.map(str::to_owned);
-        error.source = source.map(|source| Arc::new(source) as Arc<dyn std::error::Error + Send + Sync>);
-        error.into()
     }
 }
 
@@ -134,12 +84,14 @@ impl From<zookeeper_client::Error> for Failure {
             }
             other => Self::new(StoreErrorKind::Unexpected, other.to_string()).unknown(),
         };
-        Self { source: Some(error), ..failure }
+        failure.because(error)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use leasehold_core::Effect;
+
     use super::*;
 
     #[test]

@@ -106,7 +106,7 @@ pub(crate) async fn append_record(cx: &Context, record: &Record) -> Result<Recor
     if number.into_i64() % PRUNE_EVERY == PRUNE_EVERY - 1 {
         let mut nodes = session.children(&directory).await?;
         nodes.sort_unstable();
-        let excess = nodes.len().saturating_sub(Record::MOST.into());
+        let excess = nodes.len().saturating_sub(Record::MAX_PER_LOCK.into());
         for old in &nodes[..excess] {
             session.delete(&format!("{directory}/{old}")).await?;
         }

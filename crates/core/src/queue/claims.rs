@@ -150,42 +150,8 @@ impl Queue {
     }
 
     fn push(&mut self, now: BootTime, claim: &Claim, life: Option<Arc<str>>) -> usize {
-        let Claim {
-            name: _,
-            id,
-            owner,
-            share,
-            reshape,
-            turn,
-            ttl,
-            note,
-            anchored,
-            aftermath,
-            succeeds: _,
-            tokens: _,
-            seen: _,
-            proposed: _,
-            not_after: _,
-        } = claim;
         let place = self.members.iter().map(|entry| entry.place + 1).max().unwrap_or(1);
-        self.members.push(QueueEntry {
-            id: *id,
-            owner: Owner::clone(owner),
-            share: *share,
-            wanted: None,
-            reshape: *reshape,
-            turn: *turn,
-            ttl: *ttl,
-            aftermath: *aftermath,
-            note: note.clone(),
-            place,
-            since: now,
-            until: now.after(WAITER_TTL),
-            renewed: now,
-            held: None,
-            anchored: *anchored,
-            life,
-        });
+        self.members.push(QueueEntry::waiting(now, claim, place, life));
         self.version += 1;
         self.members.len() - 1
     }
@@ -305,6 +271,47 @@ impl Queue {
         let ended = self.shut.take_if(|cooldown| cooldown.by.id() == by.id()).is_some();
         self.version += u64::from(ended);
         ended
+    }
+}
+
+impl QueueEntry {
+    /// Creates the entry of a claim that joins the queue at position `place`.
+    pub(super) fn waiting(now: BootTime, claim: &Claim, place: u64, life: Option<Arc<str>>) -> Self {
+        let Claim {
+            name: _,
+            id,
+            owner,
+            share,
+            reshape,
+            turn,
+            ttl,
+            note,
+            anchored,
+            aftermath,
+            succeeds: _,
+            tokens: _,
+            seen: _,
+            proposed: _,
+            not_after: _,
+        } = claim;
+        Self {
+            id: *id,
+            owner: Owner::clone(owner),
+            share: *share,
+            wanted: None,
+            reshape: *reshape,
+            turn: *turn,
+            ttl: *ttl,
+            aftermath: *aftermath,
+            note: note.clone(),
+            place,
+            since: now,
+            until: now.after(WAITER_TTL),
+            renewed: now,
+            held: None,
+            anchored: *anchored,
+            life,
+        }
     }
 }
 

@@ -34,45 +34,10 @@ impl Queue {
             Allocation::Range(token, tokens) => (token, tokens),
             Allocation::Refused(state) => return Ok(state),
         };
-        let Claim {
-            name: _,
-            id,
-            owner,
-            share,
-            reshape,
-            turn,
-            ttl,
-            note,
-            anchored,
-            aftermath,
-            succeeds: _,
-            tokens: _,
-            seen: _,
-            proposed: _,
-            not_after: _,
-        } = claim.clone();
-        let held = Held { token, first: token, run: tokens, since: at.boot, renewals: 0, tenure: 1 };
-        let (since, renewed, until) = (at.boot, at.boot, at.boot.after(ttl));
-        let held = Some(held);
-        let successor = QueueEntry {
-            id,
-            owner: Arc::unwrap_or_clone(owner),
-            share,
-            wanted: None,
-            reshape,
-            turn,
-            ttl,
-            aftermath,
-            note,
-            place,
-            since,
-            until,
-            renewed,
-            held,
-            anchored,
-            life,
-        };
-        self.withdraw(id);
+        let held = Some(Held { token, first: token, run: tokens, since: at.boot, renewals: 0, tenure: 1 });
+        let until = at.boot.after(claim.ttl);
+        let successor = QueueEntry { until, held, ..QueueEntry::waiting(at.boot, claim, place, life) };
+        self.withdraw(claim.id);
         let Some(old_index) = self.members.iter().position(holds) else { return Ok(State::Spent) };
         if crate::fault!("old_owner_stays") {
             self.members.insert(old_index + 1, successor);
@@ -81,7 +46,7 @@ impl Queue {
             self.add_tombstone(old, at.boot.after(old_ttl + TOMBSTONE_TTL));
         }
         self.version += 1;
-        Ok(State::Granted(Grant { token, tokens, ttl }))
+        Ok(State::Granted(Grant { token, tokens, ttl: claim.ttl }))
     }
 
     /// Removes the queue entry with this id, if there is one.

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use leasehold_core::words;
+use leasehold_core::encoding;
 
 use crate::conn::client::{EtcdLease, LeaseTtl, lease_ttls};
 use crate::conn::proto::{KeyValue, RangeRequest, RequestOp, TxnRequest};
@@ -34,7 +34,7 @@ struct Timestamp {
 
 impl Timestamp {
     fn parse(value: &[u8]) -> Option<Self> {
-        let [wall_micros, term] = <[String; 2]>::try_from(words::read(value)?).ok()?;
+        let [wall_micros, term] = <[String; 2]>::try_from(encoding::read(value)?).ok()?;
         Some(Self { wall_micros: wall_micros.parse().ok()?, term: term.parse().ok()? })
     }
 }
@@ -52,7 +52,7 @@ pub(crate) fn put_with_timestamp(
     value: Vec<u8>,
     lease: EtcdLease,
 ) -> Vec<RequestOp> {
-    let now = words::write(&[&cx.clock.wall_micros().to_string(), &lease.started_in.to_string()]);
+    let now = encoding::write(&[&cx.clock.wall_micros().to_string(), &lease.started_in.to_string()]);
     vec![put(key, value, lease.id), put(&keys::timestamp_key(&cx.settings.prefix, key), now, lease.id)]
 }
 

@@ -6,9 +6,10 @@ mod optimistic;
 
 use std::time::Duration;
 
+use leasehold_core::store_support::{claim_status, mode_conflict};
 use leasehold_core::{
     BootTime, Claim, ClaimStatus, Grant, QueuePolicy, Rejection, SHORT_GRANT, State, StoreErrorKind, Verdict,
-    WAITER_TTL, Watch, admit, fault,
+    WAITER_TTL, admit, fault,
 };
 
 use crate::conn::client::{EtcdLease, is_confirmed};
@@ -60,14 +61,6 @@ impl<'a> ClaimRequest<'a> {
             allowance: Duration::ZERO,
         }
     }
-
-    fn waiting_status(&self) -> ClaimStatus {
-        claim_status(State::Waiting { ahead: None, retry_after: None }, Watch::Turn(self.claim.id))
-    }
-}
-
-pub(crate) fn claim_status(state: State, watch: Watch) -> ClaimStatus {
-    ClaimStatus { state, cursor: watch.cursor(), server_time: None }
 }
 
 /// Submits or resubmits a claim and returns its status.
@@ -116,10 +109,11 @@ pub(crate) async fn submit_claim(
                 }
                 (index, Some(entry.created))
             }
-            None if view.has_tombstone => return Ok(Ok(claim_status(State::Spent, Watch::Turn(claim.id)))),
+            None if view.has_tombstone => return Ok(Ok(claim_status(claim.id, State::Spent))),
             None => (view.entries.len(), None),
         };
-        if let Some(rejection) = view.mode_conflict(ahead, claim.share) {
+        let modes = view.modes(ahead);
+        if let Some(rejection) = mode_conflict(&modes, claim.share) {
             if queued_at.is_some() {
                 // The conflicting claim arrived just before this one. A rejected claim must not stay in
                 // the queue.
@@ -127,7 +121,7 @@ pub(crate) async fn submit_claim(
             }
             return Ok(Err(rejection));
         }
-        let admitted = admit(&view.modes(ahead), claim.share) == Verdict::Admit;
+        let admitted = admit(&modes, claim.share) == Verdict::Admit;
         let next = match queued_at {
             Some(created) if admitted && view.no_cooldown() => {
                 let term = refreshed_lease.and_then(|lease| lease.term);
@@ -172,7 +166,7 @@ async fn register_waiter(
         Some(cooldown) => State::Closed(cooldown),
         None => State::Waiting { ahead: u32::try_from(ahead).ok(), retry_after: None },
     };
-    Ok(ClaimStatus { state, ..request.waiting_status() })
+    Ok(claim_status(claim.id, state))
 }
 
 /// Adds the claim to the queue and returns the resulting view.
@@ -258,7 +252,7 @@ pub(crate) async fn acquire_with_lease(
             ttl = confirmed;
         }
         let granted = record_grant(cx, request, result.revision, ttl, false, value)?;
-        return Ok(Step::Done(claim_status(State::Granted(granted), Watch::Hold(claim.id))));
+        return Ok(Step::Done(claim_status(claim.id, State::Granted(granted))));
     }
     let view = QueueView::parse(keys, &mut result)?;
     if view.find_claim(own, claim.id)?.is_none() {
@@ -286,7 +280,7 @@ pub(crate) async fn acquire_queued(
     let value = ClaimValue::waiting(claim).granted();
     if fault!("etcd_turn_not_confirmed") {
         let granted = record_grant(cx, request, created, SHORT_GRANT, true, value)?;
-        return Ok(Step::Done(claim_status(State::Granted(granted), Watch::Hold(claim.id))));
+        return Ok(Step::Done(claim_status(claim.id, State::Granted(granted))));
     }
     // The waiter may die right after its grant, so it keeps the short lease until its first renewal. On a
     // slow link that lease would expire before the renewal, so the grant gets the full TTL at once.
@@ -319,7 +313,7 @@ pub(crate) async fn acquire_queued(
         let ttl = if short { SHORT_GRANT.min(claim.ttl.max(Duration::from_millis(1))) } else { ttl };
         let granted = record_grant(cx, request, created, ttl, true, value)?;
         claims.update(claim.id, |local| local.granted.iter_mut().for_each(|granted| granted.short = short));
-        return Ok(Step::Done(claim_status(State::Granted(granted), Watch::Hold(claim.id))));
+        return Ok(Step::Done(claim_status(claim.id, State::Granted(granted))));
     }
     QueueView::parse(keys, &mut result).map(|view| Step::Retry(Some(view)))
 }
@@ -372,14 +366,14 @@ async fn repeat_grant(
         Some((created, left)) if !left.is_zero() => (created, left),
         _ => match confirmed_ttl(&cx.conn, own, lease, created).await? {
             Some(left) => (created, if lease == own.waiter_lease { left.min(SHORT_GRANT) } else { left }),
-            None => return Ok(claim_status(State::Spent, Watch::Turn(claim.id))),
+            None => return Ok(claim_status(claim.id, State::Spent)),
         },
     };
     let Some(token) = token_from_revision(created) else {
         return Err(Failure::malformed("a revision is not a valid token"));
     };
     let grant = Grant { token, tokens: 1, ttl };
-    Ok(claim_status(State::Granted(grant), Watch::Hold(claim.id)))
+    Ok(claim_status(claim.id, State::Granted(grant)))
 }
 
 /// Removes the queue entry of a rejected claim.

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use leasehold_core::store_support::encode_cooldown;
 use leasehold_core::{Claim, ClaimId, LockDelay, Note, fault};
 
 use crate::conn::client::EtcdLease;
@@ -14,7 +15,7 @@ use crate::conn::txn::{none_created_after, put};
 use crate::error::Result;
 use crate::schema::keys::{ClaimKeys, LockKeys};
 use crate::state::Context;
-use crate::state::queue::{CooldownEntry, QueueView};
+use crate::state::queue::QueueView;
 
 /// The operations that write a claim's deferred cooldown keys.
 #[derive(Debug, Default)]
@@ -46,7 +47,7 @@ pub(crate) async fn prepare_deferred_cooldowns(
         let etcd_lease = conn.grant(id, ttl + delay).await?;
         deferred.put(
             &keys.deferred_key(own, "delay"),
-            CooldownEntry::encode(delay, &claim.owner, &Note::NONE),
+            encode_cooldown(delay, &claim.owner, &Note::NONE),
             etcd_lease,
         );
     }
@@ -55,7 +56,7 @@ pub(crate) async fn prepare_deferred_cooldowns(
         let etcd_lease = conn.grant(own.at_least_lease, at_least).await?;
         deferred.put(
             &keys.deferred_key(own, "least"),
-            CooldownEntry::encode(at_least, &claim.owner, &Note::NONE),
+            encode_cooldown(at_least, &claim.owner, &Note::NONE),
             etcd_lease,
         );
     }

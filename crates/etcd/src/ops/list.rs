@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use leasehold_core::LockName;
+use leasehold_core::store_support::{PAGE_SIZE, is_listed};
 
 use crate::conn::proto::RangeRequest;
 use crate::error::Result;
 use crate::schema::keys::{lock_name, queues_with_prefix};
 use crate::state::Context;
 
-/// The maximum number of names per page. `KEYS_PER_REQUEST` is the number of keys per range request.
-const PAGE_SIZE: usize = 1000;
+/// The number of keys per range request.
 const KEYS_PER_REQUEST: i64 = 10_000;
 
 pub(crate) async fn list_names(
@@ -35,8 +35,5 @@ pub(crate) async fn list_names(
         let Some(last) = found.kvs.last().filter(|_| found.more) else { break };
         first = [&last.key[..], &[0]].concat();
     }
-    let wanted = names
-        .into_iter()
-        .filter(|name| name.as_str().starts_with(prefix) && after.is_none_or(|after| name > after));
-    Ok(wanted.take(PAGE_SIZE).collect())
+    Ok(names.into_iter().filter(|name| is_listed(name, prefix, after)).take(PAGE_SIZE).collect())
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold_core::store_support::encode_cooldown;
 use leasehold_core::{
     ClaimId, LockName, MAX_DURATION, Note, Owner, Release, ReleaseMode, StoreErrorKind, TOMBSTONE_TTL, fault,
 };
@@ -12,7 +13,7 @@ use crate::error::{Category, Failure, Result};
 use crate::schema::keys::{ClaimKeys, LockKeys};
 use crate::schema::value::ClaimValue;
 use crate::state::Context;
-use crate::state::queue::{CooldownEntry, QueueEntry, read_queue, read_queue_for_claim};
+use crate::state::queue::{QueueEntry, read_queue, read_queue_for_claim};
 
 const MAX_ATTEMPTS: usize = 8;
 
@@ -139,7 +140,7 @@ async fn release_with_cooldown(
         if longer {
             let id = conn.grant(0, lasting).await?.id;
             lease = Some(id);
-            success.push(put(&keys.cooldown_key, CooldownEntry::encode(lasting, &value.owner, note), id));
+            success.push(put(&keys.cooldown_key, encode_cooldown(lasting, &value.owner, note), id));
             if existing.is_none() {
                 compare.push(absent(&keys.cooldown_key));
             }

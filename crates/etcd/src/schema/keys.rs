@@ -1,11 +1,7 @@
 //! Key names. Each lock has its own key range as a queue, in the layout that `etcdctl lock` uses.
 
+use leasehold_core::store_support::{escape, hex_id, unescape_name};
 use leasehold_core::{ClaimId, LockName, MarkerKind, fault};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
-
-/// The characters to escape in a lock name. The most important is `/`, because other clients would treat the
-/// keys of lock `a/b` as part of lock `a`.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b':');
 
 /// The name of the cooldown key. It is not a claim, but lies in the queue's range so that third-party clients
 /// wait for it too.
@@ -65,7 +61,7 @@ impl LockKeys {
     pub(crate) fn for_claim(&self, id: ClaimId) -> ClaimKeys {
         let lease = derive_lease_id(&self.queue, id, 1);
         let key = [&self.queue[..], format!("{lease:x}").as_bytes()].concat();
-        let id_hex = hex(id);
+        let id_hex = hex_id(id);
         let tombstone = format!("{}{TOMBSTONE}{}/{id_hex}", self.prefix, self.name).into_bytes();
         let [waiter_lease, short_delay_lease, delay_lease, at_least_lease] =
             [2, 3, 4, 5].map(|purpose| derive_lease_id(&self.queue, id, purpose));
@@ -122,7 +118,7 @@ pub(crate) fn lock_name(prefix: &str, key: &[u8]) -> Option<LockName> {
         return None;
     }
     let name = queue.strip_prefix(prefix.as_bytes())?.strip_suffix(b"/")?;
-    LockName::parse(&percent_decode(name).decode_utf8().ok()?).ok()
+    unescape_name(name)
 }
 
 /// Returns the prefix of the queue that contains `key`.
@@ -163,10 +159,6 @@ pub(crate) fn timestamp_key(prefix: &str, key: &[u8]) -> Vec<u8> {
     [prefix.as_bytes(), TIME.as_bytes(), key.get(prefix.len() + "~".len()..).unwrap_or_default()].concat()
 }
 
-pub(crate) fn escape(text: &str) -> String {
-    utf8_percent_encode(text, ESCAPED).to_string()
-}
-
 /// Returns the exclusive end of the range of keys with the prefix `start`.
 pub(crate) fn prefix_end(start: &[u8]) -> Vec<u8> {
     let mut end = start.to_vec();
@@ -185,10 +177,6 @@ pub(crate) fn prefix_end(start: &[u8]) -> Vec<u8> {
 fn is_lease_id(text: &[u8]) -> bool {
     let hex = |byte: &u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(byte);
     (1..=16).contains(&text.len()) && text.iter().all(hex)
-}
-
-pub(crate) fn hex(id: ClaimId) -> String {
-    format!("{:032x}", u128::from_be_bytes(id.to_bytes()))
 }
 
 /// Derives a 63-bit etcd lease id from the lock, the claim id and `purpose`, so that different locks do not

@@ -1,10 +1,9 @@
-//! Encodes a claim as the value of its key, in the [words] format.
+//! Encodes a claim as the value of its key, in the shared text [encoding].
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, ClaimId, LockMode, Note, Owner, Tenure, words};
-
-use crate::schema::keys::hex;
+use leasehold_core::store_support::hex_id;
+use leasehold_core::{Claim, ClaimId, LockMode, Note, Owner, Tenure, encoding};
 
 /// The contents of a claim key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,19 +49,19 @@ impl ClaimValue {
         // Destructured in full, so that a new field cannot be left out by accident.
         let Self { id, tenure, mode, ttl, held, renewals, note, owner } = self;
         let Owner { host, user, pid, program, tag } = owner;
-        let id = hex(*id);
+        let id = hex_id(*id);
         let (ttl, held) = (ttl.as_millis().to_string(), held.as_millis().to_string());
         let numbers = [*tenure, mode.take(), mode.of(), *renewals, *pid].map(|count| count.to_string());
         let [tenure, take, of, renewals, pid] = &numbers;
         let note = note.text().unwrap_or("");
-        words::write(&[&id, tenure, take, of, &ttl, &held, renewals, pid, host, user, program, tag, note])
+        encoding::write(&[&id, tenure, take, of, &ttl, &held, renewals, pid, host, user, program, tag, note])
     }
 
     /// Parses a value. Returns `None` for a third-party value, such as a mutex's empty value or an election
     /// proposal.
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
-        let mut words = words::read(bytes)?.into_iter();
-        let mut next = || words.next();
+        let mut fields = encoding::read(bytes)?.into_iter();
+        let mut next = || fields.next();
         let id = u128::from_str_radix(&next()?, 16).ok()?;
         let id = ClaimId::from_bytes(id.to_be_bytes());
         let tenure = next()?.parse().ok()?;

@@ -3,9 +3,9 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
+use leasehold_core::store_support::foreign_entry;
 use leasehold_core::{
-    ClaimId, Cooldown, Entry, LockMode, LockName, Note, Owner, Rejection, Snapshot, Token, WAITER_TTL, Watch,
-    fault,
+    ClaimId, Cooldown, Entry, LockMode, LockName, Note, Owner, Snapshot, Token, WAITER_TTL, Watch, fault,
 };
 
 use crate::conn::Connection;
@@ -121,11 +121,6 @@ impl QueueView {
         self.entries.iter().take(ahead).map(|entry| entry.mode).collect()
     }
 
-    pub(crate) fn mode_conflict(&self, ahead: usize, mine: LockMode) -> Option<Rejection> {
-        let mut modes = self.entries.iter().take(ahead).map(|entry| entry.mode);
-        modes.find(|mode| mine.disagrees(*mode)).map(|theirs| Rejection::Disagrees { theirs })
-    }
-
     /// Returns each claim and whether it holds the lock. Leasehold's values state this. A third-party key
     /// holds the lock if it is first.
     pub(crate) fn holders(&self) -> impl Iterator<Item = (&QueueEntry, bool)> {
@@ -205,8 +200,7 @@ impl QueueEntry {
         }
     }
 
-    /// Builds the entry for a third-party key, such as a mutex or an election candidate. It has no token,
-    /// which is how readers recognise third-party entries.
+    /// Builds the entry for a third-party key, such as a mutex or an election candidate.
     fn to_foreign_entry(&self, left: Option<LeaseTtl>) -> Entry {
         let since = left.map_or(Duration::ZERO, LeaseTtl::min_elapsed);
         let note = if self.lease == 0 {
@@ -223,27 +217,9 @@ impl QueueEntry {
             None if self.lease == 0 => (Duration::MAX, Duration::MAX),
             None => (Duration::ZERO, Duration::MAX),
         };
-        Entry {
-            id: ClaimId::from_bytes(id),
-            owner: Owner {
-                host: "another client".to_owned(),
-                user: "unknown".to_owned(),
-                pid: 0,
-                program: "foreign".to_owned(),
-                tag: format!("lease {:x}", self.lease),
-            },
-            share: LockMode::EXCLUSIVE,
-            wanted: None,
-            reshape: 0,
-            note: Note::parse(note).unwrap_or_default(),
-            tenure: 0,
-            token: None,
-            age: since,
-            renewed: since,
-            renewals: 0,
-            left: expires_in.min(ttl),
-            ttl,
-        }
+        let tag = format!("lease {:x}", self.lease);
+        let entry = foreign_entry(ClaimId::from_bytes(id), tag, note, expires_in.min(ttl));
+        Entry { age: since, renewed: since, ttl, ..entry }
     }
 }
 
@@ -264,10 +240,6 @@ impl CooldownEntry {
             by,
             note,
         }
-    }
-
-    pub(crate) fn encode(lasting: Duration, by: &Owner, note: &Note) -> Vec<u8> {
-        Cooldown { left: lasting, by: by.clone(), note: note.clone() }.to_words()
     }
 
     /// Returns the remaining cooldown. It may last slightly longer than reported, because etcd leases are

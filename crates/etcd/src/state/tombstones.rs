@@ -26,7 +26,7 @@ impl TombstoneLeases {
     pub(crate) async fn lease(&self, conn: &Connection, clock: &Clock, min_ttl: Duration) -> Result<i64> {
         let span =
             u64::try_from(whole_seconds(min_ttl)).unwrap_or(MIN_SECONDS).max(MIN_SECONDS).next_power_of_two();
-        // LocalClaim the mutex during the grant, so that concurrent callers share the new lease.
+        // Hold the mutex during the grant, so that concurrent callers share the new lease.
         let mut leases = self.leases.lock().await;
         let now = clock.now();
         if let Some((id, until)) = leases.get(&span)

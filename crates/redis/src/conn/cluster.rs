@@ -250,7 +250,7 @@ impl Cluster {
         };
         let slots =
             result.map_err(Failure::explain_not_cluster).and_then(|result| Slots::parse(result, &address));
-        let slots = slots.map_err(|failure| failure.not_sent().at(&address))?;
+        let slots = slots.map_err(|failure| failure.not_executed().at(&address))?;
         if slots.is_empty() {
             let message = "this node is not part of a cluster with assigned slots";
             return Err(Failure::new(StoreErrorKind::Unavailable, message)

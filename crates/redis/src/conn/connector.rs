@@ -238,7 +238,7 @@ impl Drop for AbortOnDrop {
 }
 
 fn with_connect_help(failure: Failure, addr: &ServerAddr) -> Failure {
-    let failure = failure.not_sent();
+    let failure = failure.not_executed();
     if failure.has_help() { failure } else { failure.help(addr.connect_help()) }
 }
 

@@ -187,7 +187,7 @@ impl Link {
                         conn.mark_dead();
                         self.loss_signals.replaced.notify_one();
                     }
-                    Err(failure) if failure.outcome_unknown() => conn.mark_dead(),
+                    Err(failure) if failure.is_unknown() => conn.mark_dead(),
                     _ => conn.record_reply(sent),
                 }
                 reply
@@ -217,7 +217,7 @@ impl Link {
     async fn is_healthy(&self, conn: &Connection) -> bool {
         if conn.is_usable()
             && self.is_idle(conn)
-            && self.call_on(conn, &redis::cmd("PING")).await.is_err_and(|failure| failure.outcome_unknown())
+            && self.call_on(conn, &redis::cmd("PING")).await.is_err_and(|failure| failure.is_unknown())
         {
             conn.mark_dead();
         }

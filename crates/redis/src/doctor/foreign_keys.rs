@@ -1,5 +1,6 @@
 //! Finds third-party keys under the lock prefix, including leaked locks without a TTL.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use leasehold_core::{Check, Clock, Code, Op};
@@ -43,7 +44,7 @@ impl Context {
     pub(crate) async fn check_foreign_keys(&self) -> Check {
         let report = match self.scan_foreign_keys().await {
             Ok(report) => report,
-            Err(failure) => return Check::untold(NAME, &self.error_mapper(Op::Check, None)(failure)),
+            Err(failure) => return Check::untold(NAME, &self.error_for(Op::Check, None)(failure)),
         };
         let prefix = self.prefix();
         let Report { foreign, without_ttl, shown, seen, complete } = &report;
@@ -135,7 +136,12 @@ impl ForeignKey {
 /// Quotes a key for use as a shell argument.
 fn quoted(key: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_-./:=@%+,^".contains(c);
-    if key.chars().all(plain) { key.to_owned() } else { format!("'{}'", key.replace('\'', r"'\''")) }
+    match shell_words::quote(key) {
+        _ if key.chars().all(plain) => key.to_owned(),
+        // `shell_words` leaves braces and `!` bare, but bash would expand `lock:{a,b}` to two other keys.
+        Cow::Borrowed(bare) => format!("'{bare}'"),
+        Cow::Owned(quoted) => quoted,
+    }
 }
 
 #[cfg(test)]
@@ -154,6 +160,7 @@ mod tests {
         report.add(&names, Value::Array(probes)).unwrap();
         assert_eq!((report.foreign, report.without_ttl, report.shown.len()), (9, 1, MAX_SHOWN));
         assert_eq!(report.shown[0].describe(), "lock:7 (string, no TTL)");
+        assert_eq!(["a=1", "{a,b}"].map(quoted), ["a=1", "'{a,b}'"]);
         assert_eq!(quoted("a'b"), r"'a'\''b'");
     }
 }

@@ -39,7 +39,7 @@ impl Context {
                 let says = format!("missing permissions: {}", missing.join(", "));
                 Check::failed(NAME, Code::RIGHTS, says, self.acl_command())
             }
-            Err(failure) => Check::untold(NAME, &self.error_mapper(Op::Check, None)(failure)),
+            Err(failure) => Check::untold(NAME, &self.error_for(Op::Check, None)(failure)),
         }
     }
 
@@ -94,7 +94,7 @@ impl Context {
                     }));
                 }
                 Ok(_) => {}
-                Err(failure) if failure.outcome_unknown() => return Err(failure),
+                Err(failure) if failure.is_unknown() => return Err(failure),
                 Err(_) => {}
             }
         }

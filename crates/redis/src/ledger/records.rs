@@ -66,7 +66,7 @@ impl Stored {
 }
 
 impl Context {
-    pub(super) async fn write_record(&self, record: &Record) -> Result<RecordId> {
+    pub(crate) async fn write_record(&self, record: &Record) -> Result<RecordId> {
         let Record { kind, name, by, text, age: _ } = record;
         let RecordKeys { ids, all, by_name } = RecordKeys::of(self.prefix());
         let keys = [LAST_ID.to_owned(), ids, all, format!("{by_name}{name}")];
@@ -76,7 +76,7 @@ impl Context {
     }
 
     /// Returns the newest `limit` records after `after`, oldest first.
-    pub(super) async fn read_records(
+    pub(crate) async fn read_records(
         &self,
         name: Option<&LockName>,
         after: RecordId,
@@ -104,7 +104,7 @@ impl Context {
         limit: usize,
     ) -> Result<Vec<Stored>> {
         let mut found = self.newest_records(DEFAULT_PREFIX, name, after, limit).await?;
-        let kept_per_name = usize::from(Record::MOST);
+        let kept_per_name = usize::from(Record::MAX_PER_LOCK);
         // The default prefix's own records may have pushed shared ones out of the page.
         if found.len() == limit && limit < kept_per_name && !found.iter().all(Stored::is_shared) {
             found = self.newest_records(DEFAULT_PREFIX, name, after, kept_per_name).await?;

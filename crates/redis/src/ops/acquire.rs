@@ -19,7 +19,7 @@ impl Context {
     pub(crate) async fn acquire(self: &Arc<Self>, claim: &Claim) -> Result<ClaimStatus> {
         let _in_flight = self.batches.in_flight();
         let granted = self.acquire_in_batch(claim).await;
-        match granted.map_err(self.error_mapper(Op::Claim, Some(&claim.name)))? {
+        match granted.map_err(self.error_for(Op::Claim, Some(&claim.name)))? {
             Some(token) => Ok(ClaimReply::fast_grant(claim, token).into_status(claim, 0)),
             // Boxed so that batched claims do not pay for the size of this future.
             None => Box::pin(self.acquire_unbatched(claim, true)).await,
@@ -33,7 +33,7 @@ impl Context {
         notify: bool,
     ) -> Result<ClaimStatus> {
         let keys = self.keys(&claim.name)?;
-        let to_error = self.error_mapper(Op::Claim, Some(&claim.name));
+        let to_error = self.error_for(Op::Claim, Some(&claim.name));
         let mut route = self.router.route(keys.plain());
         let mut executed = false;
         let (attempt, status) = loop {

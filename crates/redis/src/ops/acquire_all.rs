@@ -1,9 +1,9 @@
 //! Acquires several locks atomically, in one script.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
-use leasehold_core::{BatchResult, Claim, ClaimId, Op, QueuePolicy, Rejection, Result, Unsupported};
+use leasehold_core::store_support::check_distinct_names;
+use leasehold_core::{BatchResult, Claim, ClaimId, Op, QueuePolicy, Result, Unsupported};
 use redis::{RedisWrite as _, Value};
 
 use super::Context;
@@ -16,10 +16,7 @@ use crate::schema::script::CLAIM_ALL;
 impl Context {
     /// Grants all claims or none.
     pub(crate) async fn acquire_all(self: &Arc<Self>, claims: &[Claim]) -> Result<BatchResult> {
-        let mut names = HashSet::new();
-        if let Some(duplicate) = claims.iter().find(|claim| !names.insert(&claim.name)) {
-            return Err(Rejection::NamedTwice.into_error(&self.settings.label, duplicate));
-        }
+        check_distinct_names(claims)?;
         let all_keys = claims.iter().map(|claim| self.keys(&claim.name)).collect::<Result<Vec<_>>>()?;
         let Some(first) = all_keys.first() else { return Ok(BatchResult::All(Vec::new())) };
         let slot = |keys: &Keys| self.router.slot(keys.plain());
@@ -38,7 +35,7 @@ impl Context {
         all_keys.iter().for_each(|keys| keys.append_to(&mut call));
         call.arg(extra_keys);
         claims.iter().for_each(|claim| call.write_arg_fmt(EncodedClaim { claim, channel: "", run: 0 }));
-        let to_error = self.error_mapper(Op::Claim, None);
+        let to_error = self.error_for(Op::Claim, None);
         let mut route = self.router.route(first.plain());
         let (attempt, value) = loop {
             let attempt = route.next_attempt().await.map_err(&to_error)?;
@@ -79,7 +76,7 @@ impl Context {
 
     /// Parses the server's response to a claim.
     fn parse_claim_reply(&self, claim: &Claim, keys: &Keys, value: Value) -> Result<ClaimReply> {
-        let to_error = self.error_mapper(Op::Claim, Some(&claim.name));
+        let to_error = self.error_for(Op::Claim, Some(&claim.name));
         let claim_reply = ClaimReply::parse(claim, keys, value).map_err(to_error)?;
         claim_reply.map_err(|rejection| rejection.into_error(&self.settings.label, claim))
     }

@@ -160,7 +160,7 @@ impl Context {
         let attempt = self.router.route(TOKEN_COUNTER).next_attempt().await?;
         match attempt.run(&BATCH, &call).await {
             Ok(reply) => Outcome::parse(requests, reply).map_err(Failure::unknown),
-            Err(failure) if failure.outcome_unknown() => Err(failure),
+            Err(failure) if failure.is_unknown() => Err(failure),
             // The server may have rejected just one key, so let each request retry individually.
             Err(_) => Ok(Outcome::default()),
         }

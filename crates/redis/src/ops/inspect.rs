@@ -13,7 +13,7 @@ impl Context {
     pub(crate) async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
         let keys = self.keys(name)?;
         let lock_state =
-            self.read_state(name, &keys).await.map_err(self.error_mapper(Op::Inspect, Some(name)))?;
+            self.read_state(name, &keys).await.map_err(self.error_for(Op::Inspect, Some(name)))?;
         Ok(lock_state.snapshot(name))
     }
 

@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 
 use leasehold_core::LockName;
+use leasehold_core::store_support::{PAGE_SIZE, is_listed};
 
 use super::Context;
 use crate::conn::commands::scan;
 use crate::error::Result;
 use crate::schema::keys::{escape_glob, plain_key_of};
 
-/// The maximum number of names per page.
-const PAGE_SIZE: usize = 1000;
 /// The `COUNT` hint for `SCAN`.
 const SCAN_COUNT: usize = 1000;
 
@@ -19,8 +18,7 @@ impl Context {
     pub(crate) async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
         let wanted = |plain: &str| {
             let name = LockName::parse(plain.strip_prefix(self.prefix())?).ok()?;
-            let later = after.is_none_or(|after| name > *after);
-            (later && name.as_str().starts_with(prefix)).then_some(name)
+            is_listed(&name, prefix, after).then_some(name)
         };
         let (mut held, mut waited) = (BTreeSet::new(), BTreeSet::new());
         // One pass finds both held and waited-for locks, because a queue's index key contains the plain key.

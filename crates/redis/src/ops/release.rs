@@ -23,7 +23,7 @@ impl Context {
         mode: ReleaseMode,
     ) -> Result<Release> {
         let _in_flight = self.batches.in_flight();
-        let to_error = self.error_mapper(Op::Release, Some(name));
+        let to_error = self.error_for(Op::Release, Some(name));
         if mode == ReleaseMode::Open && self.release_in_batch(name, id).await.map_err(to_error)? {
             self.waiters.unregister(id);
             return Ok(Release::Released);
@@ -33,7 +33,7 @@ impl Context {
 
     async fn release_unbatched(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
         let keys = self.keys(name)?;
-        let to_error = self.error_mapper(Op::Release, Some(name));
+        let to_error = self.error_for(Op::Release, Some(name));
         let extra_keys = self.extra_keys(&keys, &[]);
         let Self { router, waiters, .. } = self;
         let mut route = router.route(keys.plain());
@@ -75,6 +75,6 @@ impl Context {
         let mut all = vec![keys.plain().to_owned(), keys.index()];
         all.extend(self.extra_keys(&keys, &[]));
         let ended = self.router.run(&END_COOLDOWN, &all, &[EncodedOwner(by).to_string().into_bytes()]).await;
-        Ok(ended.and_then(|ended| number(&ended)).map_err(self.error_mapper(Op::Release, Some(name)))? == 1)
+        Ok(ended.and_then(|ended| number(&ended)).map_err(self.error_for(Op::Release, Some(name)))? == 1)
     }
 }

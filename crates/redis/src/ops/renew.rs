@@ -94,7 +94,7 @@ impl Context {
         let done = join_all(renewing).await;
         for (group, done) in groups.iter().zip(done) {
             for (at, renewed) in group.indices.iter().zip(done) {
-                let to_error = self.error_mapper(Op::Renew, Some(&batch[*at].claim.name));
+                let to_error = self.error_for(Op::Renew, Some(&batch[*at].claim.name));
                 match renewed {
                     Ok(Renewed::Done(renewal)) => results[*at] = Some(Ok(renewal)),
                     Ok(Renewed::OtherForm) => {}
@@ -249,7 +249,7 @@ impl Context {
             let attempt = route.next_attempt().await?;
             let mut guard = DiscardIfUnanswered { conn: &attempt.conn, answered: false };
             let response = attempt.run(script, call).await;
-            guard.answered = !response.as_ref().is_err_and(Failure::outcome_unknown);
+            guard.answered = !response.as_ref().is_err_and(Failure::is_unknown);
             drop(guard);
             match response {
                 Ok(value) => return Ok((attempt, value)),

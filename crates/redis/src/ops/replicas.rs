@@ -27,9 +27,9 @@ impl Context {
                         && Box::pin(self.release(&claim.name, claim.id, ReleaseMode::Open)).await.is_ok();
                 }
                 let failure = too_few_replicas(required);
-                Err(self.error_mapper(Op::Claim, name)(if undone { failure } else { failure.unknown() }))
+                Err(self.error_for(Op::Claim, name)(if undone { failure } else { failure.unknown() }))
             }
-            Err(failure) => Err(self.error_mapper(Op::Claim, name)(failure.unknown())),
+            Err(failure) => Err(self.error_for(Op::Claim, name)(failure.unknown())),
         }
     }
 

@@ -17,7 +17,7 @@ impl Context {
     /// Waits until the lock has changed in the way that the cursor describes.
     pub(crate) async fn wait(&self, name: &LockName, since: &Cursor) -> Result<()> {
         let keys = self.keys(name)?;
-        let to_error = self.error_mapper(Op::Wait, Some(name));
+        let to_error = self.error_for(Op::Wait, Some(name));
         let (since, sequence) = split_cursor(since);
         let done = match Watch::parse(&since) {
             Some(Watch::Turn(id)) => self.await_turn(name, &keys, id, sequence).await,

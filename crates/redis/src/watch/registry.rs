@@ -295,7 +295,7 @@ impl Waiters {
                 self.lock().notify_key_watchers(node, &channel)
             }
             (Ok(Ok(())), KeyspaceCommand::Unsubscribe(_)) => {}
-            (Ok(Err(failure)), _) if !failure.outcome_unknown() => {
+            (Ok(Err(failure)), _) if !failure.is_unknown() => {
                 if let Some(subscriber) = self.lock().subscribers.get_mut(&node) {
                     subscriber.keyspace.disable();
                 }
@@ -316,7 +316,7 @@ impl Waiters {
             Ok(done) => done,
             Err(_) => return false,
         };
-        let usable = !done.as_ref().is_err_and(Failure::outcome_unknown);
+        let usable = !done.as_ref().is_err_and(Failure::is_unknown);
         if done.is_ok()
             && let Some(subscriber) = self.lock().subscribers.get_mut(&node)
         {

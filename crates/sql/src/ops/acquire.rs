@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold_core::store_support::batch_result;
 use leasehold_core::{BatchResult, BatchState, Claim, ClaimId, ClaimStatus, Queue};
 
 use crate::conn::database::Database;
@@ -11,7 +12,6 @@ use crate::error::{Failure, Result};
 use crate::ops::Context;
 use crate::ops::group_commit::{Request, Response};
 use crate::ops::transaction::Target;
-use crate::state::status::claim_status;
 
 impl<D: Database> Context<D> {
     /// Sends a claim. The inner error is a rejection by the queue state machine.
@@ -45,19 +45,12 @@ impl<D: Database> Context<D> {
         let result = self.transact(Priority::Normal, &targets, |queues, at, counter| {
             let mut pairs: Vec<(Queue, &Claim)> = queues.iter().cloned().zip(claims).collect();
             let batch = Queue::claim_all(at, &mut pairs, counter, Some(&self.watcher.listener_id));
-            let result = batch.map(|batch| match batch {
-                BatchState::All(states) => {
-                    let statuses = pairs.iter_mut().zip(states).map(|((queue, claim), state)| {
-                        set_listener(queue, claim.id, &self.watcher.listener_id);
-                        claim_status(queue, claim.id, state, at)
-                    });
-                    BatchResult::All(statuses.collect())
+            if let Ok(BatchState::All(_)) = batch {
+                for (queue, claim) in &mut pairs {
+                    set_listener(queue, claim.id, &self.watcher.listener_id);
                 }
-                BatchState::None { index, state } => {
-                    let (queue, claim) = &pairs[index];
-                    BatchResult::None { index, standing: claim_status(queue, claim.id, state, at) }
-                }
-            });
+            }
+            let result = batch.map(|batch| batch_result(&pairs, batch, at));
             for (queue, (updated, _)) in queues.iter_mut().zip(pairs) {
                 *queue = updated;
             }

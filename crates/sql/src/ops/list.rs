@@ -1,16 +1,14 @@
 //! Lists and inspects locks.
 
+use leasehold_core::store_support::PAGE_SIZE;
 use leasehold_core::{LockName, Snapshot};
 
 use crate::conn::Client;
 use crate::conn::database::Database;
 use crate::error::{Failure, Result};
-use crate::schema::rows::Loaded;
+use crate::schema::rows::{Loaded, number};
 use crate::schema::statement::{Row, Statement, Value};
 use crate::state::read::read_queue;
-
-/// The page size of `list`.
-const PAGE_SIZE: i64 = 1000;
 
 /// Returns a page of the names in use that start with `prefix` and sort after `after`, in byte order.
 pub(crate) async fn list<D: Database>(
@@ -22,7 +20,7 @@ pub(crate) async fn list<D: Database>(
     let after: Value = after.map_or("", LockName::as_str).into();
     let (prefixed, now): (Value, Value) = (prefix.into(), now.into());
     let holders = [after.clone(), prefixed.clone(), now.clone(), now.clone(), now.clone()];
-    let values = holders.into_iter().chain([after, prefixed, now, PAGE_SIZE.into()]).collect();
+    let values = holders.into_iter().chain([after, prefixed, now, number(PAGE_SIZE as u64)]).collect();
     let rows = client.read(Statement::new(&client.queries.list, values)).await?;
     let names = rows.into_iter().map(decode_name).collect::<Result<Vec<_>>>()?;
     Ok(names.into_iter().take_while(|name| name.as_str().starts_with(prefix)).collect())

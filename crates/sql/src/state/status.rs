@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold_core::store_support::queue_claim_status;
 use leasehold_core::{ClaimId, ClaimStatus, Moment, Queue, Readiness, SHORT_GRANT, State, Watch};
 
 /// The fallback poll interval while notifications work.
@@ -21,13 +22,8 @@ pub(crate) struct TimedStatus {
 impl TimedStatus {
     pub(crate) fn new(queue: &Queue, id: ClaimId, state: State, at: Moment) -> Self {
         let valid_for = valid_for(queue, queue.watch(id, &state), at).unwrap_or_default();
-        Self { status: claim_status(queue, id, state, at), valid_for }
+        Self { status: queue_claim_status(queue, id, state, at), valid_for }
     }
-}
-
-/// Builds the status of a claim after an operation.
-pub(crate) fn claim_status(queue: &Queue, id: ClaimId, state: State, at: Moment) -> ClaimStatus {
-    ClaimStatus { cursor: queue.watch(id, &state).cursor(), state, server_time: Some(at.wall) }
 }
 
 /// Returns how long a response stays valid without a notification, or `None` if the caller should ask again

@@ -13,6 +13,7 @@ use crate::error::Result;
 use crate::schema::statement::Statement;
 use crate::watch::Watcher;
 
+const LOG_TARGET: &str = "leasehold_sql::hearing";
 /// The probe payload that a client sends to its own listener to test delivery.
 pub const PROBE: &str = "hello";
 /// How long to wait for the probe to arrive.
@@ -60,7 +61,7 @@ pub(crate) async fn listen<D: Database>(watcher: Arc<Watcher<D>>) {
             ended = watcher.client.pool.database.hear(&watcher.listener_id, &callback) => {
                 if let Err(failure) = ended {
                     tracing::debug!(
-                        target: "leasehold_sql::hearing",
+                        target: LOG_TARGET,
                         why = failure.message(),
                         "cannot listen for database notifications"
                     );
@@ -99,7 +100,7 @@ async fn probe<D: Database>(watcher: &Watcher<D>, listening: &Notify) {
             return std::future::pending().await;
         }
         tracing::debug!(
-            target: "leasehold_sql::hearing",
+            target: LOG_TARGET,
             "database notifications do not arrive: waiters poll instead"
         );
         tokio::time::sleep(backoff.next_delay()).await;

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use leasehold_core::{
-    BatchResult, BatchState, Claim, ClaimId, ClaimStatus, Moment, Op, Queue, Rejection, Result, State,
-};
+use leasehold_core::store_support::{batch_result, queue_claim_status};
+use leasehold_core::{BatchResult, BatchState, Claim, ClaimId, ClaimStatus, Op, Queue, Rejection, Result};
 
 use crate::state::Client;
 use crate::state::db::WriteOptions;
@@ -27,7 +26,7 @@ pub(crate) async fn claim(client: &Client, claim: &Claim, lifetime: Lifetime) ->
         tx.update(&request.name, Some(request.id), |queue, at, counter| {
             let state = queue.claim(at, &request, counter, Some(life.clone()))?;
             set_liveness(queue, request.id, &life, lifetime);
-            Ok(claim_status(queue, request.id, state, at))
+            Ok(queue_claim_status(queue, request.id, state, at))
         })
     };
     let options = WriteOptions::for_claims([claim]);
@@ -44,22 +43,13 @@ pub(crate) async fn claim_all(client: &Client, claims: &[Claim], lifetime: Lifet
             let life = db.liveness.register()?;
             let done = db.write(WriteOptions::for_claims(&request), cancelled, |tx| {
                 tx.update_all(&request, |pairs, at, counter| {
-                    Ok(match Queue::claim_all(at, pairs, counter, Some(&life))? {
-                        BatchState::All(states) => BatchResult::All(
-                            pairs
-                                .iter_mut()
-                                .zip(states)
-                                .map(|((queue, claim), state)| {
-                                    set_liveness(queue, claim.id, &life, lifetime);
-                                    claim_status(queue, claim.id, state, at)
-                                })
-                                .collect(),
-                        ),
-                        BatchState::None { index, state } => {
-                            let (queue, claim) = &pairs[index];
-                            BatchResult::None { index, standing: claim_status(queue, claim.id, state, at) }
+                    let batch = Queue::claim_all(at, pairs, counter, Some(&life))?;
+                    if let BatchState::All(_) = batch {
+                        for (queue, claim) in pairs.iter_mut() {
+                            set_liveness(queue, claim.id, &life, lifetime);
                         }
-                    })
+                    }
+                    Ok(batch_result(pairs, batch, at))
                 })
             });
             db.cleanup_if_due();
@@ -68,11 +58,6 @@ pub(crate) async fn claim_all(client: &Client, claims: &[Claim], lifetime: Lifet
         .await?;
     result
         .map_err(|(index, rejection): (usize, Rejection)| rejection.into_error(&client.label, &claims[index]))
-}
-
-/// Builds the status of a claim after an operation.
-fn claim_status(queue: &Queue, id: ClaimId, state: State, at: Moment) -> ClaimStatus {
-    ClaimStatus { cursor: queue.watch(id, &state).cursor(), state, server_time: Some(at.wall) }
 }
 
 /// Ties a claim to the liveness of the client that last sent it. A detached claim is tied only while it

@@ -1,5 +1,6 @@
 //! Lists and inspects locks.
 
+use leasehold_core::store_support::PAGE_SIZE;
 use leasehold_core::{LockName, Moment, Op, Result, Snapshot};
 
 use crate::error;
@@ -8,15 +9,12 @@ use crate::schema::time::to_sql;
 use crate::state::Client;
 use crate::state::db::Db;
 
-/// The page size of `list`.
-const PAGE_SIZE: usize = 1000;
-
 /// Lists the locks that are held, waited for or in cooldown.
 pub(crate) async fn list(client: &Client, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
     let (prefix, after) = (prefix.to_owned(), after.cloned());
     client
         .run(Op::List, None, move |db, cancelled| {
-            db.read(cancelled, |db, at| db.names(&prefix, after.as_ref(), at, PAGE_SIZE))
+            db.read(cancelled, |db, at| db.names(&prefix, after.as_ref(), at))
         })
         .await
 }
@@ -31,14 +29,8 @@ pub(crate) async fn inspect(client: &Client, name: &LockName) -> Result<Snapshot
 }
 
 impl Db {
-    /// Returns up to `max` names in use that start with `prefix` and sort after `after`, in byte order.
-    fn names(
-        &self,
-        prefix: &str,
-        after: Option<&LockName>,
-        at: Moment,
-        max: usize,
-    ) -> error::Result<Vec<LockName>> {
+    /// Returns a page of the names in use that start with `prefix` and sort after `after`, in byte order.
+    fn names(&self, prefix: &str, after: Option<&LockName>, at: Moment) -> error::Result<Vec<LockName>> {
         // An expired lease may imply a cooldown that has not been stored yet.
         let mut query = self.connection.prepare_cached(
             "SELECT name, life, until > ?1 OR (anchored AND token IS NOT NULL), delay > 0 OR at_least > 0
@@ -54,7 +46,7 @@ impl Db {
         let mut names: Vec<LockName> = Vec::new();
         while let Some(row) = rows.next()? {
             let name = row.get_ref(0)?.as_str().unwrap_or("");
-            if !name.starts_with(prefix) || names.len() >= max {
+            if !name.starts_with(prefix) || names.len() >= PAGE_SIZE {
                 break;
             }
             if names.last().is_some_and(|last| last.as_str() == name) {

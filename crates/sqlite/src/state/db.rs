@@ -183,7 +183,7 @@ impl Db {
                     self.reopen()?;
                     reopened = true;
                 }
-                Err(failure) if failure.is(StoreErrorKind::Full) && !freed_space => {
+                Err(failure) if failure.kind() == StoreErrorKind::Full && !freed_space => {
                     if options.releases {
                         self.liveness.dir().free_reserve();
                     }
@@ -353,5 +353,5 @@ fn failed_commit(error: rusqlite::Error) -> Failure {
     let failure = Failure::from(error);
     // If the WAL could not grow or was busy, nothing was committed. After any other failure the commit may
     // have happened.
-    if failure.is(StoreErrorKind::Full) || failure.busy { failure } else { failure.unknown() }
+    if failure.kind() == StoreErrorKind::Full || failure.busy { failure } else { failure.unknown() }
 }

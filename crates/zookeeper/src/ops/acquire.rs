@@ -7,9 +7,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{Either, TryFutureExt as _, join5};
+use leasehold_core::store_support::{claim_status, mode_conflict};
 use leasehold_core::{
     BootTime, Claim, ClaimId, ClaimStatus, Grant, LockName, QueuePolicy, Rejection, State, StoreErrorKind,
-    TOMBSTONE_TTL, Verdict, Watch, admit, fault,
+    TOMBSTONE_TTL, Verdict, admit, fault,
 };
 use zookeeper_client::{CreateMode, Error};
 
@@ -41,10 +42,6 @@ enum Step {
     Retry,
 }
 
-fn claim_status(state: State, watch: Watch) -> ClaimStatus {
-    ClaimStatus { state, cursor: watch.cursor(), server_time: None }
-}
-
 /// Submits or resubmits a claim and returns its status.
 pub(crate) async fn submit_claim(
     cx: &Arc<Context>,
@@ -66,14 +63,14 @@ async fn evaluate(cx: &Arc<Context>, claim: &Claim) -> Result<Result<ClaimStatus
         cx.claims.refresh(claim.id, cx.clock.now());
         match cx.claims.expiring(claim.id) {
             None => {}
-            Some(Some(_)) => return Ok(Ok(claim_status(State::Spent, Watch::Turn(claim.id)))),
+            Some(Some(_)) => return Ok(Ok(claim_status(claim.id, State::Spent))),
             Some(None) => {
                 let message = "the waiter's queue position expired and is being removed";
                 return Err(Failure::new(StoreErrorKind::Unavailable, message));
             }
         }
         if cx.claims.has_ended(claim.id) {
-            return Ok(Ok(claim_status(State::Spent, Watch::Turn(claim.id))));
+            return Ok(Ok(claim_status(claim.id, State::Spent)));
         }
         // Keep the queue entry from expiring while a slow request is in flight.
         let _position_guard = cx.claims.keep_position(claim.id);
@@ -188,7 +185,7 @@ async fn enqueue(
     if has_tombstone {
         delete_claim_nodes(cx, session, &claim.name, &view, claim.id).await?;
         mark_spent(cx, claim);
-        return Ok(Step::Done(claim_status(State::Spent, Watch::Turn(claim.id))));
+        return Ok(Step::Done(claim_status(claim.id, State::Spent)));
     }
     if node_count > 1 {
         return adopt(cx, claim, session, None, &view).await;
@@ -356,7 +353,7 @@ async fn status_in_other_session(
         return Ok(next);
     }
     let grant = Grant { token: node.token, tokens: 1, ttl: Duration::ZERO };
-    Ok(Step::Done(claim_status(State::Granted(grant), Watch::Hold(claim.id))))
+    Ok(Step::Done(claim_status(claim.id, State::Granted(grant))))
 }
 
 /// Returns what blocks a claim with `ahead` entries before it, or `None` if it can be admitted.
@@ -367,7 +364,8 @@ async fn blocked_by(
     view: &QueueView,
     ahead: usize,
 ) -> Result<Option<Step>> {
-    if let Some(rejection) = view.mode_conflict(ahead, claim.share) {
+    let modes = view.modes(ahead);
+    if let Some(rejection) = mode_conflict(&modes, claim.share) {
         return Ok(Some(Step::Rejected(rejection)));
     }
     if ahead >= MAX_QUEUE_LENGTH {
@@ -379,12 +377,12 @@ async fn blocked_by(
     }
     let state = if let Some((cooldown, _)) = active_cooldown(cx, session, view).await? {
         State::Closed(cooldown)
-    } else if admit(&view.modes(ahead), claim.share) == Verdict::Admit {
+    } else if admit(&modes, claim.share) == Verdict::Admit {
         return Ok(None);
     } else {
         State::Waiting { ahead: u32::try_from(ahead).ok(), retry_after: None }
     };
-    Ok(Some(Step::Done(claim_status(state, Watch::Turn(claim.id)))))
+    Ok(Some(Step::Done(claim_status(claim.id, state))))
 }
 
 /// Records a grant that was confirmed by a write sent at `sent`.
@@ -406,7 +404,7 @@ async fn record_grant(
         return Ok(Step::Retry);
     }
     let grant = Grant { token: node.token, tokens: 1, ttl };
-    Ok(Step::Done(claim_status(State::Granted(grant), Watch::Hold(claim.id))))
+    Ok(Step::Done(claim_status(claim.id, State::Granted(grant))))
 }
 
 /// Repeats an existing grant with its remaining TTL.
@@ -428,7 +426,7 @@ async fn repeat_grant(
         return Ok(Step::Retry);
     }
     let grant = Grant { token: node.token, tokens: 1, ttl: left };
-    Ok(Step::Done(claim_status(State::Granted(grant), Watch::Hold(claim.id))))
+    Ok(Step::Done(claim_status(claim.id, State::Granted(grant))))
 }
 
 /// Deletes any nodes that a waiter's expired session left behind. They must never be adopted.

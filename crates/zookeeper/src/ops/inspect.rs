@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold_core::{ClaimId, Entry, LockMode, LockName, Note, Owner, Snapshot, Verdict, Watch, admit};
+use leasehold_core::store_support::foreign_owner;
+use leasehold_core::{ClaimId, Entry, LockMode, LockName, Note, Snapshot, Verdict, Watch, admit};
 use zookeeper_client::Stat;
 
 use crate::conn::Session;
@@ -131,13 +132,7 @@ fn to_entry(
         // A persistent node stays until it is deleted.
         ttl: if stat.is_some_and(|stat| stat.ephemeral_owner == 0) { Duration::MAX } else { Duration::ZERO },
         note: Note::NONE,
-        owner: Owner {
-            host: "another client".to_owned(),
-            user: "unknown".to_owned(),
-            pid: 0,
-            program: "foreign".to_owned(),
-            tag: format!("session {session:#x}"),
-        },
+        owner: foreign_owner(format!("session {session:#x}")),
     };
     let ClaimValue { tenure, token: _, ttl, note, owner } = value.unwrap_or(foreign);
     Ok(Entry {

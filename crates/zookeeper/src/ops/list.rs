@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use leasehold_core::LockName;
+use leasehold_core::store_support::{PAGE_SIZE, is_listed};
 
 use crate::error::Result;
 use crate::schema::paths::lock_name;
@@ -10,8 +11,6 @@ use crate::state::Context;
 use crate::state::cooldown::server_time;
 use crate::state::queue::read_queue;
 
-/// The maximum number of names per page.
-const PAGE_SIZE: usize = 1000;
 /// The maximum number of locks that are read concurrently.
 const MAX_CONCURRENT: usize = 64;
 
@@ -26,12 +25,9 @@ pub(crate) async fn list_names(
     let mut in_cooldown = session.children(&paths.cooldowns()).await?;
     in_cooldown.extend(session.children(&paths.all_deferred_cooldowns()).await?);
     // Children are unordered and escaping changes the sort order, so read them all before paginating.
-    let named = |node: &String| lock_name(node);
-    let wanted =
-        |name: &LockName| name.as_str().starts_with(prefix) && after.is_none_or(|after| name > after);
-    let queued: BTreeSet<LockName> = queued.iter().filter_map(named).filter(wanted).collect();
-    let in_cooldown: BTreeSet<LockName> = in_cooldown.iter().filter_map(named).filter(wanted).collect();
-    let mut all = queued.union(&in_cooldown);
+    let wanted = |node: &String| lock_name(node).filter(|name| is_listed(name, prefix, after));
+    let all: BTreeSet<LockName> = queued.iter().chain(&in_cooldown).filter_map(wanted).collect();
+    let mut all = all.iter();
     let mut names = Vec::new();
     while names.len() < PAGE_SIZE {
         let batch: Vec<&LockName> = all.by_ref().take(MAX_CONCURRENT).collect();

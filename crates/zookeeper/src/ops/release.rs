@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold_core::store_support::encode_cooldown;
 use leasehold_core::{
     ClaimId, LockName, Note, Owner, Release, ReleaseMode, StoreErrorKind, TOMBSTONE_TTL, Verdict, admit,
     fault,
@@ -15,7 +16,7 @@ use crate::ops::inspect::foreign_position;
 use crate::schema::value::ClaimValue;
 use crate::state::Context;
 use crate::state::claims::LocalClaim;
-use crate::state::cooldown::{CooldownEntry, server_time};
+use crate::state::cooldown::server_time;
 use crate::state::queue::{QueueView, read_queue, read_queue_after_write, read_queue_synced};
 
 const MAX_ATTEMPTS: usize = 8;
@@ -141,7 +142,7 @@ async fn release_with_cooldown(
             // A shorter cooldown must not replace a longer one.
             return release_without_cooldown(session, path, deferred).await;
         }
-        let data = CooldownEntry::encode(lasting, &by, note);
+        let data = encode_cooldown(lasting, &by, note);
         let persistent = CreateMode::Persistent.with_acls(session.acls());
         let mut multi = session.client().new_multi_writer();
         match &view.cooldown {

@@ -1,11 +1,8 @@
 //! Node paths. Each lock has a directory of sequential nodes.
 
+use leasehold_core::store_support::{self, hex_id, unescape_name};
 use leasehold_core::{ClaimId, LockName, MarkerKind};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-/// The characters to escape in a lock name. The most important is `/`, which would nest one lock inside
-/// another.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b':');
 /// The directory for everything other than queues. It cannot collide with an escaped lock name.
 const INTERNAL: &str = "%lh";
 
@@ -104,7 +101,7 @@ pub(crate) fn escape(text: &str) -> String {
         let (first, rest) = text.split_at(1);
         return format!("%{:02X}{rest}", first.as_bytes()[0]);
     }
-    utf8_percent_encode(text, ESCAPED).to_string()
+    store_support::escape(text)
 }
 
 /// Returns the lock name of a queue directory.
@@ -112,14 +109,14 @@ pub(crate) fn lock_name(directory: &str) -> Option<LockName> {
     if directory.starts_with(INTERNAL) {
         return None;
     }
-    let name = LockName::parse(&percent_decode_str(directory).decode_utf8().ok()?).ok()?;
+    let name = unescape_name(directory.as_bytes())?;
     // Reject third-party nodes whose names are not in canonical escaped form.
     (escape(name.as_str()) == directory).then_some(name)
 }
 
 /// Formats a claim id as a UUID, as Curator does.
 pub(crate) fn guid(id: ClaimId) -> String {
-    let hex = format!("{:032x}", u128::from_be_bytes(id.to_bytes()));
+    let hex = hex_id(id);
     format!("{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
 }
 

@@ -1,8 +1,8 @@
-//! Encodes a claim as the data of its node, in the [words] format.
+//! Encodes a claim as the data of its node, in the shared text [encoding].
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Note, Owner, Token, words};
+use leasehold_core::{Claim, Note, Owner, Token, encoding};
 
 /// The data of a claim's node. The claim's id and lock mode are in the node's name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,12 +30,12 @@ impl ClaimValue {
         let token = token.map_or_else(String::new, |token| token.to_string());
         let numbers = [tenure.to_string(), ttl.as_millis().to_string(), pid.to_string()];
         let [tenure, ttl, pid] = &numbers;
-        words::write(&[tenure, &token, ttl, pid, host, user, program, tag, note.text().unwrap_or("")])
+        encoding::write(&[tenure, &token, ttl, pid, host, user, program, tag, note.text().unwrap_or("")])
     }
 
     /// Parses a node's data. Returns `None` for third-party data, such as an empty value or an address.
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
-        let fields = <[String; 9]>::try_from(words::read(bytes)?).ok()?;
+        let fields = <[String; 9]>::try_from(encoding::read(bytes)?).ok()?;
         let [tenure, token, ttl, pid, host, user, program, tag, note] = fields;
         let (tenure, ttl) = (tenure.parse().ok()?, Duration::from_millis(ttl.parse().ok()?));
         let token = if token.is_empty() { None } else { Some(Token::new(token.parse().ok()?)?) };

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Cooldown, Note, Owner, words};
+use leasehold_core::store_support::encode_cooldown;
+use leasehold_core::{Cooldown, Note, Owner, encoding};
 use zookeeper_client::{Error, Stat};
 
 use crate::conn::Session;
@@ -36,7 +37,7 @@ impl CooldownEntry {
     /// Parses the cooldown node at `path`.
     pub(crate) fn parse(path: String, data: &[u8], stat: &Stat) -> Result<Self> {
         let malformed = || Failure::malformed("invalid cooldown node");
-        let fields = words::read(data).ok_or_else(malformed)?;
+        let fields = encoding::read(data).ok_or_else(malformed)?;
         let (base, extra) = fields.split_at_checked(COOLDOWN_FIELDS).ok_or_else(malformed)?;
         let Cooldown { left: lasting, by, note } = Cooldown::of_words(base).ok_or_else(malformed)?;
         let millis = |at: usize| extra.get(at).and_then(|word| word.parse().ok()).map(Duration::from_millis);
@@ -45,10 +46,6 @@ impl CooldownEntry {
         // A deferred cooldown is rewritten on renewal, but `at_least` counts from the grant.
         let since = if extra.is_empty() { written } else { ctime };
         Ok(Self { path, since, lasting, written, delay, session_lifetime, by, note, version, mzxid })
-    }
-
-    pub(crate) fn encode(lasting: Duration, by: &Owner, note: &Note) -> Vec<u8> {
-        Cooldown { left: lasting, by: by.clone(), note: note.clone() }.to_words()
     }
 
     /// Encodes the deferred cooldown of a lease whose session timeout is `session_lifetime`.
@@ -60,7 +57,7 @@ impl CooldownEntry {
         note: &Note,
     ) -> Vec<u8> {
         let extra = format!(" {} {}", delay.as_millis(), session_lifetime.as_millis());
-        [Self::encode(at_least, by, note), extra.into_bytes()].concat()
+        [encode_cooldown(at_least, by, note), extra.into_bytes()].concat()
     }
 
     /// Returns the data that records `now` as the end of the lease. `None` if an end is recorded already, or

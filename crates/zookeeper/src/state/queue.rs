@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use futures_util::future::join3;
-use leasehold_core::{ClaimId, Cooldown, LockMode, LockName, Rejection, Token, fault};
+use leasehold_core::{ClaimId, Cooldown, LockMode, LockName, Token, fault};
 use zookeeper_client::{Error, Stat};
 
 use crate::conn::Session;
@@ -72,11 +72,6 @@ impl QueueView {
     /// Returns the lock modes of the first `ahead` entries.
     pub(crate) fn modes(&self, ahead: usize) -> Vec<LockMode> {
         self.entries.iter().take(ahead).map(|entry| entry.mode).collect()
-    }
-
-    pub(crate) fn mode_conflict(&self, ahead: usize, mine: LockMode) -> Option<Rejection> {
-        let mut modes = self.entries.iter().take(ahead).map(|entry| entry.mode);
-        modes.find(|mode| mine.disagrees(*mode)).map(|theirs| Rejection::Disagrees { theirs })
     }
 
     /// Returns a hash of the state that observers wait on.

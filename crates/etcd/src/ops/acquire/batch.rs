@@ -1,11 +1,11 @@
 //! Claims several locks atomically, in one transaction that writes all keys or none.
 
-use std::collections::HashSet;
 use std::time::Duration;
 
+use leasehold_core::store_support::{check_distinct_names, claim_status, mode_conflict};
 use leasehold_core::{
-    BatchResult, Claim, Grant, Op, Rejection, Result as StoreResult, State, StoreErrorKind, Verdict, Watch,
-    admit, fault,
+    BatchResult, Claim, Grant, Op, Rejection, Result as StoreResult, State, StoreErrorKind, Verdict, admit,
+    fault,
 };
 
 use crate::conn::Connection;
@@ -13,7 +13,7 @@ use crate::conn::client::{EtcdLease, is_confirmed};
 use crate::conn::proto::{Compare, TxnRequest};
 use crate::conn::txn::{absent, created_at, none_created_after, put};
 use crate::error::{Failure, Result};
-use crate::ops::acquire::{ClaimRequest, claim_status, record_grant};
+use crate::ops::acquire::{ClaimRequest, record_grant};
 use crate::ops::confirm::{confirmed_ttl, refresh_and_confirm};
 use crate::ops::cooldown::{no_new_cooldown, prepare_deferred_cooldowns, revoke_deferred_leases};
 use crate::schema::value::ClaimValue;
@@ -38,10 +38,7 @@ enum Plan {
 }
 
 pub(crate) async fn submit_batch(cx: &Context, claims: &[Claim]) -> StoreResult<BatchResult> {
-    let mut names = HashSet::new();
-    if let Some(duplicate) = claims.iter().find(|claim| !names.insert(&claim.name)) {
-        return Err(Rejection::NamedTwice.into_error(&cx.settings.label, duplicate));
-    }
+    check_distinct_names(claims)?;
     if claims.is_empty() {
         return Ok(BatchResult::All(Vec::new()));
     }
@@ -75,14 +72,14 @@ async fn try_batch(cx: &Context, claims: &[Claim]) -> StoreResult<Option<BatchRe
                 plans.push((plan, view.revision));
             }
             Ok(Err(state)) => {
-                let (watch, claim) = (Watch::Turn(request.claim.id), request.claim);
+                let claim = request.claim;
                 let ahead = view.entries.len();
                 cx.waiters.register(
                     &request.keys.queue,
                     claim.id,
                     Waiter::new(&view, None, ahead, claim.share),
                 );
-                return Ok(Some(BatchResult::None { index, standing: claim_status(state, watch) }));
+                return Ok(Some(BatchResult::None { index, standing: claim_status(claim.id, state) }));
             }
             Err(rejection) => return Err(rejection.into_error(&cx.settings.label, request.claim)),
         }
@@ -116,13 +113,14 @@ async fn plan_claim(
         None if view.has_tombstone => return Ok(Ok(Err(State::Spent))),
         None => (view.entries.len(), Plan::Free),
     };
-    if let Some(rejection) = view.mode_conflict(ahead, claim.share) {
+    let modes = view.modes(ahead);
+    if let Some(rejection) = mode_conflict(&modes, claim.share) {
         return Ok(Err(rejection));
     }
     if let Some(cooldown) = active_cooldown(&cx.conn, view).await? {
         return Ok(Ok(Err(State::Closed(cooldown))));
     }
-    if admit(&view.modes(ahead), claim.share) != Verdict::Admit {
+    if admit(&modes, claim.share) != Verdict::Admit {
         let ahead = u32::try_from(ahead).ok();
         return Ok(Ok(Err(State::Waiting { ahead, retry_after: None })));
     }
@@ -214,7 +212,7 @@ async fn commit_batch(
             }
             (_, None) => return Err(Failure::malformed("a lease was not granted")),
         };
-        statuses.push(claim_status(State::Granted(grant), Watch::Hold(claim.id)));
+        statuses.push(claim_status(claim.id, State::Granted(grant)));
     }
     Ok(Some(BatchResult::All(statuses)))
 }

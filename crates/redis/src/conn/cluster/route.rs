@@ -40,7 +40,7 @@ enum Action {
 }
 
 fn classify(failure: &Failure, source: &Address) -> Action {
-    if failure.outcome_unknown() {
+    if failure.is_unknown() {
         return if fault!("cluster_resends_unknown") { Action::Refresh } else { Action::GiveUp };
     }
     if let Some((slot, to)) = failure.redirect() {
@@ -142,7 +142,7 @@ impl<'a> ClusterRoute<'a> {
                 self.back_off(failure, Some(source)).await
             }
             Action::GiveUp => {
-                if failure.outcome_unknown() {
+                if failure.is_unknown() {
                     // The node may be down and about to be replaced.
                     self.cluster.refresh_in_background(Some(source.clone()));
                 }

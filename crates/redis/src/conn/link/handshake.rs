@@ -28,9 +28,9 @@ impl Link {
         self.check_role(conn).await.map_err(setup_error)?;
         let ServerInfo { run_id, uptime } = self.server_info(conn).await.map_err(setup_error)?;
         if let Some((quorum, run_id)) = self.quorum.as_ref().zip(run_id.as_ref()) {
-            quorum.register_node(&self.label, run_id).map_err(Failure::not_sent)?;
+            quorum.register_node(&self.label, run_id).map_err(Failure::not_executed)?;
         }
-        self.check_members(conn).await.map_err(Failure::not_sent)?;
+        self.check_members(conn).await.map_err(Failure::not_executed)?;
         if !self.restart_delay.is_zero() {
             let Some(uptime) = uptime else {
                 return Err(Failure::new(
@@ -92,7 +92,7 @@ impl Link {
         let (keys, args) = quorum.script_input();
         match self.run_on(conn, &QUORUM_MEMBERS, &QUORUM_MEMBERS.call_with(&keys, &args)).await {
             Ok(response) => quorum.record_reply(&self.label, response),
-            Err(failure) if failure.outcome_unknown() => Err(failure),
+            Err(failure) if failure.is_unknown() => Err(failure),
             Err(_) => Ok(()),
         }
     }

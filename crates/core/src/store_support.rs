@@ -1,0 +1,18 @@
+//! Code that several of Leasehold's own stores share.
+//!
+//! This module is internal to the Leasehold workspace. It is public only because the stores are separate
+//! crates, and it may change in any release.
+
+mod claims;
+mod failure;
+mod foreign;
+mod names;
+mod tls;
+
+pub use crate::define_failure;
+pub use claims::{
+    batch_result, check_distinct_names, claim_status, encode_cooldown, mode_conflict, queue_claim_status,
+};
+pub use foreign::{foreign_entry, foreign_owner};
+pub use names::{PAGE_SIZE, escape, hex_id, is_listed, unescape_name};
+pub use tls::client_identity;

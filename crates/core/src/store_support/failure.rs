@@ -1,0 +1,101 @@
+//! The internal error type of a store.
+
+/// Defines a store's internal error type: a `StoreError` without the operation, lock name and store label,
+/// which `into_error` adds. The listed fields, with their initial values, follow the common ones.
+///
+/// This is a macro so that each store owns its type, and can give it constructors and `From` conversions.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! define_failure {
+    (
+        $(#[$doc:meta])*
+        $vis:vis struct $name:ident { $($(#[$field_doc:meta])* $field_vis:vis $field:ident: $type:ty = $initial:expr,)* }
+    ) => {
+        $(#[$doc])*
+        #[derive(Debug, Clone)]
+        $vis struct $name {
+            kind: $crate::StoreErrorKind,
+            /// Overrides the code that follows from `kind`.
+            code: Option<$crate::Code>,
+            message: String,
+            help: Option<String>,
+            effect: $crate::Effect,
+            source: Option<std::sync::Arc<dyn std::error::Error + Send + Sync>>,
+            $($(#[$field_doc])* $field_vis $field: $type,)*
+        }
+
+        impl $name {
+            /// Creates an error for an operation that had no effect.
+            #[must_use]
+            $vis fn new(kind: $crate::StoreErrorKind, message: impl Into<String>) -> Self {
+                let (message, effect) = (message.into(), $crate::Effect::None);
+                Self { kind, code: None, message, help: None, effect, source: None, $($field: $initial,)* }
+            }
+
+            /// Creates the error for an unreadable marker. Ignoring the marker would run a job that is done
+            /// or paused.
+            pub(crate) fn unreadable_marker() -> Self {
+                let message = "a marker or pause is in a format that this version cannot read";
+                Self::new($crate::StoreErrorKind::Protocol, message)
+                    .code($crate::Code::NEWER_SCHEMA)
+                    .help("a newer Leasehold uses this store: update this program too")
+            }
+
+            /// Sets the error code.
+            #[must_use]
+            $vis fn code(self, code: $crate::Code) -> Self {
+                Self { code: Some(code), ..self }
+            }
+
+            /// Sets the help text.
+            #[must_use]
+            $vis fn help(self, help: impl Into<String>) -> Self {
+                Self { help: Some(help.into()), ..self }
+            }
+
+            /// Sets the source error.
+            #[must_use]
+            $vis fn because(self, source: impl std::error::Error + Send + Sync + 'static) -> Self {
+                Self { source: Some(std::sync::Arc::new(source)), ..self }
+            }
+
+            /// Marks the outcome as unknown: the operation may have taken effect.
+            #[must_use]
+            $vis fn unknown(self) -> Self {
+                Self { effect: $crate::Effect::Unknown, ..self }
+            }
+
+            /// Marks the operation as certain to have had no effect.
+            pub(crate) fn not_executed(self) -> Self {
+                Self { effect: $crate::Effect::None, ..self }
+            }
+
+            /// Returns whether the operation may have taken effect.
+            pub(crate) fn is_unknown(&self) -> bool {
+                self.effect == $crate::Effect::Unknown
+            }
+
+            pub(crate) fn kind(&self) -> $crate::StoreErrorKind {
+                self.kind
+            }
+
+            /// Returns the error message.
+            #[must_use]
+            $vis fn message(&self) -> &str {
+                &self.message
+            }
+
+            /// Converts to the public error type, adding the caller's context.
+            #[must_use]
+            $vis fn into_error(self, op: $crate::Op, name: Option<&$crate::LockName>, store: &str) -> $crate::Error {
+                let mut error = $crate::StoreError::new(self.kind, op, store).saying(self.message);
+                error.code = self.code.unwrap_or(error.code);
+                error.name = name.cloned();
+                error.effect = self.effect;
+                error.help = self.help;
+                error.source = self.source;
+                error.into()
+            }
+        }
+    };
+}

@@ -1,0 +1,31 @@
+//! How the locks of third-party clients appear in a snapshot.
+
+use std::time::Duration;
+
+use crate::{ClaimId, Entry, LockMode, Note, Owner};
+
+/// Returns the owner of a third-party lock. `tag` is whatever the store knows to identify it.
+pub fn foreign_owner(tag: String) -> Owner {
+    let [host, user, program] = ["another client", "unknown", "foreign"].map(str::to_owned);
+    Owner { host, user, pid: 0, program, tag }
+}
+
+/// Returns the entry of an exclusive third-party lock of unknown age. It has no token, which is how readers
+/// recognise it.
+pub fn foreign_entry(id: ClaimId, tag: String, note: &str, left: Duration) -> Entry {
+    Entry {
+        id,
+        owner: foreign_owner(tag),
+        share: LockMode::EXCLUSIVE,
+        wanted: None,
+        reshape: 0,
+        note: Note::parse(note).unwrap_or_default(),
+        token: None,
+        tenure: 0,
+        age: Duration::ZERO,
+        renewed: Duration::ZERO,
+        renewals: 0,
+        left,
+        ttl: left,
+    }
+}
