@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold_conformance::by_hand::{PATIENCE, claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
-    Claim, Clock, Doctor, Health, LockDelay, LockName, Note, QueuePolicy, Release, ReleaseMode, Renewal,
-    State, Store, SuspectedLoss, Token,
+    Claim, Clock, Doctor, Health, LockDelay, LockMode, LockName, Note, QueuePolicy, Release, ReleaseMode,
+    Renewal, State, Store, SuspectedLoss, Token,
 };
 use leasehold_etcd::EtcdStore;
 use leasehold_harness::faults::proxy::{Fault, Mode, Proxy};
@@ -62,6 +62,18 @@ async fn externally_revoked_lease_is_suspected_at_once_and_lost() {
     assert_eq!(soon("a suspected loss", store.doubt()).await, SuspectedLoss::Cut);
     assert_eq!(renewed(&store, &held, token).await.unwrap(), Renewal::Lost);
     end(&store, &waiting).await;
+}
+
+#[tokio::test]
+async fn batch_cannot_turn_a_shared_lease_into_an_exclusive_one() {
+    let Some(server) = start(Etcd::default()) else { return };
+    let store = open(&url(&server));
+    let [reader, other_reader] = [(); 2].map(|()| Claim { share: LockMode::SHARED, ..claim("job") });
+    granted(&store, &reader).await;
+    granted(&store, &other_reader).await;
+    let batch = [Claim { share: LockMode::EXCLUSIVE, ..reader }, claim("other")];
+    let error = store.claim_all(&batch).await.unwrap_err();
+    assert!(error.to_string().contains("cannot become"), "{error}");
 }
 
 #[tokio::test]

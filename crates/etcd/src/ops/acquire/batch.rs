@@ -95,7 +95,7 @@ async fn plan_claim(
 ) -> Result<Result<Result<Plan, State>, Rejection>> {
     let ClaimRequest { claim, own, .. } = request;
     let (ahead, plan) = match view.find_claim(own, claim.id)? {
-        Some((_, entry, value)) if value.is_granted() => {
+        Some((_, entry, value)) if value.is_granted() && value.mode == claim.share => {
             let known = cx.claims.granted(claim.id).map(|granted| granted.until.since(request.started));
             let left = match known.filter(|left| !left.is_zero()) {
                 None => confirmed_ttl(&cx.conn, own, entry.lease, entry.created).await?,
