@@ -9,4 +9,6 @@ mod man;
 pub(crate) mod missing_separator;
 #[cfg(test)]
 mod recipe_tests;
+#[cfg(test)]
+mod schema_tests;
 pub(crate) mod usage;

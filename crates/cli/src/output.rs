@@ -1,9 +1,10 @@
-//! Messages, logs, errors, exit codes and text formats.
+//! Messages, logs, errors, exit codes and text and JSON formats.
 
 pub(crate) mod checks;
 pub(crate) mod error;
 pub(crate) mod exit;
 pub(crate) mod format;
+pub(crate) mod json;
 pub(crate) mod log;
 pub(crate) mod printer;
 pub(crate) mod table;

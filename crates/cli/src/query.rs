@@ -3,8 +3,10 @@
 pub(crate) mod advice;
 pub(crate) mod breaks;
 pub(crate) mod events;
+pub(crate) mod history_entry;
 pub(crate) mod ledger;
 pub(crate) mod listing;
+pub(crate) mod lock_status;
 pub(crate) mod once;
 pub(crate) mod pauses;
 pub(crate) mod reservation;

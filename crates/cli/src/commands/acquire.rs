@@ -12,7 +12,8 @@ use std::time::Duration;
 use clap::Args;
 use leasehold::config::{Config, Wait, exact};
 use leasehold::{BootTime, Clock, Code, ConfigError, Error, Lease, Leasehold, Owner};
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use self::keeper::{Keeper, Watched};
 use crate::context::global::Global;
@@ -22,6 +23,7 @@ use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::format::{self, millis};
+use crate::output::json::{self, FencingToken, V1, Version};
 use crate::output::log::Log;
 use crate::output::printer::Talk;
 use crate::query::view;
@@ -363,17 +365,36 @@ impl Taking {
         let text = if self.take.print == Some(Print::Sh) {
             Exported::new(name, token, holder, store, &self.config.namespace().value).shell_line()
         } else if global.json {
-            json!({
-                "v": 1, "name": name.as_str(), "token": token.get(), "holder": holder,
-                "ttl_ms": millis(ttl), "left_ms": millis(lease.remaining()),
+            json::to_string(&AcquireOutput {
+                v: V1,
+                name: name.as_str(),
+                token: token.into(),
+                holder,
+                ttl_ms: millis(ttl),
+                left_ms: millis(lease.remaining()),
             })
-            .to_string()
         } else {
             token.to_string()
         };
         let mut stdout = io::stdout().lock();
         stdout.write_all(format!("{text}\n").as_bytes()).and_then(|()| stdout.flush())
     }
+}
+
+/// The lease that was acquired.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct AcquireOutput<'a> {
+    v: Version,
+    /// The lock name, without its namespace.
+    name: &'a str,
+    #[schemars(with = "Option<FencingToken>")]
+    token: FencingToken,
+    /// The holder, as `host/pid/tag`.
+    holder: &'a str,
+    /// The TTL that the store granted.
+    ttl_ms: u64,
+    /// The time left on the lease.
+    left_ms: u64,
 }
 
 /// Returns the owner to record: the watched process or the calling script, because this process is about to

@@ -1,6 +1,6 @@
 //! `leasehold bench`: measures acquire and release throughput against the store's raw baseline.
 
-mod results;
+pub(crate) mod results;
 
 use std::str::FromStr;
 use std::sync::Arc;

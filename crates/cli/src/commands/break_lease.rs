@@ -8,13 +8,15 @@ use std::path::Path;
 
 use clap::Args;
 use leasehold::{Code, ConfigError, Entry, Leasehold, LockName, Note, Owner, Scheme, Snapshot, Token};
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::context::global::Global;
 use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::format::{clock as on_a_clock, harmless, rough};
+use crate::output::json::{self, FencingToken, V1, Version};
 use crate::output::printer::{Talk, print};
 use crate::query::breaks::record;
 use crate::query::view;
@@ -48,6 +50,20 @@ pub(crate) struct BreakArgs {
     /// The reason, for the history
     #[arg(long, value_name = "TEXT")]
     pub(crate) note: Option<String>,
+}
+
+/// The lease or cooldown that was ended.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct BreakOutput<'a> {
+    v: Version,
+    /// The lock name, without its namespace.
+    name: &'a str,
+    /// The fencing token of the lease. Null for a cooldown.
+    token: Option<FencingToken>,
+    /// The holder, or the client that started the cooldown, as `host/pid/tag`.
+    holder: &'a str,
+    /// The time that was left of the cooldown. Null for a lease.
+    cooldown_ms: Option<u64>,
 }
 
 /// Runs `break`. Exits with 0 on success, or 75 if the token is not the holder's.
@@ -123,8 +139,13 @@ impl Breaking<'_> {
         };
         let recorded = self.recorded(record(client, name, token, &holder.id, self.note.text()).await);
         if talk.json {
-            let object = json!({"v": 1, "name": name.as_str(), "token": token.get(), "holder": holder.id, "cooldown_ms": null});
-            print(&format!("{object}\n"));
+            print(&json::line(&BreakOutput {
+                v: V1,
+                name: name.as_str(),
+                token: Some(token.into()),
+                holder: &holder.id,
+                cooldown_ms: None,
+            }));
         } else if talk.level >= 0 {
             let next = token.get().saturating_add(1);
             print(&harmless(&format!("broken. next token is {next} or higher{recorded}")));

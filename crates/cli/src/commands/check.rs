@@ -6,13 +6,15 @@ use std::time::Duration;
 use clap::Args;
 use leasehold::Error;
 use leasehold::config::parse_duration;
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::context::connect;
 use crate::context::global::Global;
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::format::{millis, rough};
+use crate::output::json::{self, FencingToken, V1, Version};
 use crate::output::printer::{Talk, print};
 use crate::query::view;
 use crate::runner::control::lease_check::{Least, of_the_run};
@@ -36,6 +38,18 @@ pub(crate) struct CheckArgs {
     pub(crate) left: Option<Duration>,
 }
 
+/// The lease, if it is still held. Otherwise the command prints an error.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct CheckOutput<'a> {
+    v: Version,
+    /// The lock name, without its namespace.
+    name: &'a str,
+    #[schemars(with = "Option<FencingToken>")]
+    token: FencingToken,
+    /// The time left on the lease.
+    left_ms: u64,
+}
+
 /// Runs `check`. Exits with 0 if the lease is held, or 79 if it is not.
 pub(crate) async fn check(args: CheckArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let CheckArgs { name, left: least } = args;
@@ -47,8 +61,8 @@ pub(crate) async fn check(args: CheckArgs, global: &Global, talk: Talk) -> Resul
     };
     let left = answer?;
     if talk.json {
-        let (name, token) = (held.name.as_str(), held.token.get());
-        print(&format!("{}\n", json!({"v": 1, "name": name, "token": token, "left_ms": millis(left)})));
+        let (name, token) = (held.name.as_str(), held.token.into());
+        print(&json::line(&CheckOutput { v: V1, name, token, left_ms: millis(left) }));
     }
     talk.explain(format_args!("{}: held, {} left", held.name, rough(left)));
     Ok(exit::OK)

@@ -6,11 +6,13 @@ use std::fmt::Display;
 use clap::{Args, Subcommand};
 use leasehold::config::{Config, Descendants, OnFail, OnLost, OnPaused, OnceAfter, Origin, Setting, exact};
 use leasehold::{Period, Zone};
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::Failure;
+use crate::output::json::{self, V1, Version};
 use crate::output::printer::{Talk, print};
 use crate::output::{exit, format};
 use crate::runner::plan;
@@ -33,6 +35,16 @@ pub(crate) enum ConfigCommand {
     },
 }
 
+/// One setting. Settings are printed one per line.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct SettingOutput<'a> {
+    v: Version,
+    key: &'a str,
+    value: &'a str,
+    /// The flag, environment variable or file that the value comes from.
+    origin: String,
+}
+
 /// Prints each setting, optionally with its origin.
 pub(crate) fn config(args: ConfigArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let ConfigCommand::Show { name, origin } = args.what;
@@ -43,7 +55,7 @@ pub(crate) fn config(args: ConfigArgs, global: &Global, talk: Talk) -> Result<u8
     let (keys, values) = (width(|row| row.key), width(|row| &row.value));
     for Row { key, value, origin: from } in &rows {
         let line = if talk.json {
-            json!({"v": 1, "key": key, "value": value, "origin": from.to_string()}).to_string()
+            json::to_string(&SettingOutput { v: V1, key, value, origin: from.to_string() })
         } else if origin {
             format!("{key:keys$} = {value:values$}   {from}")
         } else {

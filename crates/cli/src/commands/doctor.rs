@@ -9,14 +9,16 @@ use std::path::Path;
 use clap::Args;
 use leasehold::config::Origin;
 use leasehold::{Check, Health, Leasehold, Reach};
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::context::global::Global;
 use crate::context::{connect, settings};
-use crate::output::checks::{checks_object, checks_text};
+use crate::output::checks::{CheckResult, checks_text};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::format::{self, harmless};
+use crate::output::json::{self, V1, Version};
 use crate::output::printer::{Talk, print};
 use crate::runner::plan;
 
@@ -98,15 +100,34 @@ fn text(store: &str, origin: &str, checks: &[Check]) -> String {
     format!("store      {store} (from {origin})\n{}{end}", checks_text(checks))
 }
 
-/// Builds the `--json` object. Every key is always present.
+/// The results of all checks.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct DoctorOutput<'a> {
+    v: Version,
+    /// The store URL, without secrets.
+    store: &'a str,
+    /// The flag, environment variable or file that selected the store.
+    origin: &'a str,
+    /// The number of checks that failed.
+    failed: usize,
+    /// The number of checks with a warning.
+    warnings: usize,
+    /// The number of checks with an unknown result.
+    unknown: usize,
+    checks: Vec<CheckResult>,
+}
+
+/// Formats the checks as one line of JSON.
 fn object(store: &str, origin: &str, checks: &[Check]) -> String {
-    let value = json!({
-        "v": 1, "store": store, "origin": origin,
-        "failed": count(checks, Health::Failed), "warnings": count(checks, Health::Warning),
-        "unknown": count(checks, Health::Unknown),
-        "checks": checks_object(checks),
-    });
-    format!("{value}\n")
+    json::line(&DoctorOutput {
+        v: V1,
+        store,
+        origin,
+        failed: count(checks, Health::Failed),
+        warnings: count(checks, Health::Warning),
+        unknown: count(checks, Health::Unknown),
+        checks: checks.iter().map(CheckResult::from).collect(),
+    })
 }
 
 #[cfg(test)]

@@ -6,7 +6,8 @@ use std::str::FromStr;
 use clap::Args;
 use leasehold::marks::{self, OnceSpec};
 use leasehold::{Clock, MarkerKind};
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::context::connect::{self, NOTHING_DONE, write_failure};
 use crate::context::global::Global;
@@ -14,6 +15,7 @@ use crate::context::settings;
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::format::{harmless, quoted};
+use crate::output::json::{self, V1, Version};
 use crate::output::printer::{Talk, print};
 use crate::query::ledger::{self, Standing};
 use crate::query::once::Once;
@@ -37,6 +39,18 @@ pub(crate) struct ForgetArgs {
     /// Time zone of the period: a name, or local [default: UTC; local for a cron expression]
     #[arg(long, value_name = "ZONE")]
     pub(crate) tz: Option<String>,
+}
+
+/// The result of deleting a `--once` marker.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct ForgetOutput<'a> {
+    v: Version,
+    /// The lock name, without its namespace.
+    name: &'a str,
+    /// The slot or key of the marker.
+    slot: &'a str,
+    /// Whether the marker existed.
+    was_done: bool,
 }
 
 /// Deletes a `--once` marker.
@@ -64,7 +78,7 @@ pub(crate) async fn forget(args: ForgetArgs, global: &Global, talk: Talk) -> Res
     let others =
         if stood || talk.json { Vec::new() } else { client.read_ledger(marker).await.unwrap_or_default() };
     if talk.json {
-        print(&format!("{}\n", json!({"v": 1, "name": name.as_str(), "slot": slot, "was_done": stood})));
+        print(&json::line(&ForgetOutput { v: V1, name: name.as_str(), slot, was_done: stood }));
     } else if talk.level >= 0 {
         print(&if stood {
             // "on" a date, "for" any other slot or key.

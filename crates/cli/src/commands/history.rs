@@ -5,17 +5,18 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::{Clock, Code, ConfigError, LockName, Record};
-use serde_json::json;
+use leasehold::{Clock, Code, ConfigError, Record};
 
 use crate::context::connect::{self, NOTHING_SHOWN, open_read_only};
 use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{clock as on_a_clock, harmless, millis, rough, utc, utc_seconds};
+use crate::output::format::{clock as on_a_clock, harmless, rough, utc_seconds};
+use crate::output::json;
 use crate::output::printer::{Talk, print};
 use crate::output::table::columns;
+use crate::query::history_entry::HistoryEntry;
 use crate::query::runs::{Run, good, runs};
 use crate::query::{breaks, ledger, reservation};
 
@@ -58,7 +59,7 @@ pub(crate) async fn history(args: HistoryArgs, global: &Global, talk: Talk) -> R
     runs.reverse();
     let shown = &runs[..runs.len().min(args.runs)];
     if talk.json {
-        print(&shown.iter().map(|run| object(&name, run)).collect::<String>());
+        print(&shown.iter().map(|run| json::line(&HistoryEntry::new(&name, run))).collect::<String>());
     } else {
         print(&text(&runs, shown));
         if let Some(ended) = breaks::last_ended_cooldown(&records) {
@@ -126,23 +127,6 @@ fn bars(took: &[Duration]) -> String {
         BLOCKS[height]
     };
     took.iter().map(bar).collect()
-}
-
-/// Formats a run as one line of JSON. Every key is always present.
-fn object(name: &LockName, run: &Run) -> String {
-    let ended = run
-        .took
-        .filter(|_| !run.is_running())
-        .map(|took| run.started.saturating_add(millis(took).saturating_mul(1000)));
-    let skipped = run.skipped.iter().map(|(host, times)| json!({"host": host, "times": times}));
-    let value = json!({
-        "v": 1, "name": name.as_str(), "started_at": utc(run.started), "ended_at": ended.and_then(utc),
-        "host": run.host, "ms": run.took.map(millis), "outcome": run.outcome, "exit_code": run.code,
-        "signal": run.signal, "token": run.token, "waited_ms": run.waited.map(millis), "slot": run.slot,
-        "broken_by": run.broken_by, "reserved": run.waiting_for.is_some(),
-        "skipped_by": skipped.collect::<Vec<_>>(),
-    });
-    format!("{value}\n")
 }
 
 fn some_runs(text: &str) -> Result<usize, ConfigError> {

@@ -5,12 +5,14 @@ use std::str::FromStr;
 use clap::Args;
 use leasehold::{Code, ConfigError, Scheme};
 use leasehold_fence::{mysql, postgres, sqlite};
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::context::global::Global;
 use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
+use crate::output::json::{self, V1, Version};
 use crate::output::printer::{Talk, print};
 
 pub(crate) const INIT_HELP: &str = "\
@@ -58,6 +60,56 @@ impl FromStr for Sheet {
                 .help("write schema.sql, grants.sql or fence.sql")),
         }
     }
+}
+
+/// The result of `init`, one object per line.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(untagged)]
+pub(crate) enum InitOutput<'a> {
+    /// Without `--print`: the store is ready to store locks.
+    Ready {
+        v: Version,
+        /// The store URL, without secrets.
+        store: &'a str,
+        #[schemars(extend("const" = true))]
+        ready: bool,
+    },
+    /// With `--print schema.sql` or `--print grants.sql`.
+    Setup {
+        v: Version,
+        file: SetupFile,
+        /// The store URL, without secrets.
+        store: String,
+        /// The SQL for an administrator to run.
+        text: &'a str,
+    },
+    /// With `--print fence.sql`: one object per kind of database.
+    Fence {
+        v: Version,
+        file: FenceFile,
+        /// The name of the database product.
+        database: &'a str,
+        /// The URL schemes of the database.
+        schemes: Vec<&'a str>,
+        /// The SQL that creates the fencing table.
+        table: &'a str,
+        /// The statements that check a token at the start of a transaction.
+        show_token: Vec<&'a str>,
+    },
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) enum SetupFile {
+    #[serde(rename = "schema.sql")]
+    Schema,
+    #[serde(rename = "grants.sql")]
+    Grants,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) enum FenceFile {
+    #[serde(rename = "fence.sql")]
+    Fence,
 }
 
 /// The fencing SQL for one kind of database.
@@ -109,8 +161,8 @@ async fn make(global: &Global, talk: Talk) -> Result<u8, Failure> {
     let looked = client.inspect(&settings::name("init".as_ref(), false)?).await;
     looked.map_err(|error| connect::failure(&error, "nothing was created", false))?;
     let store = config.store(None)?.to_string();
-    let object = json!({"v": 1, "store": store, "ready": true});
-    print(&if talk.json { format!("{object}\n") } else { format!("{store} is ready to store locks\n") });
+    let object = InitOutput::Ready { v: V1, store: &store, ready: true };
+    print(&if talk.json { json::line(&object) } else { format!("{store} is ready to store locks\n") });
     connect::close(client, timeout, talk).await;
     Ok(exit::OK)
 }
@@ -121,10 +173,13 @@ pub(crate) async fn init(args: InitArgs, global: &Global, talk: Talk) -> Result<
     let choice = settings::config(global)?.store(None)?;
     if sheet != Sheet::Fence {
         let setup = leasehold::setup(&choice.url)?;
-        let (file, text) =
-            if sheet == Sheet::Schema { ("schema.sql", setup.schema) } else { ("grants.sql", setup.grants) };
-        let object = json!({"v": 1, "file": file, "store": choice.to_string(), "text": text});
-        print(&if talk.json { format!("{object}\n") } else { text });
+        let (file, text) = if sheet == Sheet::Schema {
+            (SetupFile::Schema, setup.schema)
+        } else {
+            (SetupFile::Grants, setup.grants)
+        };
+        let object = InitOutput::Setup { v: V1, file, store: choice.to_string(), text: &text };
+        print(&if talk.json { json::line(&object) } else { text });
         return Ok(exit::OK);
     }
     let chosen = DIALECTS.iter().find(|dialect| dialect.schemes.contains(&choice.url.scheme));
@@ -150,10 +205,12 @@ fn fence(dialect: &Dialect) -> String {
 /// Formats the fencing SQL as one line of JSON.
 fn object(dialect: &Dialect) -> String {
     let Dialect { title, schemes, table, shown } = dialect;
-    let schemes: Vec<_> = schemes.iter().map(|scheme| scheme.as_str()).collect();
-    let shown: Vec<_> = shown.iter().map(|(statement, _)| statement).collect();
-    let value = json!({
-        "v": 1, "file": "fence.sql", "database": title, "schemes": schemes, "table": table, "show_token": shown,
-    });
-    format!("{value}\n")
+    json::line(&InitOutput::Fence {
+        v: V1,
+        file: FenceFile::Fence,
+        database: title,
+        schemes: schemes.iter().map(|scheme| scheme.as_str()).collect(),
+        table,
+        show_token: shown.iter().map(|(statement, _)| *statement).collect(),
+    })
 }

@@ -13,8 +13,9 @@ use crate::context::value_parsers::not_a_choice;
 use crate::output::error::Failure;
 use crate::output::printer::{Talk, print};
 use crate::output::table::columns;
-use crate::output::{exit, format};
+use crate::output::{exit, format, json};
 use crate::query::listing::{Order, Shown, is_stale, look, names, row, sort};
+use crate::query::lock_status::LockStatus;
 use crate::query::view;
 
 pub(crate) const LIST_HELP: &str = "\
@@ -77,7 +78,7 @@ pub(crate) async fn list(args: ListArgs, global: &Global, talk: Talk) -> Result<
     sort(&mut shown, args.sort.unwrap_or_default());
     if talk.json {
         let lines = shown.iter().map(|Shown { snapshot, beside, once, waiting_for }| {
-            format!("{}\n", view::object(&client, snapshot, beside, once.as_ref(), waiting_for.is_some()))
+            json::line(&LockStatus::new(&client, snapshot, beside, once.as_ref(), waiting_for.is_some()))
         });
         print(&lines.collect::<String>());
     } else if args.output == Some(Shape::Name) {

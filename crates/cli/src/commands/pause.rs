@@ -6,6 +6,8 @@ use clap::Args;
 use leasehold::config::{Pattern, parse_duration};
 use leasehold::marks::eviction_warning;
 use leasehold::{Clock, Code, ConfigError, Leasehold, LockName, Marker, MarkerKind, MarkerOutcome, Note};
+use schemars::JsonSchema;
+use serde::Serialize;
 use serde_json::json;
 
 use crate::context::connect::{self, write_failure};
@@ -13,7 +15,8 @@ use crate::context::global::Global;
 use crate::context::multi_store::{self, store_lines};
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{clock as on_a_clock, harmless, millis, utc};
+use crate::output::format::{clock as on_a_clock, harmless, millis};
+use crate::output::json::{self, Time, V1, Version};
 use crate::output::printer::{Talk, print};
 use crate::query::ledger::{self, Make, Take};
 use crate::query::pauses::until;
@@ -37,6 +40,22 @@ pub(crate) struct PauseArgs {
     /// The reason, shown by status and to skipped runs
     #[arg(long, value_name = "TEXT")]
     pub(crate) note: Option<String>,
+}
+
+/// The pause that was created.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct PauseOutput<'a> {
+    v: Version,
+    /// The pattern that was paused.
+    paused: &'a str,
+    /// When the pause ends.
+    until: Time,
+    /// The URLs of the stores in which it was paused, without secrets.
+    stores: &'a [String],
+    /// The matching locks that are held. Their holders may finish.
+    held: Vec<&'a str>,
+    /// False if a store could not list its holders. The pause is in effect either way.
+    held_complete: bool,
 }
 
 /// The result of a pause in one store.
@@ -69,13 +88,15 @@ pub(crate) async fn pause(args: PauseArgs, global: &Global, talk: Talk) -> Resul
     let held: Vec<_> = paused.iter().flat_map(|paused| paused.held.iter().flatten()).collect();
     let left = ends.since(clock.now());
     if talk.json {
-        let end = utc(clock.wall_micros().saturating_add(millis(left).saturating_mul(1000)));
-        let object = json!({
-            "v": 1, "paused": shown, "until": end.unwrap_or_default(), "stores": stores,
-            "held": held.iter().map(|(name, _)| name).collect::<Vec<_>>(),
-            "held_complete": paused.iter().all(|paused| paused.held.is_some()),
-        });
-        print(&format!("{object}\n"));
+        let end = Time::from_micros(clock.wall_micros().saturating_add(millis(left).saturating_mul(1000)));
+        print(&json::line(&PauseOutput {
+            v: V1,
+            paused: shown,
+            until: end.unwrap_or_default(),
+            stores: &stores,
+            held: held.iter().map(|(name, _)| name.as_str()).collect(),
+            held_complete: paused.iter().all(|paused| paused.held.is_some()),
+        }));
     } else if talk.level >= 0 {
         let names: Vec<_> = paused.iter().flat_map(|paused| &paused.names).map(String::as_str).collect();
         let names =

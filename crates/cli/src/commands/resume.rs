@@ -3,7 +3,8 @@
 use clap::Args;
 use leasehold::config::Pattern;
 use leasehold::{Clock, Leasehold, Marker, MarkerKind};
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::context::connect::write_failure;
 use crate::context::global::Global;
@@ -11,6 +12,7 @@ use crate::context::multi_store::{self, store_lines};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::format::harmless;
+use crate::output::json::{self, V1, Version};
 use crate::output::printer::{Talk, print};
 use crate::query::ledger::{self, Standing, Take};
 use crate::query::pauses::said;
@@ -20,6 +22,18 @@ pub(crate) struct ResumeArgs {
     /// The pause to end
     #[arg(value_name = "PATTERN")]
     pub(crate) pattern: String,
+}
+
+/// The result of ending a pause.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct ResumeOutput<'a> {
+    v: Version,
+    /// The pattern that was resumed.
+    resumed: &'a str,
+    /// Whether a pause with this exact pattern existed.
+    was_paused: bool,
+    /// The URLs of the stores in which it was resumed, without secrets.
+    stores: &'a [String],
 }
 
 /// Ends a pause.
@@ -40,7 +54,7 @@ pub(crate) async fn resume(args: ResumeArgs, global: &Global, talk: Talk) -> Res
     let (stores, resumed) = multi_store::in_each(&pattern, "resumed", global, talk, resume_in).await?;
     let stood = resumed.iter().any(|(stood, _)| *stood);
     if talk.json {
-        print(&format!("{}\n", json!({"v": 1, "resumed": shown, "was_paused": stood, "stores": stores})));
+        print(&json::line(&ResumeOutput { v: V1, resumed: shown, was_paused: stood, stores: &stores }));
     } else if talk.level >= 0 {
         let mut text =
             if stood { format!("resumed {shown}\n") } else { format!("{shown} has no pause of its own\n") };

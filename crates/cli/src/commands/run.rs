@@ -1,6 +1,6 @@
 //! `leasehold run`: runs a command under a lock.
 
-mod dry_run;
+pub(crate) mod dry_run;
 
 use std::ffi::OsString;
 use std::sync::Arc;

@@ -13,8 +13,10 @@ use crate::context::settings;
 use crate::output::error::{Failure, rows_at};
 use crate::output::exit;
 use crate::output::format::{self, clock as on_a_clock, harmless, rough};
+use crate::output::json;
 use crate::output::printer::{Talk, print};
 use crate::query::advice::{self, Advice};
+use crate::query::lock_status::LockStatus;
 use crate::query::once::Once;
 use crate::query::view::{self, State, ledger_rows};
 use crate::query::{ledger, reservation};
@@ -55,10 +57,8 @@ pub(crate) async fn status(args: StatusArgs, global: &Global, talk: Talk) -> Res
     if talk.level < 0 {
         // With `-q`, the exit code is the only output.
     } else if talk.json {
-        print(&format!(
-            "{}\n",
-            view::object(&client, &snapshot, &beside, once.as_ref(), waiting_for.is_some())
-        ));
+        let status = LockStatus::new(&client, &snapshot, &beside, once.as_ref(), waiting_for.is_some());
+        print(&json::line(&status));
     } else {
         let limit = rules.overdue.map(|limit| limit.value);
         let mut more = Vec::new();
@@ -94,7 +94,7 @@ fn in_full(
     took: Duration,
 ) -> String {
     let name = view::typed(client, snapshot.name.as_str());
-    let mut text = format!("{name:46} {}", state.word().to_uppercase());
+    let mut text = format!("{name:46} {}", state.to_string().to_uppercase());
     if let Some((token, entry)) = snapshot.holders.first().and_then(|entry| Some((entry.token?, entry))) {
         text.push_str(&format!("   token {token}   {}", rough(entry.age)));
     }

@@ -2,7 +2,7 @@
 //! exclusion.
 
 mod contender;
-mod verdict;
+pub(crate) mod verdict;
 
 use std::ffi::OsString;
 use std::process::Stdio;

@@ -8,7 +8,8 @@ use std::time::Duration;
 use clap::Args;
 use leasehold::config::{Pattern, exact, parse_duration};
 use leasehold::{BootTime, Code, ConfigError, Error, LockName, Period, Snapshot};
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::context::connect::{self, NOTHING_SHOWN, in_one_store, open_matching};
 use crate::context::global::Global;
@@ -18,7 +19,9 @@ use crate::context::value_parsers::not_a_choice;
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::format::millis;
+use crate::output::json::{self, V1, Version};
 use crate::output::printer::{Talk, print, print_on};
+use crate::query::events::WatchEvent;
 use crate::query::ledger;
 use crate::query::once::Once;
 use crate::query::view::State;
@@ -63,6 +66,18 @@ pub(crate) struct WatchArgs {
     /// Stop after this long [default: forever]
     #[arg(long, value_name = "DUR", value_parser = parse_duration)]
     pub(crate) timeout: Option<Duration>,
+}
+
+/// Printed once the condition holds. After a timeout, the command prints an error instead.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct UntilOutput<'a> {
+    v: Version,
+    /// The names and patterns, separated by spaces.
+    watched: &'a str,
+    /// The condition that now holds.
+    until: String,
+    /// How long the command waited.
+    waited_ms: u64,
 }
 
 /// The condition of `--until`.
@@ -189,10 +204,13 @@ impl Poller<'_> {
             let asked = self.watch.clock.now();
             if outage.check(self.is_true(until).await, self.talk)? == Some(true) {
                 if self.talk.json {
-                    let waited = millis(self.watch.clock.now().since(started));
-                    let value =
-                        json!({"v": 1, "watched": shown, "until": until.to_string(), "waited_ms": waited});
-                    print(&format!("{value}\n"));
+                    let waited_ms = millis(self.watch.clock.now().since(started));
+                    print(&json::line(&UntilOutput {
+                        v: V1,
+                        watched: &shown,
+                        until: until.to_string(),
+                        waited_ms,
+                    }));
                 }
                 self.talk.tell(format_args!("{shown}: {until}"));
                 return Ok(());
@@ -262,7 +280,11 @@ impl Poller<'_> {
             let events = told.since(&self.watch).await.map_err(|error| failed(&error));
             for event in outage.check(events, self.talk)?.unwrap_or_default() {
                 width = width.max(event.name.len());
-                text.push_str(&if self.talk.json { event.json() } else { event.text(width) });
+                text.push_str(&if self.talk.json {
+                    json::line(&WatchEvent::from(event))
+                } else {
+                    event.text(width)
+                });
             }
             if (!text.is_empty() && !print_on(&text)) || !self.pause(asked).await {
                 return outage.finish();

@@ -1,9 +1,11 @@
 //! Formats the checks of `doctor` and `torture` as text and JSON.
 
 use leasehold::{Check, Health};
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::output::format::harmless;
+use crate::output::json::ErrorCode;
 
 /// Formats one line per check, followed by its fix.
 pub(crate) fn checks_text(checks: &[Check]) -> String {
@@ -26,13 +28,42 @@ pub(crate) fn checks_text(checks: &[Check]) -> String {
     text
 }
 
-/// Builds a JSON array with one object per check.
-pub(crate) fn checks_object(checks: &[Check]) -> Value {
-    let each = |Check { name, health, says, fix, code, .. }: &Check| {
-        json!({
-            "name": name, "verdict": health.word(), "says": says, "fix": fix,
-            "code": code.map(|code| code.to_string()),
-        })
-    };
-    checks.iter().map(each).collect()
+/// The result of one check.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct CheckResult {
+    /// The stable name of the check.
+    name: &'static str,
+    verdict: CheckVerdict,
+    /// The finding, in one sentence.
+    says: String,
+    /// How to fix the problem, one step per line.
+    fix: Option<String>,
+    code: Option<ErrorCode>,
+}
+
+/// The verdict of a check.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum CheckVerdict {
+    /// The check passed.
+    Ok,
+    /// There was not enough information to decide.
+    Unknown,
+    /// Locks work, but may behave unexpectedly.
+    Warning,
+    /// Locks do not work, or their guarantees do not hold.
+    Failed,
+}
+
+impl From<&Check> for CheckResult {
+    fn from(check: &Check) -> Self {
+        let verdict = match check.health {
+            Health::Ok => CheckVerdict::Ok,
+            Health::Warning => CheckVerdict::Warning,
+            Health::Failed => CheckVerdict::Failed,
+            _ => CheckVerdict::Unknown,
+        };
+        let (says, fix) = (check.says.clone(), check.fix.clone());
+        Self { name: check.name, verdict, says, fix, code: check.code.map(ErrorCode::from) }
+    }
 }

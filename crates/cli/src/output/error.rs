@@ -3,9 +3,11 @@
 use std::fmt::Write as _;
 
 use leasehold::{Code, ConfigError, Error, NameError, StoreErrorKind};
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 
-use crate::output::exit;
+use crate::output::exit::{self, ExitKind};
+use crate::output::json::{self, ErrorCode, Time, V1, Version};
 
 /// The column where the text of a row starts, unless a label is longer.
 const COLUMN: usize = 9;
@@ -66,12 +68,38 @@ impl Failure {
 
     /// Formats the error as one line of JSON. Every key is always present.
     pub(crate) fn json(&self) -> String {
-        let Self { code, message, rows: _, hint, retryable, exit } = self;
-        json!({"v": 1, "error": {
-            "code": code.to_string(), "kind": exit::kind(*exit), "message": message, "hint": hint,
-            "retryable": retryable,
-        }})
-        .to_string()
+        json::to_string(&ErrorOutput { v: V1, at: None, error: self.into() })
+    }
+}
+
+/// The error of a failed command: one object on stderr.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct ErrorOutput {
+    v: Version,
+    /// When the message was logged. Only a `--log` file adds this key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Time")]
+    at: Option<Time>,
+    error: ErrorDetails,
+}
+
+/// What went wrong.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct ErrorDetails {
+    code: ErrorCode,
+    kind: ExitKind,
+    /// A description for people.
+    message: String,
+    /// How to fix the problem.
+    hint: Option<String>,
+    /// Whether the same command may succeed later.
+    retryable: bool,
+}
+
+impl From<&Failure> for ErrorDetails {
+    fn from(failure: &Failure) -> Self {
+        let Failure { code, message, rows: _, hint, retryable, exit } = failure.clone();
+        Self { code: code.into(), kind: exit::kind(exit), message, hint, retryable }
     }
 }
 

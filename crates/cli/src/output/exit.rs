@@ -1,29 +1,56 @@
 //! Exit codes, with the descriptions that `leasehold explain exit-codes` prints.
 
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::output::json::display_json_name;
+
+/// The name of the exit code, as listed by `leasehold explain exit-codes`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ExitKind {
+    Ok,
+    Free,
+    Paused,
+    Usage,
+    Unavailable,
+    Busy,
+    Protocol,
+    Denied,
+    Config,
+    Lost,
+    AtMost,
+    Bug,
+    NotStarted,
+    Signal,
+}
+
+display_json_name!(ExitKind);
+
 macro_rules! exits {
-    ($($name:ident = $code:literal, $kind:literal, $sentence:literal;)+) => {
+    ($($name:ident = $code:literal, $kind:ident, $sentence:literal;)+) => {
         $(#[doc = $sentence] pub(crate) const $name: u8 = $code;)+
 
         /// Code, kind and description of every exit code, sorted by code.
-        pub(crate) const ALL: &[(u8, &str, &str)] = &[$(($code, $kind, $sentence)),+];
+        pub(crate) const ALL: &[(u8, ExitKind, &str)] = &[$(($code, ExitKind::$kind, $sentence)),+];
     };
 }
 
 exits! {
-    OK = 0, "ok", "The command succeeded, or was skipped: the lock is held or in cooldown, the period is done, the lock is paused, or the store is down under --store-down skip.";
-    FREE = 1, "free", "status: the lock is not held. doctor: a check failed.";
-    PAUSED = 2, "paused", "status: the lock is paused and not held.";
-    USAGE = 64, "usage", "A flag, name or duration is invalid, or -- is missing; the command was not run.";
-    UNAVAILABLE = 69, "unavailable", "The store cannot be reached; the command was not run.";
-    TEMPFAIL = 75, "busy", "The lock is busy (--busy fail, acquire, or --wait timed out), watch --until timed out, or break was given a stale token; nothing was run.";
-    PROTOCOL = 76, "protocol", "The store holds another application's data, or data from a newer version; the command was not run.";
-    NOPERM = 77, "denied", "The store refused the login, a certificate or a permission; the command was not run.";
-    CONFIG = 78, "config", "The configuration or the URL is invalid, or the store does not support the request; the command was not run.";
-    LOST = 79, "lost", "The lease was lost and the command had to be stopped; check, renew, release: the lease is no longer held.";
-    AT_MOST = 124, "at_most", "The command took longer than --at-most, and was stopped.";
-    BUG = 125, "bug", "An internal error in Leasehold.";
-    NOT_EXECUTABLE = 126, "not_started", "The command is not executable; the lock was released at once.";
-    NOT_FOUND = 127, "not_started", "The command was not found; the lock was released at once.";
+    OK = 0, Ok, "The command succeeded, or was skipped: the lock is held or in cooldown, the period is done, the lock is paused, or the store is down under --store-down skip.";
+    FREE = 1, Free, "status: the lock is not held. doctor: a check failed.";
+    PAUSED = 2, Paused, "status: the lock is paused and not held.";
+    USAGE = 64, Usage, "A flag, name or duration is invalid, or -- is missing; the command was not run.";
+    UNAVAILABLE = 69, Unavailable, "The store cannot be reached; the command was not run.";
+    TEMPFAIL = 75, Busy, "The lock is busy (--busy fail, acquire, or --wait timed out), watch --until timed out, or break was given a stale token; nothing was run.";
+    PROTOCOL = 76, Protocol, "The store holds another application's data, or data from a newer version; the command was not run.";
+    NOPERM = 77, Denied, "The store refused the login, a certificate or a permission; the command was not run.";
+    CONFIG = 78, Config, "The configuration or the URL is invalid, or the store does not support the request; the command was not run.";
+    LOST = 79, Lost, "The lease was lost and the command had to be stopped; check, renew, release: the lease is no longer held.";
+    AT_MOST = 124, AtMost, "The command took longer than --at-most, and was stopped.";
+    BUG = 125, Bug, "An internal error in Leasehold.";
+    NOT_EXECUTABLE = 126, NotStarted, "The command is not executable; the lock was released at once.";
+    NOT_FOUND = 127, NotStarted, "The command was not found; the lock was released at once.";
 }
 
 /// `doctor` found something that must be fixed. The same code as [`FREE`] from `status`.
@@ -49,8 +76,8 @@ pub(crate) fn like(status: std::process::ExitStatus) -> u8 {
 }
 
 /// Returns the `kind` of an exit code.
-pub(crate) fn kind(code: u8) -> &'static str {
-    ALL.iter().find(|(number, ..)| *number == code).map_or("signal", |(_, kind, _)| kind)
+pub(crate) fn kind(code: u8) -> ExitKind {
+    ALL.iter().find(|(number, ..)| *number == code).map_or(ExitKind::Signal, |(_, kind, _)| *kind)
 }
 
 #[cfg(test)]
@@ -65,6 +92,6 @@ mod tests {
         assert!(ALL.windows(2).all(|pair| pair[0].0 < pair[1].0));
         assert_eq!(like(ExitStatus::from_raw(7 << 8)), 7);
         assert_eq!(like(ExitStatus::from_raw(9)), 137);
-        assert_eq!(kind(UNAVAILABLE), "unavailable");
+        assert_eq!(kind(UNAVAILABLE).to_string(), "unavailable");
     }
 }

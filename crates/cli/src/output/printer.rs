@@ -7,11 +7,30 @@
 use std::fmt::Display;
 use std::io::Write as _;
 
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::output::error::Failure;
 use crate::output::exit;
+use crate::output::json::{self, Time, V1, Version};
 use crate::output::log::{Log, Message, Weight};
+
+/// A warning from any command: one object per line on stderr.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct WarningOutput {
+    v: Version,
+    /// When the message was logged. Only a `--log` file adds this key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Time")]
+    at: Option<Time>,
+    warning: Warning,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct Warning {
+    /// A description for people.
+    message: String,
+}
 
 /// Output settings. Cheap to copy.
 #[derive(Debug, Clone, Copy)]
@@ -61,7 +80,8 @@ impl Talk {
         let weight = if kind.is_empty() { Weight::Notice } else { Weight::Warning };
         if self.level < 0 {
         } else if self.json {
-            let text = json!({"v": 1, "warning": {"message": text.to_string()}}).to_string();
+            let warning = Warning { message: text.to_string() };
+            let text = json::to_string(&WarningOutput { v: V1, at: None, warning });
             self.leave(Message { weight, code: None, text: &text, json: true }, &text, false);
         } else {
             self.say(weight, &format!("{kind}{text}"));

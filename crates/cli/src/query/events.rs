@@ -8,10 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use leasehold::{Entry, Record, RecordId, RecordKind};
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
 
-use crate::output::format::{harmless, millis, rough, time_of_day, utc};
-use crate::query::runs::runs;
+use crate::output::format::{harmless, millis, rough, time_of_day};
+use crate::output::json::{FencingToken, Time, V1, Version, display_json_name};
+use crate::query::runs::{RunOutcome, runs};
 
 /// How long to wait for a run's record after its release, in microseconds.
 const RECORD_COMES: u64 = 1_000_000;
@@ -21,41 +24,33 @@ const REMEMBERED: u64 = 600_000_000;
 /// Maximum number of release times to remember, because a watch may run for months.
 const MOST_FREED: usize = 10_000;
 
-/// The kind of an event.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The kind of event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
 pub(crate) enum What {
-    /// The lock was already held when the watch began.
+    /// The lock was already held when the watch began, or a reserved lock is now in use.
     Held,
+    /// A client acquired the lock.
     Acquired,
+    /// A run was skipped.
     Skipped,
     /// The holder's renewal is late.
     Suspect,
     /// A late renewal arrived.
     Renewed,
+    /// The holder released the lock.
     Released,
+    /// The holder lost its lease.
     Lost,
-    /// Another client broke the lease.
+    /// Another client broke the lease, or ended a cooldown.
     Broken,
+    /// A pause began.
     Paused,
+    /// A pause ended.
     Resumed,
 }
 
-impl What {
-    pub(crate) const fn word(self) -> &'static str {
-        match self {
-            Self::Held => "held",
-            Self::Acquired => "acquired",
-            Self::Skipped => "skipped",
-            Self::Suspect => "suspect",
-            Self::Renewed => "renewed",
-            Self::Released => "released",
-            Self::Lost => "lost",
-            Self::Broken => "broken",
-            Self::Paused => "paused",
-            Self::Resumed => "resumed",
-        }
-    }
-}
+display_json_name!(What);
 
 /// An event on one lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -116,20 +111,42 @@ impl Event {
         let note = note.as_ref().map_or_else(String::new, |note| {
             if details.is_empty() { note.clone() } else { format!(", {note}") }
         });
-        let word = if self.reserved { "reserved" } else { what.word() };
+        let word = if self.reserved { "reserved".to_owned() } else { what.to_string() };
         let line = format!("{at}  {name:width$}  {word:9}  {who}  {details}{note}");
         format!("{}\n", harmless(line.trim_end()))
     }
+}
 
-    /// Formats the event as JSON. Every key is always present.
-    pub(crate) fn json(&self) -> String {
-        let Self { at, name, what, by, token, lasted, outcome, exit_code, note, reserved } = self;
-        let value = json!({
-            "v": 1, "at": utc(*at), "name": name, "event": what.word(), "by": by, "token": token,
-            "ms": lasted.map(millis), "outcome": outcome, "exit_code": exit_code, "note": note,
-            "reserved": reserved,
-        });
-        format!("{value}\n")
+/// One event. Events are printed one per line, in order.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct WatchEvent {
+    v: Version,
+    /// When the event happened, by the watcher's clock.
+    at: Option<Time>,
+    /// The lock name, or the pattern of a pause.
+    name: String,
+    event: What,
+    /// The client that holds the lock, was skipped or paused it, as `host/pid/tag`.
+    by: String,
+    token: Option<FencingToken>,
+    /// How long the lock was held, was free before it was acquired, or went without a renewal.
+    ms: Option<u64>,
+    /// The outcome of a run, or the reason why it was skipped.
+    outcome: Option<String>,
+    /// The command's exit code.
+    exit_code: Option<i64>,
+    /// Further details for people.
+    note: Option<String>,
+    /// Whether the holder is a `run --also` that is still waiting for another lock. Its command has not
+    /// started.
+    reserved: bool,
+}
+
+impl From<Event> for WatchEvent {
+    fn from(event: Event) -> Self {
+        let Event { at, name, what, by, token, lasted, outcome, exit_code, note, reserved } = event;
+        let (at, token, ms) = (Time::from_micros(at), token.map(FencingToken), lasted.map(millis));
+        Self { v: V1, at, name, event: what, by, token, ms, outcome, exit_code, note, reserved }
     }
 }
 
@@ -260,9 +277,9 @@ impl Events {
         let key = (name.to_owned(), run.token.ok_or_else(|| record.by.clone()));
         match self.told.insert(key.clone(), Told { at, how: true }) {
             // The lease was taken away earlier, and its holder has now noticed.
-            Some(Told { how: false, .. }) if run.outcome == "lost" => {
+            Some(Told { how: false, .. }) if run.outcome == RunOutcome::Lost => {
                 let event = Event::new(at, name, What::Lost, &record.by);
-                let (token, lasted, outcome) = (run.token, run.took, Some(run.outcome));
+                let (token, lasted, outcome) = (run.token, run.took, Some(run.outcome.to_string()));
                 self.waiting.push(Event { token, lasted, outcome, ..event });
                 return;
             }
@@ -283,10 +300,10 @@ impl Events {
             self.waiting.push(Event { lasted, ..Event::of(&held, held.since, name, What::Acquired) });
             held
         });
-        let what = if run.outcome == "lost" { What::Lost } else { What::Released };
+        let what = if run.outcome == RunOutcome::Lost { What::Lost } else { What::Released };
         let note = (what == What::Released).then(|| run.words());
         self.end(name, &held, at, what, |event| Event {
-            outcome: Some(run.outcome),
+            outcome: Some(run.outcome.to_string()),
             exit_code: run.code,
             note,
             ..event
@@ -347,6 +364,7 @@ fn span(from: u64, to: u64) -> Duration {
 #[cfg(test)]
 mod tests {
     use leasehold::{Leasehold, LockName, Token};
+    use serde_json::json;
 
     use super::*;
 
@@ -427,7 +445,7 @@ mod tests {
         events.record("demo", RecordId(1), &record(1, "ok", 100), START + SECOND);
         events.record("demo", RecordId(2), &record(2, "lost", 100), START + 5 * SECOND);
         let all = events.tell(START + 5 * SECOND);
-        let words: Vec<_> = all.iter().map(|event| event.what.word()).collect();
+        let words: Vec<_> = all.iter().map(|event| event.what.to_string()).collect();
         assert_eq!(words, ["acquired", "released", "acquired", "lost"]);
         assert_eq!(all[1].text(6), "00:16:41.000  demo    released   a/7  held 0.1s, ok\n");
         assert_eq!(all[2].text(6), "00:16:44.900  demo    acquired   a/7  token 2  (free for 3.9s)\n");

@@ -7,15 +7,54 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use leasehold::{Entry, Record, RecordId, RecordKind};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::output::format::millis;
+use crate::output::json::display_json_name;
 
 /// Tolerance for comparing ages. Some stores report whole seconds, and a command starts slightly after its
 /// lease.
 const BLUR: Duration = Duration::from_secs(2);
 /// Every store retains records at least this long, up to [the record limit](Record::MOST).
 const KEPT: Duration = Duration::from_secs(24 * 3600);
+
+/// The outcome of a run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum RunOutcome {
+    /// The command exited with 0.
+    Ok,
+    /// The command exited with another code, or was ended by a signal.
+    Failed,
+    /// The command was stopped by `--at-most`.
+    AtMost,
+    /// The lease was lost.
+    Lost,
+    /// The command could not be started.
+    NotStarted,
+    /// The leader was asked to step down.
+    Resigned,
+    /// The run still holds the lock.
+    Running,
+    /// Other runs saw its lease, but it left no record: it died, was partitioned, or did not use `run`.
+    Unknown,
+    /// Another client broke the lease.
+    Broken,
+    /// A recorded outcome that this version does not know. It is shown as it was stored.
+    #[serde(untagged)]
+    #[schemars(skip)]
+    Other(String),
+}
+
+display_json_name!(RunOutcome);
+
+impl RunOutcome {
+    fn parse(name: &str) -> Self {
+        Self::deserialize(Value::from(name)).unwrap_or_else(|_| Self::Other(name.to_owned()))
+    }
+}
 
 /// A finished or running run.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,9 +67,7 @@ pub(crate) struct Run {
     pub(crate) started: u64,
     pub(crate) host: String,
     pub(crate) took: Option<Duration>,
-    /// The recorded outcome: `ok`, `failed`, `at_most`, `lost`, `not_started` or `resigned`. Without a record
-    /// it is `running` or `unknown`. It is `broken` if the lease was lost to a break.
-    pub(crate) outcome: String,
+    pub(crate) outcome: RunOutcome,
     pub(crate) code: Option<i64>,
     pub(crate) signal: Option<i64>,
     pub(crate) token: Option<u64>,
@@ -47,15 +84,15 @@ pub(crate) struct Run {
 
 impl Run {
     pub(crate) fn is_running(&self) -> bool {
-        self.outcome == "running"
+        self.outcome == RunOutcome::Running
     }
 
     pub(crate) fn ok(&self) -> bool {
-        self.outcome == "ok"
+        self.outcome == RunOutcome::Ok
     }
 
     fn is_unknown(&self) -> bool {
-        self.outcome == "unknown"
+        self.outcome == RunOutcome::Unknown
     }
 
     /// Returns the outcome for display.
@@ -63,12 +100,12 @@ impl Run {
         if let Some(other) = &self.waiting_for {
             return format!("reserved (waiting for {other})");
         }
-        match (self.outcome.as_str(), self.code, self.signal) {
-            ("failed", Some(code), _) => format!("exit {code}"),
-            ("failed", None, Some(signal)) => format!("signal {signal}"),
-            ("at_most", ..) => format!("at-most ({})", crate::output::exit::AT_MOST),
-            ("broken", ..) => format!("broken by {}", self.broken_by.as_deref().unwrap_or("?")),
-            (outcome, ..) => outcome.replace('_', " "),
+        match (&self.outcome, self.code, self.signal) {
+            (RunOutcome::Failed, Some(code), _) => format!("exit {code}"),
+            (RunOutcome::Failed, None, Some(signal)) => format!("signal {signal}"),
+            (RunOutcome::AtMost, ..) => format!("at-most ({})", crate::output::exit::AT_MOST),
+            (RunOutcome::Broken, ..) => format!("broken by {}", self.broken_by.as_deref().unwrap_or("?")),
+            (outcome, ..) => outcome.to_string().replace('_', " "),
         }
     }
 
@@ -84,7 +121,7 @@ impl Run {
             started: started.unwrap_or_else(|| before(now, began)),
             host: text["host"].as_str().unwrap_or("?").to_owned(),
             took,
-            outcome: text["outcome"].as_str().unwrap_or("?").to_owned(),
+            outcome: RunOutcome::parse(text["outcome"].as_str().unwrap_or("?")),
             code: text["exit_code"].as_i64(),
             signal: text["signal"].as_i64(),
             token: text["token"].as_u64(),
@@ -99,15 +136,15 @@ impl Run {
     /// Returns the holder that the record's writer saw, as a run with an unknown outcome.
     fn seen(record: &Record, text: &Value, now: u64) -> Option<Self> {
         let seen = text.get("held_by").filter(|seen| seen.is_object())?;
-        let (took, outcome) = (None, "unknown".to_owned());
+        let (took, outcome) = (None, RunOutcome::Unknown);
         Some(Self { took, outcome, ..Self::ended(RecordId(0), record, seen, now) })
     }
 
     /// Marks the run as broken, which its own record cannot say.
     fn was_broken(&mut self, by: &str) {
         // A run with any other outcome finished before it noticed the break.
-        if matches!(self.outcome.as_str(), "lost" | "unknown") {
-            "broken".clone_into(&mut self.outcome);
+        if matches!(self.outcome, RunOutcome::Lost | RunOutcome::Unknown) {
+            self.outcome = RunOutcome::Broken;
             self.broken_by = Some(by.to_owned());
         }
     }
@@ -119,7 +156,7 @@ impl Run {
             started: before(now, entry.age),
             host: entry.owner.host.clone(),
             took: Some(entry.age),
-            outcome: "running".to_owned(),
+            outcome: RunOutcome::Running,
             code: None,
             signal: None,
             token: entry.token.map(leasehold::Token::get),
@@ -285,16 +322,15 @@ mod tests {
             record(4, RecordKind::Skip, &later, 80),
         ];
         let runs = runs(&all, &[], 200_000_000);
-        let told: Vec<_> =
-            runs.iter().map(|run| (run.host.as_str(), run.outcome.as_str(), run.token)).collect();
-        assert_eq!(told, [("dead", "unknown", Some(7)), ("c", "ok", Some(8))]);
+        let told: Vec<_> = runs.iter().map(|run| (run.host.as_str(), &run.outcome, run.token)).collect();
+        assert_eq!(told, [("dead", &RunOutcome::Unknown, Some(7)), ("c", &RunOutcome::Ok, Some(8))]);
         assert_eq!((runs[0].started, runs[0].took), (95_000_000, None));
         assert_eq!((runs[0].skipped.as_slice(), runs[1].skipped.len()), (&[("b".to_owned(), 1)][..], 2));
         // The holder's own record arrives after all.
         let own = json!({"host": "dead", "outcome": "lost", "ms": 9000, "token": 7});
         let all = [met, record(2, RecordKind::Run, &own, 90), record(3, RecordKind::Run, &heir, 80)];
         let outcomes: Vec<_> = super::runs(&all, &[], 0).into_iter().map(|run| run.outcome).collect();
-        assert_eq!(outcomes, ["lost", "ok"]);
+        assert_eq!(outcomes, [RunOutcome::Lost, RunOutcome::Ok]);
         // A run whose record may have been evicted is not reported as unknown.
         let late = [record(9, RecordKind::Run, &heir, 2 * 24 * 3600)];
         assert_eq!(super::runs(&late, &[], 0).len(), 1);
@@ -326,6 +362,11 @@ mod tests {
         assert_eq!(words(json!("what is this")), "?");
         let foreign = &runs(&[record(1, RecordKind::Run, &json!(7), 5)], &[], 9_000_000)[0];
         assert_eq!((foreign.started, foreign.took), (4_000_000, None));
+    }
+
+    #[test]
+    fn an_unknown_outcome_is_printed_as_stored() {
+        assert_eq!(json!(RunOutcome::parse("from_a_newer_version")), "from_a_newer_version");
     }
 
     #[test]

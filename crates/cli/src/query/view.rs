@@ -1,23 +1,28 @@
-//! A lock as the read-only commands show it: its state and its versioned JSON format.
+//! A lock as the read-only commands show it: its state, scope and name.
 
 pub(crate) mod ledger_rows;
 
 use leasehold::marks::PeriodSlot;
 use leasehold::{Clock, Entry, Holder, Leasehold, LockMode, Marker, Reach, Snapshot};
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::context::leases;
-use crate::output::format::{millis, utc};
+use crate::output::json::display_json_name;
 use crate::query::ledger::Look;
 use crate::query::once::Once;
 
-/// The displayed state of a lock.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The state of a lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
 pub(crate) enum State {
+    /// Not held.
     Free,
     /// Not held, and paused.
     Paused,
+    /// Held exclusively.
     Held,
+    /// Held by readers or with semaphore permits.
     Shared,
     /// In cooldown after a release.
     Cooling,
@@ -26,6 +31,8 @@ pub(crate) enum State {
     /// The lease has expired, and no other client has acquired the lock yet.
     Expired,
 }
+
+display_json_name!(State);
 
 impl State {
     pub(crate) fn of(snapshot: &Snapshot) -> Self {
@@ -49,44 +56,33 @@ impl State {
         }
     }
 
-    pub(crate) const fn word(self) -> &'static str {
-        match self {
-            Self::Free => "free",
-            Self::Paused => "paused",
-            Self::Held => "held",
-            Self::Shared => "shared",
-            Self::Cooling => "cooling",
-            Self::Suspect => "suspect",
-            Self::Expired => "expired",
-        }
-    }
-
     /// Returns the state for display. States that need attention are uppercase, so that they stand out
     /// without color.
     pub(crate) fn shown(self) -> String {
         match self {
-            Self::Paused | Self::Suspect | Self::Expired => self.word().to_uppercase(),
-            _ => self.word().to_owned(),
+            Self::Paused | Self::Suspect | Self::Expired => self.to_string().to_uppercase(),
+            _ => self.to_string(),
         }
     }
 }
 
-/// Returns the kind of primitive, inferred from the mode of the first holder or waiter.
-fn kind(snapshot: &Snapshot) -> Option<&'static str> {
-    let share = snapshot.holders.first().or(snapshot.waiters.first())?.share;
-    Some(match share {
-        LockMode::EXCLUSIVE => "mutex",
-        LockMode::SHARED | LockMode::UPGRADEABLE => "rwlock",
-        _ => "semaphore",
-    })
+/// How far the store's locks reach.
+#[derive(Debug, Clone, Copy, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Scope {
+    Process,
+    Host,
+    Fleet,
 }
 
-/// Returns the `scope` value for a store's reach.
-pub(crate) const fn scope(reach: Reach) -> &'static str {
+display_json_name!(Scope);
+
+/// Returns the scope for a store's reach.
+pub(crate) const fn scope(reach: Reach) -> Scope {
     match reach {
-        Reach::Process => "process",
-        Reach::Host => "host",
-        _ => "fleet",
+        Reach::Process => Scope::Process,
+        Reach::Host => Scope::Host,
+        _ => Scope::Fleet,
     }
 }
 
@@ -115,38 +111,6 @@ pub(crate) fn within<'a>(client: &Leasehold, name: &'a str) -> Option<&'a str> {
     (is_here && !typed.starts_with("lh:") && !leases::is_hidden(typed)).then_some(typed)
 }
 
-/// Builds the `--json` object. Every key is always present, unknown values are null, and claim ids are
-/// omitted.
-pub(crate) fn object(
-    client: &Leasehold,
-    snapshot: &Snapshot,
-    look: &Look,
-    once: Option<&Once>,
-    reserved: bool,
-) -> Value {
-    let now = snapshot.server_time.map_or_else(|| Clock::system().wall_micros(), |time| time.as_micros());
-    let at = Moments { now };
-    let token = snapshot.holders.first().and_then(|holder| holder.token);
-    let waiters = snapshot.waiters.iter().enumerate();
-    json!({
-        "v": 1,
-        "name": typed(client, snapshot.name.as_str()),
-        "kind": kind(snapshot),
-        "state": State::with(snapshot, look).word(),
-        "reserved": reserved,
-        "token": token.map(leasehold::Token::get),
-        "holders": snapshot.holders.iter().map(|entry| at.holder(entry)).collect::<Vec<_>>(),
-        "waiters": waiters.map(|(index, entry)| at.waiter(index, entry)).collect::<Vec<_>>(),
-        "once": slot(look, once).map(|slot| json!({"period": slot.period, "slot": slot.slot, "done": slot.done.is_some()})),
-        "last_ok": look.history.ok.as_ref().map(|good| json!({
-            "ended_at": at.ago(good.ago), "host": good.host, "ms": good.ms, "exit_code": 0,
-        })),
-        "skips_since_ok": look.history.first_ago.map(|_| look.history.skips),
-        "scope": scope(client.capabilities().reach),
-        "store": client.store(),
-    })
-}
-
 /// The current slot of a lock's period, and its marker.
 pub(crate) struct Slot {
     pub(crate) period: String,
@@ -163,41 +127,6 @@ pub(crate) fn slot(look: &Look, once: Option<&Once>) -> Option<Slot> {
     };
     let done = slot.find(&look.marks, wall).cloned();
     Some(Slot { period: slot.period().to_string(), slot: slot.key().to_owned(), done })
-}
-
-/// Converts ages to timestamps, using the store's clock if the snapshot has it.
-struct Moments {
-    now: u64,
-}
-
-impl Moments {
-    fn ago(&self, age: std::time::Duration) -> Option<String> {
-        utc(self.now.saturating_sub(millis(age).saturating_mul(1000)))
-    }
-
-    fn ahead(&self, left: std::time::Duration) -> Option<String> {
-        utc(self.now.saturating_add(millis(left).saturating_mul(1000)))
-    }
-
-    fn holder(&self, entry: &Entry) -> Value {
-        let Entry { owner, note, age, renewed, renewals, left, ttl, .. } = entry;
-        let (ends, ours) = (!entry.never_ends(), !is_foreign(entry));
-        json!({
-            "id": owner.id(), "host": owner.host, "user": owner.user, "pid": ours.then_some(owner.pid),
-            "command": owner.program, "note": note.text(),
-            "acquired_at": ours.then(|| self.ago(*age)), "renewed_at": ours.then(|| self.ago(*renewed)),
-            "expires_at": ends.then(|| self.ahead(*left)), "ttl_ms": (ends && ours).then(|| millis(*ttl)),
-            "left_ms": ends.then(|| millis(*left)), "renewals": ours.then_some(renewals), "at_most_at": null,
-        })
-    }
-
-    fn waiter(&self, index: usize, entry: &Entry) -> Value {
-        let Entry { owner, age, .. } = entry;
-        json!({
-            "id": owner.id(), "host": owner.host, "since": self.ago(*age), "position": index + 1,
-            "gives_up_at": null,
-        })
-    }
 }
 
 /// Returns whether a holder is a third-party client, which has no token or owner details.

@@ -26,6 +26,7 @@ use crate::query::pauses;
 use crate::query::summary::History;
 use crate::runner::overdue;
 use crate::runner::plan::Plan;
+use crate::runner::report::json::RunReport;
 use crate::runner::report::{Account, Seen, Skipped};
 use crate::runner::run::NOT_RUN;
 
@@ -265,7 +266,7 @@ impl<'a> Beside<'a> {
         result: &Result<u8, Failure>,
     ) {
         let period = self.once().map(|once| once.spec.period().to_string());
-        let account = self.account.borrow().report(result, self.plan.name.as_str(), store, period.as_deref());
+        let account = RunReport::new(&self.account.borrow(), result, self.plan.name.as_str(), store, period);
         if let Err(error) = report.write(&account) {
             self.talk.warn(error);
         }

@@ -2,4 +2,5 @@
 
 pub(crate) mod client;
 pub(crate) mod lease_check;
+mod response;
 pub(crate) mod server;

@@ -1,21 +1,28 @@
 //! Collects the facts about one run for `--report` and the history record.
 
 pub(crate) mod destination;
+pub(crate) mod json;
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
 use leasehold::{BootTime, Busy, Clock, Code, RecordKind};
+use schemars::JsonSchema;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::format::{millis, utc};
+use crate::output::json::display_json_name;
 use crate::process::supervisor::Why;
 
-/// Why a command was skipped.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// History records store the names of both enums.
+
+/// Why the command was skipped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
 pub(crate) enum Skipped {
     Busy,
     Done,
@@ -23,16 +30,36 @@ pub(crate) enum Skipped {
     StoreDown,
 }
 
-impl Skipped {
-    const fn word(self) -> &'static str {
-        match self {
-            Self::Busy => "busy",
-            Self::Done => "done",
-            Self::Paused => "paused",
-            Self::StoreDown => "store_down",
-        }
-    }
+/// How the run ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Outcome {
+    /// The command exited with 0.
+    Ok,
+    /// The command exited with another code, or was ended by a signal.
+    Failed,
+    /// The command was stopped by `--at-most`.
+    AtMost,
+    /// The leader was asked to step down. Only `lead` ends this way, and it writes no report.
+    #[schemars(skip)]
+    Resigned,
+    /// The lease was lost.
+    Lost,
+    /// The command could not be started.
+    NotStarted,
+    /// The command was skipped; see `reason`.
+    Skipped,
+    /// The run failed because the lock was busy.
+    Busy,
+    /// The wait for the lock timed out.
+    TimedOut,
+    /// A signal ended the run before the command started.
+    Signalled,
+    /// Another error ended the run; see `error`.
+    Error,
 }
+
+display_json_name!(Outcome);
 
 /// The facts collected so far about one run.
 #[derive(Debug, Default)]
@@ -81,21 +108,21 @@ impl Seen {
 
 impl Account {
     /// Returns the `outcome` value of the run.
-    pub(crate) fn outcome(&self, result: &Result<u8, Failure>) -> &'static str {
+    pub(crate) fn outcome(&self, result: &Result<u8, Failure>) -> Outcome {
         match (result, self.status) {
-            _ if self.skipped.is_some() => "skipped",
+            _ if self.skipped.is_some() => Outcome::Skipped,
             (Err(failure), _) => match failure.code {
-                Code::LOST => "lost",
-                Code::BUSY => "busy",
-                Code::TIMED_OUT => "timed_out",
-                Code::NOT_STARTED => "not_started",
-                _ => "error",
+                Code::LOST => Outcome::Lost,
+                Code::BUSY => Outcome::Busy,
+                Code::TIMED_OUT => Outcome::TimedOut,
+                Code::NOT_STARTED => Outcome::NotStarted,
+                _ => Outcome::Error,
             },
-            (Ok(_), Some(_)) if self.why == Some(Why::AtMost) => "at_most",
-            (Ok(_), Some(_)) if self.why == Some(Why::Resigned) => "resigned",
-            (Ok(exit::OK), Some(_)) => "ok",
-            (Ok(_), Some(_)) => "failed",
-            (Ok(_), None) => "signalled",
+            (Ok(_), Some(_)) if self.why == Some(Why::AtMost) => Outcome::AtMost,
+            (Ok(_), Some(_)) if self.why == Some(Why::Resigned) => Outcome::Resigned,
+            (Ok(exit::OK), Some(_)) => Outcome::Ok,
+            (Ok(_), Some(_)) => Outcome::Failed,
+            (Ok(_), None) => Outcome::Signalled,
         }
     }
 
@@ -103,9 +130,14 @@ impl Account {
     /// ran or skipped.
     pub(crate) fn kind(&self, result: &Result<u8, Failure>) -> Option<RecordKind> {
         match self.outcome(result) {
-            "ok" | "failed" | "at_most" | "resigned" | "lost" | "not_started" => Some(RecordKind::Run),
-            "skipped" | "busy" | "timed_out" => Some(RecordKind::Skip),
-            _ => None,
+            Outcome::Ok
+            | Outcome::Failed
+            | Outcome::AtMost
+            | Outcome::Resigned
+            | Outcome::Lost
+            | Outcome::NotStarted => Some(RecordKind::Run),
+            Outcome::Skipped | Outcome::Busy | Outcome::TimedOut => Some(RecordKind::Skip),
+            Outcome::Signalled | Outcome::Error => None,
         }
     }
 
@@ -117,42 +149,11 @@ impl Account {
         });
         let started = self.started.map(|(_, at)| at);
         json!({
-            "v": 1, "host": host, "outcome": outcome, "ok": outcome == "ok", "reason": self.reason(),
+            "v": 1, "host": host, "outcome": outcome, "ok": outcome == Outcome::Ok, "reason": self.skipped,
             "token": self.token, "started_at": started.and_then(utc), "ms": self.ran.map(millis),
             "waited_ms": self.waited.map(millis), "exit_code": self.code(), "signal": self.signal(),
             "slot": self.slot.as_ref().map(|(slot, _)| slot), "held_by": seen,
         })
-    }
-
-    /// Builds the `--report` object. Every key is always present; unknown values are null.
-    pub(crate) fn report(
-        &self,
-        result: &Result<u8, Failure>,
-        name: &str,
-        store: &str,
-        period: Option<&str>,
-    ) -> Value {
-        let ended = self.started.zip(self.ran).map(|((_, at), ran)| at.saturating_add(millis(ran) * 1000));
-        let (exit, error) = match result {
-            Ok(code) => (*code, None),
-            Err(failure) => {
-                (failure.exit, Some(json!({"code": failure.code.to_string(), "message": failure.message})))
-            }
-        };
-        let once =
-            self.slot.as_ref().map(|(slot, done)| json!({"period": period, "slot": slot, "done": done}));
-        json!({
-            "v": 1, "name": name, "store": store, "outcome": self.outcome(result), "reason": self.reason(),
-            "token": self.token, "holder": self.holder, "asked_at": utc(self.asked_at),
-            "waited_ms": self.waited.map(millis), "started_at": self.started.and_then(|(_, at)| utc(at)),
-            "ended_at": ended.and_then(utc), "ms": self.ran.map(millis), "exit_code": self.code(),
-            "signal": self.signal(), "exit": exit, "once": once, "shut_ms": self.shut.map(millis),
-            "error": error,
-        })
-    }
-
-    fn reason(&self) -> Option<&'static str> {
-        self.skipped.map(Skipped::word)
     }
 
     fn code(&self) -> Option<i32> {
@@ -188,10 +189,11 @@ mod tests {
             (Account::default(), fails(Code::UNREACHABLE), "error", None),
             (Account::default(), Ok(143), "signalled", None),
         ] {
-            assert_eq!(account.outcome(&result), outcome);
+            assert_eq!(account.outcome(&result).to_string(), outcome);
             assert_eq!(account.kind(&result), kind, "{outcome}");
             assert_eq!(account.record(&result, "h", now)["ok"], outcome == "ok");
         }
-        assert_eq!(ended(9).report(&Ok(137), "n", "s", None)["signal"], 9);
+        let report = json::RunReport::new(&ended(9), &Ok(137), "n", "s", None);
+        assert_eq!(json!(report)["signal"], 9);
     }
 }

@@ -46,7 +46,7 @@ pub(crate) fn ended(span: &Span, account: &Account, result: &Result<u8, Failure>
         Ok(code) => (*code, account.status.is_some() && *code != crate::output::exit::OK),
         Err(failure) => (failure.exit, true),
     };
-    span.record("lease.token", account.token).record("outcome", account.outcome(result));
+    span.record("lease.token", account.token).record("outcome", account.outcome(result).to_string());
     span.record("process.exit.code", exit);
     if failed {
         span.record("otel.status_code", "ERROR");

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use leasehold::config::exact;
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::output::format::{self, millis};
+use crate::output::json::{self, V1, Version};
 
 /// The measurements for one concurrency level.
 #[derive(Debug, Default)]
@@ -44,9 +46,9 @@ impl Spread {
         format!("{} / {} / {}", ms(self.p50), ms(self.p99), ms(self.max))
     }
 
-    fn json(&self) -> Value {
+    fn in_micros(&self) -> Latency {
         let us = |duration: Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
-        json!({"p50_us": us(self.p50), "p99_us": us(self.p99), "max_us": us(self.max)})
+        Latency { p50_us: us(self.p50), p99_us: us(self.p99), max_us: us(self.max) }
     }
 }
 
@@ -97,27 +99,73 @@ pub(crate) fn text(store: &str, lasting: Duration, rows: &[Row], interrupted: bo
     text
 }
 
-/// Formats the results as one JSON object. Every key is always present.
+/// The results of a benchmark.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct BenchOutput<'a> {
+    v: Version,
+    /// The store URL, without secrets.
+    store: &'a str,
+    /// The requested duration of the benchmark.
+    for_ms: u64,
+    /// Whether a signal ended the benchmark early.
+    interrupted: bool,
+    rows: Vec<RowOutput>,
+}
+
+/// The results for one number of clients.
+#[derive(Debug, Serialize, JsonSchema)]
+struct RowOutput {
+    /// The number of concurrent clients.
+    clients: usize,
+    /// The number of acquire and release pairs.
+    pairs: usize,
+    #[schemars(range(min = 0))]
+    pairs_per_s: f64,
+    acquire: Latency,
+    release: Latency,
+    raw: Option<Baseline>,
+    /// The throughput as a fraction of the baseline's.
+    #[schemars(range(min = 0))]
+    of_raw: Option<f64>,
+}
+
+/// The baseline: the store's cheapest native locking operations, if it has any.
+#[derive(Debug, Serialize, JsonSchema)]
+struct Baseline {
+    /// The operations that were measured.
+    what: &'static str,
+    /// The number of acquire and release pairs.
+    pairs: usize,
+    #[schemars(range(min = 0))]
+    pairs_per_s: f64,
+    pair: Latency,
+}
+
+/// The median, 99th percentile and maximum latency, in microseconds.
+#[derive(Debug, Serialize, JsonSchema)]
+struct Latency {
+    p50_us: u64,
+    p99_us: u64,
+    max_us: u64,
+}
+
+/// Formats the results as one line of JSON.
 pub(crate) fn object(store: &str, lasting: Duration, rows: &[Row], interrupted: bool) -> String {
-    let each = |row: &Row| {
-        json!({
-            "clients": row.at_once,
-            "pairs": row.acquire.len(),
-            "pairs_per_s": rounded(row.pairs_per_s()),
-            "acquire": Spread::of(&row.acquire).json(),
-            "release": Spread::of(&row.release).json(),
-            "raw": row.raw_per_s().map(|raw| json!({
-                "what": row.raw_what, "pairs": row.raw.len(), "pairs_per_s": rounded(raw),
-                "pair": Spread::of(&row.raw).json(),
-            })),
-            "of_raw": row.of_raw().map(|share| (share * 1000.0).round() / 1000.0),
-        })
-    };
-    let value = json!({
-        "v": 1, "store": store, "for_ms": millis(lasting), "interrupted": interrupted,
-        "rows": rows.iter().map(each).collect::<Vec<_>>(),
+    let rows = rows.iter().map(|row| RowOutput {
+        clients: row.at_once,
+        pairs: row.acquire.len(),
+        pairs_per_s: rounded(row.pairs_per_s()),
+        acquire: Spread::of(&row.acquire).in_micros(),
+        release: Spread::of(&row.release).in_micros(),
+        raw: row.raw_what.zip(row.raw_per_s()).map(|(what, rate)| Baseline {
+            what,
+            pairs: row.raw.len(),
+            pairs_per_s: rounded(rate),
+            pair: Spread::of(&row.raw).in_micros(),
+        }),
+        of_raw: row.of_raw().map(|share| (share * 1000.0).round() / 1000.0),
     });
-    format!("{value}\n")
+    json::line(&BenchOutput { v: V1, store, for_ms: millis(lasting), interrupted, rows: rows.collect() })
 }
 
 fn rounded(rate: f64) -> f64 {
@@ -139,6 +187,8 @@ fn grouped(number: f64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
 
     #[test]

@@ -3,11 +3,12 @@
 use leasehold::{Code, Cooldown};
 use serde_json::json;
 
-use super::Breaking;
+use super::{BreakOutput, Breaking};
 use crate::context::connect;
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::format::{harmless, millis, rough};
+use crate::output::json::{self, V1};
 use crate::output::printer::print;
 use crate::query::ledger;
 
@@ -38,11 +39,13 @@ impl Breaking<'_> {
         });
         let recorded = self.recorded(ledger::event(client, name, &text).await);
         if talk.json {
-            let object = json!({
-                "v": 1, "name": name.as_str(), "token": null, "holder": started_by,
-                "cooldown_ms": millis(cooldown.left),
-            });
-            print(&format!("{object}\n"));
+            print(&json::line(&BreakOutput {
+                v: V1,
+                name: name.as_str(),
+                token: None,
+                holder: &started_by,
+                cooldown_ms: Some(millis(cooldown.left)),
+            }));
         } else if talk.level >= 0 {
             print(&format!(
                 "{}\n",

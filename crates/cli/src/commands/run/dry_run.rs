@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use leasehold::config::{OnBusy, OnPaused, exact};
 use leasehold::{BootTime, Busy, Clock, Leasehold, LockMode, Result, Unsupported};
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::output::error::rows_text;
 use crate::output::format::{self, harmless, host_of, rough};
+use crate::output::json::{self, V1, Version};
 use crate::output::printer::{Talk, print};
 use crate::process::deadlines::StopDeadlines;
 use crate::query::advice::{self, Advice};
@@ -19,6 +21,29 @@ use crate::runner::plan::{Plan, lock_mode};
 /// The library's margin for clock drift.
 const MARGIN_PERCENT: u32 = 1;
 const MARGIN: Duration = Duration::from_millis(2);
+
+/// What a run would do. Without `--dry-run`, `run` prints only its command's output; see `--report`.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct DryRunOutput<'a> {
+    v: Version,
+    /// The lock name, without its namespace. With `--also`, all names joined by commas.
+    name: String,
+    /// The lock name with its namespace.
+    key: &'a str,
+    /// The store URL, without secrets.
+    store: &'a str,
+    state: State,
+    /// The lock mode: exclusive, shared, or a number of semaphore permits.
+    share: String,
+    /// The current `--once` slot.
+    slot: Option<&'a str>,
+    /// Whether that slot is done.
+    done: bool,
+    /// Until when the lock is paused, and by whom.
+    paused: Option<String>,
+    /// What the same command line would do without `--dry-run`.
+    would: &'a str,
+}
 
 /// Prints the dry run.
 pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, talk: Talk) -> Result<()> {
@@ -39,12 +64,18 @@ pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, talk: T
         return Err(refused.help("choose a TTL within that range").into());
     }
     if talk.json {
-        let paused = look.paused.as_ref().map(|mark| pauses::said(mark, clock));
-        let object = json!({
-            "v": 1, "name": plan.title(), "key": snapshot.name.as_str(), "store": client.store(),
-            "state": state.word(), "share": plan.share.to_string(), "slot": slot, "done": look.done.is_some(), "paused": paused, "would": would,
-        });
-        print(&format!("{object}\n"));
+        print(&json::line(&DryRunOutput {
+            v: V1,
+            name: plan.title(),
+            key: snapshot.name.as_str(),
+            store: client.store(),
+            state,
+            share: plan.share.to_string(),
+            slot,
+            done: look.done.is_some(),
+            paused: look.paused.as_ref().map(|mark| pauses::said(mark, clock)),
+            would,
+        }));
         return Ok(());
     }
     let mut rows: Vec<(&str, String)> = vec![
@@ -53,7 +84,7 @@ pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, talk: T
             format!("{} · {scope}-wide · from {}", format::store(client.store()), plan.store.origin)
         }),
         ("key", snapshot.name.to_string()),
-        ("state", state.word().to_owned()),
+        ("state", state.to_string()),
     ];
     if !plan.also.is_empty() {
         rows.push(("with", plan.also.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")));

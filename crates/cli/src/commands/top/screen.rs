@@ -173,7 +173,8 @@ mod tests {
 
     fn screen() -> Screen {
         let row = |name: &str, state: State| {
-            let cells = [name, state.word(), "web-2/4121", "3:12", "1:49", "2", "23h05m ago", "\"größer\""];
+            let shown = state.to_string();
+            let cells = [name, &shown, "web-2/4121", "3:12", "1:49", "2", "23h05m ago", "\"größer\""];
             Row { state, cells: cells.map(str::to_owned) }
         };
         let locks = (0..30).map(|at| row(&format!("order:{at:02}"), State::Held)).collect();

@@ -7,10 +7,12 @@ use leasehold::{Check, Code, Health};
 use leasehold_history::{Report, Violation, check_history};
 use leasehold_witness::fight::{Fight, Fought};
 use leasehold_witness::handover::after_deaths;
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 
-use crate::output::checks::{checks_object, checks_text};
+use crate::output::checks::{CheckResult, checks_text};
 use crate::output::format::{self, millis, rough};
+use crate::output::json::{self, V1, Version};
 
 /// Minimum number of contended grants for a conclusive mutual exclusion check.
 const ENOUGH: u64 = 20;
@@ -60,13 +62,49 @@ impl Verdict {
 
     pub(super) fn object(&self, store: &str, plan: &Fight) -> String {
         let Self { report, kills, freezes, checks } = self;
-        let value = json!({
-            "v": 1, "store": store, "for_ms": millis(plan.lasting), "ttl_ms": millis(plan.ttl), "seed": plan.seed,
-            "processes": plan.processes, "grants": report.grants, "contended": report.contended,
-            "killed": kills, "frozen": freezes, "good": self.is_good(), "checks": checks_object(checks),
-        });
-        format!("{value}\n")
+        json::line(&TortureOutput {
+            v: V1,
+            store,
+            for_ms: millis(plan.lasting),
+            ttl_ms: millis(plan.ttl),
+            seed: plan.seed,
+            processes: plan.processes,
+            grants: report.grants,
+            contended: report.contended,
+            killed: *kills,
+            frozen: *freezes,
+            good: self.is_good(),
+            checks: checks.iter().map(CheckResult::from).collect(),
+        })
     }
+}
+
+/// The result of a torture test.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct TortureOutput<'a> {
+    v: Version,
+    /// The store URL, without secrets.
+    store: &'a str,
+    /// The requested duration of the test.
+    for_ms: u64,
+    /// The TTL of each lease.
+    ttl_ms: u64,
+    /// The random seed. Pass it to `--seed` to repeat the same choices.
+    seed: u64,
+    /// The number of contending processes.
+    #[schemars(range(min = 2))]
+    processes: u32,
+    /// How often the lock was acquired.
+    grants: u64,
+    /// The number of grants that were requested while another process held the lock.
+    contended: u64,
+    /// The number of processes that were killed.
+    killed: u32,
+    /// The number of processes that were stopped for longer than their lease.
+    frozen: u32,
+    /// Whether all checks passed.
+    good: bool,
+    checks: Vec<CheckResult>,
 }
 
 fn checks(report: &Report, latest: Option<Duration>, left: usize, plan: &Fight) -> Vec<Check> {

@@ -15,16 +15,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::{LeaseState, LockName};
-use serde_json::{Value, json};
+use leasehold::LeaseState;
+use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::client;
+use super::response::{ConfirmedLease, LeaseResponse, RenewalError, Response, State};
 use crate::context::leases::Leases;
 use crate::output::error::Failure;
 use crate::output::format::millis;
+use crate::output::json::{self, V1};
 use crate::process::job_control::Held;
 use crate::runner::plan::Plan;
 use crate::sys::procfs;
@@ -62,7 +64,7 @@ enum Asked {
     Holds(Value, Option<u32>),
 }
 
-type Reply = oneshot::Sender<(u16, Value)>;
+type Reply = oneshot::Sender<(u16, Response)>;
 
 impl Door {
     /// Creates the socket for this process.
@@ -138,9 +140,9 @@ impl Drop for Door {
 }
 
 impl Facts<'_> {
-    async fn answer(&self, asked: Asked) -> (u16, Value) {
+    async fn answer(&self, asked: Asked) -> (u16, Response) {
         let Some(lease) = self.held.now() else {
-            return (410, json!({"v": 1, "error": "the lease was lost while its command was stopped"}));
+            return (410, Response::error("the lease was lost while its command was stopped"));
         };
         let token = lease.token().get();
         match asked {
@@ -149,7 +151,7 @@ impl Facts<'_> {
                 let Some(least) = details["left_ms"].as_u64().filter(|_| details["token"] == token) else {
                     return (
                         400,
-                        json!({"v": 1, "error": "invalid request: expected left_ms and this lease's token"}),
+                        Response::error("invalid request: expected left_ms and this lease's token"),
                     );
                 };
                 let ensured = lease.ensure(Duration::from_millis(least)).await;
@@ -160,45 +162,50 @@ impl Facts<'_> {
                 let same = details["token"] == token && details["store"] == self.store.as_str();
                 let asked = lease.each().find(|lease| same && details["name"] == lease.name().as_str());
                 // Check ancestry last. The result holds only while the client's ancestors are alive.
-                let yes = lease.check().is_ok()
-                    && pid.is_some_and(|pid| procfs::is_descendant(pid, std::process::id()));
-                let Some(lease) = asked.filter(|_| yes) else {
-                    return (200, json!({"v": 1, "yes": false}));
-                };
-                let (token, holder, ttl) = (lease.token().get(), lease.owner_id(), millis(self.ttl));
-                let share = self.plan.share.to_string();
-                let answer = json!({
-                    "v": 1, "yes": true, "token": token, "holder": holder, "ttl_ms": ttl, "share": share,
+                let yes =
+                    lease.check().is_ok() && pid.is_some_and(|pid| procfs::is_descendant(pid, std::process::id()));
+                let confirmed = asked.filter(|_| yes).map(|lease| ConfirmedLease {
+                    token: lease.token().into(),
+                    holder: lease.owner_id().to_owned(),
+                    ttl_ms: millis(self.ttl),
+                    share: self.plan.share.to_string(),
                 });
-                (200, answer)
+                (200, Response::holds(confirmed))
             }
         }
     }
 
-    fn shown(&self, lease: &Leases, problem: Option<Failure>) -> (u16, Value) {
+    fn shown(&self, lease: &Leases, problem: Option<Failure>) -> (u16, Response) {
         let stands = lease.check();
         let state = match (&stands, lease.state()) {
-            (Err(_), _) | (_, LeaseState::Lost) => "lost",
-            (_, LeaseState::Endangered) => "endangered",
-            (_, LeaseState::Held) => "held",
+            (Err(_), _) | (_, LeaseState::Lost) => State::Lost,
+            (_, LeaseState::Endangered) => State::Endangered,
+            (_, LeaseState::Held) => State::Held,
         };
-        let problem = problem.map(|failure| {
-            json!({"code": failure.code.to_string(), "exit": failure.exit, "message": failure.message})
+        let problem = problem.map(|failure| RenewalError {
+            code: failure.code.into(),
+            exit: failure.exit,
+            message: failure.message,
         });
         let status = match (state, &problem) {
-            ("lost", _) => 410,
+            (State::Lost, _) => 410,
             (_, Some(_)) => 503,
             _ => 200,
         };
-        let names: Vec<_> = self.plan.names().map(LockName::as_str).collect();
-        let tokens: Vec<_> = lease.each().map(|lease| lease.token().get()).collect();
-        let answer = json!({
-            "v": 1, "name": self.plan.title(), "names": names, "token": lease.token().get(), "tokens": tokens,
-            "holder": lease.first().owner_id(), "state": state, "left_ms": millis(lease.remaining()),
-            "ttl_ms": millis(self.ttl), "reason": stands.err().map(|lost| lost.reason.to_string()),
-            "problem": problem,
-        });
-        (status, answer)
+        let response = LeaseResponse {
+            v: V1,
+            name: self.plan.title(),
+            names: self.plan.names().map(|name| name.as_str().to_owned()).collect(),
+            token: lease.token().into(),
+            tokens: lease.each().map(|lease| lease.token().into()).collect(),
+            holder: lease.first().owner_id().to_owned(),
+            state,
+            left_ms: millis(lease.remaining()),
+            ttl_ms: millis(self.ttl),
+            reason: stands.err().map(|lost| lost.reason.to_string()),
+            problem,
+        };
+        (status, Response::Lease(response))
     }
 }
 
@@ -228,15 +235,14 @@ async fn visit(
                     to.send((asked, reply)).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
                     answer.await.map_err(|_| io::ErrorKind::BrokenPipe)?
                 }
-                None => (
-                    404,
-                    json!({"v": 1, "error": "unknown request: expected GET /lease, POST /renew or POST /holds"}),
-                ),
+                None => {
+                    (404, Response::error("unknown request: expected GET /lease, POST /renew or POST /holds"))
+                }
             }
         }
-        Err(problem) => (400, json!({"v": 1, "error": problem})),
+        Err(problem) => (400, Response::error(problem)),
     };
-    let body = format!("{answer}\n");
+    let body = json::line(&answer);
     let word = match status {
         200 => "OK",
         400 => "Bad Request",
@@ -361,6 +367,8 @@ fn tidy(folder: &Path) {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

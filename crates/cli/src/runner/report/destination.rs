@@ -4,9 +4,10 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 
 use leasehold::Code;
-use serde_json::Value;
 
+use super::json::RunReport;
 use crate::output::error::Failure;
+use crate::output::json;
 use crate::sys::ffi;
 
 /// An open report destination.
@@ -40,8 +41,8 @@ impl Report {
     }
 
     /// Writes the report as one line.
-    pub(crate) fn write(mut self, account: &Value) -> Result<(), String> {
-        let line = format!("{account}\n");
+    pub(crate) fn write(mut self, report: &RunReport) -> Result<(), String> {
+        let line = json::line(report);
         self.file.write_all(line.as_bytes()).map_err(|error| format!("--report {}: {error}", self.shown))
     }
 }

@@ -1,0 +1,74 @@
+//! The JSON form of a run, as `history` prints it.
+
+use leasehold::LockName;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::output::format::millis;
+use crate::output::json::{FencingToken, Time, V1, Version};
+use crate::query::runs::{Run, RunOutcome};
+
+/// One run. Runs are printed one per line, newest first.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct HistoryEntry {
+    v: Version,
+    /// The lock name, without its namespace.
+    name: String,
+    /// When the run started, by its host's clock.
+    started_at: Option<Time>,
+    /// When the run ended. Null if it is still running, or the time is unknown.
+    ended_at: Option<Time>,
+    host: String,
+    /// How long the run took, or has taken so far.
+    ms: Option<u64>,
+    outcome: RunOutcome,
+    /// Whether the holder is a `run --also` that is still waiting for another lock. Its command has not
+    /// started.
+    reserved: bool,
+    /// The command's exit code.
+    exit_code: Option<i64>,
+    /// The signal that ended the command.
+    #[schemars(range(min = 0))]
+    signal: Option<i64>,
+    token: Option<FencingToken>,
+    /// How long the run waited for the lock.
+    waited_ms: Option<u64>,
+    /// The run's `--once` slot.
+    slot: Option<String>,
+    /// Who broke the lease, as `user@host`.
+    broken_by: Option<String>,
+    /// The hosts that skipped because this run held the lock or had done the slot.
+    skipped_by: Vec<SkipCount>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct SkipCount {
+    host: String,
+    /// How often the host skipped.
+    times: u64,
+}
+
+impl HistoryEntry {
+    pub(crate) fn new(name: &LockName, run: &Run) -> Self {
+        let took = run.took.filter(|_| !run.is_running());
+        let ended = took.map(|took| run.started.saturating_add(millis(took).saturating_mul(1000)));
+        let skips = run.skipped.iter().cloned();
+        Self {
+            v: V1,
+            name: name.as_str().to_owned(),
+            started_at: Time::from_micros(run.started),
+            ended_at: ended.and_then(Time::from_micros),
+            host: run.host.clone(),
+            ms: run.took.map(millis),
+            outcome: run.outcome.clone(),
+            reserved: run.waiting_for.is_some(),
+            exit_code: run.code,
+            signal: run.signal,
+            token: run.token.map(FencingToken),
+            waited_ms: run.waited.map(millis),
+            slot: run.slot.clone(),
+            broken_by: run.broken_by.clone(),
+            skipped_by: skips.map(|(host, times)| SkipCount { host, times }).collect(),
+        }
+    }
+}

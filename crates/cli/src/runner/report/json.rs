@@ -1,0 +1,101 @@
+//! The JSON object that `run --report` writes.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::{Account, Outcome, Skipped};
+use crate::output::error::Failure;
+use crate::output::format::millis;
+use crate::output::json::{ErrorCode, FencingToken, Time, V1, Version};
+
+/// The report of one run. Every key is always present, and unknown values are null.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct RunReport {
+    v: Version,
+    /// The lock name, without its namespace.
+    name: String,
+    /// The store URL, without secrets.
+    store: String,
+    outcome: Outcome,
+    reason: Option<Skipped>,
+    token: Option<FencingToken>,
+    /// This run as a holder: `host/pid/tag`.
+    holder: Option<String>,
+    /// When the lock was requested.
+    asked_at: Option<Time>,
+    /// How long the run waited for the lock.
+    waited_ms: Option<u64>,
+    /// When the command started.
+    started_at: Option<Time>,
+    /// When the command ended.
+    ended_at: Option<Time>,
+    /// How long the command took.
+    ms: Option<u64>,
+    /// The command's exit code.
+    exit_code: Option<i32>,
+    /// The signal that ended the command.
+    #[schemars(range(min = 0))]
+    signal: Option<i32>,
+    /// The exit code of `leasehold`.
+    exit: u8,
+    once: Option<ReportedSlot>,
+    /// The length of the cooldown that `--at-least` left behind.
+    shut_ms: Option<u64>,
+    error: Option<ReportedError>,
+}
+
+/// The run's `--once` slot.
+#[derive(Debug, Serialize, JsonSchema)]
+struct ReportedSlot {
+    period: Option<String>,
+    slot: String,
+    /// Whether the slot is known to be done.
+    done: bool,
+}
+
+/// The error that ended the run.
+#[derive(Debug, Serialize, JsonSchema)]
+struct ReportedError {
+    code: ErrorCode,
+    /// A description for people.
+    message: String,
+}
+
+impl RunReport {
+    pub(crate) fn new(
+        account: &Account,
+        result: &Result<u8, Failure>,
+        name: &str,
+        store: &str,
+        period: Option<String>,
+    ) -> Self {
+        let started = account.started.map(|(_, at)| at);
+        let ended = started.zip(account.ran).map(|(at, ran)| at.saturating_add(millis(ran) * 1000));
+        let (exit, error) = match result {
+            Ok(code) => (*code, None),
+            Err(Failure { code, message, exit, .. }) => {
+                (*exit, Some(ReportedError { code: (*code).into(), message: message.clone() }))
+            }
+        };
+        Self {
+            v: V1,
+            name: name.to_owned(),
+            store: store.to_owned(),
+            outcome: account.outcome(result),
+            reason: account.skipped,
+            token: account.token.map(FencingToken),
+            holder: account.holder.clone(),
+            asked_at: Time::from_micros(account.asked_at),
+            waited_ms: account.waited.map(millis),
+            started_at: started.and_then(Time::from_micros),
+            ended_at: ended.and_then(Time::from_micros),
+            ms: account.ran.map(millis),
+            exit_code: account.code(),
+            signal: account.signal(),
+            exit,
+            once: account.slot.clone().map(|(slot, done)| ReportedSlot { period, slot, done }),
+            shut_ms: account.shut.map(millis),
+            error,
+        }
+    }
+}
