@@ -35,7 +35,7 @@ pub(crate) use display_json_name;
 /// The version of the output format.
 #[derive(Debug, Clone, Copy, Serialize, JsonSchema)]
 #[schemars(extend("const" = 1))]
-pub(crate) struct Version(u8);
+pub(crate) struct Version(i32);
 
 /// The current version.
 pub(crate) const V1: Version = Version(1);
