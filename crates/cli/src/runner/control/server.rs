@@ -162,8 +162,8 @@ impl Facts<'_> {
                 let same = details["token"] == token && details["store"] == self.store.as_str();
                 let asked = lease.each().find(|lease| same && details["name"] == lease.name().as_str());
                 // Check ancestry last. The result holds only while the client's ancestors are alive.
-                let yes =
-                    lease.check().is_ok() && pid.is_some_and(|pid| procfs::is_descendant(pid, std::process::id()));
+                let yes = lease.check().is_ok()
+                    && pid.is_some_and(|pid| procfs::is_descendant(pid, std::process::id()));
                 let confirmed = asked.filter(|_| yes).map(|lease| ConfirmedLease {
                     token: lease.token().into(),
                     holder: lease.owner_id().to_owned(),
