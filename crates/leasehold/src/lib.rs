@@ -92,7 +92,7 @@ mod doctor;
 mod primitives;
 
 #[doc(hidden)]
-pub mod marks;
+pub mod markers;
 
 mod lease;
 

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::str::FromStr;
 
 use clap::Args;
-use leasehold::marks::{self, OnceSpec};
+use leasehold::markers::{self, OnceSpec};
 use leasehold::{Clock, MarkerKind};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -68,7 +68,7 @@ pub(crate) async fn forget(args: ForgetArgs, global: &Global, talk: Talk) -> Res
     };
     let (client, store) = connect::connect(&config, Some(name.as_str()), NOTHING_DONE, talk).await?;
     let slot = once.slot(Clock::system().wall_micros());
-    let stood = marks::forget(&client, &ledger::full(&client, &name)?, &slot).await;
+    let stood = markers::forget(&client, &ledger::full(&client, &name)?, &slot).await;
     let stood = stood.map_err(|error| {
         write_failure(&error, "the marker may or may not have been removed; run this again")
     })?;

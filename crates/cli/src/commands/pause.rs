@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::config::{Pattern, parse_duration};
-use leasehold::marks::eviction_warning;
+use leasehold::markers::eviction_warning;
 use leasehold::{Clock, Code, ConfigError, Leasehold, LockName, Marker, MarkerKind, MarkerOutcome, Note};
 use schemars::JsonSchema;
 use serde::Serialize;

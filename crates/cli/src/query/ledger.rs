@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use leasehold::config::Pattern;
-use leasehold::marks::{PeriodSlot, is_alias};
+use leasehold::markers::{PeriodSlot, is_alias};
 use leasehold::{
     AsyncLedger, Error, Leasehold, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, NameError, Record,
     RecordId, RecordKind, Result,

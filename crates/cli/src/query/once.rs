@@ -4,7 +4,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use leasehold::config::{LockSettings, OnceAfter, Origin, Setting};
-use leasehold::marks::{OnceSpec, PeriodSlot};
+use leasehold::markers::{OnceSpec, PeriodSlot};
 use leasehold::{ConfigError, Period, Zone};
 
 use crate::output::error::Failure;

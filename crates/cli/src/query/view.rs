@@ -2,7 +2,7 @@
 
 pub(crate) mod ledger_rows;
 
-use leasehold::marks::PeriodSlot;
+use leasehold::markers::PeriodSlot;
 use leasehold::{Clock, Entry, Holder, Leasehold, LockMode, Marker, Reach, Snapshot};
 use schemars::JsonSchema;
 use serde::Serialize;

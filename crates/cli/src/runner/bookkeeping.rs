@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::config::{OnBusy, OnFail, OnPaused, OnceAfter, exact};
-use leasehold::marks::{PeriodSlot, SlotMarker, eviction_warning};
+use leasehold::markers::{PeriodSlot, SlotMarker, eviction_warning};
 use leasehold::{
     BootTime, Busy, Clock, Code, Error, Leasehold, LockName, LostReason, Marker, Op, RecordKind, Result,
     StoreError, StoreErrorKind,

@@ -12,7 +12,7 @@ use crate::client::Leasehold;
 use crate::config::OnceAfter;
 use crate::config::period::{Period, Zone};
 use crate::lease::Lease;
-use crate::marks::{self, OnceSpec, Slot};
+use crate::markers::{self, OnceSpec, Slot};
 use crate::primitives::mutex::Lock;
 use crate::primitives::run::work_under;
 
@@ -462,5 +462,5 @@ async fn unused(lease: Lease) {
 
 fn already_done<T, E>(marker: Marker) -> OnceOutcome<T, E> {
     let Marker { by, text, age, .. } = marker;
-    OnceOutcome::AlreadyDone { by, age, remembered: marks::remembered(&text).map(Remembered) }
+    OnceOutcome::AlreadyDone { by, age, remembered: markers::remembered(&text).map(Remembered) }
 }

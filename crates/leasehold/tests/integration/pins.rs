@@ -272,10 +272,10 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// Compiles only if the marker operations can move between threads.
-const _: fn(&Leasehold, &leasehold::marks::SlotMarker) = |client, marker| {
-    drop(send(leasehold::marks::write(client, marker, |_| false)));
-    drop(send(leasehold::marks::withdraw(client, marker, |_| false)));
-    drop(send(leasehold::marks::eviction_warning(client, "marker")));
+const _: fn(&Leasehold, &leasehold::markers::SlotMarker) = |client, marker| {
+    drop(send(leasehold::markers::write(client, marker, |_| false)));
+    drop(send(leasehold::markers::withdraw(client, marker, |_| false)));
+    drop(send(leasehold::markers::eviction_warning(client, "marker")));
 };
 
 /// Compiles only if the futures of the released method names can move between threads.

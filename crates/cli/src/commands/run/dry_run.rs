@@ -49,7 +49,7 @@ pub(crate) struct DryRunOutput<'a> {
 pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, talk: Talk) -> Result<()> {
     let slot = plan.options.once.as_ref().map(|once| once.slot(clock.wall_micros()));
     let look = ledger::look(client, &plan.name, slot.as_ref(), false).await?;
-    let slot = slot.as_ref().map(leasehold::marks::PeriodSlot::key);
+    let slot = slot.as_ref().map(leasehold::markers::PeriodSlot::key);
     let snapshot = client.inspect(&plan.name).await?;
     let state = State::of(&snapshot);
     let mut free = lock_mode::fits(plan.share, &snapshot);

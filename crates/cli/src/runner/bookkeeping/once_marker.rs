@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::config::{OnFail, OnceAfter, exact};
-use leasehold::marks::{self, SlotMarker, Written};
+use leasehold::markers::{self, SlotMarker, Written};
 use leasehold::{Error, Leasehold, Marker, Op, Period, Result, StoreError, StoreErrorKind, Token, Zone};
 
 use super::Beside;
@@ -132,7 +132,7 @@ impl Beside<'_> {
                 maybe_stored |= error.outcome_unknown();
                 retry(error) && may_retry()
             };
-            marks::write(client, &marker, retry).await
+            markers::write(client, &marker, retry).await
         };
         self.writing_marker.set(true);
         let written = self.retrying(client, self.plan.ttl, write).await;
@@ -173,7 +173,7 @@ impl Beside<'_> {
             format!("{name} may stay marked as done, which would skip later runs: {why}\n  undo     {again}")
         };
         let withdraw =
-            async |retry: &mut dyn FnMut(&Error) -> bool| marks::withdraw(client, &marker, retry).await;
+            async |retry: &mut dyn FnMut(&Error) -> bool| markers::withdraw(client, &marker, retry).await;
         let withdraw = self.retrying(client, limit, withdraw);
         match IfInterrupted::warn(self.talk, warning(&"interrupted by a signal"), withdraw).await {
             Ok(false) if self.writing_marker.get() => self.talk.warn(warning(&"the write was interrupted")),

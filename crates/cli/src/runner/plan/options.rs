@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::config::{LockSettings, OnFail, OnPaused, OnceAfter, Setting, parse_duration};
-use leasehold::marks::OnceSpec;
+use leasehold::markers::OnceSpec;
 use leasehold::{Code, ConfigError, Zone};
 
 use crate::output::error::Failure;

@@ -1,7 +1,7 @@
 //! Checks the `--once` of a crontab line against the line's schedule.
 
 use leasehold::config::{Config, LockSettings, Overrides, exact};
-use leasehold::marks::first_skipped_firing;
+use leasehold::markers::first_skipped_firing;
 use leasehold::{Clock, Period, Zone};
 
 use super::{Fault, Invocation, Parser, parse};
