@@ -23,16 +23,16 @@ const SECRET: &str = ":hunter2@";
 /// that the fast parser for `run` and `check` agrees with the full one.
 pub fn arguments(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
-    let typed: Vec<OsString> =
+    let argv: Vec<OsString> =
         std::iter::once("leasehold").chain(text.split('\n')).map(OsString::from).collect();
-    if let Some(cli) = usage::quick(&typed) {
-        assert_eq!(Some(format!("{cli:?}")), in_full(&typed).map(|cli| format!("{cli:?}")));
+    if let Some(cli) = usage::parse_fast(&argv) {
+        assert_eq!(Some(format!("{cli:?}")), parse_full(&argv).map(|cli| format!("{cli:?}")));
     }
     let secrets = text.matches("hunter2").count();
-    if let Err(failure) = usage::parse(&typed) {
+    if let Err(failure) = usage::parse(&argv) {
         assert!(!failure.message.is_empty());
-        let told = format!("{}{}", failure.text(false), failure.json());
-        assert!(secrets != 1 || !text.split('\n').any(is_secret) || !told.contains("hunter2"), "{told}");
+        let output = format!("{}{}", failure.text(false), failure.json());
+        assert!(secrets != 1 || !text.split('\n').any(is_secret) || !output.contains("hunter2"), "{output}");
     }
 }
 
@@ -43,12 +43,12 @@ fn is_secret(word: &str) -> bool {
 }
 
 /// Parses arguments with the full parser.
-pub(crate) fn in_full(words: &[OsString]) -> Option<Cli> {
-    let grammar = Cli::command();
-    if missing_separator::missing(&grammar, words).is_some() {
+pub(crate) fn parse_full(words: &[OsString]) -> Option<Cli> {
+    let parser = Cli::command();
+    if missing_separator::check(&parser, words).is_some() {
         return None;
     }
-    Cli::from_arg_matches(&grammar.try_get_matches_from(words).ok()?).ok()
+    Cli::from_arg_matches(&parser.try_get_matches_from(words).ok()?).ok()
 }
 
 /// Checks that any crontab can be analyzed, and that shell-quoted words round-trip so that suggested commands
@@ -56,15 +56,15 @@ pub(crate) fn in_full(words: &[OsString]) -> Option<Cli> {
 pub fn shell_lines(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let nowhere = Path::new("/nowhere");
-    let here = crontab::Here {
+    let host = crontab::Host {
         root: nowhere,
         program: Path::new("/opt/leasehold"),
-        only_told: Some("root"),
+        env_only_user: Some("root"),
         parser: usage::parse_invocation,
     };
-    for (line, faults) in crontab::lines(&text, None, &here) {
+    for (line, problems) in crontab::lines(&text, None, &host) {
         assert!(line <= text.split('\n').count());
-        assert!(faults.iter().all(|fault| !fault.says.is_empty() && !fault.fix.is_empty()));
+        assert!(problems.iter().all(|problem| !problem.message.is_empty() && !problem.fix.is_empty()));
     }
     let words: Vec<OsString> =
         text.split('\n').filter(|word| !word.contains("://")).map(OsString::from).collect();
@@ -97,13 +97,13 @@ pub fn records(input: &[u8]) {
     };
     let records: Vec<_> = (1..).zip(text.split('\n')).map(record).collect();
     let history = History::of(&records);
-    assert!(history.usual().is_none() || history.ok.is_some() || text.contains("good_ms"));
-    assert!(history.without_good_run().is_some());
-    let carried = serde_json::json!({"host": "a", "so_far": history.carried()}).to_string();
+    assert!(history.median_duration().is_none() || history.ok.is_some() || text.contains("good_ms"));
+    assert!(history.since_last_success().is_some());
+    let summary = serde_json::json!({"host": "a", "so_far": history.to_json()}).to_string();
     let last = records.last().map_or(RecordId(0), |(id, _)| *id);
-    let next = Record { kind: RecordKind::Skip, name, by: String::new(), text: carried, age: Duration::ZERO };
+    let next = Record { kind: RecordKind::Skip, name, by: String::new(), text: summary, age: Duration::ZERO };
     let later = History::of(&[(RecordId(last.0 + 1), next)]);
-    if history.carried()["upto"] == last.0 {
+    if history.to_json()["upto"] == last.0 {
         assert_eq!((later.ok, later.skips), (history.ok, history.skips.saturating_add(1)));
     }
 }
@@ -113,27 +113,27 @@ mod tests {
     use leasehold_conformance::corpus::hold;
 
     #[test]
-    fn a_command_line_is_read_or_refused_in_words() {
+    fn arguments_corpus() {
         hold("arguments", super::arguments);
     }
 
     #[test]
-    fn what_is_proposed_can_be_typed() {
+    fn shell_corpus() {
         hold("shell", super::shell_lines);
     }
 
     #[test]
-    fn run_and_guard_understand_each_other() {
+    fn frames_corpus() {
         hold("frames", super::frames);
     }
 
     #[test]
-    fn a_question_may_arrive_in_pieces() {
+    fn control_requests_corpus() {
         hold("questions", super::questions);
     }
 
     #[test]
-    fn whatever_a_store_keeps_of_past_runs_is_a_history() {
+    fn records_corpus() {
         hold("records", super::records);
     }
 }

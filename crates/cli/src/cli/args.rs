@@ -138,13 +138,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_flag_has_help_a_line_in_its_page_and_a_key_of_the_file() {
-        let grammar = Cli::command();
+    fn every_flag_has_help_a_man_entry_and_a_config_key() {
+        let parser = Cli::command();
         let pages = crate::cli::man::pages();
-        let run = grammar.find_subcommand("run").unwrap();
-        let folder = tempfile::tempdir().unwrap();
+        let run = parser.find_subcommand("run").unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let accepted = |table: &str, key: &str| {
-            let path = folder.path().join("config.toml");
+            let path = directory.path().join("config.toml");
             // No key accepts this type. The test only checks whether the key is known.
             std::fs::write(&path, format!("{table}{key} = [[1]]\n")).unwrap();
             let flags = leasehold::config::Overrides { config: Some(path), ..Default::default() };
@@ -152,18 +152,18 @@ mod tests {
             !error.message.contains("unknown field")
         };
         // Flags that apply to a single invocation have no config key.
-        let of_one_call = [
+        let per_invocation = [
             "config", "json", "color", "quiet", "verbose", "raw-name", "help", "version", "nested", "report",
             "dry-run", "c",
         ];
-        for (table, command) in [("", &grammar), ("[run]\n", run)] {
+        for (table, command) in [("", &parser), ("[run]\n", run)] {
             for flag in command.get_arguments().filter(|flag| !flag.is_positional()) {
                 let name = flag.get_long().unwrap_or("c");
                 assert!(
                     flag.get_help().is_some_and(|help| help.to_string().len() > 10),
                     "--{name} has no help"
                 );
-                if !of_one_call.contains(&name) {
+                if !per_invocation.contains(&name) {
                     // `log` is a `[run]` key, because interactive commands should always print to the
                     // terminal.
                     let table = if name == "log" { "[run]\n" } else { table };
@@ -172,7 +172,7 @@ mod tests {
             }
         }
         assert!(!accepted("[run]\n", "nothing"), "the test must be able to fail");
-        for command in grammar.get_subcommands().filter(|command| !command.is_hide_set()) {
+        for command in parser.get_subcommands().filter(|command| !command.is_hide_set()) {
             let page = format!("leasehold-{}.1", command.get_name());
             let (_, text) = pages.iter().find(|(name, _)| *name == page).expect("a page for each command");
             for flag in command.get_arguments().filter_map(clap::Arg::get_long) {
@@ -180,14 +180,14 @@ mod tests {
                 assert!(text.contains(&in_roff), "--{flag} is not in {page}");
             }
         }
-        for command in grammar.get_subcommands() {
-            let silent = command.get_arguments().find(|argument| argument.get_help().is_none());
-            assert_eq!(silent.map(clap::Arg::get_id), None, "{} has no help", command.get_name());
+        for command in parser.get_subcommands() {
+            let undocumented = command.get_arguments().find(|argument| argument.get_help().is_none());
+            assert_eq!(undocumented.map(clap::Arg::get_id), None, "{} has no help", command.get_name());
         }
     }
 
     #[test]
-    fn the_grammar_is_sound() {
+    fn parser_definition_is_valid() {
         Cli::command().debug_assert();
     }
 }

@@ -17,11 +17,11 @@ use leasehold::{ConfigError, Scheme};
 use crate::cli::args::Cli;
 use crate::cli::missing_separator::Flags;
 use crate::context::global::Global;
-use crate::context::observer::Listener;
-use crate::context::value_parsers::not_a_choice;
+use crate::context::observer::ClientObserver;
+use crate::context::value_parsers::invalid_choice;
 use crate::context::{connect, settings};
 use crate::output::exit;
-use crate::output::printer::{Talk, print};
+use crate::output::printer::{Printer, print};
 use crate::query::{listing, view};
 
 const BASH: &str = include_str!("../../completions/leasehold.bash");
@@ -32,7 +32,7 @@ const FISH: &str = include_str!("../../completions/leasehold.fish");
 pub(crate) const SHELLS: &str = "write bash, zsh, fish, powershell, nushell or elvish";
 
 /// Timeout for completing lock names, so that the prompt stays responsive.
-const PROMPT: Duration = Duration::from_millis(300);
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
 
 pub(crate) const COMPLETIONS_HELP: &str = "\
 In bash, zsh and fish, lock names are completed too.
@@ -45,13 +45,13 @@ Examples:
 #[derive(Debug, Clone, Args)]
 pub(crate) struct CompletionsArgs {
     /// bash, zsh, fish, powershell, nushell or elvish
-    #[arg(value_name = "SHELL", value_parser = some_shell)]
-    pub(crate) shell: For,
+    #[arg(value_name = "SHELL", value_parser = parse_shell)]
+    pub(crate) shell: TargetShell,
 }
 
 /// The target shell. Nushell has a separate generator crate.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum For {
+pub(crate) enum TargetShell {
     Shell(Shell),
     Nushell,
 }
@@ -63,35 +63,35 @@ pub(crate) struct LockNamesArgs {
     pub(crate) words: Vec<OsString>,
 }
 
-fn some_shell(text: &str) -> Result<For, ConfigError> {
+fn parse_shell(text: &str) -> Result<TargetShell, ConfigError> {
     if text == "nushell" {
-        return Ok(For::Nushell);
+        return Ok(TargetShell::Nushell);
     }
-    Shell::from_str(text).map(For::Shell).map_err(|_| not_a_choice(text, SHELLS))
+    Shell::from_str(text).map(TargetShell::Shell).map_err(|_| invalid_choice(text, SHELLS))
 }
 
 /// Prints the completion script for a shell.
 pub(crate) fn completions(args: &CompletionsArgs) -> u8 {
     print(&match args.shell {
-        For::Shell(shell) => with_names(shell, &generated(shell)),
-        For::Nushell => generated(Nushell),
+        TargetShell::Shell(shell) => add_name_completion(shell, &generate_script(shell)),
+        TargetShell::Nushell => generate_script(Nushell),
     });
     exit::OK
 }
 
 /// Generates the script, without lock name completion.
-fn generated(shell: impl Generator) -> String {
+fn generate_script(shell: impl Generator) -> String {
     let all = Cli::command();
     // Leave out hidden subcommands, which the generated scripts would offer.
-    let shown = all.get_subcommands().filter(|command| !command.is_hide_set());
-    let mut shown = Command::new("leasehold").args(all.get_arguments()).subcommands(shown);
+    let visible = all.get_subcommands().filter(|command| !command.is_hide_set());
+    let mut visible = Command::new("leasehold").args(all.get_arguments()).subcommands(visible);
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut shown, "leasehold", &mut script);
+    clap_complete::generate(shell, &mut visible, "leasehold", &mut script);
     String::from_utf8_lossy(&script).into_owned()
 }
 
 /// Adds lock name completion to the script, for the shells that support it.
-fn with_names(shell: Shell, script: &str) -> String {
+fn add_name_completion(shell: Shell, script: &str) -> String {
     match shell {
         Shell::Bash => match script.find("\nif [[ \"${BASH_VERSINFO") {
             Some(end) => {
@@ -113,55 +113,57 @@ fn with_names(shell: Shell, script: &str) -> String {
 
 /// Prints the lock names that complete the current word. Prints nothing if no lock name belongs there.
 pub(crate) async fn names(args: LockNamesArgs) -> u8 {
-    let Some((typed, global)) = asked_for(&args.words) else { return exit::OK };
+    let Some((prefix, global)) = parse_partial_name(&args.words) else { return exit::OK };
     let mut found = BTreeSet::new();
     // On timeout, print the names found so far.
-    drop(tokio::time::timeout(PROMPT, find(&typed, &global, &mut found)).await);
+    drop(tokio::time::timeout(LOOKUP_TIMEOUT, find(&prefix, &global, &mut found)).await);
     print(&found.into_iter().map(|name| format!("{name}\n")).collect::<String>());
     exit::OK
 }
 
-async fn find(typed: &str, global: &Global, found: &mut BTreeSet<String>) -> Option<()> {
+async fn find(prefix: &str, global: &Global, found: &mut BTreeSet<String>) -> Option<()> {
     let config = settings::config(global).ok()?;
     let choice = config.store(None).ok()?;
     // Completion must not create a database.
     if choice.url.scheme == Scheme::Sqlite && !Path::new(&choice.url.path).exists() {
         return None;
     }
-    let silent = Talk { level: -2, tty: false, json: false, paint: false };
+    let silent = Printer { level: -2, tty: false, json: false, color: false };
     let client =
-        connect::open(&config, &choice, None, &Arc::new(Listener::new(silent)), silent).await.ok()?;
-    let patterns = [Pattern::parse(&format!("{typed}*")).ok()?];
+        connect::open(&config, &choice, None, &Arc::new(ClientObserver::new(silent)), silent).await.ok()?;
+    let patterns = [Pattern::parse(&format!("{prefix}*")).ok()?];
     for all in [false, true] {
         let names = listing::names(&client, &patterns, all).await.ok()?;
-        found.extend(names.iter().map(|name| view::typed(&client, name.as_str()).to_owned()));
+        found.extend(names.iter().map(|name| view::short_name(&client, name.as_str()).to_owned()));
     }
     Some(())
 }
 
 /// Returns the partial lock name and the global flags before it, or `None` if the current word is not a lock
 /// name.
-fn asked_for(words: &[OsString]) -> Option<(String, Global)> {
+fn parse_partial_name(words: &[OsString]) -> Option<(String, Global)> {
     let (word, before) = words.split_last()?;
     let word = word.to_str().filter(|word| !word.starts_with('-'))?;
     if before.iter().any(|word| word == "--") {
         return None;
     }
-    let mut grammar = Cli::command();
-    grammar.build();
-    let at = Flags::of(&grammar, None).positional(before, 1)?;
-    let command = grammar.find_subcommand(before[at].to_str()?)?;
-    let flags = Flags::of(&grammar, Some(command));
+    let mut parser = Cli::command();
+    parser.build();
+    let at = Flags::of(&parser, None).positional(before, 1)?;
+    let command = parser.find_subcommand(before[at].to_str()?)?;
+    let flags = Flags::of(&parser, Some(command));
     let mut next = at + 1;
-    let mut place = 1;
+    let mut position = 1;
     while let Some(at) = flags.positional(before, next) {
-        (next, place) = (at + 1, place + 1);
+        (next, position) = (at + 1, position + 1);
     }
     // Otherwise the current word is the value of the preceding flag.
     flags.all_known(&before[next..]).then_some(())?;
-    let many = |argument: &&clap::Arg| argument.get_num_args().is_some_and(|range| range.max_values() > 1);
-    let argument =
-        command.get_positionals().find(|argument| argument.get_index() == Some(place) || many(argument))?;
+    let is_variadic =
+        |argument: &&clap::Arg| argument.get_num_args().is_some_and(|range| range.max_values() > 1);
+    let argument = command
+        .get_positionals()
+        .find(|argument| argument.get_index() == Some(position) || is_variadic(argument))?;
     ["name", "names", "pattern", "patterns"].contains(&argument.get_id().as_str()).then_some(())?;
     let matches = Cli::command().ignore_errors(true).try_get_matches_from(before).ok()?;
     Some((word.to_owned(), Global::from_arg_matches(&matches).ok()?))
@@ -171,13 +173,13 @@ fn asked_for(words: &[OsString]) -> Option<(String, Global)> {
 mod tests {
     use super::*;
 
-    fn typed(line: &str) -> Option<String> {
+    fn partial_name(line: &str) -> Option<String> {
         let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-        asked_for(&words).map(|(typed, _)| typed)
+        parse_partial_name(&words).map(|(prefix, _)| prefix)
     }
 
     #[test]
-    fn names_stand_where_the_grammar_has_them() {
+    fn lock_names_are_completed_only_in_name_positions() {
         for line in [
             "leasehold status re",
             "leasehold -s memory: run --ttl 2m re",
@@ -185,9 +187,9 @@ mod tests {
             "leasehold watch --until free re",
             "leasehold pause re",
         ] {
-            assert_eq!(typed(line).as_deref(), Some("re"), "{line}");
+            assert_eq!(partial_name(line).as_deref(), Some("re"), "{line}");
         }
-        assert_eq!(typed("leasehold status ").as_deref(), Some(""));
+        assert_eq!(partial_name("leasehold status ").as_deref(), Some(""));
         for line in [
             "leasehold re",
             "leasehold status a re",
@@ -197,20 +199,20 @@ mod tests {
             "leasehold explain re",
             "leasehold",
         ] {
-            assert_eq!(typed(line), None, "{line}");
+            assert_eq!(partial_name(line), None, "{line}");
         }
         let words = ["leasehold", "--namespace", "prod", "status", "-smemory:", ""].map(OsString::from);
-        let (_, global) = asked_for(&words).unwrap();
+        let (_, global) = parse_partial_name(&words).unwrap();
         assert_eq!((global.namespace.as_deref(), global.store.as_deref()), (Some("prod"), Some("memory:")));
     }
 
     #[test]
-    fn the_scripts_of_shells_that_can_ask_do_so() {
+    fn bash_zsh_and_fish_scripts_complete_lock_names() {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish, Shell::PowerShell, Shell::Elvish] {
-            let script = with_names(shell, &generated(shell));
-            assert!(!script.contains("keeper"), "{shell}: nobody types that");
-            let asks = matches!(shell, Shell::Bash | Shell::Zsh | Shell::Fish);
-            assert_eq!(script.contains("leasehold lock-names"), asks, "{shell}");
+            let script = add_name_completion(shell, &generate_script(shell));
+            assert!(!script.contains("keeper"), "{shell}: hidden subcommands must not be offered");
+            let completes_names = matches!(shell, Shell::Bash | Shell::Zsh | Shell::Fish);
+            assert_eq!(script.contains("leasehold lock-names"), completes_names, "{shell}");
             let wired = match shell {
                 Shell::Bash => script.matches("complete -F _leasehold_or_names ").count() == 2,
                 Shell::Zsh => {
@@ -220,6 +222,6 @@ mod tests {
             };
             assert!(wired, "{shell}: {script}");
         }
-        assert!(generated(Nushell).contains("export extern \"leasehold status\""));
+        assert!(generate_script(Nushell).contains("export extern \"leasehold status\""));
     }
 }

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use leasehold::Code;
 
 use crate::cli::args::{Cli, Command};
-use crate::cli::usage::{self, Asked};
+use crate::cli::usage::{self, Parsed};
 use crate::cli::{completions, man};
 use crate::commands::acquire::{self, keeper};
 use crate::commands::lead::{self, hooks};
@@ -19,7 +19,7 @@ use crate::commands::{
 use crate::context::settings;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::printer::{self, Talk};
+use crate::output::printer::{self, Printer};
 use crate::process::guard;
 use crate::runner::wait::helper;
 use crate::runner::{capture, traces};
@@ -28,102 +28,102 @@ use crate::sys::{ffi, signals};
 /// Runs the command with the arguments of this process.
 #[must_use]
 pub fn main() -> ExitCode {
-    ffi::allocate_modestly();
-    ffi::look_up_hosts_alone();
-    let words: Vec<OsString> = std::env::args_os().collect();
-    if words.get(1).is_some_and(|word| word == guard::FLAG) {
-        return ExitCode::from(guard::main(&words));
+    ffi::tune_allocator();
+    ffi::restrict_nss();
+    let argv: Vec<OsString> = std::env::args_os().collect();
+    if argv.get(1).is_some_and(|word| word == guard::FLAG) {
+        return ExitCode::from(guard::main(&argv));
     }
-    if words.get(1).is_some_and(|word| word == helper::FLAG) {
-        return ExitCode::from(helper::main(&words));
+    if argv.get(1).is_some_and(|word| word == helper::FLAG) {
+        return ExitCode::from(helper::main(&argv));
     }
-    if words.get(1).is_some_and(|word| word == hooks::FLAG) {
-        return ExitCode::from(hooks::main(&words));
+    if argv.get(1).is_some_and(|word| word == hooks::FLAG) {
+        return ExitCode::from(hooks::main(&argv));
     }
-    if words.get(1).is_some_and(|word| word == torture::FLAG) {
-        return ExitCode::from(torture::main(&words));
+    if argv.get(1).is_some_and(|word| word == torture::FLAG) {
+        return ExitCode::from(torture::main(&argv));
     }
-    if words.len() == 2 && words[1] == capture::DISCARD_FLAG {
+    if argv.len() == 2 && argv[1] == capture::DISCARD_FLAG {
         return ExitCode::from(capture::discard());
     }
-    let code = obey(&words);
+    let code = parse_and_run(&argv);
     if code == exit::signalled(libc::SIGINT) {
         signals::die_if_interrupted();
     }
     ExitCode::from(code)
 }
 
-fn obey(words: &[OsString]) -> u8 {
-    let cli = match usage::parse(words) {
-        Ok(Asked::Work(cli)) => cli,
-        Ok(Asked::Text(text)) => {
+fn parse_and_run(argv: &[OsString]) -> u8 {
+    let cli = match usage::parse(argv) {
+        Ok(Parsed::Command(cli)) => cli,
+        Ok(Parsed::Text(text)) => {
             printer::print(&text);
             return exit::OK;
         }
         Err(failure) => {
-            let json = usage::wants_json(words);
-            let paint = usage::wants_colour(words, &std::io::stderr());
+            let json = usage::wants_json(argv);
+            let color = usage::wants_color(argv, &std::io::stderr());
             // If the log is unusable, the error still goes to stderr.
-            drop(settings::log(usage::wanted_log(words)));
-            Talk { level: 0, tty: false, json, paint }.fail(&failure);
+            drop(settings::log(usage::log_destination(argv)));
+            Printer { level: 0, tty: false, json, color }.error(&failure);
             return failure.exit;
         }
     };
-    let talk = settings::talk(&cli.global);
+    let printer = settings::printer(&cli.global);
     // Only these are traced. The other subcommands are short and often called in loops.
-    let runs = matches!(cli.command, Some(Command::Run(_) | Command::Lead(_)));
-    let _until_all_is_said = runs.then(|| traces::send(talk));
-    match settings::log(cli.global.log.clone()).and_then(|()| work(*cli, words, talk)) {
+    let is_traced = matches!(cli.command, Some(Command::Run(_) | Command::Lead(_)));
+    let _export_guard = is_traced.then(|| traces::start_export(printer));
+    match settings::log(cli.global.log.clone()).and_then(|()| dispatch(*cli, argv, printer)) {
         Ok(code) => code,
         Err(failure) => {
-            talk.fail(&failure);
+            printer.error(&failure);
             failure.exit
         }
     }
 }
 
-fn work(cli: Cli, words: &[OsString], talk: Talk) -> Result<u8, Failure> {
+fn dispatch(cli: Cli, argv: &[OsString], printer: Printer) -> Result<u8, Failure> {
     let Cli { global, command } = cli;
     let Some(command) = command else {
-        printer::print(&config::first_screen(&global));
+        printer::print(&config::overview(&global));
         return Ok(exit::OK);
     };
     match command {
         Command::Explain(args) => explain::explain(args.subject.as_deref()),
         Command::Completions(args) => Ok(completions::completions(&args)),
         Command::LockNames(args) => block_on(async { Ok(completions::names(args).await) }),
-        Command::Man(args) => man::man(&args, talk),
-        Command::Init(args) => block_on(init::init(args, &global, talk)),
-        Command::Config(args) => config::config(args, &global, talk),
-        Command::Run(args) => block_on(run::run(*args, &global, words, talk)),
-        Command::Lead(args) => block_on(lead::lead(*args, &global, words, talk)),
-        Command::Acquire(args) => block_on(acquire::acquire(args, &global, talk)),
-        Command::Try(args) => block_on(acquire::only_try(args, &global, talk)),
-        Command::Check(args) => block_on(check::check(args, &global, talk)),
-        Command::Renew(args) => block_on(renew::renew(args, &global, talk)),
-        Command::Release(args) => block_on(release::release(args, &global, talk)),
-        Command::Break(args) => block_on(break_lease::end(args, &global, talk)),
-        Command::Keeper(args) => block_on(keeper::keep(args, &global, talk)),
-        Command::List(args) => block_on(list::list(args, &global, talk)),
-        Command::History(args) => block_on(history::history(args, &global, talk)),
-        Command::Watch(args) => block_on(watch::watch(args, &global, talk)),
+        Command::Man(args) => man::man(&args, printer),
+        Command::Init(args) => block_on(init::init(args, &global, printer)),
+        Command::Config(args) => config::config(args, &global, printer),
+        Command::Run(args) => block_on(run::run(*args, &global, argv, printer)),
+        Command::Lead(args) => block_on(lead::lead(*args, &global, argv, printer)),
+        Command::Acquire(args) => block_on(acquire::acquire(args, &global, printer)),
+        Command::Try(args) => block_on(acquire::try_acquire(args, &global, printer)),
+        Command::Check(args) => block_on(check::check(args, &global, printer)),
+        Command::Renew(args) => block_on(renew::renew(args, &global, printer)),
+        Command::Release(args) => block_on(release::release(args, &global, printer)),
+        Command::Break(args) => block_on(break_lease::break_lease(args, &global, printer)),
+        Command::Keeper(args) => block_on(keeper::run(args, &global, printer)),
+        Command::List(args) => block_on(list::list(args, &global, printer)),
+        Command::History(args) => block_on(history::history(args, &global, printer)),
+        Command::Watch(args) => block_on(watch::watch(args, &global, printer)),
         #[cfg(feature = "top")]
-        Command::Top(args) => block_on(top::top(args, &global, talk)),
-        Command::Status(args) => block_on(status::status(args, &global, talk)),
-        Command::Pause(args) => block_on(pause::pause(args, &global, talk)),
-        Command::Resume(args) => block_on(resume::resume(args, &global, talk)),
-        Command::Doctor(args) => block_on(doctor::doctor(args, &global, usage::parse_invocation, talk)),
-        Command::Bench(args) => block_on(bench::bench(args, &global, talk)),
-        Command::Torture(args) => block_on(torture::torture(args, &global, talk)),
-        Command::Forget(args) => block_on(forget::forget(args, &global, talk)),
+        Command::Top(args) => block_on(top::top(args, &global, printer)),
+        Command::Status(args) => block_on(status::status(args, &global, printer)),
+        Command::Pause(args) => block_on(pause::pause(args, &global, printer)),
+        Command::Resume(args) => block_on(resume::resume(args, &global, printer)),
+        Command::Doctor(args) => block_on(doctor::doctor(args, &global, usage::parse_invocation, printer)),
+        Command::Bench(args) => block_on(bench::bench(args, &global, printer)),
+        Command::Torture(args) => block_on(torture::torture(args, &global, printer)),
+        Command::Forget(args) => block_on(forget::forget(args, &global, printer)),
     }
 }
 
 /// Runs a future on a single-threaded runtime on the main thread, which lives as long as the process.
-fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+fn block_on<T>(future: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| {
         Failure::new(Code::BUG, exit::BUG, format!("cannot set up timers and I/O: {error}"))
     })?;
-    runtime.block_on(work)
+    runtime.block_on(future)
 }

@@ -10,7 +10,7 @@ use leasehold::Code;
 use crate::cli::args::Cli;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::printer::{Talk, print};
+use crate::output::printer::{Printer, print};
 
 pub(crate) const MAN_HELP: &str = "\
 Examples:
@@ -25,35 +25,35 @@ pub(crate) struct ManArgs {
 }
 
 /// Prints the main page, or writes all pages to a directory.
-pub(crate) fn man(args: &ManArgs, talk: Talk) -> Result<u8, Failure> {
+pub(crate) fn man(args: &ManArgs, printer: Printer) -> Result<u8, Failure> {
     let Some(dir) = &args.dir else {
-        print(&page(&grammar()).1);
+        print(&page(&root_command()).1);
         return Ok(exit::OK);
     };
     let pages = pages();
     for (file, text) in &pages {
         write(&dir.join(file), text)?;
     }
-    talk.tell(format_args!("{} pages written to {}", pages.len(), dir.display()));
+    printer.info(format_args!("{} pages written to {}", pages.len(), dir.display()));
     Ok(exit::OK)
 }
 
 /// Returns the file name and content of every page.
 pub(crate) fn pages() -> Vec<(String, String)> {
     let mut pages = Vec::new();
-    collect(&grammar(), &mut pages);
+    collect(&root_command(), &mut pages);
     pages
 }
 
-fn grammar() -> Command {
-    let mut grammar = in_full(Cli::command().disable_help_subcommand(true));
-    grammar.build();
-    grammar
+fn root_command() -> Command {
+    let mut parser = unhide_flags(Cli::command().disable_help_subcommand(true));
+    parser.build();
+    parser
 }
 
 /// Unhides the flags that the short help omits.
-fn in_full(command: Command) -> Command {
-    command.mut_args(|flag| flag.hide_short_help(false)).mut_subcommands(in_full)
+fn unhide_flags(command: Command) -> Command {
+    command.mut_args(|flag| flag.hide_short_help(false)).mut_subcommands(unhide_flags)
 }
 
 fn write(path: &Path, text: &str) -> Result<(), Failure> {
@@ -78,19 +78,23 @@ fn page(command: &Command) -> (String, String) {
     // Writing to memory cannot fail.
     drop(man.render_title(&mut page).and_then(|()| man.render_name_section(&mut page)));
     let usage = command.clone().render_usage().to_string();
-    lines(&mut page, "SYNOPSIS", usage.lines().map(|line| line.trim_start_matches("Usage:").trim_start()));
+    write_section(
+        &mut page,
+        "SYNOPSIS",
+        usage.lines().map(|line| line.trim_start_matches("Usage:").trim_start()),
+    );
     drop(man.render_options_section(&mut page));
     if command.get_subcommands().any(|command| !command.is_hide_set()) {
         drop(man.render_subcommands_section(&mut page));
     }
-    if let Some(more) = command.get_after_help() {
-        lines(&mut page, "MORE", more.to_string().lines());
+    if let Some(after_help) = command.get_after_help() {
+        write_section(&mut page, "MORE", after_help.to_string().lines());
     }
     (man.get_filename(), String::from_utf8_lossy(&page).into_owned())
 }
 
 /// Writes a section in no-fill mode, to preserve its columns and examples.
-fn lines<'a>(page: &mut Vec<u8>, title: &str, lines: impl Iterator<Item = &'a str>) {
+fn write_section<'a>(page: &mut Vec<u8>, title: &str, lines: impl Iterator<Item = &'a str>) {
     let mut roff = Roff::new();
     roff.control("SH", [title]).control("nf", []);
     for line in lines {

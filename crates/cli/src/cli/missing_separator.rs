@@ -12,53 +12,53 @@ use crate::output::error::Failure;
 use crate::output::format::command_line;
 
 /// The subcommands that run a command.
-const RUNNING: [&str; 3] = ["run", "lead", "elect"];
+const SUBCOMMANDS: [&str; 3] = ["run", "lead", "elect"];
 
 /// Returns an error if the arguments have the form `leasehold run NAME COMMAND ..`.
-pub(crate) fn missing(grammar: &Command, words: &[OsString]) -> Option<Failure> {
-    RUNNING.iter().find_map(|name| missing_after(name, grammar, words))
+pub(crate) fn check(parser: &Command, argv: &[OsString]) -> Option<Failure> {
+    SUBCOMMANDS.iter().find_map(|name| check_subcommand(name, parser, argv))
 }
 
-fn missing_after(name: &str, grammar: &Command, words: &[OsString]) -> Option<Failure> {
-    let run = grammar.find_subcommand(name)?;
-    let flags = Flags::of(grammar, Some(run));
-    let at_run = flags.positional(words, 1)?;
-    if words.get(at_run)? != name {
+fn check_subcommand(name: &str, parser: &Command, argv: &[OsString]) -> Option<Failure> {
+    let run = parser.find_subcommand(name)?;
+    let flags = Flags::of(parser, Some(run));
+    let at_run = flags.positional(argv, 1)?;
+    if argv.get(at_run)? != name {
         return None;
     }
-    let at_name = flags.positional(words, at_run + 1)?;
-    let dashes = words.iter().position(|word| word == "--");
-    if flags.shell_line(&words[at_name + 1..]) || flags.shell_line(&words[at_run + 1..at_name]) {
+    let at_name = flags.positional(argv, at_run + 1)?;
+    let separator = argv.iter().position(|word| word == "--");
+    if flags.has_shell_flag(&argv[at_name + 1..]) || flags.has_shell_flag(&argv[at_run + 1..at_name]) {
         return None;
     }
-    let Some(at_command) = flags.positional(words, at_name + 1) else {
-        let nothing_follows = match dashes {
-            Some(at) => at + 1 == words.len(),
-            None => flags.all_known(&words[at_name + 1..]),
+    let Some(at_command) = flags.positional(argv, at_name + 1) else {
+        let nothing_follows = match separator {
+            Some(at) => at + 1 == argv.len(),
+            None => flags.all_known(&argv[at_name + 1..]),
         };
         // `lead` needs no command if it has an `--on-elected` hook.
-        let has_line = |word: &OsString| word.to_string_lossy().starts_with("--on-elected");
-        let nothing_follows = nothing_follows && !words.iter().any(has_line);
-        return nothing_follows.then(|| nothing_to_run(&words[..dashes.unwrap_or(words.len())]));
+        let is_hook = |word: &OsString| word.to_string_lossy().starts_with("--on-elected");
+        let nothing_follows = nothing_follows && !argv.iter().any(is_hook);
+        return nothing_follows.then(|| nothing_to_run(&argv[..separator.unwrap_or(argv.len())]));
     };
-    if dashes.is_some() {
+    if separator.is_some() {
         // An extra word before `--`, such as an unquoted name with a space, is a different error.
         return None;
     }
-    let typed = command_line(words.iter().map(OsString::as_os_str));
-    let before = words[1..at_command].iter().map(OsString::as_os_str);
-    let after = words[at_command..].iter().map(OsString::as_os_str);
-    let meant = command_line(before.chain([OsStr::new("--")]).chain(after));
+    let typed = command_line(argv.iter().map(OsString::as_os_str));
+    let before = argv[1..at_command].iter().map(OsString::as_os_str);
+    let after = argv[at_command..].iter().map(OsString::as_os_str);
+    let corrected = command_line(before.chain([OsStr::new("--")]).chain(after));
     let typed = typed.split_once(' ').map_or("", |(_, rest)| rest);
     Some(
         Failure::usage(Code::DASHES, "missing -- before the command")
             .row("you typed", format!("leasehold {typed}"))
-            .row("you mean", format!("leasehold {meant}")),
+            .row("you mean", format!("leasehold {corrected}")),
     )
 }
 
-fn nothing_to_run(words: &[OsString]) -> Failure {
-    let typed = command_line(words[1..].iter().map(OsString::as_os_str));
+fn nothing_to_run(argv: &[OsString]) -> Failure {
+    let typed = command_line(argv[1..].iter().map(OsString::as_os_str));
     Failure::usage(Code::DASHES, "missing command to run")
         .row("you typed", format!("leasehold {typed}"))
         .row("you mean", format!("leasehold {typed} -- COMMAND"))
@@ -71,16 +71,16 @@ pub(crate) struct Flags<'a> {
 
 impl<'a> Flags<'a> {
     /// Collects the global flags and those of `command`.
-    pub(crate) fn of(grammar: &'a Command, command: Option<&'a Command>) -> Self {
+    pub(crate) fn of(parser: &'a Command, command: Option<&'a Command>) -> Self {
         let own = command.into_iter().flat_map(Command::get_arguments);
-        Self { arguments: grammar.get_arguments().chain(own).collect() }
+        Self { arguments: parser.get_arguments().chain(own).collect() }
     }
 
     /// Returns the index of the first positional argument at or after `from` and before any `--`. Returns
     /// `None` if an unknown flag comes first, which is a different error.
-    pub(crate) fn positional(&self, words: &[OsString], from: usize) -> Option<usize> {
+    pub(crate) fn positional(&self, argv: &[OsString], from: usize) -> Option<usize> {
         let mut at = from;
-        while let Some(word) = words.get(at) {
+        while let Some(word) = argv.get(at) {
             let text = word.to_string_lossy();
             if text == "--" {
                 return None;
@@ -88,26 +88,28 @@ impl<'a> Flags<'a> {
             if !text.starts_with('-') || text.len() == 1 {
                 return Some(at);
             }
-            let takes = self.takes_next(&text)?;
-            if takes && words.get(at + 1).is_some_and(|next| next == "--") {
+            let takes_value = self.takes_next(&text)?;
+            if takes_value && argv.get(at + 1).is_some_and(|next| next == "--") {
                 // A missing value is a different error.
                 return None;
             }
-            at += 1 + usize::from(takes);
+            at += 1 + usize::from(takes_value);
         }
         None
     }
 
     /// Returns whether these words include `-c`, which replaces the command.
-    fn shell_line(&self, words: &[OsString]) -> bool {
+    fn has_shell_flag(&self, argv: &[OsString]) -> bool {
         let mut at = 0;
-        while let Some(word) = words.get(at) {
+        while let Some(word) = argv.get(at) {
             let text = word.to_string_lossy();
             if text == "-c" || (text.starts_with("-c") && text.len() > 2) {
                 return true;
             }
             match self.takes_next(&text) {
-                Some(takes) if text.starts_with('-') && text != "--" => at += 1 + usize::from(takes),
+                Some(takes_value) if text.starts_with('-') && text != "--" => {
+                    at += 1 + usize::from(takes_value)
+                }
                 _ => return false,
             }
         }
@@ -115,18 +117,18 @@ impl<'a> Flags<'a> {
     }
 
     /// Returns whether these words are all known flags and their values.
-    pub(crate) fn all_known(&self, words: &[OsString]) -> bool {
+    pub(crate) fn all_known(&self, argv: &[OsString]) -> bool {
         let mut at = 0;
-        while let Some(word) = words.get(at) {
+        while let Some(word) = argv.get(at) {
             let text = word.to_string_lossy();
             match self.takes_next(&text) {
                 Some(_) if matches!(&*text, "-h" | "--help" | "-V" | "--version") => return false,
-                Some(takes) if text.starts_with('-') => at += 1 + usize::from(takes),
+                Some(takes_value) if text.starts_with('-') => at += 1 + usize::from(takes_value),
                 _ => return false,
             }
         }
         // A missing value is a different error.
-        at == words.len()
+        at == argv.len()
     }
 
     /// Returns whether the next word is this flag's value, or `None` for an unknown flag.
@@ -159,29 +161,29 @@ mod tests {
 
     use super::*;
 
-    fn said(line: &str) -> Option<String> {
-        let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-        missing(&crate::cli::args::Cli::command(), &words).map(|failure| failure.text(false))
+    fn error_text(line: &str) -> Option<String> {
+        let argv: Vec<OsString> = line.split(' ').map(OsString::from).collect();
+        check(&crate::cli::args::Cli::command(), &argv).map(|failure| failure.text(false))
     }
 
     #[test]
-    fn the_corrected_line_is_printed() {
-        let text = said("leasehold run report:daily --ttl 2m ./report.sh --fast").unwrap();
+    fn suggests_the_corrected_command_line() {
+        let text = error_text("leasehold run report:daily --ttl 2m ./report.sh --fast").unwrap();
         assert!(
             text.contains("you mean    leasehold run report:daily --ttl 2m -- ./report.sh --fast"),
             "{text}"
         );
-        let text = said("leasehold -s memory: run -qw5m a -v --ttl=2m b c").unwrap();
+        let text = error_text("leasehold -s memory: run -qw5m a -v --ttl=2m b c").unwrap();
         assert!(text.contains("leasehold -s memory: run -qw5m a -v --ttl=2m -- b c"), "{text}");
-        let text = said("leasehold run demo").unwrap();
+        let text = error_text("leasehold run demo").unwrap();
         assert!(text.contains("leasehold run demo -- COMMAND"), "{text}");
-        assert!(said("leasehold lead a --slots 2 b").unwrap().contains("lead a --slots 2 -- b"));
-        assert!(said("leasehold run demo --").unwrap().contains("leasehold run demo -- COMMAND"));
+        assert!(error_text("leasehold lead a --slots 2 b").unwrap().contains("lead a --slots 2 -- b"));
+        assert!(error_text("leasehold run demo --").unwrap().contains("leasehold run demo -- COMMAND"));
     }
 
     #[test]
-    fn a_right_line_and_other_mistakes_are_left_alone() {
-        for fine in [
+    fn ignores_valid_lines_and_other_errors() {
+        for line in [
             "leasehold",
             "leasehold list a b",
             "leasehold run a -- b c",
@@ -198,7 +200,7 @@ mod tests {
             "leasehold run -h",
             "leasehold run -- b",
         ] {
-            assert_eq!(said(fine), None, "{fine}");
+            assert_eq!(error_text(line), None, "{line}");
         }
     }
 }

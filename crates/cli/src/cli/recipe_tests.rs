@@ -7,23 +7,23 @@ use std::path::{Path, PathBuf};
 use leasehold::config::{Config, Overrides};
 
 use crate::cli::args::Command;
-use crate::cli::usage::{self, Asked};
+use crate::cli::usage::{self, Parsed};
 use crate::output::error::Failure;
 use crate::runner::plan::Plan;
 
 /// Shell operators that separate commands.
-const BETWEEN: [&str; 5] = ["|", "||", "&&", ";", "&"];
+const OPERATORS: [&str; 5] = ["|", "||", "&&", ";", "&"];
 
-fn folder() -> PathBuf {
+fn recipes_directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/recipes")
 }
 
-/// Collects all files recursively, as paths relative to `folder`.
-fn files(folder: &Path, below: &Path, found: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(folder.join(below)).unwrap() {
+/// Collects all files recursively, as paths relative to `directory`.
+fn files(directory: &Path, relative: &Path, found: &mut Vec<PathBuf>) {
+    for entry in std::fs::read_dir(directory.join(relative)).unwrap() {
         let entry = entry.unwrap();
-        let path = below.join(entry.file_name());
-        if entry.file_type().unwrap().is_dir() { files(folder, &path, found) } else { found.push(path) }
+        let path = relative.join(entry.file_name());
+        if entry.file_type().unwrap().is_dir() { files(directory, &path, found) } else { found.push(path) }
     }
 }
 
@@ -72,22 +72,26 @@ fn command_lines(text: &str) -> Vec<Vec<String>> {
     }
     let text = text.replace("\\\n", " ");
     for line in text.lines().filter(|line| !line.trim_start().starts_with('#')) {
-        found.extend(in_line(line));
+        found.extend(find_command(line));
     }
     found
 }
 
-fn in_line(line: &str) -> Option<Vec<String>> {
+fn find_command(line: &str) -> Option<Vec<String>> {
     let words = words(line)?;
-    let ours = |word: &String| word.trim_start_matches(['+', '@']).rsplit('/').next() == Some("leasehold");
-    if let Some(at) = words.iter().position(ours) {
-        let rest = words[at + 1..].iter().take_while(|word| !BETWEEN.contains(&word.as_str()));
+    let is_leasehold =
+        |word: &String| word.trim_start_matches(['+', '@']).rsplit('/').next() == Some("leasehold");
+    if let Some(at) = words.iter().position(is_leasehold) {
+        let rest = words[at + 1..].iter().take_while(|word| !OPERATORS.contains(&word.as_str()));
         let words: Vec<String> = std::iter::once("leasehold".to_owned()).chain(rest.cloned()).collect();
         // If a path follows, the line copies the binary instead of running it.
         return words.get(1).is_some_and(|word| !word.starts_with('/')).then_some(words);
     }
     // A command line quoted inside another: `sh '..'`.
-    words.iter().filter(|word| word.contains("leasehold ") && *word != line).find_map(|word| in_line(word))
+    words
+        .iter()
+        .filter(|word| word.contains("leasehold ") && *word != line)
+        .find_map(|word| find_command(word))
 }
 
 /// Validates a command line as far as possible without a store.
@@ -97,22 +101,22 @@ fn check(words: &[String]) -> Result<(), Failure> {
         // The text only mentions the subcommand by name.
         words.push("--help".into());
     }
-    let Asked::Work(cli) = usage::parse(&words)? else { return Ok(()) };
+    let Parsed::Command(cli) = usage::parse(&words)? else { return Ok(()) };
     let config = Config::load(Overrides { store: Some("memory:".to_owned()), ..Overrides::default() })?;
     match cli.command {
         Some(Command::Run(args)) => Plan::new(*args, &cli.global, &config).map(drop),
-        Some(Command::Lead(args)) => Plan::of_leader(args.into_run(), &cli.global, &config).map(drop),
+        Some(Command::Lead(args)) => Plan::for_leader(args.into_run(), &cli.global, &config).map(drop),
         _ => Ok(()),
     }
 }
 
 #[test]
-fn each_command_line_in_the_recipes_is_one_that_we_take() {
-    let (folder, mut paths) = (folder(), Vec::new());
-    files(&folder, Path::new(""), &mut paths);
-    let mut without = BTreeSet::new();
+fn recipe_command_lines_are_valid() {
+    let (directory, mut paths) = (recipes_directory(), Vec::new());
+    files(&directory, Path::new(""), &mut paths);
+    let mut without_commands = BTreeSet::new();
     for path in paths {
-        let text = std::fs::read_to_string(folder.join(&path)).unwrap();
+        let text = std::fs::read_to_string(directory.join(&path)).unwrap();
         let lines =
             command_lines(&if path.extension().is_some_and(|end| end == "md") { code(&text) } else { text });
         for line in &lines {
@@ -121,33 +125,37 @@ fn each_command_line_in_the_recipes_is_one_that_we_take() {
             }
         }
         if lines.is_empty() {
-            without.insert(path);
+            without_commands.insert(path);
         }
     }
-    assert_eq!(without, BTreeSet::from(["systemd/report.timer".into()]), "no command line was found there");
+    assert_eq!(
+        without_commands,
+        BTreeSet::from(["systemd/report.timer".into()]),
+        "files without a command line"
+    );
 }
 
 #[test]
-fn settings_in_the_recipes_are_ones_that_we_read() {
-    let (folder, mut paths) = (folder(), Vec::new());
-    files(&folder, Path::new(""), &mut paths);
-    let own = tempfile::tempdir().unwrap();
+fn recipe_config_files_are_valid() {
+    let (directory, mut paths) = (recipes_directory(), Vec::new());
+    files(&directory, Path::new(""), &mut paths);
+    let scratch = tempfile::tempdir().unwrap();
     let mut count = 0;
     for path in paths {
-        let text = std::fs::read_to_string(folder.join(&path)).unwrap();
+        let text = std::fs::read_to_string(directory.join(&path)).unwrap();
         for block in text.split("```toml\n").skip(1) {
-            let file = own.path().join("config.toml");
+            let file = scratch.path().join("config.toml");
             std::fs::write(&file, block.split("```").next().unwrap()).unwrap();
             let config = Config::load(Overrides { config: Some(file), ..Overrides::default() });
             assert!(config.is_ok(), "{}: {}", path.display(), config.unwrap_err().message);
             count += 1;
         }
     }
-    assert!(count > 0, "the test must find some");
+    assert!(count > 0, "no TOML blocks were found");
 }
 
 #[test]
-fn command_lines_are_found_wherever_they_stand() {
+fn extracts_command_lines_from_each_file_format() {
     let words = |text: &str| -> Vec<String> {
         command_lines(text).iter().map(|words| words[1..].join(" ")).collect()
     };

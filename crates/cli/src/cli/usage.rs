@@ -22,24 +22,24 @@ use crate::output::format::without_password;
 use crate::runner::args::RunArgs;
 
 /// The result of parsing.
-pub(crate) enum Asked {
-    Work(Box<Cli>),
+pub(crate) enum Parsed {
+    Command(Box<Cli>),
     /// Help or the version, to be printed.
     Text(String),
 }
 
 /// Parses the command line.
-pub(crate) fn parse(words: &[OsString]) -> Result<Asked, Failure> {
-    if let Some(cli) = quick(words) {
-        return Ok(Asked::Work(Box::new(cli)));
+pub(crate) fn parse(argv: &[OsString]) -> Result<Parsed, Failure> {
+    if let Some(cli) = parse_fast(argv) {
+        return Ok(Parsed::Command(Box::new(cli)));
     }
-    let grammar = Cli::command();
-    if let Some(failure) = missing_separator::missing(&grammar, words) {
+    let parser = Cli::command();
+    if let Some(failure) = missing_separator::check(&parser, argv) {
         return Err(failure);
     }
-    let error = match grammar.try_get_matches_from(words) {
+    let error = match parser.try_get_matches_from(argv) {
         Ok(matches) => match Cli::from_arg_matches(&matches) {
-            Ok(cli) => return Ok(Asked::Work(Box::new(cli))),
+            Ok(cli) => return Ok(Parsed::Command(Box::new(cli))),
             Err(error) => error,
         },
         Err(error) => error,
@@ -49,12 +49,12 @@ pub(crate) fn parse(words: &[OsString]) -> Result<Asked, Failure> {
         | ErrorKind::DisplayVersion
         | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             let text = error.render();
-            let paint = wants_colour(words, &std::io::stdout());
-            Ok(Asked::Text(if paint { text.ansi().to_string() } else { text.to_string() }))
+            let color = wants_color(argv, &std::io::stdout());
+            Ok(Parsed::Text(if color { text.ansi().to_string() } else { text.to_string() }))
         }
         _ => {
             let mut failure = failure(&error);
-            if let Some(line) = flock_hint(&error, words) {
+            if let Some(line) = flock_hint(&error, argv) {
                 failure = failure.also(line);
             }
             // The message may quote a misplaced URL.
@@ -65,8 +65,8 @@ pub(crate) fn parse(words: &[OsString]) -> Result<Asked, Failure> {
 }
 
 /// Parses a command line for the crontab check of `doctor`.
-pub(crate) fn parse_invocation(words: &[OsString]) -> Result<Option<Invocation>, Failure> {
-    let Asked::Work(cli) = parse(words)? else { return Ok(None) };
+pub(crate) fn parse_invocation(argv: &[OsString]) -> Result<Option<Invocation>, Failure> {
+    let Parsed::Command(cli) = parse(argv)? else { return Ok(None) };
     let Cli { global, command } = *cli;
     Ok(match command {
         Some(Command::Run(args)) => Some(Invocation { global, name: args.name, options: Some(args.options) }),
@@ -78,18 +78,18 @@ pub(crate) fn parse_invocation(words: &[OsString]) -> Result<Option<Invocation>,
 /// Fast path for `run` and `check`, which cron and loops call often. The full parser has hundreds of flags
 /// and takes longer to build than a lock takes to acquire. Returns `None` on any error, so that the full
 /// parser reports it.
-pub(crate) fn quick(words: &[OsString]) -> Option<Cli> {
-    let name = words.get(1)?.to_str()?;
-    let grammar = match name {
+pub(crate) fn parse_fast(argv: &[OsString]) -> Option<Cli> {
+    let name = argv.get(1)?.to_str()?;
+    let parser = match name {
         "run" => RunArgs::augment_args(clap::Command::new("run")),
         "check" => CheckArgs::augment_args(clap::Command::new("check")),
         _ => return None,
     };
-    let grammar = Global::augment_args(clap::Command::new("leasehold")).subcommand(grammar);
-    if missing_separator::missing(&grammar, words).is_some() {
+    let parser = Global::augment_args(clap::Command::new("leasehold")).subcommand(parser);
+    if missing_separator::check(&parser, argv).is_some() {
         return None;
     }
-    let matches = grammar.try_get_matches_from(words).ok()?;
+    let matches = parser.try_get_matches_from(argv).ok()?;
     let (_, own) = matches.subcommand()?;
     let command = match name {
         "run" => Command::Run(Box::new(RunArgs::from_arg_matches(own).ok()?)),
@@ -99,10 +99,10 @@ pub(crate) fn quick(words: &[OsString]) -> Option<Cli> {
 }
 
 /// Returns the Leasehold equivalent if a flag of flock(1) caused the error.
-fn flock_hint(error: &clap::Error, words: &[OsString]) -> Option<&'static str> {
-    let grammar = Cli::command();
-    let mut own = words.iter().take_while(|word| *word != "--");
-    let command = own.clone().skip(1).find_map(|word| grammar.find_subcommand(word))?.get_name();
+fn flock_hint(error: &clap::Error, argv: &[OsString]) -> Option<&'static str> {
+    let parser = Cli::command();
+    let mut own = argv.iter().take_while(|word| *word != "--");
+    let command = own.clone().skip(1).find_map(|word| parser.find_subcommand(word))?.get_name();
     let argument = context(error, ContextKind::InvalidArg)?;
     let flag = match error.kind() {
         ErrorKind::UnknownArgument => argument.as_str(),
@@ -127,7 +127,7 @@ fn context(error: &clap::Error, kind: ContextKind) -> Option<String> {
 }
 
 /// Returns all values of an error context.
-fn all(error: &clap::Error, kind: ContextKind) -> Vec<String> {
+fn context_values(error: &clap::Error, kind: ContextKind) -> Vec<String> {
     match error.get(kind) {
         Some(ContextValue::Strings(texts)) => texts.clone(),
         _ => context(error, kind).into_iter().collect(),
@@ -139,7 +139,7 @@ fn failure(error: &clap::Error) -> Failure {
     match error.kind() {
         ErrorKind::ValueValidation => {
             let value = context(error, ContextKind::InvalidValue).unwrap_or_default();
-            of_value(&argument, &value, error)
+            invalid_value(&argument, &value, error)
         }
         ErrorKind::UnknownArgument if argument.strip_prefix('-').is_some_and(starts_with_digit) => {
             Failure::usage(Code::DURATION, format!("{argument}: a duration cannot be negative"))
@@ -147,8 +147,8 @@ fn failure(error: &clap::Error) -> Failure {
         ErrorKind::UnknownArgument => {
             let what = if argument.starts_with('-') { "flag" } else { "argument" };
             let message = match context(error, ContextKind::SuggestedArg) {
-                Some(near) if argument.starts_with('-') => {
-                    format!("unknown {what} {argument}; did you mean {near}?")
+                Some(suggestion) if argument.starts_with('-') => {
+                    format!("unknown {what} {argument}; did you mean {suggestion}?")
                 }
                 _ => format!("unknown {what} {argument}"),
             };
@@ -161,7 +161,7 @@ fn failure(error: &clap::Error) -> Failure {
         }
         ErrorKind::InvalidSubcommand => {
             let word = context(error, ContextKind::InvalidSubcommand).unwrap_or_default();
-            of_command(&word, context(error, ContextKind::SuggestedSubcommand))
+            unknown_command(&word, context(error, ContextKind::SuggestedSubcommand))
         }
         ErrorKind::MissingRequiredArgument if argument == "<NAME>" => {
             Failure::usage(Code::NAME, "missing lock name").hint("report:daily   noun first")
@@ -170,21 +170,24 @@ fn failure(error: &clap::Error) -> Failure {
             Failure::usage(Code::VALUE, "missing shell name").hint(SHELLS)
         }
         ErrorKind::MissingRequiredArgument => {
-            let missing = all(error, ContextKind::InvalidArg).join(", ");
+            let missing = context_values(error, ContextKind::InvalidArg).join(", ");
             Failure::usage(Code::FLAG, format!("required but missing: {missing}")).hint(help_line(error))
         }
         ErrorKind::InvalidValue | ErrorKind::NoEquals => {
             let flag = argument.split_whitespace().next().unwrap_or_default();
             let message = match context(error, ContextKind::InvalidValue).filter(|value| !value.is_empty()) {
                 Some(value) => {
-                    format!("{flag} {value}: write one of {}", all(error, ContextKind::ValidValue).join(", "))
+                    format!(
+                        "{flag} {value}: write one of {}",
+                        context_values(error, ContextKind::ValidValue).join(", ")
+                    )
                 }
                 None => format!("{flag}: its value is missing"),
             };
             Failure::usage(Code::VALUE, message).hint(help_line(error))
         }
         ErrorKind::ArgumentConflict => {
-            let others = all(error, ContextKind::PriorArg);
+            let others = context_values(error, ContextKind::PriorArg);
             let message = if others.iter().all(|other| *other == argument) {
                 format!("{argument} cannot be given twice")
             } else {
@@ -205,29 +208,29 @@ fn starts_with_digit(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_digit())
 }
 
-fn of_value(argument: &str, value: &str, error: &clap::Error) -> Failure {
+fn invalid_value(argument: &str, value: &str, error: &clap::Error) -> Failure {
     // Strip the value placeholder from `--ttl <DUR>`.
     let name = argument.split_whitespace().next().unwrap_or(argument);
     let source = std::error::Error::source(error).and_then(|source| source.downcast_ref::<ConfigError>());
     match source {
-        Some(wrong) => {
-            let mut failure = Failure::usage(wrong.code, format!("{name} {value}: {}", wrong.message));
-            failure.hint.clone_from(&wrong.help);
+        Some(invalid) => {
+            let mut failure = Failure::usage(invalid.code, format!("{name} {value}: {}", invalid.message));
+            failure.hint.clone_from(&invalid.help);
             failure
         }
         None => Failure::usage(Code::VALUE, format!("{name} {value}: invalid value")),
     }
 }
 
-fn of_command(word: &str, near: Option<String>) -> Failure {
+fn unknown_command(word: &str, suggestion: Option<String>) -> Failure {
     let failure = |text: &str| Failure::usage(Code::FLAG, format!("unknown command {word}; {text}"));
-    match (word, near) {
+    match (word, suggestion) {
         // There is deliberately no `unlock`, so that a slip cannot end another holder's lease.
         ("unlock", _) => failure("did you mean release (your lease) or break (another holder's)?")
             .hint("leasehold status NAME   shows who holds it"),
         ("lock", _) => failure("did you mean run or acquire?").hint("leasehold run NAME -- COMMAND"),
-        (_, Some(near)) => {
-            failure(&format!("did you mean {near}?")).hint("leasehold --help   lists all commands")
+        (_, Some(suggestion)) => {
+            failure(&format!("did you mean {suggestion}?")).hint("leasehold --help   lists all commands")
         }
         _ => Failure::usage(Code::FLAG, format!("unknown command {word}"))
             .hint("leasehold --help   lists all commands"),
@@ -237,8 +240,8 @@ fn of_command(word: &str, near: Option<String>) -> Failure {
 /// Returns a hint that points to the subcommand's help.
 fn help_line(error: &clap::Error) -> String {
     let usage = context(error, ContextKind::Usage).unwrap_or_default();
-    let grammar = Cli::command();
-    let mut commands = grammar.get_subcommands().map(clap::Command::get_name);
+    let parser = Cli::command();
+    let mut commands = parser.get_subcommands().map(clap::Command::get_name);
     let command = commands.find(|command| usage.contains(&format!("leasehold {command} ")));
     command.map_or_else(
         || "leasehold --help   lists all commands".to_owned(),
@@ -247,24 +250,24 @@ fn help_line(error: &clap::Error) -> String {
 }
 
 /// Returns whether JSON output is requested, even if the command line is invalid.
-pub(crate) fn wants_json(words: &[OsString]) -> bool {
-    let before_command = words.iter().take_while(|word| *word != OsStr::new("--"));
+pub(crate) fn wants_json(argv: &[OsString]) -> bool {
+    let before_command = argv.iter().take_while(|word| *word != OsStr::new("--"));
     before_command.into_iter().any(|word| word == OsStr::new("--json")) || json_variable()
 }
 
 /// Returns the value of a flag, even if the command line is invalid.
-fn said(words: &[OsString], flag: &str) -> Option<String> {
-    let mut words = words.iter().take_while(|word| *word != "--").map(|word| word.to_string_lossy());
-    let word = words.find_map(|word| match word.strip_prefix(flag)? {
+fn flag_value(argv: &[OsString], flag: &str) -> Option<String> {
+    let mut argv = argv.iter().take_while(|word| *word != "--").map(|word| word.to_string_lossy());
+    let word = argv.find_map(|word| match word.strip_prefix(flag)? {
         "" => Some(None),
         value => value.strip_prefix('=').map(|value| Some(value.to_owned())),
     });
-    word?.or_else(|| words.next().map(|word| word.into_owned()))
+    word?.or_else(|| argv.next().map(|word| word.into_owned()))
 }
 
 /// Returns whether to use color on a stream, even if the command line is invalid.
-pub(crate) fn wants_colour(words: &[OsString], stream: &impl RawStream) -> bool {
-    match said(words, "--color").as_deref() {
+pub(crate) fn wants_color(argv: &[OsString], stream: &impl RawStream) -> bool {
+    match flag_value(argv, "--color").as_deref() {
         Some("always") => true,
         Some("never") => false,
         _ => AutoStream::choice(stream) != ColorChoice::Never,
@@ -272,21 +275,21 @@ pub(crate) fn wants_colour(words: &[OsString], stream: &impl RawStream) -> bool 
 }
 
 /// Returns the `--log` destination, even if the command line is invalid.
-pub(crate) fn wanted_log(words: &[OsString]) -> Option<LogTo> {
-    said(words, "--log")?.parse().ok()
+pub(crate) fn log_destination(argv: &[OsString]) -> Option<LogTo> {
+    flag_value(argv, "--log")?.parse().ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fuzz::in_full;
+    use crate::fuzz::parse_full;
 
-    fn words(line: &str) -> Vec<OsString> {
+    fn argv(line: &str) -> Vec<OsString> {
         std::iter::once("leasehold").chain(line.split(' ')).map(OsString::from).collect()
     }
 
     #[test]
-    fn what_is_read_quickly_is_what_is_read_in_full() {
+    fn fast_parser_matches_the_full_parser() {
         for line in [
             "run x -- true",
             "run x --ttl 5s -w 1m -s memory: -vv --json --at-least=3s -- ./a --ttl 2 -- b",
@@ -295,14 +298,14 @@ mod tests {
             "check",
             "check --left 30s -q",
         ] {
-            let (quickly, in_full) = (quick(&words(line)), in_full(&words(line)));
-            assert!(quickly.is_some(), "{line}");
-            assert_eq!(format!("{quickly:?}"), format!("{in_full:?}"), "{line}");
+            let (fast, full) = (parse_fast(&argv(line)), parse_full(&argv(line)));
+            assert!(fast.is_some(), "{line}");
+            assert_eq!(format!("{fast:?}"), format!("{full:?}"), "{line}");
         }
     }
 
     #[test]
-    fn what_is_not_plainly_right_is_left_to_the_whole_grammar() {
+    fn fast_parser_defers_on_errors_and_other_commands() {
         for line in [
             "run --help",
             "run x true",
@@ -312,7 +315,7 @@ mod tests {
             "-V",
             "list",
         ] {
-            assert!(quick(&words(line)).is_none(), "{line}");
+            assert!(parse_fast(&argv(line)).is_none(), "{line}");
         }
     }
 }

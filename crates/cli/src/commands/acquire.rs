@@ -15,17 +15,17 @@ use leasehold::{BootTime, Clock, Code, ConfigError, Error, Lease, Leasehold, Own
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use self::keeper::{Keeper, Watched};
+use self::keeper::{Keeper, WatchedProcess};
 use crate::context::global::Global;
-use crate::context::observer::Listener;
-use crate::context::value_parsers::some_ttl;
+use crate::context::observer::ClientObserver;
+use crate::context::value_parsers::parse_ttl;
 use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::format::{self, millis};
 use crate::output::json::{self, FencingToken, V1, Version};
 use crate::output::log::Log;
-use crate::output::printer::Talk;
+use crate::output::printer::Printer;
 use crate::query::view;
 use crate::runner::args::RunArgs;
 use crate::runner::plan::Plan;
@@ -57,24 +57,24 @@ Exit code: 0 acquired · 75 the lock is held or paused · 69 the store is unreac
 
 See `leasehold acquire --help` for how to use the lease in a script.";
 
-const NOTHING_TAKEN: &str = "no lease was acquired";
+const NOT_ACQUIRED: &str = "no lease was acquired";
 /// The longest time spent on checking whether the script itself is the holder.
 const OWN_LEASE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The arguments of both `acquire` and `try`.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct TakeArgs {
+pub(crate) struct CommonArgs {
     /// The lock name, such as report:daily
     pub(crate) name: OsString,
     /// The lease expires after this long unless it is renewed [default: 30s]
-    #[arg(long, value_name = "DUR", value_parser = some_ttl)]
+    #[arg(long, value_name = "DUR", value_parser = parse_ttl)]
     pub(crate) ttl: Option<Duration>,
     /// A note shown by status and list
     #[arg(long, value_name = "TEXT")]
     pub(crate) note: Option<String>,
     /// Print shell variables for eval instead of only the token
-    #[arg(long, value_name = "sh", value_parser = Print::from_str)]
-    pub(crate) print: Option<Print>,
+    #[arg(long, value_name = "sh", value_parser = PrintFormat::from_str)]
+    pub(crate) print: Option<PrintFormat>,
     /// Renew in the background until this process exits, then release; use $$ for the script
     #[arg(long, value_name = "PID")]
     pub(crate) while_pid: Option<u32>,
@@ -83,7 +83,7 @@ pub(crate) struct TakeArgs {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AcquireArgs {
     #[command(flatten)]
-    pub(crate) take: TakeArgs,
+    pub(crate) common: CommonArgs,
     /// Maximum time to wait in the queue [default: forever]
     #[arg(short, long, value_name = "DUR|forever", value_parser = Wait::from_str)]
     pub(crate) wait: Option<Wait>,
@@ -98,16 +98,16 @@ pub(crate) struct AcquireArgs {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct TryArgs {
     #[command(flatten)]
-    pub(crate) take: TakeArgs,
+    pub(crate) common: CommonArgs,
 }
 
 /// The output format for a new lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Print {
+pub(crate) enum PrintFormat {
     Sh,
 }
 
-impl FromStr for Print {
+impl FromStr for PrintFormat {
     type Err = ConfigError;
 
     fn from_str(text: &str) -> Result<Self, ConfigError> {
@@ -119,102 +119,106 @@ impl FromStr for Print {
 }
 
 /// Acquires a lease. Waits for it unless `--no-wait` is given.
-pub(crate) async fn acquire(args: AcquireArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
-    let AcquireArgs { take, wait, no_wait, fair } = args;
+pub(crate) async fn acquire(args: AcquireArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
+    let AcquireArgs { common, wait, no_wait, fair } = args;
     if no_wait && wait.is_some() {
         let failure = Failure::usage(Code::FLAG, "--wait cannot be used with --no-wait");
         return Err(failure.hint("leasehold acquire --help   lists all options"));
     }
-    let mut taking = Taking::new(take, global, |args| RunArgs { wait, fair, ..args })?;
-    taking.plan.wait = if no_wait { None } else { taking.plan.wait.or(Some(Wait::Forever)) };
-    taking.go(global, talk).await
+    let mut acquisition = Acquisition::new(common, global, |args| RunArgs { wait, fair, ..args })?;
+    acquisition.plan.wait = if no_wait { None } else { acquisition.plan.wait.or(Some(Wait::Forever)) };
+    acquisition.run(global, printer).await
 }
 
 /// Acquires a lease if the lock is free.
-pub(crate) async fn only_try(args: TryArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
-    let mut taking = Taking::new(args.take, global, |args| args)?;
-    taking.plan.wait = None;
-    taking.go(global, talk).await
+pub(crate) async fn try_acquire(args: TryArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
+    let mut acquisition = Acquisition::new(args.common, global, |args| args)?;
+    acquisition.plan.wait = None;
+    acquisition.run(global, printer).await
 }
 
 /// One acquisition: the lock, its settings and the output format.
-struct Taking {
+struct Acquisition {
     plan: Plan,
     config: Config,
-    take: TakeArgs,
+    common: CommonArgs,
     /// When the wait began. Connecting counts as waiting.
-    began: BootTime,
+    start: BootTime,
 }
 
-impl Taking {
-    fn new(take: TakeArgs, global: &Global, more: impl FnOnce(RunArgs) -> RunArgs) -> Result<Self, Failure> {
-        let TakeArgs { name, ttl, note, .. } = take.clone();
+impl Acquisition {
+    fn new(
+        common: CommonArgs,
+        global: &Global,
+        customize: impl FnOnce(RunArgs) -> RunArgs,
+    ) -> Result<Self, Failure> {
+        let CommonArgs { name, ttl, note, .. } = common.clone();
         let config = settings::config(global)?;
-        Log::ours().is_about(&name, &config)?;
-        let plan = Plan::new(more(RunArgs { name, ttl, note, ..RunArgs::default() }), global, &config)?;
+        Log::global().set_lock(&name, &config)?;
+        let plan = Plan::new(customize(RunArgs { name, ttl, note, ..RunArgs::default() }), global, &config)?;
         if let Some(other) = plan.also.first() {
             let message = format!("{} is configured to be held together with {other}", plan.name);
             let failure = Failure::new(Code::CONFIG, exit::CONFIG, message);
             let run = settings::command(global, &["run", plan.name.as_str()]);
             return Err(failure.hint(format!("{run} -- COMMAND   holds both")));
         }
-        Ok(Self { plan, config, take, began: Clock::system().now() })
+        Ok(Self { plan, config, common, start: Clock::system().now() })
     }
 
-    async fn go(self, global: &Global, talk: Talk) -> Result<u8, Failure> {
-        let Self { plan, config, take, began } = &self;
-        let watched = take.while_pid.map(Watched::find).transpose()?;
+    async fn run(self, global: &Global, printer: Printer) -> Result<u8, Failure> {
+        let Self { plan, config, common, start } = &self;
+        let watched = common.while_pid.map(WatchedProcess::find).transpose()?;
         let mut signals = Signals::catch()
             .map_err(|error| Failure::new(Code::BUG, exit::BUG, format!("cannot catch signals: {error}")))?;
-        if let Some(around) = nested::around(plan, config).await {
-            return Err(around.refuse("a lease from `acquire` could outlive the outer lease"));
+        if let Some(outer) = nested::find_outer_run(plan, config).await {
+            return Err(outer.refuse("a lease from `acquire` could outlive the outer lease"));
         }
-        let listener = Arc::new(Listener::new(talk));
+        let observer = Arc::new(ClientObserver::new(printer));
         let owner = owner(watched);
-        let open = connect::open_as(config, &plan.store, &listener, talk, |builder| {
+        let open = connect::open_with(config, &plan.store, &observer, printer, |builder| {
             let builder = builder.detached();
             match owner {
                 Some(owner) => builder.owner(owner),
                 None => builder,
             }
         });
-        let open = store_timeout::within_wait(plan, *began, plan.wait, open);
+        let open = store_timeout::within_wait(plan, *start, plan.wait, open);
         let opened = tokio::select! {
             biased;
-            signal = signals.next_ending() => return Ok(exit::signalled(signal)),
+            signal = signals.next_termination() => return Ok(exit::signalled(signal)),
             opened = open => opened,
         };
-        let client = opened.map_err(|error| connect::failure(&error, NOTHING_TAKEN, false))?;
-        let code = self.with(&client, watched, global, &mut signals, &listener, talk).await;
+        let client = opened.map_err(|error| connect::failure(&error, NOT_ACQUIRED, false))?;
+        let code = self.acquire_and_print(&client, watched, global, &mut signals, &observer, printer).await;
         let code = code.unwrap_or_else(|failure| {
             // Print the error first, because closing the client may be slow.
-            talk.fail(&failure);
+            printer.error(&failure);
             failure.exit
         });
-        connect::close(client, plan.store.timeout.value, talk).await;
+        connect::close(client, plan.store.timeout.value, printer).await;
         Ok(code)
     }
 
-    async fn with(
+    async fn acquire_and_print(
         &self,
         client: &Leasehold,
-        watched: Option<Watched>,
+        watched: Option<WatchedProcess>,
         global: &Global,
         signals: &mut Signals,
-        listener: &Arc<Listener>,
-        talk: Talk,
+        observer: &Arc<ClientObserver>,
+        printer: Printer,
     ) -> Result<u8, Failure> {
         let plan = &self.plan;
-        let lease = match self.take(client, global, signals, listener, talk).await? {
+        let lease = match self.wait_for_lease(client, global, signals, observer, printer).await? {
             Ok(lease) => lease,
             Err(signal) => return Ok(exit::signalled(signal)),
         };
-        let handed = tokio::select! {
+        let published = tokio::select! {
             biased;
-            signal = signals.next_ending() => Err(signal),
-            handed = self.hand_over(client, &lease, watched, global, talk) => Ok(handed),
+            signal = signals.next_termination() => Err(signal),
+            published = self.publish(client, &lease, watched, global, printer) => Ok(published),
         };
-        let given_back = match handed {
+        let result = match published {
             Ok(Ok(())) => {
                 lease.keep();
                 return Ok(exit::OK);
@@ -227,64 +231,70 @@ impl Taking {
             Ok(()) => "the lease was released",
             Err(Error::Lost(_)) => "no lease is held",
             Err(error) => {
-                let (name, left) = (&plan.name, format::rough(left));
-                talk.warn(format_args!(
+                let (name, left) = (&plan.name, format::humanize(left));
+                printer.warn(format_args!(
                     "{name}: the lease could not be released and may remain for {left}: {error}"
                 ));
                 "the lease may remain"
             }
         };
-        given_back.map_err(|mut failure: Failure| {
+        result.map_err(|mut failure: Failure| {
             failure.rows.retain(|(label, _)| *label != "effect");
             failure.row("effect", effect)
         })
     }
 
     /// Waits for the lease, and for any pause of the lock to end. The inner error is a signal that ended the wait.
-    async fn take(
+    async fn wait_for_lease(
         &self,
         client: &Leasehold,
         global: &Global,
         signals: &mut Signals,
-        listener: &Arc<Listener>,
-        talk: Talk,
+        observer: &Arc<ClientObserver>,
+        printer: Printer,
     ) -> Result<Result<Lease, i32>, Failure> {
-        let (plan, began, clock) = (&self.plan, self.began, Clock::system());
+        let (plan, start, clock) = (&self.plan, self.start, Clock::system());
         let deadline = match plan.wait {
-            Some(Wait::For(longest)) => Some(began.after(longest)),
+            Some(Wait::For(timeout)) => Some(start.after(timeout)),
             Some(Wait::Forever) | None => None,
         };
         if plan.wait.is_some() {
-            self.warn_if_ours(client, talk).await;
+            self.warn_if_self_held(client, printer).await;
         }
         loop {
-            let wait = plan.wait.map(|wait| acquire::remaining(wait, clock.now().since(began)));
+            let wait = plan.wait.map(|wait| acquire::remaining(wait, clock.now().since(start)));
             let acquire = acquire::acquire_within(client, plan, wait);
-            let lease = match wait::acquire(client, plan, Box::pin(acquire), signals, listener, talk).await {
-                wait::Ended::Held(leases, _) => leases.into_first(),
-                wait::Ended::Signalled(signal) => return Ok(Err(signal)),
-                wait::Ended::Refused(Error::Busy(busy)) => {
-                    let waits = settings::command(global, &["acquire", plan.name.as_str(), "--wait", "10m"]);
-                    return Err(plan.refused(&busy).also(&format!("{waits}   waits")));
+            let lease = match wait::acquire(client, plan, Box::pin(acquire), signals, observer, printer).await
+            {
+                wait::WaitResult::Held(leases, _) => leases.into_primary(),
+                wait::WaitResult::Signalled(signal) => return Ok(Err(signal)),
+                wait::WaitResult::Refused(Error::Busy(busy)) => {
+                    let wait_command =
+                        settings::command(global, &["acquire", plan.name.as_str(), "--wait", "10m"]);
+                    return Err(plan.busy_failure(&busy).also(&format!("{wait_command}   waits")));
                 }
-                wait::Ended::Refused(Error::TimedOut { waited, busy, .. }) => {
-                    let waited = waited.max(clock.now().since(began));
-                    return Err(wait::ran_out(client, plan, waited, &busy).await);
+                wait::WaitResult::Refused(Error::TimedOut { waited, busy, .. }) => {
+                    let waited = waited.max(clock.now().since(start));
+                    return Err(wait::timeout_failure(client, plan, waited, &busy).await);
                 }
-                wait::Ended::Refused(error) => return Err(connect::failure(&error, NOTHING_TAKEN, false)),
+                wait::WaitResult::Refused(error) => {
+                    return Err(connect::failure(&error, NOT_ACQUIRED, false));
+                }
             };
             // Checked under the lock, because a pause may have begun during the wait.
             let unless_paused = async {
-                let Some(mark) = pauses::current(client, plan).await.transpose() else {
+                let Some(marker) = pauses::current(client, plan).await.transpose() else {
                     return Ok(Some(lease));
                 };
                 drop(lease);
-                let mark = mark.map_err(|error| connect::failure(&error, NOTHING_TAKEN, false))?;
-                pauses::wait_out(client, plan, mark, deadline, global, talk).await.map(|()| None)
+                let marker = marker.map_err(|error| connect::failure(&error, NOT_ACQUIRED, false))?;
+                pauses::wait_until_resumed(client, plan, marker, deadline, global, printer)
+                    .await
+                    .map(|()| None)
             };
             tokio::select! {
                 biased;
-                signal = signals.next_ending() => return Ok(Err(signal)),
+                signal = signals.next_termination() => return Ok(Err(signal)),
                 lease = unless_paused => if let Some(lease) = lease? {
                     return Ok(Ok(lease));
                 },
@@ -293,7 +303,7 @@ impl Taking {
     }
 
     /// Warns if the script is about to wait for a lease that it took itself.
-    async fn warn_if_ours(&self, client: &Leasehold, talk: Talk) {
+    async fn warn_if_self_held(&self, client: &Leasehold, printer: Printer) {
         let name = &self.plan.name;
         let Some(earlier) = Exported::inherited().into_iter().rfind(|lease| lease.name == name.as_str())
         else {
@@ -303,22 +313,22 @@ impl Taking {
             tokio::time::timeout(OWN_LEASE_TIMEOUT, client.find(name, earlier.token)).await
             && ticket.owner_id() == earlier.holder
         {
-            talk.warn(format_args!(
+            printer.warn(format_args!(
                 "{name} is held by an earlier acquire of this script; waiting until that lease ends"
             ));
         }
     }
 
     /// Checks the lease's TTL, starts the renewer if requested, and prints the lease. The caller releases it on error.
-    async fn hand_over(
+    async fn publish(
         &self,
         client: &Leasehold,
         lease: &Lease,
-        watched: Option<Watched>,
+        watched: Option<WatchedProcess>,
         global: &Global,
-        talk: Talk,
+        printer: Printer,
     ) -> Result<(), Failure> {
-        let failed = |error: &Error| connect::failure(error, NOTHING_TAKEN, false);
+        let failed = |error: &Error| connect::failure(error, NOT_ACQUIRED, false);
         let (requested, ttl) =
             (self.plan.ttl, self.granted_ttl(client, lease).await.map_err(|error| failed(&error))?);
         if ttl < requested {
@@ -331,7 +341,7 @@ impl Taking {
                 );
                 return Err(Failure::new(Code::CONFIG, exit::CONFIG, message).hint(hint));
             }
-            talk.warn(message);
+            printer.warn(message);
         }
         let keeper = match watched {
             Some(watched) => {
@@ -344,7 +354,7 @@ impl Taking {
             Failure::new(Code::BUG, exit::BUG, format!("cannot print the token: {error}"))
         })?;
         if let Some(keeper) = keeper {
-            keeper.let_go();
+            keeper.detach();
         }
         Ok(())
     }
@@ -362,7 +372,7 @@ impl Taking {
     fn print(&self, lease: &Lease, ttl: Duration, global: &Global) -> io::Result<()> {
         let Plan { name, store, .. } = &self.plan;
         let (token, holder) = (lease.token(), lease.owner_id());
-        let text = if self.take.print == Some(Print::Sh) {
+        let text = if self.common.print == Some(PrintFormat::Sh) {
             Exported::new(name, token, holder, store, &self.config.namespace().value).shell_line()
         } else if global.json {
             json::to_string(&AcquireOutput {
@@ -399,10 +409,10 @@ pub(crate) struct AcquireOutput<'a> {
 
 /// Returns the owner to record: the watched process or the calling script, because this process is about to
 /// exit.
-fn owner(watched: Option<Watched>) -> Option<Owner> {
+fn owner(watched: Option<WatchedProcess>) -> Option<Owner> {
     let parent = || procfs::parent(std::process::id()).filter(|parent| *parent > 1);
     let pid = watched.map(|watched| watched.pid).or_else(parent)?;
-    let program = format::harmless(&procfs::name(pid)?);
+    let program = format::sanitize(&procfs::name(pid)?);
     // The other fields are this process's own.
     Some(Owner { pid, program, ..Leasehold::memory().owner().clone() })
 }

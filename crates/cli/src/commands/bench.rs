@@ -12,18 +12,18 @@ use leasehold::config::exact;
 use leasehold::{Clock, Code, ConfigError, Error, Leasehold, Result};
 use tokio::task::JoinSet;
 
-use self::results::{Row, object, text};
+use self::results::{Row, text, to_json};
 use crate::context::global::Global;
 use crate::context::value_parsers::duration_within;
 use crate::context::{connect, settings};
 use crate::output::error::Failure;
-use crate::output::printer::{Talk, print};
+use crate::output::printer::{Printer, print};
 use crate::output::{exit, format};
 use crate::sys::signals;
 
 /// More clients would measure this machine rather than the store.
-const MOST_CLIENTS: usize = 1024;
-const LONGEST: Duration = Duration::from_secs(600);
+const MAX_CLIENTS: usize = 1024;
+const MAX_DURATION: Duration = Duration::from_secs(600);
 
 pub(crate) const BENCH_HELP: &str = "\
 It loads the store as heavily as it can, alternating between one client and --clients concurrent
@@ -37,7 +37,7 @@ Examples:
 /// Minimum number of rounds. The measurements are interleaved so that a load spike does not skew just one.
 const ROUNDS: u32 = 5;
 /// Target length of one turn, short enough for Ctrl-C to take effect promptly.
-const TURN: Duration = Duration::from_millis(250);
+const SLICE: Duration = Duration::from_millis(250);
 /// TTL of the benchmark locks. They are released at once, so it only matters if this process is killed.
 const TTL: Duration = Duration::from_secs(10);
 const NOTHING_MEASURED: &str = "any lease that the benchmark acquired is released or expires within seconds";
@@ -45,39 +45,39 @@ const NOTHING_MEASURED: &str = "any lease that the benchmark acquired is release
 #[derive(Debug, Clone, Args)]
 pub(crate) struct BenchArgs {
     /// Number of concurrent clients, measured besides one
-    #[arg(long, value_name = "N", default_value = "16", value_parser = some_clients)]
+    #[arg(long, value_name = "N", default_value = "16", value_parser = parse_clients)]
     pub(crate) clients: usize,
     /// Total duration
-    #[arg(long = "for", value_name = "DUR", default_value = "5s", value_parser = some_lasting)]
-    pub(crate) lasting: Duration,
+    #[arg(long = "for", value_name = "DUR", default_value = "5s", value_parser = parse_run_time)]
+    pub(crate) duration: Duration,
 }
 
 /// The signal that interrupted the benchmark, or 0.
-type Stop = Arc<AtomicI32>;
+type StopSignal = Arc<AtomicI32>;
 
 /// Runs the benchmark and prints the results. After a signal, prints the partial results.
-pub(crate) async fn bench(args: BenchArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
+pub(crate) async fn bench(args: BenchArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     let config = settings::config(global)?;
-    let (client, choice) = connect::connect(&config, None, NOTHING_MEASURED, talk).await?;
+    let (client, choice) = connect::connect(&config, None, NOTHING_MEASURED, printer).await?;
     let interrupted = signals::interruption();
     let prefix = format!("leasehold-bench:{}:", std::process::id());
-    talk.notice(
+    printer.notice(
         "",
         format_args!(
             "for {}, up to {} clients acquire and release their own locks ({prefix}*) as fast as {} \
              responds; leftover data expires within seconds",
-            exact(args.lasting),
+            exact(args.duration),
             args.clients,
             format::store(client.store()),
         ),
     );
-    let stop = Stop::default();
+    let stop = StopSignal::default();
     let mut rows: Vec<Row> = if args.clients == 1 { vec![1] } else { vec![1, args.clients] }
         .into_iter()
-        .map(|at_once| Row { at_once, ..Row::default() })
+        .map(|clients| Row { clients, ..Row::default() })
         .collect();
     let done = {
-        let measuring = measure(&client, &prefix, args.lasting, &mut rows, &stop);
+        let measuring = measure(&client, &prefix, args.duration, &mut rows, &stop);
         tokio::pin!(measuring);
         tokio::select! {
             done = &mut measuring => done,
@@ -89,11 +89,11 @@ pub(crate) async fn bench(args: BenchArgs, global: &Global, talk: Talk) -> Resul
         }
     };
     let signal = stop.load(Ordering::Relaxed);
-    if done.is_ok() && talk.level >= 0 {
-        let shown = if talk.json { object } else { text };
-        print(&shown(client.store(), args.lasting, &rows, signal != 0));
+    if done.is_ok() && printer.level >= 0 {
+        let render = if printer.json { to_json } else { text };
+        print(&render(client.store(), args.duration, &rows, signal != 0));
     }
-    connect::close(client, choice.timeout.value, talk).await;
+    connect::close(client, choice.timeout.value, printer).await;
     done.map_err(|error| connect::failure(&error, NOTHING_MEASURED, false))?;
     Ok(if signal == 0 { exit::OK } else { exit::signalled(signal) })
 }
@@ -101,24 +101,24 @@ pub(crate) async fn bench(args: BenchArgs, global: &Global, talk: Talk) -> Resul
 async fn measure(
     client: &Leasehold,
     prefix: &str,
-    lasting: Duration,
+    duration: Duration,
     rows: &mut [Row],
-    stop: &Stop,
+    stop: &StopSignal,
 ) -> Result<()> {
-    let turns = u32::try_from(2 * rows.len()).unwrap_or(2);
+    let slices = u32::try_from(2 * rows.len()).unwrap_or(2);
     let rounds =
-        u32::try_from(lasting.as_millis() / (TURN * turns).as_millis()).unwrap_or(u32::MAX).max(ROUNDS);
-    let turn = lasting / (rounds * turns);
+        u32::try_from(duration.as_millis() / (SLICE * slices).as_millis()).unwrap_or(u32::MAX).max(ROUNDS);
+    let slice = duration / (rounds * slices);
     for _ in 0..rounds {
         for row in &mut *rows {
             let clock = Clock::system();
             let started = clock.now();
-            if let Some(bare) = client.baseline(prefix, row.at_once, turn).await? {
-                row.raw_spent += clock.now().since(started);
-                row.raw_what = Some(bare.what);
-                row.raw.extend(bare.took);
+            if let Some(baseline) = client.baseline(prefix, row.clients, slice).await? {
+                row.baseline_elapsed += clock.now().since(started);
+                row.baseline_name = Some(baseline.what);
+                row.raw.extend(baseline.took);
             }
-            locks(client, prefix, row, turn, stop).await?;
+            measure_locks(client, prefix, row, slice, stop).await?;
             if stop.load(Ordering::Relaxed) != 0 {
                 return Ok(());
             }
@@ -128,47 +128,53 @@ async fn measure(
 }
 
 /// Runs one turn in which `row.at_once` tasks each acquire and release their own lock.
-async fn locks(client: &Leasehold, prefix: &str, row: &mut Row, turn: Duration, stop: &Stop) -> Result<()> {
+async fn measure_locks(
+    client: &Leasehold,
+    prefix: &str,
+    row: &mut Row,
+    slice: Duration,
+    stop: &StopSignal,
+) -> Result<()> {
     let clock = Clock::system();
     let started = clock.now();
-    let until = started.after(turn);
+    let until = started.after(slice);
     let mut tasks = JoinSet::new();
-    for at in 0..row.at_once {
+    for index in 0..row.clients {
         let (lock, clock, stop) =
-            (client.lock(format!("{prefix}{at}")).ttl(TTL), clock.clone(), stop.clone());
+            (client.lock(format!("{prefix}{index}")).ttl(TTL), clock.clone(), stop.clone());
         tasks.spawn(async move {
-            let mut took = Vec::new();
+            let mut latencies = Vec::new();
             while clock.now() < until && stop.load(Ordering::Relaxed) == 0 {
-                let asked = clock.now();
+                let requested = clock.now();
                 let Some(lease) = lock.try_acquire().await? else { continue };
                 let held = clock.now();
                 lease.release().await?;
-                took.push((held.since(asked), clock.now().since(held)));
+                latencies.push((held.since(requested), clock.now().since(held)));
             }
-            Ok::<_, Error>(took)
+            Ok::<_, Error>(latencies)
         });
     }
     while let Some(done) = tasks.join_next().await {
         // A panic has already been printed, and no task is cancelled.
-        let Ok(took) = done else { continue };
-        for (acquire, release) in took? {
+        let Ok(latencies) = done else { continue };
+        for (acquire, release) in latencies? {
             row.acquire.push(acquire);
             row.release.push(release);
         }
     }
-    row.spent += clock.now().since(started);
+    row.elapsed += clock.now().since(started);
     Ok(())
 }
 
-fn some_clients(text: &str) -> Result<usize, ConfigError> {
+fn parse_clients(text: &str) -> Result<usize, ConfigError> {
     match usize::from_str(text) {
-        Ok(clients @ 1..=MOST_CLIENTS) => Ok(clients),
-        _ => Err(ConfigError::new(format!("expected 1 to {MOST_CLIENTS}"))
+        Ok(clients @ 1..=MAX_CLIENTS) => Ok(clients),
+        _ => Err(ConfigError::new(format!("expected 1 to {MAX_CLIENTS}"))
             .code(Code::VALUE)
             .help("write a number such as 16")),
     }
 }
 
-fn some_lasting(text: &str) -> Result<Duration, ConfigError> {
-    duration_within(text, Duration::from_millis(100), LONGEST, "expected 100ms to 10m", "5s")
+fn parse_run_time(text: &str) -> Result<Duration, ConfigError> {
+    duration_within(text, Duration::from_millis(100), MAX_DURATION, "expected 100ms to 10m", "5s")
 }

@@ -15,9 +15,9 @@ use crate::context::global::Global;
 use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{clock as on_a_clock, harmless, rough};
+use crate::output::format::{hms, humanize, sanitize};
 use crate::output::json::{self, FencingToken, V1, Version};
-use crate::output::printer::{Talk, print};
+use crate::output::printer::{Printer, print};
 use crate::query::breaks::record;
 use crate::query::view;
 use crate::sys::procfs;
@@ -42,7 +42,7 @@ pub(crate) struct BreakArgs {
     /// The lock
     pub(crate) name: OsString,
     /// The token of the lease to break; does nothing if the holder has changed
-    #[arg(long, value_name = "N", value_parser = some_token)]
+    #[arg(long, value_name = "N", value_parser = parse_token)]
     pub(crate) token: Option<Token>,
     /// Do not ask; needs --token, except to end a cooldown
     #[arg(long)]
@@ -67,7 +67,7 @@ pub(crate) struct BreakOutput<'a> {
 }
 
 /// Runs `break`. Exits with 0 on success, or 75 if the token is not the holder's.
-pub(crate) async fn end(args: BreakArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
+pub(crate) async fn break_lease(args: BreakArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     let BreakArgs { name, token, yes, note } = args;
     let name = settings::name(&name, global.raw_name)?;
     let note = Note::parse(note.as_deref().unwrap_or(""))
@@ -75,70 +75,71 @@ pub(crate) async fn end(args: BreakArgs, global: &Global, talk: Talk) -> Result<
     let on_terminal = rustix::termios::isatty(io::stdin()) && rustix::termios::isatty(io::stderr());
     if !yes && !on_terminal {
         let cooldown = settings::command(global, &["break", name.as_str(), "--yes"]);
-        let failure = unsure("no terminal to confirm on; use --token and --yes", &name, global);
+        let failure = unconfirmed("no terminal to confirm on; use --token and --yes", &name, global);
         return Err(failure.also(&format!("{cooldown}   ends a cooldown")));
     }
     let config = settings::config(global)?;
     let store = config.store(Some(name.as_str()))?.url;
     // A database that does not exist has no cooldown, and a usage error should not create it.
     if yes && token.is_none() && store.scheme == Scheme::Sqlite && !Path::new(&store.path).exists() {
-        return Err(unsure("--yes needs --token", &name, global));
+        return Err(unconfirmed("--yes needs --token", &name, global));
     }
-    let (client, choice) = connect::connect(&config, Some(name.as_str()), NOTHING_DONE, talk).await?;
-    let code = Breaking { client: &client, name, note, global, talk }.go(token, !yes).await;
+    let (client, choice) = connect::connect(&config, Some(name.as_str()), NOTHING_DONE, printer).await?;
+    let code = Breaker { client: &client, name, note, global, printer }.run(token, !yes).await;
     let code = code.unwrap_or_else(|failure| {
         // Print the error first, because closing the client may be slow.
-        talk.fail(&failure);
+        printer.error(&failure);
         failure.exit
     });
-    connect::close(client, choice.timeout.value, talk).await;
+    connect::close(client, choice.timeout.value, printer).await;
     Ok(code)
 }
 
-fn unsure(problem: &str, name: &LockName, global: &Global) -> Failure {
+fn unconfirmed(problem: &str, name: &LockName, global: &Global) -> Failure {
     let status = settings::command(global, &["status", name.as_str()]);
     Failure::usage(Code::FLAG, format!("cannot break the lease: {problem}"))
         .hint(format!("{status}   shows the holder and its token"))
         .also(&settings::command(global, &["break", name.as_str(), "--token", "N", "--yes"]))
 }
 
-struct Breaking<'a> {
+struct Breaker<'a> {
     client: &'a Leasehold,
     name: LockName,
     note: Note,
     global: &'a Global,
-    talk: Talk,
+    printer: Printer,
 }
 
-impl Breaking<'_> {
-    async fn go(&self, wanted: Option<Token>, asks: bool) -> Result<u8, Failure> {
-        let Self { client, name, talk, .. } = self;
-        let snapshot = self.look().await?;
-        if let (None, [], Some(cooldown)) = (wanted, &snapshot.holders[..], &snapshot.closed) {
-            return self.end_cooldown(cooldown, asks).await;
+impl Breaker<'_> {
+    async fn run(&self, expected: Option<Token>, confirm: bool) -> Result<u8, Failure> {
+        let Self { client, name, printer, .. } = self;
+        let snapshot = self.inspect().await?;
+        if let (None, [], Some(cooldown)) = (expected, &snapshot.holders[..], &snapshot.closed) {
+            return self.end_cooldown(cooldown, confirm).await;
         }
-        if wanted.is_none() && !asks {
-            return Err(unsure("--yes needs --token", name, self.global).row("lock", self.now(&snapshot)));
+        if expected.is_none() && !confirm {
+            return Err(unconfirmed("--yes needs --token", name, self.global)
+                .row("lock", self.describe_state(&snapshot)));
         }
-        let entry = match wanted {
-            Some(wanted) => snapshot.holders.iter().find(|entry| entry.token == Some(wanted)),
+        let entry = match expected {
+            Some(expected) => snapshot.holders.iter().find(|entry| entry.token == Some(expected)),
             None => snapshot.holders.iter().find(|entry| !view::is_foreign(entry)),
         };
         let Some((entry, token)) = entry.and_then(|entry| Some((entry, entry.token?))) else {
-            return Err(self.stale(wanted, &snapshot));
+            return Err(self.stale_token(expected, &snapshot));
         };
-        if asks {
-            self.ask(entry, token)?;
+        if confirm {
+            self.confirm_break(entry, token)?;
         }
         let broken = client.break_lease(name, token).await;
         let failed = |error| {
             connect::failure(&error, "the lease may have been ended", false).also(&self.status_hint())
         };
         let Some(holder) = broken.map_err(failed)? else {
-            return Err(self.stale(Some(token), &self.look().await?));
+            return Err(self.stale_token(Some(token), &self.inspect().await?));
         };
-        let recorded = self.recorded(record(client, name, token, &holder.id, self.note.text()).await);
-        if talk.json {
+        let recorded = self.record_suffix(record(client, name, token, &holder.id, self.note.text()).await);
+        if printer.json {
             print(&json::line(&BreakOutput {
                 v: V1,
                 name: name.as_str(),
@@ -146,18 +147,18 @@ impl Breaking<'_> {
                 holder: &holder.id,
                 cooldown_ms: None,
             }));
-        } else if talk.level >= 0 {
+        } else if printer.level >= 0 {
             let next = token.get().saturating_add(1);
-            print(&harmless(&format!("broken. next token is {next} or higher{recorded}")));
+            print(&sanitize(&format!("broken. next token is {next} or higher{recorded}")));
             print("\n");
         }
         Ok(exit::OK)
     }
 
     /// Returns the last part of the success message. Warns if the record was not written.
-    fn recorded(&self, written: leasehold::Result<()>) -> String {
+    fn record_suffix(&self, written: leasehold::Result<()>) -> String {
         if let Err(error) = written {
-            self.talk
+            self.printer
                 .warn(format_args!("{}: broken, but cannot record that in the history: {error}", self.name));
             return String::new();
         }
@@ -171,43 +172,43 @@ impl Breaking<'_> {
     }
 
     /// Describes the current holder or cooldown in a few words.
-    fn now(&self, snapshot: &Snapshot) -> String {
+    fn describe_state(&self, snapshot: &Snapshot) -> String {
         let name = &self.name;
         let ours = snapshot.holders.iter().find_map(|entry| view::holder(self.client, entry));
-        harmless(&match (ours, snapshot.holders.first(), &snapshot.closed) {
+        sanitize(&match (ours, snapshot.holders.first(), &snapshot.closed) {
             (Some(holder), ..) => {
-                format!("now {}, {}, since {}", holder.token, holder.host, on_a_clock(holder.held))
+                format!("now {}, {}, since {}", holder.token, holder.host, hms(holder.held))
             }
             (None, Some(entry), _) => {
                 format!("{name} is held by a third-party client, identified by {:?}", entry.owner.tag)
             }
             (None, None, Some(closed)) => {
-                format!("{name} is in cooldown for another {}", rough(closed.left))
+                format!("{name} is in cooldown for another {}", humanize(closed.left))
             }
             (None, None, None) => format!("nobody holds {name}"),
         })
     }
 
-    async fn look(&self) -> Result<Snapshot, Failure> {
+    async fn inspect(&self) -> Result<Snapshot, Failure> {
         let snapshot = self.client.inspect(&self.name).await;
         snapshot.map_err(|error| connect::failure(&error, NOTHING_DONE, false))
     }
 
     /// Builds the error for a lease that does not exist, naming the current holder.
-    fn stale(&self, wanted: Option<Token>, snapshot: &Snapshot) -> Failure {
-        let now = self.now(snapshot);
+    fn stale_token(&self, expected: Option<Token>, snapshot: &Snapshot) -> Failure {
+        let state = self.describe_state(snapshot);
         let third_party = snapshot.holders.first().filter(|_| snapshot.holders.iter().all(view::is_foreign));
-        let message = match wanted {
-            Some(token) => format!("token {token} no longer holds the lock ({now}); nothing was done"),
-            None if third_party.is_some() => format!("{now}; nothing was done"),
-            None => format!("there is nothing to break: {now}"),
+        let message = match expected {
+            Some(token) => format!("token {token} no longer holds the lock ({state}); nothing was done"),
+            None if third_party.is_some() => format!("{state}; nothing was done"),
+            None => format!("there is nothing to break: {state}"),
         };
         let failure = Failure::new(Code::STALE_TOKEN, exit::TEMPFAIL, message).hint(self.status_hint());
         if let Some(entry) = third_party {
             let ends = if entry.never_ends() {
                 "it never expires".to_owned()
             } else {
-                format!("unless renewed, it expires in {}", rough(entry.left))
+                format!("unless renewed, it expires in {}", humanize(entry.left))
             };
             return failure.also(&format!(
                 "break needs a token, and that lock has none: remove it with its own client; {ends}"
@@ -221,14 +222,14 @@ impl Breaking<'_> {
     }
 
     /// Shows the holder and asks for confirmation.
-    fn ask(&self, entry: &Entry, token: Token) -> Result<(), Failure> {
+    fn confirm_break(&self, entry: &Entry, token: Token) -> Result<(), Failure> {
         let name = &self.name;
         let Entry { owner, age, renewed, left, ttl, .. } = entry;
         let Owner { host, user, pid, program, .. } = owner;
-        let (ago, left) = (rough(*renewed), rough(*left));
+        let (ago, left) = (humanize(*renewed), humanize(*left));
         // Only a process of this host can be checked.
         let exists = (*host == self.client.owner().host).then(|| procfs::stat(*pid).is_some());
-        let life = match exists {
+        let liveness = match exists {
             _ if *renewed > *ttl / 2 => {
                 format!("the lease has not been renewed for {ago}; unless it is, it expires in {left}")
             }
@@ -245,22 +246,23 @@ impl Breaking<'_> {
                  seconds."
             ),
         };
+        let held = humanize(*age);
         self.confirm(&[
-            format!("{name} is held by {host} ({user}, pid {pid}, {program}) for {}, token {token}", rough(*age)),
-            format!("  {life}"),
+            format!("{name} is held by {host} ({user}, pid {pid}, {program}) for {held}, token {token}"),
+            format!("  {liveness}"),
             format!(
                 "  A run that can reach the store finds out within {} and by default stops its command; a script finds \
                  out at its next check or renew.",
-                rough(*ttl / 3)
+                humanize(*ttl / 3)
             ),
         ])
     }
 
     /// Prints these lines and asks the user to type the lock name.
     fn confirm(&self, text: &[String]) -> Result<(), Failure> {
-        let Self { name, talk, .. } = self;
-        let text: String = text.iter().map(|line| format!("{}\n", harmless(line))).collect();
-        talk.raw(&format!("{text}Type the lock name to confirm: "));
+        let Self { name, printer, .. } = self;
+        let text: String = text.iter().map(|line| format!("{}\n", sanitize(line))).collect();
+        printer.write_raw(&format!("{text}Type the lock name to confirm: "));
         let mut typed = String::new();
         let read = io::stdin().lock().read_line(&mut typed);
         if read.is_ok() && typed.trim_end_matches(['\n', '\r']) == name.as_str() {
@@ -270,7 +272,7 @@ impl Breaking<'_> {
     }
 }
 
-fn some_token(text: &str) -> Result<Token, ConfigError> {
+fn parse_token(text: &str) -> Result<Token, ConfigError> {
     text.parse().ok().and_then(Token::new).ok_or_else(|| {
         ConfigError::new("invalid token: expected a number above 0")
             .code(Code::VALUE)

@@ -13,12 +13,12 @@ use crate::context::connect;
 use crate::context::global::Global;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{millis, rough};
+use crate::output::format::{humanize, millis};
 use crate::output::json::{self, FencingToken, V1, Version};
-use crate::output::printer::{Talk, print};
+use crate::output::printer::{Printer, print};
 use crate::query::view;
-use crate::runner::control::lease_check::{Least, of_the_run};
-use crate::runner::script_lease::Held;
+use crate::runner::control::lease_check::{MinRemaining, ask_outer_run};
+use crate::runner::script_lease::ScriptLease;
 
 pub(crate) const CHECK_HELP: &str = "\
 Exit code: 0 still held · 79 the lease was lost · 69 the store is unreachable
@@ -51,53 +51,54 @@ pub(crate) struct CheckOutput<'a> {
 }
 
 /// Runs `check`. Exits with 0 if the lease is held, or 79 if it is not.
-pub(crate) async fn check(args: CheckArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
-    let CheckArgs { name, left: least } = args;
-    let held = Held::new(name.as_ref(), global.raw_name)?;
-    let wanted = least.map_or(Least::Any, Least::Left);
-    let answer = match of_the_run(&held, wanted, global, talk).await {
-        Some(answer) => answer,
-        None => of_the_store(&held, least, global, talk).await,
+pub(crate) async fn check(args: CheckArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
+    let CheckArgs { name, left: min } = args;
+    let script_lease = ScriptLease::new(name.as_ref(), global.raw_name)?;
+    let required = min.map_or(MinRemaining::Any, MinRemaining::Left);
+    let result = match ask_outer_run(&script_lease, required, global, printer).await {
+        Some(result) => result,
+        None => ask_store(&script_lease, min, global, printer).await,
     };
-    let left = answer?;
-    if talk.json {
-        let (name, token) = (held.name.as_str(), held.token.into());
+    let left = result?;
+    if printer.json {
+        let (name, token) = (script_lease.name.as_str(), script_lease.token.into());
         print(&json::line(&CheckOutput { v: V1, name, token, left_ms: millis(left) }));
     }
-    talk.explain(format_args!("{}: held, {} left", held.name, rough(left)));
+    printer.debug(format_args!("{}: held, {} left", script_lease.name, humanize(left)));
     Ok(exit::OK)
 }
 
-async fn of_the_store(
-    held: &Held,
-    least: Option<Duration>,
+async fn ask_store(
+    script_lease: &ScriptLease,
+    min: Option<Duration>,
     global: &Global,
-    talk: Talk,
+    printer: Printer,
 ) -> Result<Duration, Failure> {
-    let (client, timeout) = held.open(global, talk).await?;
-    let answer = async {
-        let (clock, asked) = (client.clock(), client.clock().now());
-        let snapshot = client.inspect(&held.name).await.map_err(|error| held.failed(&error))?;
-        let entry = snapshot.holders.iter().find(|entry| entry.token == Some(held.token));
+    let (client, timeout) = script_lease.open(global, printer).await?;
+    let result = async {
+        let (clock, requested) = (client.clock(), client.clock().now());
+        let snapshot =
+            client.inspect(&script_lease.name).await.map_err(|error| script_lease.failure(&error))?;
+        let entry = snapshot.holders.iter().find(|entry| entry.token == Some(script_lease.token));
         // Use the store's verdict without a margin. Otherwise a lease reported as lost could still be
         // renewed.
         let Some(entry) = entry.filter(|entry| !entry.left.is_zero()) else {
-            return Err(held.missing(&client).await);
+            return Err(script_lease.missing_failure(&client).await);
         };
         // Count the remaining time from before the request, minus a margin for clock drift.
-        let slow = entry.ttl / 100 + Duration::from_millis(2);
-        let left = entry.left.saturating_sub(slow).saturating_sub(clock.now().since(asked));
-        let Some(least) = least.filter(|least| left < *least) else { return Ok(left) };
-        let lease = held.resume(&client).await?;
-        let ensured = lease.ensure(least).await.map_err(|error| match error {
-            Error::Config(_) if view::caps_ttl(&client) => held.failed(&error).hint(view::TTL_CAP),
-            error => held.failed(&error),
+        let margin = entry.ttl / 100 + Duration::from_millis(2);
+        let left = entry.left.saturating_sub(margin).saturating_sub(clock.now().since(requested));
+        let Some(min) = min.filter(|min| left < *min) else { return Ok(left) };
+        let lease = script_lease.resume(&client).await?;
+        let ensured = lease.ensure(min).await.map_err(|error| match error {
+            Error::Config(_) if view::caps_ttl(&client) => script_lease.failure(&error).hint(view::TTL_CAP),
+            error => script_lease.failure(&error),
         });
         let left = lease.remaining();
         lease.keep();
         ensured.map(|()| left)
     };
-    let answer = answer.await;
-    connect::close(client, timeout, talk).await;
-    answer
+    let result = result.await;
+    connect::close(client, timeout, printer).await;
+    result
 }

@@ -13,7 +13,7 @@ use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::Failure;
 use crate::output::json::{self, V1, Version};
-use crate::output::printer::{Talk, print};
+use crate::output::printer::{Printer, print};
 use crate::output::{exit, format};
 use crate::runner::plan;
 
@@ -46,15 +46,16 @@ pub(crate) struct SettingOutput<'a> {
 }
 
 /// Prints each setting, optionally with its origin.
-pub(crate) fn config(args: ConfigArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
+pub(crate) fn config(args: ConfigArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     let ConfigCommand::Show { name, origin } = args.what;
     let config = settings::config(global)?;
     let name = name.map(|name| settings::name(&name, global.raw_name)).transpose()?;
     let rows = rows(&config, name.as_ref().map(leasehold::LockName::as_str))?;
-    let width = |of: fn(&Row) -> &str| rows.iter().map(|row| of(row).chars().count()).max().unwrap_or(0);
+    let width =
+        |column: fn(&Row) -> &str| rows.iter().map(|row| column(row).chars().count()).max().unwrap_or(0);
     let (keys, values) = (width(|row| row.key), width(|row| &row.value));
     for Row { key, value, origin: from } in &rows {
-        let line = if talk.json {
+        let line = if printer.json {
             json::to_string(&SettingOutput { v: V1, key, value, origin: from.to_string() })
         } else if origin {
             format!("{key:keys$} = {value:values$}   {from}")
@@ -63,7 +64,7 @@ pub(crate) fn config(args: ConfigArgs, global: &Global, talk: Talk) -> Result<u8
         };
         print(&format!("{}\n", line.trim_end()));
     }
-    if !talk.json && origin {
+    if !printer.json && origin {
         let files: Vec<_> = config.files().map(|path| path.display().to_string()).collect();
         print(&format!(
             "files read: {}\n",
@@ -98,33 +99,33 @@ fn rows(config: &Config, name: Option<&str>) -> Result<Vec<Row>, Failure> {
             .unwrap_or_else(|| default("grace", "10s, at most a third of ttl")),
         row("shared", lock.shared, ToString::to_string).unwrap_or_else(|| default("shared", "false")),
         row("slots", lock.slots, ToString::to_string).unwrap_or_else(|| default("slots", "")),
-        row("also", lock.also, |also| format::harmless(&also.join(", ")))
+        row("also", lock.also, |also| format::sanitize(&also.join(", ")))
             .unwrap_or_else(|| default("also", "")),
         row("wait", lock.wait, ToString::to_string).unwrap_or_else(|| default("wait", "")),
         row("fair", lock.fair, ToString::to_string).unwrap_or_else(|| default("fair", "false")),
         row("busy", lock.busy, ToString::to_string).unwrap_or_else(|| default("busy", busy.word())),
         row("store_down", lock.store_down, ToString::to_string)
             .unwrap_or_else(|| default("store_down", down.word())),
-        row("note", lock.note, |note| format::harmless(note)).unwrap_or_else(|| default("note", "")),
-        row("at_least", lock.at_least, |least| exact(*least)).unwrap_or_else(|| default("at_least", "0")),
-        row("once", once, |once| format::harmless(once)).unwrap_or_else(|| default("once", "")),
+        row("note", lock.note, |note| format::sanitize(note)).unwrap_or_else(|| default("note", "")),
+        row("at_least", lock.at_least, |min| exact(*min)).unwrap_or_else(|| default("at_least", "0")),
+        row("once", once, |once| format::sanitize(once)).unwrap_or_else(|| default("once", "")),
         row("once_after", lock.once_after, ToString::to_string)
             .unwrap_or_else(|| default("once_after", OnceAfter::Success.word())),
         row("once_keep", lock.once_keep, |keep| exact(*keep))
             .unwrap_or_else(|| default("once_keep", "two periods, 30d for a key")),
-        row("tz", lock.tz, |zone| format::harmless(zone)).unwrap_or_else(|| default("tz", &zone.to_string())),
+        row("tz", lock.tz, |zone| format::sanitize(zone)).unwrap_or_else(|| default("tz", &zone.to_string())),
         row("overdue", lock.overdue, |limit| exact(*limit)).unwrap_or_else(|| default("overdue", "")),
         row("on_fail", lock.on_fail, ToString::to_string)
             .unwrap_or_else(|| default("on_fail", OnFail::Hold.word())),
         row("log", config.log(name), ToString::to_string).unwrap_or_else(|| default("log", "stderr")),
         row("only_errors", lock.only_errors, ToString::to_string)
             .unwrap_or_else(|| default("only_errors", "false")),
-        row("at_most", lock.at_most, |most| exact(*most)).unwrap_or_else(|| default("at_most", "")),
+        row("at_most", lock.at_most, |max| exact(*max)).unwrap_or_else(|| default("at_most", "")),
         row("on_lost", lock.on_lost, ToString::to_string)
             .unwrap_or_else(|| default("on_lost", OnLost::Stop.word())),
         row("descendants", lock.descendants, ToString::to_string)
             .unwrap_or_else(|| default("descendants", Descendants::Wait.word())),
-        row("once_key", once_key, |key| format::harmless(key)).unwrap_or_else(|| default("once_key", "")),
+        row("once_key", once_key, |key| format::sanitize(key)).unwrap_or_else(|| default("once_key", "")),
         row("paused", lock.paused, ToString::to_string)
             .unwrap_or_else(|| default("paused", OnPaused::Skip.word())),
     ])
@@ -135,7 +136,7 @@ fn row<T>(key: &'static str, setting: Option<Setting<T>>, text: impl FnOnce(&T) 
 }
 
 /// Returns the overview printed when there is no subcommand.
-pub(crate) fn first_screen(global: &Global) -> String {
+pub(crate) fn overview(global: &Global) -> String {
     // A configuration error is shown here, but does not fail the command.
     let store = settings::config(global).and_then(|config| Ok(config.store(None)?));
     let store: Box<dyn Display> = match store {
@@ -148,7 +149,7 @@ pub(crate) fn first_screen(global: &Global) -> String {
         }
         Err(failure) => Box::new(failure.text(false)),
     };
-    let look = if cfg!(feature = "top") { "top " } else { "list" };
+    let viewer = if cfg!(feature = "top") { "top " } else { "list" };
     format!(
         "leasehold · one of N servers runs it
 
@@ -156,7 +157,7 @@ pub(crate) fn first_screen(global: &Global) -> String {
   leasehold run deploy --wait 5m -- ./deploy.sh      wait for your turn
   leasehold run report --once daily -- ./report.sh   once a day, on any one server
   leasehold lead worker -- ./worker                  one running copy, others on standby
-  leasehold {look}                                     who holds what
+  leasehold {viewer}                                     who holds what
 
 {store}
 More: leasehold --help · leasehold explain · leasehold doctor

@@ -14,12 +14,12 @@ use serde::Serialize;
 
 use crate::context::global::Global;
 use crate::context::{connect, settings};
-use crate::output::checks::{CheckResult, checks_text};
+use crate::output::checks::{CheckResult, format_checks};
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{self, harmless};
+use crate::output::format::{self, sanitize};
 use crate::output::json::{self, V1, Version};
-use crate::output::printer::{Talk, print};
+use crate::output::printer::{Printer, print};
 use crate::runner::plan;
 
 pub(crate) const DOCTOR_HELP: &str = "\
@@ -46,42 +46,47 @@ pub(crate) async fn doctor(
     args: DoctorArgs,
     global: &Global,
     parser: crontab::Parser,
-    talk: Talk,
+    printer: Printer,
 ) -> Result<u8, Failure> {
     let name = args.name.map(|name| settings::name(&name, global.raw_name)).transpose()?;
     let name = name.as_ref().map(leasehold::LockName::as_str);
     let config = settings::config(global)?;
     let rules = name.map_or_else(|| config.defaults(), |name| config.lock(name));
     let ttl = rules.ttl.map_or(plan::DEFAULTS.0, |ttl| ttl.value);
-    let (client, choice) = connect::connect(&config, name, "nothing was checked", talk).await?;
+    let (client, choice) = connect::connect(&config, name, "nothing was checked", printer).await?;
     let (mut checks, code) = match client.checkup(ttl).await {
         Ok(checks) => {
             let failed = checks.iter().any(|check| check.health == Health::Failed);
-            (checks, if failed { exit::SICK } else { exit::OK })
+            (checks, if failed { exit::CHECK_FAILED } else { exit::OK })
         }
         Err(error) => (vec![Check::failed_by("reachable", &error)], Failure::from(&error).exit),
     };
-    checks.extend(of_cron(&client, &choice.origin, config.files().next().is_some(), parser));
-    if talk.level >= 0 {
+    checks.extend(check_crontabs(&client, &choice.origin, config.files().next().is_some(), parser));
+    if printer.level >= 0 {
         let origin = choice.origin.to_string();
-        print(&if talk.json {
-            object(client.store(), &origin, &checks)
+        print(&if printer.json {
+            to_json(client.store(), &origin, &checks)
         } else {
             text(client.store(), &origin, &checks)
         });
     }
-    connect::close(client, choice.timeout.value, talk).await;
+    connect::close(client, choice.timeout.value, printer).await;
     Ok(code)
 }
 
 /// Checks this host's crontabs.
-fn of_cron(client: &Leasehold, origin: &Origin, has_file: bool, parser: crontab::Parser) -> Vec<Check> {
+fn check_crontabs(
+    client: &Leasehold,
+    origin: &Origin,
+    has_file: bool,
+    parser: crontab::Parser,
+) -> Vec<Check> {
     let Ok(program) = std::env::current_exe() else { return Vec::new() };
     // A single-host store has no other hosts to exclude, and cron jobs read a config file too.
-    let only_told =
+    let env_only_user =
         matches!(origin, Origin::Env(_)) && !has_file && client.capabilities().reach == Reach::Fleet;
-    let only_told = only_told.then(|| client.owner().user.as_str());
-    crontab::checks(&crontab::Here { root: Path::new("/"), program: &program, only_told, parser })
+    let env_only_user = env_only_user.then(|| client.owner().user.as_str());
+    crontab::checks(&crontab::Host { root: Path::new("/"), program: &program, env_only_user, parser })
 }
 
 fn count(checks: &[Check], health: Health) -> usize {
@@ -89,15 +94,17 @@ fn count(checks: &[Check], health: Health) -> usize {
 }
 
 fn text(store: &str, origin: &str, checks: &[Check]) -> String {
-    let look = checks.iter().filter(|check| check.health != Health::Ok).count();
-    let must = count(checks, Health::Failed);
-    let end = match (look, must) {
+    let not_ok = checks.iter().filter(|check| check.health != Health::Ok).count();
+    let failed = count(checks, Health::Failed);
+    let end = match (not_ok, failed) {
         (0, _) => format!("all {} checks are ok\n", checks.len()),
-        (look, 0) => format!("{look} of {} checks need attention, none must be fixed\n", checks.len()),
-        (look, must) => format!("{look} of {} checks need attention, {must} must be fixed\n", checks.len()),
+        (not_ok, 0) => format!("{not_ok} of {} checks need attention, none must be fixed\n", checks.len()),
+        (not_ok, failed) => {
+            format!("{not_ok} of {} checks need attention, {failed} must be fixed\n", checks.len())
+        }
     };
-    let store = harmless(&format::store(store));
-    format!("store      {store} (from {origin})\n{}{end}", checks_text(checks))
+    let store = sanitize(&format::store(store));
+    format!("store      {store} (from {origin})\n{}{end}", format_checks(checks))
 }
 
 /// The results of all checks.
@@ -118,7 +125,7 @@ pub(crate) struct DoctorOutput<'a> {
 }
 
 /// Formats the checks as one line of JSON.
-fn object(store: &str, origin: &str, checks: &[Check]) -> String {
+fn to_json(store: &str, origin: &str, checks: &[Check]) -> String {
     json::line(&DoctorOutput {
         v: V1,
         store,
@@ -137,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn checks_stand_in_columns_and_what_to_do_below() {
+    fn checks_are_aligned_with_fixes_below() {
         let checks = [
             Check::ok("round_trip", "p50 0.4 ms"),
             Check::failed("eviction", Code::EVICTION, "Redis may drop\na lock", "CONFIG SET x\nor y"),

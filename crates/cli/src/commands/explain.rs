@@ -51,7 +51,7 @@ pub(crate) fn explain(subject: Option<&str>) -> Result<u8, Failure> {
         Some("logging") => LOGGING.to_owned(),
         Some("traces") => TRACES.to_owned(),
         Some("config") => format!("{CONFIG}\n{}", example()),
-        Some(subject) => match Code::find(subject).and_then(|code| of_code(code).map(|text| (code, text))) {
+        Some(subject) => match Code::find(subject).and_then(|code| section(code).map(|text| (code, text))) {
             Some((code, (title, text))) => format!("{code}: {title}\n\n{text}\n"),
             None => {
                 let topics: Vec<_> = TOPICS.iter().map(|(topic, _)| *topic).collect();
@@ -66,7 +66,7 @@ pub(crate) fn explain(subject: Option<&str>) -> Result<u8, Failure> {
 }
 
 /// Returns the title and text for a code.
-fn of_code(code: Code) -> Option<(&'static str, &'static str)> {
+fn section(code: Code) -> Option<(&'static str, &'static str)> {
     let heading = format!("# {code}: ");
     let start = CODES.find(&heading)? + heading.len();
     let section = CODES[start..].split("\n# ").next()?;
@@ -81,15 +81,15 @@ fn index() -> String {
     }
     text.push_str("\nleasehold explain CODE\n\n");
     for code in Code::ALL {
-        text.push_str(&format!("  {code}       {}\n", of_code(*code).map_or("", |(title, _)| title)));
+        text.push_str(&format!("  {code}       {}\n", section(*code).map_or("", |(title, _)| title)));
     }
     text
 }
 
 fn exit_codes() -> String {
     let mut text = String::from("The exit codes of leasehold\n\n");
-    for (code, kind, sentence) in exit::ALL {
-        text.push_str(&format!("  {code:>3}  {kind:12} {sentence}\n"));
+    for (code, kind, description) in exit::ALL {
+        text.push_str(&format!("  {code:>3}  {kind:12} {description}\n"));
     }
     text.push_str(
         "\nAny other code is the command's own; 128+n means that signal n ended the command, or interrupted\n\
@@ -115,24 +115,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_code_has_a_text_and_every_text_a_code() {
+    fn error_codes_and_sections_match() {
         for code in Code::ALL {
-            let (title, text) = of_code(*code).unwrap_or_else(|| panic!("{code} has no text"));
-            assert!(!title.is_empty() && text.len() > 80, "{code}: say more");
+            let (title, text) = section(*code).unwrap_or_else(|| panic!("{code} has no text"));
+            assert!(!title.is_empty() && text.len() > 80, "{code}: the explanation is too short");
             assert!(index().contains(title));
         }
         let headings = CODES.lines().filter_map(|line| line.strip_prefix("# "));
         let known: Vec<_> = headings.map(|heading| Code::find(&heading[..6]).unwrap()).collect();
-        assert_eq!(known, Code::ALL, "in the order of the numbers, each once");
+        assert_eq!(known, Code::ALL, "sections must be unique and sorted by code");
     }
 
     #[test]
-    fn the_table_of_exit_codes_comes_from_the_constants() {
+    fn exit_code_table_lists_every_code() {
         let text = exit_codes();
-        assert!(
-            exit::ALL
-                .iter()
-                .all(|(code, _, sentence)| text.contains(&format!("{code:>3}  ")) && text.contains(sentence))
-        );
+        assert!(exit::ALL.iter().all(
+            |(code, _, description)| text.contains(&format!("{code:>3}  ")) && text.contains(description)
+        ));
     }
 }

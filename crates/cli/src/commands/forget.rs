@@ -14,10 +14,10 @@ use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{harmless, quoted};
+use crate::output::format::{quoted, sanitize};
 use crate::output::json::{self, V1, Version};
-use crate::output::printer::{Talk, print};
-use crate::query::ledger::{self, Standing};
+use crate::output::printer::{Printer, print};
+use crate::query::ledger::{self, ListMarkers};
 use crate::query::once::Once;
 
 pub(crate) const FORGET_HELP: &str = "\
@@ -54,7 +54,7 @@ pub(crate) struct ForgetOutput<'a> {
 }
 
 /// Deletes a `--once` marker.
-pub(crate) async fn forget(args: ForgetArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
+pub(crate) async fn forget(args: ForgetArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     let ForgetArgs { name, once, once_key, tz } = args;
     let name = settings::name(&name, global.raw_name)?;
     let config = settings::config(global)?;
@@ -66,34 +66,37 @@ pub(crate) async fn forget(args: ForgetArgs, global: &Global, talk: Talk) -> Res
         .hint(format!("leasehold forget {} --once daily", quoted(name.as_str().as_ref())))
         .also("use the same --once and --tz as the run"));
     };
-    let (client, store) = connect::connect(&config, Some(name.as_str()), NOTHING_DONE, talk).await?;
+    let (client, store) = connect::connect(&config, Some(name.as_str()), NOTHING_DONE, printer).await?;
     let slot = once.slot(Clock::system().wall_micros());
-    let stood = markers::forget(&client, &ledger::full(&client, &name)?, &slot).await;
-    let stood = stood.map_err(|error| {
+    let existed = markers::forget(&client, &ledger::full_name(&client, &name)?, &slot).await;
+    let existed = existed.map_err(|error| {
         write_failure(&error, "the marker may or may not have been removed; run this again")
     })?;
     let slot = slot.key();
-    let marker = Standing { kind: MarkerKind::Once, name: ledger::full(&client, &name)? };
+    let marker = ListMarkers { kind: MarkerKind::Once, name: ledger::full_name(&client, &name)? };
     // Only for a hint: the period or zone may differ from the run's.
-    let others =
-        if stood || talk.json { Vec::new() } else { client.read_ledger(marker).await.unwrap_or_default() };
-    if talk.json {
-        print(&json::line(&ForgetOutput { v: V1, name: name.as_str(), slot, was_done: stood }));
-    } else if talk.level >= 0 {
-        print(&if stood {
+    let others = if existed || printer.json {
+        Vec::new()
+    } else {
+        client.read_ledger(marker).await.unwrap_or_default()
+    };
+    if printer.json {
+        print(&json::line(&ForgetOutput { v: V1, name: name.as_str(), slot, was_done: existed }));
+    } else if printer.level >= 0 {
+        print(&if existed {
             // "on" a date, "for" any other slot or key.
             let when = if slot.parse::<jiff::civil::Date>().is_ok() { "on" } else { "for" };
             format!("forgot that {name} was done {when} {slot}; the next run will run it\n")
         } else {
-            let newest = others.first().map_or_else(String::new, |mark| {
+            let newest = others.first().map_or_else(String::new, |marker| {
                 format!(
                     "  its newest marker is {}; give the same --once and --tz as the run\n",
-                    harmless(&mark.key)
+                    sanitize(&marker.key)
                 )
             });
             format!("{name} is not marked as done for {slot}; there was nothing to forget\n{newest}")
         });
     }
-    connect::close(client, store.timeout.value, talk).await;
+    connect::close(client, store.timeout.value, printer).await;
     Ok(exit::OK)
 }

@@ -12,12 +12,12 @@ use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{clock as on_a_clock, harmless, rough, utc_seconds};
+use crate::output::format::{hms, humanize, sanitize, utc_seconds};
 use crate::output::json;
-use crate::output::printer::{Talk, print};
+use crate::output::printer::{Printer, print};
 use crate::output::table::columns;
 use crate::query::history_entry::HistoryEntry;
-use crate::query::runs::{Run, good, runs};
+use crate::query::runs::{Run, runs, success_durations};
 use crate::query::{breaks, ledger, reservation};
 
 pub(crate) const HISTORY_HELP: &str = "\
@@ -32,33 +32,34 @@ Examples:
   leasehold history report:daily --json | jq 'select(.outcome != \"ok\")'";
 
 /// Number of runs in the sparkline.
-const BARS: usize = 30;
+const SPARKLINE_RUNS: usize = 30;
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HistoryArgs {
     /// The lock
     pub(crate) name: OsString,
     /// Runs to show
-    #[arg(short = 'n', long, value_name = "N", default_value = "10", value_parser = some_runs)]
+    #[arg(short = 'n', long, value_name = "N", default_value = "10", value_parser = parse_runs)]
     pub(crate) runs: usize,
 }
 
 /// Prints the last runs of a lock, newest first.
-pub(crate) async fn history(args: HistoryArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
+pub(crate) async fn history(args: HistoryArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     let name = settings::name(&args.name, global.raw_name)?;
     let config = settings::config(global)?;
-    let (client, timeout) = open_read_only(&config, Some(name.as_str()), talk).await?;
+    let (client, timeout) = open_read_only(&config, Some(name.as_str()), printer).await?;
     let failed = |error: &leasehold::Error| connect::failure(error, NOTHING_SHOWN, false);
     // Take the snapshot first, so that a run that ends in between appears in both rather than in neither.
     let snapshot = client.inspect(&name).await.map_err(|error| failed(&error))?;
-    let records = ledger::records(&client, &name, ledger::ALL).await.map_err(|error| failed(&error))?;
+    let records =
+        ledger::records(&client, &name, ledger::MAX_RECORDS).await.map_err(|error| failed(&error))?;
     let mut runs = runs(&records, &snapshot.holders, Clock::system().wall_micros());
     if let Some(run) = runs.iter_mut().find(|run| run.is_running()) {
-        run.waiting_for = reservation::waiting_for(&client, &snapshot).await.as_deref().map(harmless);
+        run.waiting_for = reservation::waiting_for(&client, &snapshot).await.as_deref().map(sanitize);
     }
     runs.reverse();
     let shown = &runs[..runs.len().min(args.runs)];
-    if talk.json {
+    if printer.json {
         print(&shown.iter().map(|run| json::line(&HistoryEntry::new(&name, run))).collect::<String>());
     } else {
         print(&text(&runs, shown));
@@ -66,12 +67,12 @@ pub(crate) async fn history(args: HistoryArgs, global: &Global, talk: Talk) -> R
             print(&format!("{ended}\n"));
         }
         if runs.is_empty() {
-            talk.tell(format_args!(
+            printer.info(format_args!(
                 "no runs of {name} are recorded; only `leasehold run` and `lead` record runs"
             ));
         }
     }
-    connect::close(client, timeout, talk).await;
+    connect::close(client, timeout, printer).await;
     Ok(exit::OK)
 }
 
@@ -79,12 +80,12 @@ fn text(runs: &[Run], shown: &[Run]) -> String {
     let header = ["STARTED", "HOST", "TOOK", "OUTCOME", "TOKEN", "WAITED", "SKIPPED BY"];
     let dash = || "-".to_owned();
     let row = |run: &Run| {
-        let took = run.took.map_or_else(dash, length);
+        let took = run.took.map_or_else(dash, format_duration);
         [
             utc_seconds(run.started).unwrap_or_else(dash),
             run.host.clone(),
             if run.is_running() { format!("{took}…") } else { took },
-            run.words(),
+            run.outcome_text(),
             run.token.map_or_else(dash, |token| token.to_string()),
             run.waited.map_or_else(dash, waited),
             run.skipped.iter().map(skipped).collect::<Vec<_>>().join(" "),
@@ -92,12 +93,12 @@ fn text(runs: &[Run], shown: &[Run]) -> String {
     };
     let mut text = columns(header, shown.iter().map(row).collect());
     let took: Vec<_> =
-        runs.iter().filter(|run| !run.is_running()).filter_map(|run| run.took).take(BARS).collect();
+        runs.iter().filter(|run| !run.is_running()).filter_map(|run| run.took).take(SPARKLINE_RUNS).collect();
     if !took.is_empty() {
-        text.push_str(&format!("took {}", bars(&took)));
-        let good = good(runs);
-        if let Some(median) = good.get(good.len().saturating_sub(1) / 2) {
-            text.push_str(&format!("  median {}", length(*median)));
+        text.push_str(&format!("took {}", sparkline(&took)));
+        let durations = success_durations(runs);
+        if let Some(median) = durations.get(durations.len().saturating_sub(1) / 2) {
+            text.push_str(&format!("  median {}", format_duration(*median)));
         }
         text.push('\n');
     }
@@ -105,12 +106,12 @@ fn text(runs: &[Run], shown: &[Run]) -> String {
 }
 
 /// Formats a duration in clock style, or in tenths below one second.
-fn length(took: Duration) -> String {
-    if took < Duration::from_secs(1) { rough(took) } else { on_a_clock(took) }
+fn format_duration(took: Duration) -> String {
+    if took < Duration::from_secs(1) { humanize(took) } else { hms(took) }
 }
 
 fn waited(waited: Duration) -> String {
-    if waited < Duration::from_secs(1) { "0s".to_owned() } else { rough(waited) }
+    if waited < Duration::from_secs(1) { "0s".to_owned() } else { humanize(waited) }
 }
 
 fn skipped((host, times): &(String, u64)) -> String {
@@ -118,7 +119,7 @@ fn skipped((host, times): &(String, u64)) -> String {
 }
 
 /// Draws the sparkline in row order. The square-root scale keeps one hung run from flattening the others.
-fn bars(took: &[Duration]) -> String {
+fn sparkline(took: &[Duration]) -> String {
     const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
     let longest = took.iter().max().map_or(0.0, Duration::as_secs_f64);
     let bar = |took: &Duration| {
@@ -129,10 +130,10 @@ fn bars(took: &[Duration]) -> String {
     took.iter().map(bar).collect()
 }
 
-fn some_runs(text: &str) -> Result<usize, ConfigError> {
+fn parse_runs(text: &str) -> Result<usize, ConfigError> {
     match usize::from_str(text) {
-        Ok(runs) if (1..=usize::from(Record::MOST)).contains(&runs) => Ok(runs),
-        _ => Err(ConfigError::new(format!("expected 1 to {}", Record::MOST))
+        Ok(runs) if (1..=usize::from(Record::MAX_PER_LOCK)).contains(&runs) => Ok(runs),
+        _ => Err(ConfigError::new(format!("expected 1 to {}", Record::MAX_PER_LOCK))
             .code(Code::VALUE)
             .help("write a number such as 5")),
     }
@@ -143,10 +144,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_that_hung_does_not_flatten_the_others() {
+    fn sparkline_is_not_flattened_by_an_outlier() {
         let took = [250, 242, 9, 3600].map(Duration::from_secs);
-        assert_eq!(bars(&took), "▂▂▁█");
-        assert_eq!(bars(&[Duration::ZERO]), "▁");
-        assert_eq!([0.3, 252.0].map(Duration::from_secs_f64).map(length), ["0.3s", "4:12"]);
+        assert_eq!(sparkline(&took), "▂▂▁█");
+        assert_eq!(sparkline(&[Duration::ZERO]), "▁");
+        assert_eq!([0.3, 252.0].map(Duration::from_secs_f64).map(format_duration), ["0.3s", "4:12"]);
     }
 }

@@ -13,7 +13,7 @@ use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::json::{self, V1, Version};
-use crate::output::printer::{Talk, print};
+use crate::output::printer::{Printer, print};
 
 pub(crate) const INIT_HELP: &str = "\
 The first client to use a database creates the lock tables. `leasehold init` creates them without
@@ -32,13 +32,13 @@ Examples:
 #[derive(Debug, Clone, Args)]
 pub(crate) struct InitArgs {
     /// Print a file and change nothing: schema.sql, grants.sql or fence.sql
-    #[arg(long, value_name = "FILE", value_parser = Sheet::from_str)]
-    pub(crate) print: Option<Sheet>,
+    #[arg(long, value_name = "FILE", value_parser = SqlFile::from_str)]
+    pub(crate) print: Option<SqlFile>,
 }
 
 /// The files that `--print` supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sheet {
+pub(crate) enum SqlFile {
     /// The lock tables.
     Schema,
     /// The privileges that the database user needs.
@@ -47,7 +47,7 @@ pub(crate) enum Sheet {
     Fence,
 }
 
-impl FromStr for Sheet {
+impl FromStr for SqlFile {
     type Err = ConfigError;
 
     fn from_str(text: &str) -> Result<Self, ConfigError> {
@@ -118,7 +118,7 @@ struct Dialect {
     schemes: &'static [Scheme],
     table: &'static str,
     /// The statements that check a token, each with an explanation of its result.
-    shown: &'static [(&'static str, &'static str)],
+    statements: &'static [(&'static str, &'static str)],
 }
 
 const DIALECTS: &[Dialect] = &[
@@ -126,7 +126,7 @@ const DIALECTS: &[Dialect] = &[
         title: "PostgreSQL",
         schemes: &[Scheme::Postgres],
         table: postgres::TABLE,
-        shown: &[(
+        statements: &[(
             postgres::SHOW_TOKEN,
             "$1 is the lock name, $2 the token. One row: continue. No row: roll back and stop.",
         )],
@@ -135,7 +135,7 @@ const DIALECTS: &[Dialect] = &[
         title: "MySQL, MariaDB",
         schemes: &[Scheme::Mysql, Scheme::Mariadb],
         table: mysql::TABLE,
-        shown: &[
+        statements: &[
             (mysql::SHOW_TOKEN, "Parameters: lock name, token, token. Ignore the result."),
             (
                 mysql::HIGHEST_TOKEN,
@@ -147,7 +147,7 @@ const DIALECTS: &[Dialect] = &[
         title: "SQLite",
         schemes: &[Scheme::Sqlite],
         table: sqlite::TABLE,
-        shown: &[(
+        statements: &[(
             sqlite::SHOW_TOKEN,
             "Parameters: lock name, token. One row: continue. No row: roll back and stop.",
         )],
@@ -155,62 +155,63 @@ const DIALECTS: &[Dialect] = &[
 ];
 
 /// Creates the store's tables, as the first acquisition would.
-async fn make(global: &Global, talk: Talk) -> Result<u8, Failure> {
+async fn create_tables(global: &Global, printer: Printer) -> Result<u8, Failure> {
     let config = settings::config(global)?;
-    let (client, timeout) = connect::open_read_only(&config, None, talk).await?;
-    let looked = client.inspect(&settings::name("init".as_ref(), false)?).await;
-    looked.map_err(|error| connect::failure(&error, "nothing was created", false))?;
+    let (client, timeout) = connect::open_read_only(&config, None, printer).await?;
+    let inspected = client.inspect(&settings::name("init".as_ref(), false)?).await;
+    inspected.map_err(|error| connect::failure(&error, "nothing was created", false))?;
     let store = config.store(None)?.to_string();
-    let object = InitOutput::Ready { v: V1, store: &store, ready: true };
-    print(&if talk.json { json::line(&object) } else { format!("{store} is ready to store locks\n") });
-    connect::close(client, timeout, talk).await;
+    let output = InitOutput::Ready { v: V1, store: &store, ready: true };
+    print(&if printer.json { json::line(&output) } else { format!("{store} is ready to store locks\n") });
+    connect::close(client, timeout, printer).await;
     Ok(exit::OK)
 }
 
 /// Creates the store's tables, or prints a file. `fence.sql` covers every database unless one was selected.
-pub(crate) async fn init(args: InitArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
-    let Some(sheet) = args.print else { return make(global, talk).await };
+pub(crate) async fn init(args: InitArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
+    let Some(sql_file) = args.print else { return create_tables(global, printer).await };
     let choice = settings::config(global)?.store(None)?;
-    if sheet != Sheet::Fence {
+    if sql_file != SqlFile::Fence {
         let setup = leasehold::setup(&choice.url)?;
-        let (file, text) = if sheet == Sheet::Schema {
+        let (file, text) = if sql_file == SqlFile::Schema {
             (SetupFile::Schema, setup.schema)
         } else {
             (SetupFile::Grants, setup.grants)
         };
-        let object = InitOutput::Setup { v: V1, file, store: choice.to_string(), text: &text };
-        print(&if talk.json { json::line(&object) } else { text });
+        let output = InitOutput::Setup { v: V1, file, store: choice.to_string(), text: &text };
+        print(&if printer.json { json::line(&output) } else { text });
         return Ok(exit::OK);
     }
     let chosen = DIALECTS.iter().find(|dialect| dialect.schemes.contains(&choice.url.scheme));
     // The default lock file holds no application data, so it does not select SQLite.
     let chosen = chosen.filter(|_| !choice.is_default());
     let dialects = chosen.map_or(DIALECTS, std::slice::from_ref);
-    let texts = dialects.iter().map(|dialect| if talk.json { object(dialect) } else { fence(dialect) });
-    print(&texts.collect::<Vec<_>>().join(if talk.json { "" } else { "\n" }));
+    let texts =
+        dialects.iter().map(|dialect| if printer.json { fence_json(dialect) } else { fence_text(dialect) });
+    print(&texts.collect::<Vec<_>>().join(if printer.json { "" } else { "\n" }));
     Ok(exit::OK)
 }
 
 /// Formats the fencing table, followed by its usage in SQL comments so that the output can be executed as is.
-fn fence(dialect: &Dialect) -> String {
-    let Dialect { title, schemes: _, table, shown } = dialect;
+fn fence_text(dialect: &Dialect) -> String {
+    let Dialect { title, schemes: _, table, statements } = dialect;
     let mut text = format!("-- {title}\n{table}");
     text.push_str("-- Run this first in each transaction that reads or writes protected data:\n");
-    for (statement, answer) in *shown {
-        text.push_str(&format!("--   {statement}\n--     {answer}\n"));
+    for (statement, explanation) in *statements {
+        text.push_str(&format!("--   {statement}\n--     {explanation}\n"));
     }
     text
 }
 
 /// Formats the fencing SQL as one line of JSON.
-fn object(dialect: &Dialect) -> String {
-    let Dialect { title, schemes, table, shown } = dialect;
+fn fence_json(dialect: &Dialect) -> String {
+    let Dialect { title, schemes, table, statements } = dialect;
     json::line(&InitOutput::Fence {
         v: V1,
         file: FenceFile::Fence,
         database: title,
         schemes: schemes.iter().map(|scheme| scheme.as_str()).collect(),
         table,
-        show_token: shown.iter().map(|(statement, _)| *statement).collect(),
+        show_token: statements.iter().map(|(statement, _)| *statement).collect(),
     })
 }

@@ -11,133 +11,133 @@ use std::time::Duration;
 use leasehold::config::{Descendants, exact};
 use leasehold::{Code, Leasehold, Queueing};
 
-use self::args::{Backoff, LeadArgs, Restart};
-use self::hooks::Lines;
+use self::args::{BackoffRange, LeadArgs, Restart};
+use self::hooks::Hooks;
 use crate::context::global::Global;
-use crate::context::observer::Listener;
+use crate::context::observer::ClientObserver;
 use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::rough;
+use crate::output::format::humanize;
 use crate::output::log::Log;
-use crate::output::printer::Talk;
+use crate::output::printer::Printer;
 use crate::process::guard::orphans;
-use crate::process::supervisor::Why;
+use crate::process::supervisor::StopReason;
 use crate::process::terminal::Terminal;
 use crate::runner::plan::{self, Plan};
-use crate::runner::report::{Account, Skipped};
+use crate::runner::report::{RunInfo, Skipped};
 use crate::runner::run::{self, Run};
 use crate::runner::{nested, systemd};
 use crate::sys::signals::Signals;
 
 /// Delay before retrying an unreachable store. The failed attempt has already taken a timeout.
-const STORE_PAUSE: Duration = Duration::from_secs(1);
+const STORE_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How often to poll whether `--on-demoted` has finished.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const HOOK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How often to poll a paused lock.
-const PAUSED: Duration = Duration::from_secs(2);
+const PAUSE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Campaigns, runs the command while leading, and repeats.
 pub(crate) async fn lead(
     args: LeadArgs,
     global: &Global,
-    words: &[OsString],
-    talk: Talk,
+    argv: &[OsString],
+    printer: Printer,
 ) -> Result<u8, Failure> {
     let mut signals = run::catch_signals()?;
     let config = settings::config(global)?;
     let (restart, backoff) = (args.restart.unwrap_or_default(), args.backoff.unwrap_or_default());
-    let lines = args.lines();
-    Log::ours().is_about(&args.name, &config)?;
+    let hooks = args.hooks();
+    Log::global().set_lock(&args.name, &config)?;
     let descendants = args.descendants;
-    let mut plan = Plan::of_leader(args.into_run(), global, &config)?;
+    let mut plan = Plan::for_leader(args.into_run(), global, &config)?;
     // Unlike in `run`, a dead leader's leftover processes must not block the standbys.
     if descendants.is_none() && config.lock(plan.name.as_str()).descendants.is_none() {
         plan.descendants = Descendants::Kill;
     }
     let interactive = Terminal::open().is_some();
-    if let Some(around) = nested::around(&plan, &config).await {
-        return Err(around.refuse("`lead` would wait for it forever"));
+    if let Some(outer) = nested::find_outer_run(&plan, &config).await {
+        return Err(outer.refuse("`lead` would wait for it forever"));
     }
-    let listener = Arc::new(Listener::new(talk));
+    let observer = Arc::new(ClientObserver::new(printer));
     // Record the user's program as the holder, not the hook wrapper.
     let program = plan::program(&plan);
-    plan.command = lines.around(plan.command);
-    let mut silent = false;
+    plan.command = hooks.wrap(plan.command);
+    let mut outage_reported = false;
     let client = loop {
         let opened = tokio::select! {
             biased;
-            signal = signals.next_ending() => return Ok(exit::signalled(signal)),
-            opened = connect::open(&config, &plan.store, program.as_deref(), &listener, talk) => opened,
+            signal = signals.next_termination() => return Ok(exit::signalled(signal)),
+            opened = connect::open(&config, &plan.store, program.as_deref(), &observer, printer) => opened,
         };
         match opened {
             Ok(client) => break client,
             Err(error) if connect::is_down(&error) => {
-                if !silent {
-                    talk.warn(format_args!("{}: cannot open the store, retrying: {error}", plan.name));
+                if !outage_reported {
+                    printer.warn(format_args!("{}: cannot open the store, retrying: {error}", plan.name));
                 }
-                silent = true;
+                outage_reported = true;
             }
             Err(error) => return Err(connect::failure(&error, run::NOT_RUN, false)),
         }
-        if let Some(signal) = pause(STORE_PAUSE, &mut signals).await {
+        if let Some(signal) = sleep_unless_signalled(STORE_RETRY_DELAY, &mut signals).await {
             return Ok(exit::signalled(signal));
         }
     };
     // If the store has a queue, a leader that steps down rejoins at the back.
     plan.fair = client.capabilities().queueing != Queueing::Never;
-    let leading = Leading {
+    let candidate = Candidate {
         plan: &plan,
         interactive,
-        lines,
+        hooks,
         restart,
         backoff,
-        words,
+        argv,
         global,
-        listener: &listener,
-        talk,
+        observer: &observer,
+        printer,
     };
-    let supervisor = systemd::Supervisor::of_environment();
-    let tells = async {
-        match &supervisor {
-            Some(supervisor) => supervisor.follow(&client, &plan).await,
+    let notifier = systemd::Notifier::from_env();
+    let notify = async {
+        match &notifier {
+            Some(notifier) => notifier.follow(&client, &plan).await,
             None => std::future::pending().await,
         }
     };
     let result = tokio::select! {
         biased;
-        result = leading.for_ever(&client, &mut signals) => result,
-        () = tells => std::future::pending().await,
+        result = candidate.run_forever(&client, &mut signals) => result,
+        () = notify => std::future::pending().await,
     };
-    drop(supervisor);
+    drop(notifier);
     let code = result.unwrap_or_else(|failure| {
-        talk.fail(&failure);
+        printer.error(&failure);
         failure.exit
     });
-    connect::close(client, plan.store.timeout.value, talk).await;
+    connect::close(client, plan.store.timeout.value, printer).await;
     Ok(code)
 }
 
-struct Leading<'a> {
+struct Candidate<'a> {
     plan: &'a Plan,
     /// There was a controlling terminal at the start.
     interactive: bool,
-    lines: Lines,
+    hooks: Hooks,
     restart: Restart,
-    backoff: Backoff,
-    words: &'a [OsString],
+    backoff: BackoffRange,
+    argv: &'a [OsString],
     global: &'a Global,
-    listener: &'a Arc<Listener>,
-    talk: Talk,
+    observer: &'a Arc<ClientObserver>,
+    printer: Printer,
 }
 
 /// What to do after a term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Then {
+enum NextStep {
     /// Exit with the term's result.
-    End,
+    Exit,
     /// Campaign again after this delay.
-    Again(Duration),
+    Retry(Duration),
     /// Campaign again after a backoff that grows with consecutive failures.
     Backoff,
 }
@@ -145,52 +145,52 @@ enum Then {
 /// How one campaign ended.
 struct Term {
     result: Result<u8, Failure>,
-    then: Then,
+    next_step: NextStep,
     ran: Duration,
 }
 
-impl Leading<'_> {
-    async fn for_ever(&self, client: &Leasehold, signals: &mut Signals) -> Result<u8, Failure> {
-        let Self { plan, talk, .. } = self;
+impl Candidate<'_> {
+    async fn run_forever(&self, client: &Leasehold, signals: &mut Signals) -> Result<u8, Failure> {
+        let Self { plan, printer, .. } = self;
         let mut failures = 0;
-        let mut silent = false;
+        let mut outage_reported = false;
         loop {
-            let Term { result, then, ran } = self.term(client, signals).await;
-            let pause_for = match then {
-                Then::End => return result,
-                Then::Again(pause_for) => pause_for,
-                Then::Backoff => {
+            let Term { result, next_step, ran } = self.term(client, signals).await;
+            let delay = match next_step {
+                NextStep::Exit => return result,
+                NextStep::Retry(delay) => delay,
+                NextStep::Backoff => {
                     // A long enough term resets the failure count.
-                    failures = if ran >= self.backoff.most { 1 } else { failures + 1 };
-                    self.backoff.after(failures)
+                    failures = if ran >= self.backoff.max { 1 } else { failures + 1 };
+                    self.backoff.delay(failures)
                 }
             };
             // A SIGHUP only asked the command to reload, and must not prevent the next term.
-            signals.forget();
+            signals.clear_termination();
             match &result {
                 Err(failure) if failure.exit == exit::UNAVAILABLE => {
-                    if !silent {
-                        talk.warn(format_args!(
+                    if !outage_reported {
+                        printer.warn(format_args!(
                             "{}: cannot campaign for leadership, retrying: {}",
                             plan.name, failure.message
                         ));
                     }
-                    silent = true;
+                    outage_reported = true;
                 }
-                Err(failure) => talk.warn(&failure.message),
-                Ok(code) if then == Then::Backoff => talk.notice(
+                Err(failure) => printer.warn(&failure.message),
+                Ok(code) if next_step == NextStep::Backoff => printer.notice(
                     "",
                     format_args!(
                         "{}: the command exited with {code} after {}; rejoining the queue in {}",
                         plan.name,
-                        rough(ran),
-                        exact(pause_for)
+                        humanize(ran),
+                        exact(delay)
                     ),
                 ),
                 Ok(_) => {}
             }
-            silent &= result.is_err();
-            if let Some(signal) = pause(pause_for, signals).await {
+            outage_reported &= result.is_err();
+            if let Some(signal) = sleep_unless_signalled(delay, signals).await {
                 return Ok(exit::signalled(signal));
             }
         }
@@ -198,74 +198,82 @@ impl Leading<'_> {
 
     /// Runs one campaign and its term, and cleans up before returning.
     async fn term(&self, client: &Leasehold, signals: &mut Signals) -> Term {
-        let Self { plan, words, global, listener, talk, .. } = self;
+        let Self { plan, argv, global, observer, printer, .. } = self;
         // The guards of earlier terms would pile up as zombies.
         orphans::reap(&[]);
         // Start the guard only with the command. A standby may wait for weeks and needs none.
-        let run = Run::new(plan, words, global, listener, *talk, None);
-        let result = run.with(client, signals).await;
-        let killed = run.beside.account().status.is_some_and(|status| status.signal().is_some());
-        if let Some(signal) = self.turn_off_late(killed, signals).await {
-            return Term { result: Ok(exit::signalled(signal)), then: Then::End, ran: Duration::ZERO };
+        let run = Run::new(plan, argv, global, observer, *printer, None);
+        let result = run.execute(client, signals).await;
+        let killed = run.bookkeeper.info().status.is_some_and(|status| status.signal().is_some());
+        if let Some(signal) = self.run_demoted_hook_late(killed, signals).await {
+            return Term {
+                result: Ok(exit::signalled(signal)),
+                next_step: NextStep::Exit,
+                ran: Duration::ZERO,
+            };
         }
-        run.conclude(client, &result).await;
-        let account = run.beside.account();
-        let then = self.then(&result, &account, signals.asked_to_end());
-        Term { then, ran: account.ran.unwrap_or_default(), result }
+        run.record_outcome(client, &result).await;
+        let info = run.bookkeeper.info();
+        let next_step = self.next_step(&result, &info, signals.termination_signal());
+        Term { next_step, ran: info.ran.unwrap_or_default(), result }
     }
 
     /// Runs `--on-demoted` after the hook wrapper was killed and could not run it. Another host may already
     /// lead, but a late cleanup is better than none.
-    async fn turn_off_late(&self, killed: bool, signals: &mut Signals) -> Option<i32> {
-        let line = self.lines.off.as_ref().filter(|_| killed)?;
+    async fn run_demoted_hook_late(&self, killed: bool, signals: &mut Signals) -> Option<i32> {
+        let line = self.hooks.on_demoted.as_ref().filter(|_| killed)?;
         let name = &self.plan.name;
-        self.talk.warn(format_args!("{name}: the command was killed; running --on-demoted late"));
+        self.printer.warn(format_args!("{name}: the command was killed; running --on-demoted late"));
         let mut running = match hooks::start(line) {
             Ok(running) => running?,
             Err(error) => {
-                self.talk.warn(format_args!("{name}: cannot run --on-demoted: {error}"));
+                self.printer.warn(format_args!("{name}: cannot run --on-demoted: {error}"));
                 return None;
             }
         };
         while matches!(running.try_wait(), Ok(None)) {
-            if let Some(signal) = pause(LOOK_EVERY, signals).await {
+            if let Some(signal) = sleep_unless_signalled(HOOK_POLL_INTERVAL, signals).await {
                 return Some(signal);
             }
         }
         None
     }
 
-    /// Decides what follows a term. `asked` is the last termination signal received.
-    fn then(&self, result: &Result<u8, Failure>, account: &Account, asked: Option<i32>) -> Then {
-        let ends = |signal: i32| matches!(signal, libc::SIGTERM | libc::SIGINT | libc::SIGQUIT);
+    /// Decides what follows a term. `signal` is the last termination signal received.
+    fn next_step(&self, result: &Result<u8, Failure>, info: &RunInfo, signal: Option<i32>) -> NextStep {
+        let terminates = |signal: i32| matches!(signal, libc::SIGTERM | libc::SIGINT | libc::SIGQUIT);
         let at_terminal = [libc::SIGINT, libc::SIGHUP, libc::SIGQUIT].map(exit::signalled);
-        match (result, account.why) {
-            _ if account.why == Some(Why::Asked) || asked.is_some_and(ends) => Then::End,
-            (Ok(_), _) if account.skipped == Some(Skipped::Paused) => Then::Again(PAUSED),
-            (Ok(_), Some(Why::Resigned)) => Then::Again(self.backoff.least),
+        match (result, info.stop_reason) {
+            _ if info.stop_reason == Some(StopReason::Signalled) || signal.is_some_and(terminates) => {
+                NextStep::Exit
+            }
+            (Ok(_), _) if info.skipped == Some(Skipped::Paused) => NextStep::Retry(PAUSE_POLL_INTERVAL),
+            (Ok(_), Some(StopReason::Resigned)) => NextStep::Retry(self.backoff.min),
             // A signal arrived before this host became leader.
-            (Ok(_), _) if account.status.is_none() => Then::End,
+            (Ok(_), _) if info.status.is_none() => NextStep::Exit,
             // Keyboard signals reach only the command. Without a terminal, these codes are ordinary failures.
-            (Ok(code), _) if at_terminal.contains(code) && (self.interactive || asked.is_some()) => Then::End,
-            (Ok(exit::OK), _) if self.restart == Restart::Failure => Then::End,
-            (Ok(exit::OK), _) => Then::Again(self.backoff.least),
-            (Ok(_), _) => Then::Backoff,
+            (Ok(code), _) if at_terminal.contains(code) && (self.interactive || signal.is_some()) => {
+                NextStep::Exit
+            }
+            (Ok(exit::OK), _) if self.restart == Restart::Failure => NextStep::Exit,
+            (Ok(exit::OK), _) => NextStep::Retry(self.backoff.min),
+            (Ok(_), _) => NextStep::Backoff,
             (Err(failure), _) => match failure.code {
-                Code::LOST => Then::Again(Duration::ZERO),
+                Code::LOST => NextStep::Retry(Duration::ZERO),
                 // The command may be able to start on another host.
-                Code::NOT_STARTED => Then::Backoff,
-                _ if failure.exit == exit::UNAVAILABLE => Then::Again(STORE_PAUSE),
-                _ => Then::End,
+                Code::NOT_STARTED => NextStep::Backoff,
+                _ if failure.exit == exit::UNAVAILABLE => NextStep::Retry(STORE_RETRY_DELAY),
+                _ => NextStep::Exit,
             },
         }
     }
 }
 
-/// Sleeps for `pause`. Returns the signal if a termination signal arrives first.
-async fn pause(pause: Duration, signals: &mut Signals) -> Option<i32> {
+/// Sleeps for `delay`. Returns the signal if a termination signal arrives first.
+async fn sleep_unless_signalled(delay: Duration, signals: &mut Signals) -> Option<i32> {
     tokio::select! {
         biased;
-        signal = signals.next_ending() => Some(signal),
-        () = tokio::time::sleep(pause) => None,
+        signal = signals.next_termination() => Some(signal),
+        () = tokio::time::sleep(delay) => None,
     }
 }

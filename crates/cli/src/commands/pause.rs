@@ -15,10 +15,10 @@ use crate::context::global::Global;
 use crate::context::multi_store::{self, store_lines};
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{clock as on_a_clock, harmless, millis};
+use crate::output::format::{hms, millis, sanitize};
 use crate::output::json::{self, Time, V1, Version};
-use crate::output::printer::{Talk, print};
-use crate::query::ledger::{self, Make, Take};
+use crate::output::printer::{Printer, print};
+use crate::query::ledger::{self, DeleteMarker, WriteMarker};
 use crate::query::pauses::until;
 use crate::query::{listing, view};
 
@@ -35,8 +35,8 @@ pub(crate) struct PauseArgs {
     #[arg(value_name = "PATTERN")]
     pub(crate) pattern: String,
     /// Pause duration; required, so that no pause is forgotten
-    #[arg(long = "for", value_name = "DUR", value_parser = some_pause)]
-    pub(crate) lasting: Duration,
+    #[arg(long = "for", value_name = "DUR", value_parser = parse_pause)]
+    pub(crate) duration: Duration,
     /// The reason, shown by status and to skipped runs
     #[arg(long, value_name = "TEXT")]
     pub(crate) note: Option<String>,
@@ -66,28 +66,29 @@ struct Paused {
 }
 
 /// Pauses all matching locks for a given time. Current holders may finish.
-pub(crate) async fn pause(args: PauseArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
-    let PauseArgs { pattern, lasting, note } = args;
+pub(crate) async fn pause(args: PauseArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
+    let PauseArgs { pattern, duration, note } = args;
     let pattern = Pattern::parse(&pattern)?;
     let note = Note::parse(note.as_deref().unwrap_or_default())
         .map_err(|error| Failure::usage(leasehold::Code::VALUE, format!("--note: {error}")))?;
     let (clock, shown) = (Clock::system(), pattern.as_str());
-    let ends = clock.now().after(lasting);
+    let ends = clock.now().after(duration);
     let pause_in = async |client: &Leasehold| -> Result<Paused, Failure> {
-        write_pause(client, &pattern, lasting, &note).await?;
+        write_pause(client, &pattern, duration, &note).await?;
         if let Some(warning) = eviction_warning(client, "pause").await {
-            talk.warn(format_args!("{shown} may run while paused: {}", harmless(&warning)));
+            printer.warn(format_args!("{shown} may run while paused: {}", sanitize(&warning)));
         }
-        let held = held(client, &pattern).await.inspect_err(|error| {
-            talk.warn(format_args!("{shown} is paused, but its holders could not be listed: {error}"));
+        let held = held_locks(client, &pattern).await.inspect_err(|error| {
+            printer.warn(format_args!("{shown} is paused, but its holders could not be listed: {error}"));
         });
-        let names = if held.is_ok() && !talk.json { known(client, &pattern).await } else { Vec::new() };
+        let names =
+            if held.is_ok() && !printer.json { known_names(client, &pattern).await } else { Vec::new() };
         Ok(Paused { held: held.ok(), names })
     };
-    let (stores, paused) = multi_store::in_each(&pattern, "paused", global, talk, pause_in).await?;
+    let (stores, paused) = multi_store::for_each_store(&pattern, "paused", global, printer, pause_in).await?;
     let held: Vec<_> = paused.iter().flat_map(|paused| paused.held.iter().flatten()).collect();
     let left = ends.since(clock.now());
-    if talk.json {
+    if printer.json {
         let end = Time::from_micros(clock.wall_micros().saturating_add(millis(left).saturating_mul(1000)));
         print(&json::line(&PauseOutput {
             v: V1,
@@ -97,14 +98,14 @@ pub(crate) async fn pause(args: PauseArgs, global: &Global, talk: Talk) -> Resul
             held: held.iter().map(|(name, _)| name.as_str()).collect(),
             held_complete: paused.iter().all(|paused| paused.held.is_some()),
         }));
-    } else if talk.level >= 0 {
+    } else if printer.level >= 0 {
         let names: Vec<_> = paused.iter().flat_map(|paused| &paused.names).map(String::as_str).collect();
         let names =
-            if names.is_empty() { String::new() } else { format!(": {}", harmless(&names.join(" "))) };
+            if names.is_empty() { String::new() } else { format!(": {}", sanitize(&names.join(" "))) };
         let mut text =
             format!("paused {shown} until {}{names}\n{}", until(left, &clock), store_lines(&stores));
         for (_, line) in held {
-            text.push_str(&format!("  {}; it may finish, but no new run will start\n", harmless(line)));
+            text.push_str(&format!("  {}; it may finish, but no new run will start\n", sanitize(line)));
         }
         print(&text);
     }
@@ -115,58 +116,69 @@ pub(crate) async fn pause(args: PauseArgs, global: &Global, talk: Talk) -> Resul
 async fn write_pause(
     client: &Leasehold,
     pattern: &Pattern,
-    lasting: Duration,
+    duration: Duration,
     note: &Note,
 ) -> Result<(), Failure> {
     let owner = client.owner();
     let text = json!({"v": 1, "by": format!("{}@{}", owner.user, owner.host), "note": note.text()});
-    let (kind, name, key) = (MarkerKind::Pause, ledger::pauses(client)?, pattern.as_str().to_owned());
-    let take = Take { kind, name: name.clone(), key: key.clone() };
-    let mark =
-        Marker { kind, name, key, by: owner.id(), text: text.to_string(), lasting, age: Duration::ZERO };
-    let made = client.with_ledger(Make(mark.clone())).await;
-    if made.map_err(|error| write_failure(&error, "it may or may not be paused; run this again"))?
+    let (kind, name, key) = (MarkerKind::Pause, ledger::pauses_name(client)?, pattern.as_str().to_owned());
+    let delete = DeleteMarker { kind, name: name.clone(), key: key.clone() };
+    let marker = Marker {
+        kind,
+        name,
+        key,
+        by: owner.id(),
+        text: text.to_string(),
+        lasting: duration,
+        age: Duration::ZERO,
+    };
+    let written = client.with_ledger(WriteMarker(marker.clone())).await;
+    if written.map_err(|error| write_failure(&error, "it may or may not be paused; run this again"))?
         == MarkerOutcome::Made
     {
         return Ok(());
     }
-    let taken = client.with_ledger(take).await;
-    taken.map_err(|error| write_failure(&error, "the earlier pause may have ended; run this again"))?;
+    let deleted = client.with_ledger(delete).await;
+    deleted.map_err(|error| write_failure(&error, "the earlier pause may have ended; run this again"))?;
     let effect = "the earlier pause has ended, and the new one may be missing; run this again";
-    client.with_ledger(Make(mark)).await.map(drop).map_err(|error| connect::failure(&error, effect, false))
+    client
+        .with_ledger(WriteMarker(marker))
+        .await
+        .map(drop)
+        .map_err(|error| connect::failure(&error, effect, false))
 }
 
 /// Returns the known locks that a wildcard pattern matches.
-async fn known(client: &Leasehold, pattern: &Pattern) -> Vec<String> {
+async fn known_names(client: &Leasehold, pattern: &Pattern) -> Vec<String> {
     if pattern.prefix() == pattern.as_str() {
         return Vec::new();
     }
     // The pause is in effect even if listing fails.
     let names = listing::names(client, std::slice::from_ref(pattern), true).await.unwrap_or_default();
-    names.iter().map(|full| view::typed(client, full.as_str()).to_owned()).collect()
+    names.iter().map(|full| view::short_name(client, full.as_str()).to_owned()).collect()
 }
 
 /// Returns the name and a description of each matching lock that is held.
-async fn held(client: &Leasehold, pattern: &Pattern) -> leasehold::Result<Vec<(String, String)>> {
+async fn held_locks(client: &Leasehold, pattern: &Pattern) -> leasehold::Result<Vec<(String, String)>> {
     let mut held = Vec::new();
     // Listing scans the whole store on Redis, which a plain name does not need.
     let names: Vec<String> = if pattern.prefix() == pattern.as_str() {
         LockName::parse(pattern.as_str()).iter().map(ToString::to_string).collect()
     } else {
         let listed = client.list(pattern.prefix()).await?;
-        listed.iter().map(|full| view::typed(client, full.as_str()).to_owned()).collect()
+        listed.iter().map(|full| view::short_name(client, full.as_str()).to_owned()).collect()
     };
     for name in names.iter().filter(|name| pattern.matches(name)) {
         let snapshot = client.inspect(name.as_str()).await?;
         if let Some(holder) = snapshot.holders.first().and_then(|entry| view::holder(client, entry)) {
-            let line = format!("{name} is held by {} ({})", holder.host, on_a_clock(holder.held));
+            let line = format!("{name} is held by {} ({})", holder.host, hms(holder.held));
             held.push((name.to_owned(), line));
         }
     }
     Ok(held)
 }
 
-fn some_pause(text: &str) -> Result<Duration, ConfigError> {
+fn parse_pause(text: &str) -> Result<Duration, ConfigError> {
     match parse_duration(text)? {
         Duration::ZERO => Err(ConfigError::new("the pause must be longer than 0")
             .code(Code::VALUE)

@@ -9,9 +9,9 @@ use crate::context::connect;
 use crate::context::global::Global;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::rough;
-use crate::output::printer::Talk;
-use crate::runner::script_lease::Held;
+use crate::output::format::humanize;
+use crate::output::printer::Printer;
+use crate::runner::script_lease::ScriptLease;
 
 pub(crate) const RELEASE_HELP: &str = "\
 LEASE_NAME and LEASE_TOKEN identify the lease. To end another holder's, use `leasehold break`.
@@ -25,22 +25,22 @@ pub(crate) struct ReleaseArgs {
 }
 
 /// Releases a lease.
-pub(crate) async fn release(args: ReleaseArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
-    let held = Held::one(args.name.as_ref(), global.raw_name)?;
-    let (client, timeout) = held.open(global, talk).await?;
-    let released = match held.resume(&client).await {
+pub(crate) async fn release(args: ReleaseArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
+    let script_lease = ScriptLease::single(args.name.as_ref(), global.raw_name)?;
+    let (client, timeout) = script_lease.open(global, printer).await?;
+    let released = match script_lease.resume(&client).await {
         Ok(lease) => {
             // Resuming it has renewed it.
-            let effect = format!("the lease may remain for up to {}", rough(lease.remaining()));
+            let effect = format!("the lease may remain for up to {}", humanize(lease.remaining()));
             lease.release().await.map_err(|error| match error {
-                Error::Lost(_) => held.failed(&error),
+                Error::Lost(_) => script_lease.failure(&error),
                 error => connect::failure(&error, &effect, false),
             })
         }
         Err(failure) => Err(failure),
     };
-    connect::close(client, timeout, talk).await;
+    connect::close(client, timeout, printer).await;
     released?;
-    talk.explain(format_args!("{}: released", held.name));
+    printer.debug(format_args!("{}: released", script_lease.name));
     Ok(exit::OK)
 }

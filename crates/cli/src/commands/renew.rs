@@ -8,10 +8,10 @@ use crate::context::connect;
 use crate::context::global::Global;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::rough;
-use crate::output::printer::Talk;
-use crate::runner::control::lease_check::{self, Least};
-use crate::runner::script_lease::Held;
+use crate::output::format::humanize;
+use crate::output::printer::Printer;
+use crate::runner::control::lease_check::{self, MinRemaining};
+use crate::runner::script_lease::ScriptLease;
 
 pub(crate) const RENEW_HELP: &str = "\
 Resets the lease to its full TTL. LEASE_NAME and LEASE_TOKEN identify the lease.
@@ -26,17 +26,23 @@ pub(crate) struct RenewArgs {
 
 /// Renews a lease. An enclosing `run` renews its own lease, because on some stores renewing transfers
 /// ownership.
-pub(crate) async fn renew(args: RenewArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
-    let held = Held::one(args.name.as_ref(), global.raw_name)?;
-    if let Some(left) = lease_check::of_the_run(&held, Least::Renewed, global, talk).await {
-        talk.explain(format_args!("{}: renewed by the outer run, {} left", held.name, rough(left?)));
+pub(crate) async fn renew(args: RenewArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
+    let script_lease = ScriptLease::single(args.name.as_ref(), global.raw_name)?;
+    if let Some(left) =
+        lease_check::ask_outer_run(&script_lease, MinRemaining::Renewed, global, printer).await
+    {
+        printer.debug(format_args!(
+            "{}: renewed by the outer run, {} left",
+            script_lease.name,
+            humanize(left?)
+        ));
         return Ok(exit::OK);
     }
-    let (client, timeout) = held.open(global, talk).await?;
-    let renewed = held.resume(&client).await.map(|lease| {
-        talk.explain(format_args!("{}: renewed, {} left", held.name, rough(lease.remaining())));
+    let (client, timeout) = script_lease.open(global, printer).await?;
+    let renewed = script_lease.resume(&client).await.map(|lease| {
+        printer.debug(format_args!("{}: renewed, {} left", script_lease.name, humanize(lease.remaining())));
         lease.keep();
     });
-    connect::close(client, timeout, talk).await;
+    connect::close(client, timeout, printer).await;
     renewed.map(|()| exit::OK)
 }

@@ -11,11 +11,11 @@ use crate::context::global::Global;
 use crate::context::multi_store::{self, store_lines};
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::harmless;
+use crate::output::format::sanitize;
 use crate::output::json::{self, V1, Version};
-use crate::output::printer::{Talk, print};
-use crate::query::ledger::{self, Standing, Take};
-use crate::query::pauses::said;
+use crate::output::printer::{Printer, print};
+use crate::query::ledger::{self, DeleteMarker, ListMarkers};
+use crate::query::pauses::describe;
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ResumeArgs {
@@ -37,30 +37,37 @@ pub(crate) struct ResumeOutput<'a> {
 }
 
 /// Ends a pause.
-pub(crate) async fn resume(args: ResumeArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
+pub(crate) async fn resume(args: ResumeArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     let pattern = Pattern::parse(&args.pattern)?;
     let shown = pattern.as_str();
     let resume_in = async |client: &Leasehold| -> Result<(bool, Vec<Marker>), Failure> {
-        let (kind, name) = (MarkerKind::Pause, ledger::pauses(client)?);
-        let stood = client.with_ledger(Take { kind, name: name.clone(), key: shown.to_owned() }).await;
-        let stood = stood
+        let (kind, name) = (MarkerKind::Pause, ledger::pauses_name(client)?);
+        let existed =
+            client.with_ledger(DeleteMarker { kind, name: name.clone(), key: shown.to_owned() }).await;
+        let existed = existed
             .map_err(|error| write_failure(&error, "the pause may or may not have ended; run this again"))?;
-        let rest = client.read_ledger(Standing { kind, name }).await.unwrap_or_else(|error| {
-            talk.warn(format_args!("other pauses may still cover {shown}; they could not be read: {error}"));
+        let rest = client.read_ledger(ListMarkers { kind, name }).await.unwrap_or_else(|error| {
+            printer
+                .warn(format_args!("other pauses may still cover {shown}; they could not be read: {error}"));
             Vec::new()
         });
-        Ok((stood, rest))
+        Ok((existed, rest))
     };
-    let (stores, resumed) = multi_store::in_each(&pattern, "resumed", global, talk, resume_in).await?;
-    let stood = resumed.iter().any(|(stood, _)| *stood);
-    if talk.json {
-        print(&json::line(&ResumeOutput { v: V1, resumed: shown, was_paused: stood, stores: &stores }));
-    } else if talk.level >= 0 {
+    let (stores, resumed) =
+        multi_store::for_each_store(&pattern, "resumed", global, printer, resume_in).await?;
+    let existed = resumed.iter().any(|(existed, _)| *existed);
+    if printer.json {
+        print(&json::line(&ResumeOutput { v: V1, resumed: shown, was_paused: existed, stores: &stores }));
+    } else if printer.level >= 0 {
         let mut text =
-            if stood { format!("resumed {shown}\n") } else { format!("{shown} has no pause of its own\n") };
+            if existed { format!("resumed {shown}\n") } else { format!("{shown} has no pause of its own\n") };
         text.push_str(&store_lines(&stores));
-        for mark in resumed.iter().flat_map(|(_, rest)| rest) {
-            text.push_str(&format!("  {} is still {}\n", harmless(&mark.key), said(mark, &Clock::system())));
+        for marker in resumed.iter().flat_map(|(_, rest)| rest) {
+            text.push_str(&format!(
+                "  {} is still {}\n",
+                sanitize(&marker.key),
+                describe(marker, &Clock::system())
+            ));
         }
         print(&text);
     }

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use leasehold::config::exact;
 
 use crate::context::global::Global;
-use crate::context::observer::Listener;
+use crate::context::observer::ClientObserver;
 use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::log::Log;
-use crate::output::printer::Talk;
+use crate::output::printer::Printer;
 use crate::runner::args::RunArgs;
 use crate::runner::plan::{self, Plan};
 use crate::runner::run::{NOT_RUN, Run, catch_signals, outer_lease, start_guard};
@@ -34,59 +34,59 @@ Otherwise leasehold exits with the command's code. More: leasehold explain exit-
 pub(crate) async fn run(
     args: RunArgs,
     global: &Global,
-    words: &[OsString],
-    talk: Talk,
+    argv: &[OsString],
+    printer: Printer,
 ) -> Result<u8, Failure> {
     let mut signals = catch_signals()?;
     let config = settings::config(global)?;
-    Log::ours().is_about(&args.name, &config)?;
+    Log::global().set_lock(&args.name, &config)?;
     let mut plan = Plan::new(args, global, &config)?;
     let report = plan.options.report.take();
-    let listener = Arc::new(Listener::new(talk));
-    talk.explain(format_args!("{}: ttl {}, grace {}", plan.name, exact(plan.ttl), exact(plan.grace)));
+    let observer = Arc::new(ClientObserver::new(printer));
+    printer.debug(format_args!("{}: ttl {}, grace {}", plan.name, exact(plan.ttl), exact(plan.grace)));
     if let Some(result) =
-        outer_lease::under_outer_lease(&mut plan, &config, words, global, &mut signals, talk).await
+        outer_lease::under_outer_lease(&mut plan, &config, argv, global, &mut signals, printer).await
     {
         return result;
     }
     // Spawn the guard first, so that its startup overlaps with the store request.
-    let later = plan.options.only_errors || plan.options.dry_run;
-    let guard = if later { None } else { Some(start_guard(&plan)?) };
-    let run = Run::new(&plan, words, global, &listener, talk, guard);
+    let defer_guard = plan.options.only_errors || plan.options.dry_run;
+    let guard = if defer_guard { None } else { Some(start_guard(&plan)?) };
+    let run = Run::new(&plan, argv, global, &observer, printer, guard);
     let opened = {
         let program = plan::program(&plan);
-        let open = connect::open(&config, &plan.store, program.as_deref(), &listener, talk);
-        let open = store_timeout::within_wait(&plan, run.began, plan.wait, open);
+        let open = connect::open(&config, &plan.store, program.as_deref(), &observer, printer);
+        let open = store_timeout::within_wait(&plan, run.start, plan.wait, open);
         tokio::select! {
             biased;
-            signal = signals.next_ending() => Err(Ok(exit::signalled(signal))),
+            signal = signals.next_termination() => Err(Ok(exit::signalled(signal))),
             opened = open => opened.map_err(Err),
         }
     };
     let (client, result) = match opened {
         Ok(client) if plan.options.dry_run => {
-            let shown = dry_run::show(&client, &plan, &run.clock, talk).await;
-            connect::close(client, plan.store.timeout.value, talk).await;
-            return shown.map(|()| exit::OK).map_err(|error| connect::failure(&error, NOT_RUN, false));
+            let printed = dry_run::show(&client, &plan, &run.clock, printer).await;
+            connect::close(client, plan.store.timeout.value, printer).await;
+            return printed.map(|()| exit::OK).map_err(|error| connect::failure(&error, NOT_RUN, false));
         }
         Ok(client) => {
-            let result = run.with(&client, &mut signals).await;
+            let result = run.execute(&client, &mut signals).await;
             (Some(client), result)
         }
         Err(Err(error)) if plan.options.dry_run => return Err(connect::failure(&error, NOT_RUN, false)),
-        Err(Err(error)) => (None, run.traced(run.without_store(&error, &mut signals)).await),
+        Err(Err(error)) => (None, run.traced(run.on_store_error(&error, &mut signals)).await),
         Err(Ok(signalled)) => (None, Ok(signalled)),
     };
     // Print the error first, because the remaining store requests may be slow.
     let code = result.as_ref().copied().unwrap_or_else(|failure| {
-        talk.fail(failure);
+        printer.error(failure);
         failure.exit
     });
     if let Some(report) = report {
-        run.beside.report(report, &plan.store.to_string(), &result);
+        run.bookkeeper.report(report, &plan.store.to_string(), &result);
     }
     if let Some(client) = client {
-        run.conclude(&client, &result).await;
+        run.record_outcome(&client, &result).await;
         run.close(client).await;
     }
     Ok(code)

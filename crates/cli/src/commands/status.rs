@@ -10,11 +10,11 @@ use leasehold::{Clock, Entry, Leasehold, Snapshot};
 use crate::context::connect::{self, NOTHING_SHOWN, open_read_only};
 use crate::context::global::Global;
 use crate::context::settings;
-use crate::output::error::{Failure, rows_at};
+use crate::output::error::{Failure, format_rows_at};
 use crate::output::exit;
-use crate::output::format::{self, clock as on_a_clock, harmless, rough};
+use crate::output::format::{self, hms, humanize, sanitize};
 use crate::output::json;
-use crate::output::printer::{Talk, print};
+use crate::output::printer::{Printer, print};
 use crate::query::advice::{self, Advice};
 use crate::query::lock_status::LockStatus;
 use crate::query::once::Once;
@@ -38,70 +38,71 @@ pub(crate) struct StatusArgs {
 }
 
 /// Runs `status`. Exits with 0 if the lock is taken, 1 if it is free, or 2 if it is paused.
-pub(crate) async fn status(args: StatusArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
+pub(crate) async fn status(args: StatusArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     let name = settings::name(&args.name, global.raw_name)?;
     let config = settings::config(global)?;
-    let (client, timeout) = open_read_only(&config, Some(name.as_str()), talk).await?;
+    let (client, timeout) = open_read_only(&config, Some(name.as_str()), printer).await?;
     let clock = Clock::system();
-    let asked = clock.now();
+    let requested = clock.now();
     let snapshot =
         client.inspect(&name).await.map_err(|error| connect::failure(&error, NOTHING_SHOWN, false))?;
-    let took = clock.now().since(asked);
-    let beside = ledger::look(&client, &name, None, true)
+    let took = clock.now().since(requested);
+    let ledger_state = ledger::read_state(&client, &name, None, true)
         .await
         .map_err(|error| connect::failure(&error, NOTHING_SHOWN, false))?;
     let rules = config.lock(name.as_str());
     let once = Once::new(None, None, &rules)?;
-    let state = State::with(&snapshot, &beside);
-    let waiting_for = if talk.level < 0 { None } else { reservation::waiting_for(&client, &snapshot).await };
-    if talk.level < 0 {
+    let state = State::with(&snapshot, &ledger_state);
+    let waiting_for =
+        if printer.level < 0 { None } else { reservation::waiting_for(&client, &snapshot).await };
+    if printer.level < 0 {
         // With `-q`, the exit code is the only output.
-    } else if talk.json {
-        let status = LockStatus::new(&client, &snapshot, &beside, once.as_ref(), waiting_for.is_some());
+    } else if printer.json {
+        let status = LockStatus::new(&client, &snapshot, &ledger_state, once.as_ref(), waiting_for.is_some());
         print(&json::line(&status));
     } else {
         let limit = rules.overdue.map(|limit| limit.value);
-        let mut more = Vec::new();
-        more.extend(
-            waiting_for
-                .map(|other| ("reserved", format!("its command has not started: it is waiting for {other}"))),
-        );
+        let mut extra_rows = Vec::new();
+        extra_rows
+            .extend(waiting_for.map(|other| {
+                ("reserved", format!("its command has not started: it is waiting for {other}"))
+            }));
         if snapshot.holders.is_empty() && snapshot.closed.is_some() {
-            more.push((
+            extra_rows.push((
                 "hint",
                 format!("{}   ends the cooldown", settings::command(global, &["break", name.as_str()])),
             ));
         }
-        more.extend(ledger_rows::rows(&beside, once.as_ref(), limit, &clock));
-        let advice = Advice::of(&advice::good_runs(&client, &name).await);
-        more.extend(advice.map(|advice| ("advice", advice.text())));
-        print(&format!("{}\n", in_full(&client, &snapshot, state, more, took)));
+        extra_rows.extend(ledger_rows::rows(&ledger_state, once.as_ref(), limit, &clock));
+        let advice = Advice::of(&advice::recent_success_durations(&client, &name).await);
+        extra_rows.extend(advice.map(|advice| ("advice", advice.text())));
+        print(&format!("{}\n", details(&client, &snapshot, state, extra_rows, took)));
     }
     let code = match state {
         State::Free => exit::FREE,
         State::Paused => exit::PAUSED,
         _ => exit::OK,
     };
-    connect::close(client, timeout, talk).await;
+    connect::close(client, timeout, printer).await;
     Ok(code)
 }
 
-fn in_full(
+fn details(
     client: &Leasehold,
     snapshot: &Snapshot,
     state: State,
-    more: Vec<(&'static str, String)>,
+    extra_rows: Vec<(&'static str, String)>,
     took: Duration,
 ) -> String {
-    let name = view::typed(client, snapshot.name.as_str());
+    let name = view::short_name(client, snapshot.name.as_str());
     let mut text = format!("{name:46} {}", state.to_string().to_uppercase());
     if let Some((token, entry)) = snapshot.holders.first().and_then(|entry| Some((entry.token?, entry))) {
-        text.push_str(&format!("   token {token}   {}", rough(entry.age)));
+        text.push_str(&format!("   token {token}   {}", humanize(entry.age)));
     }
     let mut rows: Vec<(&str, String)> = Vec::new();
     for entry in &snapshot.holders {
         if view::is_foreign(entry) {
-            rows.extend(foreign(entry));
+            rows.extend(foreign_rows(entry));
             continue;
         }
         let owner = &entry.owner;
@@ -110,7 +111,7 @@ fn in_full(
             "holder",
             format!("{} · {} · pid {} · {}{note}", owner.host, owner.user, owner.pid, owner.program),
         ));
-        let (renewed, left) = (rough(entry.renewed), rough(entry.left));
+        let (renewed, left) = (humanize(entry.renewed), humanize(entry.left));
         let times = if entry.renewals == 1 { "time" } else { "times" };
         let renewed = match entry.renewals {
             // Not every store counts renewals. The first one is due after a third of the TTL.
@@ -122,31 +123,31 @@ fn in_full(
         rows.push(("lease", format!("{}, {renewed}, {left} left{cap}", exact(entry.ttl))));
     }
     if let Some(closed) = &snapshot.closed {
-        let why = closed.note.text().map_or_else(String::new, |note| format!(" · {note:?}"));
-        rows.push(("cooldown", format!("for another {} by {}{why}", rough(closed.left), closed.by.host)));
+        let note = closed.note.text().map_or_else(String::new, |note| format!(" · {note:?}"));
+        rows.push(("cooldown", format!("for another {} by {}{note}", humanize(closed.left), closed.by.host)));
     }
     if !snapshot.waiters.is_empty() {
         let waiters = snapshot.waiters.iter().enumerate();
-        let waiters = waiters
-            .map(|(index, entry)| format!("{}. {} {}", index + 1, entry.owner.host, on_a_clock(entry.age)));
+        let waiters =
+            waiters.map(|(index, entry)| format!("{}. {} {}", index + 1, entry.owner.host, hms(entry.age)));
         let waiters: Vec<_> = waiters.collect();
         rows.push(("waiting", format!("{}     {}", waiters.len(), waiters.join("   "))));
     }
-    rows.extend(more);
+    rows.extend(extra_rows);
     let (store, scope) = (format::store(client.store()), view::scope(client.capabilities().reach));
     let millis = took.as_secs_f64() * 1000.0;
     rows.push(("store", format!("{store} · {scope}-wide · responded in {millis:.1} ms")));
-    let rows: Vec<_> = rows.into_iter().map(|(label, text)| (label, harmless(&text))).collect();
-    text.push_str(&rows_at(COLUMN, rows.iter().map(|(label, text)| (*label, text))));
+    let rows: Vec<_> = rows.into_iter().map(|(label, text)| (label, sanitize(&text))).collect();
+    text.push_str(&format_rows_at(COLUMN, rows.iter().map(|(label, text)| (*label, text))));
     text
 }
 
 /// Returns the rows for a third-party holder, of which only the stored value is known.
-fn foreign(entry: &Entry) -> [(&'static str, String); 2] {
+fn foreign_rows(entry: &Entry) -> [(&'static str, String); 2] {
     let lease = if entry.never_ends() {
         "no expiry: it stays until it is deleted; check whether its holder is alive".to_owned()
     } else {
-        format!("{} left", rough(entry.left))
+        format!("{} left", humanize(entry.left))
     };
     [("holder", format!("a third-party client, identified by {:?}", entry.owner.tag)), ("lease", lease)]
 }

@@ -17,12 +17,12 @@ use crate::context::connect::{self, open_matching};
 use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::Failure;
-use crate::output::printer::Talk;
+use crate::output::printer::Printer;
 use crate::output::{exit, format};
-use crate::query::events::What;
-use crate::query::listing::{self, Shown};
+use crate::query::events::EventKind;
+use crate::query::listing::{self, ListedLock};
 use crate::query::view::State;
-use crate::query::watcher::{Told, Watch};
+use crate::query::watcher::{WatchState, Watcher};
 use crate::sys::signals;
 
 pub(crate) const TOP_HELP: &str = "\
@@ -33,9 +33,9 @@ Examples:
   leasehold top 'order:*' 'report:*'";
 
 /// Minimum interval between polls.
-const PAUSE: Duration = Duration::from_secs(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval is also at least this multiple of the last poll's duration.
-const TIMES_A_LOOK: u32 = 9;
+const POLL_DURATION_FACTOR: u32 = 9;
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct TopArgs {
@@ -45,7 +45,7 @@ pub(crate) struct TopArgs {
 }
 
 /// Shows the screen until the user quits.
-pub(crate) async fn top(args: TopArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
+pub(crate) async fn top(args: TopArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     if !(io::stdin().is_terminal() && io::stdout().is_terminal()) {
         let failure = Failure::usage(Code::VALUE, "top needs a terminal");
         return Err(failure.hint(
@@ -57,39 +57,44 @@ pub(crate) async fn top(args: TopArgs, global: &Global, talk: Talk) -> Result<u8
     let patterns: Result<Vec<_>, _> = patterns.iter().map(|text| Pattern::parse(text)).collect();
     let patterns = patterns?;
     let config = settings::config(global)?;
-    let (client, silence) = open_matching(&config, &patterns, talk).await?;
-    let ascii = !speaks_unicode(|name| std::env::var(name).ok());
-    let mut screen = Screen::new(format::store(client.store()), talk.paint, ascii);
+    let (client, close_timeout) = open_matching(&config, &patterns, printer).await?;
+    let ascii = !is_utf8_locale(|name| std::env::var(name).ok());
+    let mut screen = Screen::new(format::store(client.store()), printer.color, ascii);
     // Suppress warnings, which would corrupt the screen.
-    let live =
-        Live { client: &client, config: &config, patterns: &patterns, talk: Talk { level: -2, ..talk } };
+    let refresh = RefreshLoop {
+        client: &client,
+        config: &config,
+        patterns: &patterns,
+        printer: Printer { level: -2, ..printer },
+    };
     // Catch signals before entering raw mode, or a signal would leave the terminal in it.
     let interrupted = signals::interruption();
-    let shown = match ratatui::try_init() {
+    let locks = match ratatui::try_init() {
         Ok(mut terminal) => {
-            live.show(&mut terminal, &mut screen, interrupted).await.and(ratatui::try_restore())
+            refresh.show(&mut terminal, &mut screen, interrupted).await.and(ratatui::try_restore())
         }
         Err(error) => Err(error),
     };
-    connect::close(client, silence, talk).await;
-    shown.map_err(|error| Failure::usage(Code::VALUE, format!("cannot use this terminal: {error}")))?;
+    connect::close(client, close_timeout, printer).await;
+    locks.map_err(|error| Failure::usage(Code::VALUE, format!("cannot use this terminal: {error}")))?;
     Ok(exit::OK)
 }
 
 /// Returns whether the locale is UTF-8, according to the first non-empty locale variable.
-fn speaks_unicode(variable: impl Fn(&str) -> Option<String>) -> bool {
-    let says = ["LC_ALL", "LC_CTYPE", "LANG"].into_iter().filter_map(variable).find(|says| !says.is_empty());
-    says.is_some_and(|says| says.to_ascii_lowercase().replace('-', "").contains("utf8"))
+fn is_utf8_locale(variable: impl Fn(&str) -> Option<String>) -> bool {
+    let value =
+        ["LC_ALL", "LC_CTYPE", "LANG"].into_iter().filter_map(variable).find(|value| !value.is_empty());
+    value.is_some_and(|value| value.to_ascii_lowercase().replace('-', "").contains("utf8"))
 }
 
-struct Live<'a> {
+struct RefreshLoop<'a> {
     client: &'a Leasehold,
     config: &'a Config,
     patterns: &'a [Pattern],
-    talk: Talk,
+    printer: Printer,
 }
 
-impl Live<'_> {
+impl RefreshLoop<'_> {
     async fn show(
         &self,
         terminal: &mut DefaultTerminal,
@@ -97,19 +102,20 @@ impl Live<'_> {
         interrupted: impl Future<Output = i32>,
     ) -> io::Result<()> {
         let clock = Clock::system();
-        let mut typed = typed();
+        let mut input = spawn_input_reader();
         tokio::pin!(interrupted);
-        let watch = Watch::of(self.client, self.config, self.patterns);
-        let mut told = Told::default();
-        let mut pause = Duration::ZERO;
+        let watcher = Watcher::new(self.client, self.config, self.patterns);
+        let mut state = WatchState::default();
+        let mut interval = Duration::ZERO;
         loop {
-            let due = tokio::time::sleep(pause);
+            let due = tokio::time::sleep(interval);
             let work = async {
                 due.await;
-                let asked = clock.now();
-                let locks = listing::look(self.client, self.config, self.patterns, false, self.talk).await;
-                let events = told.since(&watch).await;
-                (locks, events, clock.now().since(asked))
+                let poll_start = clock.now();
+                let locks =
+                    listing::inspect_all(self.client, self.config, self.patterns, false, self.printer).await;
+                let events = state.poll(&watcher).await;
+                (locks, events, clock.now().since(poll_start))
             };
             tokio::pin!(work);
             let (locks, events, took) = loop {
@@ -117,57 +123,57 @@ impl Live<'_> {
                 terminal.draw(|frame| screen.draw(frame))?;
                 tokio::select! {
                     done = &mut work => break done,
-                    event = typed.recv() => match event {
+                    event = input.recv() => match event {
                         None => return Ok(()),
-                        Some(Event::Key(key)) if ends_it(key) => return Ok(()),
+                        Some(Event::Key(key)) if is_quit(key) => return Ok(()),
                         Some(Event::Key(key)) if key.is_press() => screen.press(key.code),
                         // Redraw, because the terminal may have been resized.
                         Some(_) => {}
                     },
                     _ = &mut interrupted => return Ok(()),
                     // Keep the on-screen clock running even if the store is slow.
-                    () = tokio::time::sleep(PAUSE) => {}
+                    () = tokio::time::sleep(MIN_INTERVAL) => {}
                 }
             };
-            pause = PAUSE.max(took * TIMES_A_LOOK);
-            screen.trouble = None;
+            interval = MIN_INTERVAL.max(took * POLL_DURATION_FACTOR);
+            screen.error = None;
             match locks {
                 Ok(mut locks) => {
                     listing::sort(&mut locks, screen.order);
                     screen.locks = locks.iter().map(|lock| row(self.client, lock)).collect();
                 }
-                Err(failure) => screen.trouble = Some(failure.message),
+                Err(failure) => screen.error = Some(failure.message),
             }
             // Existing holders are already in the table.
-            let events = events.unwrap_or_default().into_iter().filter(|event| event.what != What::Held);
-            screen.hear(events.collect());
+            let events = events.unwrap_or_default().into_iter().filter(|event| event.kind != EventKind::Held);
+            screen.push_events(events.collect());
         }
     }
 }
 
-fn row(client: &Leasehold, lock: &Shown) -> Row {
+fn row(client: &Leasehold, lock: &ListedLock) -> Row {
     // Omit the token, which is long and mainly useful to programs.
     let [name, state, holder, held, left, wait, _token, ok, note] = listing::row(client, lock);
     let cells = [name, state, holder, held, left, wait, ok, note];
-    Row { state: State::with(&lock.snapshot, &lock.beside), cells }
+    Row { state: State::with(&lock.snapshot, &lock.ledger_state), cells }
 }
 
-fn ends_it(key: KeyEvent) -> bool {
+fn is_quit(key: KeyEvent) -> bool {
     let interrupts = key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL);
     interrupts || matches!(key.code, KeyCode::Char('q') | KeyCode::Esc)
 }
 
 /// Returns a channel of terminal events. The reader thread ends with the process.
-fn typed() -> UnboundedReceiver<Event> {
-    let (tell, typed) = unbounded_channel();
+fn spawn_input_reader() -> UnboundedReceiver<Event> {
+    let (sender, input) = unbounded_channel();
     std::thread::spawn(move || {
         while let Ok(event) = event::read() {
-            if tell.send(event).is_err() {
+            if sender.send(event).is_err() {
                 break;
             }
         }
     });
-    typed
+    input
 }
 
 #[cfg(test)]
@@ -175,10 +181,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_locale_says_whether_unicode_is_understood() {
+    fn detects_a_utf8_locale() {
         let locale = |set: &'static [(&str, &str)]| {
-            speaks_unicode(|name| {
-                set.iter().find(|(key, _)| *key == name).map(|(_, says)| (*says).to_owned())
+            is_utf8_locale(|name| {
+                set.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned())
             })
         };
         assert!(locale(&[("LANG", "de_DE.UTF-8")]) && locale(&[("LC_ALL", ""), ("LC_CTYPE", "C.utf8")]));

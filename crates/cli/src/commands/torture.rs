@@ -13,9 +13,9 @@ use clap::Args;
 pub(crate) use contender::main;
 use leasehold::config::exact;
 use leasehold::{Code, ConfigError, Leasehold, Reach};
-use leasehold_witness::Trouble;
-use leasehold_witness::contender::Part;
-use leasehold_witness::fight::{Fight, fight};
+use leasehold_witness::BoxError;
+use leasehold_witness::contender::ContenderArgs;
+use leasehold_witness::contention::{self, ContentionTest};
 use tokio::process::Command;
 
 use self::verdict::Verdict;
@@ -23,12 +23,12 @@ use crate::context::global::Global;
 use crate::context::value_parsers::duration_within;
 use crate::context::{connect, settings};
 use crate::output::error::Failure;
-use crate::output::printer::{Talk, print};
+use crate::output::printer::{Printer, print};
 use crate::output::{exit, format};
 use crate::sys::signals;
 
 /// Contention needs two processes. More than 1024 would stress this machine rather than the store.
-const CONTENDERS: std::ops::RangeInclusive<u32> = 2..=1024;
+const PROCESS_RANGE: std::ops::RangeInclusive<u32> = 2..=1024;
 
 pub(crate) const TORTURE_HELP: &str = "\
 Exit code: 0 all guarantees held · 1 a guarantee was violated, or the test was inconclusive
@@ -46,19 +46,19 @@ Examples:
 /// The first argument of a contender process. The parser and the help do not include it.
 pub(crate) const FLAG: &str = "--contender";
 /// Maximum hold time, except for the few holds that exercise renewal.
-const HOLD: Duration = Duration::from_millis(5);
-const NOTHING_TRIED: &str = "the test did not complete; any lease that it acquired expires within seconds";
+const MAX_HOLD: Duration = Duration::from_millis(5);
+const NOT_COMPLETED: &str = "the test did not complete; any lease that it acquired expires within seconds";
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct TortureArgs {
     /// Number of contending processes
-    #[arg(long, value_name = "N", default_value = "16", value_parser = some_contenders)]
+    #[arg(long, value_name = "N", default_value = "16", value_parser = parse_processes)]
     pub(crate) processes: u32,
     /// Test duration
-    #[arg(long = "for", value_name = "DUR", default_value = "30s", value_parser = some_fight)]
+    #[arg(long = "for", value_name = "DUR", default_value = "30s", value_parser = parse_run_time)]
     pub(crate) lasting: Duration,
     /// TTL of each lease; adjusted to the range that the store supports
-    #[arg(long, value_name = "DUR", default_value = "2s", value_parser = some_ttl)]
+    #[arg(long, value_name = "DUR", default_value = "2s", value_parser = parse_ttl)]
     pub(crate) ttl: Duration,
     /// Reuse the random seed of an earlier test; process timing still varies
     #[arg(long, value_name = "N")]
@@ -67,24 +67,24 @@ pub(crate) struct TortureArgs {
 
 /// Runs the test and prints the verdict. Exits with 0 if all guarantees held, or 1 if one failed or the test
 /// was inconclusive.
-pub(crate) async fn torture(args: TortureArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
+pub(crate) async fn torture(args: TortureArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     let config = settings::config(global)?;
-    let (client, choice) = connect::connect(&config, None, NOTHING_TRIED, talk).await?;
-    let can = client.capabilities();
-    if can.reach == Reach::Process {
+    let (client, choice) = connect::connect(&config, None, NOT_COMPLETED, printer).await?;
+    let capabilities = client.capabilities();
+    if capabilities.reach == Reach::Process {
         return Err(Failure::usage(
             Code::SCOPE,
             "cannot test the in-memory store: other processes cannot see its locks",
         )
         .hint("leasehold torture --store sqlite:/tmp/locks.db"));
     }
-    let ttl = args.ttl.clamp(*can.ttl.start(), *can.ttl.end());
-    let plan = Fight {
+    let ttl = args.ttl.clamp(*capabilities.ttl.start(), *capabilities.ttl.end());
+    let plan = ContentionTest {
         name: format!("leasehold-torture:{}", std::process::id()),
         processes: args.processes,
         lasting: args.lasting,
         ttl,
-        hold: HOLD,
+        hold: MAX_HOLD,
         rest: ttl / 20,
         fair: false,
         disturbed: true,
@@ -94,7 +94,7 @@ pub(crate) async fn torture(args: TortureArgs, global: &Global, talk: Talk) -> R
     };
     // Catch signals before any worker starts, or a signal would leave the workers running.
     let interrupted = signals::interruption();
-    talk.notice(
+    printer.notice(
         "",
         format_args!(
             "for {}, {} processes contend for the lock {} in {} while being killed and frozen; you can \
@@ -106,59 +106,59 @@ pub(crate) async fn torture(args: TortureArgs, global: &Global, talk: Talk) -> R
         ),
     );
     let code = tokio::select! {
-        done = fought(&client, &plan, global) => {
-            let verdict = done.map_err(|trouble| {
-                Failure::new(Code::UNREACHABLE, exit::UNAVAILABLE, format!("the test ended early: {trouble}"))
-                    .row("effect", NOTHING_TRIED)
+        done = run_test(&client, &plan, global) => {
+            let verdict = done.map_err(|error| {
+                Failure::new(Code::UNREACHABLE, exit::UNAVAILABLE, format!("the test ended early: {error}"))
+                    .row("effect", NOT_COMPLETED)
             })?;
-            if talk.level >= 0 {
+            if printer.level >= 0 {
                 let store = client.store();
-                print(&if talk.json { verdict.object(store, &plan) } else { verdict.text(store, &plan) });
+                print(&if printer.json { verdict.to_json(store, &plan) } else { verdict.text(store, &plan) });
             }
-            if verdict.is_good() { exit::OK } else { exit::SICK }
+            if verdict.passed() { exit::OK } else { exit::CHECK_FAILED }
         }
         // All contenders are killed, and there is no verdict.
         signal = interrupted => exit::signalled(signal),
     };
-    connect::close(client, choice.timeout.value, talk).await;
+    connect::close(client, choice.timeout.value, printer).await;
     Ok(code)
 }
 
 /// Runs copies of this program as contenders and checks their records.
-async fn fought(client: &Leasehold, plan: &Fight, global: &Global) -> Result<Verdict, Trouble> {
-    let folder = tempfile::tempdir()?;
-    let command = |part: &Part| {
+async fn run_test(client: &Leasehold, plan: &ContentionTest, global: &Global) -> Result<Verdict, BoxError> {
+    let directory = tempfile::tempdir()?;
+    let command = |args: &ContenderArgs| {
         let mut command = Command::new("/proc/self/exe");
-        command.arg0("leasehold").arg(FLAG).args(part.words());
+        command.arg0("leasehold").arg(FLAG).args(args.words());
         command.stdout(Stdio::null()).stderr(Stdio::null());
         // Use the environment, because the URL may contain a password and arguments are public.
         let Global { store, namespace, timeout, config, .. } = global;
-        let told = [
+        let variables = [
             ("LEASEHOLD_STORE", store.clone().map(OsString::from)),
             ("LEASEHOLD_NAMESPACE", namespace.clone().map(OsString::from)),
             ("LEASEHOLD_TIMEOUT", timeout.map(|timeout| exact(timeout).into())),
             ("LEASEHOLD_CONFIG", config.clone().map(OsString::from)),
         ];
-        command.envs(told.into_iter().filter_map(|(name, value)| Some((name, value?))));
+        command.envs(variables.into_iter().filter_map(|(name, value)| Some((name, value?))));
         command
     };
-    let fought = fight(plan, client, folder.path(), &command).await?;
-    Ok(Verdict::of(&fought, plan))
+    let result = contention::run(plan, client, directory.path(), &command).await?;
+    Ok(Verdict::of(&result, plan))
 }
 
-fn some_contenders(text: &str) -> Result<u32, ConfigError> {
+fn parse_processes(text: &str) -> Result<u32, ConfigError> {
     match u32::from_str(text) {
-        Ok(processes) if CONTENDERS.contains(&processes) => Ok(processes),
-        _ => Err(ConfigError::new(format!("expected {} to {}", CONTENDERS.start(), CONTENDERS.end()))
+        Ok(processes) if PROCESS_RANGE.contains(&processes) => Ok(processes),
+        _ => Err(ConfigError::new(format!("expected {} to {}", PROCESS_RANGE.start(), PROCESS_RANGE.end()))
             .code(Code::VALUE)
             .help("write a number such as 16")),
     }
 }
 
-fn some_fight(text: &str) -> Result<Duration, ConfigError> {
+fn parse_run_time(text: &str) -> Result<Duration, ConfigError> {
     duration_within(text, Duration::from_secs(5), Duration::from_secs(48 * 3600), "expected 5s to 48h", "1m")
 }
 
-fn some_ttl(text: &str) -> Result<Duration, ConfigError> {
+fn parse_ttl(text: &str) -> Result<Duration, ConfigError> {
     duration_within(text, Duration::from_secs(1), Duration::from_secs(60), "expected 1s to 1m", "2s")
 }

@@ -15,17 +15,17 @@ use crate::context::connect::{self, NOTHING_SHOWN, in_one_store, open_matching};
 use crate::context::global::Global;
 use crate::context::patterns::is_name;
 use crate::context::settings;
-use crate::context::value_parsers::not_a_choice;
+use crate::context::value_parsers::invalid_choice;
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::format::millis;
 use crate::output::json::{self, V1, Version};
-use crate::output::printer::{Talk, print, print_on};
+use crate::output::printer::{Printer, print, try_print};
 use crate::query::events::WatchEvent;
 use crate::query::ledger;
 use crate::query::once::Once;
 use crate::query::view::State;
-use crate::query::watcher::{Told, Watch};
+use crate::query::watcher::{WatchState, Watcher};
 
 pub(crate) const WATCH_HELP: &str = "\
 Events:
@@ -47,11 +47,11 @@ Examples:
   leasehold watch report:daily --until done=daily && ./publish.sh";
 
 /// Minimum interval between polls.
-const PAUSE: Duration = Duration::from_millis(100);
+const MIN_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval is this multiple of the last poll's duration, which limits the load on the store.
-const TIMES_A_LOOK: u32 = 9;
+const POLL_DURATION_FACTOR: u32 = 9;
 /// Maximum interval between polls.
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MAX_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct WatchArgs {
@@ -98,7 +98,7 @@ impl FromStr for Until {
             None if text == "held" => Ok(Self::Held),
             Some(("held-by", host)) if !host.is_empty() => Ok(Self::HeldBy(host.to_owned())),
             Some(("done", period)) => Ok(Self::Done(period.parse()?)),
-            _ => Err(not_a_choice(text, "write free, held, held-by=web-2 or done=daily")),
+            _ => Err(invalid_choice(text, "write free, held, held-by=web-2 or done=daily")),
         }
     }
 }
@@ -115,7 +115,7 @@ impl fmt::Display for Until {
 }
 
 /// Prints events, or waits for the `--until` condition.
-pub(crate) async fn watch(args: WatchArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
+pub(crate) async fn watch(args: WatchArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     let WatchArgs { patterns, until, timeout } = args;
     let patterns: Result<Vec<_>, _> = patterns.iter().map(|text| Pattern::parse(text)).collect();
     let patterns = patterns?;
@@ -134,15 +134,15 @@ pub(crate) async fn watch(args: WatchArgs, global: &Global, talk: Talk) -> Resul
         );
         return Err(failure.hint("run one watch for each store"));
     }
-    let (client, silence) = open_matching(&config, &patterns, talk).await?;
-    let watch = Watch::of(&client, &config, &patterns);
-    let end = timeout.map(|timeout| watch.clock.now().after(timeout));
-    let poller = Poller { watch, end, talk };
+    let (client, close_timeout) = open_matching(&config, &patterns, printer).await?;
+    let watcher = Watcher::new(&client, &config, &patterns);
+    let end = timeout.map(|timeout| watcher.clock.now().after(timeout));
+    let poller = Poller { watcher, end, printer };
     let done = match &until {
         Some(until) => poller.wait(until, timeout.unwrap_or_default(), global).await,
-        None => poller.tell().await,
+        None => poller.print_events().await,
     };
-    connect::close(client, silence, talk).await;
+    connect::close(client, close_timeout, printer).await;
     done.map(|()| exit::OK)
 }
 
@@ -153,25 +153,25 @@ fn failed(error: &Error) -> Failure {
 /// Keeps a watch running through outages of a store that has responded before.
 #[derive(Default)]
 struct Outage {
-    has_answered: bool,
+    has_responded: bool,
     /// Why the latest request failed, if it did.
     current: Option<Failure>,
 }
 
 impl Outage {
     /// Returns the result, or `None` during an outage. Reports when an outage begins and ends.
-    fn check<T>(&mut self, answer: Result<T, Failure>, talk: Talk) -> Result<Option<T>, Failure> {
-        match answer {
-            Ok(answer) => {
-                self.has_answered = true;
+    fn check<T>(&mut self, result: Result<T, Failure>, printer: Printer) -> Result<Option<T>, Failure> {
+        match result {
+            Ok(result) => {
+                self.has_responded = true;
                 if self.current.take().is_some() {
-                    talk.notice("", "the store is responding again");
+                    printer.notice("", "the store is responding again");
                 }
-                Ok(Some(answer))
+                Ok(Some(result))
             }
-            Err(failure) if self.has_answered && failure.exit == exit::UNAVAILABLE => {
+            Err(failure) if self.has_responded && failure.exit == exit::UNAVAILABLE => {
                 if self.current.is_none() {
-                    talk.warn(format_args!("{}; still trying, and events may be missed", failure.message));
+                    printer.warn(format_args!("{}; still trying, and events may be missed", failure.message));
                 }
                 self.current = Some(failure);
                 Ok(None)
@@ -188,40 +188,40 @@ impl Outage {
 
 /// Polls a watch until its timeout.
 struct Poller<'a> {
-    watch: Watch<'a>,
+    watcher: Watcher<'a>,
     end: Option<BootTime>,
-    talk: Talk,
+    printer: Printer,
 }
 
 impl Poller<'_> {
     /// Waits until the condition holds.
     async fn wait(&self, until: &Until, timeout: Duration, global: &Global) -> Result<(), Failure> {
-        let started = self.watch.clock.now();
-        let shown: Vec<_> = self.watch.patterns.iter().map(Pattern::as_str).collect();
-        let shown = shown.join(" ");
+        let started = self.watcher.clock.now();
+        let label: Vec<_> = self.watcher.patterns.iter().map(Pattern::as_str).collect();
+        let label = label.join(" ");
         let mut outage = Outage::default();
         loop {
-            let asked = self.watch.clock.now();
-            if outage.check(self.is_true(until).await, self.talk)? == Some(true) {
-                if self.talk.json {
-                    let waited_ms = millis(self.watch.clock.now().since(started));
+            let poll_start = self.watcher.clock.now();
+            if outage.check(self.is_met(until).await, self.printer)? == Some(true) {
+                if self.printer.json {
+                    let waited_ms = millis(self.watcher.clock.now().since(started));
                     print(&json::line(&UntilOutput {
                         v: V1,
-                        watched: &shown,
+                        watched: &label,
                         until: until.to_string(),
                         waited_ms,
                     }));
                 }
-                self.talk.tell(format_args!("{shown}: {until}"));
+                self.printer.info(format_args!("{label}: {until}"));
                 return Ok(());
             }
-            if !self.pause(asked).await {
+            if !self.sleep(poll_start).await {
                 outage.finish()?;
-                let message = format!("still not {until} after {}: {shown}", exact(timeout));
+                let message = format!("still not {until} after {}: {label}", exact(timeout));
                 let mut failure = Failure::new(Code::TIMED_OUT, exit::TEMPFAIL, message);
                 failure.retryable = true;
                 let words: Vec<_> =
-                    ["list"].into_iter().chain(self.watch.patterns.iter().map(Pattern::as_str)).collect();
+                    ["list"].into_iter().chain(self.watcher.patterns.iter().map(Pattern::as_str)).collect();
                 return Err(
                     failure.hint(format!("{}   shows the holders", settings::command(global, &words)))
                 );
@@ -229,64 +229,65 @@ impl Poller<'_> {
         }
     }
 
-    async fn is_true(&self, until: &Until) -> Result<bool, Failure> {
+    async fn is_met(&self, until: &Until) -> Result<bool, Failure> {
         if let Until::Done(period) = until {
-            for pattern in self.watch.patterns {
+            for pattern in self.watcher.patterns {
                 let name = LockName::parse(pattern.as_str())?;
                 let Some(once) =
-                    Once::new(Some(period.clone()), None, &self.watch.config.lock(name.as_str()))?
+                    Once::new(Some(period.clone()), None, &self.watcher.config.lock(name.as_str()))?
                 else {
                     return Ok(false);
                 };
-                let slot = once.slot(self.watch.clock.wall_micros());
-                let look = ledger::look(self.watch.client, &name, Some(&slot), false).await;
-                if look.map_err(|error| failed(&error))?.done.is_none() {
+                let slot = once.slot(self.watcher.clock.wall_micros());
+                let ledger_state = ledger::read_state(self.watcher.client, &name, Some(&slot), false).await;
+                if ledger_state.map_err(|error| failed(&error))?.done.is_none() {
                     return Ok(false);
                 }
             }
             return Ok(true);
         }
-        let locks = self.watch.look(&BTreeSet::new()).await.map_err(|error| failed(&error))?;
-        let of_host = |lock: &Snapshot, host: &str| lock.holders.iter().any(|entry| entry.owner.host == host);
+        let locks = self.watcher.inspect_all(&BTreeSet::new()).await.map_err(|error| failed(&error))?;
+        let is_held_by =
+            |lock: &Snapshot, host: &str| lock.holders.iter().any(|entry| entry.owner.host == host);
         Ok(match until {
             // Ignore pauses here: after pausing a lock, a script uses this to wait for its holders to finish.
             Until::Free => locks.values().all(|lock| matches!(State::of(lock), State::Free | State::Expired)),
             Until::Held => locks.values().any(|lock| !lock.holders.is_empty()),
-            Until::HeldBy(host) => locks.values().any(|lock| of_host(lock, host)),
+            Until::HeldBy(host) => locks.values().any(|lock| is_held_by(lock, host)),
             Until::Done(_) => false,
         })
     }
 
     /// Sleeps until the next poll. Returns `false` if the watch has timed out.
-    async fn pause(&self, asked: BootTime) -> bool {
-        let now = self.watch.clock.now();
-        let pause = (now.since(asked) * TIMES_A_LOOK).clamp(PAUSE, LONGEST_PAUSE);
-        let left = self.end.map_or(pause, |end| end.since(now));
+    async fn sleep(&self, poll_start: BootTime) -> bool {
+        let now = self.watcher.clock.now();
+        let interval = (now.since(poll_start) * POLL_DURATION_FACTOR).clamp(MIN_INTERVAL, MAX_INTERVAL);
+        let left = self.end.map_or(interval, |end| end.since(now));
         if left.is_zero() {
             return false;
         }
-        tokio::time::sleep(pause.min(left)).await;
+        tokio::time::sleep(interval.min(left)).await;
         true
     }
 
     /// Prints events until the timeout or until stdout is closed.
-    async fn tell(&self) -> Result<(), Failure> {
-        let mut told = Told::default();
-        let mut width = self.watch.patterns.iter().map(|pattern| pattern.as_str().len()).max().unwrap_or(0);
+    async fn print_events(&self) -> Result<(), Failure> {
+        let mut state = WatchState::default();
+        let mut width = self.watcher.patterns.iter().map(|pattern| pattern.as_str().len()).max().unwrap_or(0);
         let mut outage = Outage::default();
         loop {
-            let asked = self.watch.clock.now();
+            let poll_start = self.watcher.clock.now();
             let mut text = String::new();
-            let events = told.since(&self.watch).await.map_err(|error| failed(&error));
-            for event in outage.check(events, self.talk)?.unwrap_or_default() {
+            let events = state.poll(&self.watcher).await.map_err(|error| failed(&error));
+            for event in outage.check(events, self.printer)?.unwrap_or_default() {
                 width = width.max(event.name.len());
-                text.push_str(&if self.talk.json {
+                text.push_str(&if self.printer.json {
                     json::line(&WatchEvent::from(event))
                 } else {
                     event.text(width)
                 });
             }
-            if (!text.is_empty() && !print_on(&text)) || !self.pause(asked).await {
+            if (!text.is_empty() && !try_print(&text)) || !self.sleep(poll_start).await {
                 return outage.finish();
             }
         }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use leasehold::config::{Config, Pattern, Scope, StoreChoice, exact};
 use leasehold::{Builder, Clock, Code, Error, Leasehold, Reach, Result, Scheme, StoreErrorKind};
 
-use crate::context::observer::Listener;
+use crate::context::observer::ClientObserver;
 use crate::context::{patterns, settings, store_activity};
 use crate::output::error::Failure;
 use crate::output::format;
-use crate::output::printer::Talk;
+use crate::output::printer::Printer;
 
 pub(crate) const NOTHING_SHOWN: &str = "the state of the locks is unknown";
 
@@ -21,10 +21,10 @@ pub(crate) async fn open(
     config: &Config,
     choice: &StoreChoice,
     program: Option<&str>,
-    listener: &Arc<Listener>,
-    talk: Talk,
+    observer: &Arc<ClientObserver>,
+    printer: Printer,
 ) -> Result<Leasehold> {
-    open_for(config, choice, listener, talk, program.is_some(), |builder| match program {
+    open_for(config, choice, observer, printer, program.is_some(), |builder| match program {
         Some(program) => builder.program(program),
         None => builder,
     })
@@ -36,58 +36,58 @@ pub(crate) async fn connect(
     config: &Config,
     name: Option<&str>,
     effect: &str,
-    talk: Talk,
+    printer: Printer,
 ) -> Result<(Leasehold, StoreChoice), Failure> {
     let choice = config.store(name)?;
-    let client = open(config, &choice, None, &Arc::new(Listener::new(talk)), talk).await;
+    let client = open(config, &choice, None, &Arc::new(ClientObserver::new(printer)), printer).await;
     Ok((client.map_err(|error| failure(&error, effect, false))?, choice))
 }
 
 /// Like [`open`], but lets the caller customize the builder.
-pub(crate) async fn open_as(
+pub(crate) async fn open_with(
     config: &Config,
     choice: &StoreChoice,
-    listener: &Arc<Listener>,
-    talk: Talk,
-    shape: impl FnOnce(Builder) -> Builder,
+    observer: &Arc<ClientObserver>,
+    printer: Printer,
+    customize: impl FnOnce(Builder) -> Builder,
 ) -> Result<Leasehold> {
-    open_for(config, choice, listener, talk, false, shape).await
+    open_for(config, choice, observer, printer, false, customize).await
 }
 
-/// Opens the store. `runs` says whether a command will run under one of its locks.
+/// Opens the store. `runs_command` says whether a command will run under one of its locks.
 async fn open_for(
     config: &Config,
     choice: &StoreChoice,
-    listener: &Arc<Listener>,
-    talk: Talk,
-    runs: bool,
-    shape: impl FnOnce(Builder) -> Builder,
+    observer: &Arc<ClientObserver>,
+    printer: Printer,
+    runs_command: bool,
+    customize: impl FnOnce(Builder) -> Builder,
 ) -> Result<Leasehold> {
-    settings::warn_of_fallback(config, choice, talk);
+    settings::warn_about_fallback(config, choice, printer);
     let scope = config.scope().map(|scope| scope.value);
     // Check the scope first, to avoid creating a database file that is then refused.
-    refuse_narrow(scope, reach_of(choice), &choice.to_string())?;
+    check_scope(scope, reach_of(choice), &choice.to_string())?;
     let builder = Leasehold::builder()
         .namespace(config.namespace().value)
         .timeout(choice.timeout.value)
         .clock(Clock::system())
-        .observer(listener.clone());
-    let builder = shape(builder);
-    talk.explain(format_args!(
+        .observer(observer.clone());
+    let builder = customize(builder);
+    printer.debug(format_args!(
         "store {choice} (from {}), timeout {}",
         choice.origin,
         exact(choice.timeout.value)
     ));
     let client = builder.open(choice.url.clone()).await?;
     // On a terminal, the "held" message of `run` already names the store.
-    let is_told_anyway = runs && choice.is_default() && talk.told() && !talk.json;
-    if let Some(file) = client.created_store().filter(|_| !is_told_anyway) {
+    let is_mentioned_later = runs_command && choice.is_default() && printer.info_enabled() && !printer.json;
+    if let Some(file) = client.created_store().filter(|_| !is_mentioned_later) {
         let file = format::store(&format!("sqlite:{file}"));
         let advice =
             if choice.is_default() { "; set LEASEHOLD_STORE to share locks with others" } else { "" };
-        talk.notice("", format_args!("created {file}; it locks on this machine only{advice}"));
+        printer.notice("", format_args!("created {file}; it locks on this machine only{advice}"));
     }
-    refuse_narrow(scope, Some(client.capabilities().reach), client.store())?;
+    check_scope(scope, Some(client.capabilities().reach), client.store())?;
     Ok(client)
 }
 
@@ -100,22 +100,26 @@ fn reach_of(choice: &StoreChoice) -> Option<Reach> {
     }
 }
 
-fn refuse_narrow(scope: Option<Scope>, reach: Option<Reach>, store: &str) -> Result<()> {
+fn check_scope(scope: Option<Scope>, reach: Option<Reach>, store: &str) -> Result<()> {
     match (scope, reach) {
         (Some(scope), Some(reach)) => Ok(scope.check(reach, store)?),
         _ => Ok(()),
     }
 }
 
-/// Finishes pending releases and closes the store, within `most` but given at least a second. Warns if a lock may remain.
-pub(crate) async fn close(client: Leasehold, most: Duration, talk: Talk) {
+/// Finishes pending releases and closes the store, within `timeout` but given at least a second. Warns if
+/// a lock may remain.
+pub(crate) async fn close(client: Leasehold, timeout: Duration, printer: Printer) {
     // A store that is known to be down has had its timeout.
-    let most =
-        if store_activity::is_failing() { Duration::ZERO } else { most.max(store_activity::slow_request()) };
-    match client.close_within(most).await {
+    let timeout = if store_activity::is_failing() {
+        Duration::ZERO
+    } else {
+        timeout.max(store_activity::slow_request())
+    };
+    match client.close_within(timeout).await {
         Ok(()) => {}
-        Err(error) if may_leave_lock(&error) => talk.warn(error),
-        Err(error) => talk.explain(format_args!("closing the store: {error}")),
+        Err(error) if may_leave_lock(&error) => printer.warn(error),
+        Err(error) => printer.debug(format_args!("closing the store: {error}")),
     }
 }
 
@@ -129,7 +133,8 @@ pub(crate) fn failure(error: &Error, effect: &str, during_run: bool) -> Failure 
     let mut failure = Failure::from(error);
     // Show one line per node for a quorum error.
     if let Some((all, each)) = failure.message.split_once(" are needed: ") {
-        (failure.message, failure.rows) = (format!("{all} are needed"), vec![("nodes", nodes(each))]);
+        (failure.message, failure.rows) =
+            (format!("{all} are needed"), vec![("nodes", format_node_errors(each))]);
     }
     if let Error::Store(error) = error
         && during_run
@@ -145,8 +150,8 @@ pub(crate) fn failure(error: &Error, effect: &str, during_run: bool) -> Failure 
     }
     let code = failure.code;
     failure = failure.also(&format!("leasehold explain {code}   explains this error"));
-    let is_told = failure.hint.as_ref().is_some_and(|hint| hint.contains("leasehold doctor"));
-    if matches!(error, Error::Store(_)) && !is_told {
+    let is_mentioned = failure.hint.as_ref().is_some_and(|hint| hint.contains("leasehold doctor"));
+    if matches!(error, Error::Store(_)) && !is_mentioned {
         failure = failure.also("leasehold doctor           diagnoses the store");
     }
     if during_run && is_down(error) {
@@ -156,9 +161,9 @@ pub(crate) fn failure(error: &Error, effect: &str, during_run: bool) -> Failure 
 }
 
 /// Formats one line per node error.
-fn nodes(said: &str) -> String {
+fn format_node_errors(errors: &str) -> String {
     let mut each: Vec<_> =
-        said.split("; ").map(|node| node.split(" (os error ").next().unwrap_or(node)).collect();
+        errors.split("; ").map(|node| node.split(" (os error ").next().unwrap_or(node)).collect();
     // The nodes respond in no particular order.
     each.sort_unstable();
     each.join("\n")
@@ -180,9 +185,9 @@ pub(crate) fn is_down(error: &Error) -> bool {
 pub(crate) async fn open_read_only(
     config: &Config,
     name: Option<&str>,
-    talk: Talk,
+    printer: Printer,
 ) -> Result<(Leasehold, Duration), Failure> {
-    let (client, choice) = connect(config, name, NOTHING_SHOWN, talk).await?;
+    let (client, choice) = connect(config, name, NOTHING_SHOWN, printer).await?;
     Ok((client, choice.timeout.value))
 }
 
@@ -191,13 +196,14 @@ pub(crate) async fn open_read_only(
 pub(crate) async fn open_matching(
     config: &Config,
     patterns: &[Pattern],
-    talk: Talk,
+    printer: Printer,
 ) -> Result<(Leasehold, Duration), Failure> {
     let shared = in_one_store(config, patterns)?;
     let name = patterns.first().filter(|_| shared).map(Pattern::as_str);
-    let (client, choice) = connect(config, name, NOTHING_SHOWN, talk).await?;
+    let (client, choice) = connect(config, name, NOTHING_SHOWN, printer).await?;
     for (rule, other) in config.rule_stores() {
-        let in_scope = patterns.is_empty() || patterns.iter().any(|pattern| patterns::meet(pattern, &rule));
+        let in_scope =
+            patterns.is_empty() || patterns.iter().any(|pattern| patterns::may_overlap(pattern, &rule));
         // A later rule may override it for everything that was asked for.
         let decided = shared && !patterns.is_empty() && patterns.iter().all(patterns::is_name);
         let other = match other {
@@ -207,7 +213,7 @@ pub(crate) async fn open_matching(
             Err(error) => format!("a store that cannot be used ({})", error.message),
         };
         let rule = format::quoted(rule.as_str().as_ref());
-        talk.notice(
+        printer.notice(
             "",
             format_args!("locks that match {rule} are in {other} and are not shown; query {rule} separately"),
         );
@@ -222,7 +228,7 @@ pub(crate) fn in_one_store(config: &Config, patterns: &[Pattern]) -> Result<bool
     Ok(urls.windows(2).all(|pair| pair[0] == pair[1]))
 }
 
-/// Converts a write error. `maybe` is the effect to report if the store may have applied the write.
-pub(crate) fn write_failure(error: &Error, maybe: &str) -> Failure {
-    failure(error, if error.outcome_unknown() { maybe } else { NOTHING_DONE }, false)
+/// Converts a write error. `if_unknown` is the effect to report if the store may have applied the write.
+pub(crate) fn write_failure(error: &Error, if_unknown: &str) -> Failure {
+    failure(error, if error.outcome_unknown() { if_unknown } else { NOTHING_DONE }, false)
 }

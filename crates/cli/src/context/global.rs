@@ -24,7 +24,7 @@ pub(crate) struct Global {
     #[arg(long, global = true, value_name = "SCOPE", value_parser = Scope::from_str, hide_short_help = true)]
     pub(crate) scope: Option<Scope>,
     /// Timeout for a response from the store [default: 5s] [env: LEASEHOLD_TIMEOUT]
-    #[arg(long, global = true, value_name = "DUR", value_parser = some_time, hide_short_help = true)]
+    #[arg(long, global = true, value_name = "DUR", value_parser = parse_timeout, hide_short_help = true)]
     pub(crate) timeout: Option<Duration>,
     /// Config file that overrides the standard ones [env: LEASEHOLD_CONFIG]
     #[arg(long, global = true, value_name = "FILE", hide_short_help = true)]
@@ -79,7 +79,7 @@ pub(crate) fn json_variable() -> bool {
         .is_some_and(|value| !value.is_empty() && value != "0" && value != "false")
 }
 
-fn some_time(text: &str) -> Result<Duration, ConfigError> {
+fn parse_timeout(text: &str) -> Result<Duration, ConfigError> {
     match parse_duration(text)? {
         Duration::ZERO => Err(too_short("the timeout must be longer than 0", "write a duration such as 5s")),
         duration => Ok(duration),

@@ -20,14 +20,14 @@ pub(crate) const HIDDEN_PREFIX: &str = "lh:waiting:";
 #[derive(Debug)]
 pub(crate) struct Leases {
     /// The lease of the primary lock.
-    first: Lease,
+    primary: Lease,
     /// The other leases, in byte order of their names.
     others: Vec<Lease>,
 }
 
 impl From<Lease> for Leases {
-    fn from(first: Lease) -> Self {
-        Self { first, others: Vec::new() }
+    fn from(primary: Lease) -> Self {
+        Self { primary, others: Vec::new() }
     }
 }
 
@@ -36,68 +36,68 @@ impl Leases {
     pub(crate) fn of(set: LeaseSet, name: &LockName) -> Result<Self> {
         let mut all = set.into_leases();
         let at = all.iter().position(|lease| lease.name() == name);
-        let first = at.map(|at| all.remove(at));
-        let first =
-            first.ok_or_else(|| ConfigError::new(format!("{name} is not among the acquired locks")))?;
-        Ok(Self { first, others: all })
+        let primary = at.map(|at| all.remove(at));
+        let primary =
+            primary.ok_or_else(|| ConfigError::new(format!("{name} is not among the acquired locks")))?;
+        Ok(Self { primary, others: all })
     }
 
     /// Resumes another process's leases from the result of its [`ticket`](Self::ticket) call.
     pub(crate) async fn resume(client: &Leasehold, ticket: &str) -> Result<Self> {
-        let wrong = || ConfigError::new("invalid lease tickets");
-        let texts: Vec<Value> = serde_json::from_str(ticket).map_err(|_| wrong())?;
-        let mut so_far = Resumed(Vec::new());
+        let invalid = || ConfigError::new("invalid lease tickets");
+        let texts: Vec<Value> = serde_json::from_str(ticket).map_err(|_| invalid())?;
+        let mut resumed = Resumed(Vec::new());
         for text in &texts {
-            let ticket = LeaseTicket::from_bytes(text.as_str().ok_or_else(wrong)?.as_bytes())?;
-            so_far.0.push(client.resume(ticket).await?);
+            let ticket = LeaseTicket::from_bytes(text.as_str().ok_or_else(invalid)?.as_bytes())?;
+            resumed.0.push(client.resume(ticket).await?);
         }
-        let mut all = std::mem::take(&mut so_far.0).into_iter();
-        Ok(Self { first: all.next().ok_or_else(wrong)?, others: all.collect() })
+        let mut all = std::mem::take(&mut resumed.0).into_iter();
+        Ok(Self { primary: all.next().ok_or_else(invalid)?, others: all.collect() })
     }
 
     /// Returns a ticket with which another process can resume the leases.
     pub(crate) async fn ticket(&self) -> Result<String> {
         let mut texts = Vec::new();
-        for lease in self.each() {
+        for lease in self.iter() {
             texts.push(String::from_utf8_lossy(&lease.ticket().await?.to_bytes()).into_owned());
         }
         Ok(Value::from(texts).to_string())
     }
 
     /// Iterates over the leases, primary first.
-    pub(crate) fn each(&self) -> impl Iterator<Item = &Lease> {
-        std::iter::once(&self.first).chain(&self.others)
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Lease> {
+        std::iter::once(&self.primary).chain(&self.others)
     }
 
     /// Returns the primary lease.
-    pub(crate) fn first(&self) -> &Lease {
-        &self.first
+    pub(crate) fn primary(&self) -> &Lease {
+        &self.primary
     }
 
     /// Returns the primary lease and releases the others.
-    pub(crate) fn into_first(self) -> Lease {
-        self.first
+    pub(crate) fn into_primary(self) -> Lease {
+        self.primary
     }
 
     /// Returns the primary lease's token.
     pub(crate) fn token(&self) -> Token {
-        self.first.token()
+        self.primary.token()
     }
 
     /// Returns the shortest remaining time.
     pub(crate) fn remaining(&self) -> Duration {
-        self.each().map(Lease::remaining).min().unwrap_or_default()
+        self.iter().map(Lease::remaining).min().unwrap_or_default()
     }
 
     /// Returns the primary lease's token if all leases are still held.
     pub(crate) fn check(&self) -> Result<Token, Lost> {
         self.others.iter().try_for_each(|lease| lease.check().map(drop))?;
-        self.first.check()
+        self.primary.check()
     }
 
     /// Returns the worst state among the leases.
     pub(crate) fn state(&self) -> LeaseState {
-        let is = |state| self.each().any(|lease| lease.state() == state);
+        let is = |state| self.iter().any(|lease| lease.state() == state);
         [LeaseState::Lost, LeaseState::Endangered]
             .into_iter()
             .find(|state| is(*state))
@@ -106,23 +106,23 @@ impl Leases {
 
     /// Waits until any lease is lost.
     pub(crate) async fn lost(&self) -> Lost {
-        select_all(self.each().map(|lease| Box::pin(lease.lost()))).await.0
+        select_all(self.iter().map(|lease| Box::pin(lease.lost()))).await.0
     }
 
     /// Waits for the next renewal or state change of any lease.
     pub(crate) async fn changed(&self) {
-        select_all(self.each().map(|lease| Box::pin(lease.changed()))).await;
+        select_all(self.iter().map(|lease| Box::pin(lease.changed()))).await;
     }
 
-    /// Ensures that each lease has at least `least` remaining.
-    pub(crate) async fn ensure(&self, least: Duration) -> Result<()> {
-        join_all(self.each().map(|lease| lease.ensure(least))).await.into_iter().collect()
+    /// Ensures that each lease has at least `min` remaining.
+    pub(crate) async fn ensure(&self, min: Duration) -> Result<()> {
+        join_all(self.iter().map(|lease| lease.ensure(min))).await.into_iter().collect()
     }
 
     /// Renews each lease that has less than its full TTL left, as a grant after a wait does.
     pub(crate) async fn with_full_ttl(self) -> Result<Self> {
         self.unused_during(async |leases| {
-            join_all(leases.each().map(renew_if_short)).await.into_iter().collect::<Result<()>>()?;
+            join_all(leases.iter().map(renew_if_short)).await.into_iter().collect::<Result<()>>()?;
             Ok(leases.check().map(drop)?)
         })
         .await
@@ -137,28 +137,28 @@ impl Leases {
 
     /// Marks the leases as unused, so that releasing them skips the cooldown.
     pub(crate) fn unused(self) -> Self {
-        let Self { first, others } = self;
-        Self { first: first.unused(), others: others.into_iter().map(Lease::unused).collect() }
+        let Self { primary, others } = self;
+        Self { primary: primary.unused(), others: others.into_iter().map(Lease::unused).collect() }
     }
 
     /// Stops renewing the leases without releasing them.
     pub(crate) fn keep(self) {
-        self.into_each().for_each(Lease::keep);
+        self.into_leases().for_each(Lease::keep);
     }
 
     /// Releases all leases and returns the first error.
     pub(crate) async fn release(self) -> Result<()> {
-        join_all(self.into_each().map(Lease::release)).await.into_iter().collect()
+        join_all(self.into_leases().map(Lease::release)).await.into_iter().collect()
     }
 
-    /// Releases all leases and starts a cooldown of `lasting`.
-    pub(crate) async fn release_with_cooldown(self, lasting: Duration, note: &str) -> Result<()> {
-        let released = self.into_each().map(|lease| lease.release_with_cooldown(lasting, note));
+    /// Releases all leases and starts a cooldown of `duration`.
+    pub(crate) async fn release_with_cooldown(self, duration: Duration, note: &str) -> Result<()> {
+        let released = self.into_leases().map(|lease| lease.release_with_cooldown(duration, note));
         join_all(released).await.into_iter().collect()
     }
 
-    fn into_each(self) -> impl Iterator<Item = Lease> {
-        std::iter::once(self.first).chain(self.others)
+    fn into_leases(self) -> impl Iterator<Item = Lease> {
+        std::iter::once(self.primary).chain(self.others)
     }
 }
 

@@ -7,20 +7,20 @@ use leasehold::{ConfigError, Leasehold};
 
 use crate::context::connect::{self, NOTHING_DONE};
 use crate::context::global::Global;
-use crate::context::observer::Listener;
+use crate::context::observer::ClientObserver;
 use crate::context::patterns::overlap;
 use crate::context::settings;
 use crate::output::error::Failure;
 use crate::output::format;
-use crate::output::printer::Talk;
+use crate::output::printer::Printer;
 
 /// Runs `work` in each store, and returns the stores and their results. A store that fails does not stop the others:
 /// the failure then lists, under the label `done`, the stores in which the change was made.
-pub(crate) async fn in_each<T>(
+pub(crate) async fn for_each_store<T>(
     pattern: &Pattern,
     done: &'static str,
     global: &Global,
-    talk: Talk,
+    printer: Printer,
     work: impl AsyncFn(&Leasehold) -> Result<T, Failure>,
 ) -> Result<(Vec<String>, Vec<T>), Failure> {
     let config = settings::config(global)?;
@@ -31,11 +31,12 @@ pub(crate) async fn in_each<T>(
         let attempt = async {
             let choice = choice?;
             let store = choice.to_string();
-            let opened = connect::open(&config, &choice, None, &Arc::new(Listener::new(talk)), talk).await;
+            let opened =
+                connect::open(&config, &choice, None, &Arc::new(ClientObserver::new(printer)), printer).await;
             let result = match opened {
                 Ok(client) => {
                     let result = work(&client).await;
-                    connect::close(client, choice.timeout.value, talk).await;
+                    connect::close(client, choice.timeout.value, printer).await;
                     result
                 }
                 Err(error) => Err(connect::failure(&error, NOTHING_DONE, false)),
@@ -61,7 +62,7 @@ pub(crate) async fn in_each<T>(
         }
     }
     let Some(last) = failures.pop() else { return Ok((stores, results)) };
-    failures.iter().for_each(|failure| talk.fail(failure));
+    failures.iter().for_each(|failure| printer.error(failure));
     Err(if stores.is_empty() { last } else { last.row(done, format!("in {}", stores.join(", "))) })
 }
 

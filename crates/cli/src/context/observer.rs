@@ -5,19 +5,19 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use leasehold::{Error, Event, Observer};
 
 use crate::context::{connect, leases, store_activity};
-use crate::output::format::{self, millis, rough};
-use crate::output::printer::Talk;
+use crate::output::format::{self, humanize, millis};
+use crate::output::printer::Printer;
 
 /// The observer of one client.
 #[derive(Debug)]
-pub(crate) struct Listener {
-    talk: Talk,
-    heard: Mutex<Heard>,
+pub(crate) struct ClientObserver {
+    printer: Printer,
+    state: Mutex<ObservedState>,
 }
 
 /// The latest state derived from events.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Heard {
+pub(crate) struct ObservedState {
     /// The number of waiters ahead in the queue.
     pub(crate) ahead: Option<u32>,
     /// The store and error message of the last renewal, if it failed.
@@ -26,24 +26,24 @@ pub(crate) struct Heard {
     pub(crate) unreachable: bool,
 }
 
-impl Listener {
-    pub(crate) fn new(talk: Talk) -> Self {
-        Self { talk, heard: Mutex::default() }
+impl ClientObserver {
+    pub(crate) fn new(printer: Printer) -> Self {
+        Self { printer, state: Mutex::default() }
     }
 
-    pub(crate) fn heard(&self) -> Heard {
+    pub(crate) fn state(&self) -> ObservedState {
         self.lock().clone()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Heard> {
+    fn lock(&self) -> MutexGuard<'_, ObservedState> {
         // Poisoning is harmless, because each update is a single assignment.
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Observer for Listener {
+impl Observer for ClientObserver {
     fn on(&self, event: &Event) {
-        let talk = self.talk;
+        let printer = self.printer;
         match event {
             // The lease that announces a wait for several locks says nothing about those locks.
             Event::Waiting { name, .. }
@@ -54,29 +54,29 @@ impl Observer for Listener {
             Event::Waiting { ahead, name } => {
                 self.lock().ahead = *ahead;
                 let ahead = ahead.map_or_else(|| "some".to_owned(), |ahead| ahead.to_string());
-                talk.trace(format_args!("{name}: waiting, {ahead} ahead"));
+                printer.trace(format_args!("{name}: waiting, {ahead} ahead"));
             }
             Event::Acquired { name, token, waited, .. } => {
-                talk.explain(format_args!("{name}: acquired after {}, token {token}", rough(*waited)));
+                printer.debug(format_args!("{name}: acquired after {}, token {token}", humanize(*waited)));
             }
             Event::Renewed { name, remaining, .. } => {
-                let mut heard = self.lock();
-                (heard.renewal_error, heard.unreachable) = (None, false);
-                drop(heard);
-                talk.trace(format_args!("{name}: renewed, {} left", rough(*remaining)));
+                let mut state = self.lock();
+                (state.renewal_error, state.unreachable) = (None, false);
+                drop(state);
+                printer.trace(format_args!("{name}: renewed, {} left", humanize(*remaining)));
             }
             Event::RenewalFailed { name, error, remaining, .. } => {
-                let (unreachable, said) = (connect::is_down(error), said(error));
-                let mut heard = self.lock();
-                (heard.renewal_error, heard.unreachable) = (Some(said), unreachable);
-                drop(heard);
-                talk.trace(format_args!("{name}: renewal failed, {} left: {error}", rough(*remaining)));
+                let (unreachable, message) = (connect::is_down(error), describe_error(error));
+                let mut state = self.lock();
+                (state.renewal_error, state.unreachable) = (Some(message), unreachable);
+                drop(state);
+                printer.trace(format_args!("{name}: renewal failed, {} left: {error}", humanize(*remaining)));
             }
             Event::Asked { op, name, took, error } => {
                 store_activity::observe(*took, error.as_ref());
                 let name = name.as_ref().map_or("the store", |name| name.as_str());
-                let answer = error.as_ref().map_or_else(|| "ok".to_owned(), ToString::to_string);
-                talk.trace(format_args!("request to {op} {name}: {answer} ({} ms)", millis(*took)));
+                let response = error.as_ref().map_or_else(|| "ok".to_owned(), ToString::to_string);
+                printer.trace(format_args!("request to {op} {name}: {response} ({} ms)", millis(*took)));
             }
             // `run` reports the other events itself.
             _ => {}
@@ -85,7 +85,7 @@ impl Observer for Listener {
 }
 
 /// Formats a store error without the operation that caused it.
-fn said(error: &Error) -> String {
+fn describe_error(error: &Error) -> String {
     match error {
         Error::Store(error) if !error.message.is_empty() => {
             format!("{}: {}", format::store(&error.store), error.message)

@@ -25,7 +25,7 @@ pub(crate) fn is_name(pattern: &Pattern) -> bool {
 }
 
 /// Returns whether some name may match both patterns.
-pub(crate) fn meet(one: &Pattern, other: &Pattern) -> bool {
+pub(crate) fn may_overlap(one: &Pattern, other: &Pattern) -> bool {
     match (is_name(one), is_name(other)) {
         (_, true) => one.matches(other.as_str()),
         (true, _) => other.matches(one.as_str()),

@@ -9,7 +9,7 @@ use crate::context::global::{self, Color, Global};
 use crate::output::error::Failure;
 use crate::output::format;
 use crate::output::log::Log;
-use crate::output::printer::Talk;
+use crate::output::printer::Printer;
 
 /// The environment variable for `--log`.
 pub(crate) const LOG: &str = "LEASEHOLD_LOG";
@@ -21,12 +21,12 @@ pub(crate) fn config(global: &Global) -> Result<Config, Failure> {
 }
 
 /// Warns when the local default file is used although the configuration suggests another store.
-pub(crate) fn warn_of_fallback(config: &Config, choice: &StoreChoice, talk: Talk) {
+pub(crate) fn warn_about_fallback(config: &Config, choice: &StoreChoice, printer: Printer) {
     if choice.is_default()
         && let Some(reason) = config.ineffective_store_setting()
     {
         let file = format::store(&choice.to_string());
-        talk.warn(format_args!("{reason}; using {file}, which locks on this machine only"));
+        printer.warn(format_args!("{reason}; using {file}, which locks on this machine only"));
     }
 }
 
@@ -58,27 +58,27 @@ pub(crate) fn log(flag: Option<LogTo>) -> Result<(), Failure> {
             }
         },
         (None, None) => {
-            Log::ours().follow_stderr();
+            Log::global().follow_stderr();
             return Ok(());
         }
     };
-    Log::ours().turn_to(&choice)
+    Log::global().switch_to(&choice)
 }
 
 /// Returns the output settings for these flags.
-pub(crate) fn talk(global: &Global) -> Talk {
+pub(crate) fn printer(global: &Global) -> Printer {
     let stderr = std::io::stderr();
-    let small = |count: u8| i8::try_from(count).unwrap_or(i8::MAX);
-    let paint = match global.color {
+    let to_i8 = |count: u8| i8::try_from(count).unwrap_or(i8::MAX);
+    let color = match global.color {
         Color::Always => true,
         Color::Never => false,
         Color::Auto => anstream::AutoStream::choice(&stderr) != anstream::ColorChoice::Never,
     };
-    Talk {
-        level: small(global.verbose).saturating_sub(small(global.quiet)),
+    Printer {
+        level: to_i8(global.verbose).saturating_sub(to_i8(global.quiet)),
         tty: rustix::termios::isatty(&stderr),
         json: global.json || global::json_variable(),
-        paint,
+        color,
     }
 }
 

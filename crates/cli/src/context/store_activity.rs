@@ -23,51 +23,55 @@ pub(crate) const MAX_OVERRUN: Duration = Duration::from_secs(30);
 /// A timer this late means that the process was stopped or starved, and could not read responses.
 const OVERSLEPT: Duration = Duration::from_millis(500);
 
-struct Contact {
+struct Activity {
     /// When the last successful request ended, and how long it took.
-    answer: Option<(BootTime, Duration)>,
+    last_response: Option<(BootTime, Duration)>,
     /// The last outage error since then.
     error: Option<Error>,
     /// Whether a request was abandoned since then.
     abandoned: bool,
 }
 
-fn contact() -> MutexGuard<'static, Contact> {
-    static CONTACT: Mutex<Contact> = Mutex::new(Contact { answer: None, error: None, abandoned: false });
-    CONTACT.lock().unwrap_or_else(PoisonError::into_inner)
+fn activity() -> MutexGuard<'static, Activity> {
+    static ACTIVITY: Mutex<Activity> =
+        Mutex::new(Activity { last_response: None, error: None, abandoned: false });
+    ACTIVITY.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Records the outcome of a request to the store.
 pub(crate) fn observe(took: Duration, error: Option<&Error>) {
     match error {
         None => {
-            *contact() =
-                Contact { answer: Some((Clock::system().now(), took)), error: None, abandoned: false };
+            *activity() = Activity {
+                last_response: Some((Clock::system().now(), took)),
+                error: None,
+                abandoned: false,
+            };
         }
-        Some(error) if is_down(error) => contact().error = Some(error.clone()),
+        Some(error) if is_down(error) => activity().error = Some(error.clone()),
         Some(_) => {}
     }
 }
 
 /// Whether any request has succeeded.
-pub(crate) fn has_answered() -> bool {
-    contact().answer.is_some()
+pub(crate) fn has_responded() -> bool {
+    activity().last_response.is_some()
 }
 
 /// Whether the latest request found the store down, or was abandoned.
 pub(crate) fn is_failing() -> bool {
-    let contact = contact();
-    contact.error.is_some() || contact.abandoned
+    let activity = activity();
+    activity.error.is_some() || activity.abandoned
 }
 
 /// The last outage error since the last successful request.
 pub(crate) fn last_outage() -> Option<Error> {
-    contact().error.clone()
+    activity().error.clone()
 }
 
 /// A generous estimate of the time that a request takes on this link.
 pub(crate) fn slow_request() -> Duration {
-    contact().answer.map_or(Duration::ZERO, |(_, took)| took.saturating_mul(4).min(MAX_SILENT_AFTER))
+    activity().last_response.map_or(Duration::ZERO, |(_, took)| took.saturating_mul(4).min(MAX_SILENT_AFTER))
 }
 
 /// Whether data was ever seen on a connection, which may be closed by now.
@@ -88,13 +92,13 @@ fn since_last_data() -> Option<Duration> {
 
 /// Whether the store has shown no sign of life at all, not even in a handshake.
 pub(crate) fn was_never_reached() -> bool {
-    !has_answered() && since_last_data().is_none() && !RECEIVED.load(Ordering::Relaxed)
+    !has_responded() && since_last_data().is_none() && !RECEIVED.load(Ordering::Relaxed)
 }
 
 /// When the store will count as silent, unless it sends something before.
 fn silent_at(now: BootTime, silent_after: Duration) -> Option<BootTime> {
-    let answered = contact().answer.map(|(at, _)| at);
-    let last = since_last_data().map(|idle| now.before(idle)).max(answered);
+    let responded = activity().last_response.map(|(at, _)| at);
+    let last = since_last_data().map(|idle| now.before(idle)).max(responded);
     last.map(|last| last.after(silent_after.max(slow_request())))
 }
 
@@ -127,7 +131,7 @@ pub(crate) async fn bounded<T>(
         biased;
         done = work => Some(done),
         () = silence => {
-            contact().abandoned = true;
+            activity().abandoned = true;
             None
         }
     }

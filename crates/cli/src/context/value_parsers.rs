@@ -6,11 +6,11 @@ use leasehold::config::parse_duration;
 use leasehold::{Code, ConfigError};
 
 /// The shortest TTL that leaves enough time to stop a command.
-pub(crate) const LEAST_TTL: Duration = Duration::from_secs(1);
+pub(crate) const MIN_TTL: Duration = Duration::from_secs(1);
 
-pub(crate) fn some_ttl(text: &str) -> Result<Duration, ConfigError> {
+pub(crate) fn parse_ttl(text: &str) -> Result<Duration, ConfigError> {
     let ttl = parse_duration(text)?;
-    if ttl < LEAST_TTL {
+    if ttl < MIN_TTL {
         return Err(too_short("the TTL must be at least 1s", "write a duration such as 30s"));
     }
     Ok(ttl)
@@ -22,17 +22,19 @@ pub(crate) fn too_short(message: &str, help: &str) -> ConfigError {
 
 pub(crate) fn duration_within(
     text: &str,
-    least: Duration,
-    most: Duration,
-    takes: &str,
-    such: &str,
+    min: Duration,
+    max: Duration,
+    message: &str,
+    example: &str,
 ) -> Result<Duration, ConfigError> {
     match parse_duration(text)? {
-        duration if (least..=most).contains(&duration) => Ok(duration),
-        _ => Err(ConfigError::new(takes).code(Code::VALUE).help(format!("write a duration such as {such}"))),
+        duration if (min..=max).contains(&duration) => Ok(duration),
+        _ => Err(ConfigError::new(message)
+            .code(Code::VALUE)
+            .help(format!("write a duration such as {example}"))),
     }
 }
 
-pub(crate) fn not_a_choice(text: &str, help: &str) -> ConfigError {
+pub(crate) fn invalid_choice(text: &str, help: &str) -> ConfigError {
     ConfigError::new(format!("invalid value {text:?}")).code(Code::VALUE).help(help)
 }

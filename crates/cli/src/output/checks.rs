@@ -4,11 +4,11 @@ use leasehold::{Check, Health};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::output::format::harmless;
+use crate::output::format::sanitize;
 use crate::output::json::ErrorCode;
 
 /// Formats one line per check, followed by its fix.
-pub(crate) fn checks_text(checks: &[Check]) -> String {
+pub(crate) fn format_checks(checks: &[Check]) -> String {
     let mut text = String::new();
     for Check { name, health, says, fix, code, .. } in checks {
         let word = match health {
@@ -19,10 +19,10 @@ pub(crate) fn checks_text(checks: &[Check]) -> String {
         };
         let code = code.map_or_else(String::new, |code| format!(" {code}"));
         let about = format!("{}{code}", name.replace('_', " "));
-        text.push_str(&format!("{word:5} {about:20} {}\n", harmless(says)));
+        text.push_str(&format!("{word:5} {about:20} {}\n", sanitize(says)));
         for (at, line) in fix.iter().flat_map(|fix| fix.lines()).enumerate() {
             let label = if at == 0 { "fix" } else { "" };
-            text.push_str(&format!("        {label:5} {}\n", harmless(line)));
+            text.push_str(&format!("        {label:5} {}\n", sanitize(line)));
         }
     }
     text

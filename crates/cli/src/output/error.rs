@@ -53,16 +53,16 @@ impl Failure {
         self
     }
 
-    /// Formats the error as text, in color if `paint` is set.
-    pub(crate) fn text(&self, paint: bool) -> String {
+    /// Formats the error as text, in color if `color` is set.
+    pub(crate) fn text(&self, color: bool) -> String {
         let red = anstyle::AnsiColor::Red.on_default().bold();
         let head = format!("error[{}]", self.code);
-        let mut text = if paint { format!("{red}{head}{red:#}: ") } else { format!("{head}: ") };
+        let mut text = if color { format!("{red}{head}{red:#}: ") } else { format!("{head}: ") };
         text.push_str(&self.message);
         let hint =
             self.hint.as_ref().map(|hint| (if self.code == Code::NAME { "try" } else { "hint" }, hint));
         let rows = self.rows.iter().map(|(label, text)| (*label, text)).chain(hint);
-        text.push_str(&rows_text(rows));
+        text.push_str(&format_rows(rows));
         text
     }
 
@@ -104,14 +104,14 @@ impl From<&Failure> for ErrorDetails {
 }
 
 /// Formats indented rows, with labels in one column and texts in another.
-pub(crate) fn rows_text<'a>(rows: impl Iterator<Item = (&'a str, &'a String)>) -> String {
+pub(crate) fn format_rows<'a>(rows: impl Iterator<Item = (&'a str, &'a String)>) -> String {
     let rows: Vec<_> = rows.collect();
     let longest = rows.iter().map(|(label, _)| label.len()).max().unwrap_or(0);
-    rows_at(if longest < COLUMN - 1 { COLUMN } else { longest + 3 }, rows.into_iter())
+    format_rows_at(if longest < COLUMN - 1 { COLUMN } else { longest + 3 }, rows.into_iter())
 }
 
 /// Formats indented rows, with the texts starting at `column`.
-pub(crate) fn rows_at<'a>(column: usize, rows: impl Iterator<Item = (&'a str, &'a String)>) -> String {
+pub(crate) fn format_rows_at<'a>(column: usize, rows: impl Iterator<Item = (&'a str, &'a String)>) -> String {
     let mut text = String::new();
     for (label, lines) in rows {
         for (index, line) in lines.lines().enumerate() {
@@ -135,7 +135,7 @@ impl From<&Error> for Failure {
                 _ => exit::BUG,
             },
             Error::Name(_) => exit::USAGE,
-            Error::Config(config) => of_config(config),
+            Error::Config(config) => config_exit_code(config),
             _ => exit::CONFIG,
         };
         Self {
@@ -157,7 +157,7 @@ impl From<Error> for Failure {
 
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
-        let exit = of_config(&error);
+        let exit = config_exit_code(&error);
         Self { hint: error.help, ..Self::new(error.code, exit, error.message) }
     }
 }
@@ -169,7 +169,7 @@ impl From<NameError> for Failure {
 }
 
 /// Returns the exit code: usage for a bad argument, config for a bad file, environment variable or URL.
-fn of_config(error: &ConfigError) -> u8 {
+fn config_exit_code(error: &ConfigError) -> u8 {
     match error.code {
         Code::FLAG | Code::DASHES | Code::DURATION | Code::NAME | Code::VALUE => exit::USAGE,
         _ => exit::CONFIG,
@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_stand_in_columns() {
+    fn rows_are_aligned() {
         let failure = Failure::usage(Code::DASHES, "missing -- before the command")
             .row("you typed", "a b")
             .row("you mean", "a -- b");

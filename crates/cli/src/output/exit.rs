@@ -28,11 +28,11 @@ pub(crate) enum ExitKind {
 display_json_name!(ExitKind);
 
 macro_rules! exits {
-    ($($name:ident = $code:literal, $kind:ident, $sentence:literal;)+) => {
-        $(#[doc = $sentence] pub(crate) const $name: u8 = $code;)+
+    ($($name:ident = $code:literal, $kind:ident, $description:literal;)+) => {
+        $(#[doc = $description] pub(crate) const $name: u8 = $code;)+
 
         /// Code, kind and description of every exit code, sorted by code.
-        pub(crate) const ALL: &[(u8, ExitKind, &str)] = &[$(($code, ExitKind::$kind, $sentence)),+];
+        pub(crate) const ALL: &[(u8, ExitKind, &str)] = &[$(($code, ExitKind::$kind, $description)),+];
     };
 }
 
@@ -54,7 +54,7 @@ exits! {
 }
 
 /// `doctor` found something that must be fixed. The same code as [`FREE`] from `status`.
-pub(crate) const SICK: u8 = FREE;
+pub(crate) const CHECK_FAILED: u8 = FREE;
 
 /// Added to the number of a signal that ended the command or interrupted the wait.
 const SIGNALLED: u8 = 128;
@@ -66,7 +66,7 @@ pub(crate) fn signalled(signal: i32) -> u8 {
 
 /// Converts a command's exit status to an exit code. A signal is not re-raised, because cron and systemd read
 /// the code.
-pub(crate) fn like(status: std::process::ExitStatus) -> u8 {
+pub(crate) fn from_status(status: std::process::ExitStatus) -> u8 {
     use std::os::unix::process::ExitStatusExt;
     match (status.code(), status.signal()) {
         (Some(code), _) => u8::try_from(code).unwrap_or(BUG),
@@ -88,10 +88,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_are_sorted_and_the_end_of_a_command_is_kept() {
+    fn codes_are_sorted_and_exit_status_is_preserved() {
         assert!(ALL.windows(2).all(|pair| pair[0].0 < pair[1].0));
-        assert_eq!(like(ExitStatus::from_raw(7 << 8)), 7);
-        assert_eq!(like(ExitStatus::from_raw(9)), 137);
+        assert_eq!(from_status(ExitStatus::from_raw(7 << 8)), 7);
+        assert_eq!(from_status(ExitStatus::from_raw(9)), 137);
         assert_eq!(kind(UNAVAILABLE).to_string(), "unavailable");
     }
 }

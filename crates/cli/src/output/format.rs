@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 /// Formats a measured duration: `0.4s`, `12s`, `3m12s`, `29h05m`, `5d03h`.
-pub(crate) fn rough(duration: Duration) -> String {
+pub(crate) fn humanize(duration: Duration) -> String {
     let seconds = duration.as_secs();
     match seconds {
         // Round down, so that 9.96 s does not become `10.0s`.
@@ -19,7 +19,7 @@ pub(crate) fn rough(duration: Duration) -> String {
 }
 
 /// Formats a duration in clock style: `0:14`, `3:12`, `2:10:00`.
-pub(crate) fn clock(duration: Duration) -> String {
+pub(crate) fn hms(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let (hours, minutes, seconds) = (seconds / 3600, seconds % 3600 / 60, seconds % 60);
     if hours == 0 { format!("{minutes}:{seconds:02}") } else { format!("{hours}:{minutes:02}:{seconds:02}") }
@@ -84,11 +84,11 @@ pub(crate) fn quoted(word: &OsStr) -> String {
     if !text.is_empty() && text.chars().all(plain) {
         return text.into_owned();
     }
-    shell_text(&text)
+    single_quoted(&text)
 }
 
 /// Single-quotes text so that a shell expands nothing in it.
-pub(crate) fn shell_text(text: &str) -> String {
+pub(crate) fn single_quoted(text: &str) -> String {
     // `quote` leaves some words bare that bash would expand, such as `{a,b}`.
     let quoted = shell_words::quote(text);
     if quoted == text { format!("'{text}'") } else { quoted.into_owned() }
@@ -104,15 +104,15 @@ pub(crate) fn command_line<'a>(words: impl IntoIterator<Item = &'a OsStr>) -> St
 pub(crate) fn without_password(text: &str) -> String {
     let parts = || {
         let (scheme, rest) = text.split_once("://")?;
-        let (login, place) = rest.rsplit_once('@')?;
+        let (login, address) = rest.rsplit_once('@')?;
         let (user, _) = login.split_once(':')?;
-        Some(format!("{scheme}://{user}:***@{place}"))
+        Some(format!("{scheme}://{user}:***@{address}"))
     };
     parts().unwrap_or_else(|| text.to_owned())
 }
 
 /// Replaces control characters with `?`, so that untrusted text cannot control the terminal.
-pub(crate) fn harmless(text: &str) -> String {
+pub(crate) fn sanitize(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '?' } else { c }).collect()
 }
 
@@ -138,14 +138,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn people_read_numbers_with_units() {
+    fn formats_durations_times_and_ordinals() {
         let cases = [(0.96, "0.9s"), (9.99, "9.9s"), (59.9, "59s"), (192.0, "3m12s"), (104_700.0, "29h05m")];
         for (seconds, text) in cases {
-            assert_eq!(rough(Duration::from_secs_f64(seconds)), text);
+            assert_eq!(humanize(Duration::from_secs_f64(seconds)), text);
         }
-        assert_eq!(rough(Duration::from_secs(443_000)), "5d03h");
-        assert_eq!(clock(Duration::from_secs(14)), "0:14");
-        assert_eq!(clock(Duration::from_secs(7800)), "2:10:00");
+        assert_eq!(humanize(Duration::from_secs(443_000)), "5d03h");
+        assert_eq!(hms(Duration::from_secs(14)), "0:14");
+        assert_eq!(hms(Duration::from_secs(7800)), "2:10:00");
         assert_eq!([1, 2, 3, 11, 21].map(ordinal), ["1st", "2nd", "3rd", "11th", "21st"]);
         let minutes = [0, 1, 9, 90, 1500, 2900].map(|minutes| ago(Duration::from_secs(minutes * 60)));
         assert_eq!(
@@ -157,15 +157,15 @@ mod tests {
     }
 
     #[test]
-    fn no_command_line_shows_the_password_of_a_url() {
+    fn command_line_redacts_url_passwords() {
         let words = ["--store", "rediss://me:hun:t@er2@h/0", "--store=redis://:hunter2@h", "a:b@c"];
         let shown = command_line(words.map(OsStr::new));
         assert_eq!(shown, "--store 'rediss://me:***@h/0' '--store=redis://:***@h' a:b@c");
     }
 
     #[test]
-    fn a_shell_reads_words_back() {
+    fn quotes_words_for_a_shell() {
         assert_eq!(command_line(["a b", "", "it's", "--x=1"].map(OsStr::new)), r"'a b' '' 'it'\''s' --x=1");
-        assert_eq!(["plain", "{a,b}", "!"].map(shell_text), ["'plain'", "'{a,b}'", "'!'"]);
+        assert_eq!(["plain", "{a,b}", "!"].map(single_quoted), ["'plain'", "'{a,b}'", "'!'"]);
     }
 }

@@ -31,11 +31,11 @@ const STREAM: &str = "JOURNAL_STREAM";
 
 /// How long to wait for a busy log socket before falling back to stderr. Short, because this thread also
 /// supervises the lease.
-const PATIENCE: Duration = Duration::from_millis(50);
+const SEND_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The syslog severity of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Weight {
+pub(crate) enum Severity {
     Error = 3,
     Warning = 4,
     Notice = 5,
@@ -46,7 +46,7 @@ pub(crate) enum Weight {
 /// A log message.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Message<'a> {
-    pub(crate) weight: Weight,
+    pub(crate) severity: Severity,
     /// The code, if the message is an error.
     pub(crate) code: Option<Code>,
     /// One or more lines, or a JSON object under `--json`.
@@ -56,7 +56,7 @@ pub(crate) struct Message<'a> {
 
 /// The lease that messages are about.
 #[derive(Debug, Default, Clone)]
-struct About {
+struct LeaseFields {
     name: Option<String>,
     token: Option<String>,
     holder: Option<String>,
@@ -64,98 +64,105 @@ struct About {
 
 /// A log destination.
 #[derive(Debug, Clone)]
-struct Place {
+struct Destination {
     to: LogTo,
     /// The socket or the file.
     path: PathBuf,
     /// Whether stderr goes to the same destination, so that writing to both would duplicate a message.
-    hears_stderr: bool,
+    receives_stderr: bool,
 }
 
 /// The log of a process.
 #[derive(Debug)]
 pub(crate) struct Log {
-    place: Mutex<Place>,
-    about: Mutex<About>,
+    destination: Mutex<Destination>,
+    lease: Mutex<LeaseFields>,
     /// Whether a write failure has been reported.
     failed: AtomicBool,
 }
 
-static OURS: Log = Log::new(Place { to: LogTo::Stderr, path: PathBuf::new(), hears_stderr: true });
+static GLOBAL: Log = Log::new(Destination { to: LogTo::Stderr, path: PathBuf::new(), receives_stderr: true });
 
 impl Log {
-    const fn new(place: Place) -> Self {
-        let about = About { name: None, token: None, holder: None };
-        Self { place: Mutex::new(place), about: Mutex::new(about), failed: AtomicBool::new(false) }
+    const fn new(destination: Destination) -> Self {
+        let lease = LeaseFields { name: None, token: None, holder: None };
+        Self {
+            destination: Mutex::new(destination),
+            lease: Mutex::new(lease),
+            failed: AtomicBool::new(false),
+        }
     }
 
     /// Returns this process's log, which defaults to stderr.
-    pub(crate) fn ours() -> &'static Self {
-        &OURS
+    pub(crate) fn global() -> &'static Self {
+        &GLOBAL
     }
 
     /// Switches to the journal if stderr is connected to it, because the native protocol carries structured
     /// fields.
     pub(crate) fn follow_stderr(&self) {
-        let place = Place { to: LogTo::Journal, path: JOURNAL.into(), hears_stderr: true };
-        if is_journal(io::stderr()) && place.try_out().is_ok() {
-            *lock(&self.place) = place;
+        let destination = Destination { to: LogTo::Journal, path: JOURNAL.into(), receives_stderr: true };
+        if is_journal(io::stderr()) && destination.probe().is_ok() {
+            *lock(&self.destination) = destination;
         }
     }
 
     /// Switches to the chosen destination. Fails if it is not writable.
-    pub(crate) fn turn_to(&self, choice: &Setting<LogTo>) -> Result<(), Failure> {
-        let (path, hears_stderr) = match &choice.value {
+    pub(crate) fn switch_to(&self, choice: &Setting<LogTo>) -> Result<(), Failure> {
+        let (path, receives_stderr) = match &choice.value {
             LogTo::Journal => (JOURNAL.into(), is_journal(io::stderr())),
             LogTo::Syslog => (SYSLOG.into(), false),
             LogTo::File(path) => (path.clone(), false),
             _ => (PathBuf::new(), true),
         };
-        let place = Place { to: choice.value.clone(), path, hears_stderr };
-        place.try_out().map_err(|error| unusable(choice, &place.path, &error))?;
-        *lock(&self.place) = place;
+        let destination = Destination { to: choice.value.clone(), path, receives_stderr };
+        destination.probe().map_err(|error| unusable(choice, &destination.path, &error))?;
+        *lock(&self.destination) = destination;
         Ok(())
     }
 
     /// Tags later messages with this lock. Applies its configured log, unless a flag or the environment has
     /// set one.
-    pub(crate) fn is_about(&self, name: &OsStr, config: &Config) -> Result<(), Failure> {
+    pub(crate) fn set_lock(&self, name: &OsStr, config: &Config) -> Result<(), Failure> {
         let name = name.to_string_lossy();
-        *lock(&self.about) = About { name: Some(name.clone().into_owned()), ..About::default() };
+        *lock(&self.lease) = LeaseFields { name: Some(name.clone().into_owned()), ..LeaseFields::default() };
         match config.log(Some(&name)).filter(|choice| matches!(choice.origin, Origin::File { .. })) {
-            Some(choice) => self.turn_to(&choice),
+            Some(choice) => self.switch_to(&choice),
             None => Ok(()),
         }
     }
 
     /// Tags later messages with these lock names and, if there is a lease, its token and holder.
-    pub(crate) fn is_about_lease(&self, names: String, token: Option<Token>, holder: Option<&str>) {
+    pub(crate) fn set_lease(&self, names: String, token: Option<Token>, holder: Option<&str>) {
         let (token, holder) = (token.map(|token| token.to_string()), holder.map(str::to_owned));
-        *lock(&self.about) = About { name: Some(names), token, holder };
+        *lock(&self.lease) = LeaseFields { name: Some(names), token, holder };
     }
 
     /// Returns the destination as a `--log` value for helper processes, or `None` for stderr.
     pub(crate) fn choice(&self) -> Option<String> {
-        Some(lock(&self.place).to.clone()).filter(|to| *to != LogTo::Stderr).map(|to| to.to_string())
+        Some(lock(&self.destination).to.clone()).filter(|to| *to != LogTo::Stderr).map(|to| to.to_string())
     }
 
-    pub(crate) fn hears_stderr(&self) -> bool {
-        lock(&self.place).hears_stderr
+    pub(crate) fn receives_stderr(&self) -> bool {
+        lock(&self.destination).receives_stderr
     }
 
-    /// Logs a message. Returns `false` if the caller should print it to stderr instead. Calls `why` on the
+    /// Logs a message. Returns `false` if the caller should print it to stderr instead. Calls `report` on the
     /// first failure.
-    pub(crate) fn keep(&self, message: Message<'_>, why: impl FnOnce(&str)) -> bool {
-        let place = lock(&self.place).clone();
-        if place.to == LogTo::Stderr {
+    pub(crate) fn write(&self, message: Message<'_>, report: impl FnOnce(&str)) -> bool {
+        let destination = lock(&self.destination).clone();
+        if destination.to == LogTo::Stderr {
             return false;
         }
-        let about = lock(&self.about).clone();
-        let written = place.write(message, about, !self.failed.load(Ordering::Relaxed));
+        let lease = lock(&self.lease).clone();
+        let written = destination.write(message, lease, !self.failed.load(Ordering::Relaxed));
         if let Err(error) = &written
             && !self.failed.swap(true, Ordering::Relaxed)
         {
-            why(&format!("cannot write to the log {}, using stderr instead: {error}", place.path.display()));
+            report(&format!(
+                "cannot write to the log {}, using stderr instead: {error}",
+                destination.path.display()
+            ));
         }
         written.is_ok()
     }
@@ -166,15 +173,15 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Place {
-    fn write(&self, message: Message<'_>, about: About, patient: bool) -> io::Result<()> {
+impl Destination {
+    fn write(&self, message: Message<'_>, lease: LeaseFields, may_wait: bool) -> io::Result<()> {
         let (pid, wall) = (std::process::id(), Clock::system().wall_micros());
         match &self.to {
             LogTo::Journal => {
-                let About { name, token, holder } = about;
+                let LeaseFields { name, token, holder } = lease;
                 let fields = [("LEASE_NAME", name), ("LEASE_TOKEN", token), ("LEASE_HOLDER", holder)];
                 let entry = encode::entry(message, fields);
-                match self.send(&entry, patient) {
+                match self.send(&entry, may_wait) {
                     Err(error) if is_too_long(&error) => {
                         fd_passing::send(connect(&self.path)?, &[], Some(encode::sealed(&entry)?.as_fd()))
                     }
@@ -182,7 +189,7 @@ impl Place {
                 }
             }
             LogTo::Syslog => encode::syslog_lines(message, pid, wall)
-                .try_for_each(|line| self.send(line.as_bytes(), patient)),
+                .try_for_each(|line| self.send(line.as_bytes(), may_wait)),
             _ => self.open_file()?.write_all(encode::file_lines(message, pid, wall).as_bytes()),
         }
     }
@@ -193,10 +200,10 @@ impl Place {
         OpenOptions::new().append(true).create(true).custom_flags(flags).open(&self.path)
     }
 
-    fn send(&self, bytes: &[u8], patient: bool) -> io::Result<()> {
+    fn send(&self, bytes: &[u8], may_wait: bool) -> io::Result<()> {
         let socket = connect(&self.path)?;
         match fd_passing::send(&socket, bytes, None) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock && patient => {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock && may_wait => {
                 wait_until_writable(&socket);
                 fd_passing::send(&socket, bytes, None)
             }
@@ -206,15 +213,15 @@ impl Place {
 
     /// Checks that the destination exists. A refused connection is accepted, because the daemon may be
     /// restarting.
-    fn try_out(&self) -> io::Result<()> {
-        let tried = match self.to {
+    fn probe(&self) -> io::Result<()> {
+        let result = match self.to {
             LogTo::Stderr => Ok(()),
             LogTo::Journal | LogTo::Syslog => connect(&self.path).map(drop),
             _ => self.open_file().map(drop),
         };
-        match tried {
+        match result {
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Ok(()),
-            tried => tried,
+            result => result,
         }
     }
 }
@@ -233,9 +240,9 @@ fn is_too_long(error: &io::Error) -> bool {
 
 fn wait_until_writable(socket: &UnixDatagram) {
     use rustix::event::{PollFd, PollFlags, poll};
-    let patience = rustix::event::Timespec::try_from(PATIENCE).ok();
+    let timeout = rustix::event::Timespec::try_from(SEND_TIMEOUT).ok();
     // The next send reports any error.
-    let _ = poll(&mut [PollFd::new(socket, PollFlags::OUT)], patience.as_ref());
+    let _ = poll(&mut [PollFd::new(socket, PollFlags::OUT)], timeout.as_ref());
 }
 
 /// Returns whether this file is the journal. The variable alone is not enough: a process with redirected
@@ -246,13 +253,13 @@ fn is_journal(file: impl AsFd) -> bool {
 }
 
 fn unusable(choice: &Setting<LogTo>, path: &Path, error: &io::Error) -> Failure {
-    let typed = matches!(choice.origin, Origin::Flag(_));
+    let from_flag = matches!(choice.origin, Origin::Flag(_));
     let path = path.display();
     let message = match choice.value {
         LogTo::File(_) => format!("{} {path}: cannot write to the file: {error}", choice.origin),
         _ => format!("{} {}: cannot connect to {path}: {error}", choice.origin, choice.value),
     };
-    let exit = if typed { exit::USAGE } else { exit::CONFIG };
+    let exit = if from_flag { exit::USAGE } else { exit::CONFIG };
     let hint = match choice.value {
         LogTo::File(_) => "name a file in an existing directory that this user can write to",
         LogTo::Journal => "without systemd, use --log syslog, a file or stderr",
@@ -266,11 +273,11 @@ mod tests {
     use super::*;
 
     fn log(to: LogTo, path: &Path) -> Log {
-        Log::new(Place { to, path: path.to_owned(), hears_stderr: false })
+        Log::new(Destination { to, path: path.to_owned(), receives_stderr: false })
     }
 
     fn message(text: &str) -> Message<'_> {
-        Message { weight: Weight::Warning, code: None, text, json: false }
+        Message { severity: Severity::Warning, code: None, text, json: false }
     }
 
     fn received(socket: &UnixDatagram) -> String {
@@ -280,19 +287,19 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_names_its_lease_and_a_long_one_comes_as_a_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("socket");
+    fn journal_entry_has_lease_fields_and_uses_a_memfd_if_large() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("socket");
         let journal = UnixDatagram::bind(&path).unwrap();
         let log = log(LogTo::Journal, &path);
-        log.is_about_lease("report:daily".to_owned(), Token::new(42), Some("web-1/7/k3"));
-        assert!(log.keep(message("slow"), |why| panic!("{why}")));
+        log.set_lease("report:daily".to_owned(), Token::new(42), Some("web-1/7/k3"));
+        assert!(log.write(message("slow"), |report| panic!("{report}")));
         let entry = received(&journal);
         for line in ["MESSAGE=slow", "PRIORITY=4", "LEASE_NAME=report:daily", "LEASE_TOKEN=42"] {
             assert!(entry.lines().any(|found| found == line), "{line}: {entry}");
         }
         let long = "x".repeat(4 << 20);
-        assert!(log.keep(message(&long), |why| panic!("{why}")));
+        assert!(log.write(message(&long), |report| panic!("{report}")));
         let (count, file) = fd_passing::receive(&journal, &mut [0; 16]).unwrap();
         let mut text = String::new();
         io::Read::read_to_string(&mut std::fs::File::from(file.unwrap()), &mut text).unwrap();
@@ -300,31 +307,31 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_read_keeps_nobody_waiting_and_is_told_of_once() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("socket");
-        let deaf = UnixDatagram::bind(&path).unwrap();
+    fn full_socket_does_not_block_and_is_reported_once() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("socket");
+        let unread = UnixDatagram::bind(&path).unwrap();
         let log = log(LogTo::Syslog, &path);
-        let told = std::cell::Cell::new(0);
+        let reports = std::cell::Cell::new(0);
         let start = Clock::system().now();
-        let lost = (0..5000).filter(|_| !log.keep(message("x"), |_| told.set(told.get() + 1))).count();
-        assert!(lost > 0 && told.get() == 1, "{lost} lost, told {} times", told.get());
+        let lost = (0..5000).filter(|_| !log.write(message("x"), |_| reports.set(reports.get() + 1))).count();
+        assert!(lost > 0 && reports.get() == 1, "{lost} lost, reported {} times", reports.get());
         assert!(Clock::system().now().since(start) < Duration::from_secs(20));
         // Logging resumes as soon as the socket has room.
-        assert!(received(&deaf).ends_with("]: x"));
-        assert!(log.keep(message("x"), |_| ()));
+        assert!(received(&unread).ends_with("]: x"));
+        assert!(log.write(message("x"), |_| ()));
     }
 
     #[test]
-    fn a_log_that_is_not_there_is_refused_and_one_that_starts_again_is_not() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("socket");
-        let place = Place { to: LogTo::Syslog, path: path.clone(), hears_stderr: false };
-        assert!(place.try_out().is_err());
+    fn missing_destination_is_rejected_but_a_restarting_one_is_not() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("socket");
+        let destination = Destination { to: LogTo::Syslog, path: path.clone(), receives_stderr: false };
+        assert!(destination.probe().is_err());
         drop(UnixDatagram::bind(&path).unwrap());
-        assert!(place.try_out().is_ok() && !Log::new(place).keep(message("x"), |_| ()));
-        let wrong = Setting { value: LogTo::File("/nowhere/x.log".into()), origin: Origin::Flag("--log") };
-        let failure = log(LogTo::Stderr, &path).turn_to(&wrong).unwrap_err();
+        assert!(destination.probe().is_ok() && !Log::new(destination).write(message("x"), |_| ()));
+        let invalid = Setting { value: LogTo::File("/nowhere/x.log".into()), origin: Origin::Flag("--log") };
+        let failure = log(LogTo::Stderr, &path).switch_to(&invalid).unwrap_err();
         assert!(failure.exit == exit::USAGE && failure.message.starts_with("--log /nowhere/x.log: "));
     }
 }

@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::json::{self, Time, V1, Version};
-use crate::output::log::{Log, Message, Weight};
+use crate::output::log::{Log, Message, Severity};
 
 /// A warning from any command: one object per line on stderr.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -34,39 +34,39 @@ struct Warning {
 
 /// Output settings. Cheap to copy.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Talk {
+pub(crate) struct Printer {
     /// The verbosity: negative is quiet, positive is verbose.
     pub(crate) level: i8,
     /// Whether stderr is a terminal.
     pub(crate) tty: bool,
     pub(crate) json: bool,
-    pub(crate) paint: bool,
+    pub(crate) color: bool,
 }
 
-impl Talk {
+impl Printer {
     /// Prints an informational message, on a terminal or under `-v`.
-    pub(crate) fn tell(self, text: impl Display) {
-        if self.told() {
-            self.say(Weight::Info, &text.to_string());
+    pub(crate) fn info(self, text: impl Display) {
+        if self.info_enabled() {
+            self.emit(Severity::Info, &text.to_string());
         }
     }
 
-    /// Returns whether [`tell`](Self::tell) prints anything, so that callers can skip gathering details.
-    pub(crate) fn told(self) -> bool {
+    /// Returns whether [`info`](Self::info) prints anything, so that callers can skip gathering details.
+    pub(crate) fn info_enabled(self) -> bool {
         (self.tty && self.level == 0 && !self.json) || self.level > 0
     }
 
     /// Prints a message under `-v`.
-    pub(crate) fn explain(self, text: impl Display) {
+    pub(crate) fn debug(self, text: impl Display) {
         if self.level > 0 {
-            self.say(Weight::Debug, &text.to_string());
+            self.emit(Severity::Debug, &text.to_string());
         }
     }
 
     /// Prints a message under `-vv`, such as each store request.
     pub(crate) fn trace(self, text: impl Display) {
         if self.level > 1 {
-            self.say(Weight::Debug, &text.to_string());
+            self.emit(Severity::Debug, &text.to_string());
         }
     }
 
@@ -77,67 +77,68 @@ impl Talk {
 
     /// Prints a message with the prefix `kind`, even without a terminal. An empty prefix makes it a notice.
     pub(crate) fn notice(self, kind: &str, text: impl Display) {
-        let weight = if kind.is_empty() { Weight::Notice } else { Weight::Warning };
+        let severity = if kind.is_empty() { Severity::Notice } else { Severity::Warning };
         if self.level < 0 {
         } else if self.json {
             let warning = Warning { message: text.to_string() };
             let text = json::to_string(&WarningOutput { v: V1, at: None, warning });
-            self.leave(Message { weight, code: None, text: &text, json: true }, &text, false);
+            self.log(Message { severity, code: None, text: &text, json: true }, &text, false);
         } else {
-            self.say(weight, &format!("{kind}{text}"));
+            self.emit(severity, &format!("{kind}{text}"));
         }
     }
 
     /// Prints an error.
-    pub(crate) fn fail(self, failure: &Failure) {
+    pub(crate) fn error(self, failure: &Failure) {
         if self.level < -1 {
             return;
         }
-        let (text, shown) = if self.json {
+        let (text, stderr_text) = if self.json {
             (failure.json(), failure.json())
         } else {
-            (failure.text(false), failure.text(self.paint))
+            (failure.text(false), failure.text(self.color))
         };
         let message =
-            Message { weight: Weight::Error, code: Some(failure.code), text: &text, json: self.json };
+            Message { severity: Severity::Error, code: Some(failure.code), text: &text, json: self.json };
         // Usage errors also go to stderr, because that is where the user looks.
-        self.leave(message, &shown, failure.exit == exit::USAGE);
+        self.log(message, &stderr_text, failure.exit == exit::USAGE);
     }
 
-    fn say(self, weight: Weight, text: &str) {
-        self.leave(Message { weight, code: None, text, json: false }, &format!("leasehold: {text}"), false);
+    fn emit(self, severity: Severity, text: &str) {
+        self.log(Message { severity, code: None, text, json: false }, &format!("leasehold: {text}"), false);
     }
 
-    /// Logs a message. Also writes it to stderr if logging failed, stderr is a terminal, or `here_too` is
+    /// Logs a message. Also writes it to stderr if logging failed, stderr is a terminal, or `force_stderr` is
     /// set.
-    fn leave(self, message: Message<'_>, shown: &str, here_too: bool) {
-        let kept = Log::ours().keep(message, |why| self.raw(&format!("leasehold: warning: {why}\n")));
+    fn log(self, message: Message<'_>, stderr_text: &str, force_stderr: bool) {
+        let logged =
+            Log::global().write(message, |reason| self.write_raw(&format!("leasehold: warning: {reason}\n")));
         // Debug messages go only to the log.
-        let at_terminal = self.tty && message.weight != Weight::Debug;
-        if !kept || ((at_terminal || here_too) && !Log::ours().hears_stderr()) {
-            self.raw(&format!("{shown}\n"));
+        let at_terminal = self.tty && message.severity != Severity::Debug;
+        if !logged || ((at_terminal || force_stderr) && !Log::global().receives_stderr()) {
+            self.write_raw(&format!("{stderr_text}\n"));
         }
     }
 
     /// Writes text to stderr unchanged, ignoring errors.
-    pub(crate) fn raw(self, text: &str) {
+    pub(crate) fn write_raw(self, text: &str) {
         let mut stderr = std::io::stderr().lock();
         drop(stderr.write_all(text.as_bytes()).and_then(|()| stderr.flush()));
     }
 }
 
 /// Prints an error from a helper process, which has no output flags.
-pub(crate) fn complain(text: &str) {
-    Talk { level: 0, tty: false, json: false, paint: false }.say(Weight::Error, text);
+pub(crate) fn print_error(text: &str) {
+    Printer { level: 0, tty: false, json: false, color: false }.emit(Severity::Error, text);
 }
 
 /// Prints data to stdout. A closed pipe (`| head`) is not an error.
 pub(crate) fn print(text: &str) {
-    print_on(text);
+    try_print(text);
 }
 
 /// Prints data to stdout, and returns whether the write succeeded.
-pub(crate) fn print_on(text: &str) -> bool {
+pub(crate) fn try_print(text: &str) -> bool {
     let mut stdout = std::io::stdout().lock();
     stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()).is_ok()
 }

@@ -13,14 +13,14 @@ use leasehold::{BootTime, Clock};
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::process::guard::{self, Deadline, Guard, KillSwitch, Order, Precautions, Release, orphans};
+use crate::process::guard::{self, Deadline, Failsafes, Guard, GuardRequest, KillSwitch, Release, orphans};
 pub(crate) use crate::process::terminal::stdin_in_foreground as in_foreground;
 use crate::process::terminal::{Placement, Terminal};
-use crate::sys::ffi::{Ignored, Victim};
+use crate::sys::ffi::{Ignored, KillTarget};
 use crate::sys::signals;
 
 /// Timeout for the guard to take over a lease or hand it back.
-const MOST_CARRYING: Duration = Duration::from_secs(3);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why a command was not started.
 pub(crate) enum NotStarted {
@@ -36,11 +36,11 @@ pub(crate) enum NotStarted {
 
 /// A state change of the command.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum News {
+pub(crate) enum ChildEvent {
     /// The command was stopped, for example by Ctrl-Z.
     Stopped,
     /// The command exited.
-    Ended {
+    Exited {
         status: ExitStatus,
         /// The guard terminated the command because this process missed its heartbeat.
         by_guard: bool,
@@ -49,14 +49,14 @@ pub(crate) enum News {
         names: String,
     },
     /// All leftover processes have exited too.
-    Gone,
+    AllExited,
     /// The guard was killed. Holds the reach of its replacement, or the reason why there is none.
-    Replaced(Result<Reach, String>),
+    GuardReplaced(Result<KillScope, String>),
 }
 
 /// What a replacement guard can kill if this process is killed too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reach {
+pub(crate) enum KillScope {
     Tree,
     Group,
 }
@@ -67,32 +67,32 @@ pub(crate) struct Child {
     pid: Pid,
     /// The first guard is gone, so the command is now a child of this process.
     adopted: bool,
-    changes: tokio::signal::unix::Signal,
+    sigchld: tokio::signal::unix::Signal,
     terminal: Option<Terminal>,
     placement: Placement,
     /// Job-control signals that this process ignores while the command runs.
     ignored: Vec<Ignored>,
-    precautions: Precautions,
+    failsafes: Failsafes,
     /// The signal that stopped the command, while it is stopped.
     stopped: Option<i32>,
-    ended: bool,
+    exited: bool,
     /// All leftover processes have exited too.
-    gone: bool,
+    all_exited: bool,
     deadline: Option<Deadline>,
-    life: Option<OwnedFd>,
-    shelter: Option<String>,
+    liveness_fd: Option<OwnedFd>,
+    cgroup: Option<String>,
     /// Guard messages that arrived while waiting for a different one.
-    heard: VecDeque<guard::News>,
+    pending: VecDeque<guard::GuardEvent>,
 }
 
 /// Options for starting a command.
-pub(crate) struct Terms<'a> {
+pub(crate) struct StartOptions<'a> {
     pub(crate) variables: &'a [(&'static str, Option<String>)],
     /// The latest time at which the command may start.
     pub(crate) before: Option<BootTime>,
     pub(crate) deadline: Option<Deadline>,
     /// The liveness fd, which keeps the lease held while any process of the command is alive.
-    pub(crate) life: Option<&'a OwnedFd>,
+    pub(crate) liveness_fd: Option<&'a OwnedFd>,
     pub(crate) placement: Placement,
     pub(crate) release: Option<Release>,
 }
@@ -106,45 +106,45 @@ impl Child {
     /// Dropping the future ends the child.
     pub(crate) async fn start(
         mut guard: Guard,
-        terms: Terms<'_>,
+        options: StartOptions<'_>,
         clock: &Clock,
         signalled: impl Fn() -> bool,
     ) -> Result<Self, NotStarted> {
-        let Terms { variables, before, deadline, life, placement, release } = terms;
-        let precautions = Precautions { switch: KillSwitch::new().map_err(NotStarted::Failed)?, release };
+        let StartOptions { variables, before, deadline, liveness_fd, placement, release } = options;
+        let failsafes = Failsafes { switch: KillSwitch::new().map_err(NotStarted::Failed)?, release };
         // Keep a copy for a replacement guard.
-        let life = life.map(OwnedFd::try_clone).transpose().map_err(NotStarted::Failed)?;
+        let liveness_fd = liveness_fd.map(OwnedFd::try_clone).transpose().map_err(NotStarted::Failed)?;
         // Subscribe before the child exists, so that no state change is missed.
-        let mut changes = signal(SignalKind::child()).map_err(NotStarted::Failed)?;
+        let mut sigchld = signal(SignalKind::child()).map_err(NotStarted::Failed)?;
         let terminal = Terminal::open();
         let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
-        let order = Order::Start { deadline, before, placement, variables };
+        let request = GuardRequest::Start { deadline, before, placement, variables };
         let mut pid = None;
-        let ordered = guard
-            .prepare(&precautions)
-            .and_then(|()| guard.order(&order, life.as_ref().map(|life| life.as_fd())));
-        let started = match ordered {
+        let sent = guard
+            .prepare(&failsafes)
+            .and_then(|()| guard.send(&request, liveness_fd.as_ref().map(|liveness_fd| liveness_fd.as_fd())));
+        let started = match sent {
             Err(_) => Err(NotStarted::Unguarded),
             Ok(()) => loop {
-                match next_message(&mut guard, &mut changes, placement).await {
-                    Some(guard::News::Ready { command }) => {
+                match next_message(&mut guard, &mut sigchld, placement).await {
+                    Some(guard::GuardEvent::Ready { command }) => {
                         pid = Pid::from_raw(command);
                         if let Some(pid) = pid {
                             // A sandbox may refuse it; the guard still protects the command.
-                            let _ = precautions.switch.arm(victim(placement, pid));
+                            let _ = failsafes.switch.arm(kill_target(placement, pid));
                         }
                         let late = before.is_some_and(|before| clock.now() >= before);
-                        let go = pid.is_some() && !late && !signalled();
+                        let may_exec = pid.is_some() && !late && !signalled();
                         // If sending fails, the guard is gone, and the next read reports that.
-                        let _ = guard.order(&Order::Go(go), None);
+                        let _ = guard.send(&GuardRequest::Exec(may_exec), None);
                         if late {
                             break Err(NotStarted::TooLate);
                         }
                     }
-                    Some(guard::News::Started) => break Ok(()),
-                    Some(guard::News::Failed(guard::TOO_LATE)) => break Err(NotStarted::TooLate),
-                    Some(guard::News::Failed(guard::SIGNALLED)) => break Err(NotStarted::Signalled),
-                    Some(guard::News::Failed(number)) => {
+                    Some(guard::GuardEvent::Started) => break Ok(()),
+                    Some(guard::GuardEvent::Failed(guard::TOO_LATE)) => break Err(NotStarted::TooLate),
+                    Some(guard::GuardEvent::Failed(guard::SIGNALLED)) => break Err(NotStarted::Signalled),
+                    Some(guard::GuardEvent::Failed(number)) => {
                         break Err(NotStarted::Failed(io::Error::from_raw_os_error(number)));
                     }
                     Some(_) => {}
@@ -160,21 +160,21 @@ impl Child {
                 guard: Some(guard),
                 pid,
                 adopted: false,
-                changes,
+                sigchld,
                 terminal,
                 placement,
                 ignored,
-                precautions,
+                failsafes,
                 stopped: None,
-                ended: false,
-                gone: false,
+                exited: false,
+                all_exited: false,
                 deadline,
-                life,
-                shelter: None,
-                heard: VecDeque::new(),
+                liveness_fd,
+                cgroup: None,
+                pending: VecDeque::new(),
             }),
             (started, _) => {
-                precautions.switch.disarm();
+                failsafes.switch.disarm();
                 if let Some((terminal, pid)) = terminal.zip(pid) {
                     terminal.take_from(pid);
                 }
@@ -183,118 +183,118 @@ impl Child {
         }
     }
 
-    /// Waits for the next state change. [`News::Gone`] is the last one.
+    /// Waits for the next state change. [`ChildEvent::AllExited`] is the last one.
     ///
     /// # Cancel safety
     ///
     /// This method is cancel safe.
-    pub(crate) async fn news(&mut self) -> News {
+    pub(crate) async fn next_event(&mut self) -> ChildEvent {
         loop {
             if self.adopted
-                && let Some(news) = self.look()
+                && let Some(event) = self.poll_adopted()
             {
-                return news;
+                return event;
             }
-            if self.gone {
-                return News::Gone;
+            if self.all_exited {
+                return ChildEvent::AllExited;
             }
-            let guards = async {
-                if let Some(news) = self.heard.pop_front() {
-                    return Some(news);
+            let guard_event = async {
+                if let Some(event) = self.pending.pop_front() {
+                    return Some(event);
                 }
                 match &mut self.guard {
-                    Some(guard) => guard.news().await,
+                    Some(guard) => guard.next_event().await,
                     None => std::future::pending().await,
                 }
             };
-            let news = tokio::select! {
+            let event = tokio::select! {
                 biased;
-                news = guards => news,
-                _ = self.changes.recv() => {
+                event = guard_event => event,
+                _ = self.sigchld.recv() => {
                     self.guard.iter().for_each(|guard| wake(guard, self.placement));
                     continue;
                 }
             };
-            match news {
-                Some(guard::News::Stopped(signal)) => {
+            match event {
+                Some(guard::GuardEvent::Stopped(signal)) => {
                     self.stopped = Some(signal);
-                    return News::Stopped;
+                    return ChildEvent::Stopped;
                 }
-                Some(guard::News::Typed(signal)) => signals::relay_to_caller(signal),
-                Some(guard::News::Ended { status, by_guard, left, names }) => {
-                    self.gone = left == 0;
-                    return self.has_ended(ExitStatus::from_raw(status), by_guard, left, names);
+                Some(guard::GuardEvent::TerminalSignal(signal)) => signals::relay_to_caller(signal),
+                Some(guard::GuardEvent::Exited { status, by_guard, left, names }) => {
+                    self.all_exited = left == 0;
+                    return self.on_exit(ExitStatus::from_raw(status), by_guard, left, names);
                 }
-                Some(guard::News::Gone) => self.gone = true,
-                Some(guard::News::Sheltered(path)) => {
-                    self.shelter = Some(path).filter(|path| !path.is_empty())
+                Some(guard::GuardEvent::AllExited) => self.all_exited = true,
+                Some(guard::GuardEvent::CgroupChanged(path)) => {
+                    self.cgroup = Some(path).filter(|path| !path.is_empty())
                 }
                 Some(
-                    guard::News::Ready { .. }
-                    | guard::News::Started
-                    | guard::News::Failed(_)
-                    | guard::News::Carried(_),
+                    guard::GuardEvent::Ready { .. }
+                    | guard::GuardEvent::Started
+                    | guard::GuardEvent::Failed(_)
+                    | guard::GuardEvent::HasLease(_),
                 ) => {}
-                None => return News::Replaced(self.replace_guard()),
+                None => return ChildEvent::GuardReplaced(self.replace_guard()),
             }
         }
     }
 
-    fn has_ended(&mut self, status: ExitStatus, by_guard: bool, left: u32, names: String) -> News {
-        self.ended = true;
+    fn on_exit(&mut self, status: ExitStatus, by_guard: bool, left: u32, names: String) -> ChildEvent {
+        self.exited = true;
         self.take_terminal();
-        News::Ended { status, by_guard, left, names }
+        ChildEvent::Exited { status, by_guard, left, names }
     }
 
     /// Starts a replacement for a dead guard. This process adopts the old guard's children.
-    fn replace_guard(&mut self) -> Result<Reach, String> {
+    fn replace_guard(&mut self) -> Result<KillScope, String> {
         if let Some(guard) = self.guard.take() {
-            guard.bury();
+            guard.kill_and_reap();
         }
         self.adopted = true;
-        let order = Order::Attach {
+        let request = GuardRequest::Attach {
             command: self.pid.as_raw_nonzero().get(),
             deadline: self.deadline,
-            shelter: self.shelter.clone(),
+            cgroup: self.cgroup.clone(),
         };
-        let life = self.life.as_ref().map(|life| life.as_fd());
-        let guard = Guard::replace(&order, life, &self.precautions);
+        let liveness_fd = self.liveness_fd.as_ref().map(|liveness_fd| liveness_fd.as_fd());
+        let guard = Guard::replace(&request, liveness_fd, &self.failsafes);
         self.guard = Some(guard.map_err(|error| error.to_string())?);
-        Ok(if self.shelter.is_some() { Reach::Tree } else { Reach::Group })
+        Ok(if self.cgroup.is_some() { KillScope::Tree } else { KillScope::Group })
     }
 
     /// Polls the state of an adopted command.
-    fn look(&mut self) -> Option<News> {
+    fn poll_adopted(&mut self) -> Option<ChildEvent> {
         let guard = self.guard.as_ref().and_then(Guard::pid);
-        let but: Vec<Pid> = guard.into_iter().chain([self.pid]).collect();
-        let (end, left) = orphans::look(self.pid, &but);
-        if self.ended {
-            self.gone = left.is_empty();
+        let except: Vec<Pid> = guard.into_iter().chain([self.pid]).collect();
+        let (exit_status, left) = orphans::poll(self.pid, &except);
+        if self.exited {
+            self.all_exited = left.is_empty();
             return None;
         }
-        if let Some(status) = end {
-            let (count, names) = orphans::described(&left, guard, self.pid);
-            self.gone = count == 0;
-            return Some(self.has_ended(ExitStatus::from_raw(status), false, count, names));
+        if let Some(status) = exit_status {
+            let (count, names) = orphans::describe(&left, guard, self.pid);
+            self.all_exited = count == 0;
+            return Some(self.on_exit(ExitStatus::from_raw(status), false, count, names));
         }
         if let Some(signal) = orphans::stop_signal(self.pid) {
             self.stopped = Some(signal);
-            return Some(News::Stopped);
+            return Some(ChildEvent::Stopped);
         }
         None
     }
 
     /// Sends the guard a heartbeat with the command's new deadline.
-    pub(crate) fn beat(&mut self, deadline: Deadline) {
+    pub(crate) fn heartbeat(&mut self, deadline: Deadline) {
         if self.deadline == Some(deadline) {
             return;
         }
         self.deadline = Some(deadline);
-        self.order(&Order::Beat(deadline));
+        self.send(&GuardRequest::Heartbeat(deadline));
     }
 
-    fn order(&mut self, order: &Order) {
-        let failed = self.guard.as_ref().is_some_and(|guard| guard.order(order, None).is_err());
+    fn send(&mut self, request: &GuardRequest) {
+        let failed = self.guard.as_ref().is_some_and(|guard| guard.send(request, None).is_err());
         if failed && let Some(guard) = &self.guard {
             // A guard that has stopped reading is killed, and then replaced like any dead guard.
             guard.kill();
@@ -303,37 +303,37 @@ impl Child {
 
     /// Tells the guard to take over renewal or to hand it back. Returns whether the guard has, or had, the
     /// lease.
-    pub(crate) async fn carry(&mut self, order: &Order) -> bool {
-        self.order(order);
+    pub(crate) async fn transfer_lease(&mut self, request: &GuardRequest) -> bool {
+        self.send(request);
         let Some(guard) = &mut self.guard else { return false };
-        let (heard, changes, placement) = (&mut self.heard, &mut self.changes, self.placement);
-        let answer = async {
-            while let Some(news) = next_message(guard, changes, placement).await {
-                match news {
-                    guard::News::Carried(carried) => return carried,
-                    other => heard.push_back(other),
+        let (pending, sigchld, placement) = (&mut self.pending, &mut self.sigchld, self.placement);
+        let response = async {
+            while let Some(event) = next_message(guard, sigchld, placement).await {
+                match event {
+                    guard::GuardEvent::HasLease(has_lease) => return has_lease,
+                    other => pending.push_back(other),
                 }
             }
             false
         };
-        tokio::time::timeout(MOST_CARRYING, answer).await.unwrap_or(false)
+        tokio::time::timeout(TRANSFER_TIMEOUT, response).await.unwrap_or(false)
     }
 
     /// Signals the command's process group, or its leftover processes once it has exited. Ignores missing
     /// processes.
     pub(crate) fn signal(&mut self, number: i32) {
         let Some(signal) = Signal::from_named_raw(number) else { return };
-        if self.ended {
+        if self.exited {
             let guard = self.guard.as_ref().and_then(Guard::pid);
             if self.adopted {
                 guard::signal_adopted(guard, signal);
             } else {
-                self.order(&Order::Signal(number));
+                self.send(&GuardRequest::Signal(number));
             }
             return;
         }
         self.signal_group(signal);
-        self.order(&Order::Signal(number));
+        self.send(&GuardRequest::Signal(number));
         // A stopped group handles the signal only after it is continued.
         if self.stopped.is_some() && signal != Signal::CONT && signal != Signal::KILL {
             self.signal_group(Signal::CONT);
@@ -349,7 +349,7 @@ impl Child {
         // Also kill the group directly. The guard may be stopped, and the group is most of the tree.
         self.signal_group(Signal::KILL);
         if self.guard.is_some() {
-            self.order(&Order::Kill);
+            self.send(&GuardRequest::Kill);
         }
         if self.adopted {
             guard::kill_adopted(self.guard.as_ref().and_then(Guard::pid));
@@ -357,17 +357,17 @@ impl Child {
     }
 
     /// Stops supervising the leftover processes and lets them run.
-    pub(crate) fn let_go(&mut self) {
-        self.precautions.switch.disarm();
-        self.order(&Order::LetGo);
+    pub(crate) fn detach(&mut self) {
+        self.failsafes.switch.disarm();
+        self.send(&GuardRequest::Detach);
     }
 }
 
 impl Drop for Child {
     fn drop(&mut self) {
-        if self.ended {
+        if self.exited {
             // A shared group outlives the command.
-            self.precautions.switch.disarm();
+            self.failsafes.switch.disarm();
             // A command with job control may have left the terminal to a process that has ended since.
             self.take_terminal();
         }
@@ -379,12 +379,12 @@ async fn next_message(
     guard: &mut Guard,
     sigchld: &mut tokio::signal::unix::Signal,
     placement: Placement,
-) -> Option<guard::News> {
+) -> Option<guard::GuardEvent> {
     loop {
         wake(guard, placement);
         tokio::select! {
             biased;
-            message = guard.news() => return message,
+            message = guard.next_event() => return message,
             _ = sigchld.recv() => {}
         }
     }
@@ -400,10 +400,10 @@ fn wake(guard: &Guard, placement: Placement) {
 }
 
 /// Chooses the target of the kill switch. A group led by another process also contains the caller.
-fn victim(placement: Placement, command: Pid) -> Victim {
+fn kill_target(placement: Placement, command: Pid) -> KillTarget {
     match placement {
-        Placement::Background | Placement::Foreground => Victim::Group(command),
-        Placement::Shared(group) if group == getpid() => Victim::Group(group),
-        Placement::Shared(_) => Victim::Process(command),
+        Placement::Background | Placement::Foreground => KillTarget::Group(command),
+        Placement::Shared(group) if group == getpid() => KillTarget::Group(group),
+        Placement::Shared(_) => KillTarget::Process(command),
     }
 }

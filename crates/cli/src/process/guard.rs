@@ -23,7 +23,7 @@ use std::process::{Command, Stdio};
 
 pub(crate) use event_loop::main;
 pub(crate) use kill_switch::KillSwitch;
-pub(crate) use protocol::{Carry, Deadline, News, Order, Release};
+pub(crate) use protocol::{Deadline, GuardEvent, GuardRequest, LeaseTransfer, Release};
 use rustix::process::{Pid, getpid};
 use tokio::net::UnixStream;
 pub(crate) use tree::is_stopped;
@@ -38,53 +38,55 @@ pub(crate) const TOO_LATE: i32 = libc::ETIME;
 /// The errno that the child reports if `run` cancelled the start because of a signal.
 pub(crate) const SIGNALLED: i32 = libc::ECANCELED;
 /// The errno that the child reports if `run` is gone.
-const CANNOT_GO: i32 = libc::EOWNERDEAD;
+const PARENT_GONE: i32 = libc::EOWNERDEAD;
 
-/// What each guard receives before its first order, in case `run` is killed.
+/// What each guard receives before its first request, in case `run` is killed.
 #[derive(Debug)]
-pub(crate) struct Precautions {
+pub(crate) struct Failsafes {
     pub(crate) switch: KillSwitch,
     /// `None` without a lease.
     pub(crate) release: Option<Release>,
 }
 
-impl Precautions {
+impl Failsafes {
     fn send(&self, to: impl AsFd) -> io::Result<()> {
-        self.switch.ends().try_for_each(|end| protocol::send_order(&to, &Order::HoldSwitch, Some(end)))?;
-        protocol::send_order(&to, &Order::OnDeath(self.release.clone()), None)
+        self.switch
+            .ends()
+            .try_for_each(|end| protocol::send_request(&to, &GuardRequest::HoldSwitch, Some(end)))?;
+        protocol::send_request(&to, &GuardRequest::OnDeath(self.release.clone()), None)
     }
 }
 
 /// Why a guard is spawned.
 enum Role<'a> {
     /// To start and guard this command.
-    Starts(&'a [OsString]),
-    /// To take over a command that another guard started. Holds the attach order and the liveness fd.
-    Attaches(&'a Order, Option<BorrowedFd<'a>>, &'a Precautions),
+    Start(&'a [OsString]),
+    /// To take over a command that another guard started. Holds the attach request and the liveness fd.
+    Attach(&'a GuardRequest, Option<BorrowedFd<'a>>, &'a Failsafes),
 }
 
 /// A guard process and the socket connected to it.
 #[derive(Debug)]
 pub(crate) struct Guard {
     process: std::process::Child,
-    link: UnixStream,
-    heard: Vec<u8>,
+    connection: UnixStream,
+    buffer: Vec<u8>,
 }
 
 impl Guard {
     /// Spawns a guard that will start the command.
     pub(crate) fn start(command: &[OsString]) -> io::Result<Self> {
-        Self::spawn(Role::Starts(command))
+        Self::spawn(Role::Start(command))
     }
 
-    /// Spawns a replacement for a killed guard, with its first order. The old guard's view of the process
+    /// Spawns a replacement for a killed guard, with its first request. The old guard's view of the process
     /// tree is lost.
     pub(crate) fn replace(
-        order: &Order,
-        life: Option<BorrowedFd<'_>>,
-        precautions: &Precautions,
+        request: &GuardRequest,
+        liveness_fd: Option<BorrowedFd<'_>>,
+        failsafes: &Failsafes,
     ) -> io::Result<Self> {
-        Self::spawn(Role::Attaches(order, life, precautions))
+        Self::spawn(Role::Attach(request, liveness_fd, failsafes))
     }
 
     fn spawn(role: Role<'_>) -> io::Result<Self> {
@@ -97,21 +99,21 @@ impl Guard {
         // Use a separate process group, so that a SIGKILL sent to our group does not kill the guard too.
         guard.arg0("leasehold").arg(FLAG).arg(theirs.as_raw_fd().to_string()).process_group(0);
         match role {
-            Role::Starts(command) => {
+            Role::Start(command) => {
                 ffi::inherit_sigpipe(&mut guard).arg("--").args(command);
             }
-            Role::Attaches(order, life, precautions) => {
+            Role::Attach(request, liveness_fd, failsafes) => {
                 guard.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
                 // Send before spawning, so that the guard knows what to kill even if this process dies at
                 // once.
-                precautions.send(&ours)?;
-                protocol::send_order(&ours, order, life)?;
+                failsafes.send(&ours)?;
+                protocol::send_request(&ours, request, liveness_fd)?;
             }
         }
         // This process spawns nothing else at this point, so only the guard inherits the socket.
         rustix::io::fcntl_setfd(&theirs, rustix::io::FdFlags::empty())?;
         let process = guard.spawn()?;
-        Ok(Self { process, link: UnixStream::from_std(ours)?, heard: Vec::new() })
+        Ok(Self { process, connection: UnixStream::from_std(ours)?, buffer: Vec::new() })
     }
 
     /// Returns the guard's pid.
@@ -120,13 +122,13 @@ impl Guard {
     }
 
     /// Tells a guard that is about to start the command what to do if this process is killed.
-    pub(crate) fn prepare(&self, precautions: &Precautions) -> io::Result<()> {
-        precautions.send(&self.link)
+    pub(crate) fn prepare(&self, failsafes: &Failsafes) -> io::Result<()> {
+        failsafes.send(&self.connection)
     }
 
-    /// Sends an order. [`news`](Self::news) detects a dead guard.
-    pub(crate) fn order(&self, order: &Order, life: Option<BorrowedFd<'_>>) -> io::Result<()> {
-        protocol::send_order(&self.link, order, life)
+    /// Sends a request. [`next_event`](Self::next_event) detects a dead guard.
+    pub(crate) fn send(&self, request: &GuardRequest, liveness_fd: Option<BorrowedFd<'_>>) -> io::Result<()> {
+        protocol::send_request(&self.connection, request, liveness_fd)
     }
 
     /// Returns the next message, or `None` once the guard is gone.
@@ -134,18 +136,18 @@ impl Guard {
     /// # Cancel safety
     ///
     /// This method is cancel safe.
-    pub(crate) async fn news(&mut self) -> Option<News> {
+    pub(crate) async fn next_event(&mut self) -> Option<GuardEvent> {
         loop {
-            match protocol::next_news(&mut self.heard) {
-                protocol::Heard::News(news) => return Some(news),
-                protocol::Heard::Noise => return None,
-                protocol::Heard::More => {}
+            match protocol::decode_event(&mut self.buffer) {
+                protocol::Decoded::Event(event) => return Some(event),
+                protocol::Decoded::Invalid => return None,
+                protocol::Decoded::Incomplete => {}
             }
-            self.link.readable().await.ok()?;
+            self.connection.readable().await.ok()?;
             let mut bytes = [0; 1024];
-            match self.link.try_read(&mut bytes) {
+            match self.connection.try_read(&mut bytes) {
                 Ok(0) => return None,
-                Ok(count) => self.heard.extend_from_slice(&bytes[..count]),
+                Ok(count) => self.buffer.extend_from_slice(&bytes[..count]),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(_) => return None,
             }
@@ -160,7 +162,7 @@ impl Guard {
     }
 
     /// Kills and reaps the guard. This process adopts its children.
-    pub(crate) fn bury(mut self) {
+    pub(crate) fn kill_and_reap(mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -170,7 +172,7 @@ impl Drop for Guard {
     /// Cancels release on death. This process is alive and releases the lease itself, after its remaining
     /// writes.
     fn drop(&mut self) {
-        let _ = self.order(&Order::OnDeath(None), None);
+        let _ = self.send(&GuardRequest::OnDeath(None), None);
     }
 }
 

@@ -10,26 +10,26 @@ use leasehold::config::{Descendants, OnLost, exact};
 use leasehold::{BootTime, Clock, LostReason};
 pub(crate) use state::State;
 
-use crate::context::observer::Listener;
+use crate::context::observer::ClientObserver;
 use crate::output::exit;
-use crate::output::format::rough;
-use crate::output::printer::Talk;
-use crate::process::child::{Child, News, Reach};
-use crate::process::deadlines::{StopDeadlines, grace_when_gone};
+use crate::output::format::humanize;
+use crate::output::printer::Printer;
+use crate::process::child::{Child, ChildEvent, KillScope};
+use crate::process::deadlines::{StopDeadlines, grace_after_loss};
 use crate::process::guard::Deadline;
-use crate::process::job_control::{Elsewhere, Held};
-use crate::sys::signals::{Arrived, Signals};
-use crate::sys::timer::Alarm;
+use crate::process::job_control::{LeaseCell, TransferContext};
+use crate::sys::signals::{ReceivedSignal, Signals};
+use crate::sys::timer::Timer;
 
 /// After a lost lease, stop waiting for processes that survive SIGKILL this long. They belong to another user
 /// or are stuck in the kernel.
-const UNKILLABLE: Duration = Duration::from_secs(2);
+const UNKILLABLE_AFTER: Duration = Duration::from_secs(2);
 
 /// Why the command was stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Why {
+pub(crate) enum StopReason {
     /// This process received a termination signal.
-    Asked,
+    Signalled,
     /// The leader was asked to step down.
     Resigned,
     /// `--at-most` elapsed.
@@ -37,13 +37,13 @@ pub(crate) enum Why {
     /// The lease was about to expire and could not be renewed.
     NotRenewed,
     /// The lease was lost.
-    Gone(LostReason),
+    Lost(LostReason),
 }
 
-impl Why {
+impl StopReason {
     /// Returns whether the command was stopped because of the lease.
-    pub(crate) fn lost(self) -> bool {
-        matches!(self, Self::NotRenewed | Self::Gone(_))
+    pub(crate) fn is_lease_loss(self) -> bool {
+        matches!(self, Self::NotRenewed | Self::Lost(_))
     }
 }
 
@@ -52,7 +52,7 @@ impl Why {
 pub(crate) struct Ended {
     pub(crate) status: ExitStatus,
     /// Why and when the command was told to stop, if it was.
-    pub(crate) stopped: Option<(Why, BootTime)>,
+    pub(crate) stopped: Option<(StopReason, BootTime)>,
     killed: bool,
 }
 
@@ -65,45 +65,45 @@ impl Ended {
     /// Returns the exit code for this outcome.
     pub(crate) fn code(&self) -> u8 {
         match self.stopped {
-            Some((Why::AtMost, _)) => exit::AT_MOST,
-            _ => exit::like(self.status),
+            Some((StopReason::AtMost, _)) => exit::AT_MOST,
+            _ => exit::from_status(self.status),
         }
     }
 }
 
 /// The supervisor of one command.
-pub(crate) struct Watch<'a> {
+pub(crate) struct Supervisor<'a> {
     pub(crate) name: &'a str,
     /// Empty for a command that runs without a lock.
-    pub(crate) lease: &'a Held,
+    pub(crate) lease: &'a LeaseCell,
     /// What is needed to hand the lease to the guard while this process is stopped.
-    pub(crate) elsewhere: Option<Elsewhere<'a>>,
-    pub(crate) table: Option<StopDeadlines>,
+    pub(crate) transfer_context: Option<TransferContext<'a>>,
+    pub(crate) deadlines: Option<StopDeadlines>,
     pub(crate) grace: Duration,
     pub(crate) on_lost: OnLost,
     pub(crate) descendants: Descendants,
     /// Whether SIGUSR1 makes this leader step down instead of being forwarded.
-    pub(crate) leads: bool,
+    pub(crate) is_leader: bool,
     /// When `--at-most` elapses.
     pub(crate) at_most: Option<BootTime>,
     pub(crate) clock: &'a Clock,
-    pub(crate) listener: &'a Listener,
+    pub(crate) observer: &'a ClientObserver,
     pub(crate) store: &'a str,
-    pub(crate) talk: Talk,
+    pub(crate) printer: Printer,
 }
 
 /// The next event in the supervision loop.
 enum Next {
-    Child(News),
-    Signal(Arrived),
+    Child(ChildEvent),
+    Signal(ReceivedSignal),
     Lost(LostReason),
     /// A renewal or a deadline: re-evaluate.
-    Look,
+    Recheck,
 }
 
-/// Returns the guard's deadline for this timetable and `--on-lost` policy.
-pub(crate) fn deadline(table: StopDeadlines, on_lost: OnLost) -> Option<Deadline> {
-    let StopDeadlines { term, kill, .. } = table;
+/// Returns the guard's deadline for these stop deadlines and `--on-lost` policy.
+pub(crate) fn deadline(deadlines: StopDeadlines, on_lost: OnLost) -> Option<Deadline> {
+    let StopDeadlines { term, kill, .. } = deadlines;
     match on_lost {
         OnLost::Kill => Some(Deadline { term: None, kill }),
         OnLost::Ignore => None,
@@ -111,14 +111,14 @@ pub(crate) fn deadline(table: StopDeadlines, on_lost: OnLost) -> Option<Deadline
     }
 }
 
-impl Watch<'_> {
+impl Supervisor<'_> {
     /// Supervises until the command has exited, and its leftover processes too if `--descendants` requires
     /// that.
-    pub(crate) async fn until_it_ends(mut self, mut child: Child, signals: &mut Signals) -> Ended {
-        let alarm = Alarm::new();
+    pub(crate) async fn supervise(mut self, mut child: Child, signals: &mut Signals) -> Ended {
+        let timer = Timer::new();
         let mut state = State::default();
         let status = loop {
-            self.look(&mut state, &mut child);
+            self.check_deadlines(&mut state, &mut child);
             if let Some(status) = state.ended
                 && state.given_up
             {
@@ -127,36 +127,36 @@ impl Watch<'_> {
             let due = self.next_due(&state);
             let next = tokio::select! {
                 biased;
-                news = child.news() => Next::Child(news),
+                event = child.next_event() => Next::Child(event),
                 signal = signals.next() => Next::Signal(signal),
                 reason = self.lost(&state) => Next::Lost(reason),
-                () = self.renewed(&state) => Next::Look,
-                () = alarm.at(self.clock, due) => Next::Look,
+                () = self.renewed(&state) => Next::Recheck,
+                () = timer.at(self.clock, due) => Next::Recheck,
             };
             match next {
-                Next::Child(News::Ended { status, by_guard, left, names }) => {
+                Next::Child(ChildEvent::Exited { status, by_guard, left, names }) => {
                     state.ended = Some(status);
-                    if by_guard && state.stopped.is_none_or(|(why, _)| !why.lost()) {
-                        state.stopped = Some((Why::NotRenewed, self.clock.now()));
+                    if by_guard && state.stopped.is_none_or(|(stop_reason, _)| !stop_reason.is_lease_loss()) {
+                        state.stopped = Some((StopReason::NotRenewed, self.clock.now()));
                         state.killed = true;
                     }
-                    if left == 0 || !self.keeps(status, left, &names, &mut child, &mut state) {
+                    if left == 0 || !self.handle_leftovers(status, left, &names, &mut child, &mut state) {
                         break status;
                     }
                 }
-                Next::Child(News::Gone) => {
+                Next::Child(ChildEvent::AllExited) => {
                     if let Some(status) = state.ended {
                         break status;
                     }
                 }
-                Next::Child(News::Stopped) => self.stopped(&mut child, &mut state).await,
-                Next::Child(News::Replaced(new)) => self.guard_was_killed(new),
+                Next::Child(ChildEvent::Stopped) => self.on_stopped(&mut child, &mut state).await,
+                Next::Child(ChildEvent::GuardReplaced(replacement)) => self.on_guard_replaced(replacement),
                 // The terminal has sent it to the command as well.
-                Next::Signal(Arrived { typed: true, .. })
+                Next::Signal(ReceivedSignal { from_terminal: true, .. })
                     if child.shares_our_group() && state.ended.is_none() => {}
-                Next::Signal(Arrived { number, .. }) => self.signalled(number, &mut child, &mut state),
-                Next::Lost(reason) => self.gone(reason, &mut child, &mut state),
-                Next::Look => {}
+                Next::Signal(ReceivedSignal { number, .. }) => self.on_signal(number, &mut child, &mut state),
+                Next::Lost(reason) => self.on_lease_lost(reason, &mut child, &mut state),
+                Next::Recheck => {}
             }
         };
         let State { stopped, killed, .. } = state;
@@ -164,7 +164,7 @@ impl Watch<'_> {
     }
 
     /// Applies `--descendants` to the leftover processes. Returns whether to keep waiting for them.
-    fn keeps(
+    fn handle_leftovers(
         &self,
         status: ExitStatus,
         left: u32,
@@ -174,22 +174,22 @@ impl Watch<'_> {
     ) -> bool {
         let processes = if left == 1 { "1 process".to_owned() } else { format!("{left} processes") };
         let name = self.name;
-        let code = exit::like(status);
-        if state.stopped.is_some_and(|(why, _)| why.lost()) {
+        let code = exit::from_status(status);
+        if state.stopped.is_some_and(|(stop_reason, _)| stop_reason.is_lease_loss()) {
             // The leftover processes have lost the lease too.
             state.kill(child, self.clock.now());
             return true;
         }
-        match (self.lease.now(), self.descendants) {
+        match (self.lease.get(), self.descendants) {
             (None, _) | (_, Descendants::Release) => {
-                self.talk.explain(format_args!("leaving {processes} running: {names}"));
-                child.let_go();
+                self.printer.debug(format_args!("leaving {processes} running: {names}"));
+                child.detach();
                 false
             }
-            (Some(_), Descendants::Kill) if self.leads => {
+            (Some(_), Descendants::Kill) if self.is_leader => {
                 // After an earlier SIGTERM they are shutting down already, and keep the rest of the grace period.
                 if state.kill_at.is_none() {
-                    self.talk.notice(
+                    self.printer.notice(
                         "",
                         format_args!(
                             "{name}: command ended ({code}) but left {processes}: {names}; stopping what is left. \
@@ -202,12 +202,12 @@ impl Watch<'_> {
                 true
             }
             (Some(_), Descendants::Kill) => {
-                self.talk.explain(format_args!("killing {processes} left by the command: {names}"));
+                self.printer.debug(format_args!("killing {processes} left by the command: {names}"));
                 state.kill(child, self.clock.now());
                 true
             }
             (Some(_), _) => {
-                self.talk.notice(
+                self.printer.notice(
                     "",
                     format_args!(
                         "command ended ({code}) but left {processes}: {names}; still holding {name}. \
@@ -219,76 +219,76 @@ impl Watch<'_> {
         }
     }
 
-    fn guard_was_killed(&self, new: Result<Reach, String>) {
+    fn on_guard_replaced(&self, replacement: Result<KillScope, String>) {
         let name = self.name;
-        let was = format_args!("{name}: the guard process was killed");
-        match new {
-            Ok(Reach::Tree) => self.talk.warn(format_args!("{was}; started a new one")),
-            Ok(Reach::Group) => self.talk.warn(format_args!(
-                "{was}; started a new one. If this process is killed too, the new guard cannot stop \
+        let prefix = format_args!("{name}: the guard process was killed");
+        match replacement {
+            Ok(KillScope::Tree) => self.printer.warn(format_args!("{prefix}; started a new one")),
+            Ok(KillScope::Group) => self.printer.warn(format_args!(
+                "{prefix}; started a new one. If this process is killed too, the new guard cannot stop \
                  processes that have left the command's process group"
             )),
-            Err(error) => self.talk.warn(format_args!(
-                "{was} and cannot be restarted ({error}). If this process is killed too, nothing will \
+            Err(error) => self.printer.warn(format_args!(
+                "{prefix} and cannot be restarted ({error}). If this process is killed too, nothing will \
                  stop the command"
             )),
         }
     }
 
     async fn lost(&self, state: &State) -> LostReason {
-        match self.lease.now() {
-            Some(lease) if !state.gone => lease.lost().await.reason,
+        match self.lease.get() {
+            Some(lease) if !state.lease_lost => lease.lost().await.reason,
             _ => std::future::pending().await,
         }
     }
 
     async fn renewed(&self, state: &State) {
-        match self.lease.now() {
-            Some(lease) if !state.gone => lease.changed().await,
+        match self.lease.get() {
+            Some(lease) if !state.lease_lost => lease.changed().await,
             _ => std::future::pending().await,
         }
     }
 
     /// Acts on the deadlines that have passed. Checks the lease first, because it may have been renewed since
     /// the timer was set.
-    fn look(&mut self, state: &mut State, child: &mut Child) {
+    fn check_deadlines(&mut self, state: &mut State, child: &mut Child) {
         let now = self.clock.now();
-        if let (Some(table), Some(lease)) = (self.table.as_mut(), self.lease.now())
-            && table.look(now, lease.remaining())
+        if let (Some(deadlines), Some(lease)) = (self.deadlines.as_mut(), self.lease.get())
+            && deadlines.look(now, lease.remaining())
         {
-            let table = *table;
-            if let Some(deadline) = deadline(table, self.on_lost).filter(|_| !state.gone) {
+            let deadlines = *deadlines;
+            if let Some(deadline) = deadline(deadlines, self.on_lost).filter(|_| !state.lease_lost) {
                 let term = deadline.term.filter(|_| state.stopped.is_none());
-                child.beat(Deadline { term, ..deadline });
+                child.heartbeat(Deadline { term, ..deadline });
             }
             if state.warned {
                 state.warned = false;
-                self.talk.tell(format_args!(
+                self.printer.info(format_args!(
                     "{}: the store is responding again; the lease was renewed",
                     self.name
                 ));
             }
         }
-        if let Some(table) = self.table
-            && !state.gone
+        if let Some(deadlines) = self.deadlines
+            && !state.lease_lost
         {
-            self.look_at_lease(table, now, state, child);
+            self.check_lease(deadlines, now, state, child);
         }
         if self.at_most.is_some_and(|at| now >= at) && state.stopped.is_none() {
             let name = self.name;
-            self.talk.notice(
+            self.printer.notice(
                 "",
                 format_args!("{name}: stopping the command, it reached its time limit (--at-most)"),
             );
-            state.ask_to_end(Why::AtMost, now, now.after(self.grace), child);
+            state.terminate(StopReason::AtMost, now, now.after(self.grace), child);
         }
         if state.kill_at.is_some_and(|at| now >= at) && !state.killed {
             state.kill(child, now);
             // After a lost lease the deadline comes from the lease, and the final error reports the kill.
-            if state.stopped.is_none_or(|(why, _)| !why.lost()) {
+            if state.stopped.is_none_or(|(stop_reason, _)| !stop_reason.is_lease_loss()) {
                 let what =
                     if state.ended.is_some() { "a process left by the command" } else { "the command" };
-                self.talk.warn(format_args!(
+                self.printer.warn(format_args!(
                     "{}: {what} was still running {} after SIGTERM and was killed; a longer --grace (at most a \
                      third of --ttl) gives it more time",
                     self.name,
@@ -296,39 +296,39 @@ impl Watch<'_> {
                 ));
             }
         }
-        let lost = state.stopped.is_some_and(|(why, _)| why.lost());
-        if lost && !state.given_up && state.killed_at.is_some_and(|at| now >= at.after(UNKILLABLE)) {
+        let lost = state.stopped.is_some_and(|(stop_reason, _)| stop_reason.is_lease_loss());
+        if lost && !state.given_up && state.killed_at.is_some_and(|at| now >= at.after(UNKILLABLE_AFTER)) {
             state.given_up = true;
             if state.ended.is_some() {
                 let name = self.name;
-                self.talk.warn(format_args!("{name}: cannot kill a process left by the command"));
+                self.printer.warn(format_args!("{name}: cannot kill a process left by the command"));
             }
         }
     }
 
-    fn look_at_lease(&self, table: StopDeadlines, now: BootTime, state: &mut State, child: &mut Child) {
-        if now >= table.warn && !state.warned && state.stopped.is_none() {
+    fn check_lease(&self, deadlines: StopDeadlines, now: BootTime, state: &mut State, child: &mut Child) {
+        if now >= deadlines.warn && !state.warned && state.stopped.is_none() {
             state.warned = true;
-            self.warn_of_silence();
+            self.warn_about_silent_store();
         }
-        let Some(Deadline { term, kill }) = deadline(table, self.on_lost) else { return };
+        let Some(Deadline { term, kill }) = deadline(deadlines, self.on_lost) else { return };
         if term.is_some_and(|term| now >= term) && state.stopped.is_none() {
             let text = format_args!(
                 "{}: stopping the command, the lease ends in {} and could not be renewed",
                 self.name,
-                rough(kill.since(now))
+                humanize(kill.since(now))
             );
-            self.talk.notice("", text);
+            self.printer.notice("", text);
             // Tell the guard not to send a second SIGTERM.
-            child.beat(Deadline { term: None, kill });
-            state.ask_to_end(Why::NotRenewed, now, kill, child);
+            child.heartbeat(Deadline { term: None, kill });
+            state.terminate(StopReason::NotRenewed, now, kill, child);
         }
         if now >= kill {
             // This applies even during cleanup after an external SIGTERM, because the lease expires
             // regardless.
             match &mut state.stopped {
-                Some((why, _)) => *why = Why::NotRenewed,
-                stopped @ None => *stopped = Some((Why::NotRenewed, now)),
+                Some((stop_reason, _)) => *stop_reason = StopReason::NotRenewed,
+                stopped @ None => *stopped = Some((StopReason::NotRenewed, now)),
             }
             state.kill(child, now);
         }
@@ -336,82 +336,87 @@ impl Watch<'_> {
 
     fn next_due(&self, state: &State) -> Option<BootTime> {
         if state.killed {
-            let lost = state.stopped.is_some_and(|(why, _)| why.lost());
-            return state.killed_at.filter(|_| lost && !state.given_up).map(|at| at.after(UNKILLABLE));
+            let lost = state.stopped.is_some_and(|(stop_reason, _)| stop_reason.is_lease_loss());
+            return state.killed_at.filter(|_| lost && !state.given_up).map(|at| at.after(UNKILLABLE_AFTER));
         }
-        let table = self.table.filter(|_| !state.gone);
-        let warn = table.filter(|_| !state.warned && state.stopped.is_none()).map(|table| table.warn);
-        let of_lease =
-            table.and_then(|table| deadline(table, self.on_lost)).map(|Deadline { term, kill }| {
+        let deadlines = self.deadlines.filter(|_| !state.lease_lost);
+        let warn =
+            deadlines.filter(|_| !state.warned && state.stopped.is_none()).map(|deadlines| deadlines.warn);
+        let lease_deadline = deadlines.and_then(|deadlines| deadline(deadlines, self.on_lost)).map(
+            |Deadline { term, kill }| {
                 term.filter(|_| state.stopped.is_none()).map_or(kill, |term| term.min(kill))
-            });
+            },
+        );
         let at_most = self.at_most.filter(|_| state.stopped.is_none());
-        [state.kill_at, warn, of_lease, at_most].into_iter().flatten().min()
+        [state.kill_at, warn, lease_deadline, at_most].into_iter().flatten().min()
     }
 
-    fn warn_of_silence(&self) {
-        let (Some(lease), store, name) = (self.lease.now(), self.store, self.name) else { return };
+    fn warn_about_silent_store(&self) {
+        let (Some(lease), store, name) = (self.lease.get(), self.store, self.name) else { return };
         let left = lease.remaining();
         // The time since a renewal was due.
-        let silent = rough((lease.first().ttl() * 2 / 3).saturating_sub(left));
-        let reason = self.listener.heard().renewal_error.unwrap_or_else(|| format!("{store}: no response"));
-        self.talk.warn(format_args!(
+        let silent = humanize((lease.primary().ttl() * 2 / 3).saturating_sub(left));
+        let reason = self.observer.state().renewal_error.unwrap_or_else(|| format!("{store}: no response"));
+        self.printer.warn(format_args!(
             "{name}: store not responding for {silent}, {} of lease left, retrying ({reason})",
-            rough(left)
+            humanize(left)
         ));
     }
 
-    pub(crate) fn gone(&self, reason: LostReason, child: &mut Child, state: &mut State) {
-        state.gone = true;
+    pub(crate) fn on_lease_lost(&self, reason: LostReason, child: &mut Child, state: &mut State) {
+        state.lease_lost = true;
         let now = self.clock.now();
         if state.killed {
             return;
         }
         let name = self.name;
         if self.on_lost == OnLost::Ignore {
-            self.talk.warn(format_args!(
+            self.printer.warn(format_args!(
                 "{name}: the lease is lost, the command keeps running (--on-lost ignore): {reason}"
             ));
             return;
         }
-        self.talk.notice("", format_args!("{name}: stopping the command, the lease is lost: {reason}"));
-        let why = if reason == LostReason::Expired { Why::NotRenewed } else { Why::Gone(reason) };
+        self.printer.notice("", format_args!("{name}: stopping the command, the lease is lost: {reason}"));
+        let stop_reason =
+            if reason == LostReason::Expired { StopReason::NotRenewed } else { StopReason::Lost(reason) };
         // An expired lease leaves no time for cleanup.
-        let at_once = reason == LostReason::Expired || self.on_lost == OnLost::Kill;
-        let kill = if at_once { now } else { now.after(grace_when_gone(self.grace)) };
-        child.beat(Deadline { term: None, kill });
-        if at_once {
-            state.stopped = Some((why, now));
+        let immediately = reason == LostReason::Expired || self.on_lost == OnLost::Kill;
+        let kill = if immediately { now } else { now.after(grace_after_loss(self.grace)) };
+        child.heartbeat(Deadline { term: None, kill });
+        if immediately {
+            state.stopped = Some((stop_reason, now));
             state.kill(child, now);
         } else {
-            state.ask_to_end(why, now, kill, child);
+            state.terminate(stop_reason, now, kill, child);
         }
     }
 
-    fn signalled(&self, number: i32, child: &mut Child, state: &mut State) {
+    fn on_signal(&self, number: i32, child: &mut Child, state: &mut State) {
         let now = self.clock.now();
-        if self.leads && number == libc::SIGUSR1 {
+        if self.is_leader && number == libc::SIGUSR1 {
             if state.stopped.is_none() {
-                self.talk.tell(format_args!("{}: stepping down, stopping the command", self.name));
-                state.ask_to_end(Why::Resigned, now, now.after(self.grace), child);
+                self.printer.info(format_args!("{}: stepping down, stopping the command", self.name));
+                state.terminate(StopReason::Resigned, now, now.after(self.grace), child);
             }
             return;
         }
-        let ends = matches!(number, libc::SIGTERM | libc::SIGINT);
-        if ends && state.asked_before {
-            self.talk.notice("", format_args!("{}: a second signal, killing the command", self.name));
+        let terminates = matches!(number, libc::SIGTERM | libc::SIGINT);
+        if terminates && state.signalled_before {
+            self.printer.notice("", format_args!("{}: a second signal, killing the command", self.name));
             state.kill_at = Some(now);
-            state.stopped.get_or_insert((Why::Asked, now));
+            state.stopped.get_or_insert((StopReason::Signalled, now));
             state.kill(child, now);
             return;
         }
-        state.asked_before |= ends;
+        state.signalled_before |= terminates;
         if number == libc::SIGTERM && state.stopped.is_none() {
-            state.stopped = Some((Why::Asked, now));
+            state.stopped = Some((StopReason::Signalled, now));
             state.kill_at = Some(now.after(self.grace));
         }
         // Do not forward SIGCONT once the lease is lost.
-        if !(number == libc::SIGCONT && state.stopped.is_some_and(|(why, _)| why.lost())) {
+        if !(number == libc::SIGCONT
+            && state.stopped.is_some_and(|(stop_reason, _)| stop_reason.is_lease_loss()))
+        {
             child.signal(number);
         }
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use leasehold::config::exact;
 use leasehold::{Leasehold, LockName};
 
-use crate::output::format::rough;
+use crate::output::format::humanize;
 use crate::query::ledger;
-use crate::query::runs::{good, runs};
+use crate::query::runs::{runs, success_durations};
 
 const fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -24,21 +24,21 @@ pub(crate) const JOBS: &[(Duration, Duration, &str)] = &[
 ];
 
 /// Minimum number of successful runs needed for a suggestion.
-const LEAST: usize = 5;
+const MIN_RUNS: usize = 5;
 /// A run is assumed to hang once it takes this many times the 99th percentile.
-const HANGS: u32 = 3;
+const HANG_FACTOR: u32 = 3;
 /// Round values for `--at-most`, in seconds.
-const ROUND: [u64; 13] = [5, 10, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 14_400, 28_800];
+const ROUND_LIMITS: [u64; 13] = [5, 10, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 14_400, 28_800];
 const DAY: u64 = 86_400;
 
 /// Number of recent records to read.
-const ASKED: usize = 200;
+const RECORDS_TO_READ: usize = 200;
 
 /// Returns the durations of recent successful runs, shortest first. Returns none if the history is
 /// unreadable.
-pub(crate) async fn good_runs(client: &Leasehold, name: &LockName) -> Vec<Duration> {
-    let records = ledger::records(client, name, ASKED).await.unwrap_or_default();
-    good(&runs(&records, &[], 0))
+pub(crate) async fn recent_success_durations(client: &Leasehold, name: &LockName) -> Vec<Duration> {
+    let records = ledger::records(client, name, RECORDS_TO_READ).await.unwrap_or_default();
+    success_durations(&runs(&records, &[], 0))
 }
 
 /// Suggested settings, derived from the durations of successful runs.
@@ -46,36 +46,36 @@ pub(crate) async fn good_runs(client: &Leasehold, name: &LockName) -> Vec<Durati
 pub(crate) struct Advice {
     runs: usize,
     /// The 99th percentile of the durations.
-    nearly_all: Duration,
+    p99: Duration,
     ttl: Duration,
     at_most: Duration,
 }
 
 impl Advice {
-    pub(crate) fn of(good: &[Duration]) -> Option<Self> {
-        let nearly_all = *good.get((good.len() * 99).div_ceil(100).checked_sub(1)?)?;
-        let ttl = JOBS.iter().find(|(most, ..)| nearly_all <= *most).map(|(_, ttl, _)| *ttl)?;
-        let hangs = nearly_all.saturating_mul(HANGS).as_secs_f64().ceil() as u64;
-        let at_most = ROUND.into_iter().find(|round| *round >= hangs);
-        let at_most = seconds(at_most.unwrap_or_else(|| hangs.div_ceil(DAY) * DAY));
-        (good.len() >= LEAST).then_some(Self { runs: good.len(), nearly_all, ttl, at_most })
+    pub(crate) fn of(durations: &[Duration]) -> Option<Self> {
+        let p99 = *durations.get((durations.len() * 99).div_ceil(100).checked_sub(1)?)?;
+        let ttl = JOBS.iter().find(|(max, ..)| p99 <= *max).map(|(_, ttl, _)| *ttl)?;
+        let hang_threshold = p99.saturating_mul(HANG_FACTOR).as_secs_f64().ceil() as u64;
+        let at_most = ROUND_LIMITS.into_iter().find(|round| *round >= hang_threshold);
+        let at_most = seconds(at_most.unwrap_or_else(|| hang_threshold.div_ceil(DAY) * DAY));
+        (durations.len() >= MIN_RUNS).then_some(Self { runs: durations.len(), p99, ttl, at_most })
     }
 
     /// Formats the suggestion for `status`.
     pub(crate) fn text(&self) -> String {
-        let Self { runs, nearly_all, ttl, at_most } = self;
-        let (took, ttl, at_most) = (rough(*nearly_all), exact(*ttl), exact(*at_most));
+        let Self { runs, p99, ttl, at_most } = self;
+        let (took, ttl, at_most) = (humanize(*p99), exact(*ttl), exact(*at_most));
         format!("99% of {runs} successful runs took at most {took}: use --ttl {ttl} --at-most {at_most}")
     }
 
     /// Formats the suggestion for `--dry-run`, with the number of past runs that `at_most` would have
     /// stopped.
-    pub(crate) fn about(&self, good: &[Duration], at_most: Option<Duration>) -> String {
-        let cut_short = at_most.map_or(0, |most| good.iter().filter(|took| **took > most).count());
+    pub(crate) fn text_with_limit(&self, durations: &[Duration], at_most: Option<Duration>) -> String {
+        let cut_short = at_most.map_or(0, |max| durations.iter().filter(|took| **took > max).count());
         match at_most {
-            Some(most) if cut_short > 0 => {
-                let most = exact(most);
-                format!("{}; --at-most {most} would have stopped {cut_short} of them", self.text())
+            Some(max) if cut_short > 0 => {
+                let max = exact(max);
+                format!("{}; --at-most {max} would have stopped {cut_short} of them", self.text())
             }
             _ => self.text(),
         }
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn typical_jobs_get_their_ttl_and_time_to_spare() {
+    fn suggests_ttl_and_time_limit_for_typical_jobs() {
         let advice = |took: Duration| Advice::of(&[took; 5]).map(|advice| (advice.ttl, advice.at_most));
         let ms = Duration::from_millis;
         assert_eq!(advice(ms(300)), Some((seconds(5), seconds(5))));
@@ -106,19 +106,21 @@ mod tests {
     }
 
     #[test]
-    fn one_run_of_a_hundred_does_not_count_but_is_told_of() {
-        let mut good = vec![seconds(60); 99];
-        good.push(seconds(600));
-        let advice = Advice::of(&good).unwrap();
-        assert_eq!(advice.nearly_all, seconds(60));
+    fn outlier_is_excluded_from_p99_but_reported() {
+        let mut durations = vec![seconds(60); 99];
+        durations.push(seconds(600));
+        let advice = Advice::of(&durations).unwrap();
+        assert_eq!(advice.p99, seconds(60));
         assert!(
             advice
                 .text()
                 .starts_with("99% of 100 successful runs took at most 1m00s: use --ttl 5m --at-most 5m")
         );
         assert!(
-            advice.about(&good, Some(seconds(120))).ends_with("; --at-most 2m would have stopped 1 of them")
+            advice
+                .text_with_limit(&durations, Some(seconds(120)))
+                .ends_with("; --at-most 2m would have stopped 1 of them")
         );
-        assert_eq!(advice.about(&good, None), advice.text());
+        assert_eq!(advice.text_with_limit(&durations, None), advice.text());
     }
 }

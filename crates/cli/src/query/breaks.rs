@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold::{Leasehold, LockName, Record, RecordId, RecordKind, Token};
 use serde_json::{Value, json};
 
-use crate::output::format::{harmless, rough};
+use crate::output::format::{humanize, sanitize};
 use crate::query::ledger;
 
 /// The longest time spent on finding out who broke a lease.
@@ -13,8 +13,10 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Describes who broke the lease with this token and why, if that was recorded.
 pub(crate) async fn broken_by(client: &Leasehold, name: &LockName, token: Token) -> Option<String> {
-    let records =
-        tokio::time::timeout(LOOKUP_TIMEOUT, ledger::records(client, name, ledger::ALL)).await.ok()?.ok()?;
+    let records = tokio::time::timeout(LOOKUP_TIMEOUT, ledger::records(client, name, ledger::MAX_RECORDS))
+        .await
+        .ok()?
+        .ok()?;
     let (_, text) = breaks(&records).find(|(_, text)| text["token"] == token.get())?;
     Some(format!("broken by {}", who_and_why(&text)))
 }
@@ -22,7 +24,7 @@ pub(crate) async fn broken_by(client: &Leasehold, name: &LockName, token: Token)
 /// Describes who last ended a cooldown, if these records include that.
 pub(crate) fn last_ended_cooldown(records: &[(RecordId, Record)]) -> Option<String> {
     let (age, text) = breaks(records).find(|(_, text)| text["cooldown_ms"].is_u64())?;
-    Some(format!("a cooldown was ended {} ago by {}", rough(age), who_and_why(&text)))
+    Some(format!("a cooldown was ended {} ago by {}", humanize(age), who_and_why(&text)))
 }
 
 /// Returns the age and text of each `broken` record, newest first.
@@ -37,7 +39,7 @@ fn breaks(records: &[(RecordId, Record)]) -> impl Iterator<Item = (Duration, Val
 fn who_and_why(text: &Value) -> String {
     let field = |key: &str| text[key].as_str().unwrap_or("?");
     let note = text["note"].as_str().map_or_else(String::new, |note| format!(" ({note:?})"));
-    harmless(&format!("{}@{}{note}", field("user"), field("host")))
+    sanitize(&format!("{}@{}{note}", field("user"), field("host")))
 }
 
 /// Records that this client broke a lease.
@@ -53,5 +55,5 @@ pub(crate) async fn record(
         "event": "broken", "token": token.get(), "holder": holder, "user": by.user, "host": by.host,
         "note": note,
     });
-    ledger::event(client, name, &text).await
+    ledger::record_event(client, name, &text).await
 }

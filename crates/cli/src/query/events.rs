@@ -12,22 +12,22 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::output::format::{harmless, millis, rough, time_of_day};
+use crate::output::format::{humanize, millis, sanitize, time_of_day};
 use crate::output::json::{FencingToken, Time, V1, Version, display_json_name};
 use crate::query::runs::{RunOutcome, runs};
 
 /// How long to wait for a run's record after its release, in microseconds.
-const RECORD_COMES: u64 = 1_000_000;
+const RECORD_WAIT_MICROS: u64 = 1_000_000;
 /// How long to remember a reported end, in microseconds. The holder of a broken lease only notices at its
 /// next renewal.
-const REMEMBERED: u64 = 600_000_000;
+const REMEMBER_MICROS: u64 = 600_000_000;
 /// Maximum number of release times to remember, because a watch may run for months.
-const MOST_FREED: usize = 10_000;
+const MAX_FREED: usize = 10_000;
 
 /// The kind of event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum What {
+pub(crate) enum EventKind {
     /// The lock was already held when the watch began, or a reserved lock is now in use.
     Held,
     /// A client acquired the lock.
@@ -50,7 +50,7 @@ pub(crate) enum What {
     Resumed,
 }
 
-display_json_name!(What);
+display_json_name!(EventKind);
 
 /// An event on one lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,12 +58,12 @@ pub(crate) struct Event {
     /// The time on the watcher's wall clock, in microseconds.
     pub(crate) at: u64,
     pub(crate) name: String,
-    pub(crate) what: What,
+    pub(crate) kind: EventKind,
     /// The client concerned, as `host/pid/tag`.
     pub(crate) by: String,
     pub(crate) token: Option<u64>,
     /// How long the lock was held, free or not renewed.
-    pub(crate) lasted: Option<Duration>,
+    pub(crate) duration: Option<Duration>,
     /// The run's outcome or skip reason, as stored in its record.
     pub(crate) outcome: Option<String>,
     pub(crate) exit_code: Option<i64>,
@@ -74,15 +74,15 @@ pub(crate) struct Event {
 }
 
 impl Event {
-    pub(crate) fn new(at: u64, name: &str, what: What, by: &str) -> Self {
+    pub(crate) fn new(at: u64, name: &str, kind: EventKind, by: &str) -> Self {
         let (name, by) = (name.to_owned(), by.to_owned());
         Self {
             at,
             name,
-            what,
+            kind,
             by,
             token: None,
-            lasted: None,
+            duration: None,
             outcome: None,
             exit_code: None,
             note: None,
@@ -90,30 +90,30 @@ impl Event {
         }
     }
 
-    fn of(held: &Held, at: u64, name: &str, what: What) -> Self {
-        Self { token: held.token, ..Self::new(at, name, what, &held.by) }
+    fn of(lease: &TrackedLease, at: u64, name: &str, kind: EventKind) -> Self {
+        Self { token: lease.token, ..Self::new(at, name, kind, &lease.by) }
     }
 
     /// Formats the event as a line of text. Pads the lock name to `width` columns.
     pub(crate) fn text(&self, width: usize) -> String {
-        let Self { at, name, what, by, token, lasted, note, .. } = self;
+        let Self { at, name, kind, by, token, duration, note, .. } = self;
         let at = time_of_day(*at).unwrap_or_default();
         let who = by.rsplit_once('/').map_or(by.as_str(), |(who, _)| who);
-        let lasted = lasted.map(rough);
-        let details = match (what, token, lasted) {
-            (What::Acquired, Some(token), Some(free)) => format!("token {token}  (free for {free})"),
-            (What::Held, Some(token), Some(held)) => format!("token {token}  for {held}"),
-            (What::Acquired | What::Broken, Some(token), _) => format!("token {token}"),
-            (What::Suspect, _, Some(late)) => format!("no renewal for {late}"),
-            (What::Released | What::Lost, _, Some(held)) => format!("held {held}"),
+        let duration = duration.map(humanize);
+        let details = match (kind, token, duration) {
+            (EventKind::Acquired, Some(token), Some(free)) => format!("token {token}  (free for {free})"),
+            (EventKind::Held, Some(token), Some(lease)) => format!("token {token}  for {lease}"),
+            (EventKind::Acquired | EventKind::Broken, Some(token), _) => format!("token {token}"),
+            (EventKind::Suspect, _, Some(late)) => format!("no renewal for {late}"),
+            (EventKind::Released | EventKind::Lost, _, Some(lease)) => format!("held {lease}"),
             _ => String::new(),
         };
         let note = note.as_ref().map_or_else(String::new, |note| {
             if details.is_empty() { note.clone() } else { format!(", {note}") }
         });
-        let word = if self.reserved { "reserved".to_owned() } else { what.to_string() };
+        let word = if self.reserved { "reserved".to_owned() } else { kind.to_string() };
         let line = format!("{at}  {name:width$}  {word:9}  {who}  {details}{note}");
-        format!("{}\n", harmless(line.trim_end()))
+        format!("{}\n", sanitize(line.trim_end()))
     }
 }
 
@@ -125,7 +125,7 @@ pub(crate) struct WatchEvent {
     at: Option<Time>,
     /// The lock name, or the pattern of a pause.
     name: String,
-    event: What,
+    event: EventKind,
     /// The client that holds the lock, was skipped or paused it, as `host/pid/tag`.
     by: String,
     token: Option<FencingToken>,
@@ -144,30 +144,30 @@ pub(crate) struct WatchEvent {
 
 impl From<Event> for WatchEvent {
     fn from(event: Event) -> Self {
-        let Event { at, name, what, by, token, lasted, outcome, exit_code, note, reserved } = event;
-        let (at, token, ms) = (Time::from_micros(at), token.map(FencingToken), lasted.map(millis));
-        Self { v: V1, at, name, event: what, by, token, ms, outcome, exit_code, note, reserved }
+        let Event { at, name, kind, by, token, duration, outcome, exit_code, note, reserved } = event;
+        let (at, token, ms) = (Time::from_micros(at), token.map(FencingToken), duration.map(millis));
+        Self { v: V1, at, name, event: kind, by, token, ms, outcome, exit_code, note, reserved }
     }
 }
 
 /// The last seen state of a lease.
 #[derive(Debug, Clone)]
-struct Held {
+struct TrackedLease {
     by: String,
     token: Option<u64>,
     since: u64,
     suspect: bool,
     reserved: bool,
     /// When a snapshot first lacked the lease.
-    gone: Option<u64>,
+    missing_since: Option<u64>,
 }
 
 /// Notes that the end of a lease was reported.
 #[derive(Debug, Clone, Copy)]
-struct Told {
+struct ReportedEnd {
     at: u64,
     /// Whether the outcome is known.
-    how: bool,
+    has_outcome: bool,
 }
 
 /// A lock name and a lease identifier: the token, or the owner id for a third-party client.
@@ -175,73 +175,79 @@ type Key = (String, Result<u64, String>);
 
 /// The state of a watch.
 #[derive(Debug, Default)]
-pub(crate) struct Events {
-    held: BTreeMap<Key, Held>,
+pub(crate) struct EventTracker {
+    leases: BTreeMap<Key, TrackedLease>,
     /// When each lock was released.
     freed: BTreeMap<String, u64>,
     /// Leases whose end was reported, so that a late snapshot or record does not report it again.
-    told: BTreeMap<Key, Told>,
-    waiting: Vec<Event>,
-    began: bool,
+    reported: BTreeMap<Key, ReportedEnd>,
+    pending: Vec<Event>,
+    primed: bool,
 }
 
-impl Events {
+impl EventTracker {
     /// Processes the current holders of a lock.
-    pub(crate) fn look(&mut self, name: &str, holders: &[Entry], now: u64) {
+    pub(crate) fn observe(&mut self, name: &str, holders: &[Entry], now: u64) {
         let key = |entry: &Entry| {
             let token = entry.token.map(leasehold::Token::get);
             (name.to_owned(), token.ok_or_else(|| entry.owner.id()))
         };
-        for entry in holders.iter().filter(|entry| !self.told.contains_key(&key(entry))) {
+        for entry in holders.iter().filter(|entry| !self.reported.contains_key(&key(entry))) {
             let suspect = entry.renewed > entry.ttl / 2;
             let since = before(now, entry.age);
-            let held = self.held.entry(key(entry)).or_insert_with(|| {
+            let lease = self.leases.entry(key(entry)).or_insert_with(|| {
                 let token = entry.token.map(leasehold::Token::get);
-                let held =
-                    Held { by: entry.owner.id(), token, since, suspect: false, reserved: false, gone: None };
-                let mut event = Event::of(&held, since, name, What::Acquired);
+                let lease = TrackedLease {
+                    by: entry.owner.id(),
+                    token,
+                    since,
+                    suspect: false,
+                    reserved: false,
+                    missing_since: None,
+                };
+                let mut event = Event::of(&lease, since, name, EventKind::Acquired);
                 event.note = entry.note.text().map(|note| format!("{note:?}"));
-                if self.began {
-                    event.lasted = self.freed.remove(name).map(|freed| span(freed, since));
+                if self.primed {
+                    event.duration = self.freed.remove(name).map(|freed| span(freed, since));
                 } else {
-                    (event.what, event.at, event.lasted) = (What::Held, now, Some(entry.age));
+                    (event.kind, event.at, event.duration) = (EventKind::Held, now, Some(entry.age));
                 }
-                self.waiting.push(event);
-                held
+                self.pending.push(event);
+                lease
             });
-            held.gone = None;
-            if suspect != held.suspect {
-                let what = if suspect { What::Suspect } else { What::Renewed };
-                let lasted = suspect.then_some(entry.renewed);
-                self.waiting.push(Event { lasted, ..Event::of(held, now, name, what) });
-                held.suspect = suspect;
+            lease.missing_since = None;
+            if suspect != lease.suspect {
+                let kind = if suspect { EventKind::Suspect } else { EventKind::Renewed };
+                let duration = suspect.then_some(entry.renewed);
+                self.pending.push(Event { duration, ..Event::of(lease, now, name, kind) });
+                lease.suspect = suspect;
             }
         }
-        let there: BTreeSet<Key> = holders.iter().map(key).collect();
-        for (_, held) in self.held.iter_mut().filter(|(key, _)| key.0 == name && !there.contains(key)) {
-            held.gone.get_or_insert(now);
+        let present: BTreeSet<Key> = holders.iter().map(key).collect();
+        for (_, lease) in self.leases.iter_mut().filter(|(key, _)| key.0 == name && !present.contains(key)) {
+            lease.missing_since.get_or_insert(now);
         }
     }
 
     /// Returns whether this holder is new, or was last seen to have only reserved the lock.
     pub(crate) fn may_be_reserved(&self, name: &str, token: u64) -> bool {
-        self.held.get(&(name.to_owned(), Ok(token))).is_none_or(|held| held.reserved)
+        self.leases.get(&(name.to_owned(), Ok(token))).is_none_or(|lease| lease.reserved)
     }
 
-    /// Notes which other lock, if any, a holder from the latest [`look`](Self::look) is waiting for.
+    /// Notes which other lock, if any, a holder from the latest [`observe`](Self::observe) is waiting for.
     pub(crate) fn reservation(&mut self, name: &str, token: u64, waiting_for: Option<&str>, now: u64) {
-        let Some(held) = self.held.get_mut(&(name.to_owned(), Ok(token))) else { return };
-        match (std::mem::replace(&mut held.reserved, waiting_for.is_some()), waiting_for) {
+        let Some(lease) = self.leases.get_mut(&(name.to_owned(), Ok(token))) else { return };
+        match (std::mem::replace(&mut lease.reserved, waiting_for.is_some()), waiting_for) {
             (false, Some(other)) => {
                 let first =
-                    self.waiting.iter_mut().find(|event| event.name == name && event.token == Some(token));
+                    self.pending.iter_mut().find(|event| event.name == name && event.token == Some(token));
                 if let Some(event) = first {
                     (event.reserved, event.note) = (true, Some(format!("waiting for {other}")));
                 }
             }
             (true, None) => {
-                let lasted = Some(span(held.since, now));
-                self.waiting.push(Event { lasted, ..Event::of(held, now, name, What::Held) });
+                let duration = Some(span(lease.since, now));
+                self.pending.push(Event { duration, ..Event::of(lease, now, name, EventKind::Held) });
             }
             _ => {}
         }
@@ -257,15 +263,15 @@ impl Events {
                 let reason = text["reason"].as_str().or(text["outcome"].as_str()).map(str::to_owned);
                 let note =
                     reason.as_deref().filter(|reason| *reason != "busy").map(|why| why.replace('_', " "));
-                let event = Event::new(at, name, What::Skipped, &record.by);
-                self.waiting.push(Event { outcome: reason, note, ..event });
+                let event = Event::new(at, name, EventKind::Skipped, &record.by);
+                self.pending.push(Event { outcome: reason, note, ..event });
             }
             _ if text["event"] == "broken" => {
                 let note = text["user"].as_str().zip(text["host"].as_str());
-                let what = if text["cooldown_ms"].is_u64() { "cooldown ended " } else { "" };
-                let note = note.map(|(user, host)| format!("{what}by {user}@{host}"));
-                let event = Event::new(at, name, What::Broken, text["holder"].as_str().unwrap_or("?"));
-                self.waiting.push(Event { token: text["token"].as_u64(), note, ..event });
+                let kind = if text["cooldown_ms"].is_u64() { "cooldown ended " } else { "" };
+                let note = note.map(|(user, host)| format!("{kind}by {user}@{host}"));
+                let event = Event::new(at, name, EventKind::Broken, text["holder"].as_str().unwrap_or("?"));
+                self.pending.push(Event { token: text["token"].as_u64(), note, ..event });
             }
             _ => {}
         }
@@ -275,34 +281,35 @@ impl Events {
         let Some(run) = runs(&[(id, record.clone())], &[], at).pop() else { return };
         let took = run.took.unwrap_or_default();
         let key = (name.to_owned(), run.token.ok_or_else(|| record.by.clone()));
-        match self.told.insert(key.clone(), Told { at, how: true }) {
+        match self.reported.insert(key.clone(), ReportedEnd { at, has_outcome: true }) {
             // The lease was taken away earlier, and its holder has now noticed.
-            Some(Told { how: false, .. }) if run.outcome == RunOutcome::Lost => {
-                let event = Event::new(at, name, What::Lost, &record.by);
-                let (token, lasted, outcome) = (run.token, run.took, Some(run.outcome.to_string()));
-                self.waiting.push(Event { token, lasted, outcome, ..event });
+            Some(ReportedEnd { has_outcome: false, .. }) if run.outcome == RunOutcome::Lost => {
+                let event = Event::new(at, name, EventKind::Lost, &record.by);
+                let (token, duration, outcome) = (run.token, run.took, Some(run.outcome.to_string()));
+                self.pending.push(Event { token, duration, outcome, ..event });
                 return;
             }
             Some(_) => return,
             None => {}
         }
-        let held = self.held.remove(&key).unwrap_or_else(|| {
+        let lease = self.leases.remove(&key).unwrap_or_else(|| {
             // The run began and ended between two snapshots.
-            let held = Held {
+            let lease = TrackedLease {
                 by: record.by.clone(),
                 token: run.token,
                 since: before(at, took),
                 suspect: false,
                 reserved: false,
-                gone: None,
+                missing_since: None,
             };
-            let lasted = self.freed.remove(name).map(|freed| span(freed, held.since));
-            self.waiting.push(Event { lasted, ..Event::of(&held, held.since, name, What::Acquired) });
-            held
+            let duration = self.freed.remove(name).map(|freed| span(freed, lease.since));
+            self.pending
+                .push(Event { duration, ..Event::of(&lease, lease.since, name, EventKind::Acquired) });
+            lease
         });
-        let what = if run.outcome == RunOutcome::Lost { What::Lost } else { What::Released };
-        let note = (what == What::Released).then(|| run.words());
-        self.end(name, &held, at, what, |event| Event {
+        let kind = if run.outcome == RunOutcome::Lost { EventKind::Lost } else { EventKind::Released };
+        let note = (kind == EventKind::Released).then(|| run.outcome_text());
+        self.end(name, &lease, at, kind, |event| Event {
             outcome: Some(run.outcome.to_string()),
             exit_code: run.code,
             note,
@@ -310,46 +317,56 @@ impl Events {
         });
     }
 
-    fn end(&mut self, name: &str, held: &Held, at: u64, what: What, more: impl FnOnce(Event) -> Event) {
+    fn end(
+        &mut self,
+        name: &str,
+        lease: &TrackedLease,
+        at: u64,
+        kind: EventKind,
+        customize: impl FnOnce(Event) -> Event,
+    ) {
         // The record may be written after the next lease has begun. Tokens give the true order.
-        let next = self.waiting.iter().filter(|event| event.name == name && event.what == What::Acquired);
-        let next = next.filter(|event| event.token > held.token).map(|event| event.at).min();
+        let next =
+            self.pending.iter().filter(|event| event.name == name && event.kind == EventKind::Acquired);
+        let next = next.filter(|event| event.token > lease.token).map(|event| event.at).min();
         let at = next.map_or(at, |next| at.min(next.saturating_sub(1)));
         self.freed.insert(name.to_owned(), at);
-        let lasted = Some(span(held.since, at));
-        self.waiting.push(more(Event { lasted, ..Event::of(held, at, name, what) }));
+        let duration = Some(span(lease.since, at));
+        self.pending.push(customize(Event { duration, ..Event::of(lease, at, name, kind) }));
     }
 
     /// Returns the locks that were held in their last snapshot.
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
-        self.held.keys().map(|(name, _)| name.as_str())
+        self.leases.keys().map(|(name, _)| name.as_str())
     }
 
     /// Queues an event from another source.
     pub(crate) fn add(&mut self, event: Event) {
-        self.waiting.push(event);
+        self.pending.push(event);
     }
 
     /// Returns the events that are ready to report, in order.
-    pub(crate) fn tell(&mut self, now: u64) -> Vec<Event> {
-        self.began = true;
-        let late = |held: &Held| held.gone.is_some_and(|gone| gone + RECORD_COMES <= now);
-        let without: Vec<_> = self.held.extract_if(.., |_, held| late(held)).collect();
-        for (key, held) in without {
+    pub(crate) fn take_ready(&mut self, now: u64) -> Vec<Event> {
+        self.primed = true;
+        let late = |lease: &TrackedLease| {
+            lease.missing_since.is_some_and(|missing_since| missing_since + RECORD_WAIT_MICROS <= now)
+        };
+        let unrecorded: Vec<_> = self.leases.extract_if(.., |_, lease| late(lease)).collect();
+        for (key, lease) in unrecorded {
             // A lease that was not being renewed has expired rather than been released.
-            let what = if held.suspect { What::Lost } else { What::Released };
-            self.end(&key.0, &held, held.gone.unwrap_or(now), what, |event| event);
-            self.told.insert(key, Told { at: now, how: false });
+            let kind = if lease.suspect { EventKind::Lost } else { EventKind::Released };
+            self.end(&key.0, &lease, lease.missing_since.unwrap_or(now), kind, |event| event);
+            self.reported.insert(key, ReportedEnd { at: now, has_outcome: false });
         }
-        self.told.retain(|_, told| told.at + REMEMBERED > now);
-        if self.freed.len() > MOST_FREED {
+        self.reported.retain(|_, reported| reported.at + REMEMBER_MICROS > now);
+        if self.freed.len() > MAX_FREED {
             self.freed.clear();
         }
-        let until = self.held.values().filter_map(|held| held.gone).min().unwrap_or(u64::MAX);
+        let until = self.leases.values().filter_map(|lease| lease.missing_since).min().unwrap_or(u64::MAX);
         // The sort is stable, so simultaneous events stay in order of discovery.
-        self.waiting.sort_by_key(|event| event.at);
-        let ready = self.waiting.partition_point(|event| event.at < until);
-        self.waiting.drain(..ready).collect()
+        self.pending.sort_by_key(|event| event.at);
+        let ready = self.pending.partition_point(|event| event.at < until);
+        self.pending.drain(..ready).collect()
     }
 }
 
@@ -390,63 +407,66 @@ mod tests {
         Record { kind: RecordKind::Run, name, by, text: text.to_string(), age }
     }
 
-    fn told(events: &mut Events, now: u64) -> Vec<(What, Option<u64>)> {
-        events.tell(now).iter().map(|event| (event.what, event.token)).collect()
+    fn ready_kinds(events: &mut EventTracker, now: u64) -> Vec<(EventKind, Option<u64>)> {
+        events.take_ready(now).iter().map(|event| (event.kind, event.token)).collect()
     }
 
     #[test]
-    fn the_end_of_a_run_waits_for_its_record_and_what_came_after_waits_with_it() {
-        let mut events = Events::default();
-        events.look("demo", &[entry(1, 0)], START);
-        assert_eq!(told(&mut events, START), [(What::Held, Some(1))]);
+    fn release_and_later_events_wait_for_the_record() {
+        let mut events = EventTracker::default();
+        events.observe("demo", &[entry(1, 0)], START);
+        assert_eq!(ready_kinds(&mut events, START), [(EventKind::Held, Some(1))]);
         let now = START + 10 * SECOND;
-        events.look("demo", &[entry(2, 0)], now);
-        assert_eq!(told(&mut events, now), []);
+        events.observe("demo", &[entry(2, 0)], now);
+        assert_eq!(ready_kinds(&mut events, now), []);
         events.record("demo", RecordId(1), &record(1, "failed", 9000), now + SECOND / 2);
-        let ended = events.tell(now + SECOND / 2);
+        let ended = events.take_ready(now + SECOND / 2);
         assert_eq!(
-            ended.iter().map(|event| event.what).collect::<Vec<_>>(),
-            [What::Released, What::Acquired]
+            ended.iter().map(|event| event.kind).collect::<Vec<_>>(),
+            [EventKind::Released, EventKind::Acquired]
         );
         assert_eq!((ended[0].outcome.as_deref(), ended[0].exit_code), (Some("failed"), Some(3)));
         assert!(ended[0].text(4).ends_with(", exit 3\n"), "{}", ended[0].text(4));
-        assert_eq!(told(&mut events, now + 5 * SECOND), []);
+        assert_eq!(ready_kinds(&mut events, now + 5 * SECOND), []);
     }
 
     #[test]
-    fn a_lease_without_a_record_has_an_end_all_the_same() {
-        let mut events = Events::default();
-        events.look("demo", &[entry(1, 0)], START);
-        assert_eq!(told(&mut events, START), [(What::Held, Some(1))]);
-        events.look("demo", &[], START);
-        assert_eq!(told(&mut events, START + SECOND), [(What::Released, Some(1))]);
+    fn end_is_reported_without_a_record() {
+        let mut events = EventTracker::default();
+        events.observe("demo", &[entry(1, 0)], START);
+        assert_eq!(ready_kinds(&mut events, START), [(EventKind::Held, Some(1))]);
+        events.observe("demo", &[], START);
+        assert_eq!(ready_kinds(&mut events, START + SECOND), [(EventKind::Released, Some(1))]);
         // The lease stops being renewed and then disappears.
-        events.look("demo", &[entry(2, 0)], START);
-        events.look("demo", &[entry(2, 20)], START + 20 * SECOND);
-        events.look("demo", &[], START + 30 * SECOND);
-        let all = [(What::Acquired, Some(2)), (What::Suspect, Some(2)), (What::Lost, Some(2))];
-        assert_eq!(told(&mut events, START + 32 * SECOND), all);
+        events.observe("demo", &[entry(2, 0)], START);
+        events.observe("demo", &[entry(2, 20)], START + 20 * SECOND);
+        events.observe("demo", &[], START + 30 * SECOND);
+        let all = [(EventKind::Acquired, Some(2)), (EventKind::Suspect, Some(2)), (EventKind::Lost, Some(2))];
+        assert_eq!(ready_kinds(&mut events, START + 32 * SECOND), all);
     }
 
     #[test]
-    fn a_lease_that_was_taken_away_is_lost_once_its_holder_knows() {
-        let mut events = Events::default();
-        events.look("demo", &[entry(1, 0)], START);
-        events.look("demo", &[], START);
-        assert_eq!(told(&mut events, START + SECOND), [(What::Held, Some(1)), (What::Released, Some(1))]);
+    fn broken_lease_is_reported_lost_when_its_record_arrives() {
+        let mut events = EventTracker::default();
+        events.observe("demo", &[entry(1, 0)], START);
+        events.observe("demo", &[], START);
+        assert_eq!(
+            ready_kinds(&mut events, START + SECOND),
+            [(EventKind::Held, Some(1)), (EventKind::Released, Some(1))]
+        );
         events.record("demo", RecordId(1), &record(1, "lost", 100), START + 9 * SECOND);
-        assert_eq!(told(&mut events, START + 9 * SECOND), [(What::Lost, Some(1))]);
+        assert_eq!(ready_kinds(&mut events, START + 9 * SECOND), [(EventKind::Lost, Some(1))]);
     }
 
     #[test]
-    fn what_began_and_ended_between_two_looks_is_told_in_full() {
-        let mut events = Events::default();
-        assert_eq!(told(&mut events, START), []);
+    fn run_between_two_snapshots_is_reported() {
+        let mut events = EventTracker::default();
+        assert_eq!(ready_kinds(&mut events, START), []);
         events.record("demo", RecordId(1), &record(1, "ok", 100), START + SECOND);
         events.record("demo", RecordId(2), &record(2, "lost", 100), START + 5 * SECOND);
-        let all = events.tell(START + 5 * SECOND);
-        let words: Vec<_> = all.iter().map(|event| event.what.to_string()).collect();
-        assert_eq!(words, ["acquired", "released", "acquired", "lost"]);
+        let all = events.take_ready(START + 5 * SECOND);
+        let kinds: Vec<_> = all.iter().map(|event| event.kind.to_string()).collect();
+        assert_eq!(kinds, ["acquired", "released", "acquired", "lost"]);
         assert_eq!(all[1].text(6), "00:16:41.000  demo    released   a/7  held 0.1s, ok\n");
         assert_eq!(all[2].text(6), "00:16:44.900  demo    acquired   a/7  token 2  (free for 3.9s)\n");
     }

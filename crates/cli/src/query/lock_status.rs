@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::output::format::millis;
 use crate::output::json::{FencingToken, Time, V1, Version};
-use crate::query::ledger::Look;
+use crate::query::ledger::LedgerState;
 use crate::query::once::Once;
 use crate::query::view::{self, Scope, State};
 
@@ -115,7 +115,7 @@ impl LockStatus {
     pub(crate) fn new(
         client: &Leasehold,
         snapshot: &Snapshot,
-        look: &Look,
+        ledger_state: &LedgerState,
         once: Option<&Once>,
         reserved: bool,
     ) -> Self {
@@ -124,25 +124,25 @@ impl LockStatus {
         let waiters = snapshot.waiters.iter().zip(1..);
         Self {
             v: V1,
-            name: view::typed(client, snapshot.name.as_str()).to_owned(),
+            name: view::short_name(client, snapshot.name.as_str()).to_owned(),
             kind: LockKind::of(snapshot),
-            state: State::with(snapshot, look),
+            state: State::with(snapshot, ledger_state),
             reserved,
             token: snapshot.holders.first().and_then(|holder| holder.token).map(FencingToken::from),
             holders: snapshot.holders.iter().map(|entry| HolderStatus::new(entry, now)).collect(),
             waiters: waiters.map(|(entry, position)| WaiterStatus::new(entry, position, now)).collect(),
-            once: view::slot(look, once).map(|slot| OnceStatus {
+            once: view::slot(ledger_state, once).map(|slot| OnceStatus {
                 period: slot.period,
                 slot: slot.slot,
                 done: slot.done.is_some(),
             }),
-            last_ok: look.history.ok.as_ref().map(|run| LastSuccess {
+            last_ok: ledger_state.history.ok.as_ref().map(|run| LastSuccess {
                 ended_at: now.minus(run.ago),
                 host: run.host.clone(),
                 ms: run.ms,
                 exit_code: 0,
             }),
-            skips_since_ok: look.history.first_ago.map(|_| look.history.skips),
+            skips_since_ok: ledger_state.history.first_ago.map(|_| ledger_state.history.skips),
             scope: view::scope(client.capabilities().reach),
             store: client.store().to_owned(),
         }

@@ -40,13 +40,15 @@ impl Once {
             (Some(spec), _) => spec,
             (None, Some(setting)) => {
                 let parse = if file.once_is_key { OnceSpec::key } else { OnceSpec::from_str };
-                parse(&setting.value).map_err(|error| wrong(setting, error))?
+                parse(&setting.value).map_err(|error| invalid_setting(setting, error))?
             }
             (None, None) => return Ok(None),
         };
         let zone = match (tz, &file.tz) {
             (Some(name), _) => name.parse()?,
-            (None, Some(setting)) => setting.value.parse().map_err(|error| wrong(setting, error))?,
+            (None, Some(setting)) => {
+                setting.value.parse().map_err(|error| invalid_setting(setting, error))?
+            }
             (None, None) => spec.period().default_zone(),
         };
         Ok(Some(Self { spec, zone, after: OnceAfter::Success, keep: None }))
@@ -58,7 +60,7 @@ impl Once {
     }
 }
 
-fn wrong(setting: &Setting<String>, error: ConfigError) -> Failure {
+fn invalid_setting(setting: &Setting<String>, error: ConfigError) -> Failure {
     let exit = if matches!(setting.origin, Origin::File { .. }) { exit::CONFIG } else { exit::USAGE };
     let mut failure =
         Failure::new(error.code, exit, format!("{} {}: {}", setting.origin, setting.value, error.message));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use leasehold::{Busy, Leasehold, LockMode, LockName, Note, Snapshot};
 
 use crate::context::leases::HIDDEN_PREFIX;
-use crate::output::format::harmless;
+use crate::output::format::sanitize;
 use crate::query::view;
 
 const TTL: Duration = Duration::from_secs(10);
@@ -43,7 +43,7 @@ fn note(names: &[LockName]) -> String {
     let mut names: Vec<_> = names.iter().map(LockName::as_str).collect();
     names.sort_unstable();
     let mut tails = (0..names.len()).map(|first| serde_json::Value::from(&names[first..]).to_string());
-    tails.find(|text| text.len() <= Note::MOST_BYTES).unwrap_or_default()
+    tails.find(|text| text.len() <= Note::MAX_BYTES).unwrap_or_default()
 }
 
 /// The lock that this lock's holder is still waiting for, if it has only reserved this one.
@@ -57,8 +57,8 @@ pub(crate) async fn waiting_for(client: &Leasehold, snapshot: &Snapshot) -> Opti
 pub(crate) async fn explain(client: &Leasehold, busy: &Busy) -> Option<String> {
     let holder = busy.holder.as_ref()?;
     let other = missing(client, &holder.id).await?;
-    let name = view::typed(client, busy.name.as_str());
-    Some(harmless(&format!(
+    let name = view::short_name(client, busy.name.as_str());
+    Some(sanitize(&format!(
         "{name} is reserved by {holder}, which has not started: it is waiting for {other}"
     )))
 }

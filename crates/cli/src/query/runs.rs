@@ -16,9 +16,9 @@ use crate::output::json::display_json_name;
 
 /// Tolerance for comparing ages. Some stores report whole seconds, and a command starts slightly after its
 /// lease.
-const BLUR: Duration = Duration::from_secs(2);
-/// Every store retains records at least this long, up to [the record limit](Record::MOST).
-const KEPT: Duration = Duration::from_secs(24 * 3600);
+const AGE_TOLERANCE: Duration = Duration::from_secs(2);
+/// Every store retains records at least this long, up to [the record limit](Record::MAX_PER_LOCK).
+const MIN_RETENTION: Duration = Duration::from_secs(24 * 3600);
 
 /// The outcome of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -62,7 +62,7 @@ pub(crate) struct Run {
     /// The id of its record, which increases in order of completion.
     id: RecordId,
     /// How long ago the run began.
-    began: Duration,
+    age_at_start: Duration,
     /// The start time on its host's wall clock, in microseconds.
     pub(crate) started: u64,
     pub(crate) host: String,
@@ -96,7 +96,7 @@ impl Run {
     }
 
     /// Returns the outcome for display.
-    pub(crate) fn words(&self) -> String {
+    pub(crate) fn outcome_text(&self) -> String {
         if let Some(other) = &self.waiting_for {
             return format!("reserved (waiting for {other})");
         }
@@ -109,16 +109,16 @@ impl Run {
         }
     }
 
-    fn ended(id: RecordId, record: &Record, text: &Value, now: u64) -> Self {
+    fn from_record(id: RecordId, record: &Record, text: &Value, now: u64) -> Self {
         let ms = |key: &str| text[key].as_u64().map(Duration::from_millis);
         let took = ms("ms");
-        let began = record.age + took.unwrap_or_default();
+        let age_at_start = record.age + took.unwrap_or_default();
         let started = text["started_at"].as_str().and_then(|time| time.parse::<jiff::Timestamp>().ok());
         let started = started.and_then(|time| u64::try_from(time.as_microsecond()).ok());
         Self {
             id,
-            began,
-            started: started.unwrap_or_else(|| before(now, began)),
+            age_at_start,
+            started: started.unwrap_or_else(|| before(now, age_at_start)),
             host: text["host"].as_str().unwrap_or("?").to_owned(),
             took,
             outcome: RunOutcome::parse(text["outcome"].as_str().unwrap_or("?")),
@@ -137,11 +137,11 @@ impl Run {
     fn seen(record: &Record, text: &Value, now: u64) -> Option<Self> {
         let seen = text.get("held_by").filter(|seen| seen.is_object())?;
         let (took, outcome) = (None, RunOutcome::Unknown);
-        Some(Self { took, outcome, ..Self::ended(RecordId(0), record, seen, now) })
+        Some(Self { took, outcome, ..Self::from_record(RecordId(0), record, seen, now) })
     }
 
     /// Marks the run as broken, which its own record cannot say.
-    fn was_broken(&mut self, by: &str) {
+    fn mark_broken(&mut self, by: &str) {
         // A run with any other outcome finished before it noticed the break.
         if matches!(self.outcome, RunOutcome::Lost | RunOutcome::Unknown) {
             self.outcome = RunOutcome::Broken;
@@ -152,7 +152,7 @@ impl Run {
     fn running(entry: &Entry, now: u64) -> Self {
         Self {
             id: RecordId(u64::MAX),
-            began: entry.age,
+            age_at_start: entry.age,
             started: before(now, entry.age),
             host: entry.owner.host.clone(),
             took: Some(entry.age),
@@ -182,11 +182,11 @@ pub(crate) fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) 
         // A record in an unknown format still counts, with fewer details.
         let text = serde_json::from_str(&record.text).unwrap_or(Value::Null);
         // A holder that was seen very recently may still write its own record.
-        seen.extend(Run::seen(record, &text, now).filter(|_| record.age > BLUR));
+        seen.extend(Run::seen(record, &text, now).filter(|_| record.age > AGE_TOLERANCE));
         match record.kind {
             RecordKind::Run => {
                 // A retry after a lost reply can write a run's record twice, if the first write had not committed yet.
-                let run = Run::ended(*id, record, &text, now);
+                let run = Run::from_record(*id, record, &text, now);
                 if run.token.is_none_or(|token| recorded.insert((&record.by, token, run.started, run.took))) {
                     runs.push(run);
                 }
@@ -198,9 +198,11 @@ pub(crate) fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) 
                 skips.push((*id, record.age, text));
             }
             RecordKind::Event if text["event"] == "broken" => {
-                let who = |key: &str| text[key].as_str().unwrap_or("?").to_owned();
+                let field = |key: &str| text[key].as_str().unwrap_or("?").to_owned();
                 broken.extend(
-                    text["token"].as_u64().map(|token| (token, format!("{}@{}", who("user"), who("host")))),
+                    text["token"]
+                        .as_u64()
+                        .map(|token| (token, format!("{}@{}", field("user"), field("host")))),
                 );
             }
             _ => {}
@@ -214,9 +216,9 @@ pub(crate) fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) 
         }
     }
     let oldest = records.first().map_or(Duration::ZERO, |(_, record)| record.age);
-    let all_is_kept = records.len() < Record::MOST.into() && oldest < KEPT;
+    let is_complete = records.len() < Record::MAX_PER_LOCK.into() && oldest < MIN_RETENTION;
     known.extend(runs.iter().filter_map(|run| run.token));
-    for run in seen.into_iter().filter(|run| all_is_kept || run.began <= oldest) {
+    for run in seen.into_iter().filter(|run| is_complete || run.age_at_start <= oldest) {
         if run.token.is_some_and(|token| known.insert(token)) {
             let at = runs.iter().position(|later| later.token > run.token).unwrap_or(runs.len());
             runs.insert(at, run);
@@ -224,7 +226,7 @@ pub(crate) fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) 
     }
     for run in &mut runs {
         if let Some(by) = run.token.and_then(|token| broken.get(&token)) {
-            run.was_broken(by);
+            run.mark_broken(by);
         }
     }
     for (id, age, text) in skips {
@@ -232,7 +234,7 @@ pub(crate) fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) 
         if matches!(text["reason"].as_str(), Some("paused" | "store_down")) {
             continue;
         }
-        if let Some(run) = in_the_way(&runs, id, age, &text).and_then(|at| runs.get_mut(at)) {
+        if let Some(run) = skip_cause(&runs, id, age, &text).and_then(|at| runs.get_mut(at)) {
             let host = text["host"].as_str().unwrap_or("?");
             match run.skipped.iter_mut().find(|(known, _)| known == host) {
                 Some((_, times)) => *times += 1,
@@ -244,7 +246,7 @@ pub(crate) fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) 
 }
 
 /// Returns the index of the run that caused a skip.
-fn in_the_way(runs: &[Run], id: RecordId, age: Duration, skip: &Value) -> Option<usize> {
+fn skip_cause(runs: &[Run], id: RecordId, age: Duration, skip: &Value) -> Option<usize> {
     // A run that waited for one holder may have found the slot done by another.
     let holder = skip["held_by"]["token"].as_u64().filter(|_| skip["reason"] != "done");
     if let Some(at) = runs.iter().position(|run| holder.is_some() && run.token == holder) {
@@ -255,17 +257,17 @@ fn in_the_way(runs: &[Run], id: RecordId, age: Duration, skip: &Value) -> Option
     let known = || runs.iter().enumerate().filter(|(_, run)| !run.is_unknown());
     let next = known().find(|(_, run)| run.id > id);
     match next {
-        Some((at, run)) if run.began + BLUR >= age => Some(at),
+        Some((at, run)) if run.age_at_start + AGE_TOLERANCE >= age => Some(at),
         Some((next, _)) => known().map(|(at, _)| at).take_while(|at| *at < next).last(),
         None => known().next_back().map(|(at, _)| at),
     }
 }
 
 /// Returns the durations of the successful runs, shortest first.
-pub(crate) fn good(runs: &[Run]) -> Vec<Duration> {
-    let mut good: Vec<_> = runs.iter().filter(|run| run.ok()).filter_map(|run| run.took).collect();
-    good.sort_unstable();
-    good
+pub(crate) fn success_durations(runs: &[Run]) -> Vec<Duration> {
+    let mut durations: Vec<_> = runs.iter().filter(|run| run.ok()).filter_map(|run| run.took).collect();
+    durations.sort_unstable();
+    durations
 }
 
 #[cfg(test)]
@@ -282,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_skipped_stands_with_the_run_that_was_in_the_way() {
+    fn skips_are_attributed_to_the_blocking_run() {
         let run = |host: &str, ms: u64| json!({"host": host, "outcome": "ok", "ms": ms, "token": 1});
         let skip =
             |host: &str, reason: Option<&str>| json!({"host": host, "outcome": "skipped", "reason": reason});
@@ -303,41 +305,42 @@ mod tests {
             hosts.iter().map(|(host, times)| ((*host).to_owned(), *times)).collect::<Vec<_>>()
         };
         assert_eq!(skipped, [of(&[("b", 1), ("c", 1), ("d", 1)]), of(&[("b", 2)])]);
-        assert_eq!(good(&runs), [Duration::from_secs(10), Duration::from_secs(100)]);
+        assert_eq!(success_durations(&runs), [Duration::from_secs(10), Duration::from_secs(100)]);
     }
 
     #[test]
-    fn a_run_that_left_no_record_is_known_from_those_who_met_it() {
+    fn unrecorded_run_is_inferred_from_other_records() {
         let seen = |token: u64, ms: u64| json!({"host": "dead", "token": token, "ms": ms});
         let skip = json!({"host": "b", "reason": "busy", "held_by": seen(7, 5000)});
-        let heir = json!({"host": "c", "outcome": "ok", "ms": 1000, "token": 8, "held_by": seen(7, 9000)});
+        let successor =
+            json!({"host": "c", "outcome": "ok", "ms": 1000, "token": 8, "held_by": seen(7, 9000)});
         // These waited for other runs and then found the slot done.
         let late = json!({"host": "d", "reason": "done", "token": 9, "held_by": seen(7, 9000)});
         let later = json!({"host": "e", "reason": "done", "token": 10, "held_by": seen(9, 1)});
-        let met = record(1, RecordKind::Skip, &skip, 100);
+        let witness = record(1, RecordKind::Skip, &skip, 100);
         let all = [
-            met.clone(),
-            record(2, RecordKind::Run, &heir, 80),
+            witness.clone(),
+            record(2, RecordKind::Run, &successor, 80),
             record(3, RecordKind::Skip, &late, 80),
             record(4, RecordKind::Skip, &later, 80),
         ];
         let runs = runs(&all, &[], 200_000_000);
-        let told: Vec<_> = runs.iter().map(|run| (run.host.as_str(), &run.outcome, run.token)).collect();
-        assert_eq!(told, [("dead", &RunOutcome::Unknown, Some(7)), ("c", &RunOutcome::Ok, Some(8))]);
+        let found: Vec<_> = runs.iter().map(|run| (run.host.as_str(), &run.outcome, run.token)).collect();
+        assert_eq!(found, [("dead", &RunOutcome::Unknown, Some(7)), ("c", &RunOutcome::Ok, Some(8))]);
         assert_eq!((runs[0].started, runs[0].took), (95_000_000, None));
         assert_eq!((runs[0].skipped.as_slice(), runs[1].skipped.len()), (&[("b".to_owned(), 1)][..], 2));
         // The holder's own record arrives after all.
         let own = json!({"host": "dead", "outcome": "lost", "ms": 9000, "token": 7});
-        let all = [met, record(2, RecordKind::Run, &own, 90), record(3, RecordKind::Run, &heir, 80)];
+        let all = [witness, record(2, RecordKind::Run, &own, 90), record(3, RecordKind::Run, &successor, 80)];
         let outcomes: Vec<_> = super::runs(&all, &[], 0).into_iter().map(|run| run.outcome).collect();
         assert_eq!(outcomes, [RunOutcome::Lost, RunOutcome::Ok]);
         // A run whose record may have been evicted is not reported as unknown.
-        let late = [record(9, RecordKind::Run, &heir, 2 * 24 * 3600)];
+        let late = [record(9, RecordKind::Run, &successor, 2 * 24 * 3600)];
         assert_eq!(super::runs(&late, &[], 0).len(), 1);
     }
 
     #[test]
-    fn a_lease_that_was_broken_says_by_whom() {
+    fn broken_run_names_who_broke_it() {
         let run =
             |token: u64, outcome: &str| json!({"host": "a", "outcome": outcome, "ms": 1000, "token": token});
         let end = |token: u64| json!({"event": "broken", "token": token, "user": "ann", "host": "ops"});
@@ -348,18 +351,19 @@ mod tests {
             record(4, RecordKind::Run, &run(8, "ok"), 80),
             record(5, RecordKind::Run, &run(9, "lost"), 70),
         ];
-        let words: Vec<_> = runs(&all, &[], 0).iter().map(Run::words).collect();
-        assert_eq!(words, ["broken by ann@ops", "ok", "lost"]);
+        let texts: Vec<_> = runs(&all, &[], 0).iter().map(Run::outcome_text).collect();
+        assert_eq!(texts, ["broken by ann@ops", "ok", "lost"]);
     }
 
     #[test]
-    fn each_end_has_its_words_and_a_foreign_record_does_no_harm() {
-        let words = |text: Value| runs(&[record(1, RecordKind::Run, &text, 5)], &[], 9_000_000)[0].words();
-        assert_eq!(words(json!({"outcome": "failed", "exit_code": 3})), "exit 3");
-        assert_eq!(words(json!({"outcome": "failed", "signal": 9})), "signal 9");
-        assert_eq!(words(json!({"outcome": "at_most", "signal": 15})), "at-most (124)");
-        assert_eq!(words(json!({"outcome": "not_started"})), "not started");
-        assert_eq!(words(json!("what is this")), "?");
+    fn formats_outcomes_and_tolerates_foreign_records() {
+        let outcome_text =
+            |text: Value| runs(&[record(1, RecordKind::Run, &text, 5)], &[], 9_000_000)[0].outcome_text();
+        assert_eq!(outcome_text(json!({"outcome": "failed", "exit_code": 3})), "exit 3");
+        assert_eq!(outcome_text(json!({"outcome": "failed", "signal": 9})), "signal 9");
+        assert_eq!(outcome_text(json!({"outcome": "at_most", "signal": 15})), "at-most (124)");
+        assert_eq!(outcome_text(json!({"outcome": "not_started"})), "not started");
+        assert_eq!(outcome_text(json!("what is this")), "?");
         let foreign = &runs(&[record(1, RecordKind::Run, &json!(7), 5)], &[], 9_000_000)[0];
         assert_eq!((foreign.started, foreign.took), (4_000_000, None));
     }

@@ -15,28 +15,28 @@ use crate::output::format::millis;
 /// them unless more than this many write at once.
 pub(crate) const WINDOW: usize = 32;
 /// Number of successful runs used for the median.
-const GOOD: usize = 9;
+const MEDIAN_RUNS: usize = 9;
 /// Number of recent runs to show.
-const RECENT: usize = 5;
+const RECENT_RUNS: usize = 5;
 /// Maximum number of distinct hosts to track.
-const MOST_HOSTS: usize = 64;
+const MAX_HOSTS: usize = 64;
 
 /// An entry in the list of recent runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Past {
+pub(crate) struct PastRun {
     pub(crate) outcome: String,
     pub(crate) code: Option<u64>,
     pub(crate) ms: u64,
     pub(crate) host: String,
 }
 
-impl Past {
+impl PastRun {
     pub(crate) fn ok(&self) -> bool {
         self.outcome == "ok"
     }
 
     /// Returns the outcome for display: `failed`, `lost`, `not started`, `at-most`.
-    pub(crate) fn words(&self) -> String {
+    pub(crate) fn outcome_text(&self) -> String {
         // Spelled like the flag that caused it.
         if self.outcome == "at_most" { "at-most".to_owned() } else { self.outcome.replace('_', " ") }
     }
@@ -44,7 +44,7 @@ impl Past {
 
 /// A successful run.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Good {
+pub(crate) struct SuccessfulRun {
     /// How long ago it ended.
     pub(crate) ago: Duration,
     pub(crate) host: String,
@@ -57,14 +57,14 @@ pub(crate) struct History {
     upto: RecordId,
     /// The age of the lock's first record.
     pub(crate) first_ago: Option<Duration>,
-    pub(crate) ok: Option<Good>,
+    pub(crate) ok: Option<SuccessfulRun>,
     /// The number of skips since the last successful run. `hosts` lists the hosts that skipped.
     pub(crate) skips: u64,
     pub(crate) hosts: Vec<String>,
     /// Durations of the last successful runs in milliseconds, newest first.
-    good: Vec<u64>,
+    success_ms: Vec<u64>,
     /// Recent runs, newest first.
-    pub(crate) recent: Vec<Past>,
+    pub(crate) recent: Vec<PastRun>,
 }
 
 impl History {
@@ -74,11 +74,11 @@ impl History {
             (*id, record, serde_json::from_str::<Value>(&record.text).unwrap_or(Value::Null))
         });
         let texts: Vec<_> = texts.collect();
-        let carried =
-            texts.iter().rev().find_map(|(_, record, text)| Self::read(&text["so_far"], record.age));
-        let mut history = carried.unwrap_or_default();
+        let embedded =
+            texts.iter().rev().find_map(|(_, record, text)| Self::from_json(&text["so_far"], record.age));
+        let mut history = embedded.unwrap_or_default();
         for (id, record, text) in texts.iter().filter(|(id, ..)| *id > history.upto).collect::<Vec<_>>() {
-            history.note(record.kind, text, record.age);
+            history.add(record.kind, text, record.age);
             history.upto = *id;
         }
         // If the store reports ages in whole seconds, each embedded summary loses up to one second.
@@ -87,27 +87,27 @@ impl History {
     }
 
     /// Adds a record of age `ago`.
-    fn note(&mut self, kind: RecordKind, text: &Value, ago: Duration) {
+    fn add(&mut self, kind: RecordKind, text: &Value, ago: Duration) {
         let host = text["host"].as_str().unwrap_or("?").to_owned();
         self.first_ago.get_or_insert(ago);
         match kind {
             RecordKind::Run => {
                 let ms = text["ms"].as_u64().unwrap_or(0);
                 let outcome = text["outcome"].as_str().unwrap_or("?").to_owned();
-                let past = Past { outcome, code: text["exit_code"].as_u64(), ms, host: host.clone() };
+                let past = PastRun { outcome, code: text["exit_code"].as_u64(), ms, host: host.clone() };
                 if past.ok() {
-                    self.ok = Some(Good { ago, host, ms });
+                    self.ok = Some(SuccessfulRun { ago, host, ms });
                     self.skips = 0;
                     self.hosts.clear();
-                    self.good.insert(0, ms);
-                    self.good.truncate(GOOD);
+                    self.success_ms.insert(0, ms);
+                    self.success_ms.truncate(MEDIAN_RUNS);
                 }
                 self.recent.insert(0, past);
-                self.recent.truncate(RECENT);
+                self.recent.truncate(RECENT_RUNS);
             }
             RecordKind::Skip => {
                 self.skips = self.skips.saturating_add(1);
-                if self.hosts.len() < MOST_HOSTS && !self.hosts.contains(&host) {
+                if self.hosts.len() < MAX_HOSTS && !self.hosts.contains(&host) {
                     self.hosts.push(host);
                 }
             }
@@ -116,30 +116,31 @@ impl History {
     }
 
     /// Returns the median duration of the last successful runs.
-    pub(crate) fn usual(&self) -> Option<Duration> {
-        let mut good = self.good.clone();
-        good.sort_unstable();
-        good.get(good.len().saturating_sub(1) / 2).copied().map(Duration::from_millis)
+    pub(crate) fn median_duration(&self) -> Option<Duration> {
+        let mut success_ms = self.success_ms.clone();
+        success_ms.sort_unstable();
+        success_ms.get(success_ms.len().saturating_sub(1) / 2).copied().map(Duration::from_millis)
     }
 
     /// Returns the time since the last successful run, or since the first record if there was none.
-    pub(crate) fn without_good_run(&self) -> Option<Duration> {
-        self.ok.as_ref().map(|good| good.ago).or(self.first_ago)
+    pub(crate) fn since_last_success(&self) -> Option<Duration> {
+        self.ok.as_ref().map(|success_ms| success_ms.ago).or(self.first_ago)
     }
 
     /// Serializes the summary for embedding in a record.
-    pub(crate) fn carried(&self) -> Value {
-        let Self { upto, first_ago, ok, skips, hosts, good, recent } = self;
-        let ok = ok.as_ref().map(|Good { ago, host, ms }| json!([millis(*ago), host, ms]));
-        let recent = recent.iter().map(|Past { outcome, code, ms, host }| json!([outcome, code, ms, host]));
+    pub(crate) fn to_json(&self) -> Value {
+        let Self { upto, first_ago, ok, skips, hosts, success_ms, recent } = self;
+        let ok = ok.as_ref().map(|SuccessfulRun { ago, host, ms }| json!([millis(*ago), host, ms]));
+        let recent =
+            recent.iter().map(|PastRun { outcome, code, ms, host }| json!([outcome, code, ms, host]));
         json!({
             "upto": upto.0, "first_ago_ms": first_ago.map(millis), "ok": ok, "skips": skips, "hosts": hosts,
-            "good_ms": good, "recent": recent.collect::<Vec<_>>(),
+            "good_ms": success_ms, "recent": recent.collect::<Vec<_>>(),
         })
     }
 
     /// Parses the summary embedded in a record of this age. Returns `None` if it is missing or unrecognized.
-    fn read(value: &Value, age: Duration) -> Option<Self> {
+    fn from_json(value: &Value, age: Duration) -> Option<Self> {
         let aged = |value: &Value| Some(Duration::from_millis(value.as_u64()?) + age);
         let texts = |value: &Value| -> Vec<String> {
             value
@@ -150,7 +151,7 @@ impl History {
                 .collect()
         };
         let past = |value: &Value| {
-            Some(Past {
+            Some(PastRun {
                 outcome: value[0].as_str()?.to_owned(),
                 code: value[1].as_u64(),
                 ms: value[2].as_u64()?,
@@ -161,11 +162,12 @@ impl History {
         Some(Self {
             upto: RecordId(value["upto"].as_u64()?),
             first_ago: aged(&value["first_ago_ms"]),
-            ok: aged(&ok[0])
-                .and_then(|ago| Some(Good { ago, host: ok[1].as_str()?.to_owned(), ms: ok[2].as_u64()? })),
+            ok: aged(&ok[0]).and_then(|ago| {
+                Some(SuccessfulRun { ago, host: ok[1].as_str()?.to_owned(), ms: ok[2].as_u64()? })
+            }),
             skips: value["skips"].as_u64().unwrap_or(0),
             hosts: texts(&value["hosts"]),
-            good: value["good_ms"].as_array().into_iter().flatten().filter_map(Value::as_u64).collect(),
+            success_ms: value["good_ms"].as_array().into_iter().flatten().filter_map(Value::as_u64).collect(),
             recent: value["recent"].as_array().into_iter().flatten().filter_map(past).collect(),
         })
     }
@@ -184,45 +186,48 @@ mod tests {
     }
 
     fn run(host: &str, outcome: &str, ms: u64, so_far: &History) -> Value {
-        json!({"host": host, "outcome": outcome, "ms": ms, "exit_code": 0, "so_far": so_far.carried()})
+        json!({"host": host, "outcome": outcome, "ms": ms, "exit_code": 0, "so_far": so_far.to_json()})
     }
 
     #[test]
-    fn what_left_the_store_is_carried_on_and_ages() {
+    fn embedded_summary_outlives_evicted_records() {
         let one = run("a", "ok", 4000, &History::default());
         let seen = History::of(&[record(1, RecordKind::Run, &one, 10)]);
-        assert_eq!(seen.ok, Some(Good { ago: Duration::from_secs(10), host: "a".to_owned(), ms: 4000 }));
+        assert_eq!(
+            seen.ok,
+            Some(SuccessfulRun { ago: Duration::from_secs(10), host: "a".to_owned(), ms: 4000 })
+        );
         // The first record has been evicted. The second was written 10 s after it, 90 s ago.
-        let two = json!({"host": "b", "so_far": seen.carried()});
+        let two = json!({"host": "b", "so_far": seen.to_json()});
         let later = History::of(&[record(2, RecordKind::Skip, &two, 90)]);
-        assert_eq!(later.without_good_run(), Some(Duration::from_secs(100)));
+        assert_eq!(later.since_last_success(), Some(Duration::from_secs(100)));
         assert_eq!((later.skips, later.hosts.as_slice()), (1, &["b".to_owned()][..]));
-        assert_eq!(later.usual(), Some(Duration::from_secs(4)));
+        assert_eq!(later.median_duration(), Some(Duration::from_secs(4)));
     }
 
     #[test]
-    fn a_record_whose_next_writer_did_not_see_it_is_not_forgotten() {
-        let unseen = History::default().carried();
+    fn concurrent_records_are_all_counted() {
+        let unseen = History::default().to_json();
         let ok = json!({"host": "a", "outcome": "ok", "ms": 5, "so_far": unseen});
         let skip = json!({"host": "b", "so_far": unseen});
         let both = [record(7, RecordKind::Run, &ok, 3), record(8, RecordKind::Skip, &skip, 3)];
         let history = History::of(&both);
-        assert_eq!(history.ok.as_ref().map(|good| good.ms), Some(5));
+        assert_eq!(history.ok.as_ref().map(|success_ms| success_ms.ms), Some(5));
         assert_eq!(history.skips, 1);
     }
 
     #[test]
-    fn only_good_runs_count_as_usual_and_none_is_none() {
+    fn median_uses_only_successful_runs() {
         let mut records = Vec::new();
         let mut history = History::default();
         for (id, (outcome, ms)) in (1..).zip([("ok", 10), ("failed", 1), ("ok", 30), ("ok", 20)]) {
             records.push(record(id, RecordKind::Run, &run("a", outcome, ms, &history), 100 - id));
             history = History::of(&records);
         }
-        assert_eq!(history.usual(), Some(Duration::from_millis(20)));
+        assert_eq!(history.median_duration(), Some(Duration::from_millis(20)));
         assert_eq!(history.recent.len(), 4);
-        assert_eq!(History::default().usual(), None);
+        assert_eq!(History::default().median_duration(), None);
         let foreign = [record(9, RecordKind::Run, &json!("what is this"), 5)];
-        assert_eq!(History::of(&foreign).without_good_run(), Some(Duration::from_secs(5)));
+        assert_eq!(History::of(&foreign).since_last_success(), Some(Duration::from_secs(5)));
     }
 }

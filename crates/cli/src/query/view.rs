@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::context::leases;
 use crate::output::json::display_json_name;
-use crate::query::ledger::Look;
+use crate::query::ledger::LedgerState;
 use crate::query::once::Once;
 
 /// The state of a lock.
@@ -49,16 +49,16 @@ impl State {
     }
 
     /// Returns the state including pauses. A paused lock that is still held shows as held.
-    pub(crate) fn with(snapshot: &Snapshot, look: &Look) -> Self {
+    pub(crate) fn with(snapshot: &Snapshot, ledger_state: &LedgerState) -> Self {
         match Self::of(snapshot) {
-            Self::Free | Self::Cooling if look.paused.is_some() => Self::Paused,
+            Self::Free | Self::Cooling if ledger_state.paused.is_some() => Self::Paused,
             state => state,
         }
     }
 
     /// Returns the state for display. States that need attention are uppercase, so that they stand out
     /// without color.
-    pub(crate) fn shown(self) -> String {
+    pub(crate) fn label(self) -> String {
         match self {
             Self::Paused | Self::Suspect | Self::Expired => self.to_string().to_uppercase(),
             _ => self.to_string(),
@@ -95,20 +95,20 @@ pub(crate) fn caps_ttl(client: &Leasehold) -> bool {
 }
 
 /// Strips the namespace from a name.
-pub(crate) fn typed<'a>(client: &Leasehold, name: &'a str) -> &'a str {
-    let space = client.namespace();
-    if space.is_empty() {
+pub(crate) fn short_name<'a>(client: &Leasehold, name: &'a str) -> &'a str {
+    let namespace = client.namespace();
+    if namespace.is_empty() {
         name
     } else {
-        name.strip_prefix(space).and_then(|name| name.strip_prefix(':')).unwrap_or(name)
+        name.strip_prefix(namespace).and_then(|name| name.strip_prefix(':')).unwrap_or(name)
     }
 }
 
 /// Strips the namespace from a name. Returns `None` for other namespaces and for internal locks.
-pub(crate) fn within<'a>(client: &Leasehold, name: &'a str) -> Option<&'a str> {
-    let typed = typed(client, name);
-    let is_here = client.namespace().is_empty() || typed.len() < name.len();
-    (is_here && !typed.starts_with("lh:") && !leases::is_hidden(typed)).then_some(typed)
+pub(crate) fn visible_name<'a>(client: &Leasehold, name: &'a str) -> Option<&'a str> {
+    let short = short_name(client, name);
+    let in_namespace = client.namespace().is_empty() || short.len() < name.len();
+    (in_namespace && !short.starts_with("lh:") && !leases::is_hidden(short)).then_some(short)
 }
 
 /// The current slot of a lock's period, and its marker.
@@ -119,13 +119,13 @@ pub(crate) struct Slot {
 }
 
 /// Returns the current slot, using the configured period or else that of the newest marker.
-pub(crate) fn slot(look: &Look, once: Option<&Once>) -> Option<Slot> {
+pub(crate) fn slot(ledger_state: &LedgerState, once: Option<&Once>) -> Option<Slot> {
     let wall = Clock::system().wall_micros();
     let slot = match once {
         Some(once) => once.slot(wall),
-        None => PeriodSlot::like(look.marks.first()?, wall)?,
+        None => PeriodSlot::like(ledger_state.markers.first()?, wall)?,
     };
-    let done = slot.find(&look.marks, wall).cloned();
+    let done = slot.find(&ledger_state.markers, wall).cloned();
     Some(Slot { period: slot.period().to_string(), slot: slot.key().to_owned(), done })
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use leasehold::config::{Origin, StoreDown, Wait};
 use leasehold::{Busy, Entry, Error, Leasehold, Result};
 
-use self::request::{Asked, Wanted};
+use self::request::{LockRequest, PreparedLocks};
 use crate::context::connect::is_down;
 use crate::context::leases::Leases;
 use crate::context::store_activity;
@@ -25,11 +25,11 @@ const SHORT_GRANT: Duration = Duration::from_secs(2);
 
 /// Acquires the lease of a plan: with one attempt, or in the queue for `wait`.
 pub(crate) async fn acquire_within(client: &Leasehold, plan: &Plan, wait: Option<Wait>) -> Result<Leases> {
-    let wanted = Asked::of(plan).wanted(client)?;
+    let locks = LockRequest::of(plan).prepare(client)?;
     match wait {
-        None => without_wait(client, plan, &wanted).await,
-        Some(longest) => {
-            let waiting = with_wait(client, plan, &wanted, longest);
+        None => without_wait(client, plan, &locks).await,
+        Some(timeout) => {
+            let waiting = with_wait(client, plan, &locks, timeout);
             store_timeout::within_wait(plan, client.clock().now(), wait, waiting).await
         }
     }
@@ -38,24 +38,25 @@ pub(crate) async fn acquire_within(client: &Leasehold, plan: &Plan, wait: Option
 /// Returns the rest of a wait after `elapsed`.
 pub(crate) fn remaining(wait: Wait, elapsed: Duration) -> Wait {
     match wait {
-        Wait::For(longest) => Wait::For(longest.saturating_sub(elapsed)),
+        Wait::For(timeout) => Wait::For(timeout.saturating_sub(elapsed)),
         Wait::Forever => Wait::Forever,
     }
 }
 
 /// Takes the lock if it is free. A refusal caused only by waiters is retried: they either become holders or are dead.
-async fn without_wait(client: &Leasehold, plan: &Plan, wanted: &Wanted) -> Result<Leases> {
+async fn without_wait(client: &Leasehold, plan: &Plan, locks: &PreparedLocks) -> Result<Leases> {
     let (clock, timeout) = (client.clock(), plan.store.timeout.value);
     let mut first_refusal = None;
     loop {
         // The library retries an unresponsive store, which would cost a second timeout.
-        let busy = match store_timeout::within(plan, clock.now(), timeout, wanted.attempt()).await {
+        let busy = match store_timeout::within(plan, clock.now(), timeout, locks.attempt()).await {
             Err(Error::Busy(busy)) if !has_cause(&busy) || may_be_unclaimed(&busy) => busy,
-            answer => return answer,
+            result => return result,
         };
-        let look = store_timeout::within(plan, clock.now(), timeout, client.inspect(plan.typed(&busy.name)));
+        let inspect =
+            store_timeout::within(plan, clock.now(), timeout, client.inspect(plan.short_name(&busy.name)));
         // The store's refusal stands. Reporting an outage would let `--store-down run` start beside the holder.
-        let Ok(snapshot) = look.await else { return Err(Error::Busy(busy)) };
+        let Ok(snapshot) = inspect.await else { return Err(Error::Busy(busy)) };
         let busy = Box::new(Busy::from_snapshot(&snapshot, busy.ahead, client.owner()));
         // A third-party holder has no token, so it appears in the snapshot only.
         if snapshot.closed.is_some() || !snapshot.holders.iter().all(is_unclaimed) {
@@ -69,12 +70,12 @@ async fn without_wait(client: &Leasehold, plan: &Plan, wanted: &Wanted) -> Resul
     }
 }
 
-async fn with_wait(client: &Leasehold, plan: &Plan, wanted: &Wanted, wait: Wait) -> Result<Leases> {
+async fn with_wait(client: &Leasehold, plan: &Plan, locks: &PreparedLocks, wait: Wait) -> Result<Leases> {
     let clock = client.clock();
     let start = clock.now();
     let left = || remaining(wait, clock.now().since(start));
     loop {
-        match wanted.acquire_in(left()).await {
+        match locks.acquire_within(left()).await {
             Err(error) if is_down(&error) && rides_out_outages(plan) => {
                 tokio::time::sleep(RETRY_DELAY).await;
                 if left() == Wait::For(Duration::ZERO) {
@@ -83,11 +84,11 @@ async fn with_wait(client: &Leasehold, plan: &Plan, wanted: &Wanted, wait: Wait)
             }
             Err(Error::TimedOut { waited, busy }) if !has_cause(&busy) => {
                 // The store may have gone silent during the wait. Then the outcome is an outage, not "busy".
-                let snapshot = client.inspect(plan.typed(&busy.name)).await?;
+                let snapshot = client.inspect(plan.short_name(&busy.name)).await?;
                 let busy = Box::new(Busy::from_snapshot(&snapshot, busy.ahead, client.owner()));
                 return Err(Error::TimedOut { waited, busy });
             }
-            answer => return answer,
+            result => return result,
         }
     }
 }
@@ -96,7 +97,7 @@ async fn with_wait(client: &Leasehold, plan: &Plan, wanted: &Wanted, wait: Wait)
 /// has a retry loop of its own.
 fn rides_out_outages(plan: &Plan) -> bool {
     let has_policy = plan.store.timeout.origin != Origin::Default || plan.store_down != StoreDown::Fail;
-    !has_policy && !plan.leads && store_activity::has_answered()
+    !has_policy && !plan.is_leader && store_activity::has_responded()
 }
 
 /// Whether a holder is a waiter that was granted the lock and has not renewed it yet. It may be dead.

@@ -8,8 +8,8 @@ use clap::Args;
 use leasehold::config::{Descendants, OnBusy, OnLost, StoreDown, Wait, parse_duration};
 use leasehold::{Code, ConfigError};
 
-use crate::context::value_parsers::some_ttl;
-use crate::runner::plan::lock_mode::ShareArgs;
+use crate::context::value_parsers::parse_ttl;
+use crate::runner::plan::lock_mode::LockModeArgs;
 use crate::runner::plan::options::OptionArgs;
 
 #[derive(Debug, Clone, Default, Args)]
@@ -23,7 +23,7 @@ pub(crate) struct RunArgs {
     #[arg(short = 'c', value_name = "SHELL LINE", conflicts_with = "command")]
     pub(crate) shell: Option<OsString>,
     #[command(flatten)]
-    pub(crate) share: ShareArgs,
+    pub(crate) mode: LockModeArgs,
     /// Wait in the queue up to this long instead of skipping
     #[arg(short, long, help_heading = "If the lock is held", value_name = "DUR|forever", value_parser = Wait::from_str)]
     pub(crate) wait: Option<Wait>,
@@ -34,7 +34,7 @@ pub(crate) struct RunArgs {
     #[arg(long, help_heading = "If the lock is held", value_name = "skip|fail|replace", value_parser = OnBusy::from_str)]
     pub(crate) busy: Option<OnBusy>,
     /// Lease lifetime, and delay after a host crash [default: 30s]
-    #[arg(long, help_heading = "Timing", value_name = "DUR", value_parser = some_ttl)]
+    #[arg(long, help_heading = "Timing", value_name = "DUR", value_parser = parse_ttl)]
     pub(crate) ttl: Option<Duration>,
     /// Stop the command after this long (exit 124); 0: never
     #[arg(long, help_heading = "Timing", value_name = "DUR", value_parser = parse_duration)]

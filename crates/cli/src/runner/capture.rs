@@ -21,10 +21,10 @@ const CHUNK: usize = 64 << 10;
 
 /// The capture of a running command's output.
 #[derive(Debug)]
-pub(crate) struct Kept {
-    out: Capture,
+pub(crate) struct OutputCapture {
+    out: PipeCapture,
     /// `None` if stdout and stderr lead to the same place: one pipe then preserves their order.
-    err: Option<Capture>,
+    err: Option<PipeCapture>,
 }
 
 /// What a command wrote.
@@ -36,29 +36,29 @@ pub(crate) struct Output {
 
 /// While it lives, child processes inherit the capture's pipes.
 #[derive(Debug)]
-pub(crate) struct Diverted {
+pub(crate) struct Redirect {
     out: OwnedFd,
     err: OwnedFd,
 }
 
-impl Kept {
+impl OutputCapture {
     /// Starts capturing. This process's stdout and stderr are the pipes until the second value is dropped, which must
     /// happen as soon as the command has inherited them.
-    pub(crate) fn start() -> io::Result<(Self, Diverted)> {
-        let (out, out_pipe) = Capture::start()?;
-        let (err, err_pipe) = (!same_place()).then(Capture::start).transpose()?.unzip();
-        let diverted = Diverted {
+    pub(crate) fn start() -> io::Result<(Self, Redirect)> {
+        let (out, out_pipe) = PipeCapture::start()?;
+        let (err, err_pipe) = (!same_destination()).then(PipeCapture::start).transpose()?.unzip();
+        let redirect = Redirect {
             out: rustix::io::fcntl_dupfd_cloexec(stdout(), 3)?,
             err: rustix::io::fcntl_dupfd_cloexec(stderr(), 3)?,
         };
         dup2_stdout(&out_pipe)?;
         dup2_stderr(err_pipe.as_ref().unwrap_or(&out_pipe))?;
-        Ok((Self { out, err }, diverted))
+        Ok((Self { out, err }, redirect))
     }
 
     /// Stops capturing, after everything that has been written so far.
     pub(crate) fn finish(self) -> Output {
-        Output { out: self.out.finish(), err: self.err.map(Capture::finish).unwrap_or_default() }
+        Output { out: self.out.finish(), err: self.err.map(PipeCapture::finish).unwrap_or_default() }
     }
 }
 
@@ -77,7 +77,7 @@ fn print(buffer: Buffer, to: &mut impl Write) {
     drop(buffer.write_to(to).and_then(|()| to.flush()));
 }
 
-impl Drop for Diverted {
+impl Drop for Redirect {
     fn drop(&mut self) {
         // This cannot fail, because both descriptors are open.
         let _ = dup2_stdout(&self.out);
@@ -87,13 +87,13 @@ impl Drop for Diverted {
 
 /// One pipe and the thread that empties it. A thread, so that a slow disk cannot delay supervision.
 #[derive(Debug)]
-struct Capture {
+struct PipeCapture {
     /// Closing it stops the thread.
     stop: PipeWriter,
     thread: JoinHandle<(Buffer, PipeReader)>,
 }
 
-impl Capture {
+impl PipeCapture {
     fn start() -> io::Result<(Self, PipeWriter)> {
         let (source, sink) = io::pipe()?;
         let (stopped, stop) = io::pipe()?;
@@ -154,7 +154,7 @@ pub(crate) fn discard() -> u8 {
 }
 
 /// Whether stdout and stderr lead to the same pipe, file or terminal.
-fn same_place() -> bool {
+fn same_destination() -> bool {
     match (rustix::fs::fstat(stdout()), rustix::fs::fstat(stderr())) {
         (Ok(out), Ok(err)) => (out.st_dev, out.st_ino) == (err.st_dev, err.st_ino),
         _ => false,

@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::harmless;
-use crate::runner::control::client::{self, Question};
+use crate::output::format::sanitize;
+use crate::runner::control::client::{self, Request};
 use crate::runner::plan::Plan;
 use crate::runner::script_lease::exports;
 use crate::sys::ffi;
@@ -42,7 +42,7 @@ const ZOOKEEPER_ROOT: &str = "leasehold";
 const POSTGRES_PORT: u16 = 5432;
 const POSTGRES_SCHEMA: &str = "public";
 /// Maximum number of enclosing runs in the chain.
-const MOST_LINKS: usize = 16;
+const MAX_LINKS: usize = 16;
 
 /// One entry of `LEASE_CHAIN`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,7 +53,7 @@ struct Link {
 
 /// An enclosing `run` that has confirmed its lease.
 #[derive(Debug)]
-pub(crate) struct Around {
+pub(crate) struct OuterRun {
     /// The requested locks that it holds, with its response for each.
     held: Vec<(LockName, Value)>,
     /// A requested lock that it does not hold.
@@ -62,81 +62,82 @@ pub(crate) struct Around {
 }
 
 /// Finds an enclosing `run` that holds all of the plan's locks, or else one that holds some of them.
-pub(crate) async fn around(plan: &Plan, config: &Config) -> Option<Around> {
+pub(crate) async fn find_outer_run(plan: &Plan, config: &Config) -> Option<OuterRun> {
     let text = std::env::var(VARIABLE).ok()?;
     let namespace = config.namespace().value;
-    let store = place(&plan.store);
-    let mut partly = None;
+    let store = store_identity(&plan.store);
+    let mut partial = None;
     for Link { token, path } in parse(&text).into_iter().rev() {
         let (mut held, mut missing) = (Vec::new(), None);
         for name in plan.names() {
             let full = name.clone().within(&namespace).ok()?;
-            let details = json!({"name": full.as_str(), "store": store, "token": token});
-            let holds = Question { line: "POST /holds", details: Some(&details) };
+            let body = json!({"name": full.as_str(), "store": store, "token": token});
+            let holds = Request { line: "POST /holds", body: Some(&body) };
             // Ignore a `run` that is unresponsive, is gone or denies holding the lock.
-            match client::ask(&path, holds, client::SOON).await {
-                Ok(answer) if answer["yes"] == true => held.push((name.clone(), answer)),
+            match client::send(&path, holds, client::LOCAL_TIMEOUT).await {
+                Ok(response) if response["yes"] == true => held.push((name.clone(), response)),
                 Ok(_) => missing = Some(name.clone()),
                 Err(_) => break,
             }
         }
         match (held.is_empty(), &missing) {
             (true, _) => {}
-            (false, None) => return Some(Around { held, missing, path }),
-            (false, Some(_)) => partly = partly.or(Some(Around { held, missing, path })),
+            (false, None) => return Some(OuterRun { held, missing, path }),
+            (false, Some(_)) => partial = partial.or(Some(OuterRun { held, missing, path })),
         }
     }
-    partly
+    partial
 }
 
-impl Around {
+impl OuterRun {
     /// Builds the error for a lock that cannot be reused.
     pub(crate) fn refuse(&self, why: &str) -> Failure {
         let name = self.held.first().map_or("it", |(name, _)| name.as_str());
         let message = format!("{name} is held by an outer run: {why}");
         Failure::new(Code::NESTED, exit::TEMPFAIL, message)
-            .row("holder", self.who())
+            .row("holder", self.holder())
             .hint("use a different lock name for the inner command")
     }
 
     /// Returns why the plan cannot run under the outer lease, if it cannot. Waiting for a different lock mode
     /// would deadlock, because the outer run releases only after this one ends.
-    pub(crate) fn differs(&self, plan: &Plan) -> Option<String> {
+    pub(crate) fn conflict(&self, plan: &Plan) -> Option<String> {
         if let Some(missing) = &self.missing {
             // Acquiring it separately could deadlock with a holder that waits for the outer lock.
             return Some(format!("this run also needs {missing}, and both must be acquired together"));
         }
-        let (theirs, ours) = (self.answer()["share"].as_str().unwrap_or("?"), plan.share.to_string());
+        let (theirs, ours) = (self.response()["share"].as_str().unwrap_or("?"), plan.mode.to_string());
         (theirs != ours)
-            .then(|| harmless(&format!("its lock mode is {theirs}, but this run requests {ours}")))
+            .then(|| sanitize(&format!("its lock mode is {theirs}, but this run requests {ours}")))
     }
 
-    fn answer(&self) -> &Value {
-        self.held.first().map_or(&Value::Null, |(_, answer)| answer)
+    fn response(&self) -> &Value {
+        self.held.first().map_or(&Value::Null, |(_, response)| response)
     }
 
     /// The TTL of the outer lease.
     pub(crate) fn ttl(&self) -> Duration {
-        Duration::from_millis(self.answer()["ttl_ms"].as_u64().unwrap_or(0))
+        Duration::from_millis(self.response()["ttl_ms"].as_u64().unwrap_or(0))
     }
 
-    pub(crate) fn who(&self) -> String {
-        let answer = self.answer();
-        harmless(&format!("{}, token {}", answer["holder"].as_str().unwrap_or("?"), answer["token"]))
+    pub(crate) fn holder(&self) -> String {
+        let response = self.response();
+        sanitize(&format!("{}, token {}", response["holder"].as_str().unwrap_or("?"), response["token"]))
     }
 
     /// Execs the command. The enclosing `run` then handles its signals and terminal, and stops it if the
     /// lease is lost. Returns only on failure.
-    pub(crate) fn become_command(&self, words: &[OsString]) -> io::Error {
-        let Some((program, arguments)) = words.split_first() else { return io::ErrorKind::NotFound.into() };
-        let text = |key: &str| match &self.answer()[key] {
+    pub(crate) fn exec_command(&self, argv: &[OsString]) -> io::Error {
+        let Some((program, arguments)) = argv.split_first() else { return io::ErrorKind::NotFound.into() };
+        let text = |key: &str| match &self.response()[key] {
             Value::String(text) => text.clone(),
             other => other.to_string(),
         };
         let names: Vec<_> = self.held.iter().map(|(name, _)| name.as_str()).collect();
         let mut command = Command::new(program);
         if names.len() > 1 {
-            let each = self.held.iter().map(|(name, answer)| (name.as_str(), answer["token"].to_string()));
+            let each =
+                self.held.iter().map(|(name, response)| (name.as_str(), response["token"].to_string()));
             command.env("LEASE_TOKENS", tokens(each));
         } else {
             command.env_remove("LEASE_TOKENS");
@@ -164,26 +165,27 @@ pub(crate) fn tokens<'a>(each: impl Iterator<Item = (&'a str, String)>) -> Strin
 }
 
 /// Returns a canonical identity for a store, so that different spellings of the same store compare equal.
-pub(crate) fn place(choice: &StoreChoice) -> String {
-    place_of(&choice.url).unwrap_or_else(|| choice.to_string())
+pub(crate) fn store_identity(choice: &StoreChoice) -> String {
+    url_identity(&choice.url).unwrap_or_else(|| choice.to_string())
 }
 
 /// Builds the identity from address, database and prefix, ignoring credentials and connection options.
 /// Returns `None` if the URL cannot be normalized.
-fn place_of(url: &StoreUrl) -> Option<String> {
+fn url_identity(url: &StoreUrl) -> Option<String> {
     // Destructure fully, so that a new URL field has to be considered here.
     let StoreUrl { scheme, user, password: _, hosts, path, options } = url;
     let socket = *scheme == Scheme::RedisUnix;
     let quorum = matches!(scheme, Scheme::RedlockRedis | Scheme::RedlockRediss);
     let cluster = matches!(scheme, Scheme::RedisCluster | Scheme::RedissCluster);
-    let watched = matches!(scheme, Scheme::RedisSentinel | Scheme::RedissSentinel);
+    let sentinel = matches!(scheme, Scheme::RedisSentinel | Scheme::RedissSentinel);
     // Host order is irrelevant.
-    let members = |kind: &str, port: u16, usual: &str| {
+    let members = |kind: &str, port: u16, default_path: &str| {
         let mut all: Vec<_> =
             hosts.iter().map(|at| format!("{}:{}", at.host, at.port.unwrap_or(port))).collect();
         all.sort_unstable();
-        let below = Some(path.trim_matches('/')).filter(|path| !path.is_empty()).unwrap_or(usual);
-        format!("{kind}:{}/{below}", all.join(","))
+        let prefix_path =
+            Some(path.trim_matches('/')).filter(|path| !path.is_empty()).unwrap_or(default_path);
+        format!("{kind}:{}/{prefix_path}", all.join(","))
     };
     match scheme {
         Scheme::Sqlite => {
@@ -221,24 +223,24 @@ fn place_of(url: &StoreUrl) -> Option<String> {
     }
     // A Sentinel URL's path starts with the master name.
     let (master, path) =
-        if watched { path.split_once('/').unwrap_or((path, "")) } else { ("", path.as_str()) };
+        if sentinel { path.split_once('/').unwrap_or((path, "")) } else { ("", path.as_str()) };
     let database = || if path.is_empty() { Some(0) } else { path.parse::<u16>().ok() };
-    let named = |host: &str, port: Option<u16>| format!("{host}:{}", port.unwrap_or(REDIS_PORT));
+    let address = |host: &str, port: Option<u16>| format!("{host}:{}", port.unwrap_or(REDIS_PORT));
     let (server, database) = match &hosts[..] {
         // Host order is irrelevant: each Redlock node has one vote, and each cluster node knows the others.
         all if quorum || cluster => {
-            let mut all: Vec<_> = all.iter().map(|at| named(&at.host, at.port)).collect();
+            let mut all: Vec<_> = all.iter().map(|at| address(&at.host, at.port)).collect();
             all.sort_unstable();
             (all.join(","), database()?)
         }
-        all if watched => {
-            let named = |host: &str, port: Option<u16>| format!("{host}:{}", port.unwrap_or(SENTINEL_PORT));
-            let mut all: Vec<_> = all.iter().map(|at| named(&at.host, at.port)).collect();
+        all if sentinel => {
+            let address = |host: &str, port: Option<u16>| format!("{host}:{}", port.unwrap_or(SENTINEL_PORT));
+            let mut all: Vec<_> = all.iter().map(|at| address(&at.host, at.port)).collect();
             all.sort_unstable();
             (format!("{} {master}", all.join(",")), database()?)
         }
         [] if socket => (std::fs::canonicalize(path).ok()?.display().to_string(), 0),
-        [at] => (named(&at.host, at.port), database()?),
+        [at] => (address(&at.host, at.port), database()?),
         _ => return None,
     };
     let prefix = options.get("prefix").map_or(REDIS_PREFIX, String::as_str);
@@ -246,10 +248,10 @@ fn place_of(url: &StoreUrl) -> Option<String> {
 }
 
 /// Appends a lease to the chain, for a child's environment.
-pub(crate) fn longer(chain: Option<&str>, token: u64, path: &Path) -> Option<String> {
+pub(crate) fn extend_chain(chain: Option<&str>, token: u64, path: &Path) -> Option<String> {
     let path = path.to_str().filter(|path| !path.contains(';'))?;
     let mut links = parse(chain.unwrap_or(""));
-    let first = links.len().saturating_sub(MOST_LINKS - 1);
+    let first = links.len().saturating_sub(MAX_LINKS - 1);
     links.drain(..first);
     let mut text = VERSION.to_owned();
     for Link { token, path } in &links {
@@ -271,7 +273,7 @@ fn parse(text: &str) -> Vec<Link> {
         Some(Link { token: token.parse().ok()?, path: path.is_absolute().then_some(path)? })
     };
     let links: Vec<_> = parts.filter_map(link).collect();
-    links.into_iter().rev().take(MOST_LINKS).rev().collect()
+    links.into_iter().rev().take(MAX_LINKS).rev().collect()
 }
 
 #[cfg(test)]
@@ -279,57 +281,57 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_is_one_store_in_whatever_words() {
-        let place = |text: &str| place_of(&text.parse().unwrap());
-        let plain = place("redis://cache");
+    fn equivalent_urls_have_the_same_identity() {
+        let store_identity = |text: &str| url_identity(&text.parse().unwrap());
+        let plain = store_identity("redis://cache");
         assert!(plain.is_some());
         for same in [
             "redis://cache:6379/0",
             "valkey://me:pw@cache?timeout=2s",
             "rediss://cache:6379?prefix=lock:&min_replicas=1",
         ] {
-            assert_eq!(place(same), plain, "{same}");
+            assert_eq!(store_identity(same), plain, "{same}");
         }
         for other in ["redis://cache:6380", "redis://cache/1", "redis://other", "redis://cache?prefix=app:"] {
-            assert_ne!(place(other), plain, "{other}");
+            assert_ne!(store_identity(other), plain, "{other}");
         }
-        assert_eq!(place("memory:"), None);
-        let etcd = place("etcd://a,b,c:2379/app");
-        assert_eq!(place("etcds://c,b,a/app/?ca=/x"), etcd);
-        assert!(etcd.is_some() && place("etcd://a,b,c") != etcd);
-        assert_eq!(place("etcd://a/lock?timeout=2s"), place("etcd://a"));
-        assert_eq!(place("zookeeper://b,a:2181/leasehold"), place("zookeeper://a,b"));
-        let database = place("mysql://me@a/app?timeout=2s");
-        assert_eq!(place("mariadb://you:pw@a:3306/app"), database);
-        assert!(database.is_some() && place("mysql://me@a/other") != database);
-        let quorum = place("redlock+redis://a,b,c?node_timeout=1s");
-        assert_eq!(place("redlock+rediss://c:6379,a,b/0"), quorum);
-        assert!(quorum.is_some() && place("redlock+redis://a,b,d") != quorum);
-        let cluster = place("redis+cluster://a,b?timeout=1s");
-        assert_eq!(place("rediss+cluster://b:6379,a/0"), cluster);
-        assert!(cluster.is_some() && place("redis+cluster://a,c") != cluster);
-        let watched = place("redis+sentinel://a,b/main?min_replicas=1");
-        assert_eq!(place("rediss+sentinel://b:26379,a/main/0"), watched);
+        assert_eq!(store_identity("memory:"), None);
+        let etcd = store_identity("etcd://a,b,c:2379/app");
+        assert_eq!(store_identity("etcds://c,b,a/app/?ca=/x"), etcd);
+        assert!(etcd.is_some() && store_identity("etcd://a,b,c") != etcd);
+        assert_eq!(store_identity("etcd://a/lock?timeout=2s"), store_identity("etcd://a"));
+        assert_eq!(store_identity("zookeeper://b,a:2181/leasehold"), store_identity("zookeeper://a,b"));
+        let database = store_identity("mysql://me@a/app?timeout=2s");
+        assert_eq!(store_identity("mariadb://you:pw@a:3306/app"), database);
+        assert!(database.is_some() && store_identity("mysql://me@a/other") != database);
+        let quorum = store_identity("redlock+redis://a,b,c?node_timeout=1s");
+        assert_eq!(store_identity("redlock+rediss://c:6379,a,b/0"), quorum);
+        assert!(quorum.is_some() && store_identity("redlock+redis://a,b,d") != quorum);
+        let cluster = store_identity("redis+cluster://a,b?timeout=1s");
+        assert_eq!(store_identity("rediss+cluster://b:6379,a/0"), cluster);
+        assert!(cluster.is_some() && store_identity("redis+cluster://a,c") != cluster);
+        let sentinel = store_identity("redis+sentinel://a,b/main?min_replicas=1");
+        assert_eq!(store_identity("rediss+sentinel://b:26379,a/main/0"), sentinel);
         for other in
             ["redis+sentinel://a,b/other", "redis+sentinel://a,b/main/1", "redis+sentinel://a,c/main"]
         {
-            assert!(place(other).is_some() && place(other) != watched, "{other}");
+            assert!(store_identity(other).is_some() && store_identity(other) != sentinel, "{other}");
         }
     }
 
     #[test]
-    fn a_chain_grows_and_reads_back_and_nothing_else_does() {
-        let one = longer(None, 7, Path::new("/run/a.sock")).unwrap();
-        let two = longer(Some(&one), 9, Path::new("/run/b@c.sock")).unwrap();
+    fn chain_round_trips_and_rejects_invalid_links() {
+        let one = extend_chain(None, 7, Path::new("/run/a.sock")).unwrap();
+        let two = extend_chain(Some(&one), 9, Path::new("/run/b@c.sock")).unwrap();
         let link = |token, path: &str| Link { token, path: path.into() };
         assert_eq!(parse(&two), [link(7, "/run/a.sock"), link(9, "/run/b@c.sock")]);
-        for wrong in ["", "v2;7@/a", "v1;x@/a", "v1;7@relative", "v1;7", "7@/a"] {
-            assert_eq!(parse(wrong), [], "{wrong}");
+        for invalid in ["", "v2;7@/a", "v1;x@/a", "v1;7@relative", "v1;7", "7@/a"] {
+            assert_eq!(parse(invalid), [], "{invalid}");
         }
-        assert_eq!(longer(None, 7, Path::new("/run/a;b")), None);
+        assert_eq!(extend_chain(None, 7, Path::new("/run/a;b")), None);
         let many = (1..100)
-            .fold(String::new(), |chain, token| longer(Some(&chain), token, Path::new("/a")).unwrap());
-        assert_eq!(parse(&many).len(), MOST_LINKS);
+            .fold(String::new(), |chain, token| extend_chain(Some(&chain), token, Path::new("/a")).unwrap());
+        assert_eq!(parse(&many).len(), MAX_LINKS);
         assert_eq!(parse(&many).last().unwrap().token, 99);
     }
 }

@@ -3,19 +3,19 @@
 use leasehold::config::exact;
 use leasehold::{Busy, Clock, Code, LockName};
 
-use crate::output::error::rows_text;
-use crate::output::format::{harmless, rough, utc_seconds};
-use crate::output::printer::Talk;
+use crate::output::error::format_rows;
+use crate::output::format::{humanize, sanitize, utc_seconds};
+use crate::output::printer::Printer;
 use crate::query::ledger::Overdue;
 
 /// Prints the warning.
-pub(crate) fn complain(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock, talk: Talk) {
-    talk.notice("", harmless_lines(&text(name, overdue, busy, clock)));
+pub(crate) fn warn(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock, printer: Printer) {
+    printer.notice("", sanitize_lines(&text(name, overdue, busy, clock)));
 }
 
 fn text(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock) -> String {
     let Overdue { limit, history } = overdue;
-    let since = rough(history.without_good_run().unwrap_or_default());
+    let since = humanize(history.since_last_success().unwrap_or_default());
     let limit = exact(*limit);
     let mut text = match &history.ok {
         Some(_) => format!("{name} is overdue: last successful run ended {since} ago (limit {limit})"),
@@ -26,13 +26,15 @@ fn text(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock) 
     let mut rows: Vec<(&str, String)> = Vec::new();
     let holder = busy.and_then(|busy| busy.holder.as_ref());
     if let Some(holder) = holder {
-        let usual = history.usual().map_or_else(String::new, |usual| format!(", usual {}", rough(usual)));
+        let usual = history
+            .median_duration()
+            .map_or_else(String::new, |usual| format!(", usual {}", humanize(usual)));
         let start = clock.wall_micros().saturating_sub(u64::try_from(holder.held.as_micros()).unwrap_or(0));
         let start = utc_seconds(start).unwrap_or_default();
         let (host, pid, program) = (&holder.host, holder.pid, &holder.program);
         rows.push((
             "holder",
-            format!("{host}, pid {pid}, {program}, since {start} ({}{usual})", rough(holder.held)),
+            format!("{host}, pid {pid}, {program}, since {start} ({}{usual})", humanize(holder.held)),
         ));
     }
     if history.skips > 0 {
@@ -41,7 +43,7 @@ fn text(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock) 
             (if times == 1 { "time" } else { "times" }, if hosts == 1 { "host" } else { "hosts" });
         rows.push(("skipped", format!("{times} {time} since then on {hosts} {host}")));
     }
-    let failed = history.recent.first().filter(|past| !past.ok());
+    let failed = history.recent.first().filter(|run| !run.ok());
     match (holder, failed) {
         (Some(holder), _) => {
             let (host, pid, token) = (&holder.host, holder.pid, holder.token);
@@ -51,27 +53,27 @@ fn text(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock) 
                 format!("ssh {host} kill {pid}     or     leasehold break {name} --token {token}"),
             ));
         }
-        (None, Some(past)) => {
-            let code = past.code.map_or_else(String::new, |code| format!(" with {code}"));
-            let how = match past.outcome.as_str() {
+        (None, Some(run)) => {
+            let code = run.code.map_or_else(String::new, |code| format!(" with {code}"));
+            let how = match run.outcome.as_str() {
                 "at_most" => "was stopped by --at-most".to_owned(),
                 "lost" => "lost its lease".to_owned(),
                 "not_started" => "could not be started".to_owned(),
-                _ => format!("{}{code}", past.words()),
+                _ => format!("{}{code}", run.outcome_text()),
             };
-            rows.push(("likely", format!("the job is failing: the last run ({}) {how}", past.host)));
+            rows.push(("likely", format!("the job is failing: the last run ({}) {how}", run.host)));
             rows.push(("do", format!("leasehold status {name}")));
         }
         (None, None) => rows.push(("do", format!("leasehold status {name}"))),
     }
     rows.push(("help", format!("leasehold explain {}", Code::OVERDUE)));
-    text.push_str(&rows_text(rows.iter().map(|(label, text)| (*label, text))));
+    text.push_str(&format_rows(rows.iter().map(|(label, text)| (*label, text))));
     text
 }
 
 /// Sanitizes each line, because names from the store may contain control characters.
-fn harmless_lines(text: &str) -> String {
-    text.lines().map(harmless).collect::<Vec<_>>().join("\n")
+fn sanitize_lines(text: &str) -> String {
+    text.lines().map(sanitize).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]
@@ -79,18 +81,19 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::query::summary::{Good, History, Past};
+    use crate::query::summary::{History, PastRun, SuccessfulRun};
 
     #[test]
-    fn it_says_since_when_why_and_what_to_do() {
+    fn warning_shows_age_cause_and_action() {
         let name = LockName::parse("report:daily").unwrap();
-        let ok = Some(Good { ago: Duration::from_secs(111_600), host: "web-1".to_owned(), ms: 250_000 });
-        let past = Past { outcome: "failed".to_owned(), code: Some(3), ms: 9000, host: "web-3".to_owned() };
+        let ok =
+            Some(SuccessfulRun { ago: Duration::from_secs(111_600), host: "web-1".to_owned(), ms: 250_000 });
+        let run = PastRun { outcome: "failed".to_owned(), code: Some(3), ms: 9000, host: "web-3".to_owned() };
         let mut history = History::default();
         history.ok = ok;
         history.skips = 1741;
         history.hosts = vec!["web-1".to_owned(), "web-2".to_owned()];
-        history.recent = vec![past];
+        history.recent = vec![run];
         let overdue = Overdue { limit: Duration::from_secs(93_600), history };
         let text = text(&name, &overdue, None, &Clock::frozen());
         for line in [
@@ -102,9 +105,9 @@ mod tests {
             assert!(text.lines().any(|found| found == line), "{line}: {text}");
         }
         let how = |outcome: &str| {
-            let past = Past { outcome: outcome.to_owned(), code: None, ms: 9000, host: "web-3".to_owned() };
+            let run = PastRun { outcome: outcome.to_owned(), code: None, ms: 9000, host: "web-3".to_owned() };
             let mut history = overdue.history.clone();
-            history.recent = vec![past];
+            history.recent = vec![run];
             super::text(&name, &Overdue { limit: overdue.limit, history }, None, &Clock::frozen())
         };
         assert!(how("at_most").contains("the last run (web-3) was stopped by --at-most\n"));

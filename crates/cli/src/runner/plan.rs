@@ -16,7 +16,7 @@ use leasehold::{Busy, Code, LockMode, LockName, Note};
 use self::options::Options;
 use crate::context::global::Global;
 use crate::context::settings;
-use crate::context::value_parsers::LEAST_TTL;
+use crate::context::value_parsers::MIN_TTL;
 use crate::output::error::Failure;
 use crate::output::{exit, format};
 use crate::process::deadlines;
@@ -38,14 +38,14 @@ pub(crate) struct Plan {
     pub(crate) also: Vec<LockName>,
     pub(crate) command: Vec<OsString>,
     /// The lock mode: exclusive, shared or one semaphore slot.
-    pub(crate) share: LockMode,
+    pub(crate) mode: LockMode,
     pub(crate) ttl: Duration,
     pub(crate) grace: Duration,
     pub(crate) wait: Option<Wait>,
     pub(crate) fair: bool,
     pub(crate) busy: OnBusy,
     /// Whether this run is a term of `lead`.
-    pub(crate) leads: bool,
+    pub(crate) is_leader: bool,
     pub(crate) store_down: StoreDown,
     pub(crate) nested: Nested,
     pub(crate) on_lost: OnLost,
@@ -59,31 +59,31 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn new(args: RunArgs, global: &Global, config: &Config) -> Result<Self, Failure> {
-        Self::under(args, global, config, |rules| rules)
+        Self::build(args, global, config, |rules| rules)
     }
 
     /// Builds the plan for a term of `lead`. Ignores config settings that only apply to finite jobs.
-    pub(crate) fn of_leader(args: RunArgs, global: &Global, config: &Config) -> Result<Self, Failure> {
-        let plan = Self::under(args, global, config, |mut rules| {
+    pub(crate) fn for_leader(args: RunArgs, global: &Global, config: &Config) -> Result<Self, Failure> {
+        let plan = Self::build(args, global, config, |mut rules| {
             (rules.wait, rules.busy, rules.store_down, rules.shared) = (None, None, None, None);
             (rules.at_least, rules.at_most, rules.once) = (None, None, None);
             (rules.overdue, rules.only_errors) = (None, None);
             rules
         })?;
-        Ok(Self { wait: Some(Wait::Forever), leads: true, ..plan })
+        Ok(Self { wait: Some(Wait::Forever), is_leader: true, ..plan })
     }
 
-    fn under(
+    fn build(
         args: RunArgs,
         global: &Global,
         config: &Config,
-        shape: impl FnOnce(LockSettings) -> LockSettings,
+        adjust_rules: impl FnOnce(LockSettings) -> LockSettings,
     ) -> Result<Self, Failure> {
         let RunArgs {
             name,
             command,
             shell,
-            share,
+            mode,
             wait,
             fair,
             busy,
@@ -98,10 +98,10 @@ impl Plan {
             options,
         } = args;
         let name = settings::name(&name, global.raw_name)?;
-        let rules = shape(config.lock(name.as_str()));
-        let wanted = share;
-        let share = lock_mode::share(&wanted, &rules)?;
-        let also = lock_mode::also(&wanted, &share, &name, config, global.raw_name)?;
+        let rules = adjust_rules(config.lock(name.as_str()));
+        let mode_args = mode;
+        let mode = lock_mode::resolve(&mode_args, &rules)?;
+        let also = lock_mode::also(&mode_args, &mode, &name, config, global.raw_name)?;
         let LockSettings {
             ttl: file_ttl,
             wait: file_wait,
@@ -122,8 +122,10 @@ impl Plan {
         let ttl = flag(ttl, "--ttl")
             .or(file_ttl)
             .unwrap_or(Setting { value: DEFAULT_TTL, origin: Origin::Default });
-        if ttl.value < LEAST_TTL {
-            return Err(wrong(&ttl, "the TTL must be at least 1s").hint("write a duration such as 30s"));
+        if ttl.value < MIN_TTL {
+            return Err(
+                invalid_setting(&ttl, "the TTL must be at least 1s").hint("write a duration such as 30s")
+            );
         }
         let note = match flag(note, "--note").or(file_note) {
             Some(note) => Note::parse(&note.value).map_err(|error| {
@@ -141,7 +143,7 @@ impl Plan {
             store: config.store(Some(name.as_str()))?,
             // This comes last because it truncates the previous report, which an invalid plan must not do.
             options: {
-                let file = lock_mode::check(&share, &options, rules)?;
+                let file = lock_mode::check(&mode, &options, rules)?;
                 Options::new(options, file)?
             },
             // `--busy replace` implies waiting for the lock.
@@ -149,17 +151,17 @@ impl Plan {
                 .or(file_wait.map(|wait| wait.value))
                 .or((busy == OnBusy::Replace).then_some(Wait::Forever)),
             // Shared locks are always fair. Otherwise a stream of readers would starve a waiting writer.
-            fair: fair || file_fair.is_some_and(|fair| fair.value) || share.value == LockMode::SHARED,
-            share: share.value,
+            fair: fair || file_fair.is_some_and(|fair| fair.value) || mode.value == LockMode::SHARED,
+            mode: mode.value,
             busy,
-            leads: false,
+            is_leader: false,
             store_down: store_down.or(file_store_down.map(|down| down.value)).unwrap_or(DEFAULTS.2),
             nested: nested.unwrap_or_default(),
             on_lost: on_lost.or(file_on_lost.map(|lost| lost.value)).unwrap_or(OnLost::Stop),
             descendants: descendants
                 .or(file_descendants.map(|descendants| descendants.value))
                 .unwrap_or(Descendants::Wait),
-            at_most: at_most.or(file_at_most.map(|most| most.value)).filter(|most| !most.is_zero()),
+            at_most: at_most.or(file_at_most.map(|max| max.value)).filter(|max| !max.is_zero()),
             ttl: ttl.value,
             also,
             name,
@@ -181,7 +183,7 @@ impl Plan {
     }
 
     /// Maps a name that includes the namespace back to the name as typed.
-    pub(crate) fn typed(&self, full: &LockName) -> &LockName {
+    pub(crate) fn short_name(&self, full: &LockName) -> &LockName {
         let known = |name: &&LockName| {
             let before = full.as_str().strip_suffix(name.as_str());
             before.is_some_and(|namespace| namespace.is_empty() || namespace.ends_with(':'))
@@ -190,7 +192,7 @@ impl Plan {
     }
 
     /// Builds the error for a busy lock.
-    pub(crate) fn refused(&self, busy: &Busy) -> Failure {
+    pub(crate) fn busy_failure(&self, busy: &Busy) -> Failure {
         let mut failure = Failure::new(Code::BUSY, exit::TEMPFAIL, busy.to_string());
         failure.retryable = true;
         failure.rows = wait::holder_rows(busy);
@@ -199,7 +201,7 @@ impl Plan {
 
     /// Returns hints for inspecting a busy lock and for ending its cooldown, if it has one.
     pub(crate) fn busy_hint(&self, busy: &Busy) -> String {
-        let status = format!("{}   shows the holder and waiters", self.status_line(Some(busy)));
+        let status = format!("{}   shows the holder and waiters", self.status_command(Some(busy)));
         match busy.closed {
             Some(_) => format!("{status}\n{}   ends the cooldown", self.command_line("break", Some(busy))),
             None => status,
@@ -207,20 +209,20 @@ impl Plan {
     }
 
     /// Returns the `status` command line for this store and the busy lock, or the primary lock.
-    pub(crate) fn status_line(&self, busy: Option<&Busy>) -> String {
+    pub(crate) fn status_command(&self, busy: Option<&Busy>) -> String {
         self.command_line("status", busy)
     }
 
     /// Returns the command line of any subcommand for that store and lock.
     pub(crate) fn command_line(&self, subcommand: &str, busy: Option<&Busy>) -> String {
         let store = &self.store;
-        let name = busy.map_or(&self.name, |busy| self.typed(&busy.name));
-        let mut words = vec!["leasehold".to_owned(), subcommand.to_owned()];
+        let name = busy.map_or(&self.name, |busy| self.short_name(&busy.name));
+        let mut argv = vec!["leasehold".to_owned(), subcommand.to_owned()];
         if matches!(store.origin, Origin::Flag(_)) {
-            words.extend(["--store".to_owned(), store.name.clone().unwrap_or_else(|| store.to_string())]);
+            argv.extend(["--store".to_owned(), store.name.clone().unwrap_or_else(|| store.to_string())]);
         }
-        words.push(name.to_string());
-        format::command_line(words.iter().map(OsStr::new))
+        argv.push(name.to_string());
+        format::command_line(argv.iter().map(OsStr::new))
     }
 }
 
@@ -231,15 +233,15 @@ fn flag<T>(value: Option<T>, name: &'static str) -> Option<Setting<T>> {
 /// Checks that the grace period fits in the TTL. An oversized flag is an error. An oversized config value is
 /// clamped, because the TTL may be set elsewhere and every run would fail.
 fn checked_grace(grace: &Setting<Duration>, ttl: &Setting<Duration>) -> Result<Duration, Failure> {
-    let most = deadlines::StopDeadlines::most_grace(ttl.value);
-    if grace.value <= most || !matches!(grace.origin, Origin::Flag(_)) {
-        return Ok(grace.value.min(most));
+    let max = deadlines::StopDeadlines::most_grace(ttl.value);
+    if grace.value <= max || !matches!(grace.origin, Origin::Flag(_)) {
+        return Ok(grace.value.min(max));
     }
     let message = format!("must be at most a third of the TTL, which is {}", exact(ttl.value));
-    Err(wrong(grace, &message).hint(format!("--grace {}   or a longer --ttl", exact(most))))
+    Err(invalid_setting(grace, &message).hint(format!("--grace {}   or a longer --ttl", exact(max))))
 }
 
-fn wrong(setting: &Setting<Duration>, message: &str) -> Failure {
+fn invalid_setting(setting: &Setting<Duration>, message: &str) -> Failure {
     let text = format!("{} {}: {message}", setting.origin, exact(setting.value));
     let exit = if matches!(setting.origin, Origin::File { .. }) { exit::CONFIG } else { exit::USAGE };
     Failure::new(Code::VALUE, exit, text)
@@ -248,5 +250,5 @@ fn wrong(setting: &Setting<Duration>, message: &str) -> Failure {
 /// Returns the program name to record for the holder: the command's file name.
 pub(crate) fn program(plan: &Plan) -> Option<String> {
     let path = Path::new(plan.command.first()?);
-    Some(format::harmless(&path.file_name()?.to_string_lossy()))
+    Some(format::sanitize(&path.file_name()?.to_string_lossy()))
 }

@@ -13,7 +13,7 @@ use leasehold::{
 };
 use serde_json::Value;
 
-use crate::output::printer::Talk;
+use crate::output::printer::Printer;
 use crate::process::deadlines;
 use crate::query::breaks;
 use crate::query::summary::WINDOW;
@@ -21,12 +21,12 @@ use crate::runner::acquire;
 use crate::runner::plan::{Plan, lock_mode};
 
 /// The note of the cooldown, and of the history record of each lease that is ended.
-const WHY: &str = "--busy replace";
+const NOTE: &str = "--busy replace";
 /// The shortest cooldown: the time that a command gets to stop, plus one second.
-const MIN_COOLDOWN: Duration = deadlines::WHEN_GONE.saturating_add(Duration::from_secs(1));
+const MIN_COOLDOWN: Duration = deadlines::GRACE_AFTER_LOSS.saturating_add(Duration::from_secs(1));
 
 /// How long waiters at a free lock get to take it or to expire.
-const HANDOVER: Duration = Duration::from_secs(3);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The holders of one lock whose leases were ended, and whose commands may still run.
@@ -39,17 +39,21 @@ pub(crate) struct Stopping {
 }
 
 /// Breaks the leases that conflict with a plan, and records who did it.
-pub(crate) async fn make_way(client: &Leasehold, plan: &Plan, talk: Talk) -> Result<Vec<Stopping>> {
+pub(crate) async fn break_conflicting(
+    client: &Leasehold,
+    plan: &Plan,
+    printer: Printer,
+) -> Result<Vec<Stopping>> {
     loop {
         let (mut all, mut missed) = (Vec::new(), false);
-        for (name, snapshot) in plan.names().zip(settled(client, plan).await?) {
+        for (name, snapshot) in plan.names().zip(stable_snapshots(client, plan).await?) {
             // A third-party lock has no token, so breaking it could hit a newer holder.
-            let holders = lock_mode::in_the_way(plan.share, &snapshot).into_iter();
+            let holders = lock_mode::conflicting_holders(plan.mode, &snapshot).into_iter();
             let holders: Vec<_> = holders.filter(|entry| entry.token.is_some()).cloned().collect();
             let Some(cooldown) = holders.iter().map(cooldown_for).max() else { continue };
             let mut ended = false;
             for token in holders.iter().filter_map(|entry| entry.token) {
-                ended |= end_lease(client, name, token, cooldown, talk).await?;
+                ended |= end_lease(client, name, token, cooldown, printer).await?;
             }
             if ended {
                 all.push(Stopping {
@@ -69,7 +73,7 @@ pub(crate) async fn make_way(client: &Leasehold, plan: &Plan, talk: Talk) -> Res
 }
 
 /// Returns a snapshot of each lock once none of them is changing hands.
-async fn settled(client: &Leasehold, plan: &Plan) -> Result<Vec<Snapshot>> {
+async fn stable_snapshots(client: &Leasehold, plan: &Plan) -> Result<Vec<Snapshot>> {
     let clock = client.clock();
     let mut since = clock.now();
     loop {
@@ -79,7 +83,7 @@ async fn settled(client: &Leasehold, plan: &Plan) -> Result<Vec<Snapshot>> {
         }
         if snapshots.iter().any(is_being_replaced) {
             since = clock.now();
-        } else if clock.now().since(since) >= HANDOVER || !snapshots.iter().any(is_changing_hands) {
+        } else if clock.now().since(since) >= HANDOVER_TIMEOUT || !snapshots.iter().any(is_changing_hands) {
             return Ok(snapshots);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -88,7 +92,7 @@ async fn settled(client: &Leasehold, plan: &Plan) -> Result<Vec<Snapshot>> {
 
 /// Whether a cooldown was started by `--busy replace`.
 pub(crate) fn is_replacement(cooldown: &Cooldown) -> bool {
-    cooldown.note.text() == Some(WHY)
+    cooldown.note.text() == Some(NOTE)
 }
 
 fn is_being_replaced(snapshot: &Snapshot) -> bool {
@@ -108,16 +112,16 @@ async fn end_lease(
     name: &LockName,
     token: Token,
     cooldown: Duration,
-    talk: Talk,
+    printer: Printer,
 ) -> Result<bool> {
-    let Some(holder) = client.break_lease_with_cooldown(name, token, cooldown, WHY).await? else {
+    let Some(holder) = client.break_lease_with_cooldown(name, token, cooldown, NOTE).await? else {
         return Ok(false);
     };
-    talk.tell(format_args!(
+    printer.info(format_args!(
         "ended the lease of {holder} on {name} (token {token}); waiting for its command to stop"
     ));
-    if let Err(error) = breaks::record(client, name, token, &holder.id, Some(WHY)).await {
-        talk.warn(format_args!("{name}: ended a lease, but cannot record that in the history: {error}"));
+    if let Err(error) = breaks::record(client, name, token, &holder.id, Some(NOTE)).await {
+        printer.warn(format_args!("{name}: ended a lease, but cannot record that in the history: {error}"));
     }
     Ok(true)
 }
@@ -140,12 +144,12 @@ fn cooldown_for(holder: &Entry) -> Duration {
 /// # Cancel safety
 ///
 /// If cancelled, the cooldowns expire by themselves.
-pub(crate) async fn have_stopped(client: &Leasehold, all: &[Stopping], talk: Talk) {
-    join_all(all.iter().map(|stopping| stopping.wait(client, talk))).await;
+pub(crate) async fn wait_until_stopped(client: &Leasehold, all: &[Stopping], printer: Printer) {
+    join_all(all.iter().map(|stopping| stopping.wait(client, printer))).await;
 }
 
 impl Stopping {
-    async fn wait(&self, client: &Leasehold, talk: Talk) {
+    async fn wait(&self, client: &Leasehold, printer: Printer) {
         let Self { name, holders, until } = self;
         let clock = client.clock();
         let mut saw_cooldown = false;
@@ -163,7 +167,7 @@ impl Stopping {
                     let Some(by) = ours else { return };
                     match client.end_cooldown(name, by).await {
                         Ok(_) => return,
-                        Err(error) => talk.explain(format_args!("{name}: cannot end the cooldown: {error}")),
+                        Err(error) => printer.debug(format_args!("{name}: cannot end the cooldown: {error}")),
                     }
                 }
             }
@@ -175,7 +179,7 @@ impl Stopping {
     async fn have_reported(&self, client: &Leasehold) -> bool {
         let Ok(name) = self.name.clone().within(client.namespace()) else { return false };
         let tokens = self.holders.iter().filter_map(|holder| holder.token).collect();
-        client.read_ledger(HaveEnded { name, tokens }).await.unwrap_or(false)
+        client.read_ledger(HaveRecorded { name, tokens }).await.unwrap_or(false)
     }
 }
 
@@ -183,7 +187,7 @@ impl Stopping {
 /// no history records, and works even if the replacing run has died. It skips non-exclusive locks, because
 /// only the replacing run knows when all their holders have stopped.
 pub(crate) async fn report_stopped(client: &Leasehold, plan: &Plan) -> Result<()> {
-    for name in plan.names().filter(|_| plan.share == LockMode::EXCLUSIVE) {
+    for name in plan.names().filter(|_| plan.mode == LockMode::EXCLUSIVE) {
         if is_being_replaced(&client.inspect(name).await?) {
             client.end_cooldown(name, client.owner()).await?;
         }
@@ -193,12 +197,12 @@ pub(crate) async fn report_stopped(client: &Leasehold, plan: &Plan) -> Result<()
 
 /// Query for whether the runs with these tokens have recorded their outcome.
 #[derive(Clone)]
-struct HaveEnded {
+struct HaveRecorded {
     name: LockName,
     tokens: Vec<Token>,
 }
 
-impl AsyncLedger<bool> for HaveEnded {
+impl AsyncLedger<bool> for HaveRecorded {
     fn run(self, ledger: &dyn Ledger) -> std::pin::Pin<Box<dyn Future<Output = Result<bool>> + Send + '_>> {
         Box::pin(async move {
             let records = ledger.records(Some(&self.name), RecordId(0), WINDOW).await?;

@@ -16,7 +16,7 @@ use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::format::{millis, utc};
 use crate::output::json::display_json_name;
-use crate::process::supervisor::Why;
+use crate::process::supervisor::StopReason;
 
 // History records store the names of both enums.
 
@@ -63,9 +63,9 @@ display_json_name!(Outcome);
 
 /// The facts collected so far about one run.
 #[derive(Debug, Default)]
-pub(crate) struct Account {
+pub(crate) struct RunInfo {
     /// When the lock was requested, in wall-clock microseconds.
-    pub(crate) asked_at: u64,
+    pub(crate) requested_at: u64,
     pub(crate) waited: Option<Duration>,
     pub(crate) token: Option<u64>,
     pub(crate) holder: Option<String>,
@@ -74,29 +74,29 @@ pub(crate) struct Account {
     pub(crate) ran: Option<Duration>,
     pub(crate) status: Option<ExitStatus>,
     /// Why the command was stopped, if it was.
-    pub(crate) why: Option<Why>,
+    pub(crate) stop_reason: Option<StopReason>,
     pub(crate) skipped: Option<Skipped>,
     /// The `--once` slot, and whether it is known to be done.
     pub(crate) slot: Option<(String, bool)>,
     /// The length of the cooldown that the run left behind.
-    pub(crate) shut: Option<Duration>,
+    pub(crate) cooldown: Option<Duration>,
     /// The holder that made the lock busy.
     pub(crate) busy: Option<Busy>,
     /// The last other holder that this run saw, whether or not it acquired the lock afterwards.
-    pub(crate) seen: Option<Seen>,
+    pub(crate) seen: Option<SeenHolder>,
 }
 
 /// Another holder's lease. It goes into this run's record because a holder that dies or is partitioned writes
 /// no record of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct SeenHolder {
     pub(crate) host: String,
     pub(crate) token: u64,
     /// When the lease was acquired, on the boot clock and in local wall-clock microseconds.
     pub(crate) since: (BootTime, u64),
 }
 
-impl Seen {
+impl SeenHolder {
     /// Returns the holder of a busy lock, unless it is this client.
     pub(crate) fn of(busy: &Busy, clock: &Clock) -> Option<Self> {
         let holder = busy.holder.as_ref().filter(|holder| !holder.is_you)?;
@@ -106,7 +106,7 @@ impl Seen {
     }
 }
 
-impl Account {
+impl RunInfo {
     /// Returns the `outcome` value of the run.
     pub(crate) fn outcome(&self, result: &Result<u8, Failure>) -> Outcome {
         match (result, self.status) {
@@ -118,8 +118,8 @@ impl Account {
                 Code::NOT_STARTED => Outcome::NotStarted,
                 _ => Outcome::Error,
             },
-            (Ok(_), Some(_)) if self.why == Some(Why::AtMost) => Outcome::AtMost,
-            (Ok(_), Some(_)) if self.why == Some(Why::Resigned) => Outcome::Resigned,
+            (Ok(_), Some(_)) if self.stop_reason == Some(StopReason::AtMost) => Outcome::AtMost,
+            (Ok(_), Some(_)) if self.stop_reason == Some(StopReason::Resigned) => Outcome::Resigned,
             (Ok(exit::OK), Some(_)) => Outcome::Ok,
             (Ok(_), Some(_)) => Outcome::Failed,
             (Ok(_), None) => Outcome::Signalled,
@@ -144,7 +144,7 @@ impl Account {
     /// Builds the history record. It is short because the store retains it and other runs read it.
     pub(crate) fn record(&self, result: &Result<u8, Failure>, host: &str, now: BootTime) -> Value {
         let outcome = self.outcome(result);
-        let seen = self.seen.as_ref().map(|Seen { host, token, since: (since, at) }| {
+        let seen = self.seen.as_ref().map(|SeenHolder { host, token, since: (since, at) }| {
             json!({"host": host, "token": token, "started_at": utc(*at), "ms": millis(now.since(*since))})
         });
         let started = self.started.map(|(_, at)| at);
@@ -170,28 +170,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_end_has_its_word_and_its_record() {
-        let ended = |raw| Account { status: Some(ExitStatus::from_raw(raw)), ..Account::default() };
-        let cut_short = Account { why: Some(Why::AtMost), ..ended(0) };
-        let resigned = Account { why: Some(Why::Resigned), ..ended(15) };
-        let skipped = Account { skipped: Some(Skipped::Done), ..Account::default() };
+    fn maps_results_to_outcomes_and_record_kinds() {
+        let ended = |raw| RunInfo { status: Some(ExitStatus::from_raw(raw)), ..RunInfo::default() };
+        let at_most = RunInfo { stop_reason: Some(StopReason::AtMost), ..ended(0) };
+        let resigned = RunInfo { stop_reason: Some(StopReason::Resigned), ..ended(15) };
+        let skipped = RunInfo { skipped: Some(Skipped::Done), ..RunInfo::default() };
         let fails = |code| Err(Failure::new(code, 1, "x"));
         let now = BootTime::from_nanos(1);
-        for (account, result, outcome, kind) in [
+        for (info, result, outcome, kind) in [
             (ended(0), Ok(0), "ok", Some(RecordKind::Run)),
             (ended(7 << 8), Ok(7), "failed", Some(RecordKind::Run)),
             (ended(9), Ok(137), "failed", Some(RecordKind::Run)),
-            (cut_short, Ok(124), "at_most", Some(RecordKind::Run)),
+            (at_most, Ok(124), "at_most", Some(RecordKind::Run)),
             (resigned, Ok(143), "resigned", Some(RecordKind::Run)),
             (ended(0), fails(Code::LOST), "lost", Some(RecordKind::Run)),
             (skipped, Ok(0), "skipped", Some(RecordKind::Skip)),
-            (Account::default(), fails(Code::BUSY), "busy", Some(RecordKind::Skip)),
-            (Account::default(), fails(Code::UNREACHABLE), "error", None),
-            (Account::default(), Ok(143), "signalled", None),
+            (RunInfo::default(), fails(Code::BUSY), "busy", Some(RecordKind::Skip)),
+            (RunInfo::default(), fails(Code::UNREACHABLE), "error", None),
+            (RunInfo::default(), Ok(143), "signalled", None),
         ] {
-            assert_eq!(account.outcome(&result).to_string(), outcome);
-            assert_eq!(account.kind(&result), kind, "{outcome}");
-            assert_eq!(account.record(&result, "h", now)["ok"], outcome == "ok");
+            assert_eq!(info.outcome(&result).to_string(), outcome);
+            assert_eq!(info.kind(&result), kind, "{outcome}");
+            assert_eq!(info.record(&result, "h", now)["ok"], outcome == "ok");
         }
         let report = json::RunReport::new(&ended(9), &Ok(137), "n", "s", None);
         assert_eq!(json!(report)["signal"], 9);

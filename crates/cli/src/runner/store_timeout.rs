@@ -6,7 +6,7 @@ use leasehold::config::{Wait, exact};
 use leasehold::{BootTime, Clock, Op, Result, StoreError, StoreErrorKind};
 
 use crate::context::store_activity::{SILENT_AFTER, bounded, last_outage};
-use crate::output::format::rough;
+use crate::output::format::humanize;
 use crate::runner::plan::Plan;
 
 /// Lets the library's own deadline expire first, because its error is more specific.
@@ -26,7 +26,7 @@ pub(crate) async fn within<T>(
     let (message, help) = if limit == timeout {
         (format!("no response in {}", exact(timeout)), "raise --timeout to wait longer for a response")
     } else {
-        let waited = rough(Clock::system().now().since(start));
+        let waited = humanize(Clock::system().now().since(start));
         (
             format!("no response when the wait ended, after {waited}"),
             "raise --wait to outlast a longer outage",

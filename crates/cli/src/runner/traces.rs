@@ -10,19 +10,19 @@ mod otlp;
 use tracing::{Span, field};
 
 use crate::output::error::Failure;
-use crate::output::printer::Talk;
+use crate::output::printer::Printer;
 use crate::runner::plan::Plan;
-use crate::runner::report::Account;
+use crate::runner::report::RunInfo;
 
 /// Starts exporting spans if a collector is configured. Export stops when the result is dropped.
 #[cfg(feature = "otel")]
-pub(crate) fn send(talk: Talk) -> Option<otlp::Sending> {
-    otlp::Sending::start(talk)
+pub(crate) fn start_export(printer: Printer) -> Option<otlp::ExportGuard> {
+    otlp::ExportGuard::start(printer)
 }
 
 /// Does nothing, because the `otel` feature is disabled.
 #[cfg(not(feature = "otel"))]
-pub(crate) fn send(_: Talk) {}
+pub(crate) fn start_export(_: Printer) {}
 
 /// Creates the span for a run or a leader's term.
 pub(crate) fn span(plan: &Plan) -> Span {
@@ -36,17 +36,17 @@ pub(crate) fn span(plan: &Plan) -> Span {
         otel.status_code = field::Empty,
     );
     #[cfg(feature = "otel")]
-    otlp::put_below_caller(&span);
+    otlp::set_parent_from_env(&span);
     span
 }
 
 /// Records the outcome on the span.
-pub(crate) fn ended(span: &Span, account: &Account, result: &Result<u8, Failure>) {
+pub(crate) fn record_outcome(span: &Span, info: &RunInfo, result: &Result<u8, Failure>) {
     let (exit, failed) = match result {
-        Ok(code) => (*code, account.status.is_some() && *code != crate::output::exit::OK),
+        Ok(code) => (*code, info.status.is_some() && *code != crate::output::exit::OK),
         Err(failure) => (failure.exit, true),
     };
-    span.record("lease.token", account.token).record("outcome", account.outcome(result).to_string());
+    span.record("lease.token", info.token).record("outcome", info.outcome(result).to_string());
     span.record("process.exit.code", exit);
     if failed {
         span.record("otel.status_code", "ERROR");

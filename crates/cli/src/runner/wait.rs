@@ -9,35 +9,35 @@ use leasehold::config::{OnBusy, Wait, exact};
 use leasehold::{BootTime, Busy, Clock, Code, Entry, Error, Holder, Leasehold, Snapshot};
 
 use crate::context::leases::Leases;
-use crate::context::observer::Listener;
+use crate::context::observer::ClientObserver;
 use crate::context::store_activity;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{clock as on_a_clock, harmless, ordinal, rough};
-use crate::output::printer::Talk;
+use crate::output::format::{hms, humanize, ordinal, sanitize};
+use crate::output::printer::Printer;
 use crate::runner::plan::Plan;
 use crate::runner::replace;
-use crate::runner::report::Seen;
+use crate::runner::report::SeenHolder;
 use crate::sys::signals::Signals;
 
-/// When to print progress without a terminal: at these times, then every `PLAIN_AGAIN`.
-const PLAIN: [Duration; 3] = [Duration::from_secs(2), Duration::from_secs(10), Duration::from_secs(60)];
-const PLAIN_AGAIN: Duration = Duration::from_secs(300);
+/// When to print progress without a terminal: at these times, then every `LOG_INTERVAL`.
+const LOG_TIMES: [Duration; 3] = [Duration::from_secs(2), Duration::from_secs(10), Duration::from_secs(60)];
+const LOG_INTERVAL: Duration = Duration::from_secs(300);
 /// How often the progress line on a terminal is redrawn.
-const FRAME: Duration = Duration::from_millis(250);
+const FRAME_INTERVAL: Duration = Duration::from_millis(250);
 /// How often to poll the holder for that line, in frames.
-const LOOK_EVERY: u32 = 8;
+const FRAMES_PER_POLL: u32 = 8;
 const SPINNER: [char; 8] = ['⠼', '⠴', '⠦', '⠧', '⠇', '⠏', '⠋', '⠙'];
 /// The terminal width to assume if it is unknown.
-const WIDTH: usize = 80;
+const DEFAULT_WIDTH: usize = 80;
 /// Time allowed for looking up the holder after the wait times out. It is extended while the store keeps
 /// responding.
-const LAST_LOOK: Duration = Duration::from_millis(500);
+const FINAL_INSPECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How a wait ended.
-pub(crate) enum Ended {
+pub(crate) enum WaitResult {
     /// Includes the previous holder, if one was seen.
-    Held(Leases, Option<Seen>),
+    Held(Leases, Option<SeenHolder>),
     Refused(Error),
     Signalled(i32),
 }
@@ -48,106 +48,116 @@ pub(crate) async fn acquire(
     plan: &Plan,
     acquire: impl Future<Output = Result<Leases, Error>>,
     signals: &mut Signals,
-    listener: &Arc<Listener>,
-    talk: Talk,
-) -> Ended {
+    observer: &Arc<ClientObserver>,
+    printer: Printer,
+) -> WaitResult {
     let clock = Clock::system();
     let start = clock.now();
-    let mut show =
-        Show { client, plan, listener, talk, start, clock, busy: None, seen: None, place: None, frame: 0 };
+    let mut progress = Progress {
+        client,
+        plan,
+        observer,
+        printer,
+        start,
+        clock,
+        busy: None,
+        seen: None,
+        position: None,
+        frame: 0,
+    };
     let acquired = {
         let acquire = std::pin::pin!(acquire);
-        let show = std::pin::pin!(show.for_ever());
+        let progress = std::pin::pin!(progress.run_forever());
         tokio::select! {
             biased;
-            signal = signals.next_ending() => Err(signal),
+            signal = signals.next_termination() => Err(signal),
             lease = acquire => Ok(lease),
-            () = show => std::future::pending().await,
+            () = progress => std::future::pending().await,
         }
     };
-    show.wipe();
+    progress.erase();
     match acquired {
-        Ok(Ok(lease)) => Ended::Held(lease, show.seen),
-        Ok(Err(error)) => Ended::Refused(error),
-        Err(signal) => Ended::Signalled(signal),
+        Ok(Ok(lease)) => WaitResult::Held(lease, progress.seen),
+        Ok(Err(error)) => WaitResult::Refused(error),
+        Err(signal) => WaitResult::Signalled(signal),
     }
 }
 
-struct Show<'a> {
+struct Progress<'a> {
     client: &'a Leasehold,
     plan: &'a Plan,
-    listener: &'a Listener,
-    talk: Talk,
+    observer: &'a ClientObserver,
+    printer: Printer,
     clock: Clock,
     start: BootTime,
     busy: Option<Busy>,
-    seen: Option<Seen>,
+    seen: Option<SeenHolder>,
     /// This waiter's position in the queue, and the queue's length.
-    place: Option<(u32, usize)>,
+    position: Option<(u32, usize)>,
     frame: u32,
 }
 
-impl Show<'_> {
+impl Progress<'_> {
     /// Shows progress until the future is dropped.
-    async fn for_ever(&mut self) {
+    async fn run_forever(&mut self) {
         // Standing by is normal for `lead`, so do not log it.
-        let unseen = self.plan.leads && !self.talk.tty;
-        if self.plan.wait.is_none() || unseen || self.talk.level < 0 || self.talk.json {
+        let is_quiet_standby = self.plan.is_leader && !self.printer.tty;
+        if self.plan.wait.is_none() || is_quiet_standby || self.printer.level < 0 || self.printer.json {
             return std::future::pending().await;
         }
-        if self.talk.tty { self.rewritten_line().await } else { self.plain_lines().await }
+        if self.printer.tty { self.redraw_line().await } else { self.log_lines().await }
     }
 
-    async fn rewritten_line(&mut self) {
+    async fn redraw_line(&mut self) {
         // Delay the first frame, so that a short wait does not flicker.
-        tokio::time::sleep(FRAME).await;
+        tokio::time::sleep(FRAME_INTERVAL).await;
         loop {
-            if self.frame.is_multiple_of(LOOK_EVERY) {
-                self.look().await;
+            if self.frame.is_multiple_of(FRAMES_PER_POLL) {
+                self.refresh().await;
             }
             let spin = SPINNER[self.frame as usize % SPINNER.len()];
-            let line = cut(&format!("{spin} {}", self.text()), columns() - 1);
-            self.talk.raw(&format!("\r{line}\u{1b}[K"));
+            let line = truncate(&format!("{spin} {}", self.text()), columns() - 1);
+            self.printer.write_raw(&format!("\r{line}\u{1b}[K"));
             self.frame += 1;
-            tokio::time::sleep(FRAME).await;
+            tokio::time::sleep(FRAME_INTERVAL).await;
         }
     }
 
-    async fn plain_lines(&mut self) {
-        let due = PLAIN.into_iter().chain((1..).map(|times| PLAIN[2] + PLAIN_AGAIN * times));
+    async fn log_lines(&mut self) {
+        let due = LOG_TIMES.into_iter().chain((1..).map(|times| LOG_TIMES[2] + LOG_INTERVAL * times));
         for after in due {
             let waited = self.clock.now().since(self.start);
             tokio::time::sleep(after.saturating_sub(waited)).await;
-            self.look().await;
+            self.refresh().await;
             // Waiting for the replaced command to stop is expected, and should not trigger cron mail.
             let cooldown = self.busy.as_ref().and_then(|busy| busy.closed.as_ref());
             if self.plan.busy == OnBusy::Replace && cooldown.is_some_and(replace::is_replacement) {
                 continue;
             }
             let text = self.text();
-            self.talk.notice("", text);
+            self.printer.notice("", text);
             self.frame += 1;
         }
     }
 
     /// Erases the progress line, if one was drawn.
-    fn wipe(&self) {
-        if self.frame > 0 && self.talk.tty {
-            self.talk.raw("\r\u{1b}[K");
+    fn erase(&self) {
+        if self.frame > 0 && self.printer.tty {
+            self.printer.write_raw("\r\u{1b}[K");
         }
     }
 
-    async fn look(&mut self) {
+    async fn refresh(&mut self) {
         // Ignore errors here. The acquire call reports an outage.
         for name in self.plan.names() {
             let Ok(snapshot) = self.client.inspect(name).await else { continue };
-            let us = self.client.owner();
-            let place = snapshot.waiters.iter().position(|waiter| waiter.owner.id() == us.id());
-            let place = place.and_then(|place| u32::try_from(place + 1).ok());
-            self.place = place.map(|place| (place, snapshot.waiters.len()));
-            let busy = Busy::from_snapshot(&snapshot, None, us);
+            let own = self.client.owner();
+            let position = snapshot.waiters.iter().position(|waiter| waiter.owner.id() == own.id());
+            let position = position.and_then(|position| u32::try_from(position + 1).ok());
+            self.position = position.map(|position| (position, snapshot.waiters.len()));
+            let busy = Busy::from_snapshot(&snapshot, None, own);
             if name == &self.plan.name {
-                self.seen = Seen::of(&busy, &self.clock).or(self.seen.take());
+                self.seen = SeenHolder::of(&busy, &self.clock).or(self.seen.take());
             }
             self.busy = Some(busy);
             // Show the first lock that another client holds.
@@ -160,30 +170,30 @@ impl Show<'_> {
     fn text(&self) -> String {
         let name = self.plan.title();
         let waited = self.clock.now().since(self.start);
-        let mut text = format!("waiting for {name}  {}", on_a_clock(waited));
-        if let Some(Wait::For(longest)) = self.plan.wait {
-            text.push_str(&format!(" / {}", on_a_clock(longest)));
+        let mut text = format!("waiting for {name}  {}", hms(waited));
+        if let Some(Wait::For(timeout)) = self.plan.wait {
+            text.push_str(&format!(" / {}", hms(timeout)));
         }
         if store_activity::is_failing() {
             // The position and the holder were seen before the outage.
-            return harmless(&format!("{text} · the store is unreachable, retrying"));
+            return sanitize(&format!("{text} · the store is unreachable, retrying"));
         }
-        if let Some((place, all)) = self.place {
-            text.push_str(&format!(" · {} of {all}", ordinal(place)));
-        } else if let Some(ahead) = self.listener.heard().ahead {
+        if let Some((position, all)) = self.position {
+            text.push_str(&format!(" · {} of {all}", ordinal(position)));
+        } else if let Some(ahead) = self.observer.state().ahead {
             // `ahead` includes the holder.
             text.push_str(&format!(" · {} in the queue", ordinal(ahead.max(1))));
         }
         if let Some(holder) = self.busy.as_ref().and_then(|busy| busy.holder.as_ref()) {
             let note = holder.note.text().unwrap_or(&holder.program);
-            let (held, left) = (rough(holder.held), on_a_clock(holder.left));
+            let (held, left) = (humanize(holder.held), hms(holder.left));
             text.push_str(&format!(" · held by {} ({note}) for {held}, {left} left on lease", holder.host));
         }
         if let Some(closed) = self.busy.as_ref().and_then(|busy| busy.closed.as_ref()) {
-            let why = closed.note.text().map_or_else(String::new, |note| format!(" ({note})"));
-            text.push_str(&format!(" · in cooldown for another {}{why}", on_a_clock(closed.left)));
+            let note = closed.note.text().map_or_else(String::new, |note| format!(" ({note})"));
+            text.push_str(&format!(" · in cooldown for another {}{note}", hms(closed.left)));
         }
-        harmless(&text)
+        sanitize(&text)
     }
 }
 
@@ -191,12 +201,12 @@ impl Show<'_> {
 fn columns() -> usize {
     match rustix::termios::tcgetwinsize(std::io::stderr()) {
         Ok(size) if size.ws_col > 1 => size.ws_col.into(),
-        _ => WIDTH,
+        _ => DEFAULT_WIDTH,
     }
 }
 
 /// Truncates a line, because a wrapped line cannot be redrawn.
-fn cut(line: &str, columns: usize) -> String {
+fn truncate(line: &str, columns: usize) -> String {
     line.chars().take(columns).collect()
 }
 
@@ -206,10 +216,10 @@ pub(crate) fn holder_rows(busy: &Busy) -> Vec<(&'static str, String)> {
     if let Some(holder) = &busy.holder {
         let leasehold::Holder { host, user, pid, program, note, held, left, .. } = holder;
         let note = note.text().map_or_else(String::new, |note| format!(" · {note:?}"));
-        let (held, left) = (rough(*held), rough(*left));
+        let (held, left) = (humanize(*held), humanize(*left));
         let text =
             format!("{host} · {user} · pid {pid} · {program}{note} · held {held}, {left} left on its lease");
-        rows.push(("holder", harmless(&text)));
+        rows.push(("holder", sanitize(&text)));
     }
     if let Some(ahead) = busy.ahead.filter(|ahead| *ahead > 1) {
         rows.push(("queue", format!("{ahead} were ahead of you, the holder included")));
@@ -218,21 +228,26 @@ pub(crate) fn holder_rows(busy: &Busy) -> Vec<(&'static str, String)> {
 }
 
 /// Builds the error for a wait that timed out, with the holder, the waiters ahead and a hint.
-pub(crate) async fn ran_out(client: &Leasehold, plan: &Plan, waited: Duration, busy: &Busy) -> Failure {
+pub(crate) async fn timeout_failure(
+    client: &Leasehold,
+    plan: &Plan,
+    waited: Duration,
+    busy: &Busy,
+) -> Failure {
     let after = match plan.wait {
-        Some(Wait::For(longest)) => exact(longest),
-        _ => rough(waited),
+        Some(Wait::For(timeout)) => exact(timeout),
+        _ => humanize(waited),
     };
-    let name = plan.typed(&busy.name);
+    let name = plan.short_name(&busy.name);
     let message = format!("still busy after {after}: {name}");
     let mut failure = Failure { retryable: true, ..Failure::new(Code::TIMED_OUT, exit::TEMPFAIL, message) };
-    let deadline = client.clock().now().after(LAST_LOOK);
+    let deadline = client.clock().now().after(FINAL_INSPECT_TIMEOUT);
     let seen = store_activity::bounded(deadline, store_activity::SILENT_AFTER, client.inspect(name))
         .await
         .and_then(Result::ok);
-    let us = client.owner();
+    let own = client.owner();
     let holder = seen.as_ref().and_then(|snapshot| {
-        snapshot.holders.iter().find_map(|entry| Some((snapshot, entry, Holder::of(entry, us)?)))
+        snapshot.holders.iter().find_map(|entry| Some((snapshot, entry, Holder::of(entry, own)?)))
     });
     let Some((snapshot, entry, holder)) = holder else {
         // Fall back to the details in the original error.
@@ -241,17 +256,17 @@ pub(crate) async fn ran_out(client: &Leasehold, plan: &Plan, waited: Duration, b
     };
     let Holder { host, user, pid, program, note, token, held, .. } = &holder;
     let what = note.text().map_or_else(|| program.clone(), |note| format!("{note:?}"));
-    let (renewed, left) = (rough(entry.renewed), rough(entry.left));
-    let life = if entry.never_ends() {
+    let (renewed, left) = (humanize(entry.renewed), humanize(entry.left));
+    let renewal = if entry.never_ends() {
         "no expiry".to_owned()
     } else if entry.renewed < entry.age {
         format!("renewed {renewed} ago")
     } else {
         format!("{left} left on its lease")
     };
-    let text = format!("{host} · {user} · pid {pid} · {what} · held {}, {life}", rough(*held));
-    failure.rows.push(("holder", harmless(&text)));
-    failure.rows.extend(still_ahead(snapshot, &us.id(), waited).map(|text| ("queue", text)));
+    let text = format!("{host} · {user} · pid {pid} · {what} · held {}, {renewal}", humanize(*held));
+    failure.rows.push(("holder", sanitize(&text)));
+    failure.rows.extend(still_ahead(snapshot, &own.id(), waited).map(|text| ("queue", text)));
     let stop = format!(
         "ask its owner, or stop it with `{} --token {token}`",
         plan.command_line("break", Some(busy))
@@ -267,16 +282,16 @@ pub(crate) async fn ran_out(client: &Leasehold, plan: &Plan, waited: Duration, b
 }
 
 /// Describes the waiters that have waited longer than this one, if any.
-fn still_ahead(snapshot: &Snapshot, us: &str, waited: Duration) -> Option<String> {
-    let before = |entry: &&Entry| entry.owner.id() != us && entry.age > waited;
+fn still_ahead(snapshot: &Snapshot, own: &str, waited: Duration) -> Option<String> {
+    let before = |entry: &&Entry| entry.owner.id() != own && entry.age > waited;
     let hosts: Vec<_> =
         snapshot.waiters.iter().filter(before).map(|entry| entry.owner.host.as_str()).collect();
-    let place = ordinal(u32::try_from(hosts.len() + 1).ok()?);
+    let position = ordinal(u32::try_from(hosts.len() + 1).ok()?);
     let who = match hosts[..] {
         [] => return None,
         [one] => format!("{one} is"),
         [one, other] => format!("{one} and {other} are"),
         [one, ..] => format!("{one} and {} more are", hosts.len() - 1),
     };
-    Some(harmless(&format!("you were {place}; {who} still ahead")))
+    Some(sanitize(&format!("you were {position}; {who} still ahead")))
 }

@@ -10,36 +10,36 @@ use rustix::net::{
 };
 
 /// Sends all bytes in one call, or fails. Never blocks.
-pub(crate) fn send(to: impl AsFd, bytes: &[u8], along: Option<BorrowedFd<'_>>) -> io::Result<()> {
+pub(crate) fn send(to: impl AsFd, bytes: &[u8], descriptor: Option<BorrowedFd<'_>>) -> io::Result<()> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let mut rights = SendAncillaryBuffer::new(&mut space);
-    let fds = along.as_slice();
+    let mut ancillary = SendAncillaryBuffer::new(&mut space);
+    let fds = descriptor.as_slice();
     if !fds.is_empty() {
-        rights.push(SendAncillaryMessage::ScmRights(fds));
+        ancillary.push(SendAncillaryMessage::ScmRights(fds));
     }
     let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-    match sendmsg(to, &[io::IoSlice::new(bytes)], &mut rights, flags)? {
+    match sendmsg(to, &[io::IoSlice::new(bytes)], &mut ancillary, flags)? {
         sent if sent == bytes.len() => Ok(()),
         _ => Err(io::ErrorKind::WouldBlock.into()),
     }
 }
 
 /// Receives bytes and the last descriptor attached to them. A count of 0 means end of file.
-pub(crate) fn receive(from: impl AsFd, into: &mut [u8]) -> io::Result<(usize, Option<OwnedFd>)> {
+pub(crate) fn receive(from: impl AsFd, buffer: &mut [u8]) -> io::Result<(usize, Option<OwnedFd>)> {
     loop {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-        let mut rights = RecvAncillaryBuffer::new(&mut space);
-        let mut slices = [io::IoSliceMut::new(&mut *into)];
-        let count = match recvmsg(&from, &mut slices, &mut rights, RecvFlags::CMSG_CLOEXEC) {
-            Ok(got) => got.bytes,
+        let mut ancillary = RecvAncillaryBuffer::new(&mut space);
+        let mut slices = [io::IoSliceMut::new(&mut *buffer)];
+        let count = match recvmsg(&from, &mut slices, &mut ancillary, RecvFlags::CMSG_CLOEXEC) {
+            Ok(message_info) => message_info.bytes,
             Err(rustix::io::Errno::INTR) => continue,
             Err(error) => return Err(error.into()),
         };
-        let came = rights.drain().filter_map(|message| match message {
+        let attached = ancillary.drain().filter_map(|message| match message {
             RecvAncillaryMessage::ScmRights(fds) => fds.last(),
             _ => None,
         });
-        return Ok((count, came.last()));
+        return Ok((count, attached.last()));
     }
 }
 
@@ -55,11 +55,11 @@ mod tests {
         let file = std::fs::File::open("/dev/null").unwrap();
         send(&ours, b"with", Some(file.as_fd())).unwrap();
         let mut bytes = [0; 16];
-        let (count, came) = receive(&theirs, &mut bytes).unwrap();
-        assert_eq!((&bytes[..count], came.is_some()), (&b"with"[..], true));
+        let (count, attached) = receive(&theirs, &mut bytes).unwrap();
+        assert_eq!((&bytes[..count], attached.is_some()), (&b"with"[..], true));
         send(&ours, b"none", None).unwrap();
-        let (count, came) = receive(&theirs, &mut bytes).unwrap();
-        assert_eq!((&bytes[..count], came.is_some()), (&b"none"[..], false));
+        let (count, attached) = receive(&theirs, &mut bytes).unwrap();
+        assert_eq!((&bytes[..count], attached.is_some()), (&b"none"[..], false));
         drop(ours);
         assert_eq!(receive(&theirs, &mut bytes).unwrap().0, 0);
         assert!(send(&theirs, b"gone", None).is_err());

@@ -15,7 +15,7 @@ use rustix::process::Pid;
 /// Configures glibc's allocator to use one arena and to grow in larger steps. Per-thread arenas suit programs
 /// whose threads allocate heavily. Here they only add a few dozen system calls and pages before the command
 /// starts.
-pub(crate) fn allocate_modestly() {
+pub(crate) fn tune_allocator() {
     #[cfg(target_env = "gnu")]
     // SAFETY: this runs first, while there is only one thread, and only sets allocator parameters.
     unsafe {
@@ -27,7 +27,7 @@ pub(crate) fn allocate_modestly() {
 
 /// Restricts host and user lookups in a static build to files and DNS, which are built in. For any other service in
 /// `/etc/nsswitch.conf`, glibc would load the system's NSS modules and crash.
-pub(crate) fn look_up_hosts_alone() {
+pub(crate) fn restrict_nss() {
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
     {
         unsafe extern "C" {
@@ -101,19 +101,19 @@ impl Drop for Ignored {
     }
 }
 
-/// Runs `look` in the child just before exec, and aborts the start if it fails. With `to_foreground`, the
+/// Runs `check` in the child just before exec, and aborts the start if it fails. With `to_foreground`, the
 /// child first makes its group the foreground group of the terminal on stdin. If the parent did that, the
 /// command could read too early and be stopped by SIGTTIN.
 pub(crate) fn before_exec(
     command: &mut Command,
     to_foreground: bool,
-    look: impl Fn() -> io::Result<()> + Send + Sync + 'static,
+    check: impl Fn() -> io::Result<()> + Send + Sync + 'static,
 ) {
     let prepare = move || {
         if to_foreground {
             take_foreground()?;
         }
-        look()
+        check()
     };
     // SAFETY: between fork and exec only async-signal-safe work is allowed. `prepare` makes system calls, reads
     // atomics and the clock; it allocates nothing and takes no lock.
@@ -235,19 +235,19 @@ pub(crate) fn session() -> Option<Pid> {
 
 /// The target of [`kill_on_event`].
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Victim {
+pub(crate) enum KillTarget {
     Process(Pid),
     Group(Pid),
 }
 
 /// Has the kernel send SIGKILL on the next I/O event of a file.
-pub(crate) fn kill_on_event(file: std::os::fd::BorrowedFd<'_>, victim: Victim) -> io::Result<()> {
+pub(crate) fn kill_on_event(file: std::os::fd::BorrowedFd<'_>, kill_target: KillTarget) -> io::Result<()> {
     use std::os::fd::AsRawFd as _;
     /// From Linux's `asm-generic/fcntl.h`; the libc crate lacks it.
     const F_SETSIG: libc::c_int = 10;
-    let owner = match victim {
-        Victim::Process(pid) => pid.as_raw_nonzero().get(),
-        Victim::Group(group) => -group.as_raw_nonzero().get(),
+    let owner = match kill_target {
+        KillTarget::Process(pid) => pid.as_raw_nonzero().get(),
+        KillTarget::Group(group) => -group.as_raw_nonzero().get(),
     };
     for (operation, value) in
         [(libc::F_SETOWN, owner), (F_SETSIG, libc::SIGKILL), (libc::F_SETFL, libc::O_ASYNC)]
@@ -293,8 +293,8 @@ pub(crate) fn inherited(number: i32) -> io::Result<std::os::fd::OwnedFd> {
 pub(crate) fn inherited_socket(number: i32) -> io::Result<std::os::unix::net::UnixStream> {
     use std::os::fd::{FromRawFd as _, OwnedFd};
     // SAFETY: this only queries the descriptor, and fails if it is not open.
-    let there = unsafe { libc::fcntl(number, libc::F_GETFD) };
-    if number <= 2 || there < 0 {
+    let flags = unsafe { libc::fcntl(number, libc::F_GETFD) };
+    if number <= 2 || flags < 0 {
         return Err(io::ErrorKind::NotFound.into());
     }
     // SAFETY: the descriptor is open and has no other owner, because this is called once, before anything is
@@ -307,22 +307,22 @@ pub(crate) fn inherited_socket(number: i32) -> io::Result<std::os::unix::net::Un
     Ok(socket.into())
 }
 
-/// Makes a descriptor inheritable by child processes, moving it to a number of at least `least`.
-pub(crate) fn pass_on(file: std::os::fd::OwnedFd, least: i32) -> io::Result<std::os::fd::OwnedFd> {
+/// Makes a descriptor inheritable by child processes, moving it to a number of at least `min`.
+pub(crate) fn make_inheritable(file: std::os::fd::OwnedFd, min: i32) -> io::Result<std::os::fd::OwnedFd> {
     // If the descriptor limit is too low, keep the current number.
-    let high = rustix::io::fcntl_dupfd_cloexec(&file, least).unwrap_or(file);
+    let high = rustix::io::fcntl_dupfd_cloexec(&file, min).unwrap_or(file);
     rustix::io::fcntl_setfd(&high, rustix::io::FdFlags::empty())?;
     Ok(high)
 }
 
 /// Redirects stdin, stdout and stderr to `/dev/null`, so that this process keeps no pipe or terminal open.
-pub(crate) fn let_go_of_stdio() {
-    let nothing = std::fs::File::options().read(true).write(true).open("/dev/null");
+pub(crate) fn detach_stdio() {
+    let null = std::fs::File::options().read(true).write(true).open("/dev/null");
     // Without `/dev/null` they stay open, which only delays EOF for readers.
-    if let Ok(nothing) = nothing {
-        let _ = rustix::stdio::dup2_stdin(&nothing);
-        let _ = rustix::stdio::dup2_stdout(&nothing);
-        let _ = rustix::stdio::dup2_stderr(&nothing);
+    if let Ok(null) = null {
+        let _ = rustix::stdio::dup2_stdin(&null);
+        let _ = rustix::stdio::dup2_stdout(&null);
+        let _ = rustix::stdio::dup2_stderr(&null);
     }
 }
 
@@ -334,7 +334,7 @@ pub(crate) fn pid_of(child: &std::process::Child) -> Option<Pid> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn an_ignored_signal_is_told_from_others() {
+    fn detects_ignored_signals() {
         // Rust ignores SIGPIPE in every program, and nothing sets SIGUSR2 in this one.
         assert!(super::is_ignored(libc::SIGPIPE));
         assert!(!super::is_ignored(libc::SIGUSR2));

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use crate::sys::ffi::{self, Sender};
 
 /// Signals forwarded to the command. The first four also interrupt a wait.
-const PASSED: [i32; 8] = [
+const FORWARDED: [i32; 8] = [
     libc::SIGTERM,
     libc::SIGINT,
     libc::SIGHUP,
@@ -21,19 +21,19 @@ const PASSED: [i32; 8] = [
     libc::SIGWINCH,
     libc::SIGCONT,
 ];
-const ENDING: usize = 4;
+const TERMINATING_COUNT: usize = 4;
 /// Capacity of the signal queue; more than a user or supervisor sends at once.
-const ROOM: usize = 64;
+const QUEUE_CAPACITY: usize = 64;
 
 /// Whether Ctrl-C was typed at the terminal.
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// A signal that arrived.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Arrived {
+pub(crate) struct ReceivedSignal {
     pub(crate) number: i32,
     /// The terminal sent it, to every process in our group.
-    pub(crate) typed: bool,
+    pub(crate) from_terminal: bool,
 }
 
 /// Passes on a Ctrl-C or Ctrl-\ that only the command's process group got. Without the wrapper, the calling script would
@@ -79,23 +79,23 @@ pub(crate) fn interruption() -> impl Future<Output = i32> {
 
 /// Receives the signals that arrive after its creation.
 pub(crate) struct Signals {
-    arrived: mpsc::Receiver<i32>,
-    asked_to_end: Arc<AtomicUsize>,
+    receiver: mpsc::Receiver<i32>,
+    termination_signal: Arc<AtomicUsize>,
 }
 
 impl Signals {
     /// Installs the handlers.
     pub(crate) fn catch() -> io::Result<Self> {
         ffi::record_senders();
-        let (sender, arrived) = mpsc::channel(ROOM);
-        let asked_to_end = Arc::new(AtomicUsize::new(0));
-        for (index, number) in PASSED.into_iter().enumerate() {
+        let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
+        let termination_signal = Arc::new(AtomicUsize::new(0));
+        for (index, number) in FORWARDED.into_iter().enumerate() {
             if ffi::is_ignored(number) {
                 continue;
             }
-            if index < ENDING {
+            if index < TERMINATING_COUNT {
                 let value = usize::try_from(number).unwrap_or(0);
-                signal_hook::flag::register_usize(number, asked_to_end.clone(), value)?;
+                signal_hook::flag::register_usize(number, termination_signal.clone(), value)?;
             }
             let mut stream = signal(SignalKind::from_raw(number))?;
             let sender = sender.clone();
@@ -103,7 +103,7 @@ impl Signals {
                 while stream.recv().await.is_some() && sender.send(number).await.is_ok() {}
             });
         }
-        Ok(Self { arrived, asked_to_end })
+        Ok(Self { receiver, termination_signal })
     }
 
     /// Waits for the next signal.
@@ -111,14 +111,14 @@ impl Signals {
     /// # Cancel safety
     ///
     /// This method is cancel safe.
-    pub(crate) async fn next(&mut self) -> Arrived {
-        while let Some(number) = self.arrived.recv().await {
+    pub(crate) async fn next(&mut self) -> ReceivedSignal {
+        while let Some(number) = self.receiver.recv().await {
             let sender = ffi::take_sender(number);
-            let typed = sender == Sender::Terminal;
-            INTERRUPTED.fetch_or(typed && number == libc::SIGINT, Ordering::SeqCst);
+            let from_terminal = sender == Sender::Terminal;
+            INTERRUPTED.fetch_or(from_terminal && number == libc::SIGINT, Ordering::SeqCst);
             // Our own copy of a relayed signal: the command has had it already.
             if sender != Sender::Process(rustix::process::getpid()) {
-                return Arrived { number, typed };
+                return ReceivedSignal { number, from_terminal };
             }
         }
         // Every signal was ignored at startup.
@@ -126,10 +126,10 @@ impl Signals {
     }
 
     /// Waits for the next signal that interrupts a wait.
-    pub(crate) async fn next_ending(&mut self) -> i32 {
+    pub(crate) async fn next_termination(&mut self) -> i32 {
         loop {
-            let Arrived { number, .. } = self.next().await;
-            if PASSED[..ENDING].contains(&number) {
+            let ReceivedSignal { number, .. } = self.next().await;
+            if FORWARDED[..TERMINATING_COUNT].contains(&number) {
                 return number;
             }
         }
@@ -137,21 +137,21 @@ impl Signals {
 
     /// Returns the last termination signal. The handler sets this at once, whereas the stream reports a
     /// signal only when the runtime polls it. The command must not start in between.
-    pub(crate) fn asked_to_end(&self) -> Option<i32> {
-        match self.asked_to_end.load(Ordering::SeqCst) {
+    pub(crate) fn termination_signal(&self) -> Option<i32> {
+        match self.termination_signal.load(Ordering::SeqCst) {
             0 => None,
             number => i32::try_from(number).ok(),
         }
     }
 
     /// Clears the recorded termination signal. Signals still in the queue are delivered as usual.
-    pub(crate) fn forget(&self) {
-        self.asked_to_end.store(0, Ordering::SeqCst);
+    pub(crate) fn clear_termination(&self) {
+        self.termination_signal.store(0, Ordering::SeqCst);
     }
 
     /// Returns a closure that tests for a termination signal, for the last check before exec.
-    pub(crate) fn watch(&self) -> impl Fn() -> bool + Send + Sync + 'static {
-        let asked = self.asked_to_end.clone();
-        move || asked.load(Ordering::SeqCst) != 0
+    pub(crate) fn termination_check(&self) -> impl Fn() -> bool + Send + Sync + 'static {
+        let received = self.termination_signal.clone();
+        move || received.load(Ordering::SeqCst) != 0
     }
 }

@@ -9,12 +9,12 @@ use leasehold::{BootTime, Clock};
 /// tokio's timers stop during suspend, so they would still be waiting long after the lease has expired. A
 /// timerfd on `CLOCK_BOOTTIME` fires as soon as the machine resumes.
 #[derive(Debug)]
-pub(crate) struct Alarm {
+pub(crate) struct Timer {
     #[cfg(target_os = "linux")]
     timer: Option<tokio::io::unix::AsyncFd<std::os::fd::OwnedFd>>,
 }
 
-impl Alarm {
+impl Timer {
     /// Creates an unset timer. Falls back to tokio's timers if the kernel has no such timerfd.
     #[cfg(target_os = "linux")]
     pub(crate) fn new() -> Self {
@@ -42,12 +42,12 @@ impl Alarm {
             if left.is_zero() {
                 return;
             }
-            self.nap(left).await;
+            self.sleep(left).await;
         }
     }
 
     #[cfg(target_os = "linux")]
-    async fn nap(&self, left: Duration) {
+    async fn sleep(&self, left: Duration) {
         use rustix::time::{Itimerspec, TimerfdTimerFlags, Timespec, timerfd_settime};
         let zero = Timespec { tv_sec: 0, tv_nsec: 0 };
         let time = Itimerspec { it_interval: zero, it_value: Timespec::try_from(left).unwrap_or(zero) };
@@ -64,7 +64,7 @@ impl Alarm {
     }
 
     #[cfg(not(target_os = "linux"))]
-    async fn nap(&self, left: Duration) {
+    async fn sleep(&self, left: Duration) {
         tokio::time::sleep(left).await;
     }
 }
@@ -74,24 +74,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_goes_off_in_time_and_can_be_set_anew() {
+    fn fires_on_time_and_can_be_reset() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
-            let (clock, alarm) = (Clock::system(), Alarm::new());
+            let (clock, timer) = (Clock::system(), Timer::new());
             let start = clock.now();
             for millis in [30, 10] {
                 let until = clock.now().after(Duration::from_millis(millis));
                 let far = clock.now().after(Duration::from_secs(3600));
                 tokio::select! {
                     biased;
-                    () = alarm.at(&clock, Some(far)) => panic!("an hour has passed"),
+                    () = timer.at(&clock, Some(far)) => panic!("the timer fired early"),
                     () = tokio::time::sleep(Duration::from_millis(5)) => {}
                 }
-                alarm.at(&clock, Some(until)).await;
+                timer.at(&clock, Some(until)).await;
                 assert!(clock.now() >= until);
             }
             assert!(clock.now().since(start) < Duration::from_secs(10));
-            alarm.at(&clock, Some(start)).await;
+            timer.at(&clock, Some(start)).await;
         });
     }
 }

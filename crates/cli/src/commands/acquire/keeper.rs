@@ -13,7 +13,7 @@ use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::log::Log;
-use crate::output::printer::Talk;
+use crate::output::printer::Printer;
 use crate::runner::plan::Plan;
 use crate::runner::script_lease;
 use crate::sys::procfs;
@@ -21,9 +21,9 @@ use crate::sys::procfs;
 /// The renewer's response once it has resumed the lease.
 const READY: &str = "ready";
 /// Maximum size of a lease ticket and of the renewer's response.
-const MOST_BYTES: u64 = 64 << 10;
+const MAX_BYTES: u64 = 64 << 10;
 /// Startup time allowed to the renewer, in addition to store timeouts.
-const TO_START: Duration = Duration::from_secs(5);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The arguments of the background renewer. The lease ticket arrives on stdin.
 #[derive(Debug, Clone, Args)]
@@ -40,12 +40,12 @@ pub(crate) struct KeeperArgs {
 
 /// The watched process. The start time guards against pid reuse.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Watched {
+pub(crate) struct WatchedProcess {
     pub(crate) pid: u32,
     started: u64,
 }
 
-impl Watched {
+impl WatchedProcess {
     pub(crate) fn find(pid: u32) -> Result<Self, Failure> {
         let failure = |text: &str| Failure::usage(Code::VALUE, format!("--while-pid {pid}: {text}"));
         if cfg!(not(target_os = "linux")) {
@@ -66,7 +66,7 @@ impl Keeper {
     pub(crate) async fn start(
         plan: &Plan,
         ticket: &LeaseTicket,
-        watched: Watched,
+        watched: WatchedProcess,
         global: &Global,
     ) -> Result<Self, Failure> {
         let failed = |text: &str| {
@@ -78,19 +78,21 @@ impl Keeper {
         let keeper = Self(Some(child));
         let ticket = ticket.to_bytes();
         // This blocks on the store, so run it on another thread and keep handling signals.
-        let talks = tokio::task::spawn_blocking(move || -> io::Result<String> {
+        let handshake = tokio::task::spawn_blocking(move || -> io::Result<String> {
             let (mut stdin, stdout) = stdin.zip(stdout).ok_or(io::ErrorKind::BrokenPipe)?;
             stdin.write_all(&ticket)?;
             drop(stdin);
-            let mut word = String::new();
-            stdout.take(MOST_BYTES).read_to_string(&mut word)?;
-            Ok(word)
+            let mut response = String::new();
+            stdout.take(MAX_BYTES).read_to_string(&mut response)?;
+            Ok(response)
         });
         // One timeout for opening the store and one for renewing, both including retries.
-        let most = plan.store.timeout.value * 2 + TO_START;
-        match tokio::time::timeout(most, talks).await {
-            Ok(Ok(Ok(word))) if word == READY => Ok(keeper),
-            Ok(Ok(Ok(word))) => Err(failed(if word.is_empty() { "it exited immediately" } else { &word })),
+        let timeout = plan.store.timeout.value * 2 + STARTUP_TIMEOUT;
+        match tokio::time::timeout(timeout, handshake).await {
+            Ok(Ok(Ok(response))) if response == READY => Ok(keeper),
+            Ok(Ok(Ok(response))) => {
+                Err(failed(if response.is_empty() { "it exited immediately" } else { &response }))
+            }
             Ok(Ok(Err(error))) => Err(failed(&error.to_string())),
             Ok(Err(error)) => Err(failed(&error.to_string())),
             Err(_) => Err(failed("it does not respond")),
@@ -98,7 +100,7 @@ impl Keeper {
     }
 
     /// Detaches the renewer, so that it keeps running.
-    pub(crate) fn let_go(mut self) {
+    pub(crate) fn detach(mut self) {
         self.0 = None;
     }
 }
@@ -114,38 +116,38 @@ impl Drop for Keeper {
 
 /// Builds the renewer's command. It runs the same executable even if its file has been replaced. The ticket
 /// goes through stdin and the flags through the environment, because any user can read arguments.
-fn command(plan: &Plan, watched: Watched, global: &Global) -> Command {
+fn command(plan: &Plan, watched: WatchedProcess, global: &Global) -> Command {
     let Global { store, namespace, scope, timeout, config, .. } = global;
     let mut command = Command::new("/proc/self/exe");
     std::os::unix::process::CommandExt::arg0(&mut command, "leasehold");
     command.args(["keeper", "--pid", &watched.pid.to_string(), "--started", &watched.started.to_string()]);
     command.args(["--", plan.name.as_str()]);
     let exact = |duration: &Duration| leasehold::config::exact(*duration);
-    let set = [
+    let variables = [
         ("LEASEHOLD_STORE", store.clone()),
         ("LEASEHOLD_NAMESPACE", namespace.clone()),
         ("LEASEHOLD_SCOPE", scope.as_ref().map(ToString::to_string)),
         ("LEASEHOLD_TIMEOUT", timeout.as_ref().map(exact)),
     ];
-    command.envs(set.into_iter().filter_map(|(name, value)| Some((name, value?))));
+    command.envs(variables.into_iter().filter_map(|(name, value)| Some((name, value?))));
     // Its stderr is discarded, so its messages survive only in a log.
-    command.envs(Log::ours().choice().map(|log| (settings::LOG, log)));
+    command.envs(Log::global().choice().map(|log| (settings::LOG, log)));
     command.envs(config.iter().map(|path| ("LEASEHOLD_CONFIG", path)));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
     command
 }
 
 /// Entry point of the renewer process.
-pub(crate) async fn keep(args: KeeperArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
-    let ended = go_on(&args, global, talk).await;
-    if let Err(failure) = &ended {
+pub(crate) async fn run(args: KeeperArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
+    let result = renew_until_exit(&args, global, printer).await;
+    if let Err(failure) = &result {
         // Send the error to the parent, if it is still reading.
         crate::output::printer::print(&failure.message);
     }
-    ended
+    result
 }
 
-async fn go_on(args: &KeeperArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
+async fn renew_until_exit(args: &KeeperArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     let bug = |what: &str, error: &dyn std::fmt::Display| {
         Failure::new(Code::BUG, exit::BUG, format!("{what}: {error}"))
     };
@@ -154,30 +156,30 @@ async fn go_on(args: &KeeperArgs, global: &Global, talk: Talk) -> Result<u8, Fai
     let mut bytes = Vec::new();
     io::stdin()
         .lock()
-        .take(MOST_BYTES)
+        .take(MAX_BYTES)
         .read_to_end(&mut bytes)
         .map_err(|error| bug("cannot read the lease ticket", &error))?;
     let ticket = LeaseTicket::from_bytes(&bytes)?;
     let name = LockName::parse(&args.name)?;
     let config = settings::config(global)?;
-    let (client, timeout) = script_lease::open(&config, &config.store(Some(name.as_str()))?, talk).await?;
+    let (client, timeout) = script_lease::open(&config, &config.store(Some(name.as_str()))?, printer).await?;
     let failed = |error: &Error| connect::failure(error, "the lease remains until it expires", false);
     let lease = client.resume(ticket).await.map_err(|error| failed(&error))?;
     let process = Process::open(args).map_err(|error| bug("cannot watch the process", &error))?;
-    say_ready().map_err(|error| bug("cannot notify the parent process", &error))?;
+    notify_ready().map_err(|error| bug("cannot notify the parent process", &error))?;
     tokio::select! {
         biased;
         _ = lease.lost() => {}
-        () = process.ended() => {}
+        () = process.exited() => {}
     }
     // Usually the script has already released the lease, and this does nothing.
     let released = lease.release().await;
-    connect::close(client, timeout, talk).await;
+    connect::close(client, timeout, printer).await;
     released.map(|()| exit::OK).map_err(|error| failed(&error))
 }
 
 /// Reports readiness and closes both pipes.
-fn say_ready() -> io::Result<()> {
+fn notify_ready() -> io::Result<()> {
     let mut stdout = io::stdout().lock();
     stdout.write_all(READY.as_bytes())?;
     stdout.flush()?;
@@ -209,7 +211,7 @@ impl Process {
     }
 
     /// Waits for the process to exit.
-    async fn ended(&self) {
+    async fn exited(&self) {
         if let Some(process) = &self.0 {
             drop(process.readable().await);
         }
@@ -225,5 +227,5 @@ impl Process {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    async fn ended(&self) {}
+    async fn exited(&self) {}
 }

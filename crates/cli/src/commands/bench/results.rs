@@ -12,33 +12,33 @@ use crate::output::json::{self, V1, Version};
 /// The measurements for one concurrency level.
 #[derive(Debug, Default)]
 pub(crate) struct Row {
-    pub(crate) at_once: usize,
+    pub(crate) clients: usize,
     /// Total time spent on Leasehold's locks. The next two fields hold each operation's latency.
-    pub(crate) spent: Duration,
+    pub(crate) elapsed: Duration,
     pub(crate) acquire: Vec<Duration>,
     pub(crate) release: Vec<Duration>,
     /// The same for the store's raw baseline, if it has one. Each sample is an acquire and release pair.
-    pub(crate) raw_spent: Duration,
+    pub(crate) baseline_elapsed: Duration,
     pub(crate) raw: Vec<Duration>,
-    pub(crate) raw_what: Option<&'static str>,
+    pub(crate) baseline_name: Option<&'static str>,
 }
 
 /// Latency percentiles.
 #[derive(Debug, PartialEq, Eq)]
-struct Spread {
+struct Percentiles {
     p50: Duration,
     p99: Duration,
     max: Duration,
 }
 
-impl Spread {
-    fn of(took: &[Duration]) -> Self {
-        let mut took = took.to_vec();
-        took.sort_unstable();
+impl Percentiles {
+    fn of(latencies: &[Duration]) -> Self {
+        let mut latencies = latencies.to_vec();
+        latencies.sort_unstable();
         let at = |percent: usize| {
-            took.get(took.len() * percent / 100).or(took.last()).copied().unwrap_or_default()
+            latencies.get(latencies.len() * percent / 100).or(latencies.last()).copied().unwrap_or_default()
         };
-        Self { p50: at(50), p99: at(99), max: took.last().copied().unwrap_or_default() }
+        Self { p50: at(50), p99: at(99), max: latencies.last().copied().unwrap_or_default() }
     }
 
     fn text(&self) -> String {
@@ -53,16 +53,16 @@ impl Spread {
 }
 
 impl Row {
-    fn rate(count: usize, spent: Duration) -> f64 {
-        if spent.is_zero() { 0.0 } else { count as f64 / spent.as_secs_f64() }
+    fn rate(count: usize, elapsed: Duration) -> f64 {
+        if elapsed.is_zero() { 0.0 } else { count as f64 / elapsed.as_secs_f64() }
     }
 
     fn pairs_per_s(&self) -> f64 {
-        Self::rate(self.acquire.len(), self.spent)
+        Self::rate(self.acquire.len(), self.elapsed)
     }
 
     fn raw_per_s(&self) -> Option<f64> {
-        self.raw_what.map(|_| Self::rate(self.raw.len(), self.raw_spent))
+        self.baseline_name.map(|_| Self::rate(self.raw.len(), self.baseline_elapsed))
     }
 
     /// Returns the throughput as a fraction of the raw baseline.
@@ -72,30 +72,30 @@ impl Row {
 }
 
 /// Formats the results and the baseline as a table.
-pub(crate) fn text(store: &str, lasting: Duration, rows: &[Row], interrupted: bool) -> String {
-    let early = if interrupted { ", interrupted" } else { "" };
+pub(crate) fn text(store: &str, duration: Duration, rows: &[Row], interrupted: bool) -> String {
+    let suffix = if interrupted { ", interrupted" } else { "" };
     let mut text =
-        format!("{} · {}{early} · times in ms: p50 / p99 / max\n", format::store(store), exact(lasting));
+        format!("{} · {}{suffix} · times in ms: p50 / p99 / max\n", format::store(store), exact(duration));
     let mut pairs = 0;
     for row in rows {
-        let who = if row.at_once == 1 { "1 client".to_owned() } else { format!("{} clients", row.at_once) };
+        let label = if row.clients == 1 { "1 client".to_owned() } else { format!("{} clients", row.clients) };
         text.push_str(&format!(
-            "{who:13}{:>9} acquire+release/s   acquire {}   release {}\n",
-            grouped(row.pairs_per_s()),
-            Spread::of(&row.acquire).text(),
-            Spread::of(&row.release).text(),
+            "{label:13}{:>9} acquire+release/s   acquire {}   release {}\n",
+            with_separators(row.pairs_per_s()),
+            Percentiles::of(&row.acquire).text(),
+            Percentiles::of(&row.release).text(),
         ));
-        if let (Some(raw), Some(what)) = (row.raw_per_s(), row.raw_what) {
-            let share = row.of_raw().map_or_else(|| "-".to_owned(), |share| format!("{share:.2}"));
+        if let (Some(raw), Some(what)) = (row.raw_per_s(), row.baseline_name) {
+            let ratio = row.of_raw().map_or_else(|| "-".to_owned(), |ratio| format!("{ratio:.2}"));
             text.push_str(&format!(
-                "  raw limit  {:>9} of {what}/s: {}   ratio {share}\n",
-                grouped(raw),
-                Spread::of(&row.raw).text(),
+                "  raw limit  {:>9} of {what}/s: {}   ratio {ratio}\n",
+                with_separators(raw),
+                Percentiles::of(&row.raw).text(),
             ));
         }
         pairs += row.acquire.len() + row.raw.len();
     }
-    text.push_str(&format!("{} locks acquired and released in total\n", grouped(pairs as f64)));
+    text.push_str(&format!("{} locks acquired and released in total\n", with_separators(pairs as f64)));
     text
 }
 
@@ -150,22 +150,22 @@ struct Latency {
 }
 
 /// Formats the results as one line of JSON.
-pub(crate) fn object(store: &str, lasting: Duration, rows: &[Row], interrupted: bool) -> String {
+pub(crate) fn to_json(store: &str, duration: Duration, rows: &[Row], interrupted: bool) -> String {
     let rows = rows.iter().map(|row| RowOutput {
-        clients: row.at_once,
+        clients: row.clients,
         pairs: row.acquire.len(),
         pairs_per_s: rounded(row.pairs_per_s()),
-        acquire: Spread::of(&row.acquire).in_micros(),
-        release: Spread::of(&row.release).in_micros(),
-        raw: row.raw_what.zip(row.raw_per_s()).map(|(what, rate)| Baseline {
+        acquire: Percentiles::of(&row.acquire).in_micros(),
+        release: Percentiles::of(&row.release).in_micros(),
+        raw: row.baseline_name.zip(row.raw_per_s()).map(|(what, rate)| Baseline {
             what,
             pairs: row.raw.len(),
             pairs_per_s: rounded(rate),
-            pair: Spread::of(&row.raw).in_micros(),
+            pair: Percentiles::of(&row.raw).in_micros(),
         }),
-        of_raw: row.of_raw().map(|share| (share * 1000.0).round() / 1000.0),
+        of_raw: row.of_raw().map(|ratio| (ratio * 1000.0).round() / 1000.0),
     });
-    json::line(&BenchOutput { v: V1, store, for_ms: millis(lasting), interrupted, rows: rows.collect() })
+    json::line(&BenchOutput { v: V1, store, for_ms: millis(duration), interrupted, rows: rows.collect() })
 }
 
 fn rounded(rate: f64) -> f64 {
@@ -173,7 +173,7 @@ fn rounded(rate: f64) -> f64 {
 }
 
 /// Formats a number with thousands separators: `31,204`.
-fn grouped(number: f64) -> String {
+fn with_separators(number: f64) -> String {
     let digits = format!("{number:.0}");
     let mut text = String::new();
     for (at, digit) in digits.chars().enumerate() {
@@ -192,23 +192,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_of_the_time_that_was_spent_on_them() {
+    fn rates_use_each_measurements_own_elapsed_time() {
         let ms = Duration::from_millis;
         let row = Row {
-            at_once: 2,
-            spent: ms(2000),
+            clients: 2,
+            elapsed: ms(2000),
             acquire: (1..=100).map(ms).collect(),
             release: vec![ms(1); 100],
-            raw_spent: ms(500),
+            baseline_elapsed: ms(500),
             raw: vec![ms(1); 100],
-            raw_what: Some("SET and DEL"),
+            baseline_name: Some("SET and DEL"),
         };
-        assert_eq!(Spread::of(&row.acquire), Spread { p50: ms(51), p99: ms(100), max: ms(100) });
-        let value: Value = serde_json::from_str(&object("redis://h", ms(2500), &[row], false)).unwrap();
+        assert_eq!(Percentiles::of(&row.acquire), Percentiles { p50: ms(51), p99: ms(100), max: ms(100) });
+        let value: Value = serde_json::from_str(&to_json("redis://h", ms(2500), &[row], false)).unwrap();
         assert_eq!(value["rows"][0]["pairs_per_s"], 50.0);
         assert_eq!(value["rows"][0]["of_raw"], 0.25);
-        let none: Value = serde_json::from_str(&object("memory:", ms(1), &[Row::default()], true)).unwrap();
+        let none: Value = serde_json::from_str(&to_json("memory:", ms(1), &[Row::default()], true)).unwrap();
         assert_eq!((&none["rows"][0]["raw"], &none["rows"][0]["of_raw"]), (&Value::Null, &Value::Null));
-        assert_eq!(["7", "1,234", "12,345,678"], [7.2, 1234.0, 12_345_678.0].map(grouped)[..]);
+        assert_eq!(["7", "1,234", "12,345,678"], [7.2, 1234.0, 12_345_678.0].map(with_separators)[..]);
     }
 }

@@ -3,23 +3,23 @@
 use leasehold::{Code, Cooldown};
 use serde_json::json;
 
-use super::{BreakOutput, Breaking};
+use super::{BreakOutput, Breaker};
 use crate::context::connect;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{harmless, millis, rough};
+use crate::output::format::{humanize, millis, sanitize};
 use crate::output::json::{self, V1};
 use crate::output::printer::print;
 use crate::query::ledger;
 
-impl Breaking<'_> {
-    pub(super) async fn end_cooldown(&self, cooldown: &Cooldown, asks: bool) -> Result<u8, Failure> {
-        let Self { client, name, talk, .. } = self;
-        let (left, started_by) = (rough(cooldown.left), cooldown.by.id());
-        if asks {
-            let why = cooldown.note.text().map_or_else(String::new, |note| format!(" ({note})"));
+impl Breaker<'_> {
+    pub(super) async fn end_cooldown(&self, cooldown: &Cooldown, confirm: bool) -> Result<u8, Failure> {
+        let Self { client, name, printer, .. } = self;
+        let (left, started_by) = (humanize(cooldown.left), cooldown.by.id());
+        if confirm {
+            let note = cooldown.note.text().map_or_else(String::new, |note| format!(" ({note})"));
             self.confirm(&[
-                format!("{name} is in cooldown for another {left}, started by {}{why}", cooldown.by.host),
+                format!("{name} is in cooldown for another {left}, started by {}{note}", cooldown.by.host),
                 "  Nobody holds it. Ending the cooldown lets the next job start at once.".to_owned(),
             ])?;
         }
@@ -37,8 +37,8 @@ impl Breaking<'_> {
             "event": "broken", "token": null, "holder": started_by, "user": by.user, "host": by.host,
             "note": self.note.text(), "cooldown_ms": millis(cooldown.left),
         });
-        let recorded = self.recorded(ledger::event(client, name, &text).await);
-        if talk.json {
+        let recorded = self.record_suffix(ledger::record_event(client, name, &text).await);
+        if printer.json {
             print(&json::line(&BreakOutput {
                 v: V1,
                 name: name.as_str(),
@@ -46,10 +46,10 @@ impl Breaking<'_> {
                 holder: &started_by,
                 cooldown_ms: Some(millis(cooldown.left)),
             }));
-        } else if talk.level >= 0 {
+        } else if printer.level >= 0 {
             print(&format!(
                 "{}\n",
-                harmless(&format!("ended the cooldown of {name} {left} early{recorded}"))
+                sanitize(&format!("ended the cooldown of {name} {left} early{recorded}"))
             ));
         }
         Ok(exit::OK)

@@ -21,14 +21,14 @@ const PROGRAM: &str = "leasehold";
 const PATH: &str = "/usr/bin:/bin";
 /// Crontab locations, and whether their lines have a user field. A user's crontab is named after the user
 /// instead.
-const TABLES: [(&str, bool); 4] = [
+const LOCATIONS: [(&str, bool); 4] = [
     ("etc/crontab", true),
     ("etc/cron.d", true),
     ("var/spool/cron/crontabs", false),
     ("var/spool/cron", false),
 ];
 /// Wrapper programs that run another command.
-const BEFORE: [&str; 12] = [
+const WRAPPERS: [&str; 12] = [
     "chronic",
     "env",
     "exec",
@@ -43,7 +43,7 @@ const BEFORE: [&str; 12] = [
     "timeout",
 ];
 /// Shell keywords that can precede a command.
-const GRAMMAR: [&str; 8] = ["!", "{", "do", "else", "elif", "if", "then", "while"];
+const KEYWORDS: [&str; 8] = ["!", "{", "do", "else", "elif", "if", "then", "while"];
 
 /// The parsed arguments of a `run` or `lead`.
 pub(crate) struct Invocation {
@@ -58,31 +58,31 @@ pub(crate) type Parser = fn(&[OsString]) -> Result<Option<Invocation>, Failure>;
 
 /// Facts about this machine and the current user.
 #[derive(Debug, Clone)]
-pub(crate) struct Here<'a> {
+pub(crate) struct Host<'a> {
     /// The file system root: `/`, except in tests.
     pub(crate) root: &'a Path,
     /// The path of this executable.
     pub(crate) program: &'a Path,
     /// The current user, if a multi-host store is set only in that user's environment, which cron does not
     /// see.
-    pub(crate) only_told: Option<&'a str>,
+    pub(crate) env_only_user: Option<&'a str>,
     pub(crate) parser: Parser,
 }
 
 /// Returns a warning per problem, or one passing check if there is none. Returns nothing if no line runs
 /// leasehold.
-pub(crate) fn checks(here: &Here<'_>) -> Vec<Check> {
+pub(crate) fn checks(host: &Host<'_>) -> Vec<Check> {
     let mut lines = 0_usize;
     let mut found = Vec::new();
-    for (path, names_user) in tables(here.root) {
+    for (path, has_user_field) in tables(host.root) {
         // An unreadable crontab belongs to another user.
         let Ok(text) = std::fs::read(&path) else { continue };
-        let shown = Path::new("/").join(path.strip_prefix(here.root).unwrap_or(&path));
-        let user = path.file_name().filter(|_| !names_user).and_then(|name| name.to_str());
-        for (line, faults) in self::lines(&String::from_utf8_lossy(&text), user, here) {
+        let shown = Path::new("/").join(path.strip_prefix(host.root).unwrap_or(&path));
+        let user = path.file_name().filter(|_| !has_user_field).and_then(|name| name.to_str());
+        for (line, problems) in self::lines(&String::from_utf8_lossy(&text), user, host) {
             lines += 1;
-            found.extend(faults.into_iter().map(|Fault { says, fix }| {
-                Check::warning(NAME, Code::CRON, format!("{} line {line}: {says}", shown.display()), fix)
+            found.extend(problems.into_iter().map(|Problem { message, fix }| {
+                Check::warning(NAME, Code::CRON, format!("{} line {line}: {message}", shown.display()), fix)
             }));
         }
     }
@@ -98,55 +98,55 @@ pub(crate) fn checks(here: &Here<'_>) -> Vec<Check> {
 /// Lists the existing crontab files, each once.
 fn tables(root: &Path) -> Vec<(PathBuf, bool)> {
     let mut all = Vec::new();
-    for (place, names_user) in TABLES {
-        let place = root.join(place);
-        if place.is_file() {
-            all.push((place, names_user));
-        } else if let Ok(entries) = std::fs::read_dir(&place) {
+    for (location, has_user_field) in LOCATIONS {
+        let location = root.join(location);
+        if location.is_file() {
+            all.push((location, has_user_field));
+        } else if let Ok(entries) = std::fs::read_dir(&location) {
             let mut files: Vec<_> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
-            files.retain(|path| path.is_file() && !is_left_over(path));
+            files.retain(|path| path.is_file() && !is_backup(path));
             files.sort();
-            all.extend(files.into_iter().map(|path| (path, names_user)));
+            all.extend(files.into_iter().map(|path| (path, has_user_field)));
         }
     }
     all
 }
 
 /// Returns whether a file is an editor or package manager backup, which cron ignores too.
-fn is_left_over(path: &Path) -> bool {
+fn is_backup(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     name.starts_with('.') || name.ends_with('~') || name.contains(".dpkg-") || name.contains(".rpm")
 }
 
 /// Returns the number and problems of each line that runs leasehold. If `user` is `None`, lines have a user
 /// field.
-pub(crate) fn lines(text: &str, user: Option<&str>, here: &Here<'_>) -> Vec<(usize, Vec<Fault>)> {
-    let mut table = Table { path: PATH.to_owned(), has_store: false, zones: once::Zones::default() };
+pub(crate) fn lines(text: &str, user: Option<&str>, host: &Host<'_>) -> Vec<(usize, Vec<Problem>)> {
+    let mut table = Environment { path: PATH.to_owned(), has_store: false, zones: once::Zones::default() };
     let mut lines = Vec::new();
     for (line, text) in (1..).zip(text.lines()) {
         let text = text.trim();
-        if text.starts_with('#') || table.is_variable(text) {
+        if text.starts_with('#') || table.apply_variable(text) {
             continue;
         }
-        let faults = Job::read(text, user).and_then(|job| job.faults(&table, here));
-        lines.extend(faults.map(|faults| (line, faults)));
+        let problems = Job::read(text, user).and_then(|job| job.problems(&table, host));
+        lines.extend(problems.map(|problems| (line, problems)));
     }
     lines
 }
 
 /// The environment that a crontab has set so far.
-struct Table {
+struct Environment {
     path: String,
     has_store: bool,
     zones: once::Zones,
 }
 
-impl Table {
+impl Environment {
     /// Applies a variable assignment. Returns `false` if the line is not one.
-    fn is_variable(&mut self, line: &str) -> bool {
+    fn apply_variable(&mut self, line: &str) -> bool {
         let Some((name, value)) = line.split_once('=') else { return false };
-        let bare = |text: &str| text.trim().trim_matches(['"', '\'']).to_owned();
-        let (name, value) = (bare(name), bare(value));
+        let unquote = |text: &str| text.trim().trim_matches(['"', '\'']).to_owned();
+        let (name, value) = (unquote(name), unquote(value));
         if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
             return false;
         }
@@ -168,13 +168,13 @@ struct Job<'a> {
 }
 
 /// A problem with a line, and its fix.
-pub(crate) struct Fault {
-    pub(crate) says: String,
+pub(crate) struct Problem {
+    pub(crate) message: String,
     pub(crate) fix: String,
 }
 
-fn fault(says: impl Into<String>, fix: impl Into<String>) -> Fault {
-    Fault { says: says.into(), fix: fix.into() }
+fn problem(message: impl Into<String>, fix: impl Into<String>) -> Problem {
+    Problem { message: message.into(), fix: fix.into() }
 }
 
 impl<'a> Job<'a> {
@@ -193,36 +193,36 @@ impl<'a> Job<'a> {
     }
 
     /// Returns the line's problems, or `None` if it does not run leasehold.
-    fn faults(&self, table: &Table, here: &Here<'_>) -> Option<Vec<Fault>> {
-        let cut = self.command.match_indices('%').any(|(at, _)| !self.command[..at].ends_with('\\'));
+    fn problems(&self, table: &Environment, host: &Host<'_>) -> Option<Vec<Problem>> {
+        let is_truncated = self.command.match_indices('%').any(|(at, _)| !self.command[..at].ends_with('\\'));
         let line = self.command.replace("\\%", "%");
         let all = commands(&line);
         let mut runs = all.iter().filter_map(|words| Some((words, program(words)?))).peekable();
         runs.peek()?;
-        if cut {
+        if is_truncated {
             // Cron truncates the command, so further checks would be misleading.
-            return Some(vec![fault("cron ends the command at its first %", r"write \% for each")]);
+            return Some(vec![problem("cron ends the command at its first %", r"write \% for each")]);
         }
-        let mut faults = Vec::new();
+        let mut problems = Vec::new();
         for (words, at) in runs {
             let (before, words) = words.split_at(at);
             let has_path = before.iter().any(|word| word.text == "sudo") || line.contains("PATH=");
-            faults.extend(not_found(&words[0].text, &table.path, here).filter(|_| !has_path));
-            faults.extend(misread(words, here.parser));
+            problems.extend(check_executable(&words[0].text, &table.path, host).filter(|_| !has_path));
+            problems.extend(check_arguments(words, host.parser));
             let mut zones = table.zones.clone();
             for (name, value) in before.iter().filter_map(|word| word.text.split_once('=')) {
                 zones.set(name, value);
             }
-            faults.extend(once::fault(self.schedule, words, &zones, here.parser));
-            let says_where = table.has_store || line.contains("LEASEHOLD_") || names_store(words);
-            if here.only_told.is_some_and(|user| self.user == Some(user)) && !says_where {
-                faults.push(fault(
+            problems.extend(once::check(self.schedule, words, &zones, host.parser));
+            let sets_store = table.has_store || line.contains("LEASEHOLD_") || selects_store(words);
+            if host.env_only_user.is_some_and(|user| self.user == Some(user)) && !sets_store {
+                problems.push(problem(
                     "cron does not see your LEASEHOLD_STORE, so the job locks on this machine only",
                     "set LEASEHOLD_STORE above the line, or the store in /etc/leasehold/config.toml",
                 ));
             }
         }
-        Some(faults)
+        Some(problems)
     }
 }
 
@@ -232,47 +232,48 @@ fn program(words: &[Word]) -> Option<usize> {
         text.split_once('=')
             .is_some_and(|(name, _)| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_'))
     };
-    let first = words.iter().position(|word| !is_setting(&word.text) && !GRAMMAR.contains(&&*word.text))?;
+    let first = words.iter().position(|word| !is_setting(&word.text) && !KEYWORDS.contains(&&*word.text))?;
     let file = |word: &Word| word.text.rsplit('/').next().map(str::to_owned).unwrap_or_default();
-    let runs_another = BEFORE.contains(&&*file(&words[first]));
+    let runs_another = WRAPPERS.contains(&&*file(&words[first]));
     let mut candidates = words.iter().enumerate().skip(first).take(if runs_another { usize::MAX } else { 1 });
     candidates.find(|(_, word)| file(word) == PROGRAM).map(|(at, _)| at)
 }
 
 /// Returns a problem if cron would not find the executable.
-fn not_found(word: &str, path: &str, here: &Here<'_>) -> Option<Fault> {
-    let there = |path: &str| here.root.join(path.trim_start_matches('/')).exists();
-    let program = here.program.display();
-    let folder = here.program.parent().unwrap_or(here.program).display();
-    let says = if word.starts_with('/') {
-        if there(word) {
+fn check_executable(word: &str, path: &str, host: &Host<'_>) -> Option<Problem> {
+    let exists = |path: &str| host.root.join(path.trim_start_matches('/')).exists();
+    let program = host.program.display();
+    let directory = host.program.parent().unwrap_or(host.program).display();
+    let message = if word.starts_with('/') {
+        if exists(word) {
             return None;
         }
-        format!("{word} does not exist; leasehold is in {folder}")
-    } else if word.contains('/') || path.split(':').any(|folder| there(&format!("{folder}/{PROGRAM}"))) {
+        format!("{word} does not exist; leasehold is in {directory}")
+    } else if word.contains('/') || path.split(':').any(|directory| exists(&format!("{directory}/{PROGRAM}")))
+    {
         return None;
     } else {
-        format!("`{word}` has no path; cron searches {path}, but it is in {folder}")
+        format!("`{word}` has no path; cron searches {path}, but it is in {directory}")
     };
-    Some(fault(says, format!("write {program}")))
+    Some(problem(message, format!("write {program}")))
 }
 
 /// Returns a problem if leasehold would reject the arguments.
-fn misread(words: &[Word], parser: Parser) -> Option<Fault> {
+fn check_arguments(words: &[Word], parser: Parser) -> Option<Problem> {
     let ours = words.split(|word| word.text == "--").next().unwrap_or_default();
-    let is_open = ours.iter().any(|word| word.is_open);
+    let has_expansion = ours.iter().any(|word| word.has_expansion);
     let failure = match parse(words, parser) {
         Ok(Some(Invocation { global, name, .. })) => settings::name(&name, global.raw_name).err()?,
         Ok(None) => return None,
         Err(failure) => failure,
     };
     // A value that the shell expands at run time may be valid.
-    if is_open && !matches!(failure.code, Code::FLAG | Code::DASHES) {
+    if has_expansion && !matches!(failure.code, Code::FLAG | Code::DASHES) {
         return None;
     }
     let Failure { code, message, rows, hint, .. } = failure;
-    let meant = rows.into_iter().find(|(label, _)| *label == "you mean").map(|(_, line)| line);
-    Some(fault(message, meant.or(hint).unwrap_or_else(|| format!("leasehold explain {code}"))))
+    let corrected = rows.into_iter().find(|(label, _)| *label == "you mean").map(|(_, line)| line);
+    Some(problem(message, corrected.or(hint).unwrap_or_else(|| format!("leasehold explain {code}"))))
 }
 
 fn parse(words: &[Word], parser: Parser) -> Result<Option<Invocation>, Failure> {
@@ -281,7 +282,7 @@ fn parse(words: &[Word], parser: Parser) -> Result<Option<Invocation>, Failure> 
 }
 
 /// Returns whether the arguments select a store or a config file.
-fn names_store(words: &[Word]) -> bool {
+fn selects_store(words: &[Word]) -> bool {
     let typed = words.iter().map(|word| word.text.as_str()).take_while(|word| *word != "--");
     typed
         .skip(1)
@@ -297,7 +298,7 @@ mod tests {
     use super::*;
 
     /// Returns the findings for these crontabs on a machine with leasehold in /usr/local/bin.
-    fn said(tables: &[(&str, &str)], only_told: Option<&str>) -> Vec<(String, Option<String>)> {
+    fn findings(tables: &[(&str, &str)], env_only_user: Option<&str>) -> Vec<(String, Option<String>)> {
         let root = tempfile::tempdir().unwrap();
         for (path, text) in tables.iter().chain(&[("usr/local/bin/leasehold", "")]) {
             let path = root.path().join(path);
@@ -305,10 +306,10 @@ mod tests {
             fs::write(path, text).unwrap();
         }
         let program = Path::new("/usr/local/bin/leasehold");
-        let found = checks(&Here {
+        let found = checks(&Host {
             root: root.path(),
             program,
-            only_told,
+            env_only_user,
             parser: crate::cli::usage::parse_invocation,
         });
         for check in &found {
@@ -319,37 +320,37 @@ mod tests {
     }
 
     /// Returns the warning for one line, if any.
-    fn of(command: &str) -> Option<String> {
+    fn warning_for(command: &str) -> Option<String> {
         let line = format!("PATH=/usr/local/bin:/bin\n0 2 * * * root {command}\n");
-        let found = said(&[("etc/cron.d/app", &line)], None);
+        let found = findings(&[("etc/cron.d/app", &line)], None);
         assert!(found.len() <= 1, "{found:?}");
-        let (says, fix) = found.into_iter().next()?;
-        let says = says.strip_prefix("/etc/cron.d/app line 2: ")?.to_owned();
-        Some(format!("{says} | {}", fix.unwrap()))
+        let (message, fix) = found.into_iter().next()?;
+        let message = message.strip_prefix("/etc/cron.d/app line 2: ")?.to_owned();
+        Some(format!("{message} | {}", fix.unwrap()))
     }
 
     #[test]
-    fn lines_that_are_well_are_counted_and_others_are_none_of_ours() {
-        assert_eq!(said(&[], None), []);
+    fn counts_valid_lines_and_ignores_unrelated_ones() {
+        assert_eq!(findings(&[], None), []);
         let none = "# leasehold run a\n\n@daily root test -x /usr/bin/leasehold\n5 4 * * * root rm -r /var/lib/leasehold\n";
         assert_eq!(
-            said(&[("etc/crontab", none), ("etc/cron.d/x.dpkg-old", "@daily root leasehold")], None),
+            findings(&[("etc/crontab", none), ("etc/cron.d/x.dpkg-old", "@daily root leasehold")], None),
             []
         );
         let one = "@daily /usr/local/bin/leasehold run a --once \"$(date +\\%F)\" -- ./x > /dev/null 2>&1\n";
-        let one = said(&[("var/spool/cron/crontabs/alice", one)], None);
+        let one = findings(&[("var/spool/cron/crontabs/alice", one)], None);
         assert_eq!(one, [("1 crontab line runs leasehold; no problems found".to_owned(), None)]);
     }
 
     #[test]
-    fn a_program_that_cron_does_not_find_is_told_with_its_place() {
+    fn reports_an_executable_that_cron_cannot_find() {
         let tables = [
             ("etc/crontab", "SHELL=/bin/sh\n\n* * * * * root cd /opt && leasehold run a -- ./x\n"),
             ("var/spool/cron/bob", "0 2 * * * nice -n 5 /opt/leasehold run a -- ./x\n"),
         ];
         let write = Some("write /usr/local/bin/leasehold".to_owned());
         assert_eq!(
-            said(&tables, None),
+            findings(&tables, None),
             [
                 (
                     "/etc/crontab line 3: `leasehold` has no path; cron searches /usr/bin:/bin, but it is in \
@@ -364,11 +365,11 @@ mod tests {
                 )
             ]
         );
-        assert_eq!(of("leasehold run a -- ./x"), None, "where PATH has its folder");
+        assert_eq!(warning_for("leasehold run a -- ./x"), None, "PATH includes its directory");
     }
 
     #[test]
-    fn a_line_is_held_to_our_own_parser() {
+    fn reports_invalid_arguments() {
         for (line, expected) in [
             (
                 "leasehold run a --ttl 2m ./x --fast",
@@ -385,30 +386,30 @@ mod tests {
                 r"cron ends the command at its first % | write \% for each",
             ),
         ] {
-            let told = of(line).unwrap_or_else(|| panic!("{line} is well"));
-            assert!(told.starts_with(expected), "{line}: {told}");
+            let finding = warning_for(line).unwrap_or_else(|| panic!("{line}: expected a warning"));
+            assert!(finding.starts_with(expected), "{line}: {finding}");
         }
-        for fine in [
+        for line in [
             "leasehold run \"job:$HOST\" --ttl $TTL -- ./x",
             "leasehold status a",
             "leasehold run a -c 'x y'",
         ] {
-            assert_eq!(of(fine), None, "{fine}");
+            assert_eq!(warning_for(line), None, "{line}");
         }
     }
 
     #[test]
-    fn a_store_that_only_a_shell_knows_is_told() {
+    fn reports_a_store_set_only_in_the_environment() {
         let line = "0 2 * * * root /usr/local/bin/leasehold run a -- ./x\n";
-        let told = |table: &str, user| said(&[("etc/crontab", table)], user).remove(0).0;
-        assert!(told(line, Some("root")).contains("cron does not see your LEASEHOLD_STORE"));
+        let finding = |table: &str, user| findings(&[("etc/crontab", table)], user).remove(0).0;
+        assert!(finding(line, Some("root")).contains("cron does not see your LEASEHOLD_STORE"));
         for (table, user) in [
             (line.to_owned(), None),
             (line.to_owned(), Some("alice")),
             (format!("LEASEHOLD_STORE=redis://h\n{line}"), Some("root")),
             (line.replace("run a", "run a -s redis://h"), Some("root")),
         ] {
-            assert!(told(&table, user).ends_with("no problems found"), "{table}");
+            assert!(finding(&table, user).ends_with("no problems found"), "{table}");
         }
     }
 }

@@ -8,33 +8,33 @@ use std::str::Chars;
 pub(crate) struct Word {
     pub(crate) text: String,
     /// Whether the word contains an expansion, such as `$NAME` or `$(date)`.
-    pub(crate) is_open: bool,
+    pub(crate) has_expansion: bool,
 }
 
 /// Returns the commands of a line, without their redirections.
 pub(crate) fn commands(line: &str) -> Vec<Vec<Word>> {
     let mut reader = Reader {
         rest: line.chars().peekable(),
-        all: Vec::new(),
+        commands: Vec::new(),
         words: Vec::new(),
         word: None,
-        is_file: false,
+        is_redirect_target: false,
     };
     while let Some(next) = reader.rest.next() {
         reader.take(next);
     }
     reader.end_command();
-    reader.all
+    reader.commands
 }
 
 struct Reader<'a> {
     rest: Peekable<Chars<'a>>,
-    all: Vec<Vec<Word>>,
+    commands: Vec<Vec<Word>>,
     words: Vec<Word>,
     /// The current word. An empty quoted string counts as a word.
     word: Option<Word>,
     /// Whether the next word is the target of a redirection.
-    is_file: bool,
+    is_redirect_target: bool,
 }
 
 impl Reader<'_> {
@@ -50,7 +50,7 @@ impl Reader<'_> {
                 }
                 self.end_word();
                 while self.rest.next_if(|c| "<>&|".contains(*c)).is_some() {}
-                self.is_file = true;
+                self.is_redirect_target = true;
             }
             '\\' => {
                 let escaped = self.rest.next();
@@ -96,7 +96,7 @@ impl Reader<'_> {
             }
             _ => return,
         }
-        self.word().is_open = true;
+        self.word().has_expansion = true;
     }
 
     /// Copies up to the closing character, skipping nested parentheses.
@@ -115,7 +115,7 @@ impl Reader<'_> {
 
     fn end_word(&mut self) {
         if let Some(word) = self.word.take()
-            && !std::mem::take(&mut self.is_file)
+            && !std::mem::take(&mut self.is_redirect_target)
         {
             self.words.push(word);
         }
@@ -124,7 +124,7 @@ impl Reader<'_> {
     fn end_command(&mut self) {
         self.end_word();
         if !self.words.is_empty() {
-            self.all.push(std::mem::take(&mut self.words));
+            self.commands.push(std::mem::take(&mut self.words));
         }
     }
 }
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_those_of_a_shell() {
+    fn splits_words_like_a_shell() {
         assert_eq!(
             read(
                 r#"cd /opt && A=b leasehold run a --note "it's \"on\"" -- ./x 'a b'"" \; >>/dev/null 2>&1 # why"#
@@ -154,9 +154,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_only_later_is_marked() {
+    fn flags_words_with_expansions() {
         let words = commands(r#"run "$(date +%G (x) y)" `id -u`: $NAME '$5' end"#).remove(0);
-        let open: Vec<_> = words.iter().map(|word| word.is_open).collect();
+        let open: Vec<_> = words.iter().map(|word| word.has_expansion).collect();
         assert_eq!(open, [false, true, true, true, false, false]);
         assert_eq!(words[1].text, "$(date +%G (x) y");
     }

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::config::{Descendants, exact, parse_duration};
-use leasehold::{Code, ConfigError};
+use leasehold::{Backoff, Code, ConfigError};
 
-use super::hooks::Lines;
-use crate::context::value_parsers::some_ttl;
+use super::hooks::Hooks;
+use crate::context::value_parsers::parse_ttl;
 use crate::runner::args::RunArgs;
-use crate::runner::plan::lock_mode::{ShareArgs, some_slots};
+use crate::runner::plan::lock_mode::{LockModeArgs, parse_slots};
 
 pub(crate) const LEAD_HELP: &str = "\
 Start it on every host: one runs the command and the others stand by. If the leader dies or cannot
@@ -39,10 +39,10 @@ pub(crate) struct LeadArgs {
     #[arg(short = 'c', value_name = "SHELL LINE", conflicts_with = "command")]
     pub(crate) shell: Option<OsString>,
     /// Run N copies instead of one; all hosts must use the same N
-    #[arg(long, value_name = "N", value_parser = some_slots)]
+    #[arg(long, value_name = "N", value_parser = parse_slots)]
     pub(crate) slots: Option<NonZeroU32>,
     /// Lease lifetime, and failover delay after a host crash [default: 30s]
-    #[arg(long, value_name = "DUR", value_parser = some_ttl)]
+    #[arg(long, value_name = "DUR", value_parser = parse_ttl)]
     pub(crate) ttl: Option<Duration>,
     /// Time between TERM and KILL, counted within the lease [default: 10s, at most a third of ttl]
     #[arg(long, value_name = "DUR", value_parser = parse_duration)]
@@ -51,8 +51,8 @@ pub(crate) struct LeadArgs {
     #[arg(long, value_name = "failure|always", value_parser = Restart::from_str)]
     pub(crate) restart: Option<Restart>,
     /// Delay after a failure, doubling from the minimum to the maximum [default: 1s..1m]
-    #[arg(long, value_name = "DUR..DUR", value_parser = Backoff::from_str)]
-    pub(crate) backoff: Option<Backoff>,
+    #[arg(long, value_name = "DUR..DUR", value_parser = BackoffRange::from_str)]
+    pub(crate) backoff: Option<BackoffRange>,
     /// Shell command to run on election, before COMMAND; makes COMMAND optional
     #[arg(long, value_name = "SHELL LINE")]
     pub(crate) on_elected: Option<OsString>,
@@ -70,8 +70,8 @@ pub(crate) struct LeadArgs {
 
 impl LeadArgs {
     /// Returns the `--on-elected` and `--on-demoted` hooks.
-    pub(crate) fn lines(&self) -> Lines {
-        Lines { on: self.on_elected.clone(), off: self.on_demoted.clone() }
+    pub(crate) fn hooks(&self) -> Hooks {
+        Hooks { on_elected: self.on_elected.clone(), on_demoted: self.on_demoted.clone() }
     }
 
     /// Converts these into the `run` arguments of each term.
@@ -90,8 +90,8 @@ impl LeadArgs {
             descendants,
             note,
         } = self;
-        let share = ShareArgs { slots, ..ShareArgs::default() };
-        RunArgs { name, command, shell, share, ttl, grace, descendants, note, ..RunArgs::default() }
+        let mode = LockModeArgs { slots, ..LockModeArgs::default() };
+        RunArgs { name, command, shell, mode, ttl, grace, descendants, note, ..RunArgs::default() }
     }
 }
 
@@ -117,39 +117,38 @@ impl FromStr for Restart {
     }
 }
 
-/// How long a host waits after a failure before it campaigns again.
+/// The value of `--backoff`: how long a host waits after a failure before it campaigns again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Backoff {
-    pub(crate) least: Duration,
-    pub(crate) most: Duration,
+pub(crate) struct BackoffRange {
+    pub(crate) min: Duration,
+    pub(crate) max: Duration,
 }
 
-impl Default for Backoff {
+impl Default for BackoffRange {
     fn default() -> Self {
-        Self { least: Duration::from_secs(1), most: Duration::from_secs(60) }
+        Self { min: Duration::from_secs(1), max: Duration::from_secs(60) }
     }
 }
 
-impl Backoff {
+impl BackoffRange {
     /// Returns the delay after `failures` consecutive failures.
-    pub(crate) fn after(self, failures: u32) -> Duration {
-        let doubled = 1_u32.checked_shl(failures.saturating_sub(1)).unwrap_or(u32::MAX);
-        self.least.saturating_mul(doubled).min(self.most)
+    pub(crate) fn delay(self, failures: u32) -> Duration {
+        Backoff::new(self.min, self.max).delay(failures.saturating_sub(1))
     }
 }
 
-impl FromStr for Backoff {
+impl FromStr for BackoffRange {
     type Err = ConfigError;
 
     fn from_str(text: &str) -> Result<Self, ConfigError> {
-        let (least, most) = text.split_once("..").unwrap_or((text, text));
-        let (least, most) = (parse_duration(least)?, parse_duration(most)?);
-        if least.is_zero() || most < least {
+        let (min, max) = text.split_once("..").unwrap_or((text, text));
+        let (min, max) = (parse_duration(min)?, parse_duration(max)?);
+        if min.is_zero() || max < min {
             let message =
-                format!("invalid range {}..{}: expected 0 < minimum <= maximum", exact(least), exact(most));
+                format!("invalid range {}..{}: expected 0 < minimum <= maximum", exact(min), exact(max));
             return Err(ConfigError::new(message).code(Code::VALUE).help("write a range such as 1s..1m"));
         }
-        Ok(Self { least, most })
+        Ok(Self { min, max })
     }
 }
 
@@ -158,13 +157,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_that_fails_again_and_again_waits_longer_up_to_a_limit() {
-        let backoff: Backoff = "500ms..3s".parse().unwrap();
-        let millis = |failures| backoff.after(failures).as_millis();
+    fn backoff_doubles_up_to_the_maximum() {
+        let backoff: BackoffRange = "500ms..3s".parse().unwrap();
+        let millis = |failures| backoff.delay(failures).as_millis();
         assert_eq!([1, 2, 3, 4, 40].map(millis), [500, 1000, 2000, 3000, 3000]);
-        assert_eq!("2s".parse::<Backoff>().unwrap().after(9), Duration::from_secs(2));
-        for wrong in ["0..1m", "2m..1m", "1..2", "..", "x"] {
-            assert!(wrong.parse::<Backoff>().is_err(), "{wrong}");
+        assert_eq!("2s".parse::<BackoffRange>().unwrap().delay(9), Duration::from_secs(2));
+        for invalid in ["0..1m", "2m..1m", "1..2", "..", "x"] {
+            assert!(invalid.parse::<BackoffRange>().is_err(), "{invalid}");
         }
     }
 }

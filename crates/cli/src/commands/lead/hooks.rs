@@ -23,27 +23,34 @@ pub(crate) const FLAG: &str = "--switch";
 const SHELL: &str = "/bin/sh";
 /// Signals that end the wait if there is no command. The wrapper survives those in `SURVIVED`, which are
 /// meant for the command.
-const ENDING: [i32; 4] = [libc::SIGTERM, libc::SIGINT, libc::SIGHUP, libc::SIGQUIT];
+const TERMINATING: [i32; 4] = [libc::SIGTERM, libc::SIGINT, libc::SIGHUP, libc::SIGQUIT];
 const SURVIVED: [i32; 3] = [libc::SIGUSR1, libc::SIGUSR2, libc::SIGALRM];
 
 /// The hooks for the start and end of a term.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Lines {
-    pub(crate) on: Option<OsString>,
-    pub(crate) off: Option<OsString>,
+pub(crate) struct Hooks {
+    pub(crate) on_elected: Option<OsString>,
+    pub(crate) on_demoted: Option<OsString>,
 }
 
-impl Lines {
+impl Hooks {
     /// Wraps the command in these hooks. Returns it unchanged if there are none.
-    pub(crate) fn around(&self, command: Vec<OsString>) -> Vec<OsString> {
-        let Self { on, off } = self;
-        if on.is_none() && off.is_none() {
+    pub(crate) fn wrap(&self, command: Vec<OsString>) -> Vec<OsString> {
+        let Self { on_elected, on_demoted } = self;
+        if on_elected.is_none() && on_demoted.is_none() {
             return command;
         }
         let line = |line: &Option<OsString>| line.clone().unwrap_or_default();
-        let log = Log::ours().choice().unwrap_or_default();
-        let before = ["/proc/self/exe".into(), FLAG.into(), log.into(), line(on), line(off), "--".into()];
-        before.into_iter().chain(command).collect()
+        let log = Log::global().choice().unwrap_or_default();
+        let prefix = [
+            "/proc/self/exe".into(),
+            FLAG.into(),
+            log.into(),
+            line(on_elected),
+            line(on_demoted),
+            "--".into(),
+        ];
+        prefix.into_iter().chain(command).collect()
     }
 }
 
@@ -56,9 +63,9 @@ pub(crate) fn start(line: &OsStr) -> io::Result<Option<Child>> {
 }
 
 /// Entry point of the wrapper. Returns the exit code of the first step that failed.
-pub(crate) fn main(words: &[OsString]) -> u8 {
-    let [_, _, log, on, off, _, command @ ..] = words else {
-        crate::output::printer::complain(
+pub(crate) fn main(argv: &[OsString]) -> u8 {
+    let [_, _, log, on_elected, on_demoted, _, command @ ..] = argv else {
+        crate::output::printer::print_error(
             "this flag is internal: `leasehold lead --on-elected` uses it to run its hooks",
         );
         return exit::USAGE;
@@ -67,75 +74,76 @@ pub(crate) fn main(words: &[OsString]) -> u8 {
     drop(settings::log(log.to_str().and_then(|log| log.parse().ok())));
     // Otherwise `ps` would show the process as `exe`.
     let _ = rustix::thread::set_name(c"leasehold-switch");
-    let mut asked = match Asked::listen() {
-        Ok(asked) => asked,
+    let mut termination = match Termination::listen() {
+        Ok(termination) => termination,
         Err(error) => {
-            crate::output::printer::complain(&format!("cannot catch signals: {error}"));
+            crate::output::printer::print_error(&format!("cannot catch signals: {error}"));
             return exit::BUG;
         }
     };
-    let turned_on = ended(start(on), on);
-    let worked = match (turned_on, command.split_first()) {
-        (exit::OK, _) if asked.already() => exit::OK,
-        (exit::OK, Some((program, arguments))) => {
-            ended(ffi::inherit_sigpipe(&mut Command::new(program)).args(arguments).spawn().map(Some), program)
-        }
-        (exit::OK, None) => asked.wait(),
+    let elected_code = wait_for_exit(start(on_elected), on_elected);
+    let command_code = match (elected_code, command.split_first()) {
+        (exit::OK, _) if termination.is_requested() => exit::OK,
+        (exit::OK, Some((program, arguments))) => wait_for_exit(
+            ffi::inherit_sigpipe(&mut Command::new(program)).args(arguments).spawn().map(Some),
+            program,
+        ),
+        (exit::OK, None) => termination.wait(),
         (failed, _) => failed,
     };
     // Run `--on-demoted` even if `--on-elected` failed partway.
-    let mut turned_off = ended(start(off), off);
-    if turned_off == exit::signalled(libc::SIGTERM) {
+    let mut demoted_code = wait_for_exit(start(on_demoted), on_demoted);
+    if demoted_code == exit::signalled(libc::SIGTERM) {
         // The SIGTERM sent to the whole group may have hit the hook, so run it again.
-        turned_off = ended(start(off), off);
+        demoted_code = wait_for_exit(start(on_demoted), on_demoted);
     }
-    if worked == exit::OK { turned_off } else { worked }
+    if command_code == exit::OK { demoted_code } else { command_code }
 }
 
 /// Waits for a process and returns its exit code, or the code for its failure to start.
-fn ended(started: io::Result<Option<Child>>, what: &OsStr) -> u8 {
+fn wait_for_exit(started: io::Result<Option<Child>>, name: &OsStr) -> u8 {
     let status = started.and_then(|child| child.map(|mut child| child.wait()).transpose());
     match status {
-        Ok(status) => status.map_or(exit::OK, exit::like),
+        Ok(status) => status.map_or(exit::OK, exit::from_status),
         Err(error) => {
-            crate::output::printer::complain(&format!("{}: {error}", crate::output::format::quoted(what)));
+            crate::output::printer::print_error(&format!("{}: {error}", crate::output::format::quoted(name)));
             if error.kind() == io::ErrorKind::NotFound { exit::NOT_FOUND } else { exit::NOT_EXECUTABLE }
         }
     }
 }
 
 /// Tracks termination signals.
-struct Asked {
-    by: Arc<AtomicUsize>,
-    arrived: UnixStream,
+struct Termination {
+    signal: Arc<AtomicUsize>,
+    reader: UnixStream,
 }
 
-impl Asked {
+impl Termination {
     fn listen() -> io::Result<Self> {
-        let by = Arc::new(AtomicUsize::new(0));
-        let (arrived, tells) = UnixStream::pair()?;
-        let caught = ENDING.into_iter().chain(SURVIVED).filter(|number| !ffi::is_ignored(*number));
+        let signal = Arc::new(AtomicUsize::new(0));
+        let (reader, writer) = UnixStream::pair()?;
+        let caught = TERMINATING.into_iter().chain(SURVIVED).filter(|number| !ffi::is_ignored(*number));
         for number in caught {
-            let value = if ENDING.contains(&number) { usize::try_from(number).unwrap_or(0) } else { 0 };
+            let value = if TERMINATING.contains(&number) { usize::try_from(number).unwrap_or(0) } else { 0 };
             if value > 0 {
-                signal_hook::flag::register_usize(number, by.clone(), value)?;
+                signal_hook::flag::register_usize(number, signal.clone(), value)?;
             }
-            signal_hook::low_level::pipe::register(number, tells.try_clone()?)?;
+            signal_hook::low_level::pipe::register(number, writer.try_clone()?)?;
         }
-        Ok(Self { by, arrived })
+        Ok(Self { signal, reader })
     }
 
-    fn already(&self) -> bool {
-        self.by.load(Ordering::SeqCst) != 0
+    fn is_requested(&self) -> bool {
+        self.signal.load(Ordering::SeqCst) != 0
     }
 
     /// Waits for a termination signal. Returns 0 for SIGTERM, and 128 plus the signal number otherwise.
     fn wait(&mut self) -> u8 {
-        while !self.already() {
+        while !self.is_requested() {
             // An interrupted read is expected here.
-            let _ = self.arrived.read(&mut [0; 16]);
+            let _ = self.reader.read(&mut [0; 16]);
         }
-        match i32::try_from(self.by.load(Ordering::SeqCst)) {
+        match i32::try_from(self.signal.load(Ordering::SeqCst)) {
             Ok(libc::SIGTERM) | Err(_) => exit::OK,
             Ok(number) => exit::signalled(number),
         }

@@ -7,13 +7,13 @@ use leasehold::{BootTime, Busy, Clock, Leasehold, LockMode, Result, Unsupported}
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::output::error::rows_text;
-use crate::output::format::{self, harmless, host_of, rough};
+use crate::output::error::format_rows;
+use crate::output::format::{self, host_of, humanize, sanitize};
 use crate::output::json::{self, V1, Version};
-use crate::output::printer::{Talk, print};
+use crate::output::printer::{Printer, print};
 use crate::process::deadlines::StopDeadlines;
 use crate::query::advice::{self, Advice};
-use crate::query::ledger::{self, Look};
+use crate::query::ledger::{self, LedgerState};
 use crate::query::pauses;
 use crate::query::view::{self, State};
 use crate::runner::plan::{Plan, lock_mode};
@@ -46,34 +46,34 @@ pub(crate) struct DryRunOutput<'a> {
 }
 
 /// Prints the dry run.
-pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, talk: Talk) -> Result<()> {
+pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, printer: Printer) -> Result<()> {
     let slot = plan.options.once.as_ref().map(|once| once.slot(clock.wall_micros()));
-    let look = ledger::look(client, &plan.name, slot.as_ref(), false).await?;
+    let ledger_state = ledger::read_state(client, &plan.name, slot.as_ref(), false).await?;
     let slot = slot.as_ref().map(leasehold::markers::PeriodSlot::key);
     let snapshot = client.inspect(&plan.name).await?;
     let state = State::of(&snapshot);
-    let mut free = lock_mode::fits(plan.share, &snapshot);
+    let mut free = lock_mode::fits(plan.mode, &snapshot);
     for name in &plan.also {
-        free &= lock_mode::fits(plan.share, &client.inspect(name).await?);
+        free &= lock_mode::fits(plan.mode, &client.inspect(name).await?);
     }
-    let would = would(plan, &look, free);
+    let would = predict(plan, &ledger_state, free);
     let allowed = &client.capabilities().ttl;
     if !allowed.contains(&plan.ttl) {
-        let (ttl, least, most) = (exact(plan.ttl), exact(*allowed.start()), exact(*allowed.end()));
-        let refused = Unsupported::new(format!("a TTL of {ttl}: expected {least} to {most}"));
-        return Err(refused.help("choose a TTL within that range").into());
+        let (ttl, min, max) = (exact(plan.ttl), exact(*allowed.start()), exact(*allowed.end()));
+        let error = Unsupported::new(format!("a TTL of {ttl}: expected {min} to {max}"));
+        return Err(error.help("choose a TTL within that range").into());
     }
-    if talk.json {
+    if printer.json {
         print(&json::line(&DryRunOutput {
             v: V1,
             name: plan.title(),
             key: snapshot.name.as_str(),
             store: client.store(),
             state,
-            share: plan.share.to_string(),
+            share: plan.mode.to_string(),
             slot,
-            done: look.done.is_some(),
-            paused: look.paused.as_ref().map(|mark| pauses::said(mark, clock)),
+            done: ledger_state.done.is_some(),
+            paused: ledger_state.paused.as_ref().map(|marker| pauses::describe(marker, clock)),
             would,
         }));
         return Ok(());
@@ -89,19 +89,22 @@ pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, talk: T
     if !plan.also.is_empty() {
         rows.push(("with", plan.also.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")));
     }
-    if plan.share != LockMode::EXCLUSIVE {
-        rows.push(("share", plan.share.to_string()));
+    if plan.mode != LockMode::EXCLUSIVE {
+        rows.push(("share", plan.mode.to_string()));
     }
     let busy = Busy::from_snapshot(&snapshot, None, client.owner());
     if let Some(holder) = &busy.holder {
-        rows.push(("holder", format!("{holder} for {}, {} left", rough(holder.held), rough(holder.left))));
+        rows.push((
+            "holder",
+            format!("{holder} for {}, {} left", humanize(holder.held), humanize(holder.left)),
+        ));
     }
-    if let Some(mark) = &look.paused {
-        rows.push(("pause", pauses::said(mark, clock)));
+    if let Some(marker) = &ledger_state.paused {
+        rows.push(("pause", pauses::describe(marker, clock)));
     }
     if let (Some(once), Some(slot)) = (&plan.options.once, &slot) {
-        let done = match &look.done {
-            Some(mark) => format!("done {} ago by {}", rough(mark.age), host_of(&mark.by)),
+        let done = match &ledger_state.done {
+            Some(marker) => format!("done {} ago by {}", humanize(marker.age), host_of(&marker.by)),
             None => "not done yet".to_owned(),
         };
         let wall = format::utc(clock.wall_micros()).unwrap_or_default();
@@ -116,19 +119,19 @@ pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, talk: T
     }
     rows.push(("command", format::command_line(plan.command.iter().map(std::ffi::OsString::as_os_str))));
     rows.push(("would", would.to_owned()));
-    let good = advice::good_runs(client, &plan.name).await;
-    if let Some(advice) = Advice::of(&good) {
-        rows.push(("advice", advice.about(&good, plan.at_most)));
+    let durations = advice::recent_success_durations(client, &plan.name).await;
+    if let Some(advice) = Advice::of(&durations) {
+        rows.push(("advice", advice.text_with_limit(&durations, plan.at_most)));
     }
-    let rows: Vec<_> = rows.into_iter().map(|(label, text)| (label, harmless(&text))).collect();
-    let rows = rows_text(rows.iter().map(|(label, text)| (*label, text)));
-    print(&format!("{}: nothing is run{rows}\n\n{}", plan.name, time_line(plan)));
+    let rows: Vec<_> = rows.into_iter().map(|(label, text)| (label, sanitize(&text))).collect();
+    let rows = format_rows(rows.iter().map(|(label, text)| (*label, text)));
+    print(&format!("{}: nothing is run{rows}\n\n{}", plan.name, timeline(plan)));
     Ok(())
 }
 
 /// Returns what the same command line would do now without `--dry-run`.
-fn would(plan: &Plan, look: &Look, free: bool) -> &'static str {
-    match (look.paused.is_some(), look.done.is_some(), free) {
+fn predict(plan: &Plan, ledger_state: &LedgerState, free: bool) -> &'static str {
+    match (ledger_state.paused.is_some(), ledger_state.done.is_some(), free) {
         (true, false, _) if plan.options.paused == OnPaused::Fail => "fail: paused",
         (true, ..) => "skip: paused",
         (_, true, _) => "skip: done already",
@@ -140,11 +143,11 @@ fn would(plan: &Plan, look: &Look, free: bool) -> &'static str {
     }
 }
 
-fn time_line(plan: &Plan) -> String {
+fn timeline(plan: &Plan) -> String {
     let Plan { ttl, grace, .. } = *plan;
     let zero = BootTime::from_nanos(0);
-    let holds = (ttl - ttl * MARGIN_PERCENT / 100).saturating_sub(MARGIN);
-    let table = StopDeadlines::new(zero, holds, grace);
+    let valid_for = (ttl - ttl * MARGIN_PERCENT / 100).saturating_sub(MARGIN);
+    let deadlines = StopDeadlines::new(zero, valid_for, grace);
     let after = |at: BootTime| format!("+{:.1}s", at.since(zero).as_secs_f64());
     let third = ttl / 3;
     let mut text = format!("--ttl {} --grace {}", exact(ttl), exact(grace));
@@ -166,9 +169,9 @@ fn time_line(plan: &Plan) -> String {
     );
     line("", "if renewals fail, counted from the last successful one:");
     line(&after(zero.after(third)), "first failure; retried until the lease expires");
-    line(&after(table.warn), "half of the lease has elapsed: one warning");
-    line(&after(table.term), "SIGTERM to the command's process group");
-    line(&after(table.kill), "SIGKILL");
+    line(&after(deadlines.warn), "half of the lease has elapsed: one warning");
+    line(&after(deadlines.term), "SIGTERM to the command's process group");
+    line(&after(deadlines.kill), "SIGKILL");
     line(&after(zero.after(ttl)), "the lease expires; only now can another client acquire the lock");
     if !at_least.is_zero() {
         line(

@@ -8,16 +8,16 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::Line;
 use ratatui::widgets::Paragraph;
 
-use crate::output::format::{harmless, time_of_day};
+use crate::output::format::{sanitize, time_of_day};
 use crate::output::table::columns;
 use crate::query::events::Event;
-use crate::query::listing::Order;
+use crate::query::listing::SortOrder;
 use crate::query::view::State;
 
 /// Maximum number of events to keep; more than a large screen can show.
-const EVENTS: usize = 200;
+const MAX_EVENTS: usize = 200;
 /// Lines used by the title, the summary, two section headers, the separator and the key help.
-const AROUND: usize = 6;
+const RESERVED_LINES: usize = 6;
 
 pub(crate) const HEADER: [&str; 8] = ["NAME", "STATE", "HOLDER", "HELD", "LEFT", "WAIT", "LAST OK", "NOTE"];
 
@@ -32,29 +32,29 @@ pub(crate) struct Row {
 #[derive(Debug, Default)]
 pub(crate) struct Screen {
     store: String,
-    paint: bool,
+    color: bool,
     ascii: bool,
     /// The wall clock, in microseconds.
     pub(crate) now: u64,
     pub(crate) locks: Vec<Row>,
     /// Why the data is missing or stale.
-    pub(crate) trouble: Option<String>,
-    pub(crate) order: Order,
+    pub(crate) error: Option<String>,
+    pub(crate) order: SortOrder,
     events: VecDeque<Event>,
     /// The scroll offset, in locks.
-    above: usize,
+    scroll: usize,
 }
 
 impl Screen {
-    /// Creates an empty screen. `paint` enables color, and `ascii` restricts the output to ASCII.
-    pub(crate) fn new(store: String, paint: bool, ascii: bool) -> Self {
-        let trouble = Some("querying the store...".to_owned());
-        Self { store, paint, ascii, trouble, ..Self::default() }
+    /// Creates an empty screen. `color` enables color, and `ascii` restricts the output to ASCII.
+    pub(crate) fn new(store: String, color: bool, ascii: bool) -> Self {
+        let error = Some("querying the store...".to_owned());
+        Self { store, color, ascii, error, ..Self::default() }
     }
 
-    pub(crate) fn hear(&mut self, events: Vec<Event>) {
+    pub(crate) fn push_events(&mut self, events: Vec<Event>) {
         self.events.extend(events);
-        let old = self.events.len().saturating_sub(EVENTS);
+        let old = self.events.len().saturating_sub(MAX_EVENTS);
         self.events.drain(..old);
     }
 
@@ -63,16 +63,16 @@ impl Screen {
         match key {
             KeyCode::Char('s') => {
                 self.order = match self.order {
-                    Order::Name => Order::Held,
-                    Order::Held => Order::Left,
-                    Order::Left => Order::Wait,
-                    Order::Wait => Order::Name,
+                    SortOrder::Name => SortOrder::Held,
+                    SortOrder::Held => SortOrder::Left,
+                    SortOrder::Left => SortOrder::Wait,
+                    SortOrder::Wait => SortOrder::Name,
                 }
             }
-            KeyCode::Down | KeyCode::Char('j') => self.above = (self.above + 1).min(last),
-            KeyCode::Up | KeyCode::Char('k') => self.above = self.above.saturating_sub(1),
-            KeyCode::Home | KeyCode::Char('g') => self.above = 0,
-            KeyCode::End | KeyCode::Char('G') => self.above = last,
+            KeyCode::Down | KeyCode::Char('j') => self.scroll = (self.scroll + 1).min(last),
+            KeyCode::Up | KeyCode::Char('k') => self.scroll = self.scroll.saturating_sub(1),
+            KeyCode::Home | KeyCode::Char('g') => self.scroll = 0,
+            KeyCode::End | KeyCode::Char('G') => self.scroll = last,
             _ => {}
         }
     }
@@ -84,9 +84,9 @@ impl Screen {
     }
 
     fn lines(&self, width: usize, height: usize) -> Vec<Line<'static>> {
-        let room = height.saturating_sub(AROUND);
-        let newest = self.events.len().min(room / 3);
-        let room = room - newest;
+        let available = height.saturating_sub(RESERVED_LINES);
+        let newest = self.events.len().min(available / 3);
+        let available = available - newest;
         let bold = Style::new().add_modifier(Modifier::BOLD);
         let mut lines = Vec::with_capacity(height);
         let time = time_of_day(self.now).and_then(|time| Some(format!("{}Z", time.get(..8)?)));
@@ -94,17 +94,17 @@ impl Screen {
         let left = width.saturating_sub(time.len() + 1);
         let title: String = format!("leasehold top · {}", self.store).chars().take(left).collect();
         lines.push(self.line(&format!("{title:left$} {time}"), bold));
-        lines.push(match &self.trouble {
-            Some(trouble) => self.line(trouble, Style::new().fg(Color::Red)),
+        lines.push(match &self.error {
+            Some(error) => self.line(error, Style::new().fg(Color::Red)),
             None => self.line(&self.summary(), Style::new()),
         });
         // Clamp the scroll offset when the list shrinks.
-        let above = self.above.min(self.locks.len().saturating_sub(room));
+        let scroll = self.scroll.min(self.locks.len().saturating_sub(available));
         let table = columns(HEADER, self.locks.iter().map(|row| row.cells.clone()).collect());
         let mut table = table.lines();
-        let nothing = if self.trouble.is_some() { "" } else { "no locks are held" };
+        let nothing = if self.error.is_some() { "" } else { "no locks are held" };
         lines.push(self.line(table.next().unwrap_or(nothing), bold));
-        for (row, text) in self.locks.iter().zip(table).skip(above).take(room) {
+        for (row, text) in self.locks.iter().zip(table).skip(scroll).take(available) {
             lines.push(self.line(text, style(row.state)));
         }
         lines.resize(height.saturating_sub(newest + 2), Line::default());
@@ -114,17 +114,18 @@ impl Screen {
             lines.push(self.line(event.text(names).trim_end(), Style::new()));
         }
         let order = match self.order {
-            Order::Name => "name",
-            Order::Held => "held",
-            Order::Left => "left",
-            Order::Wait => "wait",
+            SortOrder::Name => "name",
+            SortOrder::Held => "held",
+            SortOrder::Left => "left",
+            SortOrder::Wait => "wait",
         };
         lines.push(self.line(&format!("q quit · s sort: {order} · up, down"), bold));
         lines
     }
 
     fn summary(&self) -> String {
-        let count = |is: fn(State) -> bool| self.locks.iter().filter(|row| is(row.state)).count();
+        let count =
+            |predicate: fn(State) -> bool| self.locks.iter().filter(|row| predicate(row.state)).count();
         let held = count(|state| matches!(state, State::Held | State::Shared | State::Suspect));
         let suspect = count(|state| state == State::Suspect);
         let suspect = if suspect == 0 { String::new() } else { format!(" · {suspect} suspect") };
@@ -132,13 +133,13 @@ impl Screen {
     }
 
     fn line(&self, text: &str, style: Style) -> Line<'static> {
-        let text = harmless(text);
-        let text = if self.ascii { in_ascii(&text) } else { text };
-        if self.paint { Line::styled(text, style) } else { Line::raw(text) }
+        let text = sanitize(text);
+        let text = if self.ascii { to_ascii(&text) } else { text };
+        if self.color { Line::styled(text, style) } else { Line::raw(text) }
     }
 }
 
-fn in_ascii(text: &str) -> String {
+fn to_ascii(text: &str) -> String {
     let plain = |c: char| match c {
         '·' => '-',
         c if c.is_ascii() => c,
@@ -162,9 +163,9 @@ mod tests {
     use ratatui::backend::TestBackend;
 
     use super::*;
-    use crate::query::events::What;
+    use crate::query::events::EventKind;
 
-    fn shown(screen: &Screen) -> Vec<String> {
+    fn render(screen: &Screen) -> Vec<String> {
         let mut terminal = Terminal::new(TestBackend::new(80, 24)).unwrap();
         terminal.draw(|frame| screen.draw(frame)).unwrap();
         let cells: Vec<_> = terminal.backend().buffer().content().iter().map(|cell| cell.symbol()).collect();
@@ -173,8 +174,8 @@ mod tests {
 
     fn screen() -> Screen {
         let row = |name: &str, state: State| {
-            let shown = state.to_string();
-            let cells = [name, &shown, "web-2/4121", "3:12", "1:49", "2", "23h05m ago", "\"größer\""];
+            let label = state.to_string();
+            let cells = [name, &label, "web-2/4121", "3:12", "1:49", "2", "23h05m ago", "\"größer\""];
             Row { state, cells: cells.map(str::to_owned) }
         };
         let locks = (0..30).map(|at| row(&format!("order:{at:02}"), State::Held)).collect();
@@ -185,14 +186,19 @@ mod tests {
             ..Screen::default()
         };
         screen.locks[1] = row("report", State::Suspect);
-        screen.hear(vec![Event::new(1_748_916_000_412_000, "report", What::Suspect, "web-2/4121/x")]);
+        screen.push_events(vec![Event::new(
+            1_748_916_000_412_000,
+            "report",
+            EventKind::Suspect,
+            "web-2/4121/x",
+        )]);
         screen
     }
 
     #[test]
-    fn a_frame_fits_80_by_24_and_needs_neither_colour_nor_unicode() {
+    fn frame_fits_80_by_24_without_color_or_unicode() {
         let mut screen = screen();
-        let lines = shown(&screen);
+        let lines = render(&screen);
         assert_eq!(lines.len(), 24);
         assert!(lines[0].starts_with("leasehold top · redis://h:1 ") && lines[0].ends_with(" 02:00:00Z"));
         assert_eq!(lines[1], "30 held · 1 suspect · 30 shown");
@@ -202,22 +208,22 @@ mod tests {
         assert_eq!(lines[22], "02:00:00.412  report  suspect    web-2/4121");
         assert_eq!(lines[23], "q quit · s sort: name · up, down");
         screen.ascii = true;
-        assert!(shown(&screen).concat().is_ascii());
-        screen.paint = true;
-        assert_eq!(shown(&screen)[23], "q quit - s sort: name - up, down");
+        assert!(render(&screen).concat().is_ascii());
+        screen.color = true;
+        assert_eq!(render(&screen)[23], "q quit - s sort: name - up, down");
     }
 
     #[test]
-    fn keys_scroll_to_the_last_lock_and_no_further() {
+    fn scrolling_stops_at_the_last_lock() {
         let mut screen = screen();
         screen.press(KeyCode::End);
-        let lines = shown(&screen);
+        let lines = render(&screen);
         assert!(lines[19].starts_with("order:29"), "{lines:#?}");
         screen.press(KeyCode::Char('s'));
-        assert!(shown(&screen)[23].contains("sort: held"));
+        assert!(render(&screen)[23].contains("sort: held"));
         screen.locks.truncate(1);
-        assert!(shown(&screen)[3].starts_with("order:00"));
+        assert!(render(&screen)[3].starts_with("order:00"));
         screen.locks.clear();
-        assert_eq!(shown(&screen)[2], "no locks are held");
+        assert_eq!(render(&screen)[2], "no locks are held");
     }
 }

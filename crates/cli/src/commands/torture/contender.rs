@@ -5,21 +5,21 @@ use std::ffi::OsString;
 use clap::Parser;
 use leasehold::Leasehold;
 use leasehold::config::{Config, Overrides};
-use leasehold_witness::Trouble;
-use leasehold_witness::contender::Part;
+use leasehold_witness::BoxError;
+use leasehold_witness::contender::ContenderArgs;
 
 use crate::output::exit;
 
 #[derive(Parser)]
-struct Words {
+struct ContenderCli {
     #[command(flatten)]
-    part: Part,
+    args: ContenderArgs,
 }
 
 /// Entry point of a contender. The environment selects the store.
-pub(crate) fn main(words: &[OsString]) -> u8 {
-    let Ok(Words { part }) = Words::try_parse_from(&words[1..]) else {
-        crate::output::printer::complain(
+pub(crate) fn main(argv: &[OsString]) -> u8 {
+    let Ok(ContenderCli { args }) = ContenderCli::try_parse_from(&argv[1..]) else {
+        crate::output::printer::print_error(
             "this flag is internal: `leasehold torture` uses it to start its contenders",
         );
         return exit::USAGE;
@@ -29,11 +29,11 @@ pub(crate) fn main(words: &[OsString]) -> u8 {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
         return exit::BUG;
     };
-    let fought = runtime.block_on(part.fight(async |diary| {
+    let result = runtime.block_on(args.fight(async |recorder| {
         let config = Config::load(Overrides::default())?;
         let choice = config.store(None)?;
-        let builder = Leasehold::builder().namespace(config.namespace().value).observer(diary);
-        Ok::<_, Trouble>(builder.timeout(choice.timeout.value).open(choice.url).await?)
+        let builder = Leasehold::builder().namespace(config.namespace().value).observer(recorder);
+        Ok::<_, BoxError>(builder.timeout(choice.timeout.value).open(choice.url).await?)
     }));
-    if fought.is_ok() { exit::OK } else { exit::BUG }
+    if result.is_ok() { exit::OK } else { exit::BUG }
 }

@@ -5,19 +5,18 @@ use std::time::Duration;
 use leasehold::config::exact;
 use leasehold::{Check, Code, Health};
 use leasehold_history::{Report, Violation, check_history};
-use leasehold_witness::fight::{Fight, Fought};
-use leasehold_witness::handover::after_deaths;
+use leasehold_witness::contention::{ContentionResult, ContentionTest};
+use leasehold_witness::latency::takeovers;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::output::checks::{CheckResult, checks_text};
-use crate::output::format::{self, millis, rough};
+use crate::output::checks::{CheckResult, format_checks};
+use crate::output::format::{self, humanize, millis};
 use crate::output::json::{self, V1, Version};
 
 /// Minimum number of contended grants for a conclusive mutual exclusion check.
-const ENOUGH: u64 = 20;
-const WHAT_TO_DO: &str =
-    "leasehold explain LH0212   lists what each store guarantees, and under which faults";
+const MIN_CONTENDED: u64 = 20;
+const FIX: &str = "leasehold explain LH0212   lists what each store guarantees, and under which faults";
 
 /// The result of the test.
 #[derive(Debug)]
@@ -29,20 +28,20 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
-    pub(super) fn of(fought: &Fought, plan: &Fight) -> Self {
-        let report = check_history(&fought.history);
-        let latest = after_deaths(&fought.history).pop();
-        let checks = checks(&report, latest, fought.orphans, plan);
-        Self { report, kills: fought.kills, freezes: fought.freezes, checks }
+    pub(super) fn of(result: &ContentionResult, plan: &ContentionTest) -> Self {
+        let report = check_history(&result.history);
+        let slowest_takeover = takeovers(&result.history).pop();
+        let checks = checks(&report, slowest_takeover, result.orphans, plan);
+        Self { report, kills: result.kills, freezes: result.freezes, checks }
     }
 
-    pub(super) fn is_good(&self) -> bool {
+    pub(super) fn passed(&self) -> bool {
         self.checks.iter().all(|check| check.health == Health::Ok)
     }
 
-    pub(super) fn text(&self, store: &str, plan: &Fight) -> String {
+    pub(super) fn text(&self, store: &str, plan: &ContentionTest) -> String {
         let Self { report, kills, freezes, checks } = self;
-        let end = if self.is_good() {
+        let end = if self.passed() {
             "passed: all guarantees held\n"
         } else {
             "not passed: a check failed or was inconclusive; see above\n"
@@ -56,11 +55,11 @@ impl Verdict {
             plan.seed,
             plan.processes,
             report.grants,
-            checks_text(checks),
+            format_checks(checks),
         )
     }
 
-    pub(super) fn object(&self, store: &str, plan: &Fight) -> String {
+    pub(super) fn to_json(&self, store: &str, plan: &ContentionTest) -> String {
         let Self { report, kills, freezes, checks } = self;
         json::line(&TortureOutput {
             v: V1,
@@ -73,7 +72,7 @@ impl Verdict {
             contended: report.contended,
             killed: *kills,
             frozen: *freezes,
-            good: self.is_good(),
+            good: self.passed(),
             checks: checks.iter().map(CheckResult::from).collect(),
         })
     }
@@ -107,54 +106,65 @@ pub(crate) struct TortureOutput<'a> {
     checks: Vec<CheckResult>,
 }
 
-fn checks(report: &Report, latest: Option<Duration>, left: usize, plan: &Fight) -> Vec<Check> {
-    let found = |is: fn(&Violation) -> bool| report.violations.iter().filter(move |found| is(found)).count();
+fn checks(
+    report: &Report,
+    slowest_takeover: Option<Duration>,
+    leftovers: usize,
+    plan: &ContentionTest,
+) -> Vec<Check> {
+    let found = |predicate: fn(&Violation) -> bool| {
+        report.violations.iter().filter(move |found| predicate(found)).count()
+    };
     let overlaps = found(|found| matches!(found, Violation::Overlap { .. }));
     let tokens = found(|found| matches!(found, Violation::TokenTwice { .. } | Violation::TokenOrder { .. }));
     let others = report.violations.len() - overlaps - tokens;
-    let broken = |name, says: String| Check::failed(name, Code::PROMISE, says, WHAT_TO_DO);
-    let alone = match overlaps {
-        0 if report.contended < ENOUGH => Check::unknown(
+    let violated = |name, message: String| Check::failed(name, Code::PROMISE, message, FIX);
+    let exclusion = match overlaps {
+        0 if report.contended < MIN_CONTENDED => Check::unknown(
             "alone",
             format!("only {} leases were contended, too few to judge", report.contended),
             "run the test for longer with --for",
         ),
         0 => Check::ok("alone", format!("no overlapping holders in {} contended leases", report.contended)),
-        times => broken("alone", format!("two holders overlapped {times} times")),
+        times => violated("alone", format!("two holders overlapped {times} times")),
     };
     let tokens = match tokens {
         0 => Check::ok("tokens", format!("tokens always increased, {} compared", report.tokens_compared)),
-        times => broken("tokens", format!("a token did not increase, {times} times")),
+        times => violated("tokens", format!("a token did not increase, {times} times")),
     };
-    let line = match others {
+    let ordering = match others {
         0 => Check::ok("line", format!("waiters were served in order, {} compared", report.turns_compared)),
         times => {
-            broken("line", format!("{times} leases were granted out of order, twice, or after they ended"))
+            violated("line", format!("{times} leases were granted out of order, twice, or after they ended"))
         }
     };
-    let death = match latest {
+    let takeover = match slowest_takeover {
         None => Check::unknown("death", "no holder was killed", "run the test for longer with --for"),
-        Some(latest) if latest > plan.most_after_death() => {
-            broken("death", format!("takeover from a killed holder was too slow: {}", rough(latest)))
-        }
-        Some(latest) => {
-            Check::ok("death", format!("takeover from a killed holder took at most {}", rough(latest)))
-        }
+        Some(slowest_takeover) if slowest_takeover > plan.most_after_death() => violated(
+            "death",
+            format!("takeover from a killed holder was too slow: {}", humanize(slowest_takeover)),
+        ),
+        Some(slowest_takeover) => Check::ok(
+            "death",
+            format!("takeover from a killed holder took at most {}", humanize(slowest_takeover)),
+        ),
     };
-    let left = match left {
+    let leftovers = match leftovers {
         0 => Check::ok("left", "no holders or waiters remain"),
-        left => broken("left", format!("{left} holders or waiters remain after all processes exited")),
+        leftovers => {
+            violated("left", format!("{leftovers} holders or waiters remain after all processes exited"))
+        }
     };
-    vec![alone, tokens, line, death, left]
+    vec![exclusion, tokens, ordering, takeover, leftovers]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn plan() -> Fight {
+    fn plan() -> ContentionTest {
         let second = Duration::from_secs(1);
-        Fight {
+        ContentionTest {
             name: "x".to_owned(),
             processes: 2,
             lasting: second,
@@ -170,11 +180,11 @@ mod tests {
     }
 
     #[test]
-    fn each_promise_that_is_broken_is_told_and_too_little_is_no_verdict() {
+    fn violations_fail_and_too_little_data_is_inconclusive() {
         let second = Duration::from_secs(1);
-        let good = Report { contended: ENOUGH, ..Report::default() };
-        let health = |report: &Report, latest, left| -> Vec<Health> {
-            checks(report, latest, left, &plan()).iter().map(|check| check.health).collect()
+        let good = Report { contended: MIN_CONTENDED, ..Report::default() };
+        let health = |report: &Report, slowest_takeover, leftovers| -> Vec<Health> {
+            checks(report, slowest_takeover, leftovers, &plan()).iter().map(|check| check.health).collect()
         };
         assert_eq!(health(&good, Some(second), 0), [Health::Ok; 5]);
         let keys = [(1, 1), (2, 1)];
@@ -185,7 +195,7 @@ mod tests {
         ];
         let bad = Report { violations, ..good.clone() };
         assert_eq!(health(&bad, Some(second * 5), 1), [Health::Failed; 5]);
-        let little = health(&Report::default(), None, 0);
-        assert_eq!((little[0], little[3]), (Health::Unknown, Health::Unknown));
+        let inconclusive = health(&Report::default(), None, 0);
+        assert_eq!((inconclusive[0], inconclusive[3]), (Health::Unknown, Health::Unknown));
     }
 }

@@ -10,24 +10,24 @@ use jiff::tz::TimeZone;
 use super::Message;
 
 /// The program identifier in logs.
-const WHO: &str = "leasehold";
+const IDENTIFIER: &str = "leasehold";
 /// The syslog facility `daemon`.
 const FACILITY: u8 = 3 << 3;
 
 /// Encodes an entry in the journal's native protocol.
 pub(super) fn entry<const N: usize>(
     message: Message<'_>,
-    about: [(&'static str, Option<String>); N],
+    lease: [(&'static str, Option<String>); N],
 ) -> Vec<u8> {
-    let Message { weight, code, text, json: _ } = message;
+    let Message { severity, code, text, json: _ } = message;
     let mut entry = Vec::new();
     field(&mut entry, "MESSAGE", text);
-    field(&mut entry, "PRIORITY", &(weight as u8).to_string());
-    field(&mut entry, "SYSLOG_IDENTIFIER", WHO);
+    field(&mut entry, "PRIORITY", &(severity as u8).to_string());
+    field(&mut entry, "SYSLOG_IDENTIFIER", IDENTIFIER);
     if let Some(code) = code {
         field(&mut entry, "LEASEHOLD_CODE", &code.to_string());
     }
-    for (key, value) in about {
+    for (key, value) in lease {
         if let Some(value) = value {
             field(&mut entry, key, &value);
         }
@@ -67,40 +67,40 @@ pub(super) fn sealed(_: &[u8]) -> io::Result<OwnedFd> {
 
 /// Formats a message for syslog (RFC 3164), one datagram per line, because most daemons escape newlines.
 pub(super) fn syslog_lines(message: Message<'_>, pid: u32, wall: u64) -> impl Iterator<Item = String> {
-    let Message { weight, text, code: _, json: _ } = message;
-    let priority = FACILITY | weight as u8;
+    let Message { severity, text, code: _, json: _ } = message;
+    let priority = FACILITY | severity as u8;
     // The timestamp has no zone and is read as local time.
-    let time = moment(wall).to_zoned_datetime(TimeZone::system()).strftime("%b %e %H:%M:%S").to_string();
-    text.lines().map(move |line| format!("<{priority}>{time} {WHO}[{pid}]: {line}"))
+    let time = timestamp(wall).to_zoned_datetime(TimeZone::system()).strftime("%b %e %H:%M:%S").to_string();
+    text.lines().map(move |line| format!("<{priority}>{time} {IDENTIFIER}[{pid}]: {line}"))
 }
 
 /// Formats a message for a single write to a file. Each line gets a timestamp, and a JSON object gets an `at`
 /// key.
 pub(super) fn file_lines(message: Message<'_>, pid: u32, wall: u64) -> String {
-    let time = moment(wall).strftime("%Y-%m-%dT%H:%M:%S%.3fZ");
+    let time = timestamp(wall).strftime("%Y-%m-%dT%H:%M:%S%.3fZ");
     if let Some(rest) = message.text.strip_prefix('{').filter(|_| message.json) {
         return format!("{{\"at\":\"{time}\",{rest}\n");
     }
     let mut lines = String::new();
     for line in message.text.lines() {
         // Writing to a String cannot fail.
-        let _ = writeln!(lines, "{time} {WHO}[{pid}]: {line}");
+        let _ = writeln!(lines, "{time} {IDENTIFIER}[{pid}]: {line}");
     }
     lines
 }
 
-fn moment(wall: u64) -> Timestamp {
+fn timestamp(wall: u64) -> Timestamp {
     i64::try_from(wall).ok().and_then(|micros| Timestamp::from_microsecond(micros).ok()).unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::output::log::Weight;
+    use crate::output::log::Severity;
 
     #[test]
-    fn each_form_keeps_lines_apart() {
-        let message = Message { weight: Weight::Error, code: None, text: "a\nMESSAGE=b", json: false };
+    fn encodes_multi_line_messages_in_each_format() {
+        let message = Message { severity: Severity::Error, code: None, text: "a\nMESSAGE=b", json: false };
         let entry = entry(message, [("LEASE_NAME", None)]);
         assert!(entry.starts_with(b"MESSAGE\n\x0b\0\0\0\0\0\0\0a\nMESSAGE=b\nPRIORITY=3\n"));
         let lines: Vec<_> = syslog_lines(message, 7, 0).collect();

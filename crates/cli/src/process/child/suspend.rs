@@ -39,7 +39,7 @@ impl Child {
             Placement::Shared(_) => true,
             // The job was started in the background, and `fg` has brought it forward since.
             _ if self.wants_terminal() && self.has_foreground() => {
-                self.go_on();
+                self.resume();
                 false
             }
             Placement::Foreground => true,
@@ -61,7 +61,7 @@ impl Child {
     }
 
     /// Continues the command, in the foreground if this process is in the foreground.
-    pub(crate) fn go_on(&mut self) {
+    pub(crate) fn resume(&mut self) {
         let foreground = self.has_foreground();
         // It would stop again at once. If `bg` resumed this process, its SIGCONT is passed on anyway.
         if self.wants_terminal() && !foreground {

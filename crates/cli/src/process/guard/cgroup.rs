@@ -12,44 +12,44 @@ use super::tree::Roots;
 use crate::sys::procfs;
 
 /// Number of attempts to move a process.
-const TRIES: u32 = 20;
+const MOVE_ATTEMPTS: u32 = 20;
 /// Delay between attempts.
-const PAUSE: Duration = Duration::from_millis(1);
+const RETRY_DELAY: Duration = Duration::from_millis(1);
 
 /// A child of this process's cgroup.
 #[derive(Debug)]
-pub(super) struct Shelter(PathBuf);
+pub(super) struct Cgroup(PathBuf);
 
-impl Shelter {
+impl Cgroup {
     /// Creates the cgroup, if permitted.
-    pub(super) fn build() -> Option<Self> {
-        let shelter = Self(create_below(&own_cgroup()?)?);
+    pub(super) fn create() -> Option<Self> {
+        let cgroup = Self(create_below(&own_cgroup()?)?);
         // `cgroup.kill` needs Linux 5.14. The cgroup is useless without it.
-        if shelter.0.join("cgroup.kill").exists() {
-            return Some(shelter);
+        if cgroup.0.join("cgroup.kill").exists() {
+            return Some(cgroup);
         }
-        shelter.dissolve();
+        cgroup.remove();
         None
     }
 
     /// Moves all the command's processes in. If one cannot be moved, removes the cgroup and returns `None`,
     /// so that the guard relies on walking the process tree.
-    pub(super) fn take_in_all(self, roots: Roots) -> Option<Self> {
+    pub(super) fn add_all(self, roots: Roots) -> Option<Self> {
         let mut known = HashSet::new();
         loop {
-            let new: Vec<i32> = roots.living().into_iter().filter(|pid| known.insert(*pid)).collect();
+            let new: Vec<i32> = roots.live_pids().into_iter().filter(|pid| known.insert(*pid)).collect();
             if new.is_empty() {
                 return Some(self);
             }
-            if !new.into_iter().all(|pid| self.has_or_outlives(pid)) {
-                self.dissolve();
+            if !new.into_iter().all(|pid| self.add_unless_exited(pid)) {
+                self.remove();
                 return None;
             }
         }
     }
 
     /// Opens a cgroup that an earlier guard created.
-    pub(super) fn at(path: String) -> Self {
+    pub(super) fn open(path: String) -> Self {
         Self(path.into())
     }
 
@@ -58,18 +58,18 @@ impl Shelter {
     }
 
     /// Moves a process in. Its future children inherit the cgroup.
-    fn take_in(&self, pid: i32) -> bool {
+    fn add(&self, pid: i32) -> bool {
         fs::write(self.0.join("cgroup.procs"), pid.to_string()).is_ok()
     }
 
     /// Returns `true` once the process is moved in or has exited. An exiting process cannot be moved but
     /// still looks alive.
-    fn has_or_outlives(&self, pid: i32) -> bool {
-        for _ in 0..TRIES {
-            if self.take_in(pid) || !procfs::is_alive(pid) {
+    fn add_unless_exited(&self, pid: i32) -> bool {
+        for _ in 0..MOVE_ATTEMPTS {
+            if self.add(pid) || !procfs::is_alive(pid) {
                 return true;
             }
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(RETRY_DELAY);
         }
         false
     }
@@ -87,14 +87,14 @@ impl Shelter {
     }
 
     /// Removes the cgroup, moving any remaining processes to its parent.
-    pub(super) fn dissolve(&self) {
+    pub(super) fn remove(&self) {
         if fs::remove_dir(&self.0).is_ok() {
             return;
         }
-        if let Some(above) = self.0.parent() {
+        if let Some(parent) = self.0.parent() {
             let procs = fs::read_to_string(self.0.join("cgroup.procs")).unwrap_or_default();
             for pid in procs.lines() {
-                let _ = fs::write(above.join("cgroup.procs"), pid);
+                let _ = fs::write(parent.join("cgroup.procs"), pid);
             }
         }
         let _ = fs::remove_dir(&self.0);
@@ -118,11 +118,11 @@ fn create_below(parent: &Path) -> Option<PathBuf> {
 
 /// Returns the directory of this process's cgroup.
 fn own_cgroup() -> Option<PathBuf> {
-    let folder = procfs::cgroup_directory()?;
+    let directory = procfs::cgroup_directory()?;
     // In a container the path may not be relative to the mount, so check that the cgroup lists this process.
-    let here = fs::read_to_string(folder.join("cgroup.procs")).ok()?;
+    let members = fs::read_to_string(directory.join("cgroup.procs")).ok()?;
     let own = getpid().as_raw_nonzero().to_string();
-    here.lines().any(|line| line == own).then_some(folder)
+    members.lines().any(|line| line == own).then_some(directory)
 }
 
 #[cfg(test)]

@@ -19,29 +19,29 @@ use leasehold::{BootTime, Clock, fault};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Pid, Signal, getpid, setpgid};
 
-use super::cgroup::Shelter;
+use super::cgroup::Cgroup;
 use super::kill_switch::KillSwitch;
-use super::protocol::{Deadline, Link, News, Order, Release};
+use super::protocol::{Connection, Deadline, GuardEvent, GuardRequest, Release};
 use super::spawn;
-use super::takeover::Carried;
+use super::takeover::AdoptedLease;
 use super::tree::Roots;
 use crate::output::exit;
 use crate::process::deadlines::StopDeadlines;
 use crate::process::terminal::Placement;
 use crate::sys::ffi;
-use crate::sys::timerfd::Alarm;
+use crate::sys::timerfd::TimerFd;
 
 /// A healthy `run` sends SIGTERM itself. The guard sends it only this long after the deadline.
-const FOR_RUN: Duration = Duration::from_millis(100);
+const TERM_DELAY: Duration = Duration::from_millis(100);
 /// The liveness fd is passed at or above this number, clear of the descriptors that scripts use.
-const HIGH: i32 = 100;
+const MIN_LIVENESS_FD: i32 = 100;
 /// The command gets its own cgroup only after running this long. Moving a process can take 20 ms, which would
 /// noticeably delay short commands.
-const SETTLED: Duration = Duration::from_millis(100);
+const CGROUP_DELAY: Duration = Duration::from_millis(100);
 /// How often the guard polls a lease that it is renewing itself.
-const LOOK: Duration = Duration::from_millis(500);
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum time that taking over a lease may block the guard.
-const MOST_TAKING: Duration = Duration::from_secs(2);
+const MAX_TAKEOVER_TIME: Duration = Duration::from_secs(2);
 /// Signals that the guard survives. They are meant for `run`, which forwards them to the command as needed.
 const SURVIVED: [i32; 10] = [
     libc::SIGTERM,
@@ -57,17 +57,18 @@ const SURVIVED: [i32; 10] = [
 ];
 
 /// Entry point of the guard process. Guards one command until it or `run` has ended.
-pub(crate) fn main(words: &[OsString]) -> u8 {
-    let link = words.get(2).and_then(|word| word.to_str()?.parse().ok()).map(ffi::inherited_socket);
-    let Some(Ok(link)) = link else {
-        crate::output::printer::complain(
+pub(crate) fn main(command_line: &[OsString]) -> u8 {
+    let connection =
+        command_line.get(2).and_then(|word| word.to_str()?.parse().ok()).map(ffi::inherited_socket);
+    let Some(Ok(connection)) = connection else {
+        crate::output::printer::print_error(
             "this flag is internal: `leasehold run` uses it to start its guard process",
         );
         return exit::USAGE;
     };
-    let command = words.iter().skip(3).skip_while(|word| *word == OsStr::new("--")).cloned().collect();
-    match Guard::new(Link::new(link), command) {
-        Ok(guard) => guard.stand(),
+    let command = command_line.iter().skip(3).skip_while(|word| *word == OsStr::new("--")).cloned().collect();
+    match Guard::new(Connection::new(connection), command) {
+        Ok(guard) => guard.run_loop(),
         // `run` sees the socket close.
         Err(_) => exit::BUG,
     }
@@ -79,206 +80,208 @@ struct Guarded {
     pid: Pid,
     /// The first guard was killed, so the command is a child of `run`, which observes its exit.
     attached: bool,
-    ended: bool,
+    exited: bool,
 }
 
 struct Guard {
-    link: Link,
-    words: Vec<OsString>,
+    connection: Connection,
+    command_line: Vec<OsString>,
     clock: Clock,
-    alarm: Alarm,
+    timer: TimerFd,
     /// Becomes readable on SIGCHLD, Ctrl-C or Ctrl-\.
-    changes: UnixStream,
+    signal_pipe: UnixStream,
     run: Option<Pid>,
     guarded: Option<Guarded>,
     deadline: Option<Deadline>,
     /// The liveness fd. The process tree inherits it, and it stays open while the tree may be alive.
-    life: Option<OwnedFd>,
+    liveness_fd: Option<OwnedFd>,
     /// The lease, while `run` is stopped by Ctrl-Z.
-    carried: Option<Carried>,
+    adopted: Option<AdoptedLease>,
     on_death: Option<Release>,
     switch: KillSwitch,
     /// The caller had blocked SIGCHLD. The guard needs it, and blocks it again for the command.
     sigchld_was_blocked: bool,
     /// When to move the command into its own cgroup.
-    settled: Option<BootTime>,
-    shelter: Option<Shelter>,
+    cgroup_at: Option<BootTime>,
+    cgroup: Option<Cgroup>,
     /// All the command's processes have exited.
-    done: bool,
+    all_exited: bool,
     /// SIGTERM was sent after a missed heartbeat, and no heartbeat has arrived since.
-    termed: bool,
+    term_sent: bool,
     /// SIGTERM was sent after a missed heartbeat at some point.
-    asked: bool,
+    ever_sent_term: bool,
     /// The process tree was killed after a missed heartbeat.
     killed: bool,
 }
 
 /// Whether the main loop continues.
-enum Then {
-    GoOn,
-    End,
+enum Flow {
+    Continue,
+    Exit,
 }
 
 impl Guard {
-    fn new(link: Link, words: Vec<OsString>) -> io::Result<Self> {
+    fn new(connection: Connection, command_line: Vec<OsString>) -> io::Result<Self> {
         // Do not use the parent pid. If `run` is already dead, the parent is a reaper with unrelated
         // children.
-        let run = link.maker();
+        let run = connection.peer_pid();
         rustix::process::set_child_subreaper(Some(getpid()))?;
         // Otherwise `ps` would show the guard as `exe`.
         let _ = rustix::thread::set_name(c"leasehold-guard");
-        let (changes, changed) = UnixStream::pair()?;
-        changes.set_nonblocking(true)?;
+        let (signal_pipe, changed) = UnixStream::pair()?;
+        signal_pipe.set_nonblocking(true)?;
         ffi::record_senders();
         for number in ffi::KEYBOARD.into_iter().filter(|number| !ffi::is_ignored(*number)) {
             signal_hook::low_level::pipe::register(number, changed.try_clone()?)?;
         }
         signal_hook::low_level::pipe::register(libc::SIGCHLD, changed)?;
         // Catch these signals instead of ignoring them, because the command would inherit `SIG_IGN`.
-        let nobody_asks = Arc::new(AtomicBool::new(false));
+        let unread_flag = Arc::new(AtomicBool::new(false));
         for number in SURVIVED {
             if !ffi::is_ignored(number) {
-                signal_hook::flag::register(number, nobody_asks.clone())?;
+                signal_hook::flag::register(number, unread_flag.clone())?;
             }
         }
         Ok(Self {
-            link,
-            words,
+            connection,
+            command_line,
             clock: Clock::system(),
-            alarm: Alarm::new()?,
-            changes,
+            timer: TimerFd::new()?,
+            signal_pipe,
             run,
             guarded: None,
             deadline: None,
-            life: None,
-            carried: None,
+            liveness_fd: None,
+            adopted: None,
             on_death: None,
             switch: KillSwitch::default(),
             sigchld_was_blocked: ffi::set_blocked(libc::SIGCHLD, false),
-            settled: None,
-            shelter: None,
-            done: false,
-            termed: false,
-            asked: false,
+            cgroup_at: None,
+            cgroup: None,
+            all_exited: false,
+            term_sent: false,
+            ever_sent_term: false,
             killed: false,
         })
     }
 
-    fn stand(mut self) -> u8 {
+    fn run_loop(mut self) -> u8 {
         loop {
-            let (ordered, changed) = self.wait();
-            if ordered && matches!(self.hear(), Then::End) {
+            let (has_request, changed) = self.wait();
+            if has_request && matches!(self.handle_requests(), Flow::Exit) {
                 break;
             }
             if changed {
-                self.look_at_children();
+                self.check_children();
             }
-            if matches!(self.look_at_clock(), Then::End) {
+            if matches!(self.check_deadlines(), Flow::Exit) {
                 break;
             }
         }
         self.switch.disarm();
-        if let Some(shelter) = &self.shelter {
-            shelter.dissolve();
+        if let Some(cgroup) = &self.cgroup {
+            cgroup.remove();
         }
         exit::OK
     }
 
-    /// Waits for an order, a child's state change or the next deadline.
+    /// Waits for a request, a child's state change or the next deadline.
     fn wait(&self) -> (bool, bool) {
         let due = self.deadline.filter(|_| !self.killed).map(|Deadline { term, kill }| {
-            term.filter(|_| !self.termed).map_or(kill, |term| term.after(FOR_RUN).min(kill))
+            term.filter(|_| !self.term_sent).map_or(kill, |term| term.after(TERM_DELAY).min(kill))
         });
-        let look = self.carried.as_ref().map(|_| self.clock.now().after(LOOK));
-        let due = [due, look, self.settled].into_iter().flatten().min();
-        self.alarm.set(due);
+        let next_poll = self.adopted.as_ref().map(|_| self.clock.now().after(LEASE_POLL_INTERVAL));
+        let due = [due, next_poll, self.cgroup_at].into_iter().flatten().min();
+        self.timer.set(due);
         let mut polled = [
-            PollFd::new(&self.link, PollFlags::IN),
-            PollFd::new(&self.changes, PollFlags::IN),
-            PollFd::new(&self.alarm, PollFlags::IN),
+            PollFd::new(&self.connection, PollFlags::IN),
+            PollFd::new(&self.signal_pipe, PollFlags::IN),
+            PollFd::new(&self.timer, PollFlags::IN),
         ];
         // An interruption by a signal needs no handling.
         let _ = poll(&mut polled, None);
-        let [link, changes, _] = polled.map(|fd| !fd.revents().is_empty());
-        (link, changes)
+        let [connection, signal_pipe, _] = polled.map(|fd| !fd.revents().is_empty());
+        (connection, signal_pipe)
     }
 
-    /// Processes all pending orders. This comes before the deadline check, so that a guard that was frozen
+    /// Processes all pending requests. This comes before the deadline check, so that a guard that was frozen
     /// sees the heartbeats sent in the meantime.
-    fn hear(&mut self) -> Then {
+    fn handle_requests(&mut self) -> Flow {
         loop {
-            let order = match self.link.order() {
-                Ok(Some(order)) => order,
+            let request = match self.connection.receive() {
+                Ok(Some(request)) => request,
                 // Treat an invalid frame like the death of `run`.
                 Ok(None) | Err(_) => {
                     // Once every process has exited, there is nothing to kill.
-                    if !self.done && !fault!("guard_ignores_end_of_run") {
+                    if !self.all_exited && !fault!("guard_ignores_end_of_run") {
                         self.kill_tree();
                     }
                     self.release_lease();
-                    return Then::End;
+                    return Flow::Exit;
                 }
             };
-            let (order, descriptor) = order;
+            let (request, descriptor) = request;
             match descriptor {
-                Some(end) if order == Order::HoldSwitch => self.switch.hold(end),
-                Some(life) => self.life = ffi::pass_on(life, HIGH).ok(),
+                Some(end) if request == GuardRequest::HoldSwitch => self.switch.hold(end),
+                Some(liveness_fd) => {
+                    self.liveness_fd = ffi::make_inheritable(liveness_fd, MIN_LIVENESS_FD).ok()
+                }
                 None => {}
             }
-            match order {
-                Order::Start { deadline, before, placement, variables } => {
+            match request {
+                GuardRequest::Start { deadline, before, placement, variables } => {
                     self.deadline = deadline;
                     self.start(before, placement, &variables);
                 }
-                Order::HoldSwitch => {}
-                Order::OnDeath(release) => self.on_death = release,
-                Order::Attach { command, deadline, shelter } => {
+                GuardRequest::HoldSwitch => {}
+                GuardRequest::OnDeath(release) => self.on_death = release,
+                GuardRequest::Attach { command, deadline, cgroup } => {
                     self.deadline = deadline;
-                    self.shelter = shelter.map(Shelter::at);
+                    self.cgroup = cgroup.map(Cgroup::open);
                     self.guarded =
-                        Pid::from_raw(command).map(|pid| Guarded { pid, attached: true, ended: false });
+                        Pid::from_raw(command).map(|pid| Guarded { pid, attached: true, exited: false });
                 }
-                Order::Beat(deadline) => {
+                GuardRequest::Heartbeat(deadline) => {
                     self.deadline = Some(deadline);
-                    self.termed = false;
+                    self.term_sent = false;
                 }
-                Order::Signal(number) => {
+                GuardRequest::Signal(number) => {
                     // `run` may not know yet that the command has exited, and has only signalled its group.
-                    self.look_at_children();
-                    let over = self.guarded.is_some_and(|guarded| guarded.ended);
-                    if let Some(signal) = Signal::from_named_raw(number).filter(|_| over) {
+                    self.check_children();
+                    let has_exited = self.guarded.is_some_and(|guarded| guarded.exited);
+                    if let Some(signal) = Signal::from_named_raw(number).filter(|_| has_exited) {
                         self.roots().signal(signal);
                     }
                 }
-                Order::Kill => {
+                GuardRequest::Kill => {
                     self.kill_tree();
                     // `kill_tree` consumed the SIGCHLD notifications, so report the changes here.
-                    self.look_at_children();
+                    self.check_children();
                 }
-                Order::Carry(carry) => {
-                    let most = self.deadline.map_or(MOST_TAKING, |Deadline { kill, .. }| {
-                        kill.before(FOR_RUN).since(self.clock.now()).min(MOST_TAKING)
+                GuardRequest::TakeLease(transfer) => {
+                    let timeout = self.deadline.map_or(MAX_TAKEOVER_TIME, |Deadline { kill, .. }| {
+                        kill.before(TERM_DELAY).since(self.clock.now()).min(MAX_TAKEOVER_TIME)
                     });
-                    self.carried = Carried::take(carry, None, most);
-                    let _ = self.link.tell(&News::Carried(self.carried.is_some()));
+                    self.adopted = AdoptedLease::resume(transfer, None, timeout);
+                    let _ = self.connection.send(&GuardEvent::HasLease(self.adopted.is_some()));
                 }
-                Order::Back => {
-                    let carried = self.carried.take();
-                    let had = carried.is_some();
+                GuardRequest::ReturnLease => {
+                    let adopted = self.adopted.take();
+                    let had = adopted.is_some();
                     // Stop renewing before responding. With two owners, one could release the other's lease.
-                    if let Some(carried) = carried {
-                        carried.keep();
+                    if let Some(adopted) = adopted {
+                        adopted.keep();
                     }
-                    let _ = self.link.tell(&News::Carried(had));
+                    let _ = self.connection.send(&GuardEvent::HasLease(had));
                 }
-                Order::LetGo => return Then::End,
+                GuardRequest::Detach => return Flow::Exit,
                 // Meant for a child that no longer exists.
-                Order::Go(_) => {}
+                GuardRequest::Exec(_) => {}
             }
-            let mut polled = [PollFd::new(&self.link, PollFlags::IN)];
+            let mut polled = [PollFd::new(&self.connection, PollFlags::IN)];
             let nothing_more = poll(&mut polled, Some(&rustix::time::Timespec::default())) != Ok(1);
             if nothing_more {
-                return Then::GoOn;
+                return Flow::Continue;
             }
         }
     }
@@ -289,68 +292,77 @@ impl Guard {
         placement: Placement,
         variables: &[(String, Option<String>)],
     ) {
-        let Self { link, words, clock, sigchld_was_blocked, .. } = &*self;
-        let news = match spawn::spawn(link, words, clock, before, placement, *sigchld_was_blocked, variables)
-        {
+        let Self { connection, command_line, clock, sigchld_was_blocked, .. } = &*self;
+        let event = match spawn::spawn(
+            connection,
+            command_line,
+            clock,
+            before,
+            placement,
+            *sigchld_was_blocked,
+            variables,
+        ) {
             Ok(pid) => {
                 if placement == Placement::Foreground {
                     // Only a member of the foreground group can tell Ctrl-C from `kill -INT`.
                     let _ = setpgid(None, Some(pid));
                 }
-                self.guarded = Some(Guarded { pid, attached: false, ended: false });
+                self.guarded = Some(Guarded { pid, attached: false, exited: false });
                 // Readers of the command's pipes must see EOF as soon as the command exits.
-                ffi::let_go_of_stdio();
-                self.settled = Some(self.clock.now().after(SETTLED));
-                News::Started
+                ffi::detach_stdio();
+                self.cgroup_at = Some(self.clock.now().after(CGROUP_DELAY));
+                GuardEvent::Started
             }
-            Err(error) => News::Failed(error.raw_os_error().unwrap_or(libc::EIO)),
+            Err(error) => GuardEvent::Failed(error.raw_os_error().unwrap_or(libc::EIO)),
         };
         // If `run` is gone, the next read detects that.
-        let _ = self.link.tell(&news);
+        let _ = self.connection.send(&event);
     }
 
-    fn look_at_clock(&mut self) -> Then {
+    fn check_deadlines(&mut self) -> Flow {
         let now = self.clock.now();
-        if self.settled.is_some_and(|at| now >= at) {
-            self.settled = None;
-            self.shelter = if self.done { None } else { self.build_shelter() };
+        if self.cgroup_at.is_some_and(|at| now >= at) {
+            self.cgroup_at = None;
+            self.cgroup = if self.all_exited { None } else { self.create_cgroup() };
         }
-        if let (Some(carried), Some(Deadline { term, kill })) = (&self.carried, self.deadline) {
+        if let (Some(adopted), Some(Deadline { term, kill })) = (&self.adopted, self.deadline) {
             let grace = term.map_or(Duration::ZERO, |term| kill.since(term));
-            let table = StopDeadlines::new(now, carried.remaining(), grace);
-            self.deadline = Some(Deadline { term: term.map(|_| table.term), kill: table.kill });
+            let deadlines = StopDeadlines::new(now, adopted.remaining(), grace);
+            self.deadline = Some(Deadline { term: term.map(|_| deadlines.term), kill: deadlines.kill });
         }
-        let Some(Deadline { term, kill }) = self.deadline else { return Then::GoOn };
+        let Some(Deadline { term, kill }) = self.deadline else { return Flow::Continue };
         if self.killed || fault!("guard_ignores_deadline") {
-            return Then::GoOn;
+            return Flow::Continue;
         }
         if now >= kill {
             self.killed = true;
             self.kill_tree();
-            self.look_at_children();
-            self.end_life();
-            return if self.done { Then::End } else { Then::GoOn };
+            self.check_children();
+            self.unlock_liveness_fd();
+            return if self.all_exited { Flow::Exit } else { Flow::Continue };
         }
-        if term.is_some_and(|term| now >= term.after(FOR_RUN)) && !self.termed {
-            (self.termed, self.asked) = (true, true);
-            if let Some(Guarded { pid, .. }) = self.guarded.filter(|_| !self.done) {
+        if term.is_some_and(|term| now >= term.after(TERM_DELAY)) && !self.term_sent {
+            (self.term_sent, self.ever_sent_term) = (true, true);
+            if let Some(Guarded { pid, .. }) = self.guarded.filter(|_| !self.all_exited) {
                 self.roots().signal_group(pid, Signal::TERM);
                 self.roots().signal_group(pid, Signal::CONT);
             }
         }
-        Then::GoOn
+        Flow::Continue
     }
 
     /// Creates and fills the cgroup. Sends its path to `run` first, so that a replacement guard can kill and
     /// remove it.
-    fn build_shelter(&self) -> Option<Shelter> {
-        let shelter = Shelter::build()?;
-        let tell = |path: Option<&str>| self.link.tell(&News::Sheltered(path.unwrap_or_default().to_owned()));
-        let _ = tell(shelter.path());
-        let sheltered = shelter.take_in_all(Roots::own());
-        if sheltered.is_none() {
-            let _ = tell(None);
+    fn create_cgroup(&self) -> Option<Cgroup> {
+        let cgroup = Cgroup::create()?;
+        let report = |path: Option<&str>| {
+            self.connection.send(&GuardEvent::CgroupChanged(path.unwrap_or_default().to_owned()))
+        };
+        let _ = report(cgroup.path());
+        let filled = cgroup.add_all(Roots::own());
+        if filled.is_none() {
+            let _ = report(None);
         }
-        sheltered
+        filled
     }
 }

@@ -5,22 +5,22 @@ use std::time::Duration;
 use leasehold::BootTime;
 use rustix::process::Pid;
 
-use super::protocol::{Carry, Deadline, News, Order, Release};
+use super::protocol::{Deadline, GuardEvent, GuardRequest, LeaseTransfer, Release};
 use crate::process::terminal::Placement;
 
 /// Size of the length prefix.
-pub(super) const HEAD: usize = 2;
+pub(super) const HEADER_LEN: usize = 2;
 /// Upper bound on the size of a frame.
-const MOST: usize = 32 * 1024;
+const MAX_FRAME_LEN: usize = 32 * 1024;
 
 #[derive(Default)]
-struct Packed(Vec<u8>);
+struct Encoder(Vec<u8>);
 
-impl Packed {
+impl Encoder {
     fn new(tag: u8) -> Self {
-        let mut packed = Self(vec![0; HEAD]);
-        packed.0.push(tag);
-        packed
+        let mut encoder = Self(vec![0; HEADER_LEN]);
+        encoder.0.push(tag);
+        encoder
     }
 
     fn flag(mut self, value: bool) -> Self {
@@ -43,14 +43,14 @@ impl Packed {
     }
 
     fn text(mut self, value: &str) -> Self {
-        // Real frames are far below this limit; see `done`.
-        let bytes = &value.as_bytes()[..value.len().min(MOST / 2)];
+        // Real frames are far below this limit; see `finish`.
+        let bytes = &value.as_bytes()[..value.len().min(MAX_FRAME_LEN / 2)];
         self.0.extend(u16::try_from(bytes.len()).unwrap_or(0).to_le_bytes());
         self.0.extend(bytes);
         self
     }
 
-    fn maybe(self, value: Option<&str>) -> Self {
+    fn optional_text(self, value: Option<&str>) -> Self {
         self.flag(value.is_some()).text(value.unwrap_or_default())
     }
 
@@ -62,20 +62,20 @@ impl Packed {
         })
     }
 
-    fn carry(self, Carry { store, config, name, ticket }: &Carry) -> Self {
-        self.maybe(store.as_deref()).maybe(config.as_deref()).text(name).text(ticket)
+    fn transfer(self, LeaseTransfer { store, config, name, ticket }: &LeaseTransfer) -> Self {
+        self.optional_text(store.as_deref()).optional_text(config.as_deref()).text(name).text(ticket)
     }
 
-    fn done(mut self) -> Vec<u8> {
-        let length = u16::try_from(self.0.len() - HEAD).unwrap_or(0);
-        self.0[..HEAD].copy_from_slice(&length.to_le_bytes());
+    fn finish(mut self) -> Vec<u8> {
+        let length = u16::try_from(self.0.len() - HEADER_LEN).unwrap_or(0);
+        self.0[..HEADER_LEN].copy_from_slice(&length.to_le_bytes());
         self.0
     }
 }
 
-struct Unpacked<'a>(&'a [u8]);
+struct Decoder<'a>(&'a [u8]);
 
-impl<'a> Unpacked<'a> {
+impl<'a> Decoder<'a> {
     fn take(&mut self, length: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.0.split_at_checked(length)?;
         self.0 = rest;
@@ -105,9 +105,9 @@ impl<'a> Unpacked<'a> {
         Some(String::from_utf8_lossy(self.take(length.into())?).into_owned())
     }
 
-    fn maybe(&mut self) -> Option<Option<String>> {
-        let (there, text) = (self.flag()?, self.text()?);
-        Some(there.then_some(text))
+    fn optional_text(&mut self) -> Option<Option<String>> {
+        let (is_present, text) = (self.flag()?, self.text()?);
+        Some(is_present.then_some(text))
     }
 
     fn placement(&mut self) -> Option<Placement> {
@@ -117,112 +117,119 @@ impl<'a> Unpacked<'a> {
         })
     }
 
-    fn carry(&mut self) -> Option<Carry> {
-        Some(Carry { store: self.maybe()?, config: self.maybe()?, name: self.text()?, ticket: self.text()? })
+    fn transfer(&mut self) -> Option<LeaseTransfer> {
+        Some(LeaseTransfer {
+            store: self.optional_text()?,
+            config: self.optional_text()?,
+            name: self.text()?,
+            ticket: self.text()?,
+        })
     }
 }
 
-impl Order {
-    pub(super) fn packed(&self) -> Vec<u8> {
+impl GuardRequest {
+    pub(super) fn encode(&self) -> Vec<u8> {
         match self {
             Self::Start { deadline, before, placement, variables } => {
-                let packed = Packed::new(b'S').deadline(*deadline).time(*before).placement(*placement);
-                let packed = packed.number(i32::try_from(variables.len()).unwrap_or(0));
-                variables
-                    .iter()
-                    .fold(packed, |packed, (name, value)| packed.text(name).maybe(value.as_deref()))
+                let encoder = Encoder::new(b'S').deadline(*deadline).time(*before).placement(*placement);
+                let encoder = encoder.number(i32::try_from(variables.len()).unwrap_or(0));
+                variables.iter().fold(encoder, |encoder, (name, value)| {
+                    encoder.text(name).optional_text(value.as_deref())
+                })
             }
-            Self::Go(go) => Packed::new(b'G').flag(*go),
-            Self::Attach { command, deadline, shelter } => {
-                Packed::new(b'A').number(*command).deadline(*deadline).maybe(shelter.as_deref())
+            Self::Exec(may_exec) => Encoder::new(b'G').flag(*may_exec),
+            Self::Attach { command, deadline, cgroup } => {
+                Encoder::new(b'A').number(*command).deadline(*deadline).optional_text(cgroup.as_deref())
             }
-            Self::Beat(deadline) => Packed::new(b'B').deadline(Some(*deadline)),
-            Self::Signal(number) => Packed::new(b'N').number(*number),
-            Self::Kill => Packed::new(b'K'),
-            Self::Carry(carry) => Packed::new(b'C').carry(carry),
-            Self::HoldSwitch => Packed::new(b'H'),
-            Self::OnDeath(Some(Release { lease, timeout, cooldown })) => Packed::new(b'D')
-                .carry(lease)
+            Self::Heartbeat(deadline) => Encoder::new(b'B').deadline(Some(*deadline)),
+            Self::Signal(number) => Encoder::new(b'N').number(*number),
+            Self::Kill => Encoder::new(b'K'),
+            Self::TakeLease(transfer) => Encoder::new(b'C').transfer(transfer),
+            Self::HoldSwitch => Encoder::new(b'H'),
+            Self::OnDeath(Some(Release { lease, timeout, cooldown })) => Encoder::new(b'D')
+                .transfer(lease)
                 .number(i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX))
                 .time(cooldown.as_ref().map(|(until, _)| *until))
                 .text(cooldown.as_ref().map_or("", |(_, note)| note)),
-            Self::OnDeath(None) => Packed::new(b'U'),
-            Self::Back => Packed::new(b'R'),
-            Self::LetGo => Packed::new(b'L'),
+            Self::OnDeath(None) => Encoder::new(b'U'),
+            Self::ReturnLease => Encoder::new(b'R'),
+            Self::Detach => Encoder::new(b'L'),
         }
-        .done()
+        .finish()
     }
 
-    pub(super) fn unpacked(bytes: &[u8]) -> Option<Self> {
-        let mut from = Unpacked(bytes);
-        Some(match from.take(1)?[0] {
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut decoder = Decoder(bytes);
+        Some(match decoder.take(1)?[0] {
             b'S' => Self::Start {
-                deadline: from.deadline()?,
-                before: from.time()?,
-                placement: from.placement()?,
-                variables: (0..from.number()?)
-                    .map(|_| Some((from.text()?, from.maybe()?)))
+                deadline: decoder.deadline()?,
+                before: decoder.time()?,
+                placement: decoder.placement()?,
+                variables: (0..decoder.number()?)
+                    .map(|_| Some((decoder.text()?, decoder.optional_text()?)))
                     .collect::<Option<_>>()?,
             },
-            b'G' => Self::Go(from.flag()?),
-            b'A' => {
-                Self::Attach { command: from.number()?, deadline: from.deadline()?, shelter: from.maybe()? }
-            }
-            b'B' => Self::Beat(from.deadline()??),
-            b'N' => Self::Signal(from.number()?),
+            b'G' => Self::Exec(decoder.flag()?),
+            b'A' => Self::Attach {
+                command: decoder.number()?,
+                deadline: decoder.deadline()?,
+                cgroup: decoder.optional_text()?,
+            },
+            b'B' => Self::Heartbeat(decoder.deadline()??),
+            b'N' => Self::Signal(decoder.number()?),
             b'K' => Self::Kill,
-            b'C' => Self::Carry(from.carry()?),
+            b'C' => Self::TakeLease(decoder.transfer()?),
             b'H' => Self::HoldSwitch,
             b'D' => Self::OnDeath(Some(Release {
-                lease: from.carry()?,
-                timeout: Duration::from_millis(from.number()?.try_into().ok()?),
-                cooldown: from.time()?.zip(Some(from.text()?)),
+                lease: decoder.transfer()?,
+                timeout: Duration::from_millis(decoder.number()?.try_into().ok()?),
+                cooldown: decoder.time()?.zip(Some(decoder.text()?)),
             })),
             b'U' => Self::OnDeath(None),
-            b'R' => Self::Back,
-            b'L' => Self::LetGo,
+            b'R' => Self::ReturnLease,
+            b'L' => Self::Detach,
             _ => return None,
         })
     }
 }
 
-impl News {
-    pub(super) fn packed(&self) -> Vec<u8> {
+impl GuardEvent {
+    pub(super) fn encode(&self) -> Vec<u8> {
         match self {
-            Self::Ready { command } => Packed::new(b'r').number(*command),
-            Self::Started => Packed::new(b's'),
-            Self::Failed(number) => Packed::new(b'f').number(*number),
-            Self::Stopped(signal) => Packed::new(b't').number(*signal),
-            Self::Typed(signal) => Packed::new(b'k').number(*signal),
-            Self::Sheltered(path) => Packed::new(b'c').text(path),
-            Self::Ended { status, by_guard, left, names } => Packed::new(b'e')
+            Self::Ready { command } => Encoder::new(b'r').number(*command),
+            Self::Started => Encoder::new(b's'),
+            Self::Failed(number) => Encoder::new(b'f').number(*number),
+            Self::Stopped(signal) => Encoder::new(b't').number(*signal),
+            Self::TerminalSignal(signal) => Encoder::new(b'k').number(*signal),
+            Self::CgroupChanged(path) => Encoder::new(b'c').text(path),
+            Self::Exited { status, by_guard, left, names } => Encoder::new(b'e')
                 .number(*status)
                 .flag(*by_guard)
                 .number(i32::try_from(*left).unwrap_or(i32::MAX))
                 .text(names),
-            Self::Gone => Packed::new(b'g'),
-            Self::Carried(carried) => Packed::new(b'd').flag(*carried),
+            Self::AllExited => Encoder::new(b'g'),
+            Self::HasLease(has_lease) => Encoder::new(b'd').flag(*has_lease),
         }
-        .done()
+        .finish()
     }
 
-    pub(super) fn unpacked(bytes: &[u8]) -> Option<Self> {
-        let mut from = Unpacked(bytes);
-        Some(match from.take(1)?[0] {
-            b'r' => Self::Ready { command: from.number()? },
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut decoder = Decoder(bytes);
+        Some(match decoder.take(1)?[0] {
+            b'r' => Self::Ready { command: decoder.number()? },
             b's' => Self::Started,
-            b'f' => Self::Failed(from.number()?),
-            b't' => Self::Stopped(from.number()?),
-            b'k' => Self::Typed(from.number()?),
-            b'c' => Self::Sheltered(from.text()?),
-            b'e' => Self::Ended {
-                status: from.number()?,
-                by_guard: from.flag()?,
-                left: u32::try_from(from.number()?).ok()?,
-                names: from.text()?,
+            b'f' => Self::Failed(decoder.number()?),
+            b't' => Self::Stopped(decoder.number()?),
+            b'k' => Self::TerminalSignal(decoder.number()?),
+            b'c' => Self::CgroupChanged(decoder.text()?),
+            b'e' => Self::Exited {
+                status: decoder.number()?,
+                by_guard: decoder.flag()?,
+                left: u32::try_from(decoder.number()?).ok()?,
+                names: decoder.text()?,
             },
-            b'g' => Self::Gone,
-            b'd' => Self::Carried(from.flag()?),
+            b'g' => Self::AllExited,
+            b'd' => Self::HasLease(decoder.flag()?),
             _ => return None,
         })
     }

@@ -10,7 +10,7 @@ use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::pipe::{PipeFlags, pipe_with};
 
-use crate::sys::ffi::{self, Victim};
+use crate::sys::ffi::{self, KillTarget};
 
 /// One process's descriptors of the switch.
 #[derive(Debug, Default)]
@@ -34,8 +34,8 @@ impl KillSwitch {
     }
 
     /// Arms the switch for every holder. The kernel tracks the target itself, so a reused pid is never hit.
-    pub(crate) fn arm(&self, victim: Victim) -> io::Result<()> {
-        self.ends().try_for_each(|end| ffi::kill_on_event(end, victim))
+    pub(crate) fn arm(&self, kill_target: KillTarget) -> io::Result<()> {
+        self.ends().try_for_each(|end| ffi::kill_on_event(end, kill_target))
     }
 
     /// Disarms the switch for every holder.

@@ -9,7 +9,7 @@ use leasehold::BootTime;
 use rustix::net::sockopt::socket_peercred;
 use rustix::process::Pid;
 
-use super::frame::HEAD;
+use super::frame::HEADER_LEN;
 use crate::process::terminal::Placement;
 use crate::sys::fd_passing;
 
@@ -23,7 +23,7 @@ pub(crate) struct Deadline {
 
 /// What the guard needs to resume a lease.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Carry {
+pub(crate) struct LeaseTransfer {
     /// The `--store` flag. Together with `--config`, it selects the store.
     pub(crate) store: Option<String>,
     pub(crate) config: Option<String>,
@@ -32,17 +32,17 @@ pub(crate) struct Carry {
     pub(crate) ticket: String,
 }
 
-impl std::fmt::Debug for Carry {
+impl std::fmt::Debug for LeaseTransfer {
     /// Omits the ticket and the store URL, which may contain a password.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Carry").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("LeaseTransfer").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
 /// How the guard releases the lease if `run` is killed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Release {
-    pub(crate) lease: Carry,
+    pub(crate) lease: LeaseTransfer,
     /// The store's timeout.
     pub(crate) timeout: Duration,
     /// `--at-least`: when the cooldown ends, and its note.
@@ -51,7 +51,7 @@ pub(crate) struct Release {
 
 /// A message from `run` to its guard.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum GuardRequest {
     /// Start the command, unless `before` has passed. The attached descriptor is the liveness fd.
     Start {
         deadline: Option<Deadline>,
@@ -60,23 +60,23 @@ pub(crate) enum Order {
         /// Environment variables to set, or to remove if `None`.
         variables: Vec<(String, Option<String>)>,
     },
-    /// The response to [`News::Ready`]: whether to exec the command.
-    Go(bool),
+    /// The response to [`GuardEvent::Ready`]: whether to exec the command.
+    Exec(bool),
     /// Take over a command whose guard was killed.
-    Attach { command: i32, deadline: Option<Deadline>, shelter: Option<String> },
+    Attach { command: i32, deadline: Option<Deadline>, cgroup: Option<String> },
     /// The heartbeat: the lease was renewed, and this is the new deadline.
-    Beat(Deadline),
+    Heartbeat(Deadline),
     /// If the command has exited, send this signal to its leftover processes.
     Signal(i32),
     /// Kill the process tree.
     Kill,
     /// `run` is about to be stopped by Ctrl-Z: renew the lease meanwhile.
-    Carry(Carry),
+    TakeLease(LeaseTransfer),
     /// `run` has resumed: stop renewing the lease.
-    Back,
+    ReturnLease,
     /// Stop guarding the process tree and exit.
-    LetGo,
-    /// Hold the descriptor that comes with this order: one end of the kill switch.
+    Detach,
+    /// Hold the descriptor that comes with this request: one end of the kill switch.
     HoldSwitch,
     /// Release the lease if `run` is killed; `None` cancels that.
     OnDeath(Option<Release>),
@@ -84,7 +84,7 @@ pub(crate) enum Order {
 
 /// A message from the guard to `run`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum News {
+pub(crate) enum GuardEvent {
     /// Sent by the child itself, just before exec.
     Ready {
         command: i32,
@@ -95,10 +95,10 @@ pub(crate) enum News {
     /// The command was stopped by this signal, for example by Ctrl-Z.
     Stopped(i32),
     /// The terminal sent this signal to the command's process group.
-    Typed(i32),
+    TerminalSignal(i32),
     /// The path of the command's new cgroup. An empty path means that the cgroup was abandoned.
-    Sheltered(String),
-    Ended {
+    CgroupChanged(String),
+    Exited {
         /// The raw wait status, as from `waitpid`.
         status: i32,
         /// The guard terminated the command because of a missed heartbeat.
@@ -108,92 +108,97 @@ pub(crate) enum News {
         names: String,
     },
     /// All leftover processes have exited.
-    Gone,
-    /// The response to [`Order::Carry`] and [`Order::Back`]: whether the guard had the lease.
-    Carried(bool),
+    AllExited,
+    /// The response to [`GuardRequest::TakeLease`] and [`GuardRequest::ReturnLease`]: whether the guard had
+    /// the lease.
+    HasLease(bool),
 }
 
 /// The result of decoding the start of the receive buffer.
-pub(super) enum Heard {
-    News(News),
+pub(super) enum Decoded {
+    Event(GuardEvent),
     /// The frame is incomplete.
-    More,
+    Incomplete,
     /// The frame is invalid.
-    Noise,
+    Invalid,
 }
 
 /// Removes and decodes the first message in the buffer.
-pub(super) fn next_news(bytes: &mut Vec<u8>) -> Heard {
-    let Some(&[low, high]) = bytes.first_chunk::<HEAD>() else { return Heard::More };
-    let end = HEAD + usize::from(u16::from_le_bytes([low, high]));
-    let Some(frame) = bytes.get(HEAD..end) else { return Heard::More };
-    let news = News::unpacked(frame);
+pub(super) fn decode_event(bytes: &mut Vec<u8>) -> Decoded {
+    let Some(&[low, high]) = bytes.first_chunk::<HEADER_LEN>() else { return Decoded::Incomplete };
+    let end = HEADER_LEN + usize::from(u16::from_le_bytes([low, high]));
+    let Some(frame) = bytes.get(HEADER_LEN..end) else { return Decoded::Incomplete };
+    let event = GuardEvent::decode(frame);
     bytes.drain(..end);
-    news.map_or(Heard::Noise, Heard::News)
+    event.map_or(Decoded::Invalid, Decoded::Event)
 }
 
-/// Sends an order without blocking. A full socket means hundreds of unread heartbeats, so the guard has
+/// Sends a request without blocking. A full socket means hundreds of unread heartbeats, so the guard has
 /// failed.
-pub(super) fn send_order(to: impl AsFd, order: &Order, life: Option<BorrowedFd<'_>>) -> io::Result<()> {
-    fd_passing::send(to, &order.packed(), life)
+pub(super) fn send_request(
+    to: impl AsFd,
+    request: &GuardRequest,
+    descriptor: Option<BorrowedFd<'_>>,
+) -> io::Result<()> {
+    fd_passing::send(to, &request.encode(), descriptor)
 }
 
 /// The guard's end of the socket pair. Reads and writes block.
 #[derive(Debug)]
-pub(super) struct Link(UnixStream);
+pub(super) struct Connection(UnixStream);
 
-impl Link {
+impl Connection {
     pub(super) fn new(stream: UnixStream) -> Self {
         Self(stream)
     }
 
     /// Returns the pid of the socket pair's creator. This is `run`, even after it has died.
-    pub(super) fn maker(&self) -> Option<Pid> {
+    pub(super) fn peer_pid(&self) -> Option<Pid> {
         socket_peercred(&self.0).ok().map(|credentials| credentials.pid)
     }
 
     /// Duplicates the socket for the child that will exec the command.
-    pub(super) fn again(&self) -> io::Result<Self> {
+    pub(super) fn try_clone(&self) -> io::Result<Self> {
         self.0.try_clone().map(Self)
     }
 
-    pub(super) fn tell(&self, news: &News) -> io::Result<()> {
-        (&self.0).write_all(&news.packed())
+    pub(super) fn send(&self, event: &GuardEvent) -> io::Result<()> {
+        (&self.0).write_all(&event.encode())
     }
 
-    /// Returns the next order and its attached descriptor, or `None` once `run` is gone.
-    pub(super) fn order(&self) -> io::Result<Option<(Order, Option<OwnedFd>)>> {
-        let mut head = [0; HEAD];
-        let mut life = None;
-        let mut have = 0;
-        while have < HEAD {
-            let (got, along) = fd_passing::receive(&self.0, &mut head[have..])?;
-            if got == 0 {
+    /// Returns the next request and its attached descriptor, or `None` once `run` is gone.
+    pub(super) fn receive(&self) -> io::Result<Option<(GuardRequest, Option<OwnedFd>)>> {
+        let mut header = [0; HEADER_LEN];
+        let mut descriptor = None;
+        let mut filled = 0;
+        while filled < HEADER_LEN {
+            let (count, attached) = fd_passing::receive(&self.0, &mut header[filled..])?;
+            if count == 0 {
                 return Ok(None);
             }
-            have += got;
-            life = along.or(life);
+            filled += count;
+            descriptor = attached.or(descriptor);
         }
-        let mut bytes = vec![0; u16::from_le_bytes(head).into()];
+        let mut bytes = vec![0; u16::from_le_bytes(header).into()];
         (&self.0).read_exact(&mut bytes)?;
-        let order = Order::unpacked(&bytes).ok_or(io::ErrorKind::InvalidData)?;
-        Ok(Some((order, life)))
+        let request = GuardRequest::decode(&bytes).ok_or(io::ErrorKind::InvalidData)?;
+        Ok(Some((request, descriptor)))
     }
 
     /// Reports that the child is ready and waits for permission to exec. Runs between fork and exec, so it
     /// must not allocate.
-    pub(super) fn may_go(&self) -> io::Result<bool> {
+    pub(super) fn wait_for_exec(&self) -> io::Result<bool> {
         let [low, high, ..] = 5_u16.to_le_bytes();
         let pid = rustix::process::getpid().as_raw_nonzero().get().to_le_bytes();
         let frame = [low, high, b'r', pid[0], pid[1], pid[2], pid[3]];
         (&self.0).write_all(&frame)?;
-        let mut answer = [0; HEAD + 2];
-        (&self.0).read_exact(&mut answer)?;
-        Ok(answer[HEAD] == b'G' && answer[HEAD + 1] != 0)
+        let mut response = [0; HEADER_LEN + 2];
+        (&self.0).read_exact(&mut response)?;
+        Ok(response[HEADER_LEN] == b'G' && response[HEADER_LEN + 1] != 0)
     }
 }
 
-impl AsFd for Link {
+impl AsFd for Connection {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
     }
@@ -204,78 +209,78 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_frame_is_read_as_it_was_written() {
+    fn frames_round_trip() {
         let (ours, theirs) = UnixStream::pair().unwrap();
-        let link = Link::new(theirs);
+        let connection = Connection::new(theirs);
         let at = BootTime::from_nanos;
         let deadline = Deadline { term: Some(at(1)), kill: at(2) };
         let variables = vec![("A".to_owned(), Some("b".to_owned())), ("C".to_owned(), None)];
         let (deadlines, before) = (Some(deadline), Some(at(9)));
-        let lease = Carry {
+        let lease = LeaseTransfer {
             store: Some("sqlite:x".to_owned()),
             config: None,
             name: "n".to_owned(),
             ticket: "{}".to_owned(),
         };
         let cooldown = Some((at(5), "at-least 1h".to_owned()));
-        let orders = [
-            Order::Start {
+        let requests = [
+            GuardRequest::Start {
                 deadline: deadlines,
                 before,
                 placement: Placement::Shared(rustix::process::getpid()),
                 variables,
             },
-            Order::Start {
+            GuardRequest::Start {
                 deadline: None,
                 before: None,
                 placement: Placement::Foreground,
                 variables: Vec::new(),
             },
-            Order::Go(true),
-            Order::Attach { command: 7, deadline: deadlines, shelter: Some("/x".to_owned()) },
-            Order::Beat(Deadline { term: None, kill: at(3) }),
-            Order::Signal(15),
-            Order::Kill,
-            Order::Carry(lease.clone()),
-            Order::HoldSwitch,
-            Order::OnDeath(Some(Release { lease, timeout: Duration::from_secs(5), cooldown })),
-            Order::OnDeath(None),
-            Order::Back,
-            Order::LetGo,
+            GuardRequest::Exec(true),
+            GuardRequest::Attach { command: 7, deadline: deadlines, cgroup: Some("/x".to_owned()) },
+            GuardRequest::Heartbeat(Deadline { term: None, kill: at(3) }),
+            GuardRequest::Signal(15),
+            GuardRequest::Kill,
+            GuardRequest::TakeLease(lease.clone()),
+            GuardRequest::HoldSwitch,
+            GuardRequest::OnDeath(Some(Release { lease, timeout: Duration::from_secs(5), cooldown })),
+            GuardRequest::OnDeath(None),
+            GuardRequest::ReturnLease,
+            GuardRequest::Detach,
         ];
-        for order in orders {
-            let life = std::fs::File::open("/dev/null").unwrap();
-            send_order(&ours, &order, Some(life.as_fd())).unwrap();
-            let (read, life) = link.order().unwrap().unwrap();
-            assert_eq!(read, order);
-            assert!(life.is_some());
+        for request in requests {
+            let descriptor = std::fs::File::open("/dev/null").unwrap();
+            send_request(&ours, &request, Some(descriptor.as_fd())).unwrap();
+            let (read, descriptor) = connection.receive().unwrap().unwrap();
+            assert_eq!(read, request);
+            assert!(descriptor.is_some());
         }
-        let news = [
-            News::Ready { command: 4 },
-            News::Started,
-            News::Failed(2),
-            News::Stopped(20),
-            News::Typed(2),
-            News::Sheltered("/y".to_owned()),
-            News::Ended { status: 9, by_guard: true, left: 3, names: "nginx (812)".to_owned() },
-            News::Gone,
-            News::Carried(true),
+        let event = [
+            GuardEvent::Ready { command: 4 },
+            GuardEvent::Started,
+            GuardEvent::Failed(2),
+            GuardEvent::Stopped(20),
+            GuardEvent::TerminalSignal(2),
+            GuardEvent::CgroupChanged("/y".to_owned()),
+            GuardEvent::Exited { status: 9, by_guard: true, left: 3, names: "nginx (812)".to_owned() },
+            GuardEvent::AllExited,
+            GuardEvent::HasLease(true),
         ];
         let mut bytes = Vec::new();
-        for one in &news {
-            bytes.extend(one.packed());
+        for one in &event {
+            bytes.extend(one.encode());
         }
-        for one in news {
-            assert!(matches!(next_news(&mut bytes), Heard::News(read) if read == one), "{one:?}");
+        for one in event {
+            assert!(matches!(decode_event(&mut bytes), Decoded::Event(read) if read == one), "{one:?}");
         }
-        assert!(matches!(next_news(&mut bytes), Heard::More));
+        assert!(matches!(decode_event(&mut bytes), Decoded::Incomplete));
         drop(ours);
-        assert!(link.order().unwrap().is_none());
+        assert!(connection.receive().unwrap().is_none());
     }
 
     #[test]
-    fn the_maker_of_a_link_is_run_and_not_whoever_adopts_orphans() {
+    fn peer_pid_is_the_creator_of_the_socket_pair() {
         let (_ours, theirs) = UnixStream::pair().unwrap();
-        assert_eq!(Link::new(theirs).maker(), Some(rustix::process::getpid()));
+        assert_eq!(Connection::new(theirs).peer_pid(), Some(rustix::process::getpid()));
     }
 }

@@ -8,23 +8,23 @@ use std::process::Command;
 use leasehold::{BootTime, Clock};
 use rustix::process::Pid;
 
-use super::protocol::Link;
-use super::{CANNOT_GO, SIGNALLED, TOO_LATE};
+use super::protocol::Connection;
+use super::{PARENT_GONE, SIGNALLED, TOO_LATE};
 use crate::process::terminal::Placement;
 use crate::sys::ffi;
 
 /// Starts the command in the process group given by `placement`. Fails if `before` has passed or `run`
 /// refuses.
 pub(super) fn spawn(
-    link: &Link,
-    words: &[OsString],
+    connection: &Connection,
+    argv: &[OsString],
     clock: &Clock,
     before: Option<BootTime>,
     placement: Placement,
     block_sigchld: bool,
     variables: &[(String, Option<String>)],
 ) -> io::Result<Pid> {
-    let (program, arguments) = words.split_first().ok_or(io::ErrorKind::NotFound)?;
+    let (program, arguments) = argv.split_first().ok_or(io::ErrorKind::NotFound)?;
     let mut command = Command::new(program);
     let group = match placement {
         Placement::Shared(group) => group.as_raw_nonzero().get(),
@@ -37,16 +37,16 @@ pub(super) fn spawn(
             None => command.env_remove(name),
         };
     }
-    let (link, clock) = (link.again()?, clock.clone());
+    let (connection, clock) = (connection.try_clone()?, clock.clone());
     ffi::before_exec(&mut command, placement == Placement::Foreground, move || {
         ffi::set_blocked(libc::SIGCHLD, block_sigchld);
         let refuse = |number| Err(io::Error::from_raw_os_error(number));
         // `run` learns the pid here, so no signal is lost: it either cancels the start or forwards the
         // signal.
-        match link.may_go() {
+        match connection.wait_for_exec() {
             Ok(true) => {}
             Ok(false) => return refuse(SIGNALLED),
-            Err(_) => return refuse(CANNOT_GO),
+            Err(_) => return refuse(PARENT_GONE),
         }
         match before {
             Some(before) if clock.now() >= before => refuse(TOO_LATE),

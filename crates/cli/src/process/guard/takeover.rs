@@ -9,27 +9,31 @@ use leasehold::{BootTime, Leasehold, LockName, Token};
 use serde_json::json;
 use tokio::runtime::Runtime;
 
-use super::protocol::Carry;
+use super::protocol::LeaseTransfer;
 use crate::context::leases::Leases;
 use crate::output::format;
 use crate::query::ledger;
 
 /// Timeout for closing the client.
-const CLOSING: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A lease that the guard has taken over.
-pub(super) struct Carried {
+pub(super) struct AdoptedLease {
     runtime: Runtime,
     client: Leasehold,
     lease: Leases,
 }
 
-impl Carried {
-    /// Takes over the lease, giving up after `most`. `timeout` overrides the store's configured timeout.
-    pub(super) fn take(carry: Carry, timeout: Option<Duration>, most: Duration) -> Option<Self> {
-        let Carry { store, config, name, ticket } = carry;
+impl AdoptedLease {
+    /// Takes over the lease, giving up after `limit`. `timeout` overrides the store's configured timeout.
+    pub(super) fn resume(
+        transfer: LeaseTransfer,
+        timeout: Option<Duration>,
+        limit: Duration,
+    ) -> Option<Self> {
+        let LeaseTransfer { store, config, name, ticket } = transfer;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().ok()?;
-        let take = async {
+        let resume = async {
             let config = config.map(PathBuf::from);
             // Load the config again instead of receiving it, because the store URL may contain a password.
             let config = Config::load(Overrides { store, config, timeout, ..Overrides::default() }).ok()?;
@@ -38,7 +42,8 @@ impl Carried {
             let lease = Leases::resume(&client, &ticket).await.ok()?;
             Some((client, lease))
         };
-        let (client, lease) = runtime.block_on(async { tokio::time::timeout(most, take).await.ok() })??;
+        let (client, lease) =
+            runtime.block_on(async { tokio::time::timeout(limit, resume).await.ok() })??;
         Some(Self { runtime, client, lease })
     }
 
@@ -51,14 +56,14 @@ impl Carried {
     pub(super) fn keep(self) {
         let Self { runtime, client, lease } = self;
         lease.keep();
-        let _ = runtime.block_on(async { tokio::time::timeout(CLOSING, client.close()).await });
+        let _ = runtime.block_on(async { tokio::time::timeout(CLOSE_TIMEOUT, client.close()).await });
     }
 
     /// Releases the lease with the rest of any cooldown. The store's timeout bounds this.
     pub(super) fn release(self, cooldown: Option<(BootTime, String)>) {
         let Self { runtime, client, lease } = self;
         let cooldown = cooldown.map(|(until, note)| (until.since(client.clock().now()), note));
-        let (name, token) = (lease.first().name().clone(), lease.token());
+        let (name, token) = (lease.primary().name().clone(), lease.token());
         let _ = runtime.block_on(async {
             let age = lease_age(&client, &name, token).await;
             // After a failure the lease expires by itself.
@@ -73,9 +78,10 @@ impl Carried {
                 let (host, ms) = (&client.owner().host, format::millis(age));
                 let run = json!({"host": host, "token": token.get(), "started_at": started_at, "ms": ms});
                 let _ =
-                    ledger::event(&client, &name, &json!({"v": 1, "event": "killed", "held_by": run})).await;
+                    ledger::record_event(&client, &name, &json!({"v": 1, "event": "killed", "held_by": run}))
+                        .await;
             }
-            tokio::time::timeout(CLOSING, client.close()).await
+            tokio::time::timeout(CLOSE_TIMEOUT, client.close()).await
         });
     }
 }

@@ -14,11 +14,11 @@ use crate::sys::procfs;
 
 /// Maximum number of walks. This is enough for a tree that forks continuously, because each walk stops what
 /// it finds.
-const ROUNDS: usize = 100;
+const MAX_WALKS: usize = 100;
 /// From this walk on, processes get SIGSTOP before SIGKILL.
-const GROWS_ON: usize = 4;
+const STOP_FROM_WALK: usize = 4;
 /// Number of process names to report.
-const NAMES: usize = 3;
+const MAX_NAMES: usize = 3;
 
 /// Converts a `waitid` result to a raw wait status.
 pub(super) fn status(end: &WaitIdStatus) -> i32 {
@@ -40,7 +40,7 @@ pub(super) struct Roots {
 }
 
 /// Returns the pids of all processes.
-fn all() -> Vec<i32> {
+fn all_pids() -> Vec<i32> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }
@@ -55,7 +55,7 @@ pub(super) fn children(pid: i32) -> Vec<i32> {
             // The kernel lacks the `children` file. If the thread had exited, its directory would be gone
             // too.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound && thread.path().exists() => {
-                return all().into_iter().filter(|one| is_child(*one, pid)).collect();
+                return all_pids().into_iter().filter(|one| is_child(*one, pid)).collect();
             }
             Err(_) => {}
         }
@@ -85,49 +85,49 @@ impl Roots {
     }
 
     /// Returns the live processes, parents before their children.
-    pub(super) fn living(self) -> Vec<i32> {
+    pub(super) fn live_pids(self) -> Vec<i32> {
         let Self { below, command, except } = self;
         let raw = |pid: Option<Pid>| pid.map(|pid| pid.as_raw_nonzero().get());
         let (below, command, except) = (raw(below), raw(command), raw(except));
-        let mut open: Vec<i32> = below.into_iter().flat_map(children).collect();
+        let mut queue: Vec<i32> = below.into_iter().flat_map(children).collect();
         if let Some(command) = command {
-            open.push(command);
+            queue.push(command);
             // Read it from `/proc`. In a container, a session from outside the pid namespace has id 0.
             let session = procfs::stat(getpid().as_raw_nonzero().get()).map_or(0, |own| own.session);
             // A group never spans sessions, so the session rules out an unrelated group that reused the id.
-            open.extend(all().into_iter().filter(|pid| {
+            queue.extend(all_pids().into_iter().filter(|pid| {
                 procfs::stat(*pid).is_some_and(|stat| stat.pgrp == command && stat.session == session)
             }));
         }
         let mut seen = HashSet::new();
-        let mut living = Vec::new();
+        let mut live = Vec::new();
         let mut at = 0;
-        while let Some(&pid) = open.get(at) {
+        while let Some(&pid) = queue.get(at) {
             at += 1;
             if Some(pid) == except || pid == getpid().as_raw_nonzero().get() || !seen.insert(pid) {
                 continue;
             }
-            open.extend(children(pid));
+            queue.extend(children(pid));
             if procfs::is_alive(pid) {
-                living.push(pid);
+                live.push(pid);
             }
         }
-        living
+        live
     }
 
     /// Returns the number of live processes and the first few names, such as `nginx (812)`.
-    pub(super) fn described(self, without: Option<i32>) -> (u32, String) {
-        let mut living = self.living();
-        living.retain(|pid| Some(*pid) != without);
-        let names = living.iter().take(NAMES).map(|pid| match procfs::name(*pid) {
+    pub(super) fn describe(self, excluded: Option<i32>) -> (u32, String) {
+        let mut live = self.live_pids();
+        live.retain(|pid| Some(*pid) != excluded);
+        let names = live.iter().take(MAX_NAMES).map(|pid| match procfs::name(*pid) {
             Some(name) => format!("{name} ({pid})"),
             None => format!("({pid})"),
         });
         let mut names = names.collect::<Vec<_>>().join(", ");
-        if living.len() > NAMES {
+        if live.len() > MAX_NAMES {
             names.push_str(", ..");
         }
-        (u32::try_from(living.len()).unwrap_or(u32::MAX), names)
+        (u32::try_from(live.len()).unwrap_or(u32::MAX), names)
     }
 
     /// Sends a signal to every process.
@@ -150,11 +150,11 @@ impl Roots {
         }
     }
 
-    fn signal_if(self, signal: Signal, wanted: impl Fn(i32) -> bool) {
-        let held: Vec<Target> =
-            self.living().into_iter().filter(|pid| wanted(*pid)).filter_map(Target::hold).collect();
-        let still: HashSet<i32> = self.living().into_iter().collect();
-        for target in held.iter().filter(|target| still.contains(&target.number())) {
+    fn signal_if(self, signal: Signal, filter: impl Fn(i32) -> bool) {
+        let opened: Vec<Target> =
+            self.live_pids().into_iter().filter(|pid| filter(*pid)).filter_map(Target::open).collect();
+        let still_live: HashSet<i32> = self.live_pids().into_iter().collect();
+        for target in opened.iter().filter(|target| still_live.contains(&target.number())) {
             target.send(signal);
         }
     }
@@ -163,23 +163,23 @@ impl Roots {
     /// stops all processes of a walk before killing any, so that they cannot respawn each other.
     pub(super) fn kill(self) -> usize {
         let mut targets: Vec<Target> = Vec::new();
-        let mut held: Vec<Target> = Vec::new();
-        for round in 0..ROUNDS {
-            let living = self.living();
+        let mut opened: Vec<Target> = Vec::new();
+        for round in 0..MAX_WALKS {
+            let live = self.live_pids();
             // Only signal processes that the next walk finds again after their pidfd was opened. A pid that
             // an unrelated process had reused would not be in the tree.
             let confirmed: Vec<Target> =
-                held.drain(..).filter(|target| living.contains(&target.number())).collect();
+                opened.drain(..).filter(|target| live.contains(&target.number())).collect();
             // Only stop a tree that keeps growing. If the guard is killed between SIGSTOP and SIGKILL, the
             // tree stays stopped and holds the lock forever.
-            if round >= GROWS_ON {
+            if round >= STOP_FROM_WALK {
                 confirmed.iter().for_each(|target| target.send(Signal::STOP));
             }
             confirmed.iter().for_each(|target| target.send(Signal::KILL));
             targets.extend(confirmed);
             let known: HashSet<i32> = targets.iter().map(Target::number).collect();
-            held.extend(living.into_iter().filter(|pid| !known.contains(pid)).filter_map(Target::hold));
-            if held.is_empty() {
+            opened.extend(live.into_iter().filter(|pid| !known.contains(pid)).filter_map(Target::open));
+            if opened.is_empty() {
                 break;
             }
         }
@@ -191,15 +191,15 @@ impl Roots {
 struct Target {
     pid: Pid,
     /// A pidfd, so that a process that reuses the pid is never signalled.
-    exact: Option<OwnedFd>,
+    pidfd: Option<OwnedFd>,
 }
 
 impl Target {
-    fn hold(number: i32) -> Option<Self> {
+    fn open(number: i32) -> Option<Self> {
         let pid = Pid::from_raw(number)?;
         match pidfd_open(pid, PidfdFlags::empty()) {
-            Ok(exact) => Some(Self { pid, exact: Some(exact) }),
-            Err(Errno::NOSYS) => Some(Self { pid, exact: None }),
+            Ok(pidfd) => Some(Self { pid, pidfd: Some(pidfd) }),
+            Err(Errno::NOSYS) => Some(Self { pid, pidfd: None }),
             Err(_) => None,
         }
     }
@@ -210,8 +210,8 @@ impl Target {
 
     fn send(&self, signal: Signal) {
         // Ignore errors: the process has exited or belongs to another user.
-        let _ = match &self.exact {
-            Some(exact) => pidfd_send_signal(exact, signal),
+        let _ = match &self.pidfd {
+            Some(pidfd) => pidfd_send_signal(pidfd, signal),
             None => kill_process(self.pid, signal),
         };
     }

@@ -4,7 +4,7 @@ use std::process::ExitStatus;
 
 use leasehold::BootTime;
 
-use super::Why;
+use super::StopReason;
 use crate::process::child::Child;
 
 /// The supervisor's state.
@@ -12,7 +12,7 @@ use crate::process::child::Child;
 pub(crate) struct State {
     /// The warning that half the lease has passed without a renewal was printed.
     pub(super) warned: bool,
-    pub(super) stopped: Option<(Why, BootTime)>,
+    pub(super) stopped: Option<(StopReason, BootTime)>,
     /// When to send SIGKILL.
     pub(super) kill_at: Option<BootTime>,
     pub(super) killed: bool,
@@ -20,16 +20,22 @@ pub(crate) struct State {
     /// Unkillable processes are no longer waited for.
     pub(super) given_up: bool,
     /// One SIGTERM or SIGINT has already arrived.
-    pub(super) asked_before: bool,
+    pub(super) signalled_before: bool,
     /// The lease is lost.
-    pub(super) gone: bool,
+    pub(super) lease_lost: bool,
     /// The command's exit status, while its leftover processes are still running.
     pub(super) ended: Option<ExitStatus>,
 }
 
 impl State {
-    pub(super) fn ask_to_end(&mut self, why: Why, now: BootTime, kill_at: BootTime, child: &mut Child) {
-        self.stopped = Some((why, now));
+    pub(super) fn terminate(
+        &mut self,
+        stop_reason: StopReason,
+        now: BootTime,
+        kill_at: BootTime,
+        child: &mut Child,
+    ) {
+        self.stopped = Some((stop_reason, now));
         self.kill_at = Some(self.kill_at.map_or(kill_at, |at| at.min(kill_at)));
         child.signal(libc::SIGTERM);
     }

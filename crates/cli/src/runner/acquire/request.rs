@@ -11,10 +11,10 @@ use crate::query::reservation;
 use crate::runner::plan::Plan;
 
 /// The parameters of a lease request.
-pub(crate) struct Asked<'a> {
+pub(crate) struct LockRequest<'a> {
     pub(crate) name: &'a LockName,
     pub(crate) also: &'a [LockName],
-    pub(crate) share: LockMode,
+    pub(crate) mode: LockMode,
     pub(crate) ttl: Duration,
     pub(crate) grace: Duration,
     pub(crate) fair: bool,
@@ -23,24 +23,24 @@ pub(crate) struct Asked<'a> {
     pub(crate) at_least: Duration,
 }
 
-impl<'a> Asked<'a> {
+impl<'a> LockRequest<'a> {
     pub(crate) fn of(plan: &'a Plan) -> Self {
-        let Plan { name, also, share, ttl, grace, fair, note, options, .. } = plan;
+        let Plan { name, also, mode, ttl, grace, fair, note, options, .. } = plan;
         let at_least = if options.on_fail == OnFail::Hold { options.at_least } else { Duration::ZERO };
-        Self { name, also, share: *share, ttl: *ttl, grace: *grace, fair: *fair, note, at_least }
+        Self { name, also, mode: *mode, ttl: *ttl, grace: *grace, fair: *fair, note, at_least }
     }
 
     /// Builds the locks to acquire.
-    pub(crate) fn wanted(&self, client: &Leasehold) -> Result<Wanted> {
+    pub(crate) fn prepare(&self, client: &Leasehold) -> Result<PreparedLocks> {
         let names = std::iter::once(self.name).chain(self.also).cloned().collect();
-        Ok(Wanted { locks: self.locks(client)?, client: client.clone(), names })
+        Ok(PreparedLocks { locks: self.locks(client)?, client: client.clone(), names })
     }
 
     fn locks(&self, client: &Leasehold) -> Result<Locks> {
         if self.also.is_empty() {
             return Ok(Locks::One(self.lock(client).into()));
         }
-        let Self { name, also, share: _, ttl, grace, fair, note, at_least } = self;
+        let Self { name, also, mode: _, ttl, grace, fair, note, at_least } = self;
         let names = std::iter::once(*name).chain(*also).map(LockName::as_str);
         let mut all = client.lock_all(names).ttl(*ttl).grace(*grace).anchored();
         if client.capabilities().aftermath {
@@ -56,8 +56,8 @@ impl<'a> Asked<'a> {
     }
 
     fn lock(&self, client: &Leasehold) -> Lock {
-        let Self { name, also: _, share, ttl, grace, fair, note, at_least } = self;
-        let lock = match *share {
+        let Self { name, also: _, mode, ttl, grace, fair, note, at_least } = self;
+        let lock = match *mode {
             LockMode::EXCLUSIVE => client.lock(name),
             LockMode::SHARED => client.rwlock(name).read(),
             slots => client.semaphore(name, slots.of()),
@@ -86,14 +86,14 @@ enum Locks {
 }
 
 /// The locks of one command, ready to be acquired.
-pub(crate) struct Wanted {
+pub(crate) struct PreparedLocks {
     locks: Locks,
     client: Leasehold,
     /// The names as typed.
     names: Vec<LockName>,
 }
 
-impl Wanted {
+impl PreparedLocks {
     /// Tries once, without waiting.
     pub(crate) async fn attempt(&self) -> Result<Leases> {
         let granted = match &self.locks {
@@ -105,14 +105,14 @@ impl Wanted {
 
     /// Waits up to `wait`. A grant that cannot be renewed to the full TTL is released, and the wait
     /// continues.
-    pub(crate) async fn acquire_in(&self, wait: Wait) -> Result<Leases> {
+    pub(crate) async fn acquire_within(&self, wait: Wait) -> Result<Leases> {
         let clock = self.client.clock();
         let start = clock.now();
         let mut left = wait;
         loop {
             match self.queue(left).await?.with_full_ttl().await {
                 Err(error) if error.is_retryable() && left != Wait::For(Duration::ZERO) => {}
-                answer => return answer,
+                result => return result,
             }
             left = remaining(wait, clock.now().since(start));
         }
@@ -120,10 +120,10 @@ impl Wanted {
 
     async fn queue(&self, wait: Wait) -> Result<Leases> {
         match (&self.locks, wait) {
-            (Locks::One(lock), Wait::For(longest)) => lock.acquire_within(longest).await.map(Leases::from),
+            (Locks::One(lock), Wait::For(timeout)) => lock.acquire_within(timeout).await.map(Leases::from),
             (Locks::One(lock), Wait::Forever) => lock.acquire().await.map(Leases::from),
-            (Locks::All(all, name), Wait::For(longest)) => Leases::of(
-                reservation::announce(&self.client, &self.names, all.acquire_within(longest)).await?,
+            (Locks::All(all, name), Wait::For(timeout)) => Leases::of(
+                reservation::announce(&self.client, &self.names, all.acquire_within(timeout)).await?,
                 name,
             ),
             (Locks::All(all, name), Wait::Forever) => {

@@ -68,8 +68,8 @@ impl Buffer {
 impl Spill {
     fn create() -> io::Result<Self> {
         // A relative TMPDIR would be read from the current directory.
-        let folder = std::env::var_os("TMPDIR").map(PathBuf::from).filter(|path| path.is_absolute());
-        let file = tempfile::tempfile_in(folder.unwrap_or_else(|| PathBuf::from("/tmp")))?;
+        let directory = std::env::var_os("TMPDIR").map(PathBuf::from).filter(|path| path.is_absolute());
+        let file = tempfile::tempfile_in(directory.unwrap_or_else(|| PathBuf::from("/tmp")))?;
         // The command may need the disk too, and exceeding `ulimit -f` would kill this process with SIGXFSZ.
         let disk = rustix::fs::fstatvfs(&file)?;
         let half_of_free = disk.f_bavail.saturating_mul(disk.f_frsize) / 2;

@@ -27,37 +27,37 @@ use crate::context::leases::Leases;
 use crate::output::error::Failure;
 use crate::output::format::millis;
 use crate::output::json::{self, V1};
-use crate::process::job_control::Held;
+use crate::process::job_control::LeaseCell;
 use crate::runner::plan::Plan;
 use crate::sys::procfs;
 
 /// Maximum length of a Unix socket path.
-const MOST_PATH: usize = 107;
+const MAX_PATH_LEN: usize = 107;
 /// Maximum size of a request.
-const MOST_BYTES: usize = 16 << 10;
+const MAX_BYTES: usize = 16 << 10;
 /// Timeout for reading a request and for writing a response.
-const PATIENCE: Duration = Duration::from_secs(2);
+const IO_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent connections. Further ones wait.
-const MOST_AT_ONCE: usize = 16;
+const MAX_CONNECTIONS: usize = 16;
 
 /// The control socket of one `run`. Dropping it removes the socket file.
-pub(crate) struct Door {
+pub(crate) struct ControlSocket {
     listener: UnixListener,
     path: PathBuf,
 }
 
 /// The lease that the socket reports on.
-pub(crate) struct Facts<'a> {
+pub(crate) struct LeaseView<'a> {
     pub(crate) plan: &'a Plan,
     /// The store's canonical identity.
     pub(crate) store: String,
-    pub(crate) held: &'a Held,
+    pub(crate) leases: &'a LeaseCell,
     /// The TTL that the store granted.
     pub(crate) ttl: Duration,
 }
 
 /// A parsed request.
-enum Asked {
+enum Request {
     Lease,
     Renew(Value),
     /// Includes the client's pid.
@@ -66,25 +66,25 @@ enum Asked {
 
 type Reply = oneshot::Sender<(u16, Response)>;
 
-impl Door {
+impl ControlSocket {
     /// Creates the socket for this process.
     pub(crate) fn open() -> io::Result<Self> {
-        let folder = folder()?;
-        tidy(&folder);
+        let directory = socket_directory()?;
+        remove_stale_sockets(&directory);
         let pid = std::process::id();
         // Containers may share the directory, so a live process in another pid namespace can have the same
         // pid.
-        let names =
-            (0..8).map(|more| if more == 0 { format!("{pid}.sock") } else { format!("{pid}-{more}.sock") });
-        for path in names.map(|name| folder.join(name)) {
-            if path.as_os_str().len() > MOST_PATH {
+        let names = (0..8)
+            .map(|suffix| if suffix == 0 { format!("{pid}.sock") } else { format!("{pid}-{suffix}.sock") });
+        for path in names.map(|name| directory.join(name)) {
+            if path.as_os_str().len() > MAX_PATH_LEN {
                 return Err(io::Error::other(format!("the path {} is too long", path.display())));
             }
             match UnixListener::bind(&path) {
                 Ok(listener) => {
-                    let door = Self { listener, path };
-                    std::fs::set_permissions(&door.path, std::fs::Permissions::from_mode(0o600))?;
-                    return Ok(door);
+                    let socket = Self { listener, path };
+                    std::fs::set_permissions(&socket.path, std::fs::Permissions::from_mode(0o600))?;
+                    return Ok(socket);
                 }
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
                 Err(error) => return Err(error),
@@ -98,86 +98,86 @@ impl Door {
     }
 
     /// Serves requests until the future is dropped.
-    pub(crate) async fn serve(&self, facts: &Facts<'_>) {
-        let (quick, mut questions) = mpsc::channel::<(Asked, Reply)>(MOST_AT_ONCE);
-        let (slow, mut renewals) = mpsc::channel::<(Asked, Reply)>(MOST_AT_ONCE);
-        let room = Arc::new(Semaphore::new(MOST_AT_ONCE));
+    pub(crate) async fn serve(&self, view: &LeaseView<'_>) {
+        let (query_sender, mut queries) = mpsc::channel::<(Request, Reply)>(MAX_CONNECTIONS);
+        let (renewal_sender, mut renewals) = mpsc::channel::<(Request, Reply)>(MAX_CONNECTIONS);
+        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         let accept = async {
             loop {
-                let Ok(permit) = room.clone().acquire_owned().await else { return };
+                let Ok(permit) = permits.clone().acquire_owned().await else { return };
                 let Ok((stream, _)) = self.listener.accept().await else {
                     // Usually out of descriptors. Give other connections time to close.
-                    tokio::time::sleep(PATIENCE / 20).await;
+                    tokio::time::sleep(IO_TIMEOUT / 20).await;
                     continue;
                 };
-                let (quick, slow) = (quick.clone(), slow.clone());
+                let (query_sender, renewal_sender) = (query_sender.clone(), renewal_sender.clone());
                 tokio::spawn(async move {
                     // Ignore a client that disconnects early.
-                    drop(visit(stream, quick, slow).await);
+                    drop(handle_connection(stream, query_sender, renewal_sender).await);
                     drop(permit);
                 });
             }
         };
-        let answer = async {
-            while let Some((asked, reply)) = questions.recv().await {
-                drop(reply.send(facts.answer(asked).await));
+        let response = async {
+            while let Some((request, reply)) = queries.recv().await {
+                drop(reply.send(view.respond(request).await));
             }
         };
         // Renewals have their own queue, so that an unresponsive store does not block read-only requests.
         let renew = async {
-            while let Some((asked, reply)) = renewals.recv().await {
-                drop(reply.send(facts.answer(asked).await));
+            while let Some((request, reply)) = renewals.recv().await {
+                drop(reply.send(view.respond(request).await));
             }
         };
-        tokio::join!(accept, answer, renew);
+        tokio::join!(accept, response, renew);
     }
 }
 
-impl Drop for Door {
+impl Drop for ControlSocket {
     fn drop(&mut self) {
         drop(std::fs::remove_file(&self.path));
     }
 }
 
-impl Facts<'_> {
-    async fn answer(&self, asked: Asked) -> (u16, Response) {
-        let Some(lease) = self.held.now() else {
+impl LeaseView<'_> {
+    async fn respond(&self, request: Request) -> (u16, Response) {
+        let Some(lease) = self.leases.get() else {
             return (410, Response::error("the lease was lost while its command was stopped"));
         };
         let token = lease.token().get();
-        match asked {
-            Asked::Lease => self.shown(&lease, None),
-            Asked::Renew(details) => {
-                let Some(least) = details["left_ms"].as_u64().filter(|_| details["token"] == token) else {
+        match request {
+            Request::Lease => self.lease_response(&lease, None),
+            Request::Renew(body) => {
+                let Some(min) = body["left_ms"].as_u64().filter(|_| body["token"] == token) else {
                     return (
                         400,
                         Response::error("invalid request: expected left_ms and this lease's token"),
                     );
                 };
-                let ensured = lease.ensure(Duration::from_millis(least)).await;
-                self.shown(&lease, ensured.err().map(|error| Failure::from(&error)))
+                let ensured = lease.ensure(Duration::from_millis(min)).await;
+                self.lease_response(&lease, ensured.err().map(|error| Failure::from(&error)))
             }
-            Asked::Holds(details, pid) => {
+            Request::Holds(body, pid) => {
                 // The token is the primary lease's, but the name may be any lock that the run holds.
-                let same = details["token"] == token && details["store"] == self.store.as_str();
-                let asked = lease.each().find(|lease| same && details["name"] == lease.name().as_str());
+                let same = body["token"] == token && body["store"] == self.store.as_str();
+                let request = lease.iter().find(|lease| same && body["name"] == lease.name().as_str());
                 // Check ancestry last. The result holds only while the client's ancestors are alive.
                 let yes = lease.check().is_ok()
                     && pid.is_some_and(|pid| procfs::is_descendant(pid, std::process::id()));
-                let confirmed = asked.filter(|_| yes).map(|lease| ConfirmedLease {
+                let confirmed = request.filter(|_| yes).map(|lease| ConfirmedLease {
                     token: lease.token().into(),
                     holder: lease.owner_id().to_owned(),
                     ttl_ms: millis(self.ttl),
-                    share: self.plan.share.to_string(),
+                    share: self.plan.mode.to_string(),
                 });
                 (200, Response::holds(confirmed))
             }
         }
     }
 
-    fn shown(&self, lease: &Leases, problem: Option<Failure>) -> (u16, Response) {
-        let stands = lease.check();
-        let state = match (&stands, lease.state()) {
+    fn lease_response(&self, lease: &Leases, problem: Option<Failure>) -> (u16, Response) {
+        let lease_check = lease.check();
+        let state = match (&lease_check, lease.state()) {
             (Err(_), _) | (_, LeaseState::Lost) => State::Lost,
             (_, LeaseState::Endangered) => State::Endangered,
             (_, LeaseState::Held) => State::Held,
@@ -197,12 +197,12 @@ impl Facts<'_> {
             name: self.plan.title(),
             names: self.plan.names().map(|name| name.as_str().to_owned()).collect(),
             token: lease.token().into(),
-            tokens: lease.each().map(|lease| lease.token().into()).collect(),
-            holder: lease.first().owner_id().to_owned(),
+            tokens: lease.iter().map(|lease| lease.token().into()).collect(),
+            holder: lease.primary().owner_id().to_owned(),
             state,
             left_ms: millis(lease.remaining()),
             ttl_ms: millis(self.ttl),
-            reason: stands.err().map(|lost| lost.reason.to_string()),
+            reason: lease_check.err().map(|lost| lost.reason.to_string()),
             problem,
         };
         (status, Response::Lease(response))
@@ -210,30 +210,30 @@ impl Facts<'_> {
 }
 
 /// Handles one connection: one request and one response.
-async fn visit(
+async fn handle_connection(
     mut stream: UnixStream,
-    quick: mpsc::Sender<(Asked, Reply)>,
-    slow: mpsc::Sender<(Asked, Reply)>,
+    query_sender: mpsc::Sender<(Request, Reply)>,
+    renewal_sender: mpsc::Sender<(Request, Reply)>,
 ) -> io::Result<()> {
     let peer = stream.peer_cred()?;
     if !client::is_trusted(peer.uid()) {
         return Ok(());
     }
     let pid = peer.pid().and_then(|pid| u32::try_from(pid).ok());
-    let question = tokio::time::timeout(PATIENCE, read(&mut stream)).await;
-    let (status, answer) = match question.map_err(|_| io::ErrorKind::TimedOut)?? {
+    let parsed = tokio::time::timeout(IO_TIMEOUT, read(&mut stream)).await;
+    let (status, response) = match parsed.map_err(|_| io::ErrorKind::TimedOut)?? {
         Ok((line, body)) => {
-            let asked = match line.as_str() {
-                "GET /lease" => Some((Asked::Lease, quick)),
-                "POST /renew" => Some((Asked::Renew(body), slow)),
-                "POST /holds" => Some((Asked::Holds(body, pid), quick)),
+            let request = match line.as_str() {
+                "GET /lease" => Some((Request::Lease, query_sender)),
+                "POST /renew" => Some((Request::Renew(body), renewal_sender)),
+                "POST /holds" => Some((Request::Holds(body, pid), query_sender)),
                 _ => None,
             };
-            match asked {
-                Some((asked, to)) => {
-                    let (reply, answer) = oneshot::channel();
-                    to.send((asked, reply)).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
-                    answer.await.map_err(|_| io::ErrorKind::BrokenPipe)?
+            match request {
+                Some((request, to)) => {
+                    let (reply, response) = oneshot::channel();
+                    to.send((request, reply)).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
+                    response.await.map_err(|_| io::ErrorKind::BrokenPipe)?
                 }
                 None => {
                     (404, Response::error("unknown request: expected GET /lease, POST /renew or POST /holds"))
@@ -242,8 +242,8 @@ async fn visit(
         }
         Err(problem) => (400, Response::error(problem)),
     };
-    let body = json::line(&answer);
-    let word = match status {
+    let body = json::line(&response);
+    let reason_phrase = match status {
         200 => "OK",
         400 => "Bad Request",
         404 => "Not Found",
@@ -251,7 +251,7 @@ async fn visit(
         _ => "Service Unavailable",
     };
     let text = format!(
-        "HTTP/1.1 {status} {word}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\
+        "HTTP/1.1 {status} {reason_phrase}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\
          Cache-Control: no-store\r\nConnection: close\r\n\r\n{body}",
         body.len()
     );
@@ -259,21 +259,21 @@ async fn visit(
         stream.write_all(text.as_bytes()).await?;
         stream.shutdown().await
     };
-    tokio::time::timeout(PATIENCE, write).await.map_err(|_| io::ErrorKind::TimedOut)?
+    tokio::time::timeout(IO_TIMEOUT, write).await.map_err(|_| io::ErrorKind::TimedOut)?
 }
 
 /// Reads a request and returns its method and path, and its body.
 async fn read(stream: &mut UnixStream) -> io::Result<Result<(String, Value), &'static str>> {
     let mut bytes = Vec::new();
     loop {
-        if let Some(question) = parse(&bytes) {
-            return Ok(question);
+        if let Some(parsed) = parse(&bytes) {
+            return Ok(parsed);
         }
-        if bytes.len() >= MOST_BYTES {
+        if bytes.len() >= MAX_BYTES {
             return Ok(Err("the request is too long"));
         }
-        let room = u64::try_from(MOST_BYTES - bytes.len()).unwrap_or(0);
-        if (&mut *stream).take(room).read_buf(&mut bytes).await? == 0 {
+        let permits = u64::try_from(MAX_BYTES - bytes.len()).unwrap_or(0);
+        if (&mut *stream).take(permits).read_buf(&mut bytes).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
@@ -297,7 +297,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<Result<(String, Value), &'static str
     });
     let length = match length {
         None => 0,
-        Some(Ok(length)) if length <= MOST_BYTES => length,
+        Some(Ok(length)) if length <= MAX_BYTES => length,
         Some(_) => return Some(Err("the request is too long")),
     };
     let body = body.get(..length)?;
@@ -313,15 +313,15 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<Result<(String, Value), &'static str
 
 /// Returns the socket directory, under the user's runtime directory if there is one, else under the state
 /// directory.
-fn folder() -> io::Result<PathBuf> {
-    let me = rustix::process::geteuid();
+fn socket_directory() -> io::Result<PathBuf> {
+    let uid = rustix::process::geteuid();
     let given = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(|path| path.is_absolute());
-    let usual = PathBuf::from(format!("/run/user/{}", me.as_raw()));
+    let default_path = PathBuf::from(format!("/run/user/{}", uid.as_raw()));
     // After `su`, the variable points to another user's directory.
-    let mine = |path: &PathBuf| {
-        std::fs::metadata(path).is_ok_and(|found| found.is_dir() && found.uid() == me.as_raw())
+    let is_owned = |path: &PathBuf| {
+        std::fs::metadata(path).is_ok_and(|found| found.is_dir() && found.uid() == uid.as_raw())
     };
-    let folder = match given.into_iter().chain([usual]).find(mine) {
+    let directory = match given.into_iter().chain([default_path]).find(is_owned) {
         Some(run) => run.join("leasehold"),
         None => {
             let database = leasehold::config::default_database().map_err(io::Error::other)?;
@@ -330,36 +330,36 @@ fn folder() -> io::Result<PathBuf> {
             state.join("run")
         }
     };
-    match std::fs::DirBuilder::new().mode(0o700).create(&folder) {
+    match std::fs::DirBuilder::new().mode(0o700).create(&directory) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         _ => {}
     }
-    let found = std::fs::symlink_metadata(&folder)?;
-    if !found.is_dir() || found.uid() != me.as_raw() || found.mode() & 0o077 != 0 {
+    let found = std::fs::symlink_metadata(&directory)?;
+    if !found.is_dir() || found.uid() != uid.as_raw() || found.mode() & 0o077 != 0 {
         return Err(io::Error::other(format!(
             "{} is not a directory private to this user",
-            folder.display()
+            directory.display()
         )));
     }
-    Ok(folder)
+    Ok(directory)
 }
 
 /// Removes sockets left by killed processes: those with no listener whose pid is unused or our own.
-fn tidy(folder: &Path) {
-    let Ok(files) = std::fs::read_dir(folder) else { return };
+fn remove_stale_sockets(directory: &Path) {
+    let Ok(files) = std::fs::read_dir(directory) else { return };
     for path in files.flatten().map(|file| file.path()) {
         let Some(stem) = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".sock")) else {
             continue;
         };
         let Ok(pid) = stem.split('-').next().unwrap_or(stem).parse::<i32>() else { continue };
         let Some(number) = rustix::process::Pid::from_raw(pid) else { continue };
-        let lives = rustix::process::test_kill_process(number) != Err(rustix::io::Errno::SRCH);
-        if lives && number != rustix::process::getpid() {
+        let is_alive = rustix::process::test_kill_process(number) != Err(rustix::io::Errno::SRCH);
+        if is_alive && number != rustix::process::getpid() {
             continue;
         }
-        let nobody = std::os::unix::net::UnixStream::connect(&path)
+        let is_stale = std::os::unix::net::UnixStream::connect(&path)
             .is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused);
-        if nobody {
+        if is_stale {
             drop(std::fs::remove_file(&path));
         }
     }
@@ -372,7 +372,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_question_is_read_whole_or_not_yet() {
+    fn parses_only_complete_valid_requests() {
         let line = |text: &str| parse(text.as_bytes());
         assert_eq!(line("GET /lease HTTP/1.1\r\nHost: x\r\n"), None);
         assert_eq!(
@@ -380,15 +380,15 @@ mod tests {
             Some(Ok(("GET /lease".into(), Value::Null)))
         );
         assert_eq!(line("POST /renew HTTP/1.1\r\ncontent-length: 2\r\n\r\n{"), None);
-        let asked = line("POST /renew HTTP/1.1\r\ncontent-length: 2\r\n\r\n{}");
-        assert_eq!(asked, Some(Ok(("POST /renew".into(), json!({})))));
-        for wrong in [
+        let request = line("POST /renew HTTP/1.1\r\ncontent-length: 2\r\n\r\n{}");
+        assert_eq!(request, Some(Ok(("POST /renew".into(), json!({})))));
+        for invalid in [
             "\r\n\r\n",
             "GET /lease\r\n\r\n",
             "a b HTTP/1.1\r\nContent-Length: -1\r\n\r\n",
             "a HTTP/1.1\r\nContent-Length: 1\r\n\r\nx",
         ] {
-            assert!(matches!(line(wrong), Some(Err(_))), "{wrong:?}");
+            assert!(matches!(line(invalid), Some(Err(_))), "{invalid:?}");
         }
         assert!(matches!(parse(b"\xff HTTP/1.1\r\n\r\n"), Some(Err("the request is not UTF-8 text"))));
     }

@@ -15,7 +15,7 @@ use crate::output::exit;
 
 /// The lock mode flags.
 #[derive(Debug, Clone, Default, Args)]
-pub(crate) struct ShareArgs {
+pub(crate) struct LockModeArgs {
     /// Also hold this lock (repeatable; all or nothing, deadlock-free)
     #[arg(long, help_heading = "Lock mode", value_name = "NAME", hide_short_help = true)]
     pub(crate) also: Vec<OsString>,
@@ -23,21 +23,21 @@ pub(crate) struct ShareArgs {
     #[arg(long, help_heading = "Lock mode", hide_short_help = true)]
     pub(crate) shared: bool,
     /// Allow up to N holders at once; all must use the same N
-    #[arg(long, help_heading = "Lock mode", value_name = "N", value_parser = some_slots, hide_short_help = true)]
+    #[arg(long, help_heading = "Lock mode", value_name = "N", value_parser = parse_slots, hide_short_help = true)]
     pub(crate) slots: Option<NonZeroU32>,
 }
 
 /// Returns the lock mode. Flags override the configuration.
-pub(crate) fn share(args: &ShareArgs, file: &LockSettings) -> Result<Setting<LockMode>, Failure> {
-    let many = |slots: NonZeroU32, origin: Origin| {
-        let share = LockMode::permits(1, slots.get());
-        let value = share.map_err(|error| {
+pub(crate) fn resolve(args: &LockModeArgs, file: &LockSettings) -> Result<Setting<LockMode>, Failure> {
+    let semaphore = |slots: NonZeroU32, origin: Origin| {
+        let mode = LockMode::permits(1, slots.get());
+        let value = mode.map_err(|error| {
             let message = format!("{origin} {slots}: {error}");
-            Failure::new(Code::VALUE, exit_of(&origin), message).hint("write a number such as 5")
+            Failure::new(Code::VALUE, exit_code_for(&origin), message).hint("write a number such as 5")
         })?;
         Ok(Setting { value, origin })
     };
-    let ShareArgs { shared, slots, also: _ } = args;
+    let LockModeArgs { shared, slots, also: _ } = args;
     match (*shared, *slots) {
         (true, Some(_)) => {
             let failure = Failure::usage(Code::FLAG, "--shared cannot be used with --slots");
@@ -46,7 +46,7 @@ pub(crate) fn share(args: &ShareArgs, file: &LockSettings) -> Result<Setting<Loc
         (true, None) => {
             return Ok(Setting { value: LockMode::SHARED, origin: Origin::Flag("--shared") });
         }
-        (false, Some(slots)) => return many(slots, Origin::Flag("--slots")),
+        (false, Some(slots)) => return semaphore(slots, Origin::Flag("--slots")),
         (false, None) => {}
     }
     let shared = file.shared.as_ref().filter(|shared| shared.value);
@@ -57,21 +57,21 @@ pub(crate) fn share(args: &ShareArgs, file: &LockSettings) -> Result<Setting<Loc
                 .hint("set shared = false for a lock that has slots"))
         }
         (Some(shared), None) => Ok(Setting { value: LockMode::SHARED, origin: shared.origin.clone() }),
-        (None, Some(slots)) => many(slots.value, slots.origin.clone()),
+        (None, Some(slots)) => semaphore(slots.value, slots.origin.clone()),
         (None, None) => Ok(Setting { value: LockMode::EXCLUSIVE, origin: Origin::Default }),
     }
 }
 
 /// Returns the locks to hold in addition to `name`, sorted by name.
 pub(crate) fn also(
-    args: &ShareArgs,
-    share: &Setting<LockMode>,
+    args: &LockModeArgs,
+    mode: &Setting<LockMode>,
     name: &LockName,
     config: &Config,
     raw: bool,
 ) -> Result<Vec<LockName>, Failure> {
-    let of_file = config.lock(name.as_str()).also;
-    let (typed, origin) = match of_file {
+    let from_file = config.lock(name.as_str()).also;
+    let (typed, origin) = match from_file {
         Some(Setting { value, origin }) if args.also.is_empty() => {
             (value.into_iter().map(OsString::from).collect(), origin)
         }
@@ -84,17 +84,18 @@ pub(crate) fn also(
     if also.is_empty() {
         return Ok(also);
     }
-    let refused = |message: String| Failure::new(Code::FLAG, exit_of(&origin), message);
-    if share.value != LockMode::EXCLUSIVE {
-        let failure = refused(format!("{origin} cannot be used with {}", share.origin));
+    let conflict_failure = |message: String| Failure::new(Code::FLAG, exit_code_for(&origin), message);
+    if mode.value != LockMode::EXCLUSIVE {
+        let failure = conflict_failure(format!("{origin} cannot be used with {}", mode.origin));
         return Err(failure.hint("multiple locks can only be held exclusively"));
     }
     let store = config.store(Some(name.as_str()))?;
     for other in &also {
-        let its = config.store(Some(other.as_str()))?;
-        if its.url != store.url {
-            let message = format!("{origin}: {other} is in the store {its}, but {name} is in {store}");
-            return Err(refused(message)
+        let other_store = config.store(Some(other.as_str()))?;
+        if other_store.url != store.url {
+            let message =
+                format!("{origin}: {other} is in the store {other_store}, but {name} is in {store}");
+            return Err(conflict_failure(message)
                 .hint("locks in different stores cannot be acquired together: put both in one store"));
         }
     }
@@ -104,23 +105,23 @@ pub(crate) fn also(
 /// Rejects `--once` and `--at-least` for non-exclusive locks, which cannot guarantee them. If the mode comes
 /// from a flag, the config's settings for them are ignored, because they are meant for exclusive runs.
 pub(crate) fn check(
-    share: &Setting<LockMode>,
+    mode: &Setting<LockMode>,
     typed: &OptionArgs,
     mut file: LockSettings,
 ) -> Result<LockSettings, Failure> {
-    if share.value == LockMode::EXCLUSIVE {
+    if mode.value == LockMode::EXCLUSIVE {
         return Ok(file);
     }
-    let of_flags = [
+    let flags = [
         ("--once", typed.once.is_some()),
         ("--once-key", typed.once_key.is_some()),
-        ("--at-least", typed.at_least.is_some_and(|least| !least.is_zero())),
+        ("--at-least", typed.at_least.is_some_and(|min| !min.is_zero())),
     ];
-    let flag = of_flags.iter().find(|(_, given)| *given).map(|(flag, _)| Origin::Flag(flag));
-    let of_file = file.once.as_ref().filter(|_| !matches!(share.origin, Origin::Flag(_)));
-    if let Some(origin) = flag.or_else(|| of_file.map(|once| once.origin.clone())) {
-        let message = format!("{origin} cannot be used with {}", share.origin);
-        let failure = Failure::new(Code::FLAG, exit_of(&origin), message);
+    let flag = flags.iter().find(|(_, given)| *given).map(|(flag, _)| Origin::Flag(flag));
+    let from_file = file.once.as_ref().filter(|_| !matches!(mode.origin, Origin::Flag(_)));
+    if let Some(origin) = flag.or_else(|| from_file.map(|once| once.origin.clone())) {
+        let message = format!("{origin} cannot be used with {}", mode.origin);
+        let failure = Failure::new(Code::FLAG, exit_code_for(&origin), message);
         return Err(failure.hint("this option needs an exclusive lock; give the job its own lock"));
     }
     (file.once, file.at_least) = (None, None);
@@ -128,16 +129,16 @@ pub(crate) fn check(
 }
 
 /// Returns whether a request in this mode would be granted now, judging by the snapshot.
-pub(crate) fn fits(share: LockMode, snapshot: &Snapshot) -> bool {
-    has_room(share, snapshot) && snapshot.closed.is_none() && snapshot.waiters.is_empty()
+pub(crate) fn fits(mode: LockMode, snapshot: &Snapshot) -> bool {
+    has_room(mode, snapshot) && snapshot.closed.is_none() && snapshot.waiters.is_empty()
 }
 
 /// Returns the leases that must end to make room for this mode.
-pub(crate) fn in_the_way(share: LockMode, snapshot: &Snapshot) -> Vec<&Entry> {
-    if has_room(share, snapshot) {
+pub(crate) fn conflicting_holders(mode: LockMode, snapshot: &Snapshot) -> Vec<&Entry> {
+    if has_room(mode, snapshot) {
         return Vec::new();
     }
-    let all = snapshot.holders.iter().filter(|holder| holder.share.excludes(share));
+    let all = snapshot.holders.iter().filter(|holder| holder.share.excludes(mode));
     let all: Vec<_> = all.collect();
     // A full semaphore needs only its oldest slot freed. Compare tokens, because some stores have imprecise
     // ages.
@@ -145,18 +146,18 @@ pub(crate) fn in_the_way(share: LockMode, snapshot: &Snapshot) -> Vec<&Entry> {
     if all.is_empty() { first() } else { all }
 }
 
-fn has_room(share: LockMode, snapshot: &Snapshot) -> bool {
+fn has_room(mode: LockMode, snapshot: &Snapshot) -> bool {
     let held = snapshot.holders.iter().filter(|holder| !holder.left.is_zero()).map(|holder| holder.share);
     let taken: u64 = held.clone().map(|held| u64::from(held.take())).sum();
-    let most = held.map(LockMode::of).fold(share.of(), u32::min);
-    taken + u64::from(share.take()) <= u64::from(most)
+    let max = held.map(LockMode::of).fold(mode.of(), u32::min);
+    taken + u64::from(mode.take()) <= u64::from(max)
 }
 
-fn exit_of(origin: &Origin) -> u8 {
+fn exit_code_for(origin: &Origin) -> u8 {
     if matches!(origin, Origin::File { .. }) { exit::CONFIG } else { exit::USAGE }
 }
 
-pub(crate) fn some_slots(text: &str) -> Result<NonZeroU32, ConfigError> {
+pub(crate) fn parse_slots(text: &str) -> Result<NonZeroU32, ConfigError> {
     NonZeroU32::from_str(text).map_err(|_| {
         ConfigError::new("expected a number of at least 1").code(Code::VALUE).help("write a number such as 5")
     })

@@ -28,13 +28,13 @@ pub(crate) struct OptionArgs {
     #[arg(long, help_heading = "Timing", value_name = "success|start", value_parser = OnceAfter::from_str, hide_short_help = true)]
     pub(crate) once_after: Option<OnceAfter>,
     /// How long to keep the done marker [default: two periods, 30d for a key]
-    #[arg(long, help_heading = "Timing", value_name = "DUR", value_parser = some_keep, hide_short_help = true)]
+    #[arg(long, help_heading = "Timing", value_name = "DUR", value_parser = parse_keep, hide_short_help = true)]
     pub(crate) once_keep: Option<Duration>,
     /// Time zone of the period: a name, or local [default: UTC; local for a cron expression]
-    #[arg(long, help_heading = "Timing", value_name = "ZONE", value_parser = known_zone, hide_short_help = true)]
+    #[arg(long, help_heading = "Timing", value_name = "ZONE", value_parser = parse_zone, hide_short_help = true)]
     pub(crate) tz: Option<String>,
     /// Warn, even on skips, if no run has succeeded for this long
-    #[arg(long, help_heading = "Failure handling", value_name = "DUR", value_parser = some_limit)]
+    #[arg(long, help_heading = "Failure handling", value_name = "DUR", value_parser = parse_limit)]
     pub(crate) overdue: Option<Duration>,
     /// If the command fails: keep the --at-least cooldown [default] · let another host retry at once
     #[arg(long, help_heading = "Failure handling", value_name = "hold|release", value_parser = OnFail::from_str, hide_short_help = true)]
@@ -106,11 +106,11 @@ fn value<T>(setting: Option<Setting<T>>) -> Option<T> {
     setting.map(|setting| setting.value)
 }
 
-fn some_keep(text: &str) -> Result<Duration, ConfigError> {
+fn parse_keep(text: &str) -> Result<Duration, ConfigError> {
     not_zero(text, "the marker must be kept for longer than 0", "write a duration such as 30d")
 }
 
-fn some_limit(text: &str) -> Result<Duration, ConfigError> {
+fn parse_limit(text: &str) -> Result<Duration, ConfigError> {
     not_zero(
         text,
         "the limit must be longer than 0",
@@ -125,6 +125,6 @@ fn not_zero(text: &str, message: &str, help: &str) -> Result<Duration, ConfigErr
     }
 }
 
-fn known_zone(text: &str) -> Result<String, ConfigError> {
+fn parse_zone(text: &str) -> Result<String, ConfigError> {
     text.parse::<Zone>().map(|_| text.to_owned())
 }

@@ -14,35 +14,35 @@ use crate::sys::ffi;
 #[derive(Debug)]
 pub(crate) struct Report {
     file: File,
-    shown: String,
+    name: String,
 }
 
 impl Report {
     /// Opens and truncates `FILE`, or takes the inherited descriptor `fd:N`.
     pub(crate) fn open(to: &str) -> Result<Self, Failure> {
-        let wrong = |error: &dyn std::fmt::Display, hint: &str| {
+        let invalid = |error: &dyn std::fmt::Display, hint: &str| {
             Failure::usage(Code::VALUE, format!("--report {to}: {error}")).hint(hint)
         };
         let file = match to.strip_prefix("fd:") {
             Some(number) => {
                 let number = number.parse().map_err(|_| {
-                    wrong(&"invalid file descriptor: expected a number", "write a descriptor such as fd:3")
+                    invalid(&"invalid file descriptor: expected a number", "write a descriptor such as fd:3")
                 })?;
                 ffi::inherited(number)
                     .map(File::from)
-                    .map_err(|error| wrong(&error, "open it for leasehold, as in 3>report.json"))?
+                    .map_err(|error| invalid(&error, "open it for leasehold, as in 3>report.json"))?
             }
             None => {
                 let opened = OpenOptions::new().write(true).create(true).truncate(true).open(to);
-                opened.map_err(|error: io::Error| wrong(&error, "nothing was run"))?
+                opened.map_err(|error: io::Error| invalid(&error, "nothing was run"))?
             }
         };
-        Ok(Self { file, shown: to.to_owned() })
+        Ok(Self { file, name: to.to_owned() })
     }
 
     /// Writes the report as one line.
     pub(crate) fn write(mut self, report: &RunReport) -> Result<(), String> {
         let line = json::line(report);
-        self.file.write_all(line.as_bytes()).map_err(|error| format!("--report {}: {error}", self.shown))
+        self.file.write_all(line.as_bytes()).map_err(|error| format!("--report {}: {error}", self.name))
     }
 }

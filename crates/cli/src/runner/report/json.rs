@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{Account, Outcome, Skipped};
+use super::{Outcome, RunInfo, Skipped};
 use crate::output::error::Failure;
 use crate::output::format::millis;
 use crate::output::json::{ErrorCode, FencingToken, Time, V1, Version};
@@ -63,14 +63,14 @@ struct ReportedError {
 
 impl RunReport {
     pub(crate) fn new(
-        account: &Account,
+        info: &RunInfo,
         result: &Result<u8, Failure>,
         name: &str,
         store: &str,
         period: Option<String>,
     ) -> Self {
-        let started = account.started.map(|(_, at)| at);
-        let ended = started.zip(account.ran).map(|(at, ran)| at.saturating_add(millis(ran) * 1000));
+        let started = info.started.map(|(_, at)| at);
+        let ended = started.zip(info.ran).map(|(at, ran)| at.saturating_add(millis(ran) * 1000));
         let (exit, error) = match result {
             Ok(code) => (*code, None),
             Err(Failure { code, message, exit, .. }) => {
@@ -81,20 +81,20 @@ impl RunReport {
             v: V1,
             name: name.to_owned(),
             store: store.to_owned(),
-            outcome: account.outcome(result),
-            reason: account.skipped,
-            token: account.token.map(FencingToken),
-            holder: account.holder.clone(),
-            asked_at: Time::from_micros(account.asked_at),
-            waited_ms: account.waited.map(millis),
+            outcome: info.outcome(result),
+            reason: info.skipped,
+            token: info.token.map(FencingToken),
+            holder: info.holder.clone(),
+            asked_at: Time::from_micros(info.requested_at),
+            waited_ms: info.waited.map(millis),
             started_at: started.and_then(Time::from_micros),
             ended_at: ended.and_then(Time::from_micros),
-            ms: account.ran.map(millis),
-            exit_code: account.code(),
-            signal: account.signal(),
+            ms: info.ran.map(millis),
+            exit_code: info.code(),
+            signal: info.signal(),
             exit,
-            once: account.slot.clone().map(|(slot, done)| ReportedSlot { period, slot, done }),
-            shut_ms: account.shut.map(millis),
+            once: info.slot.clone().map(|(slot, done)| ReportedSlot { period, slot, done }),
+            shut_ms: info.cooldown.map(millis),
             error,
         }
     }

@@ -18,14 +18,15 @@ impl Run<'_> {
         self.requested.set(true);
         let mut stopping = Vec::new();
         if plan.busy == OnBusy::Replace {
-            stopping = replace::make_way(client, plan, self.talk).await?;
+            stopping = replace::break_conflicting(client, plan, self.printer).await?;
         }
-        let left = plan.wait.map(|wait| acquire::remaining(wait, self.clock.now().since(self.began)));
+        let left = plan.wait.map(|wait| acquire::remaining(wait, self.clock.now().since(self.start)));
         if stopping.is_empty() {
             return self.queue(client, left).await;
         }
         // `--wait` is suspended while the replaced command stops: giving up then would leave neither command running.
-        let mut stopped = std::pin::pin!(maybe_done(replace::have_stopped(client, &stopping, self.talk)));
+        let mut stopped =
+            std::pin::pin!(maybe_done(replace::wait_until_stopped(client, &stopping, self.printer)));
         let wait_ends = async {
             stopped.as_mut().await;
             match left {
@@ -47,21 +48,22 @@ impl Run<'_> {
     }
 
     async fn queue(&self, client: &Leasehold, wait: Option<Wait>) -> Result<Leases> {
-        let (answer, life) = helper::acquire(client, self.plan, wait, self.global, self.talk).await;
-        self.life.replace(life);
-        answer
+        let (result, liveness_fd) = helper::acquire(client, self.plan, wait, self.global, self.printer).await;
+        self.liveness_fd.replace(liveness_fd);
+        result
     }
 
     /// Warns if the server has capped the TTL. Only leases that end with a session, as on ZooKeeper, can be capped.
-    pub(super) async fn warn_of_capped_ttl(&self, client: &Leasehold, lease: &Leases) {
+    pub(super) async fn warn_about_capped_ttl(&self, client: &Leasehold, lease: &Leases) {
         let plan = self.plan;
-        if client.capabilities().expiry != Expiry::Session || lease.first().remaining() > plan.ttl / 20 * 19 {
+        if client.capabilities().expiry != Expiry::Session || lease.primary().remaining() > plan.ttl / 20 * 19
+        {
             return;
         }
         let Ok(snapshot) = client.inspect(&plan.name).await else { return };
         let ours = snapshot.holders.iter().find(|holder| holder.token == Some(lease.token()));
         if let Some(granted) = ours.map(|holder| holder.ttl).filter(|granted| *granted < plan.ttl) {
-            self.talk.warn(format_args!(
+            self.printer.warn(format_args!(
                 "{}: the TTL is {}, not {}: the ZooKeeper server limits sessions (maxSessionTimeout)",
                 plan.name,
                 exact(granted),

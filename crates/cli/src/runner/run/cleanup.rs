@@ -6,7 +6,7 @@ use super::Run;
 use crate::context::leases::Leases;
 use crate::context::{connect, store_activity};
 use crate::output::error::Failure;
-use crate::output::printer::Talk;
+use crate::output::printer::Printer;
 use crate::query::breaks;
 use crate::runner::args::Nested;
 use crate::runner::replace;
@@ -35,20 +35,20 @@ impl Run<'_> {
     }
 
     /// Releases a lease under which no command ran.
-    pub(super) async fn give_back(&self, lease: Leases) {
+    pub(super) async fn release_unused(&self, lease: Leases) {
         if self.plan.nested == Nested::Borrowed {
             return lease.keep();
         }
         // If it is abandoned, closing the client tries again and warns.
         if let Some(Err(error)) = self.cleanup(lease.unused().release()).await {
-            self.talk.warn(format_args!("{}: the lease could not be released: {error}", self.plan.name));
+            self.printer.warn(format_args!("{}: the lease could not be released: {error}", self.plan.name));
         }
     }
 
     /// Ends the cooldown after a lost lease, in case `--busy replace` broke it.
     pub(super) async fn report_stopped(&self, client: &Leasehold) {
         if let Some(Err(error)) = self.cleanup(replace::report_stopped(client, self.plan)).await {
-            self.talk.explain(format_args!("cannot report that the command has stopped: {error}"));
+            self.printer.debug(format_args!("cannot report that the command has stopped: {error}"));
         }
     }
 
@@ -69,19 +69,19 @@ impl Run<'_> {
             return std::mem::forget(client);
         }
         // A store that never completed a handshake was sent no claim, and `--store-down skip` is silent.
-        let skipped = self.beside.account().skipped == Some(Skipped::StoreDown);
-        let quiet = skipped && self.talk.level == 0 && store_activity::was_never_reached();
-        let talk = if quiet { Talk { level: -1, ..self.talk } } else { self.talk };
-        connect::close(client, self.cleanup_deadline().since(self.clock.now()), talk).await;
+        let skipped = self.bookkeeper.info().skipped == Some(Skipped::StoreDown);
+        let quiet = skipped && self.printer.level == 0 && store_activity::was_never_reached();
+        let printer = if quiet { Printer { level: -1, ..self.printer } } else { self.printer };
+        connect::close(client, self.cleanup_deadline().since(self.clock.now()), printer).await;
     }
 
     /// Writes the history record.
-    pub(crate) async fn conclude(&self, client: &Leasehold, result: &Result<u8, Failure>) {
+    pub(crate) async fn record_outcome(&self, client: &Leasehold, result: &Result<u8, Failure>) {
         let limit = self.plan.store.timeout.value + store_activity::MAX_OVERRUN;
-        let written = self.cleanup(self.beside.conclude(client, result, limit)).await;
+        let written = self.cleanup(self.bookkeeper.record_outcome(client, result, limit)).await;
         // A failure has been reported already.
-        if written.is_none() && result.is_ok() && self.beside.account().status.is_some() {
-            self.talk.warn(format_args!(
+        if written.is_none() && result.is_ok() && self.bookkeeper.info().status.is_some() {
+            self.printer.warn(format_args!(
                 "{}: this run may be missing from the history: the store did not respond",
                 self.plan.name
             ));

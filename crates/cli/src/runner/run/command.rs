@@ -7,102 +7,107 @@ use std::time::Duration;
 use leasehold::config::{OnFail, exact};
 use leasehold::{BootTime, Leasehold};
 
-use super::environment::{answer, open_door, variables};
+use super::environment::{open_socket, serve, variables};
 use super::errors::{bug, lost_failure, not_started};
-use super::{Done, NOT_RUN, Run, Started, start_guard};
+use super::{CommandResult, NOT_RUN, Run, Started, start_guard};
 use crate::context::global::Global;
 use crate::context::leases::Leases;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::process::child::{Child, NotStarted, Terms};
+use crate::process::child::{Child, NotStarted, StartOptions};
 use crate::process::deadlines::StopDeadlines;
-use crate::process::guard::{Carry, Release};
-use crate::process::job_control::{Elsewhere, Held};
-use crate::process::supervisor::{self, Watch};
+use crate::process::guard::{LeaseTransfer, Release};
+use crate::process::job_control::{LeaseCell, TransferContext};
+use crate::process::supervisor::{self, Supervisor};
 use crate::process::terminal::{Placement, Terminal};
-use crate::runner::capture::{Kept, Output};
-use crate::runner::control::server::Door;
+use crate::runner::capture::{Output, OutputCapture};
+use crate::runner::control::server::ControlSocket;
 use crate::sys::signals::Signals;
 
 impl Run<'_> {
     /// Starts and supervises the command. Releases the lease if the command does not start.
-    pub(super) async fn command(
+    pub(super) async fn run_command(
         &self,
         lease: Option<Leases>,
         client: Option<(&Leasehold, Option<OwnedFd>)>,
         store: &str,
         signals: &mut Signals,
-    ) -> Result<Done, Failure> {
+    ) -> Result<CommandResult, Failure> {
         let (plan, clock) = (self.plan, &self.clock);
-        let (client, life) = client.unzip();
-        let door = lease.as_ref().and_then(|_| open_door(self.talk));
-        let elsewhere = client.map(|client| {
+        let (client, liveness_fd) = client.unzip();
+        let socket = lease.as_ref().and_then(|_| open_socket(self.printer));
+        let transfer_context = client.map(|client| {
             let Global { store, config, .. } = self.global.clone();
-            Elsewhere { client, store, config: config.and_then(|path| path.to_str().map(str::to_owned)) }
+            TransferContext {
+                client,
+                store,
+                config: config.and_then(|path| path.to_str().map(str::to_owned)),
+            }
         });
-        let carry = match elsewhere.as_ref().zip(lease.as_ref()) {
-            Some((elsewhere, lease)) => elsewhere.carry(plan.name.as_str(), lease).await,
+        let transfer = match transfer_context.as_ref().zip(lease.as_ref()) {
+            Some((transfer_context, lease)) => transfer_context.transfer(plan.name.as_str(), lease).await,
             None => None,
         };
-        let started =
-            self.start(lease.as_ref(), carry, door.as_ref(), life.flatten().as_ref(), signals).await;
-        let (child, table, kept) = match started {
+        let started = self
+            .start(lease.as_ref(), transfer, socket.as_ref(), liveness_fd.flatten().as_ref(), signals)
+            .await;
+        let (child, deadlines, capture) = match started {
             Ok(Some(started)) => started,
             other => {
                 if let Some(client) = client {
-                    self.beside.unmark(client).await;
+                    self.bookkeeper.withdraw_start_marker(client).await;
                 }
                 if let Some(lease) = lease {
-                    self.give_back(lease).await;
+                    self.release_unused(lease).await;
                 }
-                let signal = signals.asked_to_end().unwrap_or(libc::SIGTERM);
-                return other.map(|_| Done::Signalled(signal));
+                let signal = signals.termination_signal().unwrap_or(libc::SIGTERM);
+                return other.map(|_| CommandResult::Signalled(signal));
             }
         };
-        let held = Held::new(lease);
-        let watch = Watch {
+        let leases = LeaseCell::new(lease);
+        let supervisor = Supervisor {
             name: plan.name.as_str(),
-            lease: &held,
-            elsewhere,
-            table,
+            lease: &leases,
+            transfer_context,
+            deadlines,
             grace: plan.grace,
             on_lost: plan.on_lost,
             descendants: plan.descendants,
-            leads: plan.leads,
-            at_most: plan.at_most.map(|most| clock.now().after(most)),
+            is_leader: plan.is_leader,
+            at_most: plan.at_most.map(|max| clock.now().after(max)),
             clock,
-            listener: self.listener,
+            observer: self.observer,
             store,
-            talk: self.talk,
+            printer: self.printer,
         };
         let ended = {
-            let watched = std::pin::pin!(watch.until_it_ends(child, signals));
-            let answers = std::pin::pin!(answer(door.as_ref(), plan, &held));
+            let supervised = std::pin::pin!(supervisor.supervise(child, signals));
+            let serving = std::pin::pin!(serve(socket.as_ref(), plan, &leases));
             tokio::select! {
                 biased;
-                ended = watched => ended,
-                () = answers => std::future::pending().await,
+                ended = supervised => ended,
+                () = serving => std::future::pending().await,
             }
         };
-        drop(door);
+        drop(socket);
         // Nothing else uses the lease now, so this succeeds unless it was lost while this process was
         // stopped.
-        let lease = held.take();
-        let stands = lease.as_ref().map_or(Ok(()), |lease| lease.check().map(drop));
-        self.beside.ended(&ended);
-        let lost = stands.is_err() || ended.stopped.is_some_and(|(why, _)| why.lost());
-        let output = kept.map(Kept::finish).filter(|_| lost || ended.code() != exit::OK);
+        let lease = leases.take();
+        let lease_check = lease.as_ref().map_or(Ok(()), |lease| lease.check().map(drop));
+        self.bookkeeper.ended(&ended);
+        let lost = lease_check.is_err() || ended.stopped.is_some_and(|(reason, _)| reason.is_lease_loss());
+        let output = capture.map(OutputCapture::finish).filter(|_| lost || ended.code() != exit::OK);
         if let Some(omitted @ 1..) = output.map(Output::print) {
-            self.talk.warn(format_args!(
+            self.printer.warn(format_args!(
                 "{}: {omitted} bytes from the middle of the output were omitted: TMPDIR is full or not writable",
                 plan.name
             ));
         }
-        Ok(Done::Ended { stands, ended, lease })
+        Ok(CommandResult::Ended { lease_check, ended, lease })
     }
 
     /// Returns how the guard releases the lease if this process is killed: as if the command had failed.
-    fn release_on_death(&self, lease: Carry, started: BootTime) -> Release {
+    fn release_on_death(&self, lease: LeaseTransfer, started: BootTime) -> Release {
         let options = &self.plan.options;
         let cooldown = (options.on_fail != OnFail::Release)
             .then(|| (started.after(options.at_least), format!("at-least {}", exact(options.at_least))));
@@ -113,33 +118,34 @@ impl Run<'_> {
     async fn start(
         &self,
         lease: Option<&Leases>,
-        carry: Option<Carry>,
-        door: Option<&Door>,
-        life: Option<&OwnedFd>,
+        transfer: Option<LeaseTransfer>,
+        socket: Option<&ControlSocket>,
+        liveness_fd: Option<&OwnedFd>,
         signals: &Signals,
     ) -> Result<Option<Started>, Failure> {
         let (plan, clock) = (self.plan, &self.clock);
-        let variables = variables(plan, lease, door, clock);
+        let variables = variables(plan, lease, socket, clock);
         // Before the capture replaces stdout and stderr.
         let placement = Placement::choose(Terminal::open().as_ref());
-        let held_back =
+        let capture_failed =
             |error: io::Error| bug(&format!("cannot capture the output for --only-errors: {error}"));
         // The command inherits stdout and stderr from the guard, so redirect them before spawning it.
-        let (kept, _diverted) =
-            plan.options.only_errors.then(Kept::start).transpose().map_err(held_back)?.unzip();
-        self.beside.started();
+        let (capture, _redirect) =
+            plan.options.only_errors.then(OutputCapture::start).transpose().map_err(capture_failed)?.unzip();
+        self.bookkeeper.started();
         loop {
-            let early = self.guard.take();
-            let was_early = early.is_some();
-            let guard = early.map_or_else(|| start_guard(plan), Ok)?;
+            let early_guard = self.guard.take();
+            let was_early = early_guard.is_some();
+            let guard = early_guard.map_or_else(|| start_guard(plan), Ok)?;
             let now = clock.now();
-            let table = lease.map(|lease| StopDeadlines::new(now, lease.remaining(), plan.grace));
+            let deadlines = lease.map(|lease| StopDeadlines::new(now, lease.remaining(), plan.grace));
             let before: Option<BootTime> = lease.map(|lease| now.after(lease.remaining()));
-            let deadline = table.and_then(|table| supervisor::deadline(table, plan.on_lost));
-            let release = carry.clone().map(|lease| self.release_on_death(lease, now));
-            let terms = Terms { variables: &variables, before, deadline, life, placement, release };
-            match Child::start(guard, terms, clock, signals.watch()).await {
-                Ok(child) => return Ok(Some((child, table, kept))),
+            let deadline = deadlines.and_then(|deadlines| supervisor::deadline(deadlines, plan.on_lost));
+            let release = transfer.clone().map(|lease| self.release_on_death(lease, now));
+            let options =
+                StartOptions { variables: &variables, before, deadline, liveness_fd, placement, release };
+            match Child::start(guard, options, clock, signals.termination_check()).await {
+                Ok(child) => return Ok(Some((child, deadlines, capture))),
                 Err(NotStarted::Signalled) => return Ok(None),
                 // The early guard may have been killed during the wait. Spawn a new one.
                 Err(NotStarted::Unguarded) if was_early => {}

@@ -6,31 +6,31 @@ use leasehold::{Clock, Scheme};
 
 use crate::context::leases::Leases;
 use crate::output::format::{self, millis};
-use crate::output::printer::Talk;
-use crate::process::job_control::Held;
-use crate::runner::control::server::{Door, Facts};
+use crate::output::printer::Printer;
+use crate::process::job_control::LeaseCell;
+use crate::runner::control::server::{ControlSocket, LeaseView};
 use crate::runner::plan::Plan;
 use crate::runner::script_lease::exports;
 use crate::runner::{nested, systemd, traces};
 
 /// Opens the control socket. The command can run without one.
-pub(super) fn open_door(talk: Talk) -> Option<Door> {
-    match Door::open() {
-        Ok(door) => Some(door),
+pub(super) fn open_socket(printer: Printer) -> Option<ControlSocket> {
+    match ControlSocket::open() {
+        Ok(socket) => Some(socket),
         Err(error) => {
-            talk.explain(format_args!("no LEASE_SOCK for the command: {error}"));
+            printer.debug(format_args!("no LEASE_SOCK for the command: {error}"));
             None
         }
     }
 }
 
 /// Serves the control socket while the command runs.
-pub(super) async fn answer(door: Option<&Door>, plan: &Plan, held: &Held) {
-    match door {
-        Some(door) => {
-            let ttl = held.now().map_or(plan.ttl, |lease| granted_ttl(plan, &lease));
-            let facts = Facts { plan, store: nested::place(&plan.store), held, ttl };
-            door.serve(&facts).await;
+pub(super) async fn serve(socket: Option<&ControlSocket>, plan: &Plan, leases: &LeaseCell) {
+    match socket {
+        Some(socket) => {
+            let ttl = leases.get().map_or(plan.ttl, |lease| granted_ttl(plan, &lease));
+            let view = LeaseView { plan, store: nested::store_identity(&plan.store), leases, ttl };
+            socket.serve(&view).await;
         }
         None => std::future::pending().await,
     }
@@ -40,33 +40,34 @@ pub(super) async fn answer(door: Option<&Door>, plan: &Plan, held: &Held) {
 pub(super) fn variables(
     plan: &Plan,
     lease: Option<&Leases>,
-    door: Option<&Door>,
+    socket: Option<&ControlSocket>,
     clock: &Clock,
 ) -> Vec<(&'static str, Option<String>)> {
     // Wall-clock time, for display and scripts only. The deadline is enforced on the boot clock.
     let ends =
-        |most: Duration| format::utc(clock.wall_micros().saturating_add(millis(most).saturating_mul(1000)));
+        |max: Duration| format::utc(clock.wall_micros().saturating_add(millis(max).saturating_mul(1000)));
     let chain = std::env::var(nested::VARIABLE).ok();
-    let longer = door
-        .zip(lease)
-        .and_then(|(door, lease)| nested::longer(chain.as_deref(), lease.token().get(), door.path()));
-    let of_supervisor = systemd::VARIABLES.into_iter().filter(|_| plan.leads).map(|name| (name, None));
-    let of_lease = vec![
-        ("LEASE_SOCK", door.and_then(|door| door.path().to_str()).map(str::to_owned)),
+    let extended = socket.zip(lease).and_then(|(socket, lease)| {
+        nested::extend_chain(chain.as_deref(), lease.token().get(), socket.path())
+    });
+    let systemd_variables =
+        systemd::VARIABLES.into_iter().filter(|_| plan.is_leader).map(|name| (name, None));
+    let lease_variables = vec![
+        ("LEASE_SOCK", socket.and_then(|socket| socket.path().to_str()).map(str::to_owned)),
         // Keep the outer runs in the chain even if this run has no socket.
-        (nested::VARIABLE, longer.or(chain)),
+        (nested::VARIABLE, extended.or(chain)),
         ("LEASE_NAME", Some(plan.title())),
         ("LEASE_TOKEN", lease.map(|lease| lease.token().to_string())),
         ("LEASE_TOKENS", lease.and_then(|lease| tokens(plan, lease))),
-        ("LEASE_HOLDER", lease.map(|lease| lease.first().owner_id().to_owned())),
+        ("LEASE_HOLDER", lease.map(|lease| lease.primary().owner_id().to_owned())),
         ("LEASE_TTL_MS", lease.map(|lease| millis(granted_ttl(plan, lease)).to_string())),
         // Empty rather than missing, so that a script may read it under `set -u`.
         ("LEASE_AT_MOST_AT", Some(plan.at_most.and_then(ends).unwrap_or_default())),
     ];
-    of_lease
+    lease_variables
         .into_iter()
         .chain(exports::for_command())
-        .chain(of_supervisor)
+        .chain(systemd_variables)
         .chain(traces::for_command())
         .collect()
 }
@@ -74,7 +75,7 @@ pub(super) fn variables(
 /// The TTL of a lease that was just granted or renewed. ZooKeeper may grant less than was requested, which shows
 /// only in the time that remains: the TTL less the library's 1% clock margin.
 fn granted_ttl(plan: &Plan, lease: &Leases) -> Duration {
-    let (requested, remaining) = (lease.first().ttl(), lease.remaining());
+    let (requested, remaining) = (lease.primary().ttl(), lease.remaining());
     if !matches!(plan.store.url.scheme, Scheme::Zookeeper | Scheme::Zookeepers)
         || remaining > requested / 10 * 9
     {
@@ -85,6 +86,6 @@ fn granted_ttl(plan: &Plan, lease: &Leases) -> Duration {
 
 /// Returns the value of `LEASE_TOKENS` if the run holds several locks.
 fn tokens(plan: &Plan, lease: &Leases) -> Option<String> {
-    let each = plan.names().zip(lease.each()).map(|(name, lease)| (name.as_str(), lease.token().to_string()));
+    let each = plan.names().zip(lease.iter()).map(|(name, lease)| (name.as_str(), lease.token().to_string()));
     (!plan.also.is_empty()).then(|| nested::tokens(each))
 }

@@ -8,11 +8,11 @@ use leasehold::{Code, LockName, Token};
 
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{self, rough};
+use crate::output::format::{self, humanize};
 
 pub(super) fn lost_failure(name: &LockName, token: Option<Token>, ran: Duration, reason: &str) -> Failure {
     let token = token.map_or_else(String::new, |token| format!(" (token {token})"));
-    let message = format!("lost {name}{token} after {}: {reason}", rough(ran));
+    let message = format!("lost {name}{token} after {}: {reason}", humanize(ran));
     let mut failure = Failure::new(Code::LOST, exit::LOST, message);
     failure.retryable = true;
     failure.hint("the work may be incomplete; the next run will retry it")
@@ -25,9 +25,9 @@ pub(super) fn not_started(command: &[OsString], error: &io::Error) -> Failure {
         _ => (exit::NOT_EXECUTABLE, "cannot be executed"),
     };
     let failure = Failure::new(Code::NOT_STARTED, exit, format!("{program}: {what} ({error})"));
-    let there = command.first().is_some_and(|word| std::path::Path::new(word).is_file());
+    let exists = command.first().is_some_and(|word| std::path::Path::new(word).is_file());
     match exit {
-        exit::NOT_FOUND if there => {
+        exit::NOT_FOUND if exists => {
             failure.hint("the file exists: check that the interpreter on its #! line is installed")
         }
         exit::NOT_FOUND => failure.hint("use an absolute path; cron has a short PATH"),

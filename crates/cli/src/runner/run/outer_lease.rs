@@ -10,9 +10,9 @@ use super::errors::not_started;
 use crate::context::global::Global;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::printer::Talk;
+use crate::output::printer::Printer;
 use crate::runner::args::Nested;
-use crate::runner::nested::{self, Around};
+use crate::runner::nested::{self, OuterRun};
 use crate::runner::plan::Plan;
 use crate::sys::signals::Signals;
 
@@ -20,30 +20,30 @@ use crate::sys::signals::Signals;
 pub(crate) async fn under_outer_lease(
     plan: &mut Plan,
     config: &Config,
-    words: &[OsString],
+    argv: &[OsString],
     global: &Global,
     signals: &mut Signals,
-    talk: Talk,
+    printer: Printer,
 ) -> Option<Result<u8, Failure>> {
-    let Some(around) = nested::around(plan, config).await else {
-        return from_script::run(plan, config, words, global, signals, talk).await;
+    let Some(outer) = nested::find_outer_run(plan, config).await else {
+        return from_script::run(plan, config, argv, global, signals, printer).await;
     };
     if plan.options.dry_run {
-        let (name, who) = (plan.title(), around.who());
-        talk.notice("", format_args!("{name} is held by an outer run ({who}), so --nested applies"));
+        let (name, holder) = (plan.title(), outer.holder());
+        printer.notice("", format_args!("{name} is held by an outer run ({holder}), so --nested applies"));
         return None;
     }
-    Some(match signals.asked_to_end() {
+    Some(match signals.termination_signal() {
         Some(signal) => Ok(exit::signalled(signal)),
-        None => Err(under_another(plan, &around, words, talk)),
+        None => Err(exec_under_outer_run(plan, &outer, argv, printer)),
     })
 }
 
 /// Warns of each flag that a run cannot honour under an outer lease. `applies` says whether a flag was given.
-fn warn_of_ignored(plan: &Plan, applies: impl Fn(&str) -> bool, talk: Talk) {
+fn warn_about_ignored_flags(plan: &Plan, applies: impl Fn(&str) -> bool, printer: Printer) {
     for flag in ["--once", "--once-key", "--at-least", "--at-most", "--ttl"] {
         if applies(flag) {
-            talk.warn(format_args!(
+            printer.warn(format_args!(
                 "{}: {flag} has no effect under an outer lease on the same lock",
                 plan.name
             ));
@@ -52,23 +52,28 @@ fn warn_of_ignored(plan: &Plan, applies: impl Fn(&str) -> bool, talk: Talk) {
 }
 
 /// Whether a flag is on the command line.
-fn is_typed(words: &[OsString], flag: &str) -> bool {
-    let mut own = words.iter().take_while(|word| *word != "--").filter_map(|word| word.to_str());
+fn has_flag(argv: &[OsString], flag: &str) -> bool {
+    let mut own = argv.iter().take_while(|word| *word != "--").filter_map(|word| word.to_str());
     own.any(|word| word.split('=').next() == Some(flag))
 }
 
 /// Execs the command under the lease of an enclosing `run`. Returns only on failure.
-fn under_another(plan: &Plan, around: &Around, words: &[OsString], talk: Talk) -> Failure {
+fn exec_under_outer_run(plan: &Plan, outer: &OuterRun, argv: &[OsString], printer: Printer) -> Failure {
     if plan.nested == Nested::Fail {
-        return around.refuse("--nested fail");
+        return outer.refuse("--nested fail");
     }
-    if let Some(why) = around.differs(plan) {
-        return around.refuse(&why);
+    if let Some(why) = outer.conflict(plan) {
+        return outer.refuse(&why);
     }
-    let who = around.who();
-    talk.explain(format_args!("{} is held by an outer run ({who}): running under its lease", plan.title()));
+    let holder = outer.holder();
+    printer
+        .debug(format_args!("{} is held by an outer run ({holder}): running under its lease", plan.title()));
     // Only flags matter here, because the outer run has applied the lock's configuration.
-    warn_of_ignored(plan, |flag| is_typed(words, flag) && (flag != "--ttl" || plan.ttl > around.ttl()), talk);
-    let error = around.become_command(&plan.command);
+    warn_about_ignored_flags(
+        plan,
+        |flag| has_flag(argv, flag) && (flag != "--ttl" || plan.ttl > outer.ttl()),
+        printer,
+    );
+    let error = outer.exec_command(&plan.command);
     Failure { rows: Vec::new(), ..not_started(&plan.command, &error) }
 }

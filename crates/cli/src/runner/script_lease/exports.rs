@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::Failure;
-use crate::output::format::shell_text;
+use crate::output::format::single_quoted;
 use crate::runner::nested;
 
 const STORE: &str = "LEASE_STORE";
@@ -97,14 +97,14 @@ impl Exported {
         let Self { name, token, holder, store, namespace } = self;
         let mut line = format!(
             "export LEASE_NAME={} LEASE_TOKEN={token} LEASE_HOLDER={}",
-            shell_text(name),
-            shell_text(holder)
+            single_quoted(name),
+            single_quoted(holder)
         );
         let mut earlier = Self::inherited();
         earlier.retain(|other| (&other.name, &other.store, &other.namespace) != (name, store, namespace));
         for (variable, value) in [(STORE, store), (NAMESPACE, namespace), (OUTER, &outer(&earlier))] {
             if let Some(value) = value {
-                line.push_str(&format!(" {variable}={}", shell_text(value)));
+                line.push_str(&format!(" {variable}={}", single_quoted(value)));
             }
         }
         line
@@ -139,9 +139,9 @@ pub(super) fn locate(
     exported.origin = Origin::Env(STORE);
     // The export has no password, so a configured entry for the same store is better.
     let known: Vec<_> = configured.into_iter().chain(config.named_stores()).collect();
-    let place = nested::place(&exported);
+    let identity = nested::store_identity(&exported);
     let same = known.iter().find(|choice| public_url(choice) == url);
-    let same = same.or_else(|| known.iter().find(|choice| nested::place(choice) == place));
+    let same = same.or_else(|| known.iter().find(|choice| nested::store_identity(choice) == identity));
     let choice = same.cloned().unwrap_or(exported);
     Ok((config, choice))
 }

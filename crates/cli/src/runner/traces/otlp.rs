@@ -23,10 +23,10 @@ use tracing_subscriber::Layer as _;
 use tracing_subscriber::filter::FilterFn;
 use tracing_subscriber::layer::SubscriberExt as _;
 
-use crate::output::printer::Talk;
+use crate::output::printer::Printer;
 
 /// How long to wait for the collector at exit.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The variables that propagate trace context between processes.
 const CONTEXT: [&str; 2] = ["TRACEPARENT", "TRACESTATE"];
@@ -38,15 +38,15 @@ const CONTEXT: [&str; 2] = ["TRACEPARENT", "TRACESTATE"];
 /// Returns the reason if the configured protocol is unsupported.
 fn collector(lookup: impl Fn(&str) -> Option<String>) -> Result<Option<String>, &'static str> {
     let variable = |name: &str| lookup(name).filter(|value| !value.is_empty());
-    let of_traces = |of: &str| {
+    let setting = |of: &str| {
         let own = variable(&format!("OTEL_EXPORTER_OTLP_TRACES_{of}"));
         own.or_else(|| variable(&format!("OTEL_EXPORTER_OTLP_{of}")))
     };
     let off = variable("OTEL_SDK_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true"));
     let by_otlp = variable("OTEL_TRACES_EXPORTER")
         .is_none_or(|exporters| exporters.split(',').any(|exporter| exporter.trim() == "otlp"));
-    match of_traces("ENDPOINT").filter(|_| by_otlp && !off) {
-        Some(_) if of_traces("PROTOCOL").is_some_and(|protocol| protocol != "grpc") => {
+    match setting("ENDPOINT").filter(|_| by_otlp && !off) {
+        Some(_) if setting("PROTOCOL").is_some_and(|protocol| protocol != "grpc") => {
             Err("only OTEL_EXPORTER_OTLP_PROTOCOL=grpc is supported (usually on port 4317)")
         }
         endpoint => Ok(endpoint),
@@ -55,15 +55,15 @@ fn collector(lookup: impl Fn(&str) -> Option<String>) -> Result<Option<String>, 
 
 /// Wraps the exporter to record failures, which the SDK does not report.
 #[derive(Debug)]
-struct Noting {
+struct FailureTracker {
     exporter: SpanExporter,
-    refused: Arc<AtomicBool>,
+    failed: Arc<AtomicBool>,
 }
 
-impl opentelemetry_sdk::trace::SpanExporter for Noting {
+impl opentelemetry_sdk::trace::SpanExporter for FailureTracker {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let sent = self.exporter.export(batch).await;
-        self.refused.fetch_or(sent.is_err(), Ordering::Relaxed);
+        self.failed.fetch_or(sent.is_err(), Ordering::Relaxed);
         sent
     }
 
@@ -82,49 +82,49 @@ impl opentelemetry_sdk::trace::SpanExporter for Noting {
 
 /// Exports spans until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Sending {
+pub(crate) struct ExportGuard {
     provider: SdkTracerProvider,
-    refused: Arc<AtomicBool>,
-    talk: Talk,
+    failed: Arc<AtomicBool>,
+    printer: Printer,
 }
 
-impl Sending {
-    pub(super) fn start(talk: Talk) -> Option<Self> {
+impl ExportGuard {
+    pub(super) fn start(printer: Printer) -> Option<Self> {
         let endpoint = match collector(|name| std::env::var(name).ok()) {
             Ok(endpoint) => endpoint?,
             Err(why) => {
-                talk.warn(format_args!("no traces are sent: {why}"));
+                printer.warn(format_args!("no traces are sent: {why}"));
                 return None;
             }
         };
-        let refused = Arc::default();
-        match provider(&endpoint, Arc::clone(&refused)) {
-            Ok(provider) => Some(Self { provider, refused, talk }),
+        let failed = Arc::default();
+        match provider(&endpoint, Arc::clone(&failed)) {
+            Ok(provider) => Some(Self { provider, failed, printer }),
             Err(_) => {
                 // Omit the error, which may contain a password.
-                talk.warn("no traces are sent: check the OTEL_EXPORTER_OTLP_* variables");
+                printer.warn("no traces are sent: check the OTEL_EXPORTER_OTLP_* variables");
                 None
             }
         }
     }
 }
 
-impl Drop for Sending {
+impl Drop for ExportGuard {
     fn drop(&mut self) {
-        let late = self.provider.shutdown_with_timeout(PATIENCE).is_err();
-        if late || self.refused.load(Ordering::Relaxed) {
-            self.talk.explain("traces were lost: the collector rejected them or did not respond in time");
+        let late = self.provider.shutdown_with_timeout(SHUTDOWN_TIMEOUT).is_err();
+        if late || self.failed.load(Ordering::Relaxed) {
+            self.printer.debug("traces were lost: the collector rejected them or did not respond in time");
         }
     }
 }
 
-fn provider(endpoint: &str, refused: Arc<AtomicBool>) -> Result<SdkTracerProvider, Box<dyn Error>> {
+fn provider(endpoint: &str, failed: Arc<AtomicBool>) -> Result<SdkTracerProvider, Box<dyn Error>> {
     // Connections need their own runtime, which keeps running when the main one is blocked or shut down.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
     let work = move || runtime.block_on(std::future::pending::<()>());
     std::thread::Builder::new().name("leasehold-trace".to_owned()).spawn(work)?;
-    let _inside = handle.enter();
+    let _entered = handle.enter();
 
     // Do not retry. The collector is probably still down, and a retry would delay the job's exit.
     let exporter = SpanExporter::builder().with_tonic().with_retry_policy(RetryPolicy::disabled());
@@ -138,7 +138,7 @@ fn provider(endpoint: &str, refused: Arc<AtomicBool>) -> Result<SdkTracerProvide
     let resource = Resource::builder();
     let resource = if unnamed { resource.with_service_name("leasehold") } else { resource };
     let provider = SdkTracerProvider::builder()
-        .with_batch_exporter(Noting { exporter: exporter.build()?, refused })
+        .with_batch_exporter(FailureTracker { exporter: exporter.build()?, failed })
         .with_resource(resource.build())
         .build();
     // Export only Leasehold's spans, because the exporter's libraries create spans too.
@@ -156,14 +156,14 @@ fn provider(endpoint: &str, refused: Arc<AtomicBool>) -> Result<SdkTracerProvide
 }
 
 /// Sets the span's parent from the caller's trace context.
-pub(super) fn put_below_caller(span: &Span) {
+pub(super) fn set_parent_from_env(span: &Span) {
     if span.is_disabled() {
         return;
     }
     let variable = |name: &str| Some((name.to_ascii_lowercase(), std::env::var(name).ok()?));
-    let carried: HashMap<String, String> = CONTEXT.into_iter().filter_map(variable).collect();
+    let carrier: HashMap<String, String> = CONTEXT.into_iter().filter_map(variable).collect();
     // On failure, the span becomes a root span.
-    let _ = span.set_parent(TraceContextPropagator::new().extract(&carried));
+    let _ = span.set_parent(TraceContextPropagator::new().extract(&carrier));
 }
 
 pub(super) fn for_command() -> Vec<(&'static str, Option<String>)> {
@@ -171,9 +171,9 @@ pub(super) fn for_command() -> Vec<(&'static str, Option<String>)> {
     if span.is_disabled() {
         return Vec::new();
     }
-    let mut carried = HashMap::new();
-    TraceContextPropagator::new().inject_context(&span.context(), &mut carried);
-    let value = |name: &str| carried.remove(&name.to_ascii_lowercase()).filter(|value| !value.is_empty());
+    let mut carrier = HashMap::new();
+    TraceContextPropagator::new().inject_context(&span.context(), &mut carrier);
+    let value = |name: &str| carrier.remove(&name.to_ascii_lowercase()).filter(|value| !value.is_empty());
     CONTEXT.into_iter().zip(CONTEXT.map(value)).collect()
 }
 
@@ -182,23 +182,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_variables_mean_what_their_specification_says() {
-        let ask = |set: &[(&str, &str)]| {
+    fn otel_variables_follow_the_specification() {
+        let resolve = |set: &[(&str, &str)]| {
             collector(|name| {
                 set.iter().find(|(other, _)| *other == name).map(|(_, value)| (*value).to_owned())
             })
         };
         let all = ("OTEL_EXPORTER_OTLP_ENDPOINT", "http://a");
         let own = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://b");
-        assert_eq!(ask(&[]), Ok(None));
-        assert_eq!(ask(&[("OTEL_EXPORTER_OTLP_ENDPOINT", "")]), Ok(None));
-        assert_eq!(ask(&[all]), Ok(Some("http://a".to_owned())));
-        assert_eq!(ask(&[all, own]), Ok(Some("http://b".to_owned())));
-        assert_eq!(ask(&[all, ("OTEL_SDK_DISABLED", "True")]), Ok(None));
-        assert_eq!(ask(&[all, ("OTEL_SDK_DISABLED", "1")]), Ok(Some("http://a".to_owned())));
-        assert_eq!(ask(&[all, ("OTEL_TRACES_EXPORTER", "none")]), Ok(None));
-        assert!(ask(&[all, ("OTEL_TRACES_EXPORTER", "console, otlp")]).unwrap().is_some());
-        assert!(ask(&[all, ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf")]).is_err());
-        assert!(ask(&[all, ("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "grpc")]).unwrap().is_some());
+        assert_eq!(resolve(&[]), Ok(None));
+        assert_eq!(resolve(&[("OTEL_EXPORTER_OTLP_ENDPOINT", "")]), Ok(None));
+        assert_eq!(resolve(&[all]), Ok(Some("http://a".to_owned())));
+        assert_eq!(resolve(&[all, own]), Ok(Some("http://b".to_owned())));
+        assert_eq!(resolve(&[all, ("OTEL_SDK_DISABLED", "True")]), Ok(None));
+        assert_eq!(resolve(&[all, ("OTEL_SDK_DISABLED", "1")]), Ok(Some("http://a".to_owned())));
+        assert_eq!(resolve(&[all, ("OTEL_TRACES_EXPORTER", "none")]), Ok(None));
+        assert!(resolve(&[all, ("OTEL_TRACES_EXPORTER", "console, otlp")]).unwrap().is_some());
+        assert!(resolve(&[all, ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf")]).is_err());
+        assert!(resolve(&[all, ("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "grpc")]).unwrap().is_some());
     }
 }

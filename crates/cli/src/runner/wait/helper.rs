@@ -1,9 +1,9 @@
 //! Waits in the queue through a helper process, so that Ctrl-Z does not lose the position.
 //!
 //! Ctrl-Z stops every thread of a process, including the one that refreshes its queue entry. On a terminal,
-//! the wait is therefore delegated to a stand-in process outside the shell's job, which hands over the lease
-//! once it is granted. If this process is stopped at that moment, the stand-in releases the lease, and
-//! rejoins at the back of the queue when this process continues. If the stand-in fails, this process waits by
+//! the wait is therefore delegated to a helper process outside the shell's job, which hands over the lease
+//! once it is granted. If this process is stopped at that moment, the helper releases the lease, and
+//! rejoins at the back of the queue when this process continues. If the helper fails, this process waits by
 //! itself.
 
 mod worker;
@@ -24,32 +24,32 @@ pub(crate) use worker::main;
 use crate::context::global::Global;
 use crate::context::leases::Leases;
 use crate::output::exit;
-use crate::output::printer::Talk;
+use crate::output::printer::Printer;
 use crate::process::child;
 use crate::runner::acquire::{self, request};
 use crate::runner::plan::Plan;
 use crate::runner::store_timeout;
-use crate::sys::timer::Alarm;
+use crate::sys::timer::Timer;
 use crate::sys::{fd_passing, ffi};
 
-/// The first argument of a stand-in process. The parser and the help do not include it.
+/// The first argument of a helper process. The parser and the help do not include it.
 pub(crate) const FLAG: &str = "--stand-in";
 
-/// Each message starts with one byte. From the stand-in: the lease was granted; are you ready?
-const TURN: u8 = b'?';
-/// From the stand-in: a two-byte length and the ticket follow, with the liveness fd attached.
+/// Each message starts with one byte. From the helper: the lease was granted; are you ready?
+const GRANTED: u8 = b'?';
+/// From the helper: a two-byte length and the ticket follow, with the liveness fd attached.
 const LEASE: u8 = b'L';
-/// From the stand-in: there was no response, so the lease was released.
-const PASSED: u8 = b'p';
-/// To the stand-in: ready.
-const HERE: u8 = b'y';
-/// To the stand-in: the lease was resumed.
-const TAKEN: u8 = b't';
+/// From the helper: there was no response, so the lease was released.
+const MISSED: u8 = b'p';
+/// To the helper: ready.
+const READY: u8 = b'y';
+/// To the helper: the lease was resumed.
+const RESUMED: u8 = b't';
 
-/// How long a stand-in may take to leave the queue before it is killed.
-const TO_LEAVE: Duration = Duration::from_secs(5);
+/// How long a helper may take to leave the queue before it is killed.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Acquires the lease of a plan, through a stand-in if Ctrl-Z is possible. Also returns the stand-in's
+/// Acquires the lease of a plan, through a helper if Ctrl-Z is possible. Also returns the helper's
 /// liveness fd, if any.
 ///
 /// # Cancel safety
@@ -60,35 +60,41 @@ pub(crate) async fn acquire(
     plan: &Plan,
     wait: Option<Wait>,
     global: &Global,
-    talk: Talk,
+    printer: Printer,
 ) -> (Result<Leases, Error>, Option<OwnedFd>) {
     let Some(wait) = wait.filter(|_| may_be_stopped()) else {
         return (acquire::acquire_within(client, plan, wait).await, None);
     };
-    let asked = request::Asked::of(plan);
-    let wanted = match asked.wanted(client) {
-        Ok(wanted) => wanted,
+    let lock_request = request::LockRequest::of(plan);
+    let locks = match lock_request.prepare(client) {
+        Ok(locks) => locks,
         Err(error) => return (Err(error), None),
     };
     let clock = client.clock();
     let start = clock.now();
-    // A free lock needs no stand-in. A fair request must always go through the queue.
+    // A free lock needs no helper. A fair request must always go through the queue.
     if !plan.fair {
-        match store_timeout::within_wait(plan, start, Some(wait), wanted.attempt()).await {
+        match store_timeout::within_wait(plan, start, Some(wait), locks.attempt()).await {
             Err(Error::Busy(_) | Error::Lost(_)) => {}
-            answer => return (answer, None),
+            result => return (result, None),
         }
     }
     let until = match wait {
-        Wait::For(longest) => Some(start.after(longest)),
+        Wait::For(timeout) => Some(start.after(timeout)),
         Wait::Forever => None,
     };
     let name = plan.name.as_str();
     if until.is_none_or(|until| clock.now() < until) {
-        match async { StandIn::start(client, &asked, global, talk)?.lease(client, name, until).await }.await {
-            Ok(Some((lease, life))) => return (Ok(lease), life),
+        match async {
+            QueueHelper::start(client, &lock_request, global, printer)?.lease(client, name, until).await
+        }
+        .await
+        {
+            Ok(Some((lease, liveness_fd))) => return (Ok(lease), liveness_fd),
             Ok(None) => {}
-            Err(error) => talk.explain(format_args!("{name}: Ctrl-Z would lose the queue position: {error}")),
+            Err(error) => {
+                printer.debug(format_args!("{name}: Ctrl-Z would lose the queue position: {error}"))
+            }
         }
     }
     // Wait directly for the remaining time. If none remains, this still finds out who holds the lock.
@@ -101,23 +107,23 @@ fn may_be_stopped() -> bool {
     child::in_foreground() && !ffi::is_ignored(libc::SIGTSTP)
 }
 
-/// A stand-in process and the socket connected to it.
-struct StandIn {
+/// A helper process and the socket connected to it.
+struct QueueHelper {
     process: Child,
-    link: UnixStream,
-    heard: Vec<u8>,
-    life: Option<OwnedFd>,
-    talk: Talk,
+    socket: UnixStream,
+    buffer: Vec<u8>,
+    liveness_fd: Option<OwnedFd>,
+    printer: Printer,
     /// The warning to print if it exits without finishing its cleanup.
-    leftover: String,
+    leftover_warning: String,
 }
 
-impl StandIn {
+impl QueueHelper {
     fn start(
         client: &Leasehold,
-        asked: &request::Asked<'_>,
+        lock_request: &request::LockRequest<'_>,
         global: &Global,
-        talk: Talk,
+        printer: Printer,
     ) -> io::Result<Self> {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
@@ -125,15 +131,17 @@ impl StandIn {
         command.arg0("leasehold").arg(FLAG).arg(theirs.as_raw_fd().to_string()).process_group(0);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         // Send the request before spawning, so that neither side has to wait.
-        let question = question(client.owner(), asked, global).to_string();
-        let length = u16::try_from(question.len()).map_err(|_| io::ErrorKind::InvalidInput)?;
-        fd_passing::send(&ours, &[&length.to_le_bytes()[..], question.as_bytes()].concat(), None)?;
+        let message = request_json(client.owner(), lock_request, global).to_string();
+        let length = u16::try_from(message.len()).map_err(|_| io::ErrorKind::InvalidInput)?;
+        fd_passing::send(&ours, &[&length.to_le_bytes()[..], message.as_bytes()].concat(), None)?;
         rustix::io::fcntl_setfd(&theirs, rustix::io::FdFlags::empty())?;
         let process = command.spawn()?;
-        let link = UnixStream::from_std(ours)?;
-        let names: Vec<_> = std::iter::once(asked.name).chain(asked.also).map(LockName::as_str).collect();
-        let leftover = format!("{} may remain locked for up to {}", names.join(","), exact(asked.ttl));
-        Ok(Self { process, link, heard: Vec::new(), life: None, talk, leftover })
+        let socket = UnixStream::from_std(ours)?;
+        let names: Vec<_> =
+            std::iter::once(lock_request.name).chain(lock_request.also).map(LockName::as_str).collect();
+        let leftover_warning =
+            format!("{} may remain locked for up to {}", names.join(","), exact(lock_request.ttl));
+        Ok(Self { process, socket, buffer: Vec::new(), liveness_fd: None, printer, leftover_warning })
     }
 
     /// Returns the lease once it is handed over, or `None` if it is not granted by `until`.
@@ -143,24 +151,24 @@ impl StandIn {
         name: &str,
         until: Option<BootTime>,
     ) -> io::Result<Option<(Leases, Option<OwnedFd>)>> {
-        let alarm = Alarm::new();
+        let timer = Timer::new();
         let mut deadline = until;
         loop {
             let message = tokio::select! {
                 biased;
-                message = self.bytes(1) => message?,
-                () = alarm.at(client.clock(), deadline) => return Ok(None),
+                message = self.read_bytes(1) => message?,
+                () = timer.at(client.clock(), deadline) => return Ok(None),
             };
             match message[..] {
                 // After a stop this message may be stale, but responding is harmless.
-                [TURN] => {
+                [GRANTED] => {
                     // A handover that has begun is completed.
                     deadline = None;
-                    fd_passing::send(&self.link, &[HERE], None)?;
+                    fd_passing::send(&self.socket, &[READY], None)?;
                 }
-                [PASSED] => {
+                [MISSED] => {
                     deadline = until;
-                    self.talk.notice(
+                    self.printer.notice(
                         "",
                         format_args!(
                             "{name}: missed its turn while suspended; rejoining the back of the queue"
@@ -171,61 +179,61 @@ impl StandIn {
                 _ => return Err(io::ErrorKind::InvalidData.into()),
             }
         }
-        let length = self.bytes(2).await?;
+        let length = self.read_bytes(2).await?;
         let length = u16::from_le_bytes([length[0], length[1]]);
-        let ticket = self.bytes(length.into()).await?;
+        let ticket = self.read_bytes(length.into()).await?;
         let ticket = String::from_utf8(ticket).map_err(io::Error::other)?;
         let lease = Leases::resume(client, &ticket).await.map_err(io::Error::other)?;
-        fd_passing::send(&self.link, &[TAKEN], None)?;
-        Ok(Some((lease, self.life.take())))
+        fd_passing::send(&self.socket, &[RESUMED], None)?;
+        Ok(Some((lease, self.liveness_fd.take())))
     }
 
     /// Reads exactly `count` bytes.
-    async fn bytes(&mut self, count: usize) -> io::Result<Vec<u8>> {
-        while self.heard.len() < count {
-            let mut into = [0; 1024];
-            let link = &self.link;
-            let (got, life) =
-                link.async_io(Interest::READABLE, || fd_passing::receive(link, &mut into)).await?;
-            if got == 0 {
+    async fn read_bytes(&mut self, count: usize) -> io::Result<Vec<u8>> {
+        while self.buffer.len() < count {
+            let mut chunk = [0; 1024];
+            let socket = &self.socket;
+            let (received, liveness_fd) =
+                socket.async_io(Interest::READABLE, || fd_passing::receive(socket, &mut chunk)).await?;
+            if received == 0 {
                 return Err(io::Error::new(
                     io::ErrorKind::UnexpectedEof,
                     "the queue helper process has exited",
                 ));
             }
-            self.heard.extend_from_slice(&into[..got]);
-            self.life = life.or(self.life.take());
+            self.buffer.extend_from_slice(&chunk[..received]);
+            self.liveness_fd = liveness_fd.or(self.liveness_fd.take());
         }
-        let rest = self.heard.split_off(count);
-        Ok(std::mem::replace(&mut self.heard, rest))
+        let rest = self.buffer.split_off(count);
+        Ok(std::mem::replace(&mut self.buffer, rest))
     }
 }
 
-impl Drop for StandIn {
-    /// Shuts down the socket and waits for the stand-in to exit. It must be gone before the command starts,
+impl Drop for QueueHelper {
+    /// Shuts down the socket and waits for the helper to exit. It must be gone before the command starts,
     /// and must leave no queue entry behind.
     fn drop(&mut self) {
-        let _ = rustix::net::shutdown(&self.link, rustix::net::Shutdown::Write);
+        let _ = rustix::net::shutdown(&self.socket, rustix::net::Shutdown::Write);
         let clock = Clock::system();
-        let end = clock.now().after(TO_LEAVE);
+        let end = clock.now().after(EXIT_TIMEOUT);
         while clock.now() < end {
             match self.process.try_wait() {
                 Ok(None) => std::thread::sleep(Duration::from_millis(1)),
-                Ok(Some(status)) if exit::like(status) == exit::UNAVAILABLE => break,
+                Ok(Some(status)) if exit::from_status(status) == exit::UNAVAILABLE => break,
                 _ => return,
             }
         }
-        self.talk.warn(format_args!("a release was not acknowledged: {}", self.leftover));
+        self.printer.warn(format_args!("a release was not acknowledged: {}", self.leftover_warning));
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// Builds the request for the stand-in. It is not passed as arguments, because the store URL may contain a
+/// Builds the request for the helper. It is not passed as arguments, because the store URL may contain a
 /// password.
-fn question(owner: &Owner, asked: &request::Asked<'_>, global: &Global) -> Value {
+fn request_json(owner: &Owner, lock_request: &request::LockRequest<'_>, global: &Global) -> Value {
     let Owner { host, user, pid, program, tag } = owner;
-    let request::Asked { name, also, share, ttl, grace, fair, note, at_least } = asked;
+    let request::LockRequest { name, also, mode, ttl, grace, fair, note, at_least } = lock_request;
     let Global { store, namespace, timeout, config, .. } = global;
     let nanos = |duration: &Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
     json!({
@@ -234,7 +242,7 @@ fn question(owner: &Owner, asked: &request::Asked<'_>, global: &Global) -> Value
         // The queue entry should name this process, which is the one that users can signal.
         "owner": {"host": host, "user": user, "pid": pid, "program": program, "tag": tag},
         "name": name.as_str(), "also": also.iter().map(LockName::as_str).collect::<Vec<_>>(),
-        "share": [share.take(), share.of()], "ttl": nanos(ttl), "grace": nanos(grace), "fair": fair, "note": note.text(),
-        "at_least": nanos(at_least),
+        "share": [mode.take(), mode.of()], "ttl": nanos(ttl), "grace": nanos(grace), "fair": fair,
+        "note": note.text(), "at_least": nanos(at_least),
     })
 }

@@ -4,7 +4,7 @@ use leasehold::config::{Config, LockSettings, Overrides, exact};
 use leasehold::markers::first_skipped_firing;
 use leasehold::{Clock, Period, Zone};
 
-use super::{Fault, Invocation, Parser, parse};
+use super::{Invocation, Parser, Problem, parse};
 use crate::commands::doctor::shell_words::Word;
 use crate::query::once::Once;
 
@@ -31,7 +31,7 @@ impl Zones {
 }
 
 /// Returns why `--once` would skip runs that the schedule asks for.
-pub(super) fn fault(schedule: &str, words: &[Word], zones: &Zones, parser: Parser) -> Option<Fault> {
+pub(super) fn check(schedule: &str, words: &[Word], zones: &Zones, parser: Parser) -> Option<Problem> {
     let Ok(Some(Invocation { global, name, options: Some(options) })) = parse(words, parser) else {
         return None;
     };
@@ -47,10 +47,10 @@ pub(super) fn fault(schedule: &str, words: &[Word], zones: &Zones, parser: Parse
 
     if let Period::Text(key) = period {
         let mut ours = words.iter().take_while(|word| word.text != "--");
-        let varies = ours.any(|word| word.is_open && (word.text == name || word.text.ends_with(key)));
+        let varies = ours.any(|word| word.has_expansion && (word.text == name || word.text.ends_with(key)));
         // With `--once-keep`, a constant key is a deliberate rate limit.
         return (!varies && keep.is_none() && schedule != "@reboot").then(|| {
-            super::fault(
+            super::problem(
                 format!(
                     "{key:?} is a constant key: the job runs once, then is skipped for {}",
                     exact(period.keep())
@@ -79,17 +79,17 @@ pub(super) fn fault(schedule: &str, words: &[Word], zones: &Zones, parser: Parse
     } else {
         format!("write --once '{}'", schedule.split_whitespace().collect::<Vec<_>>().join(" "))
     };
-    let says = format!(
+    let message = format!(
         "the run at {time} is skipped: it shares a --once {period} slot ({zone}) with an earlier run"
     );
-    Some(super::fault(says, fix))
+    Some(super::problem(message, fix))
 }
 
 #[cfg(test)]
 mod tests {
     use std::path::Path;
 
-    use crate::commands::doctor::crontab::{Here, lines};
+    use crate::commands::doctor::crontab::{Host, lines};
 
     /// Returns the findings for one crontab line that fires in this zone.
     fn findings(zone: &str, schedule: &str, flags: &str) -> String {
@@ -97,14 +97,14 @@ mod tests {
             "LEASEHOLD_STORE=redis://cache-1\nLEASEHOLD_SCOPE=fleet\nCRON_TZ={zone}\nTZ={zone}\n\
              {schedule} app bin/leasehold run report:daily {flags} -- ./report.sh\n"
         );
-        let here = Here {
+        let host = Host {
             root: Path::new("/nowhere"),
             program: Path::new("/opt/leasehold"),
-            only_told: Some("app"),
+            env_only_user: Some("app"),
             parser: crate::cli::usage::parse_invocation,
         };
-        let (_, faults) = lines(&table, None, &here).remove(0);
-        faults.iter().map(|fault| format!("{} | {}", fault.says, fault.fix)).collect()
+        let (_, problems) = lines(&table, None, &host).remove(0);
+        problems.iter().map(|problem| format!("{} | {}", problem.message, problem.fix)).collect()
     }
 
     #[test]
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_year_of_the_schedule_is_played_against_the_period() {
+    fn reports_scheduled_runs_that_the_period_would_skip() {
         for (zone, schedule, flags, expected) in [
             ("Europe/London", "0 0 1 * *", "--once monthly", "-04-01 00:00 is skipped"),
             ("Europe/London", "@daily", "--once daily", "| write --tz Europe/London"),

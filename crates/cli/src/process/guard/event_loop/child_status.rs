@@ -5,35 +5,35 @@ use std::io::Read as _;
 use rustix::process::Pid;
 
 use super::{Guard, Guarded};
-use crate::process::guard::protocol::News;
+use crate::process::guard::protocol::GuardEvent;
 use crate::process::guard::{orphans, tree};
 use crate::sys::ffi::{self, Sender};
 
 impl Guard {
-    pub(super) fn drain_changes(&mut self) {
+    pub(super) fn drain_signal_pipe(&mut self) {
         let mut bytes = [0; 64];
-        while matches!((&self.changes).read(&mut bytes), Ok(count) if count > 0) {}
+        while matches!((&self.signal_pipe).read(&mut bytes), Ok(count) if count > 0) {}
     }
 
     /// Reaps adopted processes other than the command, and returns those still running.
-    pub(super) fn reap_strays(&self) -> Vec<Pid> {
+    pub(super) fn reap_orphans(&self) -> Vec<Pid> {
         let command = self.guarded.filter(|guarded| !guarded.attached).map(|guarded| guarded.pid);
         orphans::reap(command.as_slice())
     }
 
     /// Reports the command's state. The guard keeps running after the command exits, so that it can free the
     /// lock if `run` freezes before releasing it.
-    pub(super) fn look_at_children(&mut self) {
-        self.drain_changes();
-        let Some(Guarded { pid, attached: false, ended }) = self.guarded else {
-            self.reap_strays();
+    pub(super) fn check_children(&mut self) {
+        self.drain_signal_pipe();
+        let Some(Guarded { pid, attached: false, exited }) = self.guarded else {
+            self.reap_orphans();
             return;
         };
-        let (end, left) = orphans::look(pid, &[pid]);
+        let (end, left) = orphans::poll(pid, &[pid]);
         // Check between polling and reporting: a signal that ended the command has reached this process by
         // now.
         for signal in ffi::KEYBOARD {
-            let typed = match ffi::take_sender(signal) {
+            let from_terminal = match ffi::take_sender(signal) {
                 Sender::Terminal => true,
                 // A nested `run` relays what was typed at its own command.
                 Sender::Process(sender) => {
@@ -41,27 +41,27 @@ impl Guard {
                 }
                 Sender::Unknown => false,
             };
-            if typed {
-                let _ = self.link.tell(&News::Typed(signal));
+            if from_terminal {
+                let _ = self.connection.send(&GuardEvent::TerminalSignal(signal));
             }
         }
         match end {
-            _ if ended => {
-                if left.is_empty() && !self.done {
-                    self.done = true;
-                    let _ = self.link.tell(&News::Gone);
+            _ if exited => {
+                if left.is_empty() && !self.all_exited {
+                    self.all_exited = true;
+                    let _ = self.connection.send(&GuardEvent::AllExited);
                 }
             }
             Some(status) => {
-                self.guarded = Some(Guarded { pid, attached: false, ended: true });
-                let (left, names) = orphans::described(&left, None, pid);
-                let by_guard = self.asked || self.killed;
-                self.done = left == 0;
-                let _ = self.link.tell(&News::Ended { status, by_guard, left, names });
+                self.guarded = Some(Guarded { pid, attached: false, exited: true });
+                let (left, names) = orphans::describe(&left, None, pid);
+                let by_guard = self.ever_sent_term || self.killed;
+                self.all_exited = left == 0;
+                let _ = self.connection.send(&GuardEvent::Exited { status, by_guard, left, names });
             }
             None => {
                 if let Some(signal) = orphans::stop_signal(pid) {
-                    let _ = self.link.tell(&News::Stopped(signal));
+                    let _ = self.connection.send(&GuardEvent::Stopped(signal));
                 }
             }
         }

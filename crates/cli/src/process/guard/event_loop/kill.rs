@@ -7,16 +7,16 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Signal, getpid, getppid, kill_process_group};
 
 use super::{Guard, Guarded};
-use crate::process::guard::cgroup::Shelter;
+use crate::process::guard::cgroup::Cgroup;
 use crate::process::guard::protocol::Release;
-use crate::process::guard::takeover::Carried;
+use crate::process::guard::takeover::AdoptedLease;
 use crate::process::guard::tree::Roots;
 
 /// Delay between rounds, because a killed process takes a moment to exit.
-const ROUND: Duration = Duration::from_millis(5);
+const ROUND_DELAY: Duration = Duration::from_millis(5);
 /// After this many rounds, assume that a process cannot be killed and poll less often.
 const QUICK_ROUNDS: u32 = 200;
-const SLOW_ROUND: Duration = Duration::from_millis(250);
+const SLOW_ROUND_DELAY: Duration = Duration::from_millis(250);
 /// Time allowed for connecting and taking over a lease, in store timeouts. It takes several requests.
 const TAKEOVER_TIMEOUTS: u32 = 3;
 
@@ -44,51 +44,51 @@ impl Guard {
         for round in 0_u32.. {
             // Recompute each round, because `run` may die in the meantime.
             let roots = self.roots();
-            if let Some(shelter) = &self.shelter {
-                shelter.kill();
+            if let Some(cgroup) = &self.cgroup {
+                cgroup.kill();
             }
             let found = roots.kill();
-            self.reap_strays();
-            if found == 0 && self.shelter.as_ref().is_none_or(Shelter::is_empty) {
+            self.reap_orphans();
+            if found == 0 && self.cgroup.as_ref().is_none_or(Cgroup::is_empty) {
                 return;
             }
-            let pause = if round < QUICK_ROUNDS { ROUND } else { SLOW_ROUND };
-            let mut polled = [PollFd::new(&self.changes, PollFlags::IN)];
-            let pause = rustix::time::Timespec::try_from(pause).unwrap_or_default();
+            let delay = if round < QUICK_ROUNDS { ROUND_DELAY } else { SLOW_ROUND_DELAY };
+            let mut polled = [PollFd::new(&self.signal_pipe, PollFlags::IN)];
+            let delay = rustix::time::Timespec::try_from(delay).unwrap_or_default();
             // Only a delay. The next walk finds what has changed.
-            let _ = poll(&mut polled, Some(&pause));
-            self.drain_changes();
+            let _ = poll(&mut polled, Some(&delay));
+            self.drain_signal_pipe();
         }
     }
 
     /// Releases the lease of a `run` that was killed. The tree must be dead.
     pub(super) fn release_lease(&mut self) {
-        let (release, carried) = (self.on_death.take(), self.carried.take());
+        let (release, adopted) = (self.on_death.take(), self.adopted.take());
         // A replacement guard without a cgroup cannot see what left the command's group, so the TTL has to pass.
-        if self.guarded.is_some_and(|guarded| guarded.attached) && self.shelter.is_none() {
-            return carried.into_iter().for_each(Carried::keep);
+        if self.guarded.is_some_and(|guarded| guarded.attached) && self.cgroup.is_none() {
+            return adopted.into_iter().for_each(AdoptedLease::keep);
         }
         let Some(Release { lease, timeout, cooldown }) = release else {
-            return carried.into_iter().for_each(|carried| carried.release(None));
+            return adopted.into_iter().for_each(|adopted| adopted.release(None));
         };
-        let carried = match carried {
+        let adopted = match adopted {
             // The kernel ends an anchored lease when this process exits.
-            None if self.life.is_some() => None,
-            None => Carried::take(lease, Some(timeout), timeout.saturating_mul(TAKEOVER_TIMEOUTS)),
-            carried => carried,
+            None if self.liveness_fd.is_some() => None,
+            None => AdoptedLease::resume(lease, Some(timeout), timeout.saturating_mul(TAKEOVER_TIMEOUTS)),
+            adopted => adopted,
         };
-        if let Some(carried) = carried {
+        if let Some(adopted) = adopted {
             // A command that never started leaves no cooldown.
-            carried.release(cooldown.filter(|_| self.guarded.is_some()));
+            adopted.release(cooldown.filter(|_| self.guarded.is_some()));
         }
     }
 
     /// Frees the lock although a frozen `run` still has the liveness fd open. The `flock` belongs to the
     /// shared open file description, so unlocking it here affects every holder. The process tree must be
     /// dead.
-    pub(super) fn end_life(&self) {
-        if let Some(life) = &self.life {
-            let _ = rustix::fs::flock(life, rustix::fs::FlockOperation::Unlock);
+    pub(super) fn unlock_liveness_fd(&self) {
+        if let Some(liveness_fd) = &self.liveness_fd {
+            let _ = rustix::fs::flock(liveness_fd, rustix::fs::FlockOperation::Unlock);
         }
     }
 }

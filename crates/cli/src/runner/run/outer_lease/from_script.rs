@@ -9,27 +9,27 @@ use std::sync::Arc;
 use leasehold::config::Config;
 use leasehold::{Builder, Clock, Code, Entry, Lease, Leasehold, LockName, Lost, LostReason};
 
-use super::{is_typed, warn_of_ignored};
+use super::{has_flag, warn_about_ignored_flags};
 use crate::context::connect;
 use crate::context::global::Global;
-use crate::context::observer::Listener;
+use crate::context::observer::ClientObserver;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{self, harmless};
-use crate::output::printer::Talk;
+use crate::output::format::{self, sanitize};
+use crate::output::printer::Printer;
 use crate::process::deadlines::StopDeadlines;
-use crate::process::supervisor::Why;
+use crate::process::supervisor::StopReason;
 use crate::query::breaks;
 use crate::runner::args::Nested;
 use crate::runner::plan::Plan;
 use crate::runner::run::errors::lost_failure;
-use crate::runner::run::{Done, Run};
+use crate::runner::run::{CommandResult, Run};
 use crate::runner::script_lease::exports::Exported;
 use crate::runner::store_timeout;
 use crate::sys::signals::Signals;
 
 /// What an inherited lease means for a run.
-enum Found {
+enum InheritedLease {
     /// It has ended, or is in another store or namespace.
     Nothing,
     Usable(Lease),
@@ -40,64 +40,64 @@ enum Found {
 pub(super) async fn run(
     plan: &mut Plan,
     config: &Config,
-    words: &[OsString],
+    argv: &[OsString],
     global: &Global,
     signals: &mut Signals,
-    talk: Talk,
+    printer: Printer,
 ) -> Option<Result<u8, Failure>> {
     let mut inherited = Exported::inherited();
     inherited.retain(|lease| plan.names().any(|name| name.as_str() == lease.name));
     if inherited.is_empty() {
         return None;
     }
-    let listener = Arc::new(Listener::new(talk));
+    let observer = Arc::new(ClientObserver::new(printer));
     let search = async {
-        let client = connect::open_as(config, &plan.store, &listener, talk, Builder::detached).await?;
-        let found = find(&client, plan, &inherited, talk).await?;
+        let client = connect::open_with(config, &plan.store, &observer, printer, Builder::detached).await?;
+        let found = find(&client, plan, &inherited, printer).await?;
         leasehold::Result::Ok((client, found))
     };
     let search = store_timeout::within(plan, Clock::system().now(), plan.store.timeout.value, search);
     let searched = tokio::select! {
         biased;
-        signal = signals.next_ending() => return Some(Ok(exit::signalled(signal))),
+        signal = signals.next_termination() => return Some(Ok(exit::signalled(signal))),
         searched = search => searched,
     };
     let (client, found) = match searched {
         Ok(searched) => searched,
         Err(error) => {
-            let run = Run::new(plan, words, global, &listener, talk, None);
-            return Some(run.without_store(&error, signals).await);
+            let run = Run::new(plan, argv, global, &observer, printer, None);
+            return Some(run.on_store_error(&error, signals).await);
         }
     };
     let result = match found {
-        Found::Nothing => {
+        InheritedLease::Nothing => {
             if let Some(other) = inherited.iter().find_map(|lease| lease.other_store(&plan.store)) {
-                talk.warn(format_args!(
+                printer.warn(format_args!(
                     "this script acquired {} in {}, but this run locks it in {}; pass the same --store",
                     plan.name,
-                    harmless(other),
+                    sanitize(other),
                     plan.store
                 ));
             }
             None
         }
-        Found::Refused(failure) => Some(Err(failure)),
-        Found::Usable(lease) => {
+        InheritedLease::Refused(failure) => Some(Err(failure)),
+        InheritedLease::Usable(lease) => {
             let applies = |flag: &str| match flag {
                 "--once" => plan.options.once.is_some(),
                 "--at-least" => !plan.options.at_least.is_zero(),
-                "--ttl" => is_typed(words, flag) && plan.ttl > lease.ttl(),
+                "--ttl" => has_flag(argv, flag) && plan.ttl > lease.ttl(),
                 _ => false,
             };
-            warn_of_ignored(plan, applies, talk);
+            warn_about_ignored_flags(plan, applies, printer);
             plan.nested = Nested::Borrowed;
             plan.ttl = lease.ttl();
             plan.grace = plan.grace.min(StopDeadlines::most_grace(plan.ttl));
-            let run = Run::new(plan, words, global, &listener, talk, None);
+            let run = Run::new(plan, argv, global, &observer, printer, None);
             Some(supervise(&run, &client, lease, signals).await)
         }
     };
-    connect::close(client, plan.store.timeout.value, talk).await;
+    connect::close(client, plan.store.timeout.value, printer).await;
     result
 }
 
@@ -105,39 +105,45 @@ async fn find(
     client: &Leasehold,
     plan: &Plan,
     inherited: &[Exported],
-    talk: Talk,
-) -> leasehold::Result<Found> {
+    printer: Printer,
+) -> leasehold::Result<InheritedLease> {
     for name in plan.names() {
         let holders = client.inspect(name).await?.holders;
         let ours = inherited.iter().filter(|lease| lease.name == name.as_str()).find_map(|lease| {
-            let is_it = |entry: &&Entry| entry.token == Some(lease.token) && entry.owner.id() == lease.holder;
-            Some((lease, holders.iter().find(is_it)?))
+            let is_match =
+                |entry: &&Entry| entry.token == Some(lease.token) && entry.owner.id() == lease.holder;
+            Some((lease, holders.iter().find(is_match)?))
         });
         let Some((exported, entry)) = ours else { continue };
-        let who = harmless(&format!("{}, token {}", exported.holder, exported.token));
-        if let Some(why) = conflict(plan, name, entry) {
-            let message = format!("{name} is held by an earlier `leasehold acquire` of this script: {why}");
-            let failure = Failure::new(Code::NESTED, exit::TEMPFAIL, message).row("holder", who);
-            return Ok(Found::Refused(failure.hint("release that lease first, or use another name")));
+        let holder = sanitize(&format!("{}, token {}", exported.holder, exported.token));
+        if let Some(cause) = conflict(plan, name, entry) {
+            let message = format!("{name} is held by an earlier `leasehold acquire` of this script: {cause}");
+            let failure = Failure::new(Code::NESTED, exit::TEMPFAIL, message).row("holder", holder);
+            return Ok(InheritedLease::Refused(
+                failure.hint("release that lease first, or use another name"),
+            ));
         }
         if plan.options.dry_run {
-            talk.notice(
+            printer.notice(
                 "",
-                format_args!("{name} is held by this script ({who}): the command would run under its lease"),
+                format_args!(
+                    "{name} is held by this script ({holder}): the command would run under its lease"
+                ),
             );
-            return Ok(Found::Nothing);
+            return Ok(InheritedLease::Nothing);
         }
         let Some(ticket) = client.find(name, exported.token).await? else { continue };
         match client.resume(ticket).await {
             Ok(lease) => {
-                talk.explain(format_args!("{name} is held by this script ({who}): running under its lease"));
-                return Ok(Found::Usable(lease));
+                printer
+                    .debug(format_args!("{name} is held by this script ({holder}): running under its lease"));
+                return Ok(InheritedLease::Usable(lease));
             }
             Err(leasehold::Error::Lost(_)) => {}
             Err(error) => return Err(error),
         }
     }
-    Ok(Found::Nothing)
+    Ok(InheritedLease::Nothing)
 }
 
 /// Returns why the plan cannot use the script's lease on `held`, if it cannot.
@@ -148,8 +154,8 @@ fn conflict(plan: &Plan, held: &LockName, entry: &Entry) -> Option<String> {
     if let Some(other) = plan.names().find(|name| *name != held) {
         return Some(format!("this run also needs {other}, and both must be acquired together"));
     }
-    (entry.share != plan.share)
-        .then(|| format!("its lock mode is {}, but this run requests {}", entry.share, plan.share))
+    (entry.share != plan.mode)
+        .then(|| format!("its lock mode is {}, but this run requests {}", entry.share, plan.mode))
 }
 
 async fn supervise(
@@ -160,10 +166,10 @@ async fn supervise(
 ) -> Result<u8, Failure> {
     let (name, token, started) = (&run.plan.name, lease.token(), run.clock.now());
     // Without a client, the guard cannot release the lease when this process is killed.
-    let done = run.command(Some(lease.into()), None, &format::store(client.store()), signals).await;
-    let (stands, ended, lease) = match done {
-        Ok(Done::Ended { stands, ended, lease }) => (stands, ended, lease),
-        Ok(Done::Signalled(signal)) => return Ok(exit::signalled(signal)),
+    let done = run.run_command(Some(lease.into()), None, &format::store(client.store()), signals).await;
+    let (lease_check, ended, lease) = match done {
+        Ok(CommandResult::Ended { lease_check, ended, lease }) => (lease_check, ended, lease),
+        Ok(CommandResult::Signalled(signal)) => return Ok(exit::signalled(signal)),
         Err(failure) if failure.code == Code::NOT_STARTED => {
             return Err(Failure { rows: Vec::new(), ..failure });
         }
@@ -172,15 +178,15 @@ async fn supervise(
     if let Some(lease) = lease {
         lease.keep();
     }
-    let stopped = ended.stopped.map(|(why, _)| why).filter(|why| why.lost());
-    let reason = match (stopped, stands) {
+    let stopped = ended.stopped.map(|(cause, _)| cause).filter(|cause| cause.is_lease_loss());
+    let reason = match (stopped, lease_check) {
         (None, Ok(())) => return Ok(ended.code()),
-        (Some(Why::Gone(reason)), _) | (None, Err(Lost { reason, .. })) => reason,
+        (Some(StopReason::Lost(reason)), _) | (None, Err(Lost { reason, .. })) => reason,
         (Some(_), _) => LostReason::Expired,
     };
     let reason = breaks::broken_by(client, name, token).await.unwrap_or_else(|| reason.to_string());
     if stopped.is_none() && ended.code() != exit::OK {
-        run.talk.warn(format_args!("{name}: the lease was lost before the command ended: {reason}"));
+        run.printer.warn(format_args!("{name}: the lease was lost before the command ended: {reason}"));
         return Ok(ended.code());
     }
     Err(lost_failure(name, Some(token), run.clock.now().since(started), &reason))
