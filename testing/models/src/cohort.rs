@@ -5,13 +5,13 @@
 //! step while time passes.
 
 mod process;
-mod size;
+mod config;
 
 use leasehold_core::{Counter, Moment, Queue, ServerTime, Token};
 use stateright::{Model, Property};
 
 pub use process::{Grant, Stranger, Task};
-pub use size::{Mutant, Tasks};
+pub use config::{Mutant, Tasks};
 
 use crate::clock::at_millis;
 
@@ -155,7 +155,7 @@ impl Model for Tasks {
     fn next_state(&self, world: &World, event: Event) -> Option<World> {
         let mut world = world.clone();
         match event {
-            Event::Pass => world.time += size::STEP,
+            Event::Pass => world.time += config::STEP,
             Event::Want(task) => self.want(&mut world, task),
             Event::Claim => self.claim(&mut world),
             Event::Renew => self.renew(&mut world),

@@ -5,7 +5,7 @@
 
 mod client;
 mod cluster;
-mod size;
+mod config;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use stateright::{Model, Property};
 
 pub use client::{Client, Phase, Proof, Stage};
 pub use cluster::{Entry, Lease, Message};
-pub use size::{Etcd, Mutant};
+pub use config::{Etcd, Mutant};
 
 use crate::clock::at;
 

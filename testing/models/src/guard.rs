@@ -5,13 +5,13 @@
 //! before time advances. Other contenders start as soon as the store allows.
 
 mod process;
-mod size;
+mod config;
 
 use leasehold_core::{BootTime, StopDeadlines};
 use stateright::{Model, Property};
 
 pub use process::{Command, Process};
-pub use size::{Guarded, Mutant};
+pub use config::{Guarded, Mutant};
 
 use crate::clock::at_millis;
 
@@ -165,7 +165,7 @@ impl Model for Guarded {
             }
             Event::Silence => {
                 world.silences -= 1;
-                world.silent = world.time + size::SILENCE;
+                world.silent = world.time + config::SILENCE;
             }
             Event::FreezeRun | Event::FreezeGuard => {
                 world.freezes -= 1;
@@ -182,7 +182,7 @@ impl Model for Guarded {
             }
         }
         let lives = world.command.lives(world.time);
-        world.orphaned |= lives && world.alone.is_some_and(|since| world.time >= since + size::ALONE);
+        world.orphaned |= lives && world.alone.is_some_and(|since| world.time >= since + config::ALONE);
         world.outlived |= lives && world.ends.is_none_or(|ends| world.time >= ends);
         Some(world)
     }

@@ -13,6 +13,6 @@ pub mod once;
 pub mod queue;
 pub mod quorum;
 pub mod search;
-mod statement;
+mod claims;
 pub mod table;
 pub mod zookeeper;

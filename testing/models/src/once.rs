@@ -1,13 +1,13 @@
 //! Models run-once: workers check a marker before and after taking a lock, and may pause or crash at any
 //! step.
 
-mod size;
+mod config;
 mod worker;
 
 use leasehold_core::{Counter, Moment, Queue, ServerTime};
 use stateright::{Model, Property};
 
-pub use size::{Mutant, Once};
+pub use config::{Mutant, Once};
 pub use worker::{Ended, Step, Worker};
 
 use crate::clock::at_millis;
@@ -138,7 +138,7 @@ impl Model for Once {
     fn next_state(&self, world: &World, event: Event) -> Option<World> {
         let mut world = world.clone();
         match event {
-            Event::Pass => world.time += size::STEP,
+            Event::Pass => world.time += config::STEP,
             Event::Go(worker) => self.go(&mut world, worker),
             Event::Renew(worker) => self.renew(&mut world, worker),
             Event::Die(worker) => {

@@ -5,13 +5,13 @@
 //! jumps from one due action to the next, and running clients do all due work before it advances.
 
 mod client;
-mod size;
+mod config;
 
 use leasehold_core::{BootTime, Counter, LockMode, Moment, Queue, ServerTime, Token, Verdict, admit};
 use stateright::{Model, Property};
 
 pub use client::{Client, Phase};
-pub use size::{Mutant, QueueModel};
+pub use config::{Mutant, QueueModel};
 
 use crate::clock::at_millis;
 
@@ -165,7 +165,7 @@ impl QueueModel {
             }
             Event::Moment => {
                 world.left.moments -= 1;
-                let then = world.time + size::MOMENT;
+                let then = world.time + config::MOMENT;
                 self.pass(world, then);
             }
             Event::Want(client) => self.want(world, client, None),
@@ -192,7 +192,7 @@ impl QueueModel {
             Event::Sleep(client) => {
                 world.left.pauses -= 1;
                 self.fall_silent(world, client);
-                let wakes = world.time + size::PAUSE;
+                let wakes = world.time + config::PAUSE;
                 let client = &mut world.clients[usize::from(client)];
                 (client.wakes, client.next) = (wakes, wakes);
             }
@@ -284,7 +284,7 @@ impl Model for QueueModel {
         if next.is_some() {
             events.push(Event::Pass);
         }
-        if world.left.moments > 0 && next.is_none_or(|next| next > world.time + size::MOMENT) {
+        if world.left.moments > 0 && next.is_none_or(|next| next > world.time + config::MOMENT) {
             events.push(Event::Moment);
         }
     }

@@ -5,7 +5,7 @@
 
 mod client;
 mod server;
-mod size;
+mod config;
 mod truth;
 
 use leasehold_core::{ClaimId, Token};
@@ -13,11 +13,11 @@ use stateright::{Model, Property};
 
 pub use client::{Client, Phase};
 pub use server::{Reading, Request, Rows, Said, Stage, Verb};
-pub use size::{Mutant, Table};
+pub use config::{Mutant, Table};
 pub use truth::Truth;
 
 use crate::clock::at_millis;
-use crate::statement::{Id, claim_id};
+use crate::claims::{Id, claim_id};
 
 /// Coverage property: a lease is granted after another client's.
 pub const HANDED_OVER: &str = "a lease is granted after another one's";

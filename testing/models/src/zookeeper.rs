@@ -6,15 +6,15 @@
 
 mod client;
 mod ensemble;
-mod size;
-mod taking;
+mod config;
+mod takeover;
 
 use leasehold_core::BootTime;
 use stateright::{Model, Property};
 
 pub use client::{Client, Phase, Reply, Stage};
 pub use ensemble::{Conn, Forward, Health, Node, Server, Session, SessionId, Txn, Write};
-pub use size::{Mutant, ZooKeeper};
+pub use config::{Mutant, ZooKeeper};
 
 use crate::clock::at;
 

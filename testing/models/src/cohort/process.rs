@@ -8,7 +8,7 @@ use leasehold_core::{
 
 use super::{Mutant, Tasks, World};
 use crate::clock::at_millis;
-use crate::statement::{self, claim_id};
+use crate::claims::{self, claim_id};
 
 /// The claim id of the competing process.
 const STRANGER: (u8, u8) = (1, 0);
@@ -80,7 +80,7 @@ impl Tasks {
             world.claim += 1;
         }
         let reserved = if self.is(Mutant::ReservesOne) { 1 } else { self.run };
-        let claim = Claim { tokens: reserved, ..statement::claim((0, world.claim), self.ttl) };
+        let claim = Claim { tokens: reserved, ..claims::claim((0, world.claim), self.ttl) };
         let Ok(State::Granted(grant)) = world.line.claim(at, &claim, &mut world.counter, None) else {
             return;
         };
@@ -183,7 +183,7 @@ impl Tasks {
             Stranger::Waiting { since, left } => (since, left),
             Stranger::Holding(..) => return,
         };
-        let claim = statement::claim((STRANGER.0, left), self.ttl);
+        let claim = claims::claim((STRANGER.0, left), self.ttl);
         world.stranger = match world.line.claim(at, &claim, &mut world.counter, None) {
             Ok(State::Granted(grant)) => {
                 world.begin(grant.token);

@@ -2,7 +2,7 @@
 
 use leasehold_core::{StopDeadlines, valid_until};
 
-use super::size::{AGAIN, DYING, GRACE};
+use super::config::{AGAIN, DYING, GRACE};
 use super::{Guarded, Mutant, Seen, World, is_over, millis};
 use crate::clock::at_millis;
 

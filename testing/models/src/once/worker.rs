@@ -7,7 +7,7 @@ use leasehold_core::{
 
 use super::{Mutant, Once, Run, World};
 use crate::clock::at_millis;
-use crate::statement::{self, claim_id};
+use crate::claims::{self, claim_id};
 
 /// What a worker does next.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -74,7 +74,7 @@ impl Once {
             Step::Asking => {
                 world.line.sweep(at.boot, |_| false);
                 let claim =
-                    Claim { turn: QueuePolicy::Now, ..statement::claim((number, worker.runs), self.ttl) };
+                    Claim { turn: QueuePolicy::Now, ..claims::claim((number, worker.runs), self.ttl) };
                 if let Ok(State::Granted(grant)) = world.line.claim(at, &claim, &mut world.counter, None) {
                     worker.until = valid_until(at.boot, grant.ttl);
                     worker.token = Some(grant.token);

@@ -5,10 +5,10 @@ use leasehold_core::{
     SHORT_GRANT, State, Tenure, Token, Verdict, WAITER_TTL, Watch, admit, valid_until,
 };
 
-use super::size::{UNHEARD, in_millis};
+use super::config::{UNHEARD, in_millis};
 use super::{Mutant, QueueModel, World, millis};
 use crate::clock::at_millis;
-use crate::statement::{self, Id, claim_id};
+use crate::claims::{self, Id, claim_id};
 
 /// The client's current phase.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -140,7 +140,7 @@ impl QueueModel {
         let again = mine.is_some_and(|index| world.line.members[index].held.is_some());
         let (share, turn) = (self.share(number), self.turn(number));
         let succeeds_id = succeeds.map(claim_id);
-        let claim = Claim { share, turn, succeeds: succeeds_id, ..statement::claim(id, self.ttl) };
+        let claim = Claim { share, turn, succeeds: succeeds_id, ..claims::claim(id, self.ttl) };
         let answer = world.line.claim(at, &claim, &mut world.counter, None);
         self.prolong(world, id, mine.is_some());
         let client = &mut world.clients[usize::from(number)];

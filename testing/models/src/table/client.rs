@@ -5,7 +5,7 @@ use leasehold_core::{BootTime, ServerTime, TOMBSTONE_TTL, Token, valid_until};
 use super::server::{Reading, Request, Said, Stage, Verb};
 use super::{Mutant, Table, World};
 use crate::clock::at_millis;
-use crate::statement::Id;
+use crate::claims::Id;
 
 /// The client's current phase.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]

@@ -11,7 +11,7 @@ use leasehold_core::{
 
 use super::truth::{Truth, holder, stands};
 use super::{Mutant, Table, World};
-use crate::statement::{self, Id, claim_id};
+use crate::claims::{self, Id, claim_id};
 
 /// The server's initial time, in milliseconds since 1970.
 const START: u64 = 1_000_000_000;
@@ -300,7 +300,7 @@ impl Table {
     ) -> Said {
         let Rows { line, counter, .. } = rows;
         let again = holder(line) == Some(claim_id(id));
-        let mut claim = Claim { seen, not_after, ..statement::claim(id, self.ttl) };
+        let mut claim = Claim { seen, not_after, ..claims::claim(id, self.ttl) };
         let mut at = at;
         if self.is(Mutant::NoTombstones) {
             line.tombstones = leasehold_core::Tombstones::default();

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use leasehold_core::{BootTime, ClaimId, Queue};
 
 use super::server::Reading;
-use crate::statement::{Id, claim_id};
+use crate::claims::{Id, claim_id};
 
 /// The ground truth about the rows, replicated with them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
