@@ -64,15 +64,15 @@ pub fn values(input: &[u8]) {
 
 #[cfg(test)]
 mod tests {
-    use leasehold_conformance::corpus::hold;
+    use leasehold_conformance::corpus;
 
     #[test]
     fn names_map_to_separate_queues() {
-        hold("names", super::names);
+        corpus::check("names", super::names);
     }
 
     #[test]
     fn any_value_parses_or_is_rejected() {
-        hold("values", super::values);
+        corpus::check("values", super::values);
     }
 }

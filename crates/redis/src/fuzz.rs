@@ -130,15 +130,15 @@ fn value(input: &[u8]) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use leasehold_conformance::corpus::hold;
+    use leasehold_conformance::corpus;
 
     #[test]
     fn names_have_distinct_keys() {
-        hold("names", super::names);
+        corpus::check("names", super::names);
     }
 
     #[test]
     fn any_reply_is_parsed_or_rejected() {
-        hold("redis", super::answers);
+        corpus::check("redis", super::answers);
     }
 }

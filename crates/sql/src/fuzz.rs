@@ -65,6 +65,6 @@ fn cells(row: &[u8]) -> Vec<Cell> {
 mod tests {
     #[test]
     fn corpus_rows_decode_or_are_rejected() {
-        leasehold_conformance::corpus::hold("sql", super::rows);
+        leasehold_conformance::corpus::check("sql", super::rows);
     }
 }

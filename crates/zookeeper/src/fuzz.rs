@@ -89,15 +89,15 @@ const STAT: Stat = Stat {
 
 #[cfg(test)]
 mod tests {
-    use leasehold_conformance::corpus::hold;
+    use leasehold_conformance::corpus;
 
     #[test]
     fn names_map_to_separate_queues() {
-        hold("names", super::names);
+        corpus::check("names", super::names);
     }
 
     #[test]
     fn any_nodes_parse_or_are_rejected() {
-        hold("nodes", super::nodes);
+        corpus::check("nodes", super::nodes);
     }
 }

@@ -13,7 +13,7 @@ mod starvation;
 pub mod workloads;
 
 /// The stores' text encoding, for tests that inspect a server directly.
-pub use leasehold_core::words;
+pub use leasehold_core::encoding;
 
 /// Any error.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;

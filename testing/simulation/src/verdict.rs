@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use leasehold_conformance::{ClaimKey, Happened, Record, Report, Violation, check_history};
+use leasehold_conformance::{ClaimKey, EventKind, Record, Report, Violation, check_history};
 use leasehold_core::BootTime;
 use leasehold_witness::WriteTotals;
 
@@ -71,7 +71,7 @@ impl Outcome {
                 violations.push(format!("{violation:?}"));
             }
         }
-        let lost = self.history.iter().filter(|record| record.what == Happened::Lost);
+        let lost = self.history.iter().filter(|record| record.what == EventKind::Lost);
         for record in lost.filter(|record| !self.was_active(record.at, Fault::may_cost_leases)) {
             violations.push(format!("process {} lost a lease without a fault", record.process));
         }
@@ -108,7 +108,7 @@ impl Outcome {
     fn was_local_handoff(&self, key: ClaimKey) -> bool {
         let granted = || {
             self.history.iter().filter_map(|record| match record.what {
-                Happened::Granted { token, valid_until } => {
+                EventKind::Granted { token, valid_until } => {
                     Some(((record.process, record.claim), token, valid_until))
                 }
                 _ => None,
@@ -123,7 +123,7 @@ impl Outcome {
     /// clock jump explains two holders until the old lease expires by its holder's clock.
     fn explains(&self, key: ClaimKey) -> bool {
         let granted = self.history.iter().find(|record| {
-            (record.process, record.claim) == key && matches!(record.what, Happened::Granted { .. })
+            (record.process, record.claim) == key && matches!(record.what, EventKind::Granted { .. })
         });
         granted.is_some_and(|record| {
             self.windows

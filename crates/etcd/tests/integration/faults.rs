@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use leasehold_conformance::by_hand::{PATIENCE, claim, end, granted, renewed, soon, waits};
+use leasehold_conformance::direct::{TIMEOUT, claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
     Claim, Clock, Doctor, Health, LockDelay, LockMode, LockName, Note, QueuePolicy, Release, ReleaseMode,
     Renewal, State, Store, SuspectedLoss, Token,
@@ -242,7 +242,7 @@ async fn wait_survives_a_frozen_connection_and_compaction() {
     assert_eq!(soon("a suspected loss", proxied.doubt()).await, SuspectedLoss::Cut);
     proxy.set(Mode::Pass);
     let clock = Clock::system();
-    let limit = clock.now().after(PATIENCE);
+    let limit = clock.now().after(TIMEOUT);
     loop {
         assert!(clock.now() < limit, "the waiter was never granted");
         match proxied.claim(&waiting).await.map(|status| (status.state, status.cursor)) {
@@ -269,7 +269,7 @@ async fn frozen_connection_times_out_with_an_unknown_outcome() {
     assert!(error.outcome_unknown(), "{error}");
     proxy.set(Mode::Pass);
     let clock = Clock::system();
-    let limit = clock.now().after(PATIENCE);
+    let limit = clock.now().after(TIMEOUT);
     while !matches!(renewed(&proxied, &held, token).await, Ok(Renewal::Kept { .. })) {
         assert!(clock.now() < limit, "no renewal succeeded");
     }

@@ -1,6 +1,6 @@
 //! Request counts: each acquisition takes two claim requests, regardless of the number of waiters.
 
-use leasehold_conformance::by_hand::{asked_by_a_line, claim, end, granted, soon, waits};
+use leasehold_conformance::direct::{count_queue_requests, claim, end, granted, soon, waits};
 use leasehold_core::{Claim, Clock, LockMode, Note, QueuePolicy, ReleaseMode, State, Store, WAITER_TTL};
 use leasehold_etcd::EtcdStore;
 use leasehold_harness::servers::etcd::{Etcd, requests, url};
@@ -12,7 +12,7 @@ async fn assert_two_claims_per_waiter(mode: LockMode) {
     let Some(server) = there(Etcd::default().start()) else { return };
     let stores: Vec<_> = (0..2).map(|_| EtcdStore::open(&url(&server).parse().unwrap()).unwrap()).collect();
     let started = Clock::system().now();
-    let count = asked_by_a_line([&stores[0], &stores[1]], WAITERS, mode, || {}).await.turns.into_inner();
+    let count = count_queue_requests([&stores[0], &stores[1]], WAITERS, mode, || {}).await.turns.into_inner();
     println!("{count} claims for {WAITERS} grants of {mode}");
     // On a busy machine each waiter may lose its position once per `WAITER_TTL`, and then asks again.
     let expiries = Clock::system().now().since(started).div_duration_f64(WAITER_TTL) as usize;

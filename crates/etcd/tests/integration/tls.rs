@@ -11,7 +11,7 @@ use leasehold_harness::servers::etcd::{Etcd, ask};
 use leasehold_harness::servers::{Port, require, there};
 use rcgen::{CertificateParams, KeyPair};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn inspect_lock(url: &str) -> Result<(), Error> {
     let store = EtcdStore::open(&url.parse()?)?;
@@ -94,7 +94,7 @@ async fn only_the_configured_ca_is_trusted() {
     let Some(program) = there(require("etcd")) else { return };
     let mut server = TlsServer::start(&program);
     let (url, clock) = (server.url("ca.pem", "&cert=CERT&key=KEY"), Clock::system());
-    let limit = clock.now().after(PATIENCE);
+    let limit = clock.now().after(TIMEOUT);
     while let Err(error) = inspect_lock(&url).await {
         assert!(clock.now() < limit, "{error}");
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -167,7 +167,7 @@ async fn minimal_permissions_suffice_and_login_is_repeated_after_a_restart() {
     server.kill();
     server.go_on().unwrap();
     let clock = Clock::system();
-    let limit = clock.now().after(PATIENCE * 2);
+    let limit = clock.now().after(TIMEOUT * 2);
     while let Err(error) = store.inspect(&name).await {
         assert!(error.code() != Code::DENIED && clock.now() < limit, "{error}");
     }

@@ -102,15 +102,15 @@ fn hides(text: &str, message: &str) {
 
 #[cfg(test)]
 mod tests {
-    use leasehold_conformance::corpus::hold;
+    use leasehold_conformance::corpus;
 
     #[test]
     fn durations_and_periods_round_trip() {
-        hold("times", super::times);
+        corpus::check("times", super::times);
     }
 
     #[test]
     fn file_errors_hide_passwords() {
-        hold("config", super::file);
+        corpus::check("config", super::file);
     }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use leasehold_conformance::by_hand::{PATIENCE, claim, end, granted, renewed, soon, waits};
+use leasehold_conformance::direct::{TIMEOUT, claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
     Claim, Clock, Doctor, Health, LockName, Marker, MarkerKind, MarkerOutcome, Note, Owner, Release, Renewal,
     State, Store, SuspectedLoss,
@@ -30,7 +30,7 @@ fn open_with_long_timeout(server: &Server) -> MySqlStore {
 
 /// Waits until the query returns `expected`.
 async fn wait_for_result(server: &Server, sql: &str, expected: &str) {
-    let limit = Clock::system().now().after(PATIENCE);
+    let limit = Clock::system().now().after(TIMEOUT);
     while ask(server, sql).unwrap() != expected {
         assert!(Clock::system().now() < limit, "{sql} returns {}", ask(server, sql).unwrap());
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -194,7 +194,7 @@ async fn claim_is_retried_after_a_lost_reply(flavor: Flavor) {
     for lost in 0..4 {
         let held = claim(&format!("job{lost}"));
         proxy.eat_next_replies(1 + lost % 2);
-        let limit = Clock::system().now().after(PATIENCE);
+        let limit = Clock::system().now().after(TIMEOUT);
         let token = loop {
             match proxied.claim(&held).await {
                 Ok(status) => match status.state {

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use leasehold_conformance::by_hand::{claim, end};
+use leasehold_conformance::direct::{claim, end};
 use leasehold_core::{BootTime, Clock, State, Store, WAITER_TTL};
 use leasehold_harness::servers::mysql::{Mysqld, ask, url};
 use leasehold_harness::servers::{Server, there};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_conformance::by_hand::{claim, end, granted, renewed, soon, waits};
+use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{Claim, Release, ReleaseMode, Renewal, State, Store as _};
 use leasehold_harness::servers::mysql::{Flavor, Mysqld, ask, url};
 use leasehold_harness::servers::{Server, there};

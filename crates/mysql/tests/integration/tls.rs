@@ -1,6 +1,6 @@
 //! TLS and certificate verification, using the `mysql` client's `ssl-mode` values.
 
-use leasehold_conformance::by_hand::{claim, granted};
+use leasehold_conformance::direct::{claim, granted};
 use leasehold_core::{Doctor as _, Health, Store as _};
 use leasehold_harness::servers::certificates::{Certificates, HOST};
 use leasehold_harness::servers::mysql::{Flavor, Mysqld};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_conformance::by_hand::{claim, end, granted, soon};
+use leasehold_conformance::direct::{claim, end, granted, soon};
 use leasehold_core::{Claim, Release, State, Store as _, Token};
 use leasehold_fence::mysql::KEEP_LEASE;
 use leasehold_harness::servers::mysql::{Flavor, Mysqld, ask, url};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_conformance::by_hand::soon;
+use leasehold_conformance::direct::soon;
 use leasehold_core::{LockName, StoreUrl};
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::pgbouncer::{self, PgBouncer};

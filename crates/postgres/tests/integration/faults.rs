@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use leasehold_conformance::by_hand::{claim, end, granted, renewed, soon, waits};
+use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
     Claim, Clock, Note, QueuePolicy, Record, RecordId, RecordKind, Release, ReleaseMode, Renewal, State,
     Store, SuspectedLoss, Token,

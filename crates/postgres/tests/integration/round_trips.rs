@@ -1,6 +1,6 @@
 //! Request counts: each acquisition takes two claim requests, regardless of the number of waiters.
 
-use leasehold_conformance::by_hand::asked_by_a_line;
+use leasehold_conformance::direct::count_queue_requests;
 use leasehold_core::{Clock, LockMode, WAITER_TTL};
 use leasehold_harness::servers::pgbouncer::{self, PgBouncer};
 use leasehold_harness::servers::postgres::{Postgres, url};
@@ -15,7 +15,7 @@ async fn assert_two_claims_each(mode: LockMode) {
     let stores: Vec<_> =
         (0..2).map(|_| PostgresStore::open(&url(&server).parse().unwrap()).unwrap()).collect();
     let began = Clock::system().now();
-    let requests = asked_by_a_line([&stores[0], &stores[1]], WAITERS, mode, || {}).await.turns.into_inner();
+    let requests = count_queue_requests([&stores[0], &stores[1]], WAITERS, mode, || {}).await.turns.into_inner();
     println!("{requests} claims for {WAITERS} tenures of {mode}");
     // On a busy machine each waiter may lose its position once per `WAITER_TTL`, and then asks again.
     let lapses = Clock::system().now().since(began).div_duration_f64(WAITER_TTL) as usize;

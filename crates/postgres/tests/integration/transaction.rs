@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use leasehold_conformance::by_hand::{claim, end, granted, soon};
+use leasehold_conformance::direct::{claim, end, granted, soon};
 use leasehold_core::{Claim, QueuePolicy, Release, State, Store as _, Token};
 use leasehold_fence::postgres::KEEP_LEASE;
 use leasehold_harness::servers::postgres::{Postgres, ask, url};

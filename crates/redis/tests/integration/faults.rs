@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_conformance::by_hand::{end, granted, renewed as renew, waits};
+use leasehold_conformance::direct::{end, granted, renewed as renew, waits};
 use leasehold_core::{
     Claim, LockMode, LockName, Marker, MarkerKind, Owner, QueuePolicy, Release, Renewal, Token,
 };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use leasehold_conformance::by_hand::{end, granted};
+use leasehold_conformance::direct::{end, granted};
 use leasehold_core::{Claim, Clock, QueuePolicy, Release, ReleaseMode, Renew, State, Store};
 use leasehold_redis::RedisStore;
 

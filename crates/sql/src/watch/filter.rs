@@ -28,7 +28,7 @@ pub(crate) fn is_informative(
 
 #[cfg(test)]
 mod tests {
-    use leasehold_conformance::by_hand::claim;
+    use leasehold_conformance::direct::claim;
     use leasehold_core::{Claim, Counter, Moment, QueuePolicy, ReleaseMode, ServerTime};
 
     use super::*;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
-use leasehold_conformance::by_hand;
+use leasehold_conformance::direct;
 use leasehold_core::{Claim, ClaimStatus, Grant, LockName, Owner, QueuePolicy, State, Store, StoreUrl};
 use leasehold_sqlite::SqliteStore;
 
@@ -26,7 +26,7 @@ pub(crate) fn name(text: &str) -> LockName {
 
 pub(crate) fn claim(text: &str, turn: QueuePolicy) -> Claim {
     let owner = Owner { host: "h".into(), pid: std::process::id(), ..Owner::default() };
-    Claim { owner: owner.into(), turn, ..by_hand::claim(text) }
+    Claim { owner: owner.into(), turn, ..direct::claim(text) }
 }
 
 pub(crate) fn granted(status: &ClaimStatus) -> Grant {

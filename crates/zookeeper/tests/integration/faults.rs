@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use leasehold_conformance::by_hand::{PATIENCE, claim, end, granted, renewed, soon, waits};
+use leasehold_conformance::direct::{TIMEOUT, claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
     Claim, ClaimId, Clock, QueuePolicy, Release, ReleaseMode, Renewal, State, Store, SuspectedLoss,
 };
@@ -276,7 +276,7 @@ impl IsolatableFollower {
     /// responses before then.
     fn isolate(&self) {
         self.signal_others(Signal::STOP);
-        let until = Clock::system().now().after(PATIENCE);
+        let until = Clock::system().now().after(TIMEOUT);
         let stopped = |server: &Server| {
             let pid = server.pid().unwrap().as_raw_nonzero();
             let threads = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap();

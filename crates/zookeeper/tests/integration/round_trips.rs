@@ -1,7 +1,7 @@
 //! Request counts: each acquisition takes two claim requests, regardless of the number of waiters, and no
 //! waiter is woken before its turn.
 
-use leasehold_conformance::by_hand::{Asked, asked_by_a_line};
+use leasehold_conformance::direct::{RequestCounts, count_queue_requests};
 use leasehold_core::{Clock, LockMode, WAITER_TTL};
 use leasehold_harness::servers::zookeeper::{ZooKeeper, ask, url};
 use leasehold_harness::servers::{Server, there};
@@ -26,7 +26,7 @@ async fn assert_two_claims_per_waiter(mode: LockMode, no_herd: bool) {
         (0..2).map(|_| ZooKeeperStore::open(&url(&server).parse().unwrap()).unwrap()).collect();
     let (mut before, started) = (0, Clock::system().now());
     let on_start = || before = received(&server);
-    let Asked { turns, refreshes } = asked_by_a_line([&stores[0], &stores[1]], WAITERS, mode, on_start).await;
+    let RequestCounts { turns, refreshes } = count_queue_requests([&stores[0], &stores[1]], WAITERS, mode, on_start).await;
     let (claims, refreshes) = (turns.into_inner(), refreshes.into_inner());
     println!("{claims} claims for {WAITERS} grants of {mode}");
     // On a busy machine each waiter may lose its position once per `WAITER_TTL`, and then asks again.

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use leasehold_conformance::{Check, Failure, Happened, ensure};
+use leasehold_conformance::{Check, Failure, EventKind, ensure};
 use leasehold_core::Clock;
 use leasehold_witness::contention::ContentionTest;
 use leasehold_witness::latency::takeovers;
@@ -224,7 +224,7 @@ fn run_contention(
         runtime.block_on(run_until_conclusive(host_envs.as_slice(), &site.url(), &plan, plan.least()));
     let mut tally = Tally::default();
     for (result, report) in rounds.map_err(failures)? {
-        let lost = result.history.iter().filter(|record| record.what == Happened::Lost).count();
+        let lost = result.history.iter().filter(|record| record.what == EventKind::Lost).count();
         let takeover = takeovers(&result.history).pop().unwrap_or_default();
         tally += Tally {
             // Resuming a frozen process is also recorded, but is not a fault.

@@ -10,7 +10,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use cgroup::{Cgroup, FREEZE, STARVE};
-use leasehold_conformance::{FaultKind, Happened, Record};
+use leasehold_conformance::{FaultKind, EventKind, Record};
 use leasehold_core::{BootTime, Clock};
 
 use crate::servers::NoServer;
@@ -103,7 +103,7 @@ impl HostEnv {
             if clock.now() >= until {
                 return Ok(records);
             }
-            let what = Happened::Fault(FaultKind::Other(self.host_fault.name().to_owned()));
+            let what = EventKind::Fault(FaultKind::Other(self.host_fault.name().to_owned()));
             records.push(Record { at: clock.now(), process: 0, claim: 0, what });
             let offset = rng.i64(MAX_CLOCK_STEP / 100..MAX_CLOCK_STEP);
             self.set_active(Some(if records.len() % 2 == 0 { offset } else { -offset }))?;

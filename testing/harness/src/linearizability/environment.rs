@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
 use leasehold::{Clock, Leasehold, Ledger, Store};
-use leasehold_conformance::{Chaos, Check, Failure, Odds};
+use leasehold_conformance::{Chaos, Check, Failure, FaultRates};
 use tokio::sync::watch;
 
 use super::history::ExpiryBounds;
@@ -112,8 +112,8 @@ impl<F: Fn(Clock) -> Arc<dyn Store> + Sync> Backend for WithFaults<F> {
     }
 }
 
-fn odds(late: Duration) -> Odds {
-    Odds { loses_reply: 8, loses_request: 4, refused: 2, late: (6, late) }
+fn odds(late: Duration) -> FaultRates {
+    FaultRates { loses_reply: 8, loses_request: 4, refused: 2, late: (6, late) }
 }
 
 /// A store that is opened by its URL, in real time.
@@ -243,7 +243,7 @@ where
 /// Creates a host with message faults. The last host runs the final check and gets none.
 fn faulty_host(number: usize, store: Arc<dyn Store>, clock: &Clock, late: Duration, seed: u64) -> Host {
     let host_seed = seed.wrapping_mul(31).wrapping_add(number as u64);
-    let odds = if number < HOSTS { odds(late) } else { Odds::default() };
+    let odds = if number < HOSTS { odds(late) } else { FaultRates::default() };
     let chaos = Arc::new(Chaos::new(store, clock.clone(), odds, host_seed));
     let builder = Leasehold::builder().clock(clock.clone()).timeout(TIMEOUT);
     let client = builder.store(Arc::clone(&chaos) as Arc<dyn Store>);
@@ -287,7 +287,7 @@ impl Environment {
         for host in &self.hosts {
             if let Some(chaos) = &host.chaos {
                 chaos.cut_off(false);
-                chaos.with_odds(Odds::default());
+                chaos.with_odds(FaultRates::default());
             }
         }
         let mut rng = fastrand::Rng::with_seed(1);

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use leasehold_conformance::{Check, Failure, Odds};
+use leasehold_conformance::{Check, Failure, FaultRates};
 
 use super::driver::{exclusive_mode, format_history, lock, scopes};
 use super::environment::{Environment, Host};
@@ -45,7 +45,7 @@ pub(super) async fn check_locks_are_freed(env: &Environment, kinds: &[Kind], rec
     let Some(host) = env.hosts.last() else { return Ok(()) };
     for host in env.hosts.iter().filter(|host| !*host.dead.borrow()) {
         if let Some(chaos) = &host.chaos {
-            chaos.with_odds(Odds::default());
+            chaos.with_odds(FaultRates::default());
         }
     }
     for (name, kind) in kinds.iter().enumerate() {

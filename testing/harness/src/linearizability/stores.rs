@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::{Clock, MemoryStore, Quorum, Store};
-use leasehold_conformance::{Chaos, Check, Odds};
+use leasehold_conformance::{Chaos, Check, FaultRates};
 use leasehold_etcd::EtcdStore;
 use leasehold_mysql::MySqlStore;
 use leasehold_postgres::PostgresStore;
@@ -221,7 +221,7 @@ pub fn quorum_with_faults() -> Result<impl Backend, NoServer> {
     let nodes = Nodes::start(5, &Redis::default())?;
     let open = move |seed: u64, clock: Clock| {
         let opened = RedisNodes::open_with(&nodes.url(&run_query(seed)).parse()?, &clock)?;
-        let odds = Odds { loses_reply: 20, loses_request: 10, refused: 10, late: (20, QUORUM_TTL / 4) };
+        let odds = FaultRates { loses_reply: 20, loses_request: 10, refused: 10, late: (20, QUORUM_TTL / 4) };
         let two = [seed, seed / 5 + 1].map(|number| usize::try_from(number % 5).unwrap_or_default());
         let node = |(number, store): (usize, RedisStore)| {
             let store = Arc::new(store) as Arc<dyn Store>;

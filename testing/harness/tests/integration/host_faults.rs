@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use leasehold_conformance::{Happened, MinActivity, Record};
+use leasehold_conformance::{EventKind, MinActivity, Record};
 use leasehold_core::Clock;
 use leasehold_harness::faults::host::{HostEnv, HostFault};
 use leasehold_harness::servers::standalone::{Kind, Standalone};
@@ -43,7 +43,7 @@ async fn on_sqlite_with_tokens_from_client_clocks() {
     let Some(history) = run_with_faults(Kind::Sqlite).await else { return };
     let now = Clock::system().wall_micros();
     let is_ahead =
-        |record: &Record| matches!(record.what, Happened::Granted { token, .. } if token.get() > now);
+        |record: &Record| matches!(record.what, EventKind::Granted { token, .. } if token.get() > now);
     assert!(history.iter().any(is_ahead), "no client has seen its clock step");
 }
 

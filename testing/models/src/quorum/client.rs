@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use leasehold_core::quorum::{RenewalVote, Tally, Upshot, Verdict, Vote, majority, proposal, upshot};
+use leasehold_core::quorum::{RenewalVote, Tally, RenewalOutcome, Verdict, Vote, majority, proposal, renewal_outcome};
 use leasehold_core::{BootTime, ServerTime, Token, valid_until};
 
 use super::{Id, Message, Mutant, Quorum, Said, World};
@@ -316,12 +316,12 @@ impl Quorum {
         });
         let heard: Vec<RenewalVote> = words.iter().flatten().copied().collect();
         let one = self.is(Mutant::OneKeeps) && heard.contains(&RenewalVote::Kept(left));
-        match if one { Upshot::Kept(left) } else { upshot(words.len(), &heard) } {
-            Upshot::Open | Upshot::Unknown => {}
-            Upshot::Lost => self.leave(world, id.0),
+        match if one { RenewalOutcome::Kept(left) } else { renewal_outcome(words.len(), &heard) } {
+            RenewalOutcome::Open | RenewalOutcome::Unknown => {}
+            RenewalOutcome::Lost => self.leave(world, id.0),
             // The lease expired before the response arrived, and the holder may have acted on the loss.
-            Upshot::Kept(_) if at(time) >= *until => self.leave(world, id.0),
-            Upshot::Kept(left) => {
+            RenewalOutcome::Kept(_) if at(time) >= *until => self.leave(world, id.0),
+            RenewalOutcome::Kept(left) => {
                 *until = (*until).max(valid_until(at(*asked), left));
                 let (token, forgetful) = (*token, forgetful(words));
                 *renewing = None;

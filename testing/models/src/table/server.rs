@@ -1,6 +1,6 @@
 //! The SQL server: rows that one request locks at a time, a clock that jumps, and a lagging standby.
 //!
-//! Requests run the production state machine: [`Line`] and [`Counter`].
+//! Requests run the production state machine: [`Queue`] and [`Counter`].
 
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold_harness::servers::Server;
 use leasehold_harness::servers::etcd::{Etcd, keys, remove};
-use leasehold_harness::words;
+use leasehold_harness::encoding;
 
 use super::{Capabilities, Driver};
 
@@ -49,7 +49,7 @@ impl Driver for Store {
 
     fn claim_id(&self) -> String {
         let (_, value) = self.keys_under("lock/demo/").swap_remove(0);
-        let id = words::read(value.as_bytes()).unwrap().swap_remove(0);
+        let id = encoding::read(value.as_bytes()).unwrap().swap_remove(0);
         assert_eq!(id.len(), 32, "{value:?}");
         id
     }
@@ -57,14 +57,14 @@ impl Driver for Store {
     fn records(&self, name: &str) -> Vec<(String, String)> {
         let all = self.keys_under(&format!("lock/~record/{name}/")).into_iter();
         // Fields: kind, name, author, text.
-        let fields = all.map(|(_, value)| words::read(value.as_bytes()).unwrap());
+        let fields = all.map(|(_, value)| encoding::read(value.as_bytes()).unwrap());
         fields.map(|fields| (fields[0].clone(), fields[3].clone())).collect()
     }
 
     fn is_held_by(&self, pid: u32) -> bool {
         let demo = self.keys_under("lock/demo/").into_iter();
         // Fields: id, tenure, lock mode (two fields), TTL, held, renewals, pid.
-        demo.filter_map(|(_, value)| words::read(value.as_bytes())).any(|fields| {
+        demo.filter_map(|(_, value)| encoding::read(value.as_bytes())).any(|fields| {
             fields.get(1).is_some_and(|tenure| tenure != "0") && fields.get(7) == Some(&pid.to_string())
         })
     }

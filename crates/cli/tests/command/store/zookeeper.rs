@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold_harness::servers::Server;
 use leasehold_harness::servers::zookeeper::{ZooKeeper, nodes, remove};
-use leasehold_harness::words;
+use leasehold_harness::encoding;
 
 use super::{Capabilities, Driver};
 
@@ -63,7 +63,7 @@ impl Driver for Store {
     fn records(&self, name: &str) -> Vec<(String, String)> {
         let all = nodes(&self.0, &format!("/leasehold/%lh/record/{name}")).unwrap();
         // Fields: kind, name, author, text.
-        let fields = all.iter().map(|(_, value)| words::read(value.as_bytes()).unwrap());
+        let fields = all.iter().map(|(_, value)| encoding::read(value.as_bytes()).unwrap());
         fields.map(|fields| (fields[0].clone(), fields[3].clone())).collect()
     }
 
@@ -73,7 +73,7 @@ impl Driver for Store {
             entries.iter().filter(|(path, _)| path.starts_with("/leasehold/demo/")).collect();
         demo.sort_by_key(|(path, _)| path.rsplit('-').next().map(str::to_owned));
         // Fields: tenure, token, TTL, pid.
-        let fields = demo.first().and_then(|(_, value)| words::read(value.as_bytes()));
+        let fields = demo.first().and_then(|(_, value)| encoding::read(value.as_bytes()));
         fields.is_some_and(|fields| fields.get(3) == Some(&pid.to_string()))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use leasehold_core::quorum::{RenewalVote, Upshot, upshot};
+use leasehold_core::quorum::{RenewalVote, RenewalOutcome, renewal_outcome};
 use leasehold_core::{ClaimStatus, Op, ReleaseMode, Renew, Renewal, Result, State, fault};
 
 use super::Quorum;
@@ -14,9 +14,9 @@ use super::claim::{MAX_ROUNDS, to_node};
 struct Votes(Vec<(usize, RenewalVote)>);
 
 impl Votes {
-    fn upshot(&self, nodes: usize) -> Upshot {
+    fn outcome(&self, nodes: usize) -> RenewalOutcome {
         let votes: Vec<RenewalVote> = self.0.iter().map(|(_, vote)| *vote).collect();
-        upshot(nodes, &votes)
+        renewal_outcome(nodes, &votes)
     }
 
     /// Returns the nodes that reported the lease as lost if `lost` is true, and the other responding nodes
@@ -42,7 +42,7 @@ impl Quorum {
         let nodes = self.0.nodes.len();
         let mut votes = vec![Votes::default(); batch.len()];
         let mut received = Vec::with_capacity(nodes);
-        while votes.iter().any(|votes| votes.upshot(nodes) == Upshot::Open) {
+        while votes.iter().any(|votes| votes.outcome(nodes) == RenewalOutcome::Open) {
             let Some(response) = responses.next().await else { break };
             for (votes, vote) in votes.iter_mut().zip(votes_of(&response, batch.len())) {
                 votes.0.push((response.index, vote));
@@ -50,7 +50,7 @@ impl Quorum {
             received.push(response);
         }
         let kept: Vec<bool> =
-            votes.iter().map(|votes| matches!(votes.upshot(nodes), Upshot::Kept(_))).collect();
+            votes.iter().map(|votes| matches!(votes.outcome(nodes), RenewalOutcome::Kept(_))).collect();
         for ((votes, renew), kept) in votes.iter().zip(batch).zip(&kept) {
             votes.nodes(true).into_iter().filter(|_| *kept).for_each(|index| self.restore(renew, index));
         }
@@ -66,16 +66,16 @@ impl Quorum {
             }
         });
         let each = votes.into_iter().zip(batch).enumerate().map(|(index, (votes, renew))| {
-            match votes.upshot(nodes) {
-                Upshot::Kept(ttl) => Ok(Renewal::Kept { ttl, server_time: None }),
-                Upshot::Lost => {
+            match votes.outcome(nodes) {
+                RenewalOutcome::Kept(ttl) => Ok(Renewal::Kept { ttl, server_time: None }),
+                RenewalOutcome::Lost => {
                     // A minority may still hold the claim and would block other clients needlessly.
                     let claim = &renew.claim;
                     let involved = votes.nodes(false);
                     drop(self.release_on(&involved, &claim.name, claim.id, &ReleaseMode::Open, claim.ttl));
                     Ok(Renewal::Lost)
                 }
-                Upshot::Open | Upshot::Unknown => {
+                RenewalOutcome::Open | RenewalOutcome::Unknown => {
                     Err(self.no_majority(Op::Renew, Some(&renew.claim.name), &report(&received, index)))
                 }
             }

@@ -2,7 +2,7 @@
 
 use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all};
-use leasehold_conformance::by_hand::soon;
+use leasehold_conformance::direct::soon;
 use leasehold_core::{Code, Note, ReleaseMode, ServerTime, State, Store};
 use rustix::process::Signal;
 

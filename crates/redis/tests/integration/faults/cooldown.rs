@@ -1,6 +1,6 @@
 //! Ending a cooldown early.
 
-use leasehold_conformance::by_hand::PATIENCE;
+use leasehold_conformance::direct::TIMEOUT;
 use leasehold_core::{Clock, Note, ReleaseMode, State, Store};
 
 use crate::faults::*;
@@ -25,6 +25,6 @@ async fn ends_only_the_owners_cooldown_and_wakes_the_waiter() {
 
     assert!(one.end_cooldown(&holder.name, &Owner { program: "other".to_owned(), ..by }).await.unwrap());
     assert_eq!(command::<i64>(&server, &["EXISTS", "lock:job"]), 0);
-    tokio::time::timeout(PATIENCE, two.changed(&waiter.name, &status.cursor)).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, two.changed(&waiter.name, &status.cursor)).await.unwrap().unwrap();
     granted(&two, &waiter).await;
 }

@@ -10,7 +10,7 @@ use leasehold_zookeeper::ZooKeeperStore;
 use zookeeper_client::Client;
 
 use crate::faults::{
-    PATIENCE, claim, end, granted, nodes, open, renewed, server_config, soon, there, url_of,
+    TIMEOUT, claim, end, granted, nodes, open, renewed, server_config, soon, there, url_of,
 };
 
 const TTL: Duration = Duration::from_secs(3);
@@ -94,7 +94,7 @@ async fn unreleased_lease_starts_its_cooldown() {
         let took = clock.now().since(started);
         println!("{delay:?}, {at_least:?}: {took:?}");
         assert!(took >= min_wait, "granted after {took:?}: {delay:?}, {at_least:?}");
-        assert!(took < PATIENCE, "granted after {took:?}: {delay:?}, {at_least:?}");
+        assert!(took < TIMEOUT, "granted after {took:?}: {delay:?}, {at_least:?}");
         assert!(deferred_cooldowns(&server).await.is_empty(), "{:?}", deferred_cooldowns(&server).await);
         drop(store);
         // Release the lock before the next round.

@@ -5,7 +5,7 @@ mod tally;
 use std::collections::HashMap;
 use std::time::Duration;
 
-use leasehold_conformance::{Check, ClaimKey, Happened, Record, Report, Violation, check_history, ensure};
+use leasehold_conformance::{Check, ClaimKey, EventKind, Record, Report, Violation, check_history, ensure};
 use leasehold_core::BootTime;
 use leasehold_witness::WriteTotals;
 
@@ -204,15 +204,15 @@ fn leases(history: &[Record]) -> HashMap<ClaimKey, LeaseSpan> {
     for record in ordered {
         let key = (record.process, record.claim);
         match (&record.what, held.get_mut(&key)) {
-            (Happened::Granted { valid_until, .. }, _) => {
+            (EventKind::Granted { valid_until, .. }, _) => {
                 held.insert(
                     key,
                     LeaseSpan { from: record.at, until: *valid_until, ended: None, lost: false },
                 );
             }
-            (Happened::Renewed { valid_until }, Some(lease)) => lease.until = *valid_until,
-            (Happened::ReleaseCalled, Some(lease)) => lease.ended = Some(record.at),
-            (Happened::Lost, Some(lease)) => (lease.ended, lease.lost) = (Some(record.at), true),
+            (EventKind::Renewed { valid_until }, Some(lease)) => lease.until = *valid_until,
+            (EventKind::ReleaseCalled, Some(lease)) => lease.ended = Some(record.at),
+            (EventKind::Lost, Some(lease)) => (lease.ended, lease.lost) = (Some(record.at), true),
             _ => {}
         }
     }
@@ -286,10 +286,10 @@ fn during_fault(history: &[Record], windows: &[FaultWindow]) -> DuringFault {
             continue;
         }
         match record.what {
-            Happened::Granted { .. } => seen.grants += 1,
-            Happened::Renewed { .. } => seen.renewals += 1,
-            Happened::Released => seen.releases += 1,
-            Happened::Lost => seen.lost += 1,
+            EventKind::Granted { .. } => seen.grants += 1,
+            EventKind::Renewed { .. } => seen.renewals += 1,
+            EventKind::Released => seen.releases += 1,
+            EventKind::Lost => seen.lost += 1,
             _ => {}
         }
     }
@@ -309,20 +309,20 @@ mod tests {
     struct History(Vec<Record>);
 
     impl History {
-        fn push(&mut self, at: u64, process: u32, claim: u64, what: Happened) {
+        fn push(&mut self, at: u64, process: u32, claim: u64, what: EventKind) {
             self.0.push(Record { at: BootTime::from_nanos(at * MS), process, claim, what });
         }
 
         fn request(&mut self, at: u64, process: u32, claim: u64) {
             let name = LockName::parse("x").unwrap();
             let asked =
-                Happened::Asked { name, attempt: 1, turn: QueuePolicy::Any, share: LockMode::EXCLUSIVE };
+                EventKind::Asked { name, attempt: 1, turn: QueuePolicy::Any, share: LockMode::EXCLUSIVE };
             self.push(at, process, claim, asked);
         }
 
         fn grant(&mut self, at: u64, process: u32, claim: u64, token: u64, until: u64) {
             let (token, valid_until) = (Token::new(token).unwrap(), BootTime::from_nanos(until * MS));
-            self.push(at, process, claim, Happened::Granted { token, valid_until });
+            self.push(at, process, claim, EventKind::Granted { token, valid_until });
         }
     }
 
@@ -336,8 +336,8 @@ mod tests {
             let (at, process) = (start + turn * 300, u32::try_from(turn % 2).unwrap());
             history.request(at.saturating_sub(100), process, turn + 1);
             history.grant(at + 1, process, turn + 1, turn + 2, at + 900);
-            history.push(at + 290, process, turn + 1, Happened::ReleaseCalled);
-            history.push(at + 291, process, turn + 1, Happened::Released);
+            history.push(at + 290, process, turn + 1, EventKind::ReleaseCalled);
+            history.push(at + 291, process, turn + 1, EventKind::Released);
         }
         history
     }
@@ -450,12 +450,12 @@ mod tests {
         history.request(900, 7, 1);
         history.grant(910, 7, 1, 1, 1800);
         let until = BootTime::from_nanos(2200 * MS);
-        history.push(1240, 7, 1, Happened::Renewed { valid_until: until });
+        history.push(1240, 7, 1, EventKind::Renewed { valid_until: until });
         let failure = verify("flushed", &history).unwrap_err().to_string();
         assert!(failure.contains("not notified in time"), "{failure}");
         verify("cut", &history).unwrap();
         // The loss is reported long after expiry.
-        history.push(2400, 7, 1, Happened::Lost);
+        history.push(2400, 7, 1, EventKind::Lost);
         assert!(verify("cut", &history).unwrap_err().to_string().contains("not notified in time"));
     }
 }
