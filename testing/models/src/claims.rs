@@ -8,7 +8,7 @@ use leasehold_core::{Claim, ClaimId, LockDelay, LockMode, LockName, Note, QueueP
 /// A claim id: client number and claim number.
 pub(crate) type Id = (u8, u8);
 
-#[expect(clippy::expect_used, reason = "it is written here, and is a name")]
+#[expect(clippy::expect_used, reason = "the literal is a valid name")]
 static NAME: LazyLock<LockName> = LazyLock::new(|| LockName::parse("a").expect("a name"));
 
 pub(crate) fn claim_id((client, claim): Id) -> ClaimId {

@@ -4,29 +4,29 @@
 //! The wall clock is frozen, so only the counter makes tokens increase. A paused process is one that takes no
 //! step while time passes.
 
-mod process;
 mod config;
+mod process;
 
 use leasehold_core::{Counter, Moment, Queue, ServerTime, Token};
 use stateright::{Model, Property};
 
-pub use process::{Grant, Stranger, Task};
-pub use config::{Mutant, Tasks};
+pub use config::{CohortModel, Mutant};
+pub use process::{Competitor, Grant, Task};
 
 use crate::clock::at_millis;
 
 /// Coverage property: a lease is handed off locally, without a store request.
-pub const HANDED_ON: &str = "one task has it after another one, and nobody asked the store";
+pub const HANDED_OFF: &str = "a lease is handed off locally, without a store request";
 /// Coverage property: the other process acquires the lock while tasks wait.
-pub const INTERRUPTED: &str = "another process gets it while tasks wait";
+pub const INTERRUPTED: &str = "the other process acquires the lock while tasks wait";
 /// Coverage property: a lease is lost while tasks wait for it.
-pub const LOST: &str = "a lease is lost that other tasks wait for";
+pub const LOST: &str = "a lease is lost while tasks wait for it";
 
 /// Coverage flags: the situations reached so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub struct Seen {
+pub struct Coverage {
     /// A lease was handed off locally.
-    pub handed_on: bool,
+    pub handed_off: bool,
     /// The other process acquired the lock while tasks waited.
     pub interrupted: bool,
     /// A lease was lost while tasks waited.
@@ -39,7 +39,7 @@ pub struct World {
     /// Elapsed time, in milliseconds.
     pub time: u32,
     /// The store's wait queue.
-    pub line: Queue,
+    pub queue: Queue,
     /// The token counter.
     pub counter: Counter,
     /// The process's tasks, in request order.
@@ -49,38 +49,38 @@ pub struct World {
     /// The process's current grant.
     pub grant: Option<Grant>,
     /// The competing process.
-    pub stranger: Stranger,
+    pub competitor: Competitor,
     /// Remaining forced releases.
     pub breaks: u8,
     /// Until this time, two holders are allowed because of a forced release.
-    pub doubtful: u32,
+    pub overlap_until: u32,
     /// The highest token of any tenure so far.
-    pub last: Option<Token>,
+    pub highest_token: Option<Token>,
     /// A token failed to increase.
-    pub fallen: bool,
+    pub token_regression: bool,
     /// Local handoff starved the other process.
     pub starved: bool,
     /// Coverage flags: the situations reached so far.
-    pub seen: Seen,
+    pub coverage: Coverage,
 }
 
 /// A state transition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Event {
     /// Time passes.
-    Pass,
+    AdvanceTime,
     /// A task requests the lock.
-    Want(u8),
+    Request(u8),
     /// The process sends or resends its claim.
     Claim,
     /// The process renews its lease.
     Renew,
     /// The holding task releases the lock.
-    Leave,
+    Release,
     /// The other process sends or resends its claim.
-    Ask,
+    CompetitorClaim,
     /// The other process releases the lock.
-    Return,
+    CompetitorRelease,
     /// The process's lease is force-released.
     Break,
 }
@@ -92,92 +92,94 @@ impl World {
 
     fn holders(&self) -> usize {
         let now = at_millis(self.time);
-        let stranger = usize::from(matches!(self.stranger, Stranger::Holding(until, _) if now < until));
-        stranger
+        let competitor = usize::from(matches!(self.competitor, Competitor::Holding(until, _) if now < until));
+        competitor
             + self.tasks.iter().filter(|task| matches!(task, Task::Holding(until, _) if now < *until)).count()
     }
 
-    fn waits(&self) -> bool {
+    fn has_waiters(&self) -> bool {
         self.tasks.iter().any(|task| matches!(task, Task::Waiting(_)))
     }
 
     /// Records the token of a new tenure and checks that it increased.
-    fn begin(&mut self, token: Token) {
-        self.fallen |= self.time >= self.doubtful && self.last >= Some(token);
-        self.last = self.last.max(Some(token));
+    fn record_token(&mut self, token: Token) {
+        self.token_regression |= self.time >= self.overlap_until && self.highest_token >= Some(token);
+        self.highest_token = self.highest_token.max(Some(token));
     }
 }
 
-impl Model for Tasks {
+impl Model for CohortModel {
     type State = World;
     type Action = Event;
 
     fn init_states(&self) -> Vec<World> {
         vec![World {
             time: 0,
-            line: Queue::default(),
+            queue: Queue::default(),
             counter: Counter::default(),
-            tasks: vec![Task::Idle(self.wishes); self.tasks.into()],
+            tasks: vec![Task::Idle(self.acquisitions); self.tasks.into()],
             claim: 0,
             grant: None,
-            stranger: Stranger::Idle(self.wishes),
+            competitor: Competitor::Idle(self.acquisitions),
             breaks: self.breaks,
-            doubtful: 0,
-            last: None,
-            fallen: false,
+            overlap_until: 0,
+            highest_token: None,
+            token_regression: false,
             starved: false,
-            seen: Seen::default(),
+            coverage: Coverage::default(),
         }]
     }
 
     fn actions(&self, world: &World, events: &mut Vec<Event>) {
         if world.time < self.horizon {
-            events.push(Event::Pass);
+            events.push(Event::AdvanceTime);
         }
-        let wants =
-            |(task, number): (&Task, u8)| matches!(task, Task::Idle(1..)).then_some(Event::Want(number));
-        events.extend(world.tasks.iter().zip(0..).filter_map(wants));
+        let request_event =
+            |(task, number): (&Task, u8)| matches!(task, Task::Idle(1..)).then_some(Event::Request(number));
+        events.extend(world.tasks.iter().zip(0..).filter_map(request_event));
         if world.grant.is_some() {
-            events.extend([Event::Renew, Event::Leave]);
+            events.extend([Event::Renew, Event::Release]);
             if world.breaks > 0 {
                 events.push(Event::Break);
             }
-        } else if world.waits() {
+        } else if world.has_waiters() {
             events.push(Event::Claim);
         }
-        match world.stranger {
-            Stranger::Idle(0) => {}
-            Stranger::Idle(_) | Stranger::Waiting { .. } => events.push(Event::Ask),
-            Stranger::Holding(..) => events.push(Event::Return),
+        match world.competitor {
+            Competitor::Idle(0) => {}
+            Competitor::Idle(_) | Competitor::Waiting { .. } => events.push(Event::CompetitorClaim),
+            Competitor::Holding(..) => events.push(Event::CompetitorRelease),
         }
     }
 
     fn next_state(&self, world: &World, event: Event) -> Option<World> {
         let mut world = world.clone();
         match event {
-            Event::Pass => world.time += config::STEP,
-            Event::Want(task) => self.want(&mut world, task),
+            Event::AdvanceTime => world.time += config::STEP,
+            Event::Request(task) => self.request(&mut world, task),
             Event::Claim => self.claim(&mut world),
             Event::Renew => self.renew(&mut world),
-            Event::Leave => self.leave(&mut world),
-            Event::Ask => self.ask(&mut world),
-            Event::Return => self.give_back(&mut world),
+            Event::Release => self.release(&mut world),
+            Event::CompetitorClaim => self.competitor_claim(&mut world),
+            Event::CompetitorRelease => self.competitor_release(&mut world),
             Event::Break => self.break_lease(&mut world),
         }
-        world.line.version = 0;
+        world.queue.version = 0;
         Some(world)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always("one holds it", |_, world: &World| {
-                world.time < world.doubtful || world.holders() <= 1
+                world.time < world.overlap_until || world.holders() <= 1
             }),
-            Property::always("each tenure has its own higher token", |_, world: &World| !world.fallen),
+            Property::always("each tenure has its own higher token", |_, world: &World| {
+                !world.token_regression
+            }),
             Property::always("other processes get their turn", |_, world: &World| !world.starved),
-            Property::sometimes(HANDED_ON, |_, world: &World| world.seen.handed_on),
-            Property::sometimes(INTERRUPTED, |_, world: &World| world.seen.interrupted),
-            Property::sometimes(LOST, |_, world: &World| world.seen.lost),
+            Property::sometimes(HANDED_OFF, |_, world: &World| world.coverage.handed_off),
+            Property::sometimes(INTERRUPTED, |_, world: &World| world.coverage.interrupted),
+            Property::sometimes(LOST, |_, world: &World| world.coverage.lost),
         ]
     }
 }

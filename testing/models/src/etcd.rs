@@ -11,50 +11,50 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use stateright::{Model, Property};
 
-pub use client::{Client, Phase, Proof, Stage};
+pub use client::{Ack, Client, Phase, Stage};
 pub use cluster::{Entry, Lease, Message};
 pub use config::{Etcd, Mutant};
 
 use crate::clock::at;
 
 /// Coverage property: a waiter is granted the lock.
-pub const WON_BY_WAITING: &str = "a lease is granted to who has waited";
+pub const GRANTED_TO_WAITER: &str = "a waiter is granted the lock";
 /// Coverage property: a lease is renewed.
-pub const RENEWED: &str = "a lease is prolonged";
+pub const RENEWED: &str = "a lease is renewed";
 /// Coverage property: a keep-alive is retried because a deposed leader answered it.
-pub const DOUBTED: &str = "a keep-alive does not count";
+pub const KEEP_ALIVE_REJECTED: &str = "a keep-alive is retried because a deposed leader answered it";
 /// Coverage property: a deposed leader revokes a live lease, as etcd does before 3.4.31 and 3.5.13.
-pub const BETRAYED: &str = "two hold it, since a leader that is none has ended a lease";
+pub const REVOKED_BY_DEPOSED_LEADER: &str = "a deposed leader revokes a live lease";
 
 /// The id of a claim and its lease: client number and claim number.
 pub type Id = (u8, u8);
 
 /// Coverage flags: the situations reached so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub struct Seen {
+pub struct Coverage {
     /// A waiter was granted the lock.
     pub waited: bool,
     /// A lease was renewed.
     pub renewed: bool,
     /// A keep-alive was discarded because the quorum write had a different term.
-    pub doubted: bool,
+    pub keep_alive_rejected: bool,
 }
 
 /// A fault budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Trouble {
+pub struct FaultBudget {
     /// Leader elections.
     pub elections: u8,
     /// Lease revocations by a deposed leader.
-    pub betrayals: u8,
+    pub wrong_revokes: u8,
     /// Keep-alives that falsely report success.
-    pub lies: u8,
+    pub false_acks: u8,
     /// Stale reads.
-    pub stale: u8,
+    pub stale_reads: u8,
     /// Compactions.
     pub compactions: u8,
     /// Watch disconnects.
-    pub breaks: u8,
+    pub disconnects: u8,
     /// Messages that are lost.
     pub losses: u8,
     /// Cancelled claims.
@@ -81,15 +81,15 @@ pub struct World {
     /// Messages in flight, unordered.
     pub network: BTreeSet<Message>,
     /// The remaining fault budget.
-    pub left: Trouble,
+    pub budget: FaultBudget,
     /// Whether a deposed leader has revoked a lease. After that, only fencing tokens give safety.
-    pub betrayed: bool,
+    pub wrongly_revoked: bool,
     /// The deciding revision and the token of each grant.
     pub granted: Vec<(u8, u8)>,
     /// A token that did not increase, and the token it should have exceeded.
-    pub fallen: Option<(u8, u8)>,
+    pub token_regression: Option<(u8, u8)>,
     /// Coverage flags: the situations reached so far.
-    pub seen: Seen,
+    pub coverage: Coverage,
 }
 
 /// A state transition.
@@ -102,41 +102,41 @@ pub enum Event {
     /// A message is lost.
     Lose(Message),
     /// A keep-alive reports success regardless of the lease's state.
-    Lie(Message),
+    FalseAck(Message),
     /// A read is answered as of this revision.
-    Stale(Message, u8),
+    StaleRead(Message, u8),
     /// The leader is paused and another is elected.
     Elect,
     /// The leader expires a lease.
     Expire(Id),
     /// A deposed leader revokes a lease.
-    Betray(Id),
+    WrongRevoke(Id),
     /// The history is compacted.
     Compact,
     /// A client asks for the lock.
-    Ask(u8),
+    Acquire(u8),
     /// A client retries an unanswered request.
-    AskAgain(u8),
+    Retry(u8),
     /// A client reads the queue.
-    Look(u8),
+    ReadQueue(u8),
     /// A client opens its watch.
     Watch(u8),
     /// A client receives its next watch event.
-    See(u8),
+    ReceiveEvent(u8),
     /// A client's watch disconnects.
-    Break(u8),
+    Disconnect(u8),
     /// A client confirms its held or pending lease through the leader of this term.
-    Prove(u8, u8),
+    Confirm(u8, u8),
     /// A client releases, cancels, or notices that its lease has expired.
-    Leave(u8),
+    Release(u8),
 }
 
 impl World {
     /// Records a grant and checks that tokens are ordered like the deciding revisions.
-    fn won(&mut self, revision: u8, token: u8) {
+    fn record_grant(&mut self, revision: u8, token: u8) {
         let wrong = |(other, of): &&(u8, u8)| (*other < revision) != (*of < token) || *of == token;
         if let Some((_, of)) = self.granted.iter().find(wrong) {
-            self.fallen = self.fallen.or(Some((token, *of)));
+            self.token_regression = self.token_regression.or(Some((token, *of)));
         }
         self.granted.push((revision, token));
     }
@@ -146,153 +146,154 @@ impl World {
     }
 
     /// Returns whether an orphaned key remains.
-    fn is_littered(&self) -> bool {
+    fn has_orphan(&self) -> bool {
         let idle = self.clients.iter().all(|client| client.phase == Phase::Idle);
-        idle && self.network.is_empty() && !cluster::line(&self.log).is_empty()
+        idle && self.network.is_empty() && !cluster::replay(&self.log).is_empty()
     }
 
     /// Returns whether a client missed a notification and waits for a deleted key.
-    fn is_stuck(&self) -> bool {
-        let line = cluster::line(&self.log);
+    fn has_missed_wakeup(&self) -> bool {
+        let queue = cluster::replay(&self.log);
         self.clients.iter().any(|client| {
             let Phase::Waiting { id, stage: Stage::Watching { ahead, at }, .. } = client.phase else {
                 return false;
             };
-            let stands = |of: Id| line.iter().any(|(key, _)| *key == of);
-            at == self.revision() && !stands(ahead) && stands(id)
+            let exists = |of: Id| queue.iter().any(|(key, _)| *key == of);
+            at == self.revision() && !exists(ahead) && exists(id)
         })
     }
 }
 
 impl Etcd {
-    fn events_of_client(&self, world: &World, number: u8, events: &mut Vec<Event>) {
+    fn client_events(&self, world: &World, number: u8, events: &mut Vec<Event>) {
         let client = &world.clients[usize::from(number)];
-        let silent = !world.network.iter().any(|message| Some(message.id()) == client.id());
-        if self.expects(world, number) && silent {
-            events.push(Event::AskAgain(number));
+        let nothing_in_flight = !world.network.iter().any(|message| Some(message.id()) == client.id());
+        if self.awaits_response(world, number) && nothing_in_flight {
+            events.push(Event::Retry(number));
         }
-        let proves = |events: &mut Vec<Event>| {
-            events.push(Event::Prove(number, world.term));
+        let push_confirms = |events: &mut Vec<Event>| {
+            events.push(Event::Confirm(number, world.term));
             if world.term > 1 {
-                events.push(Event::Prove(number, world.term - 1));
+                events.push(Event::Confirm(number, world.term - 1));
             }
         };
         match &client.phase {
             Phase::Idle => {
                 if client.claims < self.claims {
-                    events.push(Event::Ask(number));
+                    events.push(Event::Acquire(number));
                 }
                 return;
             }
             Phase::Waiting { stage, .. } => match stage {
-                Stage::Look => events.push(Event::Look(number)),
-                Stage::Open { .. } => events.push(Event::Watch(number)),
+                Stage::ReadQueue => events.push(Event::ReadQueue(number)),
+                Stage::OpenWatch { .. } => events.push(Event::Watch(number)),
                 Stage::Watching { at, .. } => {
                     if *at < world.revision() {
-                        events.push(Event::See(number));
+                        events.push(Event::ReceiveEvent(number));
                     }
-                    if world.left.breaks > 0 {
-                        events.push(Event::Break(number));
+                    if world.budget.disconnects > 0 {
+                        events.push(Event::Disconnect(number));
                     }
                 }
-                Stage::First => proves(events),
-                Stage::Looking | Stage::Confirming => {}
+                Stage::First => push_confirms(events),
+                Stage::ReadingQueue | Stage::Confirming => {}
             },
             Phase::Holding { until, renewing, .. } => {
-                let over = at(world.time) >= *until;
-                if !over && !renewing && client.renewals < self.renewals {
-                    proves(events);
+                let expired = at(world.time) >= *until;
+                if !expired && !renewing && client.renewals < self.renewals {
+                    push_confirms(events);
                 }
-                if over || self.finishes {
-                    events.push(Event::Leave(number));
+                if expired || self.may_release {
+                    events.push(Event::Release(number));
                 }
                 return;
             }
-            Phase::Leaving(_) => return,
-            Phase::Granting(_) | Phase::Placing(_) => {}
+            Phase::Releasing(_) => return,
+            Phase::Granting(_) | Phase::Enqueuing(_) => {}
         }
-        if world.left.cancels > 0 {
-            events.push(Event::Leave(number));
+        if world.budget.cancels > 0 {
+            events.push(Event::Release(number));
         }
     }
 
-    fn events_of_message(&self, world: &World, message: Message, events: &mut Vec<Event>) {
+    fn message_events(&self, world: &World, message: Message, events: &mut Vec<Event>) {
         events.push(Event::Deliver(message));
-        if world.left.losses > 0 {
+        if world.budget.losses > 0 {
             events.push(Event::Lose(message));
         }
         match message {
-            Message::Keep { id, to, .. }
-                if world.left.lies > 0 && to == world.term && !world.leases.contains_key(&id) =>
+            Message::KeepAlive { id, to, .. }
+                if world.budget.false_acks > 0 && to == world.term && !world.leases.contains_key(&id) =>
             {
-                events.push(Event::Lie(message));
+                events.push(Event::FalseAck(message));
             }
             // A member's reads are at least as new as its own writes for this client.
-            Message::Read { id } if world.left.stale > 0 => {
+            Message::Read { id } if world.budget.stale_reads > 0 => {
                 let Phase::Waiting { created, .. } = world.clients[usize::from(id.0)].phase else { return };
-                events.extend((created..world.revision()).map(|as_of| Event::Stale(message, as_of)));
+                events.extend((created..world.revision()).map(|as_of| Event::StaleRead(message, as_of)));
             }
             _ => {}
         }
     }
 
-    fn happen(&self, world: &mut World, event: &Event) {
+    fn apply_event(&self, world: &mut World, event: &Event) {
         match *event {
             Event::Tick => world.time += 1,
             Event::Deliver(message) => {
                 world.network.remove(&message);
-                match self.serve(world, message) {
+                match self.execute(world, message) {
                     Some(reply) => _ = world.network.insert(reply),
-                    None => self.hear(world, message),
+                    None => self.handle_response(world, message),
                 }
             }
             Event::Lose(message) => {
-                world.left.losses -= 1;
+                world.budget.losses -= 1;
                 world.network.remove(&message);
             }
-            Event::Lie(message) => {
-                world.left.lies -= 1;
+            Event::FalseAck(message) => {
+                world.budget.false_acks -= 1;
                 world.network.remove(&message);
-                if let Message::Keep { id, sent, to } = message {
-                    world.network.insert(Message::Kept { id, sent, term: to, ok: true });
+                if let Message::KeepAlive { id, sent, to } = message {
+                    world.network.insert(Message::KeptAlive { id, sent, term: to, ok: true });
                 }
             }
-            Event::Stale(message, as_of) => {
-                world.left.stale -= 1;
+            Event::StaleRead(message, as_of) => {
+                world.budget.stale_reads -= 1;
                 world.network.remove(&message);
-                let line = world.line_at(message.id(), as_of);
-                world.network.insert(line);
+                let queue = world.queue_at(message.id(), as_of);
+                world.network.insert(queue);
             }
             Event::Elect => {
-                world.left.elections -= 1;
+                world.budget.elections -= 1;
                 self.elect(world);
             }
-            Event::Expire(id) => world.end(id),
-            Event::Betray(id) => {
-                (world.left.betrayals, world.betrayed) = (world.left.betrayals - 1, true);
-                world.end(id);
+            Event::Expire(id) => world.delete_lease(id),
+            Event::WrongRevoke(id) => {
+                (world.budget.wrong_revokes, world.wrongly_revoked) = (world.budget.wrong_revokes - 1, true);
+                world.delete_lease(id);
             }
             Event::Compact => {
-                (world.left.compactions, world.compacted) = (world.left.compactions - 1, world.revision());
+                (world.budget.compactions, world.compacted) =
+                    (world.budget.compactions - 1, world.revision());
             }
-            Event::Ask(client) => self.ask(world, client),
-            Event::AskAgain(client) => self.ask_again(world, client),
-            Event::Look(client) => self.look(world, client),
+            Event::Acquire(client) => self.acquire(world, client),
+            Event::Retry(client) => self.retry(world, client),
+            Event::ReadQueue(client) => self.read_queue(world, client),
             Event::Watch(client) => self.watch(world, client),
-            Event::See(client) => self.see(world, client),
-            Event::Break(client) => {
-                world.left.breaks -= 1;
+            Event::ReceiveEvent(client) => self.receive_event(world, client),
+            Event::Disconnect(client) => {
+                world.budget.disconnects -= 1;
                 if let Phase::Waiting { stage, .. } = &mut world.clients[usize::from(client)].phase
                     && let Stage::Watching { ahead, at } = *stage
                 {
-                    *stage = Stage::Open { ahead, at };
+                    *stage = Stage::OpenWatch { ahead, at };
                 }
             }
-            Event::Prove(client, to) => self.prove(world, client, to),
-            Event::Leave(client) => {
+            Event::Confirm(client, to) => self.confirm(world, client, to),
+            Event::Release(client) => {
                 let cancels = !matches!(world.clients[usize::from(client)].phase, Phase::Holding { .. });
-                world.left.cancels -= u8::from(cancels);
-                self.leave(world, client);
+                world.budget.cancels -= u8::from(cancels);
+                self.release(world, client);
             }
         }
     }
@@ -303,7 +304,17 @@ impl Model for Etcd {
     type Action = Event;
 
     fn init_states(&self) -> Vec<World> {
-        let Self { elections, betrayals, lies, stale, compactions, breaks, losses, cancels, .. } = *self;
+        let Self {
+            elections,
+            wrong_revokes,
+            false_acks,
+            stale_reads,
+            compactions,
+            disconnects,
+            losses,
+            cancels,
+            ..
+        } = *self;
         let mut world = World {
             time: 1,
             term: 1,
@@ -313,14 +324,23 @@ impl Model for Etcd {
             grants: 0,
             clients: vec![Client::default(); self.clients.into()],
             network: BTreeSet::new(),
-            left: Trouble { elections, betrayals, lies, stale, compactions, breaks, losses, cancels },
-            betrayed: false,
+            budget: FaultBudget {
+                elections,
+                wrong_revokes,
+                false_acks,
+                stale_reads,
+                compactions,
+                disconnects,
+                losses,
+                cancels,
+            },
+            wrongly_revoked: false,
             granted: Vec::new(),
-            fallen: None,
-            seen: Seen::default(),
+            token_regression: None,
+            coverage: Coverage::default(),
         };
-        for event in &self.before {
-            self.happen(&mut world, event);
+        for event in &self.setup {
+            self.apply_event(&mut world, event);
         }
         vec![world]
     }
@@ -330,42 +350,46 @@ impl Model for Etcd {
             events.push(Event::Tick);
         }
         for message in &world.network {
-            self.events_of_message(world, *message, events);
+            self.message_events(world, *message, events);
         }
         for (id, lease) in &world.leases {
             if world.time >= lease.ends {
                 events.push(Event::Expire(*id));
-            } else if world.left.betrayals > 0 && world.term > 1 {
-                events.push(Event::Betray(*id));
+            } else if world.budget.wrong_revokes > 0 && world.term > 1 {
+                events.push(Event::WrongRevoke(*id));
             }
         }
-        if world.left.elections > 0 {
+        if world.budget.elections > 0 {
             events.push(Event::Elect);
         }
-        if world.left.compactions > 0 && world.compacted < world.revision() {
+        if world.budget.compactions > 0 && world.compacted < world.revision() {
             events.push(Event::Compact);
         }
         for client in 0..self.clients {
-            self.events_of_client(world, client, events);
+            self.client_events(world, client, events);
         }
     }
 
     fn next_state(&self, world: &World, event: Event) -> Option<World> {
         let mut world = world.clone();
-        self.happen(&mut world, &event);
+        self.apply_event(&mut world, &event);
         Some(world)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always("one holds it", |_, world: &World| world.betrayed || world.holders() <= 1),
-            Property::always("tokens rise", |_, world: &World| world.fallen.is_none()),
-            Property::always("what is given up is given back", |_, world: &World| !world.is_littered()),
-            Property::always("whoever waits is told", |_, world: &World| !world.is_stuck()),
-            Property::sometimes(WON_BY_WAITING, |_, world: &World| world.seen.waited),
-            Property::sometimes(RENEWED, |_, world: &World| world.seen.renewed),
-            Property::sometimes(DOUBTED, |_, world: &World| world.seen.doubted),
-            Property::sometimes(BETRAYED, |_, world: &World| world.betrayed && world.holders() > 1),
+            Property::always("one holds it", |_, world: &World| {
+                world.wrongly_revoked || world.holders() <= 1
+            }),
+            Property::always("tokens rise", |_, world: &World| world.token_regression.is_none()),
+            Property::always("abandoned claims are released", |_, world: &World| !world.has_orphan()),
+            Property::always("waiters are notified", |_, world: &World| !world.has_missed_wakeup()),
+            Property::sometimes(GRANTED_TO_WAITER, |_, world: &World| world.coverage.waited),
+            Property::sometimes(RENEWED, |_, world: &World| world.coverage.renewed),
+            Property::sometimes(KEEP_ALIVE_REJECTED, |_, world: &World| world.coverage.keep_alive_rejected),
+            Property::sometimes(REVOKED_BY_DEPOSED_LEADER, |_, world: &World| {
+                world.wrongly_revoked && world.holders() > 1
+            }),
         ]
     }
 }

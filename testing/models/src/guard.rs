@@ -4,31 +4,31 @@
 //! `run` and the guard may each be frozen or killed, one at a time. A running process does all due work
 //! before time advances. Other contenders start as soon as the store allows.
 
-mod process;
 mod config;
+mod process;
 
 use leasehold_core::{BootTime, StopDeadlines};
 use stateright::{Model, Property};
 
+pub use config::{GuardModel, Mutant};
 pub use process::{Command, Process};
-pub use config::{Guarded, Mutant};
 
 use crate::clock::at_millis;
 
 /// Coverage property: `run` kills the command because renewal failed.
-pub const STOPPED_BY_RUN: &str = "the command is killed since its lease could not be renewed";
+pub const STOPPED_BY_RUN: &str = "`run` kills the command because renewal failed";
 /// Coverage property: the guard kills the command while `run` is frozen.
-pub const STOPPED_BY_GUARD: &str = "the guard kills what a frozen process would have had to kill";
+pub const STOPPED_BY_GUARD: &str = "the guard kills the command while `run` is frozen";
 /// Coverage property: the guard kills the command after `run` was killed.
-pub const ORPHANED: &str = "the guard kills what a killed process leaves behind";
+pub const ORPHANED: &str = "the guard kills the command after `run` was killed";
 /// Coverage property: a killed guard is replaced.
 pub const REPLACED: &str = "a killed guard is replaced";
 /// Coverage property: the command exits and the lease is released.
-pub const FINISHED: &str = "the command ends by itself, and its lease is given back";
+pub const FINISHED: &str = "the command exits and the lease is released";
 
 /// Coverage flags: the situations reached so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub struct Seen {
+pub struct Coverage {
     /// `run` killed the command.
     pub by_run: bool,
     /// The guard killed the command at its deadline.
@@ -47,15 +47,15 @@ pub struct World {
     /// Elapsed time, in milliseconds.
     pub time: u32,
     /// When the lease expires in the store, or `None` once released.
-    pub ends: Option<u32>,
+    pub expires_at: Option<u32>,
     /// The holder's validity deadline.
     pub until: BootTime,
     /// When the lease is renewed next.
-    pub renews: u32,
+    pub renew_at: u32,
     /// When the current store outage ends.
-    pub silent: u32,
+    pub outage_until: u32,
     /// The command's stop deadlines.
-    pub table: StopDeadlines,
+    pub deadlines: StopDeadlines,
     /// The `run` process, which renews the lease.
     pub run: Process,
     /// The guard process.
@@ -71,24 +71,24 @@ pub struct World {
     /// Remaining kills.
     pub kills: u8,
     /// Remaining store outages.
-    pub silences: u8,
+    pub outages: u8,
     /// When `run` died.
-    pub alone: Option<u32>,
+    pub run_died_at: Option<u32>,
     /// The command was still alive when others could acquire the lock.
     pub outlived: bool,
     /// The command outlived `run` for too long.
     pub orphaned: bool,
     /// The command was killed though its lease was renewed.
-    pub wronged: bool,
+    pub killed_wrongly: bool,
     /// Coverage flags: the situations reached so far.
-    pub seen: Seen,
+    pub coverage: Coverage,
 }
 
 /// A state transition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Event {
     /// Time advances to the next due action.
-    Pass,
+    AdvanceTime,
     /// `run` does its due work.
     Run,
     /// The guard does its due work.
@@ -96,7 +96,7 @@ pub enum Event {
     /// The command ends by itself.
     Finish,
     /// A store outage begins.
-    Silence,
+    Outage,
     /// `run` is frozen.
     FreezeRun,
     /// `run` resumes.
@@ -111,7 +111,7 @@ pub enum Event {
     KillGuard,
 }
 
-impl Model for Guarded {
+impl Model for GuardModel {
     type State = World;
     type Action = Event;
 
@@ -123,29 +123,29 @@ impl Model for Guarded {
         let (run, guard) = (self.is_run_due(world), self.is_guard_due(world));
         events.extend(run.then_some(Event::Run));
         events.extend(guard.then_some(Event::Guard));
-        if !run && !guard && world.time < self.horizon && self.next(world).is_some() {
-            events.push(Event::Pass);
+        if !run && !guard && world.time < self.horizon && self.next_due(world).is_some() {
+            events.push(Event::AdvanceTime);
         }
-        if !world.command.lives(world.time) {
+        if !world.command.is_alive(world.time) {
             return;
         }
-        if world.command == Command::Working {
+        if world.command == Command::Running {
             events.push(Event::Finish);
         }
-        if world.silences > 0 && world.time >= world.silent {
-            events.push(Event::Silence);
+        if world.outages > 0 && world.time >= world.outage_until {
+            events.push(Event::Outage);
         }
         // One fault at a time: even a killed guard is replaced before the next fault.
-        let one = |process: Process| match process {
-            Process::Awake => true,
+        let allows_fault = |process: Process| match process {
+            Process::Running => true,
             Process::Frozen => false,
             Process::Dead => !run,
         };
-        if world.run == Process::Awake && one(world.guard) {
+        if world.run == Process::Running && allows_fault(world.guard) {
             events.extend((world.freezes > 0).then_some(Event::FreezeRun));
             events.extend((world.kills > 0).then_some(Event::KillRun));
         }
-        if world.run == Process::Awake && world.guard == Process::Awake {
+        if world.run == Process::Running && world.guard == Process::Running {
             events.extend((world.freezes > 0).then_some(Event::FreezeGuard));
             events.extend((world.kills > 0).then_some(Event::KillGuard));
         }
@@ -156,34 +156,35 @@ impl Model for Guarded {
     fn next_state(&self, world: &World, event: Event) -> Option<World> {
         let mut world = world.clone();
         match event {
-            Event::Pass => world.time = self.next(&world)?,
+            Event::AdvanceTime => world.time = self.next_due(&world)?,
             Event::Run => self.run(&mut world),
             Event::Guard => self.guard(&mut world),
             Event::Finish => {
-                world.command = Command::Ended;
-                world.seen.finished = true;
+                world.command = Command::Exited;
+                world.coverage.finished = true;
             }
-            Event::Silence => {
-                world.silences -= 1;
-                world.silent = world.time + config::SILENCE;
+            Event::Outage => {
+                world.outages -= 1;
+                world.outage_until = world.time + config::OUTAGE;
             }
             Event::FreezeRun | Event::FreezeGuard => {
                 world.freezes -= 1;
-                let who = if event == Event::FreezeRun { &mut world.run } else { &mut world.guard };
-                *who = Process::Frozen;
+                let process = if event == Event::FreezeRun { &mut world.run } else { &mut world.guard };
+                *process = Process::Frozen;
             }
-            Event::ThawRun => world.run = Process::Awake,
-            Event::ThawGuard => world.guard = Process::Awake,
+            Event::ThawRun => world.run = Process::Running,
+            Event::ThawGuard => world.guard = Process::Running,
             Event::KillRun | Event::KillGuard => {
                 world.kills -= 1;
-                let who = if event == Event::KillRun { &mut world.run } else { &mut world.guard };
-                *who = Process::Dead;
-                world.alone = (world.run == Process::Dead).then_some(world.time);
+                let process = if event == Event::KillRun { &mut world.run } else { &mut world.guard };
+                *process = Process::Dead;
+                world.run_died_at = (world.run == Process::Dead).then_some(world.time);
             }
         }
-        let lives = world.command.lives(world.time);
-        world.orphaned |= lives && world.alone.is_some_and(|since| world.time >= since + config::ALONE);
-        world.outlived |= lives && world.ends.is_none_or(|ends| world.time >= ends);
+        let is_alive = world.command.is_alive(world.time);
+        world.orphaned |=
+            is_alive && world.run_died_at.is_some_and(|since| world.time >= since + config::MAX_ORPHAN_TIME);
+        world.outlived |= is_alive && world.expires_at.is_none_or(|expires_at| world.time >= expires_at);
         Some(world)
     }
 
@@ -196,12 +197,16 @@ impl Model for Guarded {
                 "the command of a killed run is dead within half a second",
                 |_, world: &World| !world.orphaned,
             ),
-            Property::always("what is renewed is not killed", |_, world: &World| !world.wronged),
-            Property::sometimes(STOPPED_BY_RUN, |_, world: &World| world.seen.by_run),
-            Property::sometimes(STOPPED_BY_GUARD, |_, world: &World| world.seen.by_guard),
-            Property::sometimes(ORPHANED, |_, world: &World| world.seen.orphaned),
-            Property::sometimes(REPLACED, |_, world: &World| world.seen.replaced),
-            Property::sometimes(FINISHED, |_, world: &World| world.seen.finished && world.ends.is_none()),
+            Property::always("a command with a renewed lease is not killed", |_, world: &World| {
+                !world.killed_wrongly
+            }),
+            Property::sometimes(STOPPED_BY_RUN, |_, world: &World| world.coverage.by_run),
+            Property::sometimes(STOPPED_BY_GUARD, |_, world: &World| world.coverage.by_guard),
+            Property::sometimes(ORPHANED, |_, world: &World| world.coverage.orphaned),
+            Property::sometimes(REPLACED, |_, world: &World| world.coverage.replaced),
+            Property::sometimes(FINISHED, |_, world: &World| {
+                world.coverage.finished && world.expires_at.is_none()
+            }),
         ]
     }
 }
@@ -211,6 +216,6 @@ fn millis(at: BootTime) -> u32 {
     u32::try_from(at.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX)
 }
 
-fn is_over(at: BootTime, time: u32) -> bool {
+fn has_passed(at: BootTime, time: u32) -> bool {
     at_millis(time) >= at
 }

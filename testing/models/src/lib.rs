@@ -5,6 +5,7 @@
 //! The models call the production formulas, so they cannot diverge from them.
 #![forbid(unsafe_code)]
 
+mod claims;
 mod clock;
 pub mod cohort;
 pub mod etcd;
@@ -13,6 +14,5 @@ pub mod once;
 pub mod queue;
 pub mod quorum;
 pub mod search;
-mod claims;
 pub mod table;
 pub mod zookeeper;

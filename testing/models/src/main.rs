@@ -6,29 +6,31 @@
 use std::process::ExitCode;
 
 use clap::{Parser, ValueEnum};
-use leasehold_models::cohort::{self, Tasks};
+use leasehold_models::cohort::{self, CohortModel};
 use leasehold_models::etcd::{self, Etcd};
-use leasehold_models::guard::{self, Guarded};
+use leasehold_models::guard::{self, GuardModel};
 use leasehold_models::once::{self, Once};
 use leasehold_models::queue::{self, QueueModel};
-use leasehold_models::quorum::{self, Quorum, WON_AGAIN, WON_HIGHER, WON_TWICE};
-use leasehold_models::search::Effort;
-use leasehold_models::table::{self, FOUND, HANDED_OVER, OUTLIVED, REFUSED, REWOUND, Table};
+use leasehold_models::quorum::{self, Quorum, WON_BY_RETRY, WON_HIGHER, WON_TWICE};
+use leasehold_models::search::Budget;
+use leasehold_models::table::{
+    self, GRANT_FOUND_BY_RETRY, GRANTED_AFTER_CRASH, GRANTED_TWICE, REWOUND, Table, WRITE_FENCED,
+};
 use leasehold_models::zookeeper::{
-    self, ADOPTED, EXPIRED, MOVED, REAPED, RENEWED, TAKEN, WON_BY_WAITING, ZooKeeper,
+    self, ADOPTED, EXPIRED, GRANTED_TO_WAITER, MOVED, REAPED, RENEWED, TAKEN_OVER, ZooKeeper,
 };
 
 /// Checks the models and their mutants.
 #[derive(Debug, Parser)]
 struct Args {
     /// Which models; all if none is named.
-    models: Vec<Which>,
+    models: Vec<ModelName>,
     #[command(flatten)]
-    effort: Effort,
+    budget: Budget,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Which {
+enum ModelName {
     Quorum,
     #[value(name = "zookeeper")]
     ZooKeeper,
@@ -41,122 +43,121 @@ enum Which {
 }
 
 fn main() -> ExitCode {
-    let Args { models, effort } = Args::parse();
-    let mut sound = true;
-    for which in Which::value_variants() {
-        if models.is_empty() || models.contains(which) {
-            sound &= match which {
-                Which::Quorum => of_quorum(&effort),
-                Which::ZooKeeper => of_zookeeper(&effort),
-                Which::Etcd => of_etcd(&effort),
-                Which::Table => of_table(&effort),
-                Which::Queue => of_queue(&effort),
-                Which::Cohort => of_cohort(&effort),
-                Which::Once => of_once(&effort),
-                Which::Guard => of_guard(&effort),
+    let Args { models, budget } = Args::parse();
+    let mut passed = true;
+    for name in ModelName::value_variants() {
+        if models.is_empty() || models.contains(name) {
+            passed &= match name {
+                ModelName::Quorum => check_quorum(&budget),
+                ModelName::ZooKeeper => check_zookeeper(&budget),
+                ModelName::Etcd => check_etcd(&budget),
+                ModelName::Table => check_table(&budget),
+                ModelName::Queue => check_queue(&budget),
+                ModelName::Cohort => check_cohort(&budget),
+                ModelName::Once => check_once(&budget),
+                ModelName::Guard => check_guard(&budget),
             };
         }
     }
-    println!("in all: {}", effort.spent());
-    if sound { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    println!("in all: {}", budget.totals());
+    if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn of_quorum(effort: &Effort) -> bool {
-    let mut sound = effort.search("quorum", "three nodes, two clients", Quorum::small(None));
+fn check_quorum(budget: &Budget) -> bool {
+    let mut passed = budget.search("quorum", "three nodes, two clients", Quorum::small(None));
     let large = "five nodes, three clients, at random";
-    sound &= effort.walk("quorum", large, Quorum::large(None), &[WON_TWICE, WON_HIGHER]);
-    let again = "three nodes, two clients that ask again, at random";
-    sound &= effort.as_for_a_mutant().walk("quorum", again, Quorum::asks_again(), &[WON_AGAIN]);
+    passed &= budget.walk("quorum", large, Quorum::large(None), &[WON_TWICE, WON_HIGHER]);
+    let retries = "three nodes, two clients that retry, at random";
+    passed &= budget.with_mutant_limit().walk("quorum", retries, Quorum::with_retries(), &[WON_BY_RETRY]);
     for mutant in quorum::Mutant::ALL {
-        sound &= effort.finds(mutant, Quorum::for_mutant(mutant));
+        passed &= budget.detects(mutant, Quorum::for_mutant(mutant));
     }
-    sound
+    passed
 }
 
-fn of_zookeeper(effort: &Effort) -> bool {
-    let mut sound = effort.search("zookeeper", "two servers, two clients", ZooKeeper::small(None));
-    let must_see = [WON_BY_WAITING, ADOPTED, RENEWED, MOVED, EXPIRED, REAPED];
+fn check_zookeeper(budget: &Budget) -> bool {
+    let mut passed = budget.search("zookeeper", "two servers, two clients", ZooKeeper::small(None));
+    let required = [GRANTED_TO_WAITER, ADOPTED, RENEWED, MOVED, EXPIRED, REAPED];
     let large = "three servers, three clients, at random";
-    sound &= effort.walk("zookeeper", large, ZooKeeper::large(None), &must_see);
-    let taken = "leases that others prolong, at random";
-    sound &= effort.walk("zookeeper", taken, ZooKeeper::takes_over(None), &[TAKEN]);
+    passed &= budget.walk("zookeeper", large, ZooKeeper::large(None), &required);
+    let takeovers = "lease takeovers, at random";
+    passed &= budget.walk("zookeeper", takeovers, ZooKeeper::with_takeovers(None), &[TAKEN_OVER]);
     for mutant in zookeeper::Mutant::ALL {
-        sound &= effort.finds(mutant, ZooKeeper::for_mutant(mutant));
+        passed &= budget.detects(mutant, ZooKeeper::for_mutant(mutant));
     }
-    sound
+    passed
 }
 
-fn of_etcd(effort: &Effort) -> bool {
-    let mut sound = effort.search("etcd", "two clients", Etcd::small(None));
-    let must_see = [etcd::WON_BY_WAITING, etcd::RENEWED, etcd::DOUBTED];
-    sound &= effort.walk("etcd", "three clients, at random", Etcd::large(None), &must_see);
-    let betrayed = "a leader that ends what its successor keeps, at random";
-    sound &= effort.walk("etcd", betrayed, Etcd::betrayed(), &[etcd::BETRAYED]);
+fn check_etcd(budget: &Budget) -> bool {
+    let mut passed = budget.search("etcd", "two clients", Etcd::small(None));
+    let required = [etcd::GRANTED_TO_WAITER, etcd::RENEWED, etcd::KEEP_ALIVE_REJECTED];
+    passed &= budget.walk("etcd", "three clients, at random", Etcd::large(None), &required);
+    let with_wrong_revoke = "a deposed leader that revokes live leases, at random";
+    passed &=
+        budget.walk("etcd", with_wrong_revoke, Etcd::with_wrong_revoke(), &[etcd::REVOKED_BY_DEPOSED_LEADER]);
     for mutant in etcd::Mutant::ALL {
-        sound &= effort.finds(mutant, Etcd::for_mutant(mutant));
+        passed &= budget.detects(mutant, Etcd::for_mutant(mutant));
     }
-    sound
+    passed
 }
 
-fn of_table(effort: &Effort) -> bool {
-    let mut sound = effort.search("table", "two clients, and a clock that steps back", Table::small(None));
-    let must_see = [HANDED_OVER, table::RENEWED, REWOUND, FOUND, REFUSED, OUTLIVED];
-    sound &= effort.walk(
-        "table",
-        "three clients, and all that can befall them, at random",
-        Table::large(None),
-        &must_see,
-    );
+fn check_table(budget: &Budget) -> bool {
+    let mut passed = budget.search("table", "two clients, and a clock that steps back", Table::small(None));
+    let required =
+        [GRANTED_TWICE, table::RENEWED, REWOUND, GRANT_FOUND_BY_RETRY, WRITE_FENCED, GRANTED_AFTER_CRASH];
+    passed &=
+        budget.walk("table", "three clients and every fault type, at random", Table::large(None), &required);
     let steady = "three clients, and a clock that steps by no more than the margin, at random";
-    sound &= effort.walk("table", steady, Table::steady(), &[HANDED_OVER, table::RENEWED, FOUND]);
+    passed &=
+        budget.walk("table", steady, Table::steady(), &[GRANTED_TWICE, table::RENEWED, GRANT_FOUND_BY_RETRY]);
     for mutant in table::Mutant::ALL {
-        sound &= effort.finds(mutant, Table::for_mutant(mutant));
+        passed &= budget.detects(mutant, Table::for_mutant(mutant));
     }
-    sound
+    passed
 }
 
-fn of_queue(effort: &Effort) -> bool {
-    let mut sound = effort.search("queue", "three clients, one of which may die", QueueModel::small(None));
-    let must_see = [queue::SERVED, queue::SLIPPED_IN, queue::PASSED_OVER, queue::INHERITED];
-    sound &= effort.walk("queue", "four clients, at random", QueueModel::large(None), &must_see);
-    sound &=
-        effort.walk("queue", "readers and writers, at random", QueueModel::of_readers(), &[queue::SHARED]);
+fn check_queue(budget: &Budget) -> bool {
+    let mut passed = budget.search("queue", "three clients, one of which may die", QueueModel::small(None));
+    let required = [queue::SERVED, queue::BARGED, queue::SKIPPED_DEAD_WAITER, queue::TRANSFERRED];
+    passed &= budget.walk("queue", "four clients, at random", QueueModel::large(None), &required);
+    passed &=
+        budget.walk("queue", "readers and writers, at random", QueueModel::with_readers(), &[queue::SHARED]);
     for mutant in queue::Mutant::ALL {
-        sound &= effort.finds(mutant, QueueModel::for_mutant(mutant));
+        passed &= budget.detects(mutant, QueueModel::for_mutant(mutant));
     }
-    sound
+    passed
 }
 
-fn of_cohort(effort: &Effort) -> bool {
-    let mut sound = effort.search("cohort", "three tasks, and another process", Tasks::small(None));
-    let must_see = [cohort::HANDED_ON, cohort::INTERRUPTED, cohort::LOST];
-    sound &= effort.walk("cohort", "six tasks, at random", Tasks::large(None), &must_see);
+fn check_cohort(budget: &Budget) -> bool {
+    let mut passed = budget.search("cohort", "three tasks, and another process", CohortModel::small(None));
+    let required = [cohort::HANDED_OFF, cohort::INTERRUPTED, cohort::LOST];
+    passed &= budget.walk("cohort", "six tasks, at random", CohortModel::large(None), &required);
     for mutant in cohort::Mutant::ALL {
-        sound &= effort.finds(mutant, Tasks::small(Some(mutant)));
+        passed &= budget.detects(mutant, CohortModel::small(Some(mutant)));
     }
-    sound
+    passed
 }
 
-fn of_once(effort: &Effort) -> bool {
-    let mut sound = effort.search("once", "two workers", Once::small(None));
-    sound &= effort.search("once", "two workers that mark what they begin", Once::marked_at_start());
-    let must_see = [once::REPORTED, once::AGAIN, once::LATE];
-    sound &= effort.walk("once", "four workers, at random", Once::large(false), &must_see);
-    let begun = "four workers that mark what they begin, at random";
-    sound &= effort.walk("once", begun, Once::large(true), &[once::REPORTED]);
+fn check_once(budget: &Budget) -> bool {
+    let mut passed = budget.search("once", "two workers", Once::small(None));
+    passed &= budget.search("once", "two workers with start markers", Once::marked_at_start());
+    let required = [once::REPORTED, once::REPEATED, once::LATE];
+    passed &= budget.walk("once", "four workers, at random", Once::large(false), &required);
+    let at_start = "four workers with start markers, at random";
+    passed &= budget.walk("once", at_start, Once::large(true), &[once::REPORTED]);
     for mutant in once::Mutant::ALL {
-        sound &= effort.finds(mutant, Once::small(Some(mutant)));
+        passed &= budget.detects(mutant, Once::small(Some(mutant)));
     }
-    sound
+    passed
 }
 
-fn of_guard(effort: &Effort) -> bool {
-    let mut sound = effort.search("guard", "nine seconds", Guarded::small(None));
+fn check_guard(budget: &Budget) -> bool {
+    let mut passed = budget.search("guard", "nine seconds", GuardModel::small(None));
     let killed = [guard::STOPPED_BY_RUN, guard::STOPPED_BY_GUARD, guard::ORPHANED];
-    let must_see = [&killed[..], &[guard::REPLACED, guard::FINISHED]].concat();
-    sound &= effort.walk("guard", "a minute, at random", Guarded::large(), &must_see);
+    let required = [&killed[..], &[guard::REPLACED, guard::FINISHED]].concat();
+    passed &= budget.walk("guard", "a minute, at random", GuardModel::large(), &required);
     for mutant in guard::Mutant::ALL {
-        sound &= effort.finds(mutant, Guarded::small(Some(mutant)));
+        passed &= budget.detects(mutant, GuardModel::small(Some(mutant)));
     }
-    sound
+    passed
 }

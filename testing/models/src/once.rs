@@ -8,22 +8,22 @@ use leasehold_core::{Counter, Moment, Queue, ServerTime};
 use stateright::{Model, Property};
 
 pub use config::{Mutant, Once};
-pub use worker::{Ended, Step, Worker};
+pub use worker::{Outcome, Step, Worker};
 
 use crate::clock::at_millis;
 
 /// Coverage property: a worker learns that another has done the work.
-pub const REPORTED: &str = "one hears that another has done it";
+pub const REPORTED: &str = "a worker learns that another has done the work";
 /// Coverage property: the work is repeated because a worker finished it without writing the marker.
-pub const AGAIN: &str = "it is done again since nobody knows that it was";
+pub const REPEATED: &str = "the work is repeated because a worker finished it without writing the marker";
 /// Coverage property: a marker write arrives after its worker lost the lock, and finds another marker.
-pub const LATE: &str = "a mark finds another one";
+pub const LATE: &str = "a marker write arrives after its worker lost the lock, and finds another marker";
 
 /// Coverage flags: the situations reached so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub struct Seen {
+pub struct Coverage {
     /// The work was repeated.
-    pub again: bool,
+    pub repeated: bool,
     /// A marker write found another marker.
     pub late: bool,
 }
@@ -37,11 +37,11 @@ pub struct World {
     /// Elapsed time, in milliseconds.
     pub time: u32,
     /// The lock's wait queue.
-    pub line: Queue,
+    pub queue: Queue,
     /// The token counter.
     pub counter: Counter,
     /// The run that owns the stored marker.
-    pub mark: Option<Run>,
+    pub marker: Option<Run>,
     /// Marker writes in flight.
     pub sent: Vec<Run>,
     /// The workers.
@@ -51,26 +51,26 @@ pub struct World {
     /// Remaining lost responses.
     pub losses: u8,
     /// How often the work has begun.
-    pub begun: u8,
+    pub started: u8,
     /// How often the work has finished.
     pub done: u8,
     /// Number of workers that were told they did the work.
     pub credited: u8,
     /// A lock holder started work that was known to be done.
-    pub in_vain: bool,
+    pub redundant_run: bool,
     /// A worker mistook its own marker for another worker's.
-    pub denied: bool,
+    pub disowned_marker: bool,
     /// Coverage flags: the situations reached so far.
-    pub seen: Seen,
+    pub coverage: Coverage,
 }
 
 /// A state transition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Event {
     /// Time passes.
-    Pass,
+    AdvanceTime,
     /// A worker takes its next step.
-    Go(u8),
+    Step(u8),
     /// A worker renews its lease.
     Renew(u8),
     /// A worker crashes and may be restarted.
@@ -78,7 +78,7 @@ pub enum Event {
     /// A marker write arrives and is answered.
     Arrive(usize),
     /// A marker write arrives, but the response is lost.
-    ArriveUnheard(usize),
+    ArriveWithoutResponse(usize),
 }
 
 impl World {
@@ -95,32 +95,33 @@ impl Model for Once {
     fn init_states(&self) -> Vec<World> {
         vec![World {
             time: 0,
-            line: Queue::default(),
+            queue: Queue::default(),
             counter: Counter::default(),
-            mark: None,
+            marker: None,
             sent: Vec::new(),
             workers: vec![Worker::default(); self.workers.into()],
             deaths: self.deaths,
             losses: self.losses,
-            begun: 0,
+            started: 0,
             done: 0,
             credited: 0,
-            in_vain: false,
-            denied: false,
-            seen: Seen::default(),
+            redundant_run: false,
+            disowned_marker: false,
+            coverage: Coverage::default(),
         }]
     }
 
     fn actions(&self, world: &World, events: &mut Vec<Event>) {
         if world.time < self.horizon {
-            events.push(Event::Pass);
+            events.push(Event::AdvanceTime);
         }
         for (number, worker) in (0..).zip(&world.workers) {
-            let waits = matches!(worker.step, Step::Marking) && world.sent.contains(&(number, worker.runs));
+            let is_waiting =
+                matches!(worker.step, Step::Marking) && world.sent.contains(&(number, worker.runs));
             let ended = matches!(worker.step, Step::Ended(_))
                 || (worker.step == Step::Idle && worker.runs >= self.runs);
-            if !waits && !ended {
-                events.push(Event::Go(number));
+            if !is_waiting && !ended {
+                events.push(Event::Step(number));
             }
             if worker.step.is_under_lock() && at_millis(world.time) < worker.until {
                 events.push(Event::Renew(number));
@@ -131,15 +132,15 @@ impl Model for Once {
         }
         events.extend((0..world.sent.len()).map(Event::Arrive));
         if world.losses > 0 {
-            events.extend((0..world.sent.len()).map(Event::ArriveUnheard));
+            events.extend((0..world.sent.len()).map(Event::ArriveWithoutResponse));
         }
     }
 
     fn next_state(&self, world: &World, event: Event) -> Option<World> {
         let mut world = world.clone();
         match event {
-            Event::Pass => world.time += config::STEP,
-            Event::Go(worker) => self.go(&mut world, worker),
+            Event::AdvanceTime => world.time += config::STEP,
+            Event::Step(worker) => self.step(&mut world, worker),
             Event::Renew(worker) => self.renew(&mut world, worker),
             Event::Die(worker) => {
                 world.deaths -= 1;
@@ -147,14 +148,14 @@ impl Model for Once {
                 *worker = Worker { runs: worker.runs, ..Worker::default() };
             }
             Event::Arrive(index) => self.arrive(&mut world, index, true),
-            Event::ArriveUnheard(index) => {
+            Event::ArriveWithoutResponse(index) => {
                 world.losses -= 1;
                 self.arrive(&mut world, index, false);
             }
         }
         // Reset counters that the model does not use, since they would multiply the states.
-        world.line.version = 0;
-        for held in world.line.members.iter_mut().filter_map(|member| member.held.as_mut()) {
+        world.queue.version = 0;
+        for held in world.queue.members.iter_mut().filter_map(|member| member.held.as_mut()) {
             held.renewals = 0;
         }
         Some(world)
@@ -162,25 +163,24 @@ impl Model for Once {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(
-                "nobody begins, under the lock, what is known to be done",
-                |_, world: &World| !world.in_vain,
-            ),
-            Property::always("one is told that it has done it", |_, world: &World| world.credited <= 1),
-            Property::always("nobody is told that another one did what it did", |_, world: &World| {
-                !world.denied
+            Property::always("a holder never starts work that is known to be done", |_, world: &World| {
+                !world.redundant_run
             }),
-            Property::always("what is marked as done was done", |once: &Self, world: &World| {
-                once.at_start || world.mark.is_none() || world.done > 0
+            Property::always("at most one worker is credited with the work", |_, world: &World| {
+                world.credited <= 1
             }),
-            Property::always("what is marked when it begins begins once", |once: &Self, world: &World| {
-                !once.at_start || world.begun <= 1
+            Property::always("a worker recognises its own marker", |_, world: &World| !world.disowned_marker),
+            Property::always("a completion marker implies completed work", |once: &Self, world: &World| {
+                once.at_start || world.marker.is_none() || world.done > 0
+            }),
+            Property::always("work with a start marker starts at most once", |once: &Self, world: &World| {
+                !once.at_start || world.started <= 1
             }),
             Property::sometimes(REPORTED, |_, world: &World| {
-                world.workers.iter().any(|worker| worker.step == Step::Ended(Ended::Already))
+                world.workers.iter().any(|worker| worker.step == Step::Ended(Outcome::AlreadyDone))
             }),
-            Property::sometimes(AGAIN, |_, world: &World| world.seen.again),
-            Property::sometimes(LATE, |_, world: &World| world.seen.late),
+            Property::sometimes(REPEATED, |_, world: &World| world.coverage.repeated),
+            Property::sometimes(LATE, |_, world: &World| world.coverage.late),
         ]
     }
 }

@@ -14,14 +14,14 @@ use stateright::{Model, Property};
 use crate::clock::at;
 
 pub use client::{Client, Phase};
-pub use node::{Lock, Node, Said};
+pub use node::{Lock, Node, NodeVote};
 
 /// Coverage property: the lock is acquired twice.
-pub const WON_TWICE: &str = "it is won twice";
+pub const WON_TWICE: &str = "the lock is acquired twice";
 /// Coverage property: the lock is acquired by a second, higher proposal.
-pub const WON_HIGHER: &str = "it is won by a second proposal";
+pub const WON_HIGHER: &str = "the lock is acquired by a second, higher proposal";
 /// Coverage property: the lock is acquired by a retry under the same id.
-pub const WON_AGAIN: &str = "it is won by asking again";
+pub const WON_BY_RETRY: &str = "the lock is acquired by a retry under the same id";
 
 /// A claim id: client number and claim number.
 pub type Id = (u8, u8);
@@ -86,7 +86,7 @@ pub struct Quorum {
     /// Maximum claims per client.
     pub claims: u8,
     /// Maximum retries per client under the same id.
-    pub again: u8,
+    pub retries: u8,
     /// Maximum renewals per lease.
     pub renewals: u8,
     /// The lease TTL, in seconds.
@@ -94,13 +94,13 @@ pub struct Quorum {
     /// The time bound.
     pub horizon: u8,
     /// Maximum node data losses.
-    pub losses: u8,
+    pub data_losses: u8,
     /// Maximum forward jumps of a node's clock by one TTL.
     pub jumps: u8,
     /// How many messages are delivered twice.
-    pub repeats: u8,
+    pub duplicates: u8,
     /// Whether clients may time out on nodes.
-    pub gives_up: bool,
+    pub may_time_out: bool,
     /// The active mutant, if any.
     pub mutant: Option<Mutant>,
 }
@@ -113,14 +113,14 @@ impl Quorum {
             nodes: 3,
             clients: 2,
             claims: 2,
-            again: 1,
+            retries: 1,
             renewals: 1,
             ttl: 2,
             horizon: 4,
-            losses: 1,
+            data_losses: 1,
             jumps: 1,
-            repeats: 1,
-            gives_up: true,
+            duplicates: 1,
+            may_time_out: true,
             mutant,
         }
     }
@@ -128,35 +128,35 @@ impl Quorum {
     /// Returns the smallest configuration that exposes a mutant, so that it is detected quickly.
     #[must_use]
     pub fn for_mutant(mutant: Mutant) -> Self {
-        let still = Self {
+        let base = Self {
             claims: 1,
-            again: 0,
+            retries: 0,
             renewals: 0,
             horizon: 1,
-            losses: 0,
+            data_losses: 0,
             jumps: 0,
-            repeats: 0,
-            gives_up: false,
+            duplicates: 0,
+            may_time_out: false,
             ..Self::small(Some(mutant))
         };
         match mutant {
-            Mutant::HalfDecides | Mutant::TakesEqual | Mutant::IgnoresCounter => still,
-            Mutant::HighestOfCounters => Self { repeats: 2, ..still },
-            Mutant::AddsUp => Self { claims: 2, ..still },
-            Mutant::CountsFromReply => Self { horizon: 3, ..still },
-            Mutant::ForgetsSilent => Self { clients: 1, gives_up: true, ..still },
-            Mutant::RestartedVotes => Self { losses: 1, ..still },
-            Mutant::ForgetsReleased => Self { clients: 1, repeats: 1, ..still },
-            Mutant::RenewalCreates => Self { clients: 1, renewals: 1, ..still },
-            Mutant::OneKeeps => Self { claims: 3, renewals: 1, horizon: 4, ..still },
-            Mutant::ClaimsWhatItGivesBack => Self { claims: 2, again: 1, ..still },
-            Mutant::ForgetsEarlier => Self { claims: 2, ..still },
+            Mutant::HalfDecides | Mutant::TakesEqual | Mutant::IgnoresCounter => base,
+            Mutant::HighestOfCounters => Self { duplicates: 2, ..base },
+            Mutant::AddsUp => Self { claims: 2, ..base },
+            Mutant::CountsFromReply => Self { horizon: 3, ..base },
+            Mutant::ForgetsSilent => Self { clients: 1, may_time_out: true, ..base },
+            Mutant::RestartedVotes => Self { data_losses: 1, ..base },
+            Mutant::ForgetsReleased => Self { clients: 1, duplicates: 1, ..base },
+            Mutant::RenewalCreates => Self { clients: 1, renewals: 1, ..base },
+            Mutant::OneKeeps => Self { claims: 3, renewals: 1, horizon: 4, ..base },
+            Mutant::ClaimsWhatItGivesBack => Self { claims: 2, retries: 1, ..base },
+            Mutant::ForgetsEarlier => Self { claims: 2, ..base },
         }
     }
 
     /// Returns a configuration with three nodes, two retrying clients and few other events.
     #[must_use]
-    pub fn asks_again() -> Self {
+    pub fn with_retries() -> Self {
         Self { mutant: None, ..Self::for_mutant(Mutant::ClaimsWhatItGivesBack) }
     }
 
@@ -164,7 +164,16 @@ impl Quorum {
     #[must_use]
     pub fn large(mutant: Option<Mutant>) -> Self {
         let small = Self::small(mutant);
-        Self { nodes: 5, clients: 3, claims: 4, again: 2, renewals: 2, horizon: 12, losses: 2, ..small }
+        Self {
+            nodes: 5,
+            clients: 3,
+            claims: 4,
+            retries: 2,
+            renewals: 2,
+            horizon: 12,
+            data_losses: 2,
+            ..small
+        }
     }
 
     pub(crate) fn is(&self, mutant: Mutant) -> bool {
@@ -193,7 +202,7 @@ pub enum Message {
         /// The proposed token.
         token: u64,
         /// The vote.
-        said: Said,
+        vote: NodeVote,
     },
     /// A renewal request to a node.
     Renew {
@@ -205,7 +214,7 @@ pub enum Message {
         sent: u8,
     },
     /// A node's answer to a renewal.
-    Kept {
+    Renewed {
         /// The responding node.
         node: u8,
         /// The claim id.
@@ -236,21 +245,21 @@ pub struct World {
     /// Messages in flight, unordered.
     pub network: BTreeSet<Message>,
     /// Remaining node data losses.
-    pub losses: u8,
+    pub data_losses: u8,
     /// How many more clocks may jump.
     pub jumps: u8,
     /// How many more messages may come twice.
-    pub repeats: u8,
+    pub duplicates: u8,
     /// The granted tokens.
     pub won: BTreeSet<u64>,
     /// Whether a clock has jumped. After that, mutual exclusion is not guaranteed.
     pub jumped: bool,
     /// A token that did not increase, and the token it should have exceeded.
-    pub fallen: Option<(u64, u64)>,
+    pub token_regression: Option<(u64, u64)>,
     /// Whether a second proposal has succeeded.
     pub raised: bool,
     /// Whether a retry under the same id has succeeded.
-    pub won_again: bool,
+    pub won_by_retry: bool,
 }
 
 /// A state transition.
@@ -259,23 +268,23 @@ pub enum Event {
     /// A second passes.
     Tick,
     /// A client asks for the lock.
-    Ask(u8),
+    Acquire(u8),
     /// A rejected client retries under the same id.
-    AskAgain(u8),
+    Retry(u8),
     /// A message arrives.
     Deliver(Message),
     /// A message arrives, and a duplicate stays in flight.
-    Repeat(Message),
+    Duplicate(Message),
     /// A client times out on a node.
-    GiveUpOn(u8, u8),
+    TimeOut(u8, u8),
     /// A client releases its lease.
-    Finish(u8),
+    Release(u8),
     /// A client renews its lease.
-    Prolong(u8),
+    Renew(u8),
     /// A client notices that its lease has expired.
     Expire(u8),
     /// A node loses all its data.
-    Lose(u8),
+    LoseData(u8),
     /// A node's clock jumps.
     Jump(u8),
 }
@@ -290,11 +299,11 @@ impl World {
 
     /// Returns whether a node holds an abandoned claim with no release in flight. Not checked after data
     /// loss: the node has lost its tombstones too, so a late claim stays until its TTL expires.
-    fn is_littered(&self) -> bool {
-        if self.nodes.iter().any(|node| node.born.is_some()) {
+    fn has_orphan(&self) -> bool {
+        if self.nodes.iter().any(|node| node.data_lost_at.is_some()) {
             return false;
         }
-        let idle = self.clients.iter().all(Client::has_left);
+        let idle = self.clients.iter().all(Client::is_done);
         idle && self.network.is_empty() && self.nodes.iter().any(|node| node.is_held(self.time))
     }
 }
@@ -309,14 +318,14 @@ impl Model for Quorum {
             nodes: vec![Node::default(); self.nodes.into()],
             clients: vec![Client::default(); self.clients.into()],
             network: BTreeSet::new(),
-            losses: self.losses,
+            data_losses: self.data_losses,
             jumps: self.jumps,
-            repeats: self.repeats,
+            duplicates: self.duplicates,
             won: BTreeSet::new(),
             jumped: false,
-            fallen: None,
+            token_regression: None,
             raised: false,
-            won_again: false,
+            won_by_retry: false,
         }]
     }
 
@@ -326,40 +335,40 @@ impl Model for Quorum {
         }
         for message in &world.network {
             events.push(Event::Deliver(message.clone()));
-            if world.repeats > 0 {
-                events.push(Event::Repeat(message.clone()));
+            if world.duplicates > 0 {
+                events.push(Event::Duplicate(message.clone()));
             }
         }
         for (client, number) in world.clients.iter().zip(0..) {
-            if self.gives_up {
-                events.extend(client.late().map(|node| Event::GiveUpOn(number, node)));
+            if self.may_time_out {
+                events.extend(client.late().map(|node| Event::TimeOut(number, node)));
             }
             match &client.phase {
                 Phase::Idle => {
                     if client.claims < self.claims {
-                        events.push(Event::Ask(number));
+                        events.push(Event::Acquire(number));
                     }
-                    if client.again < self.again && self.may_ask_again(client) {
-                        events.push(Event::AskAgain(number));
+                    if client.retries < self.retries && self.may_retry(client) {
+                        events.push(Event::Retry(number));
                     }
                 }
-                Phase::Asking { .. } if !self.gives_up => {}
-                Phase::Asking { votes, .. } => {
+                Phase::Proposing { .. } if !self.may_time_out => {}
+                Phase::Proposing { votes, .. } => {
                     let open = votes.iter().zip(0..).filter(|(vote, _)| vote.is_none());
-                    events.extend(open.map(|(_, node)| Event::GiveUpOn(number, node)));
+                    events.extend(open.map(|(_, node)| Event::TimeOut(number, node)));
                 }
                 Phase::Holding { until, renewals, .. } => {
-                    let over = at(world.time) >= *until;
-                    events.push(if over { Event::Expire(number) } else { Event::Finish(number) });
-                    if !over && *renewals < self.renewals {
-                        events.push(Event::Prolong(number));
+                    let expired = at(world.time) >= *until;
+                    events.push(if expired { Event::Expire(number) } else { Event::Release(number) });
+                    if !expired && *renewals < self.renewals {
+                        events.push(Event::Renew(number));
                     }
                 }
             }
         }
         for node in 0..self.nodes {
-            if world.losses > 0 {
-                events.push(Event::Lose(node));
+            if world.data_losses > 0 {
+                events.push(Event::LoseData(node));
             }
             if world.jumps > 0 {
                 events.push(Event::Jump(node));
@@ -371,28 +380,28 @@ impl Model for Quorum {
         let mut world = world.clone();
         match event {
             Event::Tick => world.time += 1,
-            Event::Ask(client) => self.ask(&mut world, client),
-            Event::AskAgain(client) => self.ask_again(&mut world, client),
+            Event::Acquire(client) => self.acquire(&mut world, client),
+            Event::Retry(client) => self.retry(&mut world, client),
             Event::Deliver(message) => {
                 world.network.remove(&message);
                 self.deliver(&mut world, message);
             }
-            Event::Repeat(message) => {
-                world.repeats -= 1;
+            Event::Duplicate(message) => {
+                world.duplicates -= 1;
                 self.deliver(&mut world, message);
             }
-            Event::GiveUpOn(client, node) => self.give_up_on(&mut world, client, node),
-            Event::Finish(client) | Event::Expire(client) => self.leave(&mut world, client),
-            Event::Prolong(client) => self.prolong(&mut world, client),
-            Event::Lose(node) => {
-                world.losses -= 1;
+            Event::TimeOut(client, node) => self.time_out(&mut world, client, node),
+            Event::Release(client) | Event::Expire(client) => self.release(&mut world, client),
+            Event::Renew(client) => self.send_renewal(&mut world, client),
+            Event::LoseData(node) => {
+                world.data_losses -= 1;
                 let time = world.time;
                 let node = &mut world.nodes[usize::from(node)];
-                *node = Node { ahead: node.ahead, born: Some(time), ..Node::default() };
+                *node = Node { clock_offset: node.clock_offset, data_lost_at: Some(time), ..Node::default() };
             }
             Event::Jump(node) => {
                 (world.jumps, world.jumped) = (world.jumps - 1, true);
-                world.nodes[usize::from(node)].ahead += self.ttl;
+                world.nodes[usize::from(node)].clock_offset += self.ttl;
             }
         }
         Some(world)
@@ -401,11 +410,11 @@ impl Model for Quorum {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always("one holds it", |_, world: &World| world.jumped || world.holders() <= 1),
-            Property::always("tokens rise", |_, world: &World| world.fallen.is_none()),
-            Property::always("what is given up is given back", |_, world: &World| !world.is_littered()),
+            Property::always("tokens rise", |_, world: &World| world.token_regression.is_none()),
+            Property::always("abandoned claims are released", |_, world: &World| !world.has_orphan()),
             Property::sometimes(WON_TWICE, |_, world: &World| world.won.len() > 1),
             Property::sometimes(WON_HIGHER, |_, world: &World| world.raised),
-            Property::sometimes(WON_AGAIN, |_, world: &World| world.won_again),
+            Property::sometimes(WON_BY_RETRY, |_, world: &World| world.won_by_retry),
         ]
     }
 }
@@ -415,25 +424,26 @@ impl Quorum {
         let time = world.time;
         match message {
             Message::Propose { node, id, token } => {
-                let said = self.propose_to(&mut world.nodes[usize::from(node)], time, id, token);
-                world.network.insert(Message::Voted { node, id, token, said });
+                let vote = self.propose_to(&mut world.nodes[usize::from(node)], time, id, token);
+                world.network.insert(Message::Voted { node, id, token, vote });
             }
             Message::Renew { node, id, sent } => {
                 let kept = self.renew_on(&mut world.nodes[usize::from(node)], time, id);
-                world.network.insert(Message::Kept { node, id, sent, kept });
+                world.network.insert(Message::Renewed { node, id, sent, kept });
             }
             Message::Release { node, id } => {
                 self.release_on(&mut world.nodes[usize::from(node)], time, id);
             }
-            Message::Voted { node, id, token, said } => {
-                let asks = |phase: &Phase| matches!(phase, Phase::Asking { id: mine, token: now, .. } if (*mine, *now) == (id, token));
-                if asks(&world.clients[usize::from(id.0)].phase) {
-                    self.vote(world, id.0, node, said);
+            Message::Voted { node, id, token, vote } => {
+                let phase = &world.clients[usize::from(id.0)].phase;
+                if matches!(*phase, Phase::Proposing { id: mine, token: now, .. } if (mine, now) == (id, token))
+                {
+                    self.vote(world, id.0, node, vote);
                 } else {
-                    self.hear_late(world, id, node, token, said);
+                    self.handle_late_vote(world, id, node, token, vote);
                 }
             }
-            Message::Kept { node, id, sent, kept } => self.hear(world, id, node, sent, kept),
+            Message::Renewed { node, id, sent, kept } => self.handle_renewal(world, id, node, sent, kept),
         }
     }
 }

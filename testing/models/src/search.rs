@@ -11,10 +11,10 @@ use leasehold_core::{BootTime, Clock};
 use stateright::{Checker, Expectation, HasDiscoveries, Model, Property, UniformChooser};
 
 /// Maximum random steps when searching for a mutant.
-const WALKED: usize = 30_000_000;
+const MAX_MUTANT_STEPS: usize = 30_000_000;
 
 /// A model that can be searched.
-pub trait Searched:
+pub trait Searchable:
     Model<
         State: Clone + Debug + Hash + PartialEq + Send + Sync + 'static,
         Action: Clone + Debug + PartialEq + Send + Sync,
@@ -25,7 +25,7 @@ pub trait Searched:
 {
 }
 
-impl<M> Searched for M where
+impl<M> Searchable for M where
     M: Model<
             State: Clone + Debug + Hash + PartialEq + Send + Sync + 'static,
             Action: Clone + Debug + PartialEq + Send + Sync,
@@ -38,7 +38,7 @@ impl<M> Searched for M where
 
 /// The search budget.
 #[derive(Debug, Clone, Args)]
-pub struct Effort {
+pub struct Budget {
     /// Unique states to search in a small configuration.
     #[arg(long, default_value_t = 200_000)]
     pub states: usize,
@@ -55,12 +55,12 @@ pub struct Effort {
     #[arg(long)]
     pub mutant: Option<String>,
     #[arg(skip)]
-    spent: Arc<Spent>,
+    totals: Arc<Totals>,
 }
 
 /// Search totals so far.
 #[derive(Debug, Default)]
-struct Spent {
+struct Totals {
     worlds: AtomicUsize,
     states: AtomicUsize,
     steps: AtomicUsize,
@@ -68,23 +68,23 @@ struct Spent {
     found: AtomicUsize,
 }
 
-impl Effort {
+impl Budget {
     /// Returns this budget, limited to `steps` random steps.
     #[must_use]
-    pub fn at_most(&self, steps: usize) -> Self {
+    pub fn with_max_steps(&self, steps: usize) -> Self {
         Self { steps: self.steps.min(steps), ..self.clone() }
     }
 
     /// Returns this budget, limited to the steps of a mutant search. For rare states in large configurations.
     #[must_use]
-    pub fn as_for_a_mutant(&self) -> Self {
-        self.at_most(WALKED)
+    pub fn with_mutant_limit(&self) -> Self {
+        self.with_max_steps(MAX_MUTANT_STEPS)
     }
 
     /// Returns a one-line summary of the search totals.
     #[must_use]
-    pub fn spent(&self) -> String {
-        let Spent { worlds, states, steps, mutants, found } = &*self.spent;
+    pub fn totals(&self) -> String {
+        let Totals { worlds, states, steps, mutants, found } = &*self.totals;
         let [worlds, states, steps, mutants, found] =
             [worlds, states, steps, mutants, found].map(|count| count.load(Ordering::Relaxed));
         format!(
@@ -94,87 +94,87 @@ impl Effort {
     }
 
     /// Searches a small configuration breadth-first, and returns whether it passed.
-    pub fn search<M: Searched>(&self, model: &str, what: &str, world: M) -> bool {
+    pub fn search<M: Searchable>(&self, model: &str, description: &str, config: M) -> bool {
         if self.mutant.is_some() {
             return true;
         }
-        let properties = world.properties();
+        let properties = config.properties();
         // Most steps lead to a known state. Stateright treats zero as unbounded, which would exhaust memory.
-        let most = (self.states * 4).max(1);
-        let began = Clock::system().now();
-        let search = world.checker().target_state_count(most).spawn_bfs().join();
-        let far = search.unique_state_count() >= self.states || search.is_done();
-        self.spent.worlds.fetch_add(1, Ordering::Relaxed);
-        self.spent.states.fetch_add(search.unique_state_count(), Ordering::Relaxed);
-        judge((model, what, began), &search, properties, &[]) && far
+        let max_steps = (self.states * 4).max(1);
+        let started = Clock::system().now();
+        let search = config.checker().target_state_count(max_steps).spawn_bfs().join();
+        let reached_target = search.unique_state_count() >= self.states || search.is_done();
+        self.totals.worlds.fetch_add(1, Ordering::Relaxed);
+        self.totals.states.fetch_add(search.unique_state_count(), Ordering::Relaxed);
+        report((model, description, started), &search, properties, &[]) && reached_target
     }
 
-    /// Walks a large configuration at random. Returns whether it is safe and reached all of `must_see`.
-    pub fn walk<M: Searched>(&self, model: &str, what: &str, world: M, must_see: &[&str]) -> bool {
+    /// Walks a large configuration at random. Returns whether it is safe and reached all of `required`.
+    pub fn walk<M: Searchable>(&self, model: &str, description: &str, config: M, required: &[&str]) -> bool {
         if self.mutant.is_some() {
             return true;
         }
-        let properties = world.properties();
-        let world = world.checker().target_state_count(self.steps.max(1));
-        let began = Clock::system().now();
-        let walk = world.spawn_simulation(self.seed, UniformChooser).join();
-        self.spent.worlds.fetch_add(1, Ordering::Relaxed);
-        self.spent.steps.fetch_add(walk.state_count(), Ordering::Relaxed);
-        judge((model, what, began), &walk, properties, must_see)
+        let properties = config.properties();
+        let config = config.checker().target_state_count(self.steps.max(1));
+        let started = Clock::system().now();
+        let walk = config.spawn_simulation(self.seed, UniformChooser).join();
+        self.totals.worlds.fetch_add(1, Ordering::Relaxed);
+        self.totals.steps.fetch_add(walk.state_count(), Ordering::Relaxed);
+        report((model, description, started), &walk, properties, required)
     }
 
     /// Walks a mutant's configuration at random, and returns whether the mutant was detected.
-    pub fn finds<M: Searched>(&self, mutant: impl Debug, world: M) -> bool {
+    pub fn detects<M: Searchable>(&self, mutant: impl Debug, config: M) -> bool {
         if self.mutant.as_ref().is_some_and(|name| *name != format!("{mutant:?}")) {
             return true;
         }
-        let properties = world.properties();
-        let world = world.checker().finish_when(HasDiscoveries::AnyFailures);
-        let world = world.timeout(Duration::from_secs(self.patience)).target_state_count(WALKED);
-        let walk = world.spawn_simulation(self.seed, UniformChooser).join();
+        let properties = config.properties();
+        let config = config.checker().finish_when(HasDiscoveries::AnyFailures);
+        let config = config.timeout(Duration::from_secs(self.patience)).target_state_count(MAX_MUTANT_STEPS);
+        let walk = config.spawn_simulation(self.seed, UniformChooser).join();
         let steps = walk.state_count();
-        let mut wrong = properties.iter().filter(|property| property.expectation == Expectation::Always);
-        let found = wrong.find(|property| walk.discovery(property.name).is_some());
+        let mut safety = properties.iter().filter(|property| property.expectation == Expectation::Always);
+        let found = safety.find(|property| walk.discovery(property.name).is_some());
         match found {
             Some(property) => {
                 println!("  {mutant:?}: found after {steps} steps: not true that {}", property.name)
             }
             None => println!("  {mutant:?}: NOT FOUND in {steps} steps"),
         }
-        self.spent.mutants.fetch_add(1, Ordering::Relaxed);
-        self.spent.found.fetch_add(found.is_some().into(), Ordering::Relaxed);
+        self.totals.mutants.fetch_add(1, Ordering::Relaxed);
+        self.totals.found.fetch_add(found.is_some().into(), Ordering::Relaxed);
         found.is_some()
     }
 }
 
-/// Prints the findings. Returns whether the model is safe and reached all of `must_see`.
-fn judge<M: Searched>(
-    (model, what, began): (&str, &str, BootTime),
+/// Prints the findings. Returns whether the model is safe and reached all of `required`.
+fn report<M: Searchable>(
+    (model, description, started): (&str, &str, BootTime),
     checker: &impl Checker<M>,
     properties: Vec<Property<M>>,
-    must_see: &[&str],
+    required: &[&str],
 ) -> bool {
     println!(
-        "{model}: {what}: {} unique states, {} steps in {} s",
+        "{model}: {description}: {} unique states, {} steps in {} s",
         checker.unique_state_count(),
         checker.state_count(),
-        Clock::system().now().since(began).as_secs()
+        Clock::system().now().since(started).as_secs()
     );
-    let mut sound = true;
+    let mut passed = true;
     for property in properties {
         let always = property.expectation == Expectation::Always;
         match checker.discovery(property.name) {
             Some(path) if always => {
-                sound = false;
+                passed = false;
                 println!("  NOT TRUE: {}\n{path}", property.name);
             }
-            None if must_see.contains(&property.name) => {
-                sound = false;
+            None if required.contains(&property.name) => {
+                passed = false;
                 println!("  NEVER SEEN: {}", property.name);
             }
             None if !always => println!("  not so far: {}", property.name),
             _ => println!("  {}", property.name),
         }
     }
-    sound
+    passed
 }

@@ -4,38 +4,38 @@
 //! A paused client is one that takes no step while time passes.
 
 mod client;
-mod server;
 mod config;
+mod server;
 mod truth;
 
 use leasehold_core::{ClaimId, Token};
 use stateright::{Model, Property};
 
 pub use client::{Client, Phase};
-pub use server::{Reading, Request, Rows, Said, Stage, Verb};
 pub use config::{Mutant, Table};
+pub use server::{Operation, Reading, Request, Response, Rows, Stage};
 pub use truth::Truth;
 
-use crate::clock::at_millis;
 use crate::claims::{Id, claim_id};
+use crate::clock::at_millis;
 
 /// Coverage property: a lease is granted after another client's.
-pub const HANDED_OVER: &str = "a lease is granted after another one's";
+pub const GRANTED_TWICE: &str = "a lease is granted after another client's";
 /// Coverage property: a lease is renewed.
-pub const RENEWED: &str = "a lease is prolonged";
+pub const RENEWED: &str = "a lease is renewed";
 /// Coverage property: stored times are rewound after the clock steps back.
-pub const REWOUND: &str = "what was written before a step back goes back with the clock";
+pub const REWOUND: &str = "stored times are rewound after the clock steps back";
 /// Coverage property: a retry finds a grant whose response was lost.
-pub const FOUND: &str = "a claim that was not answered is found to hold";
+pub const GRANT_FOUND_BY_RETRY: &str = "a retry finds a grant whose response was lost";
 /// Coverage property: fencing rejects a write from an expired holder.
-pub const REFUSED: &str = "a writer is refused whose lease is long over";
+pub const WRITE_FENCED: &str = "fencing rejects a write from an expired holder";
 
 /// Coverage property: a lease is granted after a holder or waiter crashed.
-pub const OUTLIVED: &str = "a lease is granted although a client has died that wanted or held it";
+pub const GRANTED_AFTER_CRASH: &str = "a lease is granted after a holder or waiter crashed";
 
 /// Coverage flags: the situations reached so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub struct Seen {
+pub struct Coverage {
     /// A lease was renewed.
     pub renewed: bool,
     /// A claim was rewound with the clock.
@@ -43,20 +43,20 @@ pub struct Seen {
     /// A client learned of its grant only by retrying.
     pub found: bool,
     /// Fencing rejected a late write.
-    pub refused: bool,
+    pub write_fenced: bool,
     /// A lease was granted after a client had died with a claim.
-    pub outlived: bool,
+    pub granted_after_crash: bool,
 }
 
 /// A fault budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Trouble {
+pub struct FaultBudget {
     /// Steps of the server's clock.
     pub steps: u8,
     /// Forward clock steps by the lease's safety margin, which must be harmless.
-    pub slips: u8,
+    pub margin_steps: u8,
     /// Time steps into the safety margin, where a lease has expired for its holder but not for the server.
-    pub margins: u8,
+    pub margin_waits: u8,
     /// Failovers to a lagging standby.
     pub failovers: u8,
     /// Server crashes followed by a restart.
@@ -64,13 +64,13 @@ pub struct Trouble {
     /// Requests or replies that are lost.
     pub losses: u8,
     /// Claims resent while still in flight.
-    pub repeats: u8,
+    pub duplicates: u8,
     /// Cancelled claims.
     pub cancels: u8,
     /// Client crashes followed by a restart without state.
     pub deaths: u8,
     /// Releases with a cooldown.
-    pub closures: u8,
+    pub cooldowns: u8,
     /// Writes to the protected resource.
     pub writes: u8,
 }
@@ -81,7 +81,7 @@ pub struct World {
     /// Elapsed time, in milliseconds.
     pub time: u32,
     /// The offset of the server's clock, in milliseconds.
-    pub ahead: i32,
+    pub clock_offset: i32,
     /// The primary's rows.
     pub rows: Rows,
     /// The standby's rows.
@@ -93,7 +93,7 @@ pub struct World {
     /// Claims of crashed clients, which will never be released.
     pub dead: Vec<Id>,
     /// The remaining fault budget.
-    pub left: Trouble,
+    pub budget: FaultBudget,
     /// The tokens of all grants, in their order.
     pub granted: Vec<Token>,
     /// The highest token that the protected resource has accepted, and the index of that grant.
@@ -101,38 +101,38 @@ pub struct World {
     /// How often the server's clock has stepped.
     pub steps: u8,
     /// How often the server's clock has stepped back.
-    pub backs: u8,
+    pub backward_steps: u8,
     /// Until this time, two holders are allowed because the clock stepped forward or commits were lost.
-    pub doubtful: u32,
+    pub overlap_until: u32,
     /// Whether commits may have been lost.
     pub failed_over: bool,
     /// Whether the token counter was lost, so that the clock may be behind its last value.
-    pub forgot: bool,
+    pub counter_lost: bool,
     /// Whether tokens decreased because the counter was lost.
-    pub fell: bool,
+    pub tokens_restarted: bool,
     /// Whether a clock step let a claim execute after its tombstone had expired.
-    pub strays: bool,
+    pub has_stray_claim: bool,
     /// A token that should have increased but did not.
-    pub fallen: Option<Token>,
+    pub token_regression: Option<Token>,
     /// An older write came after a newer one.
     pub overwritten: bool,
     /// A lease or cooldown lasted longer than allowed.
     pub outlasted: bool,
     /// An ended lease became valid again.
-    pub came_back: bool,
+    pub revived: bool,
     /// Coverage flags: the situations reached so far.
-    pub seen: Seen,
+    pub coverage: Coverage,
 }
 
 /// A state transition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Event {
     /// This many milliseconds pass.
-    Pass(u32),
+    AdvanceTime(u32),
     /// The server's clock steps by this many milliseconds.
     Step(i32),
     /// The server's clock steps forward by the lease's safety margin.
-    Slip,
+    StepByMargin,
     /// The stand-by has caught up.
     CatchUp,
     /// The stand-by takes over.
@@ -140,27 +140,27 @@ pub enum Event {
     /// The server crashes and comes back.
     Crash,
     /// The row of an unused lock is deleted.
-    Tidy,
+    DeleteIdleRow,
     /// A request reads before taking the row lock (mutants only).
-    Haste(usize),
+    ReadEarly(usize),
     /// A request takes the row lock.
-    Take(usize),
+    LockRow(usize),
     /// A request commits.
     Commit(usize),
     /// A request is lost and rolled back, or its response is lost.
     Lose(usize),
     /// A response arrives.
-    Hear(usize),
+    Respond(usize),
     /// A client asks for the lock.
-    Ask(u8),
+    Acquire(u8),
     /// A client retries.
-    AskAgain(u8),
+    Retry(u8),
     /// A client renews its lease.
-    Prolong(u8),
+    Renew(u8),
     /// A client releases, cancels, or notices that its lease has expired.
-    Leave(u8),
+    Release(u8),
     /// A client releases with a cooldown.
-    Shut(u8),
+    ReleaseWithCooldown(u8),
     /// A client writes to the protected resource, even if its lease has expired.
     Write(u8),
     /// A client crashes and restarts.
@@ -172,13 +172,13 @@ impl World {
     fn grant(&mut self, token: Token, now: u64) {
         let highest = self.granted.iter().max().copied();
         if Some(token) > highest {
-            self.forgot = false;
-        } else if self.forgot && highest.is_some_and(|highest| now * 1000 <= highest.get()) {
+            self.counter_lost = false;
+        } else if self.counter_lost && highest.is_some_and(|highest| now * 1000 <= highest.get()) {
             // Allowed: the counter was lost and the clock is behind the highest token.
-            self.fell = true;
+            self.tokens_restarted = true;
             self.granted.clear();
         } else {
-            self.fallen = Some(token);
+            self.token_regression = Some(token);
         }
         self.granted.push(token);
     }
@@ -188,163 +188,165 @@ impl World {
     }
 
     /// Returns whether an orphaned claim remains.
-    fn is_littered(&self) -> bool {
+    fn has_orphan(&self) -> bool {
         let known = |id: ClaimId| {
             let mine = self.clients.iter().filter_map(Client::id);
             let sent = self.requests.iter().map(|request| request.id);
             mine.chain(sent).chain(self.dead.iter().copied()).any(|known| claim_id(known) == id)
         };
-        !self.failed_over && !self.strays && self.rows.line.members.iter().any(|member| !known(member.id))
+        !self.failed_over
+            && !self.has_stray_claim
+            && self.rows.queue.members.iter().any(|member| !known(member.id))
     }
 }
 
 impl Table {
-    fn events_of_server(&self, world: &World, events: &mut Vec<Event>) {
-        let left = &world.left;
-        if left.steps > 0 {
-            events.extend(self.widths.iter().copied().map(Event::Step));
+    fn server_events(&self, world: &World, events: &mut Vec<Event>) {
+        let budget = &world.budget;
+        if budget.steps > 0 {
+            events.extend(self.clock_steps.iter().copied().map(Event::Step));
         }
-        if left.slips > 0 {
-            events.push(Event::Slip);
+        if budget.margin_steps > 0 {
+            events.push(Event::StepByMargin);
         }
-        if left.failovers > 0 {
+        if budget.failovers > 0 {
             events.push(Event::FailOver);
             if *world.standby != world.rows {
                 events.push(Event::CatchUp);
             }
         }
-        if left.crashes > 0 {
+        if budget.crashes > 0 {
             events.push(Event::Crash);
         }
-        if self.may_tidy(world) {
-            events.push(Event::Tidy);
+        if self.may_delete_idle_row(world) {
+            events.push(Event::DeleteIdleRow);
         }
-        let may_take = self.may_take(world);
+        let may_lock_row = self.may_lock_row(world);
         for (index, request) in world.requests.iter().enumerate() {
             match request.stage {
-                Stage::Sent if self.is_hasty() => events.push(Event::Haste(index)),
-                Stage::Sent | Stage::Hasty(..) if may_take => events.push(Event::Take(index)),
-                Stage::Sent | Stage::Hasty(..) => {}
-                Stage::Rules(..) => events.push(Event::Commit(index)),
-                Stage::Answered(..) => events.push(Event::Hear(index)),
+                Stage::Sent if self.reads_before_locking() => events.push(Event::ReadEarly(index)),
+                Stage::Sent | Stage::ReadEarly(..) if may_lock_row => events.push(Event::LockRow(index)),
+                Stage::Sent | Stage::ReadEarly(..) => {}
+                Stage::Locked(..) => events.push(Event::Commit(index)),
+                Stage::Answered(..) => events.push(Event::Respond(index)),
             }
-            if left.losses > 0 {
+            if budget.losses > 0 {
                 events.push(Event::Lose(index));
             }
         }
     }
 
-    fn events_of_client(&self, world: &World, number: u8, events: &mut Vec<Event>) {
-        let (client, left) = (&world.clients[usize::from(number)], &world.left);
-        if left.deaths > 0 && client.phase != Phase::Idle {
+    fn client_events(&self, world: &World, number: u8, events: &mut Vec<Event>) {
+        let (client, budget) = (&world.clients[usize::from(number)], &world.budget);
+        if budget.deaths > 0 && client.phase != Phase::Idle {
             events.push(Event::Die(number));
         }
         match client.phase {
             Phase::Idle => {
                 if client.claims < self.claims {
-                    events.push(Event::Ask(number));
+                    events.push(Event::Acquire(number));
                 }
             }
             Phase::Claiming { .. } => {
-                if !world.is_asking(number) || left.repeats > 0 {
-                    events.push(Event::AskAgain(number));
+                if !world.has_pending_request(number) || budget.duplicates > 0 {
+                    events.push(Event::Retry(number));
                 }
-                if left.cancels > 0 {
-                    events.push(Event::Leave(number));
+                if budget.cancels > 0 {
+                    events.push(Event::Release(number));
                 }
             }
             Phase::Holding { until, .. } => {
-                let over = at_millis(world.time) >= until;
-                if !over && client.renewals < self.renewals {
-                    events.push(Event::Prolong(number));
+                let expired = at_millis(world.time) >= until;
+                if !expired && client.renewals < self.renewals {
+                    events.push(Event::Renew(number));
                 }
-                if over || self.finishes {
-                    events.push(Event::Leave(number));
+                if expired || self.may_release {
+                    events.push(Event::Release(number));
                 }
-                if !over && left.closures > 0 {
-                    events.push(Event::Shut(number));
+                if !expired && budget.cooldowns > 0 {
+                    events.push(Event::ReleaseWithCooldown(number));
                 }
-                if left.writes > 0 {
+                if budget.writes > 0 {
                     events.push(Event::Write(number));
                 }
             }
-            Phase::Leaving { .. } => {
-                if !world.is_asking(number) {
-                    events.push(Event::AskAgain(number));
+            Phase::Releasing { .. } => {
+                if !world.has_pending_request(number) {
+                    events.push(Event::Retry(number));
                 }
             }
         }
     }
 
-    fn doubt(&self, world: &mut World) {
+    fn allow_overlap(&self, world: &mut World) {
         // By then, earlier grants have expired for their holders too.
-        world.doubtful = world.time + u32::try_from(self.ttl.as_millis()).unwrap_or(u32::MAX);
+        world.overlap_until = world.time + u32::try_from(self.ttl.as_millis()).unwrap_or(u32::MAX);
     }
 
-    fn happen(&self, world: &mut World, event: &Event) {
+    fn apply_event(&self, world: &mut World, event: &Event) {
         match *event {
-            Event::Pass(millis) => {
-                world.left.margins -= u8::from(millis != 1000);
+            Event::AdvanceTime(millis) => {
+                world.budget.margin_waits -= u8::from(millis != 1000);
                 world.time += millis;
-                world.throw_out();
+                world.abort_idle_transactions();
             }
             Event::Step(by) => {
-                world.left.steps -= 1;
+                world.budget.steps -= 1;
                 world.step(by);
                 if by > 0 {
-                    self.doubt(world);
+                    self.allow_overlap(world);
                 }
             }
-            Event::Slip => {
-                world.left.slips -= 1;
-                world.ahead += i32::try_from(self.margin()).unwrap_or(0);
+            Event::StepByMargin => {
+                world.budget.margin_steps -= 1;
+                world.clock_offset += i32::try_from(self.margin()).unwrap_or(0);
             }
             Event::CatchUp => *world.standby = world.rows.clone(),
             Event::FailOver => {
-                world.left.failovers -= 1;
+                world.budget.failovers -= 1;
                 world.fail_over();
-                self.doubt(world);
+                self.allow_overlap(world);
             }
             Event::Crash => {
-                world.left.crashes -= 1;
+                world.budget.crashes -= 1;
                 world.crash();
             }
-            Event::Tidy => {
+            Event::DeleteIdleRow => {
                 let rows = &mut world.rows;
-                (rows.stands, rows.counter, rows.written) = Default::default();
+                (rows.exists, rows.counter, rows.written) = Default::default();
             }
-            Event::Haste(index) => {
-                let read = Stage::Hasty(world.read(), Box::new(world.rows.clone()));
+            Event::ReadEarly(index) => {
+                let read = Stage::ReadEarly(world.read(), Box::new(world.rows.clone()));
                 world.requests[index].stage = read;
             }
-            Event::Take(index) => self.take(world, index),
+            Event::LockRow(index) => self.lock_row(world, index),
             Event::Commit(index) => self.commit(world, index),
             Event::Lose(index) => {
-                world.left.losses -= 1;
+                world.budget.losses -= 1;
                 world.requests.remove(index);
             }
-            Event::Hear(index) => self.hear(world, index),
-            Event::Ask(client) => self.ask(world, client),
-            Event::AskAgain(client) => {
-                world.left.repeats -= u8::from(world.is_asking(client));
-                self.ask_again(world, client);
+            Event::Respond(index) => self.handle_response(world, index),
+            Event::Acquire(client) => self.acquire(world, client),
+            Event::Retry(client) => {
+                world.budget.duplicates -= u8::from(world.has_pending_request(client));
+                self.retry(world, client);
             }
-            Event::Prolong(client) => self.prolong(world, client),
-            Event::Leave(client) => {
+            Event::Renew(client) => self.send_renewal(world, client),
+            Event::Release(client) => {
                 let cancels = matches!(world.clients[usize::from(client)].phase, Phase::Claiming { .. });
-                world.left.cancels -= u8::from(cancels);
-                self.leave(world, client, false);
+                world.budget.cancels -= u8::from(cancels);
+                self.send_release(world, client, false);
             }
-            Event::Shut(client) => {
-                world.left.closures -= 1;
-                self.leave(world, client, true);
+            Event::ReleaseWithCooldown(client) => {
+                world.budget.cooldowns -= 1;
+                self.send_release(world, client, true);
             }
             Event::Write(client) => {
-                world.left.writes -= 1;
+                world.budget.writes -= 1;
                 self.write(world, client);
             }
             Event::Die(client) => {
-                world.left.deaths -= 1;
+                world.budget.deaths -= 1;
                 self.die(world, client);
             }
         }
@@ -358,74 +360,74 @@ impl Model for Table {
     fn init_states(&self) -> Vec<World> {
         let mut world = World {
             time: 0,
-            ahead: 0,
+            clock_offset: 0,
             rows: Rows::default(),
             standby: Box::default(),
             clients: vec![Client::default(); self.clients.into()],
             requests: Vec::new(),
             dead: Vec::new(),
-            left: self.trouble,
+            budget: self.faults,
             granted: Vec::new(),
             fence: None,
             steps: 0,
-            backs: 0,
-            doubtful: 0,
+            backward_steps: 0,
+            overlap_until: 0,
             failed_over: false,
-            forgot: false,
-            fell: false,
-            strays: false,
-            fallen: None,
+            counter_lost: false,
+            tokens_restarted: false,
+            has_stray_claim: false,
+            token_regression: None,
             overwritten: false,
             outlasted: false,
-            came_back: false,
-            seen: Seen::default(),
+            revived: false,
+            coverage: Coverage::default(),
         };
         // Clients start connected and know the server's time.
         let read = world.read();
         for client in &mut world.clients {
             client.server = Some((read, 0));
         }
-        for event in &self.before {
-            self.happen(&mut world, event);
+        for event in &self.setup {
+            self.apply_event(&mut world, event);
         }
         vec![world]
     }
 
     fn actions(&self, world: &World, events: &mut Vec<Event>) {
         if world.time < self.horizon {
-            events.push(Event::Pass(1000));
-            if world.left.margins > 0 {
-                events.push(Event::Pass(1000 - self.margin()));
+            events.push(Event::AdvanceTime(1000));
+            if world.budget.margin_waits > 0 {
+                events.push(Event::AdvanceTime(1000 - self.margin()));
             }
         }
-        self.events_of_server(world, events);
+        self.server_events(world, events);
         for client in 0..self.clients {
-            self.events_of_client(world, client, events);
+            self.client_events(world, client, events);
         }
     }
 
     fn next_state(&self, world: &World, event: Event) -> Option<World> {
         let mut world = world.clone();
-        self.happen(&mut world, &event);
+        self.apply_event(&mut world, &event);
         Some(world)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always("one holds it", |_, world: &World| {
-                world.time < world.doubtful || world.holders() <= 1
+                world.time < world.overlap_until || world.holders() <= 1
             }),
-            Property::always("tokens rise", |_, world: &World| world.fallen.is_none()),
+            Property::always("tokens rise", |_, world: &World| world.token_regression.is_none()),
             Property::always("no older write comes after a newer one", |_, world: &World| !world.overwritten),
             Property::always("nothing outlasts its time by a step back", |_, world: &World| !world.outlasted),
-            Property::always("what is over never comes back", |_, world: &World| !world.came_back),
-            Property::always("what is given up is given back", |_, world: &World| !world.is_littered()),
-            Property::sometimes(HANDED_OVER, |_, world: &World| world.granted.len() > 1),
-            Property::sometimes(RENEWED, |_, world: &World| world.seen.renewed),
-            Property::sometimes(REWOUND, |_, world: &World| world.seen.rewound),
-            Property::sometimes(FOUND, |_, world: &World| world.seen.found),
-            Property::sometimes(REFUSED, |_, world: &World| world.seen.refused),
-            Property::sometimes(OUTLIVED, |_, world: &World| world.seen.outlived),
+            Property::always("what is over never comes back", |_, world: &World| !world.revived),
+            Property::always("abandoned claims are released", |_, world: &World| !world.has_orphan()),
+            Property::sometimes(GRANTED_TWICE, |_, world: &World| world.granted.len() > 1),
+            Property::sometimes(RENEWED, |_, world: &World| world.coverage.renewed),
+            Property::sometimes(REWOUND, |_, world: &World| world.coverage.rewound),
+            Property::sometimes(GRANT_FOUND_BY_RETRY, |_, world: &World| world.coverage.found),
+            Property::sometimes(WRITE_FENCED, |_, world: &World| world.coverage.write_fenced),
+            Property::sometimes(GRANTED_AFTER_CRASH, |_, world: &World| world.coverage.granted_after_crash),
         ]
     }
 }

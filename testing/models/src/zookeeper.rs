@@ -5,40 +5,40 @@
 //! paused client is one that takes no step while time passes.
 
 mod client;
-mod ensemble;
 mod config;
+mod ensemble;
 mod takeover;
 
 use leasehold_core::BootTime;
 use stateright::{Model, Property};
 
 pub use client::{Client, Phase, Reply, Stage};
-pub use ensemble::{Conn, Forward, Health, Node, Server, Session, SessionId, Txn, Write};
 pub use config::{Mutant, ZooKeeper};
+pub use ensemble::{Conn, Forward, Health, Node, Server, Session, SessionId, Txn, Write};
 
 use crate::clock::at;
 
 /// Coverage property: a waiter is granted the lock.
-pub const WON_BY_WAITING: &str = "a lease is granted to who has waited";
+pub const GRANTED_TO_WAITER: &str = "a waiter is granted the lock";
 /// Coverage property: a client finds its node after a lost create response.
-pub const ADOPTED: &str = "a node whose making was not answered is found";
+pub const ADOPTED: &str = "a client finds its node after a lost create response";
 /// Coverage property: a lease is renewed.
-pub const RENEWED: &str = "a lease is prolonged";
+pub const RENEWED: &str = "a lease is renewed";
 /// Coverage property: a session moves to another server before its request is processed.
-pub const MOVED: &str = "a session has moved before its request is dealt with";
+pub const MOVED: &str = "a session moves to another server before its request is processed";
 /// Coverage property: a holder is notified that its session expired.
-pub const EXPIRED: &str = "a holder is told that its session has ended";
+pub const EXPIRED: &str = "a holder is notified that its session expired";
 /// Coverage property: another session takes over a lease.
-pub const TAKEN: &str = "a lease goes over to another session";
+pub const TAKEN_OVER: &str = "another session takes over a lease";
 /// Coverage property: the lock's directory is recreated between two grants.
-pub const REAPED: &str = "the directory is made anew between two grants";
+pub const REAPED: &str = "the lock's directory is recreated between two grants";
 
 /// A claim id: client number and claim number.
 pub type Id = (u8, u8);
 
 /// Coverage flags: the situations reached so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub struct Seen {
+pub struct Coverage {
     /// A waiter was granted the lock.
     pub waited: bool,
     /// A node was found after a lost create response.
@@ -50,7 +50,7 @@ pub struct Seen {
     /// A holder was told that its session had ended.
     pub expired: bool,
     /// Another session took over a lease.
-    pub taken: bool,
+    pub taken_over: bool,
 }
 
 /// The global state of the model.
@@ -67,25 +67,25 @@ pub struct World {
     /// The clients.
     pub clients: Vec<Client>,
     /// The remaining fault budget.
-    pub left: Trouble,
+    pub budget: FaultBudget,
     /// Whether the leader missed a ping round, or a lease was taken over by a session last touched before the
     /// holder's validity began. After that, only fencing tokens give safety.
     pub stalled: bool,
     /// The deciding transaction and the token of each grant.
     pub granted: Vec<(u8, u8)>,
     /// A token that did not increase, and the token it should have exceeded.
-    pub fallen: Option<(u8, u8)>,
+    pub token_regression: Option<(u8, u8)>,
     /// Coverage flags: the situations reached so far.
-    pub seen: Seen,
+    pub coverage: Coverage,
 }
 
 /// A fault budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Trouble {
+pub struct FaultBudget {
     /// Broken connections.
-    pub breaks: u8,
+    pub disconnects: u8,
     /// Partitioned servers.
-    pub cuts: u8,
+    pub partitions: u8,
     /// Server crashes.
     pub deaths: u8,
     /// Leader elections.
@@ -95,7 +95,7 @@ pub struct Trouble {
     /// Ping rounds that the leader misses.
     pub stalls: u8,
     /// Lease takeovers.
-    pub takes: u8,
+    pub takeovers: u8,
 }
 
 /// A state transition.
@@ -106,7 +106,7 @@ pub enum Event {
     /// Half a tick passes without the leader pinging its followers.
     Stall,
     /// The leader processes this server's next forwarded message.
-    Lead(u8),
+    Process(u8),
     /// A server applies the next transaction.
     Apply(u8),
     /// The leader expires a session.
@@ -114,7 +114,7 @@ pub enum Event {
     /// The empty directory is deleted.
     Reap,
     /// A server is partitioned from its leader.
-    Cut(u8),
+    Partition(u8),
     /// A server's partition heals.
     Heal(u8),
     /// A server dies.
@@ -128,19 +128,19 @@ pub enum Event {
     /// A client connects to a server.
     Connect(u8, u8),
     /// A client's connection breaks.
-    Break(u8),
+    Disconnect(u8),
     /// A client abandons its session.
-    Forsake(u8),
+    AbandonSession(u8),
     /// A client asks for the lock.
-    Ask(u8),
+    Acquire(u8),
     /// A client touches its session.
     Touch(u8),
     /// A client reads a response.
     Read(u8),
     /// A client reads the queue.
-    Look(u8),
+    ReadQueue(u8),
     /// A client watches the node ahead.
-    Arm(u8),
+    Watch(u8),
     /// The first client in the queue confirms its node with a quorum.
     Confirm(u8),
     /// A client looks for its own node.
@@ -148,46 +148,46 @@ pub enum Event {
     /// A client renews its lease.
     Renew(u8),
     /// A client starts to renew another client's lease.
-    Help(u8, u8),
+    StartTakeover(u8, u8),
     /// A client replaces the existing node with its own.
     TakeOver(u8),
     /// A client releases, cancels, or notices that its lease has expired.
-    Leave(u8),
+    Release(u8),
     /// A client resends its delete over a new connection.
     Delete(u8),
 }
 
 impl World {
     /// Records a grant and checks that tokens are ordered like the deciding transactions.
-    fn won(&mut self, zxid: u8, token: u8) {
+    fn record_grant(&mut self, zxid: u8, token: u8) {
         let wrong = |(other, of): &&(u8, u8)| (*other < zxid) != (*of < token) || *of == token;
         if let Some((_, of)) = self.granted.iter().find(wrong) {
-            self.fallen = self.fallen.or(Some((token, *of)));
+            self.token_regression = self.token_regression.or(Some((token, *of)));
         }
         self.granted.push((zxid, token));
     }
 
     fn holders(&self) -> usize {
-        let believe = self.clients.iter().filter(|client| client.holds(self.time));
-        believe.map(Client::id).collect::<std::collections::BTreeSet<_>>().len()
+        let holders = self.clients.iter().filter(|client| client.holds(self.time));
+        holders.map(Client::id).collect::<std::collections::BTreeSet<_>>().len()
     }
 
     /// Returns whether an orphaned node belongs to a live session, so that it would never be removed.
-    fn is_littered(&self) -> bool {
+    fn has_orphan(&self) -> bool {
         let idle = self.clients.iter().all(|client| client.phase == Phase::Idle);
         if !idle || self.servers.iter().any(|server| !server.queue.is_empty()) {
             return false;
         }
-        let (line, _) = ensemble::line(&self.log);
+        let (queue, _) = ensemble::replay(&self.log);
         let used = |node: &Node| self.clients.iter().any(|client| client.session == Some(node.session));
-        line.iter().any(|node| self.sessions[usize::from(node.session)].open && used(node))
+        queue.iter().any(|node| self.sessions[usize::from(node.session)].open && used(node))
     }
 
     /// Returns whether a client missed a notification and waits for a node that its server knows is deleted.
-    fn is_stuck(&self) -> bool {
+    fn has_missed_wakeup(&self) -> bool {
         self.clients.iter().any(|client| {
-            let (Some(server), Phase::Waiting { stage: Stage::Armed(ahead), .. }) =
-                (client.link, &client.phase)
+            let (Some(server), Phase::Waiting { stage: Stage::Watching(ahead), .. }) =
+                (client.server, &client.phase)
             else {
                 return false;
             };
@@ -198,18 +198,18 @@ impl World {
     /// Returns whether another client also believes that it holds this client's lease.
     fn is_shared(&self, client: u8) -> bool {
         let id = self.clients[usize::from(client)].id();
-        let believes =
+        let also_holds =
             |(other, number): (&Client, u8)| number != client && other.id() == id && other.holds(self.time);
-        self.clients.iter().zip(0..).any(believes)
+        self.clients.iter().zip(0..).any(also_holds)
     }
 
     /// Returns whether a claim was reinserted after leaving the queue, so that another may have been granted
     /// meanwhile.
     fn was_free_between(&self) -> bool {
-        let takes = |txn: &Txn| matches!(txn, Txn::Done { write: Write::Resettle(_), .. });
-        let Some(at) = self.log.iter().position(takes) else { return false };
-        let Txn::Done { write: Write::Resettle(node), .. } = self.log[at] else { return false };
-        !ensemble::line(&self.log[..at]).0.iter().any(|stands| stands.id == node.id)
+        let is_recreate = |txn: &Txn| matches!(txn, Txn::Done { write: Write::Recreate(_), .. });
+        let Some(at) = self.log.iter().position(is_recreate) else { return false };
+        let Txn::Done { write: Write::Recreate(node), .. } = self.log[at] else { return false };
+        !ensemble::replay(&self.log[..at]).0.iter().any(|exists| exists.id == node.id)
     }
 
     fn reaped_between(&self) -> bool {
@@ -222,23 +222,23 @@ impl World {
 }
 
 impl ZooKeeper {
-    fn events_of_servers(&self, world: &World, events: &mut Vec<Event>) {
-        let left = world.left;
+    fn server_events(&self, world: &World, events: &mut Vec<Event>) {
+        let budget = world.budget;
         for (server, number) in world.servers.iter().zip(0..) {
-            let follows = server.health == Health::Follows;
-            if !server.queue.is_empty() && (follows || server.health == Health::Dead) {
-                events.push(Event::Lead(number));
+            let is_following = server.health == Health::Following;
+            if !server.queue.is_empty() && (is_following || server.health == Health::Dead) {
+                events.push(Event::Process(number));
             }
-            if follows && usize::from(server.applied) < world.log.len() {
+            if is_following && usize::from(server.applied) < world.log.len() {
                 events.push(Event::Apply(number));
             }
-            if follows && left.cuts > 0 {
-                events.push(Event::Cut(number));
+            if is_following && budget.partitions > 0 {
+                events.push(Event::Partition(number));
             }
-            if self.heals && matches!(server.health, Health::Cut | Health::Deposed) {
+            if self.heals && matches!(server.health, Health::Partitioned | Health::Deposed) {
                 events.push(Event::Heal(number));
             }
-            if server.health != Health::Dead && left.deaths > 0 {
+            if server.health != Health::Dead && budget.deaths > 0 {
                 events.push(Event::Die(number));
             }
             if server.health == Health::Dead && !server.queue.is_empty() {
@@ -246,49 +246,49 @@ impl ZooKeeper {
             }
         }
         for (session, number) in world.sessions.iter().zip(0..) {
-            if session.open && world.time >= session.ends {
+            if session.open && world.time >= session.expires_at {
                 events.push(Event::Expire(number));
             }
         }
-        let (line, next) = ensemble::line(&world.log);
-        if line.is_empty() && next > 0 {
+        let (queue, next) = ensemble::replay(&world.log);
+        if queue.is_empty() && next > 0 {
             events.push(Event::Reap);
         }
-        if left.elections > 0 {
+        if budget.elections > 0 {
             events.push(Event::Elect);
         }
     }
 
-    fn events_of_client(&self, world: &World, number: u8, events: &mut Vec<Event>) {
+    fn client_events(&self, world: &World, number: u8, events: &mut Vec<Event>) {
         let client = &world.clients[usize::from(number)];
-        let over = |until: &BootTime| at(world.time) >= *until;
+        let expired = |until: &BootTime| at(world.time) >= *until;
         // A lease that another client still relies on is released only after it expires.
         if let Phase::Holding { until, .. } = &client.phase
-            && (over(until) || (client.link.is_some() && !world.is_shared(number)))
+            && (expired(until) || (client.server.is_some() && !world.is_shared(number)))
         {
-            events.push(Event::Leave(number));
+            events.push(Event::Release(number));
         }
-        if client.link.is_none() {
+        if client.server.is_none() {
             for (server, at) in world.servers.iter().zip(0..) {
-                let lets_in = matches!(server.health, Health::Follows | Health::Deposed);
-                if lets_in && client.session.is_some() && server.applied >= client.zxid {
+                let accepts = matches!(server.health, Health::Following | Health::Deposed);
+                if accepts && client.session.is_some() && server.applied >= client.zxid {
                     events.push(Event::Connect(number, at));
                 }
                 let room = world.sessions.len() < usize::from(self.sessions);
-                if server.health == Health::Follows && client.session.is_none() && room {
+                if server.health == Health::Following && client.session.is_none() && room {
                     events.push(Event::Open(number, at));
                 }
             }
             let valid = client.holds(world.time);
             if client.session.is_some() && !valid && world.sessions.len() < usize::from(self.sessions) {
-                events.push(Event::Forsake(number));
+                events.push(Event::AbandonSession(number));
             }
             return;
         }
-        if world.left.breaks > 0 {
-            events.push(Event::Break(number));
+        if world.budget.disconnects > 0 {
+            events.push(Event::Disconnect(number));
         }
-        if client.touched != Some(world.time) && client.ripe != Some(world.time) {
+        if client.touched != Some(world.time) && client.propagated_touch != Some(world.time) {
             events.push(Event::Touch(number));
         }
         if !client.replies.is_empty() {
@@ -297,28 +297,30 @@ impl ZooKeeper {
         match &client.phase {
             Phase::Idle => {
                 if client.claims < self.claims {
-                    events.push(Event::Ask(number));
+                    events.push(Event::Acquire(number));
                 }
-                let helps = |other: &u8| self.may_help(world, number, *other).is_some();
-                events.extend((0..self.clients).filter(helps).map(|other| Event::Help(number, other)));
+                let can_take_over = |other: &u8| self.takeover_target(world, number, *other).is_some();
+                events.extend(
+                    (0..self.clients).filter(can_take_over).map(|other| Event::StartTakeover(number, other)),
+                );
             }
-            Phase::Taking { asked: false, .. } => events.push(Event::TakeOver(number)),
-            Phase::Taking { .. } => {}
-            Phase::Asking(_) if world.left.cancels > 0 => events.push(Event::Leave(number)),
-            Phase::Asking(_) => {}
-            Phase::Searching { asked: false, .. } => events.push(Event::Search(number)),
+            Phase::TakingOver { in_flight: false, .. } => events.push(Event::TakeOver(number)),
+            Phase::TakingOver { .. } => {}
+            Phase::Creating(_) if world.budget.cancels > 0 => events.push(Event::Release(number)),
+            Phase::Creating(_) => {}
+            Phase::Searching { in_flight: false, .. } => events.push(Event::Search(number)),
             Phase::Searching { .. } => {}
-            Phase::Leaving { asked: false, .. } => events.push(Event::Delete(number)),
-            Phase::Leaving { .. } => {}
+            Phase::Releasing { in_flight: false, .. } => events.push(Event::Delete(number)),
+            Phase::Releasing { .. } => {}
             Phase::Waiting { stage, .. } => {
                 match stage {
-                    Stage::Look => events.push(Event::Look(number)),
-                    Stage::Arm(_) => events.push(Event::Arm(number)),
+                    Stage::ReadQueue => events.push(Event::ReadQueue(number)),
+                    Stage::Watch(_) => events.push(Event::Watch(number)),
                     Stage::First => events.push(Event::Confirm(number)),
-                    Stage::Armed(_) | Stage::Confirming => {}
+                    Stage::Watching(_) | Stage::Confirming => {}
                 }
-                if world.left.cancels > 0 {
-                    events.push(Event::Leave(number));
+                if world.budget.cancels > 0 {
+                    events.push(Event::Release(number));
                 }
             }
             Phase::Holding { .. } => {
@@ -336,29 +338,29 @@ impl Model for ZooKeeper {
 
     fn init_states(&self) -> Vec<World> {
         let server = Server {
-            health: Health::Follows,
+            health: Health::Following,
             applied: 0,
             queue: std::collections::VecDeque::new(),
             touched: std::collections::BTreeSet::new(),
         };
-        let Self { breaks, cuts, deaths, elections, cancels, stalls, takes, .. } = *self;
+        let Self { disconnects, partitions, deaths, elections, cancels, stalls, takeovers, .. } = *self;
         let mut world = World {
             time: 1,
             log: Vec::new(),
             sessions: Vec::new(),
             servers: vec![server; self.servers.into()],
             clients: vec![Client::default(); self.clients.into()],
-            left: Trouble { breaks, cuts, deaths, elections, cancels, stalls, takes },
+            budget: FaultBudget { disconnects, partitions, deaths, elections, cancels, stalls, takeovers },
             stalled: false,
             granted: Vec::new(),
-            fallen: None,
-            seen: Seen::default(),
+            token_regression: None,
+            coverage: Coverage::default(),
         };
-        for client in 0..if self.begun { self.clients } else { 0 } {
+        for client in 0..if self.start_connected { self.clients } else { 0 } {
             self.open(&mut world, client, client % self.servers);
         }
-        for event in &self.before {
-            self.happen(&mut world, event);
+        for event in &self.setup {
+            self.apply_event(&mut world, event);
         }
         vec![world]
     }
@@ -366,98 +368,98 @@ impl Model for ZooKeeper {
     fn actions(&self, world: &World, events: &mut Vec<Event>) {
         if world.time < self.horizon {
             events.push(Event::Tick);
-            if world.left.stalls > 0 {
+            if world.budget.stalls > 0 {
                 events.push(Event::Stall);
             }
         }
-        self.events_of_servers(world, events);
+        self.server_events(world, events);
         for client in 0..self.clients {
-            self.events_of_client(world, client, events);
+            self.client_events(world, client, events);
         }
     }
 
     fn next_state(&self, world: &World, event: Event) -> Option<World> {
         let mut world = world.clone();
-        self.happen(&mut world, &event);
+        self.apply_event(&mut world, &event);
         Some(world)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always("one holds it", |_, world: &World| world.stalled || world.holders() <= 1),
-            Property::always("tokens rise", |_, world: &World| world.fallen.is_none()),
-            Property::always("no name is free while its lease goes over", |_, world: &World| {
+            Property::always("tokens rise", |_, world: &World| world.token_regression.is_none()),
+            Property::always("the lock is never free during a takeover", |_, world: &World| {
                 !world.was_free_between()
             }),
-            Property::always("what is given up is given back", |_, world: &World| !world.is_littered()),
-            Property::always("whoever waits is told", |_, world: &World| !world.is_stuck()),
-            Property::sometimes(WON_BY_WAITING, |_, world: &World| world.seen.waited),
-            Property::sometimes(ADOPTED, |_, world: &World| world.seen.adopted),
-            Property::sometimes(RENEWED, |_, world: &World| world.seen.renewed),
-            Property::sometimes(MOVED, |_, world: &World| world.seen.moved),
-            Property::sometimes(EXPIRED, |_, world: &World| world.seen.expired),
-            Property::sometimes(TAKEN, |_, world: &World| world.seen.taken),
+            Property::always("abandoned claims are released", |_, world: &World| !world.has_orphan()),
+            Property::always("waiters are notified", |_, world: &World| !world.has_missed_wakeup()),
+            Property::sometimes(GRANTED_TO_WAITER, |_, world: &World| world.coverage.waited),
+            Property::sometimes(ADOPTED, |_, world: &World| world.coverage.adopted),
+            Property::sometimes(RENEWED, |_, world: &World| world.coverage.renewed),
+            Property::sometimes(MOVED, |_, world: &World| world.coverage.moved),
+            Property::sometimes(EXPIRED, |_, world: &World| world.coverage.expired),
+            Property::sometimes(TAKEN_OVER, |_, world: &World| world.coverage.taken_over),
             Property::sometimes(REAPED, |_, world: &World| world.reaped_between()),
         ]
     }
 }
 
 impl ZooKeeper {
-    fn happen(&self, world: &mut World, event: &Event) {
+    fn apply_event(&self, world: &mut World, event: &Event) {
         match *event {
             Event::Tick => self.tick(world, false),
             Event::Stall => {
-                world.left.stalls -= 1;
+                world.budget.stalls -= 1;
                 self.tick(world, true);
             }
-            Event::Lead(server) => self.lead(world, server),
+            Event::Process(server) => self.process(world, server),
             Event::Apply(server) => self.apply(world, server),
             Event::Expire(session) => {
                 world.sessions[usize::from(session)].open = false;
                 world.log.push(Txn::Closed(session));
             }
             Event::Reap => world.log.push(Txn::Reaped),
-            Event::Cut(server) => {
-                world.left.cuts -= 1;
-                world.servers[usize::from(server)].health = Health::Cut;
+            Event::Partition(server) => {
+                world.budget.partitions -= 1;
+                world.servers[usize::from(server)].health = Health::Partitioned;
             }
             Event::Heal(server) => self.heal(world, server),
             Event::Die(server) => {
-                world.left.deaths -= 1;
-                let it = &mut world.servers[usize::from(server)];
-                if it.health != Health::Follows {
-                    it.queue.clear();
+                world.budget.deaths -= 1;
+                let state = &mut world.servers[usize::from(server)];
+                if state.health != Health::Following {
+                    state.queue.clear();
                 }
-                it.touched.clear();
-                it.health = Health::Dead;
-                world.hang_up(server);
+                state.touched.clear();
+                state.health = Health::Dead;
+                world.disconnect_clients(server);
             }
             Event::Drop(server) => world.servers[usize::from(server)].queue.clear(),
             Event::Elect => {
-                world.left.elections -= 1;
+                world.budget.elections -= 1;
                 self.elect(world);
             }
             Event::Open(client, server) => self.open(world, client, server),
             Event::Connect(client, server) => self.connect(world, client, server),
-            Event::Break(client) => {
-                world.left.breaks -= 1;
+            Event::Disconnect(client) => {
+                world.budget.disconnects -= 1;
                 world.clients[usize::from(client)].disconnect();
             }
-            Event::Forsake(client) => self.forsake(world, client),
-            Event::Ask(client) => self.ask(world, client),
+            Event::AbandonSession(client) => self.abandon_session(world, client),
+            Event::Acquire(client) => self.acquire(world, client),
             Event::Touch(client) => self.touch(world, client),
             Event::Read(client) => self.read(world, client),
-            Event::Look(client) => self.look(world, client),
-            Event::Arm(client) => self.arm(world, client),
+            Event::ReadQueue(client) => self.read_queue(world, client),
+            Event::Watch(client) => self.watch(world, client),
             Event::Confirm(client) => self.confirm(world, client),
             Event::Search(client) => self.search(world, client),
             Event::Renew(client) => self.renew(world, client),
-            Event::Help(client, other) => self.help(world, client, other),
+            Event::StartTakeover(client, other) => self.start_takeover(world, client, other),
             Event::TakeOver(client) => self.take_over(world, client),
-            Event::Leave(client) => {
+            Event::Release(client) => {
                 let cancels = !matches!(world.clients[usize::from(client)].phase, Phase::Holding { .. });
-                world.left.cancels -= u8::from(cancels);
-                self.leave(world, client);
+                world.budget.cancels -= u8::from(cancels);
+                self.release(world, client);
             }
             Event::Delete(client) => self.delete(world, client),
         }

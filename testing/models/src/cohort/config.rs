@@ -28,13 +28,13 @@ impl Mutant {
 
 /// The model's configuration and bounds.
 #[derive(Debug, Clone)]
-pub struct Tasks {
+pub struct CohortModel {
     /// Number of tasks in the process.
     pub tasks: u8,
     /// Acquisitions per task, and for the competing process.
-    pub wishes: u8,
+    pub acquisitions: u8,
     /// Number of tokens reserved per claim.
-    pub run: u32,
+    pub tokens_per_claim: u32,
     /// The lease TTL.
     pub ttl: Duration,
     /// The time bound, in milliseconds.
@@ -45,17 +45,32 @@ pub struct Tasks {
     pub mutant: Option<Mutant>,
 }
 
-impl Tasks {
+impl CohortModel {
     /// Returns a three-task configuration for breadth-first search.
     #[must_use]
     pub fn small(mutant: Option<Mutant>) -> Self {
-        Self { tasks: 3, wishes: 1, run: 3, ttl: Duration::from_secs(1), horizon: 2000, breaks: 1, mutant }
+        Self {
+            tasks: 3,
+            acquisitions: 1,
+            tokens_per_claim: 3,
+            ttl: Duration::from_secs(1),
+            horizon: 2000,
+            breaks: 1,
+            mutant,
+        }
     }
 
     /// Returns a configuration for random walks: six tasks that acquire repeatedly.
     #[must_use]
     pub fn large(mutant: Option<Mutant>) -> Self {
-        Self { tasks: 6, wishes: 5, run: 5, horizon: 20_000, breaks: 2, ..Self::small(mutant) }
+        Self {
+            tasks: 6,
+            acquisitions: 5,
+            tokens_per_claim: 5,
+            horizon: 20_000,
+            breaks: 2,
+            ..Self::small(mutant)
+        }
     }
 
     pub(super) fn is(&self, mutant: Mutant) -> bool {

@@ -17,7 +17,7 @@ pub enum Phase {
     /// Waiting for the lease to be created.
     Granting(Id),
     /// Waiting for the key to be created.
-    Placing(Id),
+    Enqueuing(Id),
     /// The key is in the queue.
     Waiting {
         /// The claim id.
@@ -39,18 +39,18 @@ pub enum Phase {
         renewing: bool,
     },
     /// Revoking the lease.
-    Leaving(Id),
+    Releasing(Id),
 }
 
 /// The waiter's progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Stage {
     /// About to read the queue.
-    Look,
+    ReadQueue,
     /// Waiting for the read response.
-    Looking,
+    ReadingQueue,
     /// About to open a watch from the last seen revision.
-    Open {
+    OpenWatch {
         /// The predecessor in the queue.
         ahead: Id,
         /// The last revision seen.
@@ -71,7 +71,7 @@ pub enum Stage {
 
 /// The send time and term of a response that confirms a lease or key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Proof {
+pub struct Ack {
     /// When the request was sent.
     pub sent: u8,
     /// The term of the response.
@@ -84,11 +84,11 @@ pub struct Client {
     /// The client's current phase.
     pub phase: Phase,
     /// When the lease was requested, if that request created it.
-    pub made: Option<u8>,
+    pub lease_created: Option<u8>,
     /// The latest keep-alive response.
-    pub proof: Option<Proof>,
+    pub keep_alive: Option<Ack>,
     /// The quorum's confirmation of the key, if it arrived before the keep-alive response.
-    pub owns: Option<Proof>,
+    pub key_check: Option<Ack>,
     /// Number of claims so far.
     pub claims: u8,
     /// Number of renewals so far.
@@ -101,10 +101,10 @@ impl Client {
         match self.phase {
             Phase::Idle => None,
             Phase::Granting(id)
-            | Phase::Placing(id)
+            | Phase::Enqueuing(id)
             | Phase::Waiting { id, .. }
             | Phase::Holding { id, .. }
-            | Phase::Leaving(id) => Some(id),
+            | Phase::Releasing(id) => Some(id),
         }
     }
 
@@ -113,13 +113,13 @@ impl Client {
         matches!(self.phase, Phase::Holding { until, .. } if at(time) < until)
     }
 
-    fn rests(&mut self) {
-        (self.phase, self.made, self.proof, self.owns) = (Phase::Idle, None, None, None);
+    fn reset(&mut self) {
+        (self.phase, self.lease_created, self.keep_alive, self.key_check) = (Phase::Idle, None, None, None);
     }
 }
 
 impl Etcd {
-    pub(super) fn ask(&self, world: &mut World, client: u8) {
+    pub(super) fn acquire(&self, world: &mut World, client: u8) {
         let me = &mut world.clients[usize::from(client)];
         me.claims += 1;
         let id = (client, me.claims);
@@ -128,15 +128,15 @@ impl Etcd {
     }
 
     /// Retries an unanswered request.
-    pub(super) fn ask_again(&self, world: &mut World, client: u8) {
+    pub(super) fn retry(&self, world: &mut World, client: u8) {
         let sent = world.time;
         let me = &mut world.clients[usize::from(client)];
         match &mut me.phase {
             Phase::Granting(id) => _ = world.network.insert(Message::Grant { id: *id, sent }),
-            Phase::Placing(id) => _ = world.network.insert(Message::Put { id: *id }),
-            Phase::Leaving(id) => _ = world.network.insert(Message::Revoke { id: *id }),
+            Phase::Enqueuing(id) => _ = world.network.insert(Message::Put { id: *id }),
+            Phase::Releasing(id) => _ = world.network.insert(Message::Revoke { id: *id }),
             Phase::Waiting { stage, .. } => match stage {
-                Stage::Looking => *stage = Stage::Look,
+                Stage::ReadingQueue => *stage = Stage::ReadQueue,
                 Stage::Confirming => *stage = Stage::First,
                 _ => {}
             },
@@ -146,18 +146,18 @@ impl Etcd {
     }
 
     /// Returns whether the client is waiting for a response.
-    pub(super) fn expects(&self, world: &World, client: u8) -> bool {
+    pub(super) fn awaits_response(&self, world: &World, client: u8) -> bool {
         match world.clients[usize::from(client)].phase {
-            Phase::Granting(_) | Phase::Placing(_) | Phase::Leaving(_) => true,
-            Phase::Waiting { stage, .. } => matches!(stage, Stage::Looking | Stage::Confirming),
+            Phase::Granting(_) | Phase::Enqueuing(_) | Phase::Releasing(_) => true,
+            Phase::Waiting { stage, .. } => matches!(stage, Stage::ReadingQueue | Stage::Confirming),
             Phase::Holding { renewing, .. } => renewing,
             Phase::Idle => false,
         }
     }
 
-    pub(super) fn look(&self, world: &mut World, client: u8) {
+    pub(super) fn read_queue(&self, world: &mut World, client: u8) {
         if let Phase::Waiting { id, stage, .. } = &mut world.clients[usize::from(client)].phase {
-            *stage = Stage::Looking;
+            *stage = Stage::ReadingQueue;
             world.network.insert(Message::Read { id: *id });
         }
     }
@@ -166,35 +166,36 @@ impl Etcd {
     pub(super) fn watch(&self, world: &mut World, client: u8) {
         let (now, compacted) = (world.revision(), world.compacted);
         if let Phase::Waiting { stage, .. } = &mut world.clients[usize::from(client)].phase
-            && let Stage::Open { ahead, at } = *stage
+            && let Stage::OpenWatch { ahead, at } = *stage
         {
-            let past = at < compacted;
-            *stage = if self.is(Mutant::WatchesFromNow) || (past && self.is(Mutant::ForgetsCompaction)) {
-                Stage::Watching { ahead, at: now }
-            } else if past {
-                Stage::Look
-            } else {
-                Stage::Watching { ahead, at }
-            };
+            let is_compacted = at < compacted;
+            *stage =
+                if self.is(Mutant::WatchesFromNow) || (is_compacted && self.is(Mutant::ForgetsCompaction)) {
+                    Stage::Watching { ahead, at: now }
+                } else if is_compacted {
+                    Stage::ReadQueue
+                } else {
+                    Stage::Watching { ahead, at }
+                };
         }
     }
 
     /// Delivers the client's next watch event.
-    pub(super) fn see(&self, world: &mut World, client: u8) {
+    pub(super) fn receive_event(&self, world: &mut World, client: u8) {
         let me = &mut world.clients[usize::from(client)];
         let Phase::Waiting { id, stage, .. } = &mut me.phase else { return };
         let Stage::Watching { ahead, at } = stage else { return };
         let entry = world.log[usize::from(*at)];
         *at += 1;
-        if entry == Entry::Gone(*ahead) {
-            *stage = Stage::Look;
-        } else if entry == Entry::Gone(*id) {
-            me.rests();
+        if entry == Entry::Delete(*ahead) {
+            *stage = Stage::ReadQueue;
+        } else if entry == Entry::Delete(*id) {
+            me.reset();
         }
     }
 
     /// Sends a keep-alive to the presumed leader, and confirms with a quorum that the key exists.
-    pub(super) fn prove(&self, world: &mut World, client: u8, to: u8) {
+    pub(super) fn confirm(&self, world: &mut World, client: u8, to: u8) {
         let sent = world.time;
         let me = &mut world.clients[usize::from(client)];
         let id = match &mut me.phase {
@@ -211,33 +212,33 @@ impl Etcd {
         };
         let confirms = matches!(me.phase, Phase::Waiting { .. });
         if confirms && self.is(Mutant::CountsFromEvent) {
-            world.network.insert(Message::Own { id, sent });
+            world.network.insert(Message::CheckKey { id, sent });
             return;
         }
-        (me.proof, me.owns) = (None, None);
-        world.network.insert(Message::Keep { id, sent, to });
+        (me.keep_alive, me.key_check) = (None, None);
+        world.network.insert(Message::KeepAlive { id, sent, to });
         if self.is(Mutant::Together) {
-            world.network.insert(Message::Own { id, sent });
+            world.network.insert(Message::CheckKey { id, sent });
         }
     }
 
     /// Releases or cancels the client's claim.
-    pub(super) fn leave(&self, world: &mut World, client: u8) {
+    pub(super) fn release(&self, world: &mut World, client: u8) {
         let me = &mut world.clients[usize::from(client)];
         let Some(id) = me.id() else { return };
-        me.phase = Phase::Leaving(id);
+        me.phase = Phase::Releasing(id);
         if self.is(Mutant::LeaseNotRevoked) {
-            me.rests();
+            me.reset();
             return;
         }
         world.network.insert(Message::Revoke { id });
         if self.is(Mutant::RevokesOnce) {
-            me.rests();
+            me.reset();
         }
     }
 
     /// Handles a response.
-    pub(super) fn hear(&self, world: &mut World, message: Message) {
+    pub(super) fn handle_response(&self, world: &mut World, message: Message) {
         let id = message.id();
         let client = id.0;
         let me = &mut world.clients[usize::from(client)];
@@ -245,40 +246,42 @@ impl Etcd {
             return;
         }
         match message {
-            Message::Granted { sent, made, .. } => {
+            Message::Granted { sent, is_new, .. } => {
                 if let Phase::Granting(_) = me.phase {
                     // A quorum created the lease, so it is valid in any term.
-                    let proves = made || self.is(Mutant::CountsFoundLease);
-                    (me.phase, me.made) = (Phase::Placing(id), proves.then_some(sent));
+                    let is_valid = is_new || self.is(Mutant::CountsFoundLease);
+                    (me.phase, me.lease_created) = (Phase::Enqueuing(id), is_valid.then_some(sent));
                     world.network.insert(Message::Put { id });
                 }
             }
-            Message::Placed { created, ahead, revision, .. } => {
-                let Phase::Placing(_) = me.phase else { return };
-                let Some(created) = created else { return me.rests() };
-                let stage = ahead.map_or(Stage::First, |ahead| Stage::Open { ahead, at: revision });
+            Message::Enqueued { created, ahead, revision, .. } => {
+                let Phase::Enqueuing(_) = me.phase else { return };
+                let Some(created) = created else { return me.reset() };
+                let stage = ahead.map_or(Stage::First, |ahead| Stage::OpenWatch { ahead, at: revision });
                 me.phase = Phase::Waiting { id, created, stage };
                 if stage == Stage::First
-                    && let Some(sent) = me.made
+                    && let Some(sent) = me.lease_created
                 {
                     self.grant(world, client, revision, sent);
                 }
             }
-            Message::Line { stands, ahead, revision, .. } => {
-                if let Phase::Waiting { stage: stage @ Stage::Looking, .. } = &mut me.phase {
-                    *stage = ahead.map_or(Stage::First, |ahead| Stage::Open { ahead, at: revision });
-                    if !stands {
-                        self.leave(world, client);
+            Message::Queue { exists, ahead, revision, .. } => {
+                if let Phase::Waiting { stage: stage @ Stage::ReadingQueue, .. } = &mut me.phase {
+                    *stage = ahead.map_or(Stage::First, |ahead| Stage::OpenWatch { ahead, at: revision });
+                    if !exists {
+                        self.release(world, client);
                     }
                 }
             }
-            Message::Kept { sent, term, ok, .. } => self.kept(world, client, Proof { sent, term }, ok),
-            Message::Owns { sent, term, ok, revision, .. } => {
-                self.owns(world, client, Proof { sent, term }, ok, revision);
+            Message::KeptAlive { sent, term, ok, .. } => {
+                self.on_keep_alive(world, client, Ack { sent, term }, ok)
+            }
+            Message::KeyChecked { sent, term, ok, revision, .. } => {
+                self.on_key_checked(world, client, Ack { sent, term }, ok, revision);
             }
             Message::Revoked { .. } => {
-                if let Phase::Leaving(_) = me.phase {
-                    me.rests();
+                if let Phase::Releasing(_) = me.phase {
+                    me.reset();
                 }
             }
             _ => {}
@@ -286,90 +289,92 @@ impl Etcd {
     }
 
     /// Returns whether a keep-alive response is valid given a quorum write in `term`.
-    fn counts(&self, proof: Proof, term: u8) -> bool {
-        proof.term == term || self.is(Mutant::TermsNotCompared)
+    fn is_same_term(&self, keep_alive: Ack, term: u8) -> bool {
+        keep_alive.term == term || self.is(Mutant::TermsNotCompared)
     }
 
-    fn kept(&self, world: &mut World, client: u8, proof: Proof, ok: bool) {
+    fn on_keep_alive(&self, world: &mut World, client: u8, keep_alive: Ack, ok: bool) {
         let (time, revision) = (world.time, world.revision());
         let me = &mut world.clients[usize::from(client)];
-        let asks = matches!(
+        let is_confirming = matches!(
             me.phase,
             Phase::Waiting { stage: Stage::Confirming, .. } | Phase::Holding { renewing: true, .. }
         );
-        if !asks || me.proof.is_some() {
+        if !is_confirming || me.keep_alive.is_some() {
             return;
         }
         if !ok {
             // The lease's key is deleted, or will be.
-            self.leave(world, client);
+            self.release(world, client);
             return;
         }
         let Some(id) = me.id() else { return };
-        me.proof = Some(proof);
-        let alone = match me.phase {
+        me.keep_alive = Some(keep_alive);
+        let skips_key_check = match me.phase {
             Phase::Waiting { .. } => self.is(Mutant::ConfirmsByRead),
             _ => self.is(Mutant::KeepAliveAlone),
         };
-        if alone {
-            self.proved(world, client, revision, proof.sent);
+        if skips_key_check {
+            self.on_confirmed(world, client, revision, keep_alive.sent);
         } else if !self.is(Mutant::Together) {
-            world.network.insert(Message::Own { id, sent: time });
-        } else if let Some(owns) = me.owns {
-            self.weigh(world, client, proof, owns.term, revision);
+            world.network.insert(Message::CheckKey { id, sent: time });
+        } else if let Some(key_check) = me.key_check {
+            self.compare_terms(world, client, keep_alive, key_check.term, revision);
         }
     }
 
-    fn owns(&self, world: &mut World, client: u8, said: Proof, ok: bool, revision: u8) {
+    fn on_key_checked(&self, world: &mut World, client: u8, ack: Ack, ok: bool, revision: u8) {
         let me = &mut world.clients[usize::from(client)];
-        let asks = matches!(
+        let is_confirming = matches!(
             me.phase,
             Phase::Waiting { stage: Stage::Confirming, .. } | Phase::Holding { renewing: true, .. }
         );
-        if !asks {
+        if !is_confirming {
             return;
         }
         if !ok {
-            self.leave(world, client);
+            self.release(world, client);
             return;
         }
         if matches!(me.phase, Phase::Waiting { .. }) && self.is(Mutant::CountsFromEvent) {
-            self.proved(world, client, revision, said.sent);
+            self.on_confirmed(world, client, revision, ack.sent);
             return;
         }
-        match me.proof {
-            Some(proof) if proof.sent <= said.sent => self.weigh(world, client, proof, said.term, revision),
-            _ => me.owns = Some(said),
+        match me.keep_alive {
+            Some(keep_alive) if keep_alive.sent <= ack.sent => {
+                self.compare_terms(world, client, keep_alive, ack.term, revision)
+            }
+            _ => me.key_check = Some(ack),
         }
     }
 
     /// Compares the keep-alive response with the quorum write, once both have arrived.
-    fn weigh(&self, world: &mut World, client: u8, proof: Proof, term: u8, revision: u8) {
-        if self.counts(proof, term) {
-            self.proved(world, client, revision, proof.sent);
+    fn compare_terms(&self, world: &mut World, client: u8, keep_alive: Ack, term: u8, revision: u8) {
+        if self.is_same_term(keep_alive, term) {
+            self.on_confirmed(world, client, revision, keep_alive.sent);
         } else {
             // Retry with the current leader.
-            world.seen.doubted = true;
-            self.ask_again(world, client);
+            world.coverage.keep_alive_rejected = true;
+            self.retry(world, client);
         }
     }
 
-    fn proved(&self, world: &mut World, client: u8, revision: u8, sent: u8) {
+    fn on_confirmed(&self, world: &mut World, client: u8, revision: u8, sent: u8) {
         let time = world.time;
         let sent = if self.is(Mutant::CountsFromReply) { time } else { sent };
         let me = &mut world.clients[usize::from(client)];
         match &mut me.phase {
             Phase::Waiting { .. } => {
-                world.seen.waited = true;
+                world.coverage.waited = true;
                 self.grant(world, client, revision, sent);
             }
             Phase::Holding { until, renewing, .. } => {
                 *renewing = false;
                 if at(time) >= *until {
-                    self.leave(world, client);
+                    self.release(world, client);
                 } else {
                     *until = (*until).max(holds_until(sent, self.ttl));
-                    world.seen.renewed = true;
+                    world.coverage.renewed = true;
                 }
             }
             _ => {}
@@ -381,12 +386,12 @@ impl Etcd {
         let Phase::Waiting { id, created, .. } = world.clients[usize::from(client)].phase else { return };
         let until = holds_until(sent, self.ttl);
         if at(world.time) >= until {
-            self.leave(world, client);
+            self.release(world, client);
             return;
         }
         let number = world.leases.get(&id).map_or(0, |lease| lease.number);
         let token = if self.is(Mutant::TokenIsLease) { number } else { created };
-        world.won(revision, token);
+        world.record_grant(revision, token);
         world.clients[usize::from(client)].phase = Phase::Holding { id, token, until, renewing: false };
     }
 }

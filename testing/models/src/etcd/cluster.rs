@@ -8,9 +8,9 @@ pub enum Entry {
     /// A key is appended to the queue.
     Put(Id),
     /// A key is deleted.
-    Gone(Id),
+    Delete(Id),
     /// A write outside the queue, which proves that a quorum is reachable.
-    Wrote,
+    Other,
 }
 
 /// A lease in the leader's lease table.
@@ -39,7 +39,7 @@ pub enum Message {
         /// When the request was sent.
         sent: u8,
         /// Whether this request created the lease. An existing lease is not extended.
-        made: bool,
+        is_new: bool,
     },
     /// Creates a key under the lease, unless it exists.
     Put {
@@ -47,7 +47,7 @@ pub enum Message {
         id: Id,
     },
     /// The response to `Put`.
-    Placed {
+    Enqueued {
         /// The claim id.
         id: Id,
         /// The key's create revision, or `None` if the lease is gone.
@@ -58,7 +58,7 @@ pub enum Message {
         revision: u8,
     },
     /// A keep-alive request.
-    Keep {
+    KeepAlive {
         /// The claim id.
         id: Id,
         /// When the request was sent.
@@ -66,8 +66,8 @@ pub enum Message {
         /// The term of the addressed leader, which may have been deposed.
         to: u8,
     },
-    /// The response to `Keep`.
-    Kept {
+    /// The response to `KeepAlive`.
+    KeptAlive {
         /// The claim id.
         id: Id,
         /// When the request was sent.
@@ -78,14 +78,14 @@ pub enum Message {
         ok: bool,
     },
     /// Writes if the key still exists.
-    Own {
+    CheckKey {
         /// The claim id.
         id: Id,
         /// When the request was sent.
         sent: u8,
     },
-    /// The response to `Own`.
-    Owns {
+    /// The response to `CheckKey`.
+    KeyChecked {
         /// The claim id.
         id: Id,
         /// When the request was sent.
@@ -103,11 +103,11 @@ pub enum Message {
         id: Id,
     },
     /// The response to `Read`.
-    Line {
+    Queue {
         /// The claim id.
         id: Id,
         /// Whether the claim's key exists.
-        stands: bool,
+        exists: bool,
         /// The predecessor in the queue.
         ahead: Option<Id>,
         /// The revision of the response.
@@ -132,13 +132,13 @@ impl Message {
             Self::Grant { id, .. }
             | Self::Granted { id, .. }
             | Self::Put { id }
-            | Self::Placed { id, .. }
-            | Self::Keep { id, .. }
-            | Self::Kept { id, .. }
-            | Self::Own { id, .. }
-            | Self::Owns { id, .. }
+            | Self::Enqueued { id, .. }
+            | Self::KeepAlive { id, .. }
+            | Self::KeptAlive { id, .. }
+            | Self::CheckKey { id, .. }
+            | Self::KeyChecked { id, .. }
             | Self::Read { id }
-            | Self::Line { id, .. }
+            | Self::Queue { id, .. }
             | Self::Revoke { id }
             | Self::Revoked { id } => id,
         }
@@ -146,23 +146,23 @@ impl Message {
 }
 
 /// Replays a log and returns the remaining keys in order, with their revisions.
-pub(super) fn line(log: &[Entry]) -> Vec<(Id, u8)> {
+pub(super) fn replay(log: &[Entry]) -> Vec<(Id, u8)> {
     let mut keys = Vec::new();
     for (entry, revision) in log.iter().zip(1..) {
         match *entry {
             Entry::Put(id) => keys.push((id, revision)),
-            Entry::Gone(id) => keys.retain(|(of, _)| *of != id),
-            Entry::Wrote => {}
+            Entry::Delete(id) => keys.retain(|(of, _)| *of != id),
+            Entry::Other => {}
         }
     }
     keys
 }
 
 /// Returns the revision of a claim's key, and its predecessor.
-fn place(keys: &[(Id, u8)], id: Id) -> (Option<u8>, Option<Id>) {
+fn locate(keys: &[(Id, u8)], id: Id) -> (Option<u8>, Option<Id>) {
     let mine = keys.iter().position(|(of, _)| *of == id);
-    let ahead = mine.and_then(|place| place.checked_sub(1)).map(|place| keys[place].0);
-    (mine.map(|place| keys[place].1), ahead)
+    let ahead = mine.and_then(|index| index.checked_sub(1)).map(|index| keys[index].0);
+    (mine.map(|index| keys[index].1), ahead)
 }
 
 impl World {
@@ -171,17 +171,17 @@ impl World {
     }
 
     /// Deletes a lease and its key.
-    pub(super) fn end(&mut self, id: Id) {
+    pub(super) fn delete_lease(&mut self, id: Id) {
         self.leases.remove(&id);
-        if line(&self.log).iter().any(|(of, _)| *of == id) {
-            self.log.push(Entry::Gone(id));
+        if replay(&self.log).iter().any(|(of, _)| *of == id) {
+            self.log.push(Entry::Delete(id));
         }
     }
 
     /// Builds a read response as of `revision`.
-    pub(super) fn line_at(&self, id: Id, revision: u8) -> Message {
-        let (created, ahead) = place(&line(&self.log[..usize::from(revision)]), id);
-        Message::Line { id, stands: created.is_some(), ahead, revision }
+    pub(super) fn queue_at(&self, id: Id, revision: u8) -> Message {
+        let (created, ahead) = locate(&replay(&self.log[..usize::from(revision)]), id);
+        Message::Queue { id, exists: created.is_some(), ahead, revision }
     }
 }
 
@@ -199,47 +199,49 @@ impl Etcd {
     }
 
     /// Executes a request and returns the response.
-    pub(super) fn serve(&self, world: &mut World, message: Message) -> Option<Message> {
+    pub(super) fn execute(&self, world: &mut World, message: Message) -> Option<Message> {
         let (time, term) = (world.time, world.term);
         Some(match message {
             Message::Grant { id, sent } => {
-                let made = !world.leases.contains_key(&id);
-                if made {
+                let is_new = !world.leases.contains_key(&id);
+                if is_new {
                     world.grants += 1;
                     world.leases.insert(id, Lease { ends: time + self.ttl, number: world.grants });
                 }
-                Message::Granted { id, sent, made }
+                Message::Granted { id, sent, is_new }
             }
             Message::Put { id } => {
-                let stands = line(&world.log).iter().any(|(of, _)| *of == id);
-                if world.leases.contains_key(&id) && !stands {
+                let exists = replay(&world.log).iter().any(|(of, _)| *of == id);
+                if world.leases.contains_key(&id) && !exists {
                     world.log.push(Entry::Put(id));
                 }
-                let (created, ahead) = place(&line(&world.log), id);
-                Message::Placed { id, created, ahead, revision: world.revision() }
+                let (created, ahead) = locate(&replay(&world.log), id);
+                Message::Enqueued { id, created, ahead, revision: world.revision() }
             }
             // A deposed leader answers without checking that it is still the leader.
-            Message::Keep { id, sent, to } if to < term => Message::Kept { id, sent, term: to, ok: true },
-            Message::Keep { id, sent, .. } => {
+            Message::KeepAlive { id, sent, to } if to < term => {
+                Message::KeptAlive { id, sent, term: to, ok: true }
+            }
+            Message::KeepAlive { id, sent, .. } => {
                 let ends = time + self.ttl;
                 let ok = world.leases.get_mut(&id).map(|lease| lease.ends = lease.ends.max(ends)).is_some();
-                Message::Kept { id, sent, term, ok }
+                Message::KeptAlive { id, sent, term, ok }
             }
-            Message::Own { id, sent } => {
-                let ok = line(&world.log).iter().any(|(of, _)| *of == id);
+            Message::CheckKey { id, sent } => {
+                let ok = replay(&world.log).iter().any(|(of, _)| *of == id);
                 if ok {
-                    world.log.push(Entry::Wrote);
+                    world.log.push(Entry::Other);
                 }
-                Message::Owns { id, sent, term, ok, revision: world.revision() }
+                Message::KeyChecked { id, sent, term, ok, revision: world.revision() }
             }
-            Message::Read { id } => world.line_at(id, world.revision()),
+            Message::Read { id } => world.queue_at(id, world.revision()),
             Message::Revoke { id } => {
                 if self.is(Mutant::DeletesKeyOnly) {
-                    if line(&world.log).iter().any(|(of, _)| *of == id) {
-                        world.log.push(Entry::Gone(id));
+                    if replay(&world.log).iter().any(|(of, _)| *of == id) {
+                        world.log.push(Entry::Delete(id));
                     }
                 } else {
-                    world.end(id);
+                    world.delete_lease(id);
                 }
                 Message::Revoked { id }
             }

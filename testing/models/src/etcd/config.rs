@@ -68,23 +68,23 @@ pub struct Etcd {
     /// Maximum elections while the previous leader is paused.
     pub elections: u8,
     /// Maximum live leases revoked by a deposed leader.
-    pub betrayals: u8,
+    pub wrong_revokes: u8,
     /// Maximum keep-alives that succeed although the lease is gone.
-    pub lies: u8,
+    pub false_acks: u8,
     /// Maximum stale reads.
-    pub stale: u8,
+    pub stale_reads: u8,
     /// Maximum compactions.
     pub compactions: u8,
     /// Maximum watch disconnects.
-    pub breaks: u8,
+    pub disconnects: u8,
     /// Maximum lost messages.
     pub losses: u8,
     /// Maximum cancelled claims.
     pub cancels: u8,
     /// Whether a holder may release before its lease expires.
-    pub finishes: bool,
+    pub may_release: bool,
     /// Events applied to the initial state.
-    pub before: Vec<Event>,
+    pub setup: Vec<Event>,
     /// The active mutant, if any.
     pub mutant: Option<Mutant>,
 }
@@ -100,15 +100,15 @@ impl Etcd {
             ttl: 2,
             horizon: 5,
             elections: 1,
-            betrayals: 0,
-            lies: 1,
-            stale: 1,
+            wrong_revokes: 0,
+            false_acks: 1,
+            stale_reads: 1,
             compactions: 1,
-            breaks: 1,
+            disconnects: 1,
             losses: 1,
             cancels: 1,
-            finishes: true,
-            before: Vec::new(),
+            may_release: true,
+            setup: Vec::new(),
             mutant,
         }
     }
@@ -123,9 +123,9 @@ impl Etcd {
             ttl: 3,
             horizon: 12,
             elections: 2,
-            lies: 2,
-            stale: 2,
-            breaks: 2,
+            false_acks: 2,
+            stale_reads: 2,
+            disconnects: 2,
             losses: 3,
             ..Self::small(mutant)
         }
@@ -133,60 +133,69 @@ impl Etcd {
 
     /// Returns a configuration in which a deposed leader revokes a live lease.
     #[must_use]
-    pub fn betrayed() -> Self {
-        Self { clients: 2, betrayals: 1, losses: 0, lies: 0, stale: 0, cancels: 0, ..Self::large(None) }
+    pub fn with_wrong_revoke() -> Self {
+        Self {
+            clients: 2,
+            wrong_revokes: 1,
+            losses: 0,
+            false_acks: 0,
+            stale_reads: 0,
+            cancels: 0,
+            ..Self::large(None)
+        }
     }
 
     /// Returns the smallest configuration that exposes a mutant, so that it is detected quickly.
     #[must_use]
     pub fn for_mutant(mutant: Mutant) -> Self {
-        let still = Self {
+        let base = Self {
             renewals: 0,
             horizon: 4,
             elections: 0,
-            lies: 0,
-            stale: 0,
+            false_acks: 0,
+            stale_reads: 0,
             compactions: 0,
-            breaks: 0,
+            disconnects: 0,
             losses: 0,
             cancels: 0,
             ..Self::small(Some(mutant))
         };
         match mutant {
             Mutant::KeepAliveAlone | Mutant::TermsNotCompared => {
-                let before = [second_watches(), vec![Event::Elect, Event::Tick, Event::Prove(0, 1)]].concat();
-                Self { renewals: 1, elections: 1, horizon: 3, finishes: false, before, ..still }
+                let setup =
+                    [second_watches(), vec![Event::Elect, Event::Tick, Event::Confirm(0, 1)]].concat();
+                Self { renewals: 1, elections: 1, horizon: 3, may_release: false, setup, ..base }
             }
-            Mutant::CountsFoundLease => Self { losses: 1, ..still },
-            Mutant::CountsFromReply => still,
+            Mutant::CountsFoundLease => Self { losses: 1, ..base },
+            Mutant::CountsFromReply => base,
             Mutant::CountsFromEvent | Mutant::Together => {
-                let gone = Event::Deliver(Message::Revoke { id: (0, 1) });
-                let before = [second_watches(), vec![Event::Leave(0), gone, Event::Tick]].concat();
-                Self { claims: 2, lies: 1, horizon: 3, before, ..still }
+                let revoke = Event::Deliver(Message::Revoke { id: (0, 1) });
+                let setup = [second_watches(), vec![Event::Release(0), revoke, Event::Tick]].concat();
+                Self { claims: 2, false_acks: 1, horizon: 3, setup, ..base }
             }
-            Mutant::ConfirmsByRead => Self { claims: 2, lies: 1, ..still },
-            Mutant::WatchesFromNow => Self { horizon: 1, ..still },
-            Mutant::ForgetsCompaction => Self { horizon: 1, compactions: 1, ..still },
-            Mutant::LeaseNotRevoked => Self { clients: 1, horizon: 1, ..still },
-            Mutant::RevokesOnce => Self { clients: 1, horizon: 1, losses: 1, ..still },
-            Mutant::DeletesKeyOnly => Self { clients: 1, horizon: 1, cancels: 1, ..still },
-            Mutant::TokenIsLease => Self { horizon: 1, ..still },
+            Mutant::ConfirmsByRead => Self { claims: 2, false_acks: 1, ..base },
+            Mutant::WatchesFromNow => Self { horizon: 1, ..base },
+            Mutant::ForgetsCompaction => Self { horizon: 1, compactions: 1, ..base },
+            Mutant::LeaseNotRevoked => Self { clients: 1, horizon: 1, ..base },
+            Mutant::RevokesOnce => Self { clients: 1, horizon: 1, losses: 1, ..base },
+            Mutant::DeletesKeyOnly => Self { clients: 1, horizon: 1, cancels: 1, ..base },
+            Mutant::TokenIsLease => Self { horizon: 1, ..base },
         }
     }
 }
 
 /// Returns the events after which the first client holds the lock and the second watches it.
 fn second_watches() -> Vec<Event> {
-    let stands = |client, revision, ahead| {
+    let enqueue = |client, revision, ahead| {
         let id = (client, 1);
-        let placed = Message::Placed { id, created: Some(revision), ahead, revision };
+        let enqueued = Message::Enqueued { id, created: Some(revision), ahead, revision };
         vec![
-            Event::Ask(client),
+            Event::Acquire(client),
             Event::Deliver(Message::Grant { id, sent: 1 }),
-            Event::Deliver(Message::Granted { id, sent: 1, made: true }),
+            Event::Deliver(Message::Granted { id, sent: 1, is_new: true }),
             Event::Deliver(Message::Put { id }),
-            Event::Deliver(placed),
+            Event::Deliver(enqueued),
         ]
     };
-    [stands(0, 1, None), stands(1, 2, Some((0, 1))), vec![Event::Watch(1)]].concat()
+    [enqueue(0, 1, None), enqueue(1, 2, Some((0, 1))), vec![Event::Watch(1)]].concat()
 }

@@ -5,13 +5,13 @@ use std::time::Duration;
 /// The command's grace period for stopping.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
 /// Time from a kill until the command has exited, in milliseconds.
-pub(super) const DYING: u32 = 90;
+pub(super) const EXIT_DELAY: u32 = 90;
 /// Maximum time that the command may outlive `run`, in milliseconds.
-pub(super) const ALONE: u32 = 500;
+pub(super) const MAX_ORPHAN_TIME: u32 = 500;
 /// Retry delay after a failed renewal, in milliseconds.
-pub(super) const AGAIN: u32 = 250;
+pub(super) const RETRY_DELAY: u32 = 250;
 /// Length of a store outage, in milliseconds. Longer than a lease.
-pub(super) const SILENCE: u32 = 3500;
+pub(super) const OUTAGE: u32 = 3500;
 
 /// A deliberate protocol bug that the model checker must detect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -44,7 +44,7 @@ impl Mutant {
 
 /// The model's configuration and bounds.
 #[derive(Debug, Clone)]
-pub struct Guarded {
+pub struct GuardModel {
     /// The lease TTL.
     pub ttl: Duration,
     /// The time bound, in milliseconds.
@@ -54,22 +54,22 @@ pub struct Guarded {
     /// Maximum kills.
     pub kills: u8,
     /// Maximum store outages.
-    pub silences: u8,
+    pub outages: u8,
     /// The active mutant, if any.
     pub mutant: Option<Mutant>,
 }
 
-impl Guarded {
+impl GuardModel {
     /// Returns a configuration of a few seconds, for breadth-first search.
     #[must_use]
     pub fn small(mutant: Option<Mutant>) -> Self {
-        Self { ttl: Duration::from_secs(3), horizon: 9000, freezes: 2, kills: 2, silences: 1, mutant }
+        Self { ttl: Duration::from_secs(3), horizon: 9000, freezes: 2, kills: 2, outages: 1, mutant }
     }
 
     /// Returns a one-minute configuration with more faults, for random walks.
     #[must_use]
     pub fn large() -> Self {
-        Self { horizon: 60_000, freezes: 6, kills: 3, silences: 3, ..Self::small(None) }
+        Self { horizon: 60_000, freezes: 6, kills: 3, outages: 3, ..Self::small(None) }
     }
 
     pub(super) fn is(&self, mutant: Mutant) -> bool {

@@ -2,15 +2,15 @@
 
 use leasehold_core::{StopDeadlines, valid_until};
 
-use super::config::{AGAIN, DYING, GRACE};
-use super::{Guarded, Mutant, Seen, World, is_over, millis};
+use super::config::{EXIT_DELAY, GRACE, RETRY_DELAY};
+use super::{Coverage, GuardModel, Mutant, World, has_passed, millis};
 use crate::clock::at_millis;
 
 /// The state of `run` or the guard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Process {
     /// Running.
-    Awake,
+    Running,
     /// Stopped, and may resume later.
     Frozen,
     /// Killed.
@@ -21,127 +21,132 @@ pub enum Process {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Command {
     /// Running.
-    Working,
+    Running,
     /// Killed, and will have exited by this time.
-    Dying(u32),
+    Killed(u32),
     /// Exited.
-    Ended,
+    Exited,
 }
 
 impl Command {
-    pub(super) fn lives(self, time: u32) -> bool {
+    pub(super) fn is_alive(self, time: u32) -> bool {
         match self {
-            Self::Working => true,
-            Self::Dying(until) => time < until,
-            Self::Ended => false,
+            Self::Running => true,
+            Self::Killed(until) => time < until,
+            Self::Exited => false,
         }
     }
 }
 
-impl Guarded {
+impl GuardModel {
     pub(super) fn start(&self) -> World {
         let ttl = self.ttl;
         let until = valid_until(at_millis(0), ttl);
-        let table = StopDeadlines::new(at_millis(0), until.since(at_millis(0)), GRACE);
+        let deadlines = StopDeadlines::new(at_millis(0), until.since(at_millis(0)), GRACE);
         World {
             time: 0,
-            ends: Some(self.ttl_millis()),
+            expires_at: Some(self.ttl_millis()),
             until,
-            renews: self.ttl_millis() / 3,
-            silent: 0,
-            table,
-            run: Process::Awake,
-            guard: Process::Awake,
-            deadline: table.kill,
+            renew_at: self.ttl_millis() / 3,
+            outage_until: 0,
+            deadlines,
+            run: Process::Running,
+            guard: Process::Running,
+            deadline: deadlines.kill,
             unread: None,
-            command: Command::Working,
+            command: Command::Running,
             freezes: self.freezes,
             kills: self.kills,
-            silences: self.silences,
-            alone: None,
+            outages: self.outages,
+            run_died_at: None,
             outlived: false,
             orphaned: false,
-            wronged: false,
-            seen: Seen::default(),
+            killed_wrongly: false,
+            coverage: Coverage::default(),
         }
     }
 
     /// Returns when `run` kills the command.
     fn kills_at(&self, world: &World) -> leasehold_core::BootTime {
-        if self.is(Mutant::KillsAtTheEnd) { world.until } else { world.table.kill }
+        if self.is(Mutant::KillsAtTheEnd) { world.until } else { world.deadlines.kill }
     }
 
     pub(super) fn is_run_due(&self, world: &World) -> bool {
-        if world.run != Process::Awake || world.ends.is_none() {
+        if world.run != Process::Running || world.expires_at.is_none() {
             return false;
         }
-        let works = world.command == Command::Working;
-        let ended = !world.command.lives(world.time);
-        let alone = world.guard == Process::Dead && !self.is(Mutant::GuardStaysDead);
-        ended || (works && (alone || world.time >= world.renews || is_over(self.kills_at(world), world.time)))
+        let is_running = world.command == Command::Running;
+        let exited = !world.command.is_alive(world.time);
+        let peer_died = world.guard == Process::Dead && !self.is(Mutant::GuardStaysDead);
+        exited
+            || (is_running
+                && (peer_died
+                    || world.time >= world.renew_at
+                    || has_passed(self.kills_at(world), world.time)))
     }
 
     pub(super) fn is_guard_due(&self, world: &World) -> bool {
-        let alone = world.run == Process::Dead && !self.is(Mutant::IgnoresEndOfRun);
-        let over = is_over(world.deadline, world.time) && !self.is(Mutant::IgnoresDeadline);
-        let works = world.command == Command::Working;
-        world.guard == Process::Awake && works && (alone || over || world.unread.is_some())
+        let peer_died = world.run == Process::Dead && !self.is(Mutant::IgnoresEndOfRun);
+        let is_overdue = has_passed(world.deadline, world.time) && !self.is(Mutant::IgnoresDeadline);
+        let is_running = world.command == Command::Running;
+        world.guard == Process::Running && is_running && (peer_died || is_overdue || world.unread.is_some())
     }
 
     /// Returns the time of the next due action.
-    pub(super) fn next(&self, world: &World) -> Option<u32> {
-        let dying = if let Command::Dying(until) = world.command { Some(until) } else { None };
+    pub(super) fn next_due(&self, world: &World) -> Option<u32> {
+        let dying = if let Command::Killed(until) = world.command { Some(until) } else { None };
         let known = [self.kills_at(world), world.deadline].map(|at| Some(millis(at)));
-        let own = [Some(world.renews).filter(|_| world.run == Process::Awake), world.ends, dying];
+        let own = [Some(world.renew_at).filter(|_| world.run == Process::Running), world.expires_at, dying];
         let due = known.into_iter().chain(own).flatten();
-        due.filter(|at| *at > world.time).min().filter(|_| world.command != Command::Ended)
+        due.filter(|at| *at > world.time).min().filter(|_| world.command != Command::Exited)
     }
 
     /// Performs `run`'s most urgent due action. After a freeze, several may be overdue.
     pub(super) fn run(&self, world: &mut World) {
         let time = world.time;
-        if !world.command.lives(time)
-            || (self.is(Mutant::GivesBackTooEarly) && world.command != Command::Working)
+        if !world.command.is_alive(time)
+            || (self.is(Mutant::GivesBackTooEarly) && world.command != Command::Running)
         {
-            world.ends = None;
-        } else if is_over(self.kills_at(world), time) {
-            world.command = Command::Dying(time + DYING);
-            world.seen.by_run = true;
+            world.expires_at = None;
+        } else if has_passed(self.kills_at(world), time) {
+            world.command = Command::Killed(time + EXIT_DELAY);
+            world.coverage.by_run = true;
             if self.is(Mutant::GivesBackTooEarly) {
-                world.ends = None;
+                world.expires_at = None;
             }
         } else if world.guard == Process::Dead {
             // `run` adopts the command, and the new guard receives the current deadline.
-            (world.guard, world.deadline, world.unread) = (Process::Awake, self.kills_at(world), None);
-            world.seen.replaced = true;
-        } else if time < world.silent {
-            world.renews = time + AGAIN;
+            (world.guard, world.deadline, world.unread) = (Process::Running, self.kills_at(world), None);
+            world.coverage.replaced = true;
+        } else if time < world.outage_until {
+            world.renew_at = time + RETRY_DELAY;
         } else {
             let now = at_millis(time);
             world.until = valid_until(now, self.ttl);
-            world.ends = Some(time + self.ttl_millis());
-            world.renews = time + self.ttl_millis() / 3;
-            world.table.look(now, world.until.since(now));
+            world.expires_at = Some(time + self.ttl_millis());
+            world.renew_at = time + self.ttl_millis() / 3;
+            world.deadlines.look(now, world.until.since(now));
             world.unread = Some(self.kills_at(world));
         }
     }
 
     pub(super) fn guard(&self, world: &mut World) {
         let time = world.time;
-        let hears = |world: &mut World| world.deadline = world.unread.take().unwrap_or(world.deadline);
+        let read_heartbeats =
+            |world: &mut World| world.deadline = world.unread.take().unwrap_or(world.deadline);
         // A resumed guard first reads the heartbeats that arrived while it was frozen.
         if !self.is(Mutant::DecidesBeforeHearing) {
-            hears(world);
+            read_heartbeats(world);
         }
-        let alone = world.run == Process::Dead && !self.is(Mutant::IgnoresEndOfRun);
-        let over = is_over(world.deadline, time) && !self.is(Mutant::IgnoresDeadline);
-        if alone || over {
-            world.command = Command::Dying(time + DYING);
+        let peer_died = world.run == Process::Dead && !self.is(Mutant::IgnoresEndOfRun);
+        let is_overdue = has_passed(world.deadline, time) && !self.is(Mutant::IgnoresDeadline);
+        if peer_died || is_overdue {
+            world.command = Command::Killed(time + EXIT_DELAY);
             // The kill is wrong only if `run` was running: a frozen or dead one cannot send heartbeats.
-            world.wronged |= world.run == Process::Awake && !is_over(world.table.kill, time);
-            world.seen.by_guard |= !alone;
-            world.seen.orphaned |= alone;
+            world.killed_wrongly |= world.run == Process::Running && !has_passed(world.deadlines.kill, time);
+            world.coverage.by_guard |= !peer_died;
+            world.coverage.orphaned |= peer_died;
         }
-        hears(world);
+        read_heartbeats(world);
     }
 }

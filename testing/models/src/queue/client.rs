@@ -5,10 +5,10 @@ use leasehold_core::{
     SHORT_GRANT, State, Tenure, Token, Verdict, WAITER_TTL, Watch, admit, valid_until,
 };
 
-use super::config::{UNHEARD, in_millis};
+use super::config::{RETRY_DELAY, in_millis};
 use super::{Mutant, QueueModel, World, millis};
-use crate::clock::at_millis;
 use crate::claims::{self, Id, claim_id};
+use crate::clock::at_millis;
 
 /// The client's current phase.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -23,7 +23,7 @@ pub enum Phase {
         /// The claim whose lease is being transferred to this one.
         succeeds: Option<Id>,
         /// Whether the store has confirmed a queue position.
-        placed: bool,
+        queued: bool,
     },
     /// The lock was granted. The lease may have expired unnoticed.
     Holding {
@@ -34,10 +34,10 @@ pub enum Phase {
         /// The client's validity deadline.
         until: BootTime,
         /// When the lease expires in the store.
-        ends: u32,
+        expires_at: u32,
     },
     /// No longer using the lock, but renewing until the successor has the lease.
-    Giving {
+    Transferring {
         /// The claim id.
         id: Id,
         /// The fencing token.
@@ -57,11 +57,11 @@ pub struct Client {
     /// When the client next acts without a notification.
     pub next: u32,
     /// When the client's pause ends.
-    pub wakes: u32,
+    pub paused_until: u32,
     /// When the store first saw the client waiting.
     pub since: Option<u32>,
     /// When the store last received the client's claim.
-    pub heard: u32,
+    pub last_request: u32,
 }
 
 impl Client {
@@ -69,8 +69,8 @@ impl Client {
         !matches!(self.phase, Phase::Idle | Phase::Dead)
     }
 
-    pub(super) fn is_awake(&self, time: u32) -> bool {
-        self.phase != Phase::Dead && self.wakes <= time
+    pub(super) fn is_running(&self, time: u32) -> bool {
+        self.phase != Phase::Dead && self.paused_until <= time
     }
 
     /// Returns whether the client believes that it holds the lock.
@@ -79,8 +79,8 @@ impl Client {
     }
 
     /// Returns whether the client still has its queue position. A paused client eventually loses it.
-    fn stands(&self, time: u32) -> bool {
-        self.wakes <= self.heard || time < self.heard + in_millis(WAITER_TTL)
+    fn keeps_position(&self, time: u32) -> bool {
+        self.paused_until <= self.last_request || time < self.last_request + in_millis(WAITER_TTL)
     }
 
     pub(super) fn until(&self) -> BootTime {
@@ -90,17 +90,17 @@ impl Client {
 
 impl QueueModel {
     /// Returns the store's notification state for a waiter, unless the waiter is paused.
-    fn ruling(&self, world: &World, client: &Client) -> Option<Readiness> {
-        let Phase::Waiting { id, placed: true, .. } = client.phase else { return None };
-        if !client.is_awake(world.time) || self.is(Mutant::WakesNobody) {
+    fn readiness(&self, world: &World, client: &Client) -> Option<Readiness> {
+        let Phase::Waiting { id, queued: true, .. } = client.phase else { return None };
+        if !client.is_running(world.time) || self.is(Mutant::WakesNobody) {
             return None;
         }
-        Some(world.line.rule(at_millis(world.time), Watch::Turn(claim_id(id))))
+        Some(world.queue.rule(at_millis(world.time), Watch::Turn(claim_id(id))))
     }
 
     /// Returns when the store next checks whether the waiter's turn has come.
-    pub(super) fn looks_at(&self, world: &World, client: &Client) -> Option<u32> {
-        match self.ruling(world, client)? {
+    pub(super) fn next_check(&self, world: &World, client: &Client) -> Option<u32> {
+        match self.readiness(world, client)? {
             Readiness::NotBefore(at) if !self.is(Mutant::LooksOnlyAtReleases) => Some(millis(at)),
             _ => None,
         }
@@ -108,66 +108,66 @@ impl QueueModel {
 
     /// Returns whether the client has an action due now.
     pub(super) fn is_due(&self, world: &World, client: &Client) -> bool {
-        let told = || self.ruling(world, client) == Some(Readiness::Ready);
-        client.is_alive() && (client.next <= world.time || told())
+        let notified = || self.readiness(world, client) == Some(Readiness::Ready);
+        client.is_alive() && (client.next <= world.time || notified())
     }
 
-    pub(super) fn want(&self, world: &mut World, number: u8, succeeds: Option<Id>) {
+    pub(super) fn request(&self, world: &mut World, number: u8, succeeds: Option<Id>) {
         let time = world.time;
         let client = &mut world.clients[usize::from(number)];
         client.claims += 1;
-        client.phase = Phase::Waiting { id: (number, client.claims), succeeds, placed: false };
+        client.phase = Phase::Waiting { id: (number, client.claims), succeeds, queued: false };
         (client.next, client.since) = (time, None);
     }
 
-    /// Executes the client's claim, and delivers the response if `hears` is set.
-    pub(super) fn claim(&self, world: &mut World, number: u8, hears: bool) {
+    /// Executes the client's claim, and delivers the response if `responds` is set.
+    pub(super) fn claim(&self, world: &mut World, number: u8, responds: bool) {
         let at = world.now();
         let time = world.time;
         let client = &mut world.clients[usize::from(number)];
-        let Phase::Waiting { mut id, succeeds, placed } = client.phase else { return };
-        if placed && self.is(Mutant::AsksAnew) {
+        let Phase::Waiting { mut id, succeeds, queued } = client.phase else { return };
+        if queued && self.is(Mutant::AsksAnew) {
             client.claims += 1;
             id = (number, client.claims);
         }
-        world.line.sweep(at.boot, |_| false);
+        world.queue.sweep(at.boot, |_| false);
         if self.is(Mutant::NewcomersFirst) {
-            for member in &mut world.line.members {
+            for member in &mut world.queue.members {
                 (member.since, member.turn) = (at.boot, QueuePolicy::Any);
             }
         }
-        let mine = world.line.members.iter().position(|member| member.id == claim_id(id));
-        let again = mine.is_some_and(|index| world.line.members[index].held.is_some());
-        let (share, turn) = (self.share(number), self.turn(number));
+        let mine = world.queue.members.iter().position(|member| member.id == claim_id(id));
+        let was_held = mine.is_some_and(|index| world.queue.members[index].held.is_some());
+        let (share, turn) = (self.lock_mode(number), self.policy(number));
         let succeeds_id = succeeds.map(claim_id);
         let claim = Claim { share, turn, succeeds: succeeds_id, ..claims::claim(id, self.ttl) };
-        let answer = world.line.claim(at, &claim, &mut world.counter, None);
-        self.prolong(world, id, mine.is_some());
+        let response = world.queue.claim(at, &claim, &mut world.counter, None);
+        self.extend_for_mutants(world, id, mine.is_some());
         let client = &mut world.clients[usize::from(number)];
-        let since = client.since.filter(|_| client.stands(time)).unwrap_or(time);
-        client.heard = time;
-        if let Ok(State::Granted(grant)) = &answer
-            && !again
+        let since = client.since.filter(|_| client.keeps_position(time)).unwrap_or(time);
+        client.last_request = time;
+        if let Ok(State::Granted(grant)) = &response
+            && !was_held
         {
-            self.note(world, number, grant.token, mine.map(|_| since), succeeds);
+            self.record_grant(world, number, grant.token, mine.map(|_| since), succeeds);
         }
         // A granted claim is no longer waiting, even if the response is lost.
         let waits = |member: &QueueEntry| member.id == claim_id(id) && member.held.is_none();
-        let waits = world.line.members.iter().any(waits);
+        let waits = world.queue.members.iter().any(waits);
         let client = &mut world.clients[usize::from(number)];
         client.since = Some(since).filter(|_| waits);
-        client.phase = Phase::Waiting { id, succeeds, placed: placed && hears };
-        if !hears {
-            client.next = time + UNHEARD;
-            world.excuse(UNHEARD);
+        client.phase = Phase::Waiting { id, succeeds, queued: queued && responds };
+        if !responds {
+            client.next = time + RETRY_DELAY;
+            world.allow_idle(RETRY_DELAY);
             return;
         }
-        match answer {
+        match response {
             Ok(State::Granted(Grant { token, ttl, .. })) => {
                 let short = ttl < self.ttl;
-                let believed = if self.is(Mutant::BelievesInTheWhole) { self.ttl } else { ttl };
-                let until = valid_until(at.boot, believed);
-                client.phase = Phase::Holding { id, token, until, ends: time + in_millis(ttl) };
+                let assumed_ttl = if self.is(Mutant::BelievesInTheWhole) { self.ttl } else { ttl };
+                let until = valid_until(at.boot, assumed_ttl);
+                client.phase = Phase::Holding { id, token, until, expires_at: time + in_millis(ttl) };
                 // A short grant is renewed immediately.
                 let renews = !short || self.is(Mutant::BelievesInTheWhole);
                 client.next = time + if renews { in_millis(self.ttl) / 3 } else { 0 };
@@ -175,10 +175,10 @@ impl QueueModel {
             // A spent successor claim means the transfer expired. Any other was granted while the client was
             // paused.
             Ok(State::Spent) if succeeds.is_some() => client.phase = Phase::Idle,
-            Ok(State::Spent) if client.claims < self.claims => self.want(world, number, None),
+            Ok(State::Spent) if client.claims < self.claims => self.request(world, number, None),
             Ok(State::Spent) | Err(_) => client.phase = Phase::Idle,
             Ok(_) => {
-                client.phase = Phase::Waiting { id, succeeds, placed: true };
+                client.phase = Phase::Waiting { id, succeeds, queued: true };
                 let refreshes =
                     if self.is(Mutant::RefreshesSeldom) { WAITER_TTL * 2 } else { WAITER_TTL / 3 };
                 client.next = time + in_millis(refreshes);
@@ -187,119 +187,127 @@ impl QueueModel {
     }
 
     /// Applies the mutants that extend a queue position, or a waiter's grant, to a full TTL.
-    fn prolong(&self, world: &mut World, id: Id, stood: bool) {
+    fn extend_for_mutants(&self, world: &mut World, id: Id, was_queued: bool) {
         let until = at_millis(world.time).after(self.ttl);
-        let Some(member) = world.line.members.iter_mut().find(|member| member.id == claim_id(id)) else {
+        let Some(member) = world.queue.members.iter_mut().find(|member| member.id == claim_id(id)) else {
             return;
         };
         let waits = member.held.is_none();
-        if (waits && self.is(Mutant::PlacesLast)) || (!waits && stood && self.is(Mutant::GrantsWhole)) {
+        if (waits && self.is(Mutant::PlacesLast)) || (!waits && was_queued && self.is(Mutant::GrantsWhole)) {
             member.until = until;
         }
     }
 
     /// Records a grant. `waited` is when the client began to wait, if it did.
-    fn note(&self, world: &mut World, number: u8, token: Token, waited: Option<u32>, succeeds: Option<Id>) {
+    fn record_grant(
+        &self,
+        world: &mut World,
+        number: u8,
+        token: Token,
+        waited: Option<u32>,
+        succeeds: Option<Id>,
+    ) {
         let time = world.time;
-        world.fallen |= world.highest >= Some(token);
+        world.token_regression |= world.highest >= Some(token);
         world.highest = Some(token);
-        if let Some((heir, until)) = world.left_to {
-            let excludes = admit(&[self.share(heir)], self.share(number)) != Verdict::Admit;
-            world.broken_into |= heir != number && time < until && excludes;
-            world.left_to = None;
+        if let Some((successor, until)) = world.reserved_for {
+            let excludes = admit(&[self.lock_mode(successor)], self.lock_mode(number)) != Verdict::Admit;
+            world.reservation_violated |= successor != number && time < until && excludes;
+            world.reserved_for = None;
         }
         if succeeds.is_some() {
-            world.seen.inherited = true;
+            world.coverage.transferred = true;
             return;
         }
-        let share = self.share(number);
+        let share = self.lock_mode(number);
         let since = waited.unwrap_or(time);
         for (other, client) in (0..).zip(&world.clients) {
-            let excludes = other != number && admit(&[share], self.share(other)) != Verdict::Admit;
+            let excludes = other != number && admit(&[share], self.lock_mode(other)) != Verdict::Admit;
             let earlier = client.since.filter(|other| *other < since && excludes);
             let Some(earlier) = earlier else { continue };
             match client.phase {
                 Phase::Waiting { succeeds: None, .. } => {}
                 Phase::Dead => {
-                    world.seen.passed_over = true;
+                    world.coverage.skipped_dead_waiter = true;
                     continue;
                 }
                 _ => continue,
             }
-            let stands = client.stands(time);
-            let fair = self.turn(number) == QueuePolicy::Fifo || self.turn(other) == QueuePolicy::Fifo;
+            let keeps_position = client.keeps_position(time);
+            let fair = self.policy(number) == QueuePolicy::Fifo || self.policy(other) == QueuePolicy::Fifo;
             let long = time >= earlier + in_millis(LONG_WAIT);
             let first = waited.is_some() || fair || long;
-            world.overtaken |= stands && first;
-            world.seen.slipped_in |= stands && !first;
+            world.overtaken |= keeps_position && first;
+            world.coverage.barged |= keeps_position && !first;
         }
-        world.seen.served |= waited.is_some();
+        world.coverage.served |= waited.is_some();
     }
 
     pub(super) fn renew(&self, world: &mut World, number: u8) {
         let at = world.now();
         let time = world.time;
-        world.line.sweep(at.boot, |_| false);
+        world.queue.sweep(at.boot, |_| false);
         let client = &mut world.clients[usize::from(number)];
         let (id, token) = match client.phase {
             Phase::Holding { id, token, until, .. } if at.boot < until => (id, token),
-            Phase::Giving { id, token } => (id, token),
+            Phase::Transferring { id, token } => (id, token),
             _ => {
                 client.phase = Phase::Idle;
                 return;
             }
         };
         let tenure = Tenure { count: 1, token, note: Note::NONE };
-        let Renewal::Kept { ttl, .. } = world.line.renew(at, claim_id(id), &tenure) else {
+        let Renewal::Kept { ttl, .. } = world.queue.renew(at, claim_id(id), &tenure) else {
             client.phase = Phase::Idle;
             return;
         };
-        if let Phase::Holding { until, ends, .. } = &mut client.phase {
-            (*until, *ends) = (valid_until(at.boot, ttl), time + in_millis(ttl));
+        if let Phase::Holding { until, expires_at, .. } = &mut client.phase {
+            (*until, *expires_at) = (valid_until(at.boot, ttl), time + in_millis(ttl));
         }
         client.next = time + in_millis(ttl) / 3;
     }
 
     /// Releases or cancels the client's claim.
-    pub(super) fn leave(&self, world: &mut World, number: u8) {
+    pub(super) fn release(&self, world: &mut World, number: u8) {
         let now = at_millis(world.time);
-        world.line.sweep(now, |_| false);
+        world.queue.sweep(now, |_| false);
         let client = &mut world.clients[usize::from(number)];
-        if let Phase::Waiting { id, .. } | Phase::Holding { id, .. } | Phase::Giving { id, .. } = client.phase
+        if let Phase::Waiting { id, .. } | Phase::Holding { id, .. } | Phase::Transferring { id, .. } =
+            client.phase
         {
-            if matches!(client.phase, Phase::Giving { .. }) {
-                world.left_to = None;
+            if matches!(client.phase, Phase::Transferring { .. }) {
+                world.reserved_for = None;
             }
-            world.line.release(now, claim_id(id), ReleaseMode::Open);
+            world.queue.release(now, claim_id(id), ReleaseMode::Open);
         }
         client.phase = Phase::Idle;
     }
 
-    /// Transfers the client's lease to `heir`. The client stops treating it as held.
-    pub(super) fn give(&self, world: &mut World, number: u8, heir: u8) {
+    /// Transfers the client's lease to `successor`. The client stops treating it as held.
+    pub(super) fn transfer(&self, world: &mut World, number: u8, successor: u8) {
         let client = &mut world.clients[usize::from(number)];
         let Phase::Holding { id, token, until, .. } = client.phase else { return };
         if !self.is(Mutant::GiverBelieves) {
-            client.phase = Phase::Giving { id, token };
+            client.phase = Phase::Transferring { id, token };
         }
         let mut succeeds = Some(id);
         if self.is(Mutant::GivesByRelease) {
-            self.leave(world, number);
+            self.release(world, number);
             succeeds = None;
         }
-        world.left_to = Some((heir, millis(until)));
-        self.want(world, heir, succeeds);
+        world.reserved_for = Some((successor, millis(until)));
+        self.request(world, successor, succeeds);
     }
 
     /// Allows the lock to stay idle for as long as this client's crash or pause can block it.
-    pub(super) fn fall_silent(&self, world: &mut World, number: u8) {
-        let costs = match world.clients[usize::from(number)].phase {
+    pub(super) fn allow_idle_for_silence(&self, world: &mut World, number: u8) {
+        let delay = match world.clients[usize::from(number)].phase {
             Phase::Idle | Phase::Dead => return,
-            Phase::Waiting { placed: true, .. } => in_millis(WAITER_TTL.max(SHORT_GRANT)),
-            Phase::Holding { ends, .. } => ends.saturating_sub(world.time),
+            Phase::Waiting { queued: true, .. } => in_millis(WAITER_TTL.max(SHORT_GRANT)),
+            Phase::Holding { expires_at, .. } => expires_at.saturating_sub(world.time),
             // A newcomer is granted the full TTL, even if the response was lost.
-            Phase::Waiting { placed: false, .. } | Phase::Giving { .. } => in_millis(self.ttl),
+            Phase::Waiting { queued: false, .. } | Phase::Transferring { .. } => in_millis(self.ttl),
         };
-        world.excuse(costs);
+        world.allow_idle(delay);
     }
 }

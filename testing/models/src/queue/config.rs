@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use leasehold_core::{LockMode, QueuePolicy};
 
-use super::Trouble;
+use super::FaultBudget;
 
 /// Length of a client pause, in milliseconds. Longer than the waiter TTL and the lease TTL.
 pub(super) const PAUSE: u32 = 3500;
 /// A short time step, in milliseconds. Two of them count as a long wait.
-pub(super) const MOMENT: u32 = 60;
+pub(super) const SHORT_STEP: u32 = 60;
 /// Retry delay for an unanswered claim, in milliseconds.
-pub(super) const UNHEARD: u32 = 500;
+pub(super) const RETRY_DELAY: u32 = 500;
 
 /// A deliberate protocol bug that the model checker must detect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -66,16 +66,17 @@ pub struct QueueModel {
     /// The time bound, in milliseconds.
     pub horizon: u32,
     /// The fault budget.
-    pub trouble: Trouble,
+    pub faults: FaultBudget,
     /// The clients' queue policies.
-    pub turns: &'static [QueuePolicy],
+    pub policies: &'static [QueuePolicy],
     /// The clients' lock modes.
-    pub shares: &'static [LockMode],
+    pub lock_modes: &'static [LockMode],
     /// The active mutant, if any.
     pub mutant: Option<Mutant>,
 }
 
-const CALM: Trouble = Trouble { deaths: 0, pauses: 0, losses: 0, cancels: 0, gifts: 0, moments: 0 };
+const NO_FAULTS: FaultBudget =
+    FaultBudget { deaths: 0, pauses: 0, losses: 0, cancels: 0, transfers: 0, short_steps: 0 };
 
 impl QueueModel {
     /// Returns a configuration for breadth-first search: three clients, one of which may crash.
@@ -86,9 +87,9 @@ impl QueueModel {
             claims: 1,
             ttl: Duration::from_secs(3),
             horizon: 5000,
-            trouble: Trouble { deaths: 1, moments: 2, ..CALM },
-            turns: &[QueuePolicy::Fifo],
-            shares: &[LockMode::EXCLUSIVE],
+            faults: FaultBudget { deaths: 1, short_steps: 2, ..NO_FAULTS },
+            policies: &[QueuePolicy::Fifo],
+            lock_modes: &[LockMode::EXCLUSIVE],
             mutant,
         }
     }
@@ -100,40 +101,44 @@ impl QueueModel {
             clients: 4,
             claims: 4,
             horizon: 30_000,
-            trouble: Trouble { deaths: 2, pauses: 2, losses: 3, cancels: 2, gifts: 2, moments: 4 },
-            turns: &[QueuePolicy::Fifo, QueuePolicy::Any, QueuePolicy::Any, QueuePolicy::Any],
+            faults: FaultBudget { deaths: 2, pauses: 2, losses: 3, cancels: 2, transfers: 2, short_steps: 4 },
+            policies: &[QueuePolicy::Fifo, QueuePolicy::Any, QueuePolicy::Any, QueuePolicy::Any],
             ..Self::small(mutant)
         }
     }
 
     /// Returns the large configuration with two of the clients as readers.
     #[must_use]
-    pub fn of_readers() -> Self {
-        let shares = &[LockMode::EXCLUSIVE, LockMode::SHARED, LockMode::SHARED, LockMode::EXCLUSIVE];
-        Self { shares, ..Self::large(None) }
+    pub fn with_readers() -> Self {
+        let lock_modes = &[LockMode::EXCLUSIVE, LockMode::SHARED, LockMode::SHARED, LockMode::EXCLUSIVE];
+        Self { lock_modes, ..Self::large(None) }
     }
 
     /// Returns the smallest configuration that exposes a mutant, so that it is detected quickly.
     #[must_use]
     pub fn for_mutant(mutant: Mutant) -> Self {
-        let calm = Self { trouble: CALM, ..Self::small(Some(mutant)) };
+        let base = Self { faults: NO_FAULTS, ..Self::small(Some(mutant)) };
         match mutant {
-            Mutant::WakesNobody => Self { clients: 2, ..calm },
+            Mutant::WakesNobody => Self { clients: 2, ..base },
             Mutant::LooksOnlyAtReleases => {
-                Self { clients: 2, trouble: Trouble { deaths: 1, ..CALM }, ..calm }
+                Self { clients: 2, faults: FaultBudget { deaths: 1, ..NO_FAULTS }, ..base }
             }
-            Mutant::AsksAnew => Self { claims: 10, trouble: Trouble { moments: 1, ..CALM }, ..calm },
+            Mutant::AsksAnew => {
+                Self { claims: 10, faults: FaultBudget { short_steps: 1, ..NO_FAULTS }, ..base }
+            }
             Mutant::RefreshesSeldom => {
-                Self { trouble: Trouble { moments: 2, ..CALM }, horizon: 10_000, ..calm }
+                Self { faults: FaultBudget { short_steps: 2, ..NO_FAULTS }, horizon: 10_000, ..base }
             }
-            Mutant::BelievesInTheWhole => Self { trouble: Trouble { pauses: 1, ..CALM }, ..calm },
-            Mutant::PlacesLast => Self { trouble: Trouble { deaths: 1, ..CALM }, ..calm },
-            Mutant::GrantsWhole => Self { trouble: Trouble { deaths: 1, losses: 1, ..CALM }, ..calm },
-            Mutant::NewcomersFirst => {
-                Self { trouble: Trouble { moments: 2, ..CALM }, turns: &[QueuePolicy::Any], ..calm }
-            }
+            Mutant::BelievesInTheWhole => Self { faults: FaultBudget { pauses: 1, ..NO_FAULTS }, ..base },
+            Mutant::PlacesLast => Self { faults: FaultBudget { deaths: 1, ..NO_FAULTS }, ..base },
+            Mutant::GrantsWhole => Self { faults: FaultBudget { deaths: 1, losses: 1, ..NO_FAULTS }, ..base },
+            Mutant::NewcomersFirst => Self {
+                faults: FaultBudget { short_steps: 2, ..NO_FAULTS },
+                policies: &[QueuePolicy::Any],
+                ..base
+            },
             Mutant::GivesByRelease | Mutant::GiverBelieves => {
-                Self { trouble: Trouble { gifts: 1, ..CALM }, ..calm }
+                Self { faults: FaultBudget { transfers: 1, ..NO_FAULTS }, ..base }
             }
         }
     }
@@ -142,12 +147,12 @@ impl QueueModel {
         self.mutant == Some(mutant)
     }
 
-    pub(super) fn turn(&self, client: u8) -> QueuePolicy {
-        self.turns[usize::from(client) % self.turns.len()]
+    pub(super) fn policy(&self, client: u8) -> QueuePolicy {
+        self.policies[usize::from(client) % self.policies.len()]
     }
 
-    pub(super) fn share(&self, client: u8) -> LockMode {
-        self.shares[usize::from(client) % self.shares.len()]
+    pub(super) fn lock_mode(&self, client: u8) -> LockMode {
+        self.lock_modes[usize::from(client) % self.lock_modes.len()]
     }
 }
 

@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use leasehold_core::quorum::{RenewalVote, Tally, RenewalOutcome, Verdict, Vote, majority, proposal, renewal_outcome};
+use leasehold_core::quorum::{
+    RenewalOutcome, RenewalVote, Tally, Verdict, Vote, majority, proposal, renewal_outcome,
+};
 use leasehold_core::{BootTime, ServerTime, Token, valid_until};
 
-use super::{Id, Message, Mutant, Quorum, Said, World};
+use super::{Id, Message, Mutant, NodeVote, Quorum, World};
 use crate::clock::at;
 
 /// A client.
@@ -17,16 +19,16 @@ pub struct Client {
     /// Number of claims so far.
     pub claims: u8,
     /// The highest counter that it has seen.
-    pub seen: u64,
+    pub highest_seen: u64,
     /// Number of retries so far.
-    pub again: u8,
+    pub retries: u8,
     /// The last failed claim, kept until every node has responded.
-    pub left: Option<Left>,
+    pub abandoned: Option<AbandonedClaim>,
 }
 
 /// An abandoned claim.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Left {
+pub struct AbandonedClaim {
     /// The claim id.
     pub id: Id,
     /// The last proposed token.
@@ -34,7 +36,7 @@ pub struct Left {
     /// Number of proposals made.
     pub round: u8,
     /// Nodes to which an earlier proposal may still be in flight.
-    pub unheard: BTreeSet<u8>,
+    pub unanswered: BTreeSet<u8>,
     /// The nodes that are still to answer.
     pub late: BTreeSet<u8>,
     /// Whether a release was sent to any node. If so, the id is not reused.
@@ -43,13 +45,13 @@ pub struct Left {
 
 impl Client {
     /// Returns whether the client is idle and has no cleanup pending.
-    pub(super) fn has_left(&self) -> bool {
+    pub(super) fn is_done(&self) -> bool {
         matches!(self.phase, Phase::Idle) && self.late().next().is_none()
     }
 
     /// Returns the nodes that have not yet responded to the abandoned claim.
     pub(super) fn late(&self) -> impl Iterator<Item = u8> + '_ {
-        self.left.iter().flat_map(|left| left.late.iter().copied())
+        self.abandoned.iter().flat_map(|claim| claim.late.iter().copied())
     }
 }
 
@@ -60,7 +62,7 @@ pub enum Phase {
     #[default]
     Idle,
     /// A proposal was sent to all nodes.
-    Asking {
+    Proposing {
         /// The claim id.
         id: Id,
         /// The proposed token.
@@ -72,11 +74,11 @@ pub enum Phase {
         /// Number of proposals made for this claim.
         round: u8,
         /// Whether this is a retry under the same id.
-        again: bool,
+        is_retry: bool,
         /// Nodes that did not respond to an earlier proposal.
-        unheard: BTreeSet<u8>,
+        unanswered: BTreeSet<u8>,
         /// The nodes' votes.
-        votes: Vec<Option<Said>>,
+        votes: Vec<Option<NodeVote>>,
     },
     /// The client believes that it holds the lock.
     Holding {
@@ -94,7 +96,7 @@ pub enum Phase {
 }
 
 /// Maximum proposals per claim.
-const ROUNDS: u8 = 3;
+const MAX_ROUNDS: u8 = 3;
 
 fn token(number: u64) -> Token {
     // Model tokens start at 1 and stay small.
@@ -102,98 +104,105 @@ fn token(number: u64) -> Token {
 }
 
 impl Quorum {
-    fn left(&self) -> Duration {
+    fn lease_ttl(&self) -> Duration {
         Duration::from_secs(self.ttl.into())
     }
 
-    fn to_all(&self, world: &mut World, message: impl Fn(u8) -> Message) {
+    fn broadcast(&self, world: &mut World, message: impl Fn(u8) -> Message) {
         world.network.extend((0..self.nodes).map(message));
     }
 
-    pub(super) fn ask(&self, world: &mut World, client: u8) {
+    pub(super) fn acquire(&self, world: &mut World, client: u8) {
         let me = &mut world.clients[usize::from(client)];
         me.claims += 1;
         let id = (client, me.claims);
         // Release the previous claim on nodes that have not responded.
-        if let Some(left) = me.left.take() {
-            let told = |node| Message::Release { node, id: left.id };
-            world.network.extend(left.late.into_iter().map(told));
+        if let Some(claim) = me.abandoned.take() {
+            let release = |node| Message::Release { node, id: claim.id };
+            world.network.extend(claim.late.into_iter().map(release));
         }
         self.propose(world, id, 1, false, BTreeSet::new());
     }
 
     /// Returns whether the abandoned claim may be retried under its id, which requires that no node can hold
     /// it.
-    pub(super) fn may_ask_again(&self, client: &Client) -> bool {
-        let nowhere = |left: &Left| !left.spent && left.late.is_empty();
-        client.left.as_ref().is_some_and(|left| nowhere(left) || self.is(Mutant::ClaimsWhatItGivesBack))
+    pub(super) fn may_retry(&self, client: &Client) -> bool {
+        let is_held_nowhere = |claim: &AbandonedClaim| !claim.spent && claim.late.is_empty();
+        client
+            .abandoned
+            .as_ref()
+            .is_some_and(|claim| is_held_nowhere(claim) || self.is(Mutant::ClaimsWhatItGivesBack))
     }
 
-    pub(super) fn ask_again(&self, world: &mut World, client: u8) {
+    pub(super) fn retry(&self, world: &mut World, client: u8) {
         let me = &mut world.clients[usize::from(client)];
-        let Some((id, last)) = me.left.as_ref().map(|left| (left.id, left.token)) else { return };
-        me.again += 1;
+        let Some((id, last)) = me.abandoned.as_ref().map(|claim| (claim.id, claim.token)) else { return };
+        me.retries += 1;
         // Real clocks count microseconds, so one client never proposes the same token twice.
-        me.seen = me.seen.max(last);
+        me.highest_seen = me.highest_seen.max(last);
         self.propose(world, id, 1, true, BTreeSet::new());
     }
 
     /// Handles a late vote on an abandoned claim. If the node may hold the claim, releases it there and
     /// retires the id.
-    pub(super) fn hear_late(&self, world: &mut World, id: Id, node: u8, token: u64, said: Said) {
+    pub(super) fn handle_late_vote(&self, world: &mut World, id: Id, node: u8, token: u64, vote: NodeVote) {
         let me = &mut world.clients[usize::from(id.0)];
-        let Some(left) = me.left.as_mut().filter(|left| (left.id, left.token) == (id, token)) else { return };
-        if left.late.remove(&node) && !self.has_nothing(said, left.round, left.unheard.contains(&node)) {
-            left.spent = true;
+        let Some(claim) = me.abandoned.as_mut().filter(|claim| (claim.id, claim.token) == (id, token)) else {
+            return;
+        };
+        if claim.late.remove(&node) && !self.has_nothing(vote, claim.round, claim.unanswered.contains(&node))
+        {
+            claim.spent = true;
             world.network.insert(Message::Release { node, id });
         }
     }
 
     /// Times out on a node.
-    pub(super) fn give_up_on(&self, world: &mut World, client: u8, node: u8) {
+    pub(super) fn time_out(&self, world: &mut World, client: u8, node: u8) {
         let me = &world.clients[usize::from(client)];
-        match me.left.as_ref().filter(|left| left.late.contains(&node)) {
-            Some(left) => {
-                let (id, token) = (left.id, left.token);
-                self.hear_late(world, id, node, token, Said::Silent);
+        match me.abandoned.as_ref().filter(|claim| claim.late.contains(&node)) {
+            Some(claim) => {
+                let (id, token) = (claim.id, claim.token);
+                self.handle_late_vote(world, id, node, token, NodeVote::Silent);
             }
-            None => self.vote(world, client, node, Said::Silent),
+            None => self.vote(world, client, node, NodeVote::Silent),
         }
     }
 
     /// Returns whether this vote proves that the node does not hold the claim.
-    fn has_nothing(&self, said: Said, round: u8, unheard: bool) -> bool {
-        match said {
-            Said::Spent => true,
-            Said::Taken => !unheard || self.is(Mutant::ForgetsEarlier),
+    fn has_nothing(&self, vote: NodeVote, round: u8, unanswered: bool) -> bool {
+        match vote {
+            NodeVote::Spent => true,
+            NodeVote::Taken => !unanswered || self.is(Mutant::ForgetsEarlier),
             // The node may have accepted an earlier proposal.
-            Said::Above(_) => round == 1,
-            Said::Silent => self.is(Mutant::ForgetsSilent),
-            Said::Accepted(_) | Said::Mute => false,
+            NodeVote::Above(_) => round == 1,
+            NodeVote::Silent => self.is(Mutant::ForgetsSilent),
+            NodeVote::Accepted(_) | NodeVote::Mute => false,
         }
     }
 
     /// Sends a proposal to all nodes, using the production formula.
-    fn propose(&self, world: &mut World, id: Id, round: u8, again: bool, unheard: BTreeSet<u8>) {
+    fn propose(&self, world: &mut World, id: Id, round: u8, is_retry: bool, unanswered: BTreeSet<u8>) {
         let me = &mut world.clients[usize::from(id.0)];
         // Model clock skew: each client is one second behind the previous one.
         let clock = ServerTime::from_micros(u64::from(world.time).saturating_sub(id.0.into()));
-        let Some(proposed) = proposal(&mut [], clock, Token::new(me.seen)) else { return };
+        let Some(proposed) = proposal(&mut [], clock, Token::new(me.highest_seen)) else { return };
         let (token, sent) = (proposed.get(), world.time);
         let floor = world.won.last().copied().unwrap_or(0);
         let earlier = match &me.phase {
-            Phase::Asking { votes, .. } if self.is(Mutant::AddsUp) => votes.clone(),
+            Phase::Proposing { votes, .. } if self.is(Mutant::AddsUp) => votes.clone(),
             _ => vec![None; self.nodes.into()],
         };
-        let accepted = |said: Option<Said>| said.filter(|said| matches!(said, Said::Accepted(_)));
+        let accepted = |vote: Option<NodeVote>| vote.filter(|vote| matches!(vote, NodeVote::Accepted(_)));
         let votes = earlier.into_iter().map(accepted).collect();
-        me.phase = Phase::Asking { id, token, sent, floor, round, again, unheard, votes };
-        self.to_all(world, |node| Message::Propose { node, id, token });
+        me.phase = Phase::Proposing { id, token, sent, floor, round, is_retry, unanswered, votes };
+        self.broadcast(world, |node| Message::Propose { node, id, token });
     }
 
-    pub(super) fn vote(&self, world: &mut World, client: u8, node: u8, said: Said) {
+    pub(super) fn vote(&self, world: &mut World, client: u8, node: u8, vote: NodeVote) {
         let me = &mut world.clients[usize::from(client)];
-        let Phase::Asking { id, token: proposed, sent, floor, round, again, unheard, votes } = &mut me.phase
+        let Phase::Proposing { id, token: proposed, sent, floor, round, is_retry, unanswered, votes } =
+            &mut me.phase
         else {
             return;
         };
@@ -201,142 +210,155 @@ impl Quorum {
         if slot.is_some() {
             return;
         }
-        *slot = Some(said);
-        let (id, proposed, sent, floor, round, again) = (*id, *proposed, *sent, *floor, *round, *again);
+        *slot = Some(vote);
+        let (id, proposed, sent, floor, round, is_retry) = (*id, *proposed, *sent, *floor, *round, *is_retry);
         match self.verdict(proposed, votes) {
             Verdict::Open => {}
             Verdict::Won { left } => {
                 let proposed = self.token_of(proposed, votes);
                 let sent = if self.is(Mutant::CountsFromReply) { world.time } else { sent };
                 let until = valid_until(at(sent), left);
-                me.seen = me.seen.max(proposed);
+                me.highest_seen = me.highest_seen.max(proposed);
                 if at(world.time) >= until {
-                    return self.leave(world, client);
+                    return self.release(world, client);
                 }
                 me.phase = Phase::Holding { id, token: proposed, until, renewals: 0, renewing: None };
                 if proposed <= floor || !world.won.insert(proposed) {
-                    world.fallen = world.fallen.or(Some((proposed, floor)));
+                    world.token_regression = world.token_regression.or(Some((proposed, floor)));
                 }
                 world.raised |= round > 1;
-                world.won_again |= again;
+                world.won_by_retry |= is_retry;
             }
-            Verdict::Higher(counter) if round < ROUNDS => {
-                me.seen = me.seen.max(counter.get());
-                let mut unheard = unheard.clone();
-                let silent = |said: &Option<Said>| matches!(said, None | Some(Said::Silent));
-                unheard.extend(votes.iter().zip(0..).filter(|(said, _)| silent(said)).map(|(_, node)| node));
-                self.propose(world, id, round + 1, again, unheard);
+            Verdict::Higher(counter) if round < MAX_ROUNDS => {
+                me.highest_seen = me.highest_seen.max(counter.get());
+                let mut unanswered = unanswered.clone();
+                let silent = |vote: &Option<NodeVote>| matches!(vote, None | Some(NodeVote::Silent));
+                unanswered
+                    .extend(votes.iter().zip(0..).filter(|(vote, _)| silent(vote)).map(|(_, node)| node));
+                self.propose(world, id, round + 1, is_retry, unanswered);
             }
-            Verdict::Higher(_) | Verdict::Beaten | Verdict::Unanswered => self.leave(world, client),
+            Verdict::Higher(_) | Verdict::Beaten | Verdict::Unanswered => self.release(world, client),
         }
     }
 
-    fn verdict(&self, proposed: u64, votes: &[Option<Said>]) -> Verdict {
+    fn verdict(&self, proposed: u64, votes: &[Option<NodeVote>]) -> Verdict {
         let mut tally = Tally::new(votes.len(), token(proposed));
         let any = self.is(Mutant::AddsUp) || self.is(Mutant::HighestOfCounters);
-        for said in votes.iter().flatten() {
-            tally.count(match said {
-                Said::Accepted(accepted) => {
+        for vote in votes.iter().flatten() {
+            tally.count(match vote {
+                NodeVote::Accepted(accepted) => {
                     let accepted = if any { proposed } else { *accepted };
-                    Vote::Accepted { token: token(accepted), left: self.left() }
+                    Vote::Accepted { token: token(accepted), left: self.lease_ttl() }
                 }
-                Said::Above(counter) => Vote::Above(token(*counter)),
-                Said::Taken => Vote::Taken,
-                Said::Spent => Vote::Spent,
-                Said::Mute => Vote::Mute,
-                Said::Silent => Vote::Silent,
+                NodeVote::Above(counter) => Vote::Above(token(*counter)),
+                NodeVote::Taken => Vote::Taken,
+                NodeVote::Spent => Vote::Spent,
+                NodeVote::Mute => Vote::Mute,
+                NodeVote::Silent => Vote::Silent,
             });
         }
-        let accepts = votes.iter().flatten().filter(|said| matches!(said, Said::Accepted(_))).count();
+        let accepts = votes.iter().flatten().filter(|vote| matches!(vote, NodeVote::Accepted(_))).count();
         if self.is(Mutant::HalfDecides) && accepts >= majority(votes.len()) - 1 {
-            return Verdict::Won { left: self.left() };
+            return Verdict::Won { left: self.lease_ttl() };
         }
         tally.verdict()
     }
 
-    fn token_of(&self, proposed: u64, votes: &[Option<Said>]) -> u64 {
+    fn token_of(&self, proposed: u64, votes: &[Option<NodeVote>]) -> u64 {
         if !self.is(Mutant::HighestOfCounters) {
             return proposed;
         }
-        let accepted = votes.iter().flatten().filter_map(|said| match said {
-            Said::Accepted(token) => Some(*token),
+        let accepted = votes.iter().flatten().filter_map(|vote| match vote {
+            NodeVote::Accepted(token) => Some(*token),
             _ => None,
         });
         accepted.max().unwrap_or(proposed)
     }
 
     /// Releases the claim on every node that may hold it. The client then only handles late responses.
-    pub(super) fn leave(&self, world: &mut World, client: u8) {
+    pub(super) fn release(&self, world: &mut World, client: u8) {
         let me = &mut world.clients[usize::from(client)];
-        let told: Vec<u8>;
+        let release_nodes: Vec<u8>;
         let id = match std::mem::take(&mut me.phase) {
             Phase::Idle => return,
             Phase::Holding { id, .. } => {
-                me.left = None;
-                told = (0..self.nodes).collect();
+                me.abandoned = None;
+                release_nodes = (0..self.nodes).collect();
                 id
             }
-            Phase::Asking { id, token, round, unheard, votes, .. } => {
-                let has = |said, node| !self.has_nothing(said, round, unheard.contains(&node));
+            Phase::Proposing { id, token, round, unanswered, votes, .. } => {
+                let has = |vote, node| !self.has_nothing(vote, round, unanswered.contains(&node));
                 let of_nodes = || votes.iter().copied().zip(0..);
-                told = of_nodes()
-                    .filter(|(said, node)| said.is_some_and(|said| has(said, *node)))
+                release_nodes = of_nodes()
+                    .filter(|(vote, node)| vote.is_some_and(|vote| has(vote, *node)))
                     .map(|(_, node)| node)
                     .collect();
-                let late = of_nodes().filter(|(said, _)| said.is_none()).map(|(_, node)| node).collect();
-                me.left = Some(Left { id, token, round, unheard, late, spent: !told.is_empty() });
+                let late = of_nodes().filter(|(vote, _)| vote.is_none()).map(|(_, node)| node).collect();
+                me.abandoned = Some(AbandonedClaim {
+                    id,
+                    token,
+                    round,
+                    unanswered,
+                    late,
+                    spent: !release_nodes.is_empty(),
+                });
                 id
             }
         };
-        world.network.extend(told.into_iter().map(|node| Message::Release { node, id }));
+        world.network.extend(release_nodes.into_iter().map(|node| Message::Release { node, id }));
     }
 
-    pub(super) fn prolong(&self, world: &mut World, client: u8) {
+    pub(super) fn send_renewal(&self, world: &mut World, client: u8) {
         let sent = world.time;
         let me = &mut world.clients[usize::from(client)];
         let Phase::Holding { id, renewals, renewing, .. } = &mut me.phase else { return };
         *renewals += 1;
         *renewing = Some((sent, vec![None; self.nodes.into()]));
         let id = *id;
-        self.to_all(world, |node| Message::Renew { node, id, sent });
+        self.broadcast(world, |node| Message::Renew { node, id, sent });
     }
 
-    pub(super) fn hear(&self, world: &mut World, id: Id, node: u8, sent: u8, kept: Option<bool>) {
-        let (left, time) = (self.left(), world.time);
+    pub(super) fn handle_renewal(&self, world: &mut World, id: Id, node: u8, sent: u8, kept: Option<bool>) {
+        let (left, time) = (self.lease_ttl(), world.time);
         let me = &mut world.clients[usize::from(id.0)];
         let Phase::Holding { id: mine, token, until, renewing, .. } = &mut me.phase else { return };
-        let Some((asked, words)) = renewing.as_mut().filter(|(asked, _)| *mine == id && *asked == sent)
+        let Some((renewal_sent, responses)) =
+            renewing.as_mut().filter(|(renewal_sent, _)| *mine == id && *renewal_sent == sent)
         else {
             return;
         };
-        words[usize::from(node)] = Some(match kept {
+        responses[usize::from(node)] = Some(match kept {
             Some(true) => RenewalVote::Kept(left),
             Some(false) => RenewalVote::Lost,
             None => RenewalVote::Silent,
         });
-        let heard: Vec<RenewalVote> = words.iter().flatten().copied().collect();
-        let one = self.is(Mutant::OneKeeps) && heard.contains(&RenewalVote::Kept(left));
-        match if one { RenewalOutcome::Kept(left) } else { renewal_outcome(words.len(), &heard) } {
+        let received: Vec<RenewalVote> = responses.iter().flatten().copied().collect();
+        let one = self.is(Mutant::OneKeeps) && received.contains(&RenewalVote::Kept(left));
+        match if one { RenewalOutcome::Kept(left) } else { renewal_outcome(responses.len(), &received) } {
             RenewalOutcome::Open | RenewalOutcome::Unknown => {}
-            RenewalOutcome::Lost => self.leave(world, id.0),
+            RenewalOutcome::Lost => self.release(world, id.0),
             // The lease expired before the response arrived, and the holder may have acted on the loss.
-            RenewalOutcome::Kept(_) if at(time) >= *until => self.leave(world, id.0),
+            RenewalOutcome::Kept(_) if at(time) >= *until => self.release(world, id.0),
             RenewalOutcome::Kept(left) => {
-                *until = (*until).max(valid_until(at(*asked), left));
-                let (token, forgetful) = (*token, forgetful(words));
+                *until = (*until).max(valid_until(at(*renewal_sent), left));
+                let (token, nodes_without_lease) = (*token, nodes_without_lease(responses));
                 *renewing = None;
                 // Restore the lease on nodes that have lost it.
-                world.network.extend(forgetful.into_iter().map(|node| Message::Propose { node, id, token }));
+                world.network.extend(nodes_without_lease.into_iter().map(|node| Message::Propose {
+                    node,
+                    id,
+                    token,
+                }));
             }
         }
     }
 }
 
-fn forgetful(words: &[Option<RenewalVote>]) -> Vec<u8> {
-    words
+fn nodes_without_lease(responses: &[Option<RenewalVote>]) -> Vec<u8> {
+    responses
         .iter()
         .zip(0..)
-        .filter(|(word, _)| **word == Some(RenewalVote::Lost))
+        .filter(|(response, _)| **response == Some(RenewalVote::Lost))
         .map(|(_, node)| node)
         .collect()
 }

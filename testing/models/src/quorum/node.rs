@@ -14,9 +14,9 @@ pub struct Node {
     /// Tombstones: ids that will not be granted again.
     pub spent: BTreeSet<Id>,
     /// By how many seconds its clock is ahead.
-    pub ahead: u8,
+    pub clock_offset: u8,
     /// When the node lost its data.
-    pub born: Option<u8>,
+    pub data_lost_at: Option<u8>,
 }
 
 /// A grant on one node.
@@ -27,12 +27,12 @@ pub struct Lock {
     /// The fencing token.
     pub token: u64,
     /// The expiry time, by the node's clock.
-    pub ends: u8,
+    pub expires_at: u8,
 }
 
 /// A node's vote on a proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Said {
+pub enum NodeVote {
     /// The node accepted this token.
     Accepted(u64),
     /// The proposal was too low. Contains the node's counter.
@@ -49,62 +49,63 @@ pub enum Said {
 
 impl Node {
     fn sweep(&mut self, time: u8) {
-        if let Some(lock) = self.lock.filter(|lock| time + self.ahead >= lock.ends) {
+        if let Some(lock) = self.lock.filter(|lock| time + self.clock_offset >= lock.expires_at) {
             self.lock = None;
             self.spent.insert(lock.id);
         }
     }
 
     pub(super) fn is_held(&self, time: u8) -> bool {
-        self.lock.is_some_and(|lock| time + self.ahead < lock.ends)
+        self.lock.is_some_and(|lock| time + self.clock_offset < lock.expires_at)
     }
 }
 
 impl Quorum {
     fn is_mute(&self, node: &Node, time: u8) -> bool {
-        node.born.is_some_and(|born| time < born + self.ttl) && !self.is(Mutant::RestartedVotes)
+        node.data_lost_at.is_some_and(|data_lost_at| time < data_lost_at + self.ttl)
+            && !self.is(Mutant::RestartedVotes)
     }
 
-    pub(super) fn propose_to(&self, node: &mut Node, time: u8, id: Id, token: u64) -> Said {
+    pub(super) fn propose_to(&self, node: &mut Node, time: u8, id: Id, token: u64) -> NodeVote {
         node.sweep(time);
-        let said = self.judge(node, time, id, token);
-        if self.is_mute(node, time) { Said::Mute } else { said }
+        let vote = self.decide(node, time, id, token);
+        if self.is_mute(node, time) { NodeVote::Mute } else { vote }
     }
 
-    fn judge(&self, node: &mut Node, time: u8, id: Id, token: u64) -> Said {
+    fn decide(&self, node: &mut Node, time: u8, id: Id, token: u64) -> NodeVote {
         if node.spent.contains(&id) && !self.is(Mutant::ForgetsReleased) {
-            return Said::Spent;
+            return NodeVote::Spent;
         }
         let token = if self.is(Mutant::HighestOfCounters) { node.counter + 1 } else { token };
         match &node.lock {
             Some(lock) if lock.id == id => {
                 let raised = token > lock.token && token > node.counter;
                 if !raised && token != lock.token {
-                    return Said::Above(node.counter);
+                    return NodeVote::Above(node.counter);
                 }
             }
-            Some(_) => return Said::Taken,
+            Some(_) => return NodeVote::Taken,
             None => {
                 let equal = token == node.counter && self.is(Mutant::TakesEqual);
                 if token <= node.counter && !equal && !self.is(Mutant::IgnoresCounter) {
-                    return Said::Above(node.counter);
+                    return NodeVote::Above(node.counter);
                 }
             }
         }
         node.counter = node.counter.max(token);
-        node.lock = Some(Lock { id, token, ends: time + node.ahead + self.ttl });
-        Said::Accepted(token)
+        node.lock = Some(Lock { id, token, expires_at: time + node.clock_offset + self.ttl });
+        NodeVote::Accepted(token)
     }
 
     pub(super) fn renew_on(&self, node: &mut Node, time: u8, id: Id) -> Option<bool> {
         node.sweep(time);
-        let ends = time + node.ahead + self.ttl;
+        let expires_at = time + node.clock_offset + self.ttl;
         if self.is(Mutant::RenewalCreates) && node.lock.is_none() {
-            node.lock = Some(Lock { id, token: node.counter, ends });
+            node.lock = Some(Lock { id, token: node.counter, expires_at });
         }
         let kept = match &mut node.lock {
             Some(lock) if lock.id == id => {
-                lock.ends = ends;
+                lock.expires_at = expires_at;
                 true
             }
             _ => false,

@@ -2,10 +2,10 @@
 
 use leasehold_core::{BootTime, ServerTime, TOMBSTONE_TTL, Token, valid_until};
 
-use super::server::{Reading, Request, Said, Stage, Verb};
+use super::server::{Operation, Reading, Request, Response, Stage};
 use super::{Mutant, Table, World};
-use crate::clock::at_millis;
 use crate::claims::Id;
+use crate::clock::at_millis;
 
 /// The client's current phase.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -18,7 +18,7 @@ pub enum Phase {
         /// The claim id.
         id: Id,
         /// Whether the last request was answered.
-        heard: bool,
+        answered: bool,
     },
     /// The lock was granted. The lease may have expired unnoticed.
     Holding {
@@ -29,14 +29,14 @@ pub enum Phase {
         /// The client's validity deadline.
         until: BootTime,
         /// When the last renewal was sent.
-        asked: u32,
+        renewal_sent: u32,
     },
     /// Releasing a claim that may have been granted.
-    Leaving {
+    Releasing {
         /// The claim id.
         id: Id,
         /// Whether to start a cooldown.
-        shuts: bool,
+        with_cooldown: bool,
     },
 }
 
@@ -60,7 +60,7 @@ impl Client {
     pub(super) fn id(&self) -> Option<Id> {
         match self.phase {
             Phase::Idle => None,
-            Phase::Claiming { id, .. } | Phase::Holding { id, .. } | Phase::Leaving { id, .. } => Some(id),
+            Phase::Claiming { id, .. } | Phase::Holding { id, .. } | Phase::Releasing { id, .. } => Some(id),
         }
     }
 
@@ -70,19 +70,19 @@ impl Client {
     }
 
     /// Builds a claim request with its execution deadline.
-    fn claim(&self, time: u32) -> Verb {
-        let Some((server, heard)) = self.server else {
-            return Verb::Claim { not_after: None, steps: u8::MAX, seen: self.seen };
+    fn claim(&self, time: u32) -> Operation {
+        let Some((server, received)) = self.server else {
+            return Operation::Claim { not_after: None, steps: u8::MAX, seen: self.seen };
         };
-        let now = server.now + u64::from(time.saturating_sub(heard));
+        let now = server.now + u64::from(time.saturating_sub(received));
         let not_after = Some(ServerTime::from_micros(now * 1000).after(TOMBSTONE_TTL / 2));
-        Verb::Claim { not_after, steps: server.steps, seen: self.seen }
+        Operation::Claim { not_after, steps: server.steps, seen: self.seen }
     }
 }
 
 impl World {
-    fn send(&mut self, id: Id, verb: Verb) {
-        let request = Request { id, sent: self.time, verb, stage: Stage::Sent };
+    fn send(&mut self, id: Id, operation: Operation) {
+        let request = Request { id, sent: self.time, operation, stage: Stage::Sent };
         if !self.requests.contains(&request) {
             self.requests.push(request);
             // Sort, so that equivalent request sets are the same state.
@@ -91,64 +91,70 @@ impl World {
     }
 
     /// Returns whether the client's current request is still pending.
-    pub(super) fn is_asking(&self, client: u8) -> bool {
+    pub(super) fn has_pending_request(&self, client: u8) -> bool {
         self.requests.iter().any(|request| match self.clients[usize::from(client)].phase {
             Phase::Idle => false,
-            Phase::Claiming { id, .. } => request.id == id && matches!(request.verb, Verb::Claim { .. }),
-            Phase::Holding { id, .. } => request.id == id && matches!(request.verb, Verb::Renew { .. }),
-            Phase::Leaving { id, .. } => request.id == id && matches!(request.verb, Verb::Release { .. }),
+            Phase::Claiming { id, .. } => {
+                request.id == id && matches!(request.operation, Operation::Claim { .. })
+            }
+            Phase::Holding { id, .. } => {
+                request.id == id && matches!(request.operation, Operation::Renew { .. })
+            }
+            Phase::Releasing { id, .. } => {
+                request.id == id && matches!(request.operation, Operation::Release { .. })
+            }
         })
     }
 }
 
 impl Table {
-    pub(super) fn ask(&self, world: &mut World, client: u8) {
+    pub(super) fn acquire(&self, world: &mut World, client: u8) {
         let time = world.time;
         let me = &mut world.clients[usize::from(client)];
         me.claims += 1;
         let id = (client, me.claims);
-        me.phase = Phase::Claiming { id, heard: false };
+        me.phase = Phase::Claiming { id, answered: false };
         let claim = me.claim(time);
         world.send(id, claim);
     }
 
     /// Retries a request that was not answered or not yet granted.
-    pub(super) fn ask_again(&self, world: &mut World, client: u8) {
+    pub(super) fn retry(&self, world: &mut World, client: u8) {
         let time = world.time;
         let me = &mut world.clients[usize::from(client)];
         match &mut me.phase {
-            Phase::Claiming { heard: false, .. } if self.is(Mutant::NewId) => self.ask(world, client),
-            Phase::Claiming { id, heard } => {
-                *heard = false;
+            Phase::Claiming { answered: false, .. } if self.is(Mutant::NewId) => self.acquire(world, client),
+            Phase::Claiming { id, answered } => {
+                *answered = false;
                 let id = *id;
                 let claim = me.claim(time);
                 world.send(id, claim);
             }
-            Phase::Leaving { id, shuts } => {
-                let (id, shuts) = (*id, *shuts);
-                world.send(id, Verb::Release { shuts });
+            Phase::Releasing { id, with_cooldown } => {
+                let (id, with_cooldown) = (*id, *with_cooldown);
+                world.send(id, Operation::Release { with_cooldown });
             }
             Phase::Idle | Phase::Holding { .. } => {}
         }
     }
 
-    pub(super) fn prolong(&self, world: &mut World, client: u8) {
+    pub(super) fn send_renewal(&self, world: &mut World, client: u8) {
         let time = world.time;
         let me = &mut world.clients[usize::from(client)];
-        if let Phase::Holding { id, token, asked, .. } = &mut me.phase {
+        if let Phase::Holding { id, token, renewal_sent, .. } = &mut me.phase {
             me.renewals += 1;
-            *asked = time;
+            *renewal_sent = time;
             let (id, token) = (*id, *token);
-            world.send(id, Verb::Renew { token });
+            world.send(id, Operation::Renew { token });
         }
     }
 
     /// Releases or cancels the client's claim.
-    pub(super) fn leave(&self, world: &mut World, client: u8, shuts: bool) {
+    pub(super) fn send_release(&self, world: &mut World, client: u8, with_cooldown: bool) {
         let me = &mut world.clients[usize::from(client)];
         if let Some(id) = me.id() {
-            me.phase = Phase::Leaving { id, shuts };
-            world.send(id, Verb::Release { shuts });
+            me.phase = Phase::Releasing { id, with_cooldown };
+            world.send(id, Operation::Release { with_cooldown });
         }
     }
 
@@ -171,47 +177,47 @@ impl Table {
         let Phase::Holding { token, .. } = world.clients[usize::from(client)].phase else { return };
         let when = world.granted.iter().rposition(|granted| *granted == token);
         if world.fence.is_some_and(|(highest, _)| token < highest) && !self.is(Mutant::Unfenced) {
-            world.seen.refused = true;
+            world.coverage.write_fenced = true;
             return;
         }
-        world.overwritten |= !world.fell && world.fence.is_some_and(|(_, last)| when < last);
+        world.overwritten |= !world.tokens_restarted && world.fence.is_some_and(|(_, last)| when < last);
         world.fence = Some((token, when));
     }
 
     /// Handles a response.
-    pub(super) fn hear(&self, world: &mut World, index: usize) {
+    pub(super) fn handle_response(&self, world: &mut World, index: usize) {
         let time = world.time;
-        let Request { id, sent, verb: _, stage } = world.requests.remove(index);
-        let Stage::Answered(read, said) = stage else { return };
+        let Request { id, sent, operation: _, stage } = world.requests.remove(index);
+        let Stage::Answered(read, response) = stage else { return };
         let me = &mut world.clients[usize::from(id.0)];
         // `Late` means that the server's clock has stepped, so discard the cached reading.
-        me.server = (said != Said::Late).then_some((read, time));
+        me.server = (response != Response::Late).then_some((read, time));
         if me.id() != Some(id) {
             return;
         }
-        match (&mut me.phase, said) {
-            (Phase::Claiming { .. }, Said::Granted { token, ttl, again }) => {
+        match (&mut me.phase, response) {
+            (Phase::Claiming { .. }, Response::Granted { token, ttl, already_held }) => {
                 me.seen = me.seen.max(Some(token));
                 let until = self.until(sent, time, ttl);
-                me.phase = Phase::Holding { id, token, until, asked: time };
-                world.seen.found |= again;
-                world.seen.outlived |= !world.dead.is_empty();
+                me.phase = Phase::Holding { id, token, until, renewal_sent: time };
+                world.coverage.found |= already_held;
+                world.coverage.granted_after_crash |= !world.dead.is_empty();
                 if at_millis(time) >= until {
-                    self.leave(world, id.0, false);
+                    self.send_release(world, id.0, false);
                 }
             }
-            (Phase::Claiming { heard, .. }, Said::Waits | Said::Late) => *heard = true,
-            (Phase::Claiming { .. }, Said::Spent)
-            | (Phase::Holding { .. }, Said::Lost)
-            | (Phase::Leaving { .. }, Said::Released) => me.phase = Phase::Idle,
-            (Phase::Holding { until, asked, .. }, Said::Kept(ttl)) => {
-                let over = at_millis(time) >= *until;
-                let sent = if self.is(Mutant::CountsForLast) { *asked } else { sent };
+            (Phase::Claiming { answered, .. }, Response::Waiting | Response::Late) => *answered = true,
+            (Phase::Claiming { .. }, Response::Spent)
+            | (Phase::Holding { .. }, Response::Lost)
+            | (Phase::Releasing { .. }, Response::Released) => me.phase = Phase::Idle,
+            (Phase::Holding { until, renewal_sent, .. }, Response::Renewed(ttl)) => {
+                let expired = at_millis(time) >= *until;
+                let sent = if self.is(Mutant::CountsForLast) { *renewal_sent } else { sent };
                 let then = self.until(sent, time, ttl);
                 // A lost lease must stay lost, because its holder may have acted on the loss.
-                if !over || self.is(Mutant::ComesBack) {
-                    world.came_back |= over && at_millis(time) < then;
-                    world.seen.renewed |= *until < then;
+                if !expired || self.is(Mutant::ComesBack) {
+                    world.revived |= expired && at_millis(time) < then;
+                    world.coverage.renewed |= *until < then;
                     *until = then.max(*until);
                 }
             }
@@ -220,10 +226,10 @@ impl Table {
     }
 
     /// Returns a lease's validity deadline.
-    fn until(&self, sent: u32, heard: u32, ttl: std::time::Duration) -> BootTime {
+    fn until(&self, sent: u32, received: u32, ttl: std::time::Duration) -> BootTime {
         if self.is(Mutant::NoMargin) {
             return at_millis(sent).after(ttl);
         }
-        valid_until(at_millis(if self.is(Mutant::CountsFromReply) { heard } else { sent }), ttl)
+        valid_until(at_millis(if self.is(Mutant::CountsFromReply) { received } else { sent }), ttl)
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_core::margin;
 
-use super::{Event, Trouble};
+use super::{Event, FaultBudget};
 
 /// A deliberate protocol bug that the model checker must detect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -89,17 +89,17 @@ pub struct Table {
     /// The lease TTL.
     pub ttl: Duration,
     /// The cooldown length.
-    pub lasting: Duration,
+    pub cooldown: Duration,
     /// The time bound, in milliseconds.
     pub horizon: u32,
     /// The possible clock steps, in milliseconds.
-    pub widths: &'static [i32],
+    pub clock_steps: &'static [i32],
     /// The fault budget.
-    pub trouble: Trouble,
+    pub faults: FaultBudget,
     /// Whether a holder may release before its lease expires.
-    pub finishes: bool,
+    pub may_release: bool,
     /// Events applied to the initial state.
-    pub before: Vec<Event>,
+    pub setup: Vec<Event>,
     /// The active mutant, if any.
     pub mutant: Option<Mutant>,
 }
@@ -107,17 +107,17 @@ pub struct Table {
 /// Clock steps shorter than the TTL, and longer than any duration in the model.
 const STEPS: &[i32] = &[-2000, -60_000, 2000, 60_000];
 /// No faults.
-const CALM: Trouble = Trouble {
+const NO_FAULTS: FaultBudget = FaultBudget {
     steps: 0,
-    slips: 0,
-    margins: 0,
+    margin_steps: 0,
+    margin_waits: 0,
     failovers: 0,
     crashes: 0,
     losses: 0,
-    repeats: 0,
+    duplicates: 0,
     cancels: 0,
     deaths: 0,
-    closures: 0,
+    cooldowns: 0,
     writes: 0,
 };
 
@@ -130,12 +130,12 @@ impl Table {
             claims: 1,
             renewals: 1,
             ttl: Duration::from_secs(3),
-            lasting: Duration::from_secs(2),
+            cooldown: Duration::from_secs(2),
             horizon: 5000,
-            widths: &STEPS[..1],
-            trouble: Trouble { steps: 1, ..CALM },
-            finishes: false,
-            before: first_holds(),
+            clock_steps: &STEPS[..1],
+            faults: FaultBudget { steps: 1, ..NO_FAULTS },
+            may_release: false,
+            setup: first_holds(),
             mutant,
         }
     }
@@ -148,22 +148,22 @@ impl Table {
             claims: 3,
             renewals: 3,
             horizon: 30_000,
-            widths: STEPS,
-            trouble: Trouble {
+            clock_steps: STEPS,
+            faults: FaultBudget {
                 steps: 3,
-                slips: 1,
-                margins: 1,
+                margin_steps: 1,
+                margin_waits: 1,
                 failovers: 1,
                 crashes: 1,
                 losses: 3,
-                repeats: 2,
+                duplicates: 2,
                 cancels: 2,
                 deaths: 2,
-                closures: 1,
+                cooldowns: 1,
                 writes: 4,
             },
-            finishes: true,
-            before: Vec::new(),
+            may_release: true,
+            setup: Vec::new(),
             ..Self::small(mutant)
         }
     }
@@ -173,39 +173,52 @@ impl Table {
     #[must_use]
     pub fn steady() -> Self {
         let large = Self::large(None);
-        Self { trouble: Trouble { steps: 0, failovers: 0, ..large.trouble }, ..large }
+        Self { faults: FaultBudget { steps: 0, failovers: 0, ..large.faults }, ..large }
     }
 
     /// Returns the smallest configuration that exposes a mutant, so that it is detected quickly.
     #[must_use]
     pub fn for_mutant(mutant: Mutant) -> Self {
-        let still = Self { renewals: 0, trouble: CALM, widths: &STEPS[..2], ..Self::small(Some(mutant)) };
-        let anew = Self { before: Vec::new(), finishes: true, ..still.clone() };
+        let base =
+            Self { renewals: 0, faults: NO_FAULTS, clock_steps: &STEPS[..2], ..Self::small(Some(mutant)) };
+        let from_start = Self { setup: Vec::new(), may_release: true, ..base.clone() };
         match mutant {
-            Mutant::ClientsClock | Mutant::CountsFromReply => anew,
-            Mutant::RowsBeforeWait | Mutant::NoRowNoWait => anew,
-            Mutant::ClockBeforeWait => Self { clients: 3, renewals: 1, ..still },
-            Mutant::NotRewound => Self { horizon: 10_000, trouble: Trouble { steps: 1, ..CALM }, ..still },
+            Mutant::ClientsClock | Mutant::CountsFromReply => from_start,
+            Mutant::RowsBeforeWait | Mutant::NoRowNoWait => from_start,
+            Mutant::ClockBeforeWait => Self { clients: 3, renewals: 1, ..base },
+            Mutant::NotRewound => {
+                Self { horizon: 10_000, faults: FaultBudget { steps: 1, ..NO_FAULTS }, ..base }
+            }
             Mutant::ClaimsOnlyRewound => {
-                Self { horizon: 10_000, trouble: Trouble { steps: 1, closures: 1, ..CALM }, ..still }
+                Self { horizon: 10_000, faults: FaultBudget { steps: 1, cooldowns: 1, ..NO_FAULTS }, ..base }
             }
-            Mutant::RewoundAgain => Self { renewals: 2, trouble: Trouble { steps: 1, ..CALM }, ..still },
-            Mutant::NoMargin => {
-                Self { horizon: 3000, trouble: Trouble { slips: 1, margins: 1, ..CALM }, ..still }
+            Mutant::RewoundAgain => {
+                Self { renewals: 2, faults: FaultBudget { steps: 1, ..NO_FAULTS }, ..base }
             }
-            Mutant::CountsForLast => Self { renewals: 2, ..still },
-            Mutant::ComesBack => Self { clients: 1, renewals: 1, ..still },
-            Mutant::NewId => Self { clients: 1, claims: 2, trouble: Trouble { losses: 1, ..CALM }, ..anew },
-            Mutant::RenewalCreates => Self { clients: 1, renewals: 1, ..still },
-            Mutant::ReleasesAny => Self { trouble: Trouble { cancels: 1, ..CALM }, ..still },
-            Mutant::NoTombstones => Self { clients: 1, trouble: Trouble { cancels: 1, ..CALM }, ..anew },
-            Mutant::TokenCounts => Self { claims: 2, trouble: Trouble { failovers: 1, ..CALM }, ..anew },
-            Mutant::TokenIsTime => Self { trouble: Trouble { steps: 1, ..CALM }, ..still },
+            Mutant::NoMargin => Self {
+                horizon: 3000,
+                faults: FaultBudget { margin_steps: 1, margin_waits: 1, ..NO_FAULTS },
+                ..base
+            },
+            Mutant::CountsForLast => Self { renewals: 2, ..base },
+            Mutant::ComesBack => Self { clients: 1, renewals: 1, ..base },
+            Mutant::NewId => {
+                Self { clients: 1, claims: 2, faults: FaultBudget { losses: 1, ..NO_FAULTS }, ..from_start }
+            }
+            Mutant::RenewalCreates => Self { clients: 1, renewals: 1, ..base },
+            Mutant::ReleasesAny => Self { faults: FaultBudget { cancels: 1, ..NO_FAULTS }, ..base },
+            Mutant::NoTombstones => {
+                Self { clients: 1, faults: FaultBudget { cancels: 1, ..NO_FAULTS }, ..from_start }
+            }
+            Mutant::TokenCounts => {
+                Self { claims: 2, faults: FaultBudget { failovers: 1, ..NO_FAULTS }, ..from_start }
+            }
+            Mutant::TokenIsTime => Self { faults: FaultBudget { steps: 1, ..NO_FAULTS }, ..base },
             Mutant::CounterForgotten => {
-                Self { horizon: 10_000, trouble: Trouble { steps: 1, ..CALM }, ..still }
+                Self { horizon: 10_000, faults: FaultBudget { steps: 1, ..NO_FAULTS }, ..base }
             }
-            Mutant::Unfenced => Self { trouble: Trouble { writes: 2, ..CALM }, ..still },
-            Mutant::BelievesItsFile => Self { trouble: Trouble { deaths: 1, ..CALM }, ..still },
+            Mutant::Unfenced => Self { faults: FaultBudget { writes: 2, ..NO_FAULTS }, ..base },
+            Mutant::BelievesItsFile => Self { faults: FaultBudget { deaths: 1, ..NO_FAULTS }, ..base },
         }
     }
 
@@ -221,5 +234,5 @@ impl Table {
 
 /// Returns the events that grant the lock to the first client.
 fn first_holds() -> Vec<Event> {
-    vec![Event::Ask(0), Event::Take(0), Event::Commit(0), Event::Hear(0)]
+    vec![Event::Acquire(0), Event::LockRow(0), Event::Commit(0), Event::Respond(0)]
 }

@@ -9,24 +9,24 @@ use leasehold_core::{
     State, Tenure, Token,
 };
 
-use super::truth::{Truth, holder, stands};
+use super::truth::{Truth, holder, is_queued};
 use super::{Mutant, Table, World};
 use crate::claims::{self, Id, claim_id};
 
 /// The server's initial time, in milliseconds since 1970.
 const START: u64 = 1_000_000_000;
 /// Idle transaction timeout, in milliseconds.
-const SILENT: u32 = 1000;
+const IDLE_TIMEOUT: u32 = 1000;
 /// Idle time after which a lock's row may be deleted, in milliseconds. Stands for one day.
-const IDLE: u64 = 3000;
+const IDLE_ROW_TTL: u64 = 3000;
 
 /// The stored state of the lock.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Rows {
     /// Whether the lock's own row exists.
-    pub stands: bool,
+    pub exists: bool,
     /// The wait queue.
-    pub line: Queue,
+    pub queue: Queue,
     /// The token counter.
     pub counter: Counter,
     /// When the lock's own row was written.
@@ -37,7 +37,7 @@ pub struct Rows {
 
 /// A request's operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Verb {
+pub enum Operation {
     /// Acquires the lock.
     Claim {
         /// The execution deadline.
@@ -55,13 +55,13 @@ pub enum Verb {
     /// Releases a claim.
     Release {
         /// Whether to start a cooldown.
-        shuts: bool,
+        with_cooldown: bool,
     },
 }
 
 /// The server's response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Said {
+pub enum Response {
     /// The claim is granted.
     Granted {
         /// The fencing token.
@@ -69,16 +69,16 @@ pub enum Said {
         /// The TTL, counted from the send time.
         ttl: Duration,
         /// Whether the claim was already granted.
-        again: bool,
+        already_held: bool,
     },
     /// The claim is waiting.
-    Waits,
+    Waiting,
     /// The id is spent.
     Spent,
     /// The claim arrived after its execution deadline.
     Late,
     /// The lease was renewed for this duration, counted from the send time.
-    Kept(Duration),
+    Renewed(Duration),
     /// The lease is gone.
     Lost,
     /// The claim was released.
@@ -95,7 +95,7 @@ pub struct Reading {
     /// How often the clock had stepped.
     pub steps: u8,
     /// How often the clock had stepped back.
-    pub backs: u8,
+    pub backward_steps: u8,
 }
 
 /// A request's progress.
@@ -104,11 +104,11 @@ pub enum Stage {
     /// In flight, or waiting for the row lock.
     Sent,
     /// Waiting for the row lock, having read the clock and rows too early.
-    Hasty(Reading, Box<Rows>),
+    ReadEarly(Reading, Box<Rows>),
     /// Holding the row lock. Contains the clock reading, and the rows if they were read earlier.
-    Rules(Reading, Option<Box<Rows>>),
+    Locked(Reading, Option<Box<Rows>>),
     /// Committed, with the response in flight.
-    Answered(Reading, Said),
+    Answered(Reading, Response),
 }
 
 /// A request.
@@ -119,14 +119,14 @@ pub struct Request {
     /// When the request was sent.
     pub sent: u32,
     /// The operation.
-    pub verb: Verb,
+    pub operation: Operation,
     /// The request's progress.
     pub stage: Stage,
 }
 
 impl Request {
-    fn rules(&self) -> bool {
-        matches!(self.stage, Stage::Rules(..))
+    fn holds_row_lock(&self) -> bool {
+        matches!(self.stage, Stage::Locked(..))
     }
 
     fn is_answered(&self) -> bool {
@@ -141,16 +141,17 @@ fn moment(millis: u64) -> Moment {
 impl World {
     /// Reads the server's clock.
     pub(super) fn read(&self) -> Reading {
-        let Self { time, ahead, steps, backs, .. } = *self;
-        let now = START.saturating_add_signed(ahead.into()) + u64::from(time);
-        Reading { now, time, steps, backs }
+        let Self { time, clock_offset, steps, backward_steps, .. } = *self;
+        let now = START.saturating_add_signed(clock_offset.into()) + u64::from(time);
+        Reading { now, time, steps, backward_steps }
     }
 
     /// Aborts transactions that have been idle for too long.
-    pub(super) fn throw_out(&mut self) {
+    pub(super) fn abort_idle_transactions(&mut self) {
         let time = self.time;
-        let silent = |stage: &Stage| matches!(stage, Stage::Rules(read, _) if time > read.time + SILENT);
-        self.requests.retain(|request| !silent(&request.stage));
+        let is_idle =
+            |stage: &Stage| matches!(stage, Stage::Locked(read, _) if time > read.time + IDLE_TIMEOUT);
+        self.requests.retain(|request| !is_idle(&request.stage));
     }
 
     /// Crashes the server, which rolls back uncommitted requests.
@@ -163,7 +164,7 @@ impl World {
         self.crash();
         self.rows = (*self.standby).clone();
         self.failed_over = true;
-        self.forgot |= self.lacks_counter();
+        self.counter_lost |= self.lacks_counter();
     }
 
     /// Returns whether the stored counter is below the highest granted token.
@@ -173,45 +174,48 @@ impl World {
 
     /// Steps the server's clock.
     pub(super) fn step(&mut self, by: i32) {
-        self.ahead += by;
+        self.clock_offset += by;
         self.steps += 1;
         if by < 0 {
-            self.backs += 1;
+            self.backward_steps += 1;
             // A row is deleted only once the clock has passed its counter, which may no longer be true.
-            self.forgot |= self.lacks_counter();
+            self.counter_lost |= self.lacks_counter();
         }
     }
 }
 
 impl Table {
     /// Returns whether the mutant reads before taking the row lock.
-    pub(super) fn is_hasty(&self) -> bool {
+    pub(super) fn reads_before_locking(&self) -> bool {
         self.is(Mutant::ClockBeforeWait) || self.is(Mutant::RowsBeforeWait)
     }
 
     /// Returns whether a request can take the row lock now.
-    pub(super) fn may_take(&self, world: &World) -> bool {
-        let free = self.is(Mutant::NoRowNoWait) && !world.rows.stands;
-        free || !world.requests.iter().any(Request::rules)
+    pub(super) fn may_lock_row(&self, world: &World) -> bool {
+        let free = self.is(Mutant::NoRowNoWait) && !world.rows.exists;
+        free || !world.requests.iter().any(Request::holds_row_lock)
     }
 
     /// Returns whether the lock's row may be deleted.
-    pub(super) fn may_tidy(&self, world: &World) -> bool {
-        let Rows { stands, line, counter, written, truth: _ } = &world.rows;
-        let idle = |since: u64| since + IDLE <= world.read().now;
+    pub(super) fn may_delete_idle_row(&self, world: &World) -> bool {
+        let Rows { exists, queue, counter, written, truth: _ } = &world.rows;
+        let idle = |since: u64| since + IDLE_ROW_TTL <= world.read().now;
         let beyond = idle(counter.last / 1000) || self.is(Mutant::CounterForgotten);
-        let empty = *stands && line.members.is_empty() && line.shut.is_none();
-        empty && idle(written.as_nanos() / 1_000_000) && beyond && !world.requests.iter().any(Request::rules)
+        let empty = *exists && queue.members.is_empty() && queue.shut.is_none();
+        empty
+            && idle(written.as_nanos() / 1_000_000)
+            && beyond
+            && !world.requests.iter().any(Request::holds_row_lock)
     }
 
     /// Takes the row lock for a request, and reads the clock and the rows.
-    pub(super) fn take(&self, world: &mut World, index: usize) {
+    pub(super) fn lock_row(&self, world: &mut World, index: usize) {
         let mut read = world.read();
         let absent =
-            (self.is(Mutant::NoRowNoWait) && !world.rows.stands).then(|| Box::new(world.rows.clone()));
+            (self.is(Mutant::NoRowNoWait) && !world.rows.exists).then(|| Box::new(world.rows.clone()));
         let Some(Request { id, stage, .. }) = world.requests.get_mut(index) else { return };
         let mut rows = absent;
-        if let Stage::Hasty(then, old) = std::mem::replace(stage, Stage::Sent) {
+        if let Stage::ReadEarly(then, old) = std::mem::replace(stage, Stage::Sent) {
             if self.is(Mutant::ClockBeforeWait) {
                 read.now = then.now;
             } else {
@@ -221,63 +225,64 @@ impl Table {
         if self.is(Mutant::ClientsClock) {
             read.now += u64::from(id.0) * 2000;
         }
-        *stage = Stage::Rules(read, rows);
+        *stage = Stage::Locked(read, rows);
     }
 
     /// Applies the state machine to the rows and commits the result.
     pub(super) fn commit(&self, world: &mut World, index: usize) {
-        let Some(Request { id, verb, stage: Stage::Rules(read, rows), .. }) = world.requests.get(index)
+        let Some(Request { id, operation, stage: Stage::Locked(read, rows), .. }) = world.requests.get(index)
         else {
             return;
         };
-        let (id, verb, read) = (*id, *verb, *read);
+        let (id, operation, read) = (*id, *operation, *read);
         let mut rows = rows.as_deref().unwrap_or(&world.rows).clone();
         let at = moment(read.now);
         let before = rows.clone();
         let steps_back = self.rewind(&mut rows, at.boot);
-        world.seen.rewound |= before.line.members != rows.line.members;
-        rows.line.sweep(at.boot, |_| false);
-        world.outlasted |= rows.truth.is_outlasted(&rows.line, read);
-        let (held, stood) = (holder(&rows.line), stands(&rows.line, id));
-        let said = match verb {
-            Verb::Claim { not_after, steps: _, seen } => {
-                let said = self.claim(&mut rows, at, id, not_after, seen);
-                if let Said::Granted { token, again: false, .. } = said {
+        world.coverage.rewound |= before.queue.members != rows.queue.members;
+        rows.queue.sweep(at.boot, |_| false);
+        world.outlasted |= rows.truth.is_outlasted(&rows.queue, read);
+        let (held, was_queued) = (holder(&rows.queue), is_queued(&rows.queue, id));
+        let response = match operation {
+            Operation::Claim { not_after, steps: _, seen } => {
+                let response = self.claim(&mut rows, at, id, not_after, seen);
+                if let Response::Granted { token, already_held: false, .. } = response {
                     world.grant(token, read.now);
                 }
-                said
+                response
             }
-            Verb::Renew { token } => self.renew(&mut rows, at, id, token),
-            Verb::Release { shuts } => {
-                self.release(&mut rows, at, id, shuts);
+            Operation::Renew { token } => self.renew(&mut rows, at, id, token),
+            Operation::Release { with_cooldown } => {
+                self.release(&mut rows, at, id, with_cooldown);
                 rows.truth.released.insert(id);
-                Said::Released
+                Response::Released
             }
         };
-        world.came_back |=
-            matches!(verb, Verb::Renew { .. }) && holder(&rows.line).is_some_and(|id| held != Some(id));
-        if !stood && stands(&rows.line, id) && rows.truth.released.contains(&id) {
-            let bound = matches!(verb, Verb::Claim { steps, .. } if steps == read.steps);
+        world.revived |= matches!(operation, Operation::Renew { .. })
+            && holder(&rows.queue).is_some_and(|id| held != Some(id));
+        if !was_queued && is_queued(&rows.queue, id) && rows.truth.released.contains(&id) {
+            let bound = matches!(operation, Operation::Claim { steps, .. } if steps == read.steps);
             // Only a clock step may let a claim outlive its tombstone. Such a claim is never released.
-            if bound { world.came_back = true } else { world.strays = true }
+            if bound { world.revived = true } else { world.has_stray_claim = true }
         }
         // A renewal changes only its claim's row, which has its own timestamp.
         let writes_name = steps_back
-            || (rows.line.version, &rows.line.shut, rows.counter) != (0, &before.line.shut, before.counter);
+            || (rows.queue.version, &rows.queue.shut, rows.counter)
+                != (0, &before.queue.shut, before.counter);
         if writes_name {
             rows.written = at.boot;
         }
-        if writes_name || rows.line.members != before.line.members {
-            rows.truth.note(&rows.line, read, at.boot);
+        if writes_name || rows.queue.members != before.queue.members {
+            rows.truth.record_write(&rows.queue, read, at.boot);
         }
-        rows.stands = true;
+        rows.exists = true;
         // Reset counters that the model does not use, since they would multiply the states.
-        rows.line.version = 0;
-        for held in rows.line.members.iter_mut().filter_map(|member| member.held.as_mut()) {
+        rows.queue.version = 0;
+        for held in rows.queue.members.iter_mut().filter_map(|member| member.held.as_mut()) {
             held.renewals = 0;
         }
         world.rows = rows;
-        world.requests[index].stage = Stage::Answered(read, said);
+        world.requests[index].stage = Stage::Answered(read, response);
     }
 
     /// Rewinds stored times after a backward clock step. Returns whether the lock's row must be rewritten.
@@ -286,7 +291,7 @@ impl Table {
             return false;
         }
         let dated = !self.is(Mutant::ClaimsOnlyRewound);
-        rows.line.rewind(&mut if dated { rows.written } else { BootTime::default() }, now);
+        rows.queue.rewind(&mut if dated { rows.written } else { BootTime::default() }, now);
         rows.written > now && !self.is(Mutant::RewoundAgain)
     }
 
@@ -297,13 +302,13 @@ impl Table {
         id: Id,
         not_after: Option<ServerTime>,
         seen: Option<Token>,
-    ) -> Said {
-        let Rows { line, counter, .. } = rows;
-        let again = holder(line) == Some(claim_id(id));
+    ) -> Response {
+        let Rows { queue, counter, .. } = rows;
+        let already_held = holder(queue) == Some(claim_id(id));
         let mut claim = Claim { seen, not_after, ..claims::claim(id, self.ttl) };
         let mut at = at;
         if self.is(Mutant::NoTombstones) {
-            line.tombstones = leasehold_core::Tombstones::default();
+            queue.tombstones = leasehold_core::Tombstones::default();
         }
         if self.is(Mutant::TokenCounts) {
             at.wall = ServerTime::from_micros(0);
@@ -311,37 +316,39 @@ impl Table {
         if self.is(Mutant::TokenIsTime) {
             (*counter, claim.seen) = (Counter::default(), None);
         }
-        match line.claim(at, &claim, counter, None) {
-            Ok(State::Granted(grant)) => Said::Granted { token: grant.token, ttl: grant.ttl, again },
-            Ok(State::Spent) => Said::Spent,
-            Err(Rejection::Late) => Said::Late,
-            _ => Said::Waits,
-        }
-    }
-
-    fn renew(&self, rows: &mut Rows, at: Moment, id: Id, token: Token) -> Said {
-        let tenure = Tenure { count: 1, token, note: Note::NONE };
-        match rows.line.renew(at, claim_id(id), &tenure) {
-            Renewal::Kept { ttl, .. } => Said::Kept(ttl),
-            Renewal::Lost if self.is(Mutant::RenewalCreates) => {
-                rows.line.tombstones = leasehold_core::Tombstones::default();
-                self.claim(rows, at, id, None, None);
-                Said::Kept(self.ttl)
+        match queue.claim(at, &claim, counter, None) {
+            Ok(State::Granted(grant)) => {
+                Response::Granted { token: grant.token, ttl: grant.ttl, already_held }
             }
-            Renewal::Lost => Said::Lost,
+            Ok(State::Spent) => Response::Spent,
+            Err(Rejection::Late) => Response::Late,
+            _ => Response::Waiting,
         }
     }
 
-    fn release(&self, rows: &mut Rows, at: Moment, id: Id, shuts: bool) {
+    fn renew(&self, rows: &mut Rows, at: Moment, id: Id, token: Token) -> Response {
+        let tenure = Tenure { count: 1, token, note: Note::NONE };
+        match rows.queue.renew(at, claim_id(id), &tenure) {
+            Renewal::Kept { ttl, .. } => Response::Renewed(ttl),
+            Renewal::Lost if self.is(Mutant::RenewalCreates) => {
+                rows.queue.tombstones = leasehold_core::Tombstones::default();
+                self.claim(rows, at, id, None, None);
+                Response::Renewed(self.ttl)
+            }
+            Renewal::Lost => Response::Lost,
+        }
+    }
+
+    fn release(&self, rows: &mut Rows, at: Moment, id: Id, with_cooldown: bool) {
         let mut id: ClaimId = claim_id(id);
         if self.is(Mutant::ReleasesAny) {
-            id = holder(&rows.line).unwrap_or(id);
+            id = holder(&rows.queue).unwrap_or(id);
         }
-        let leave = if shuts {
-            ReleaseMode::Closed { lasting: self.lasting, note: Note::NONE }
+        let mode = if with_cooldown {
+            ReleaseMode::Closed { lasting: self.cooldown, note: Note::NONE }
         } else {
             ReleaseMode::Open
         };
-        rows.line.release(at.boot, id, leave);
+        rows.queue.release(at.boot, id, mode);
     }
 }

@@ -18,13 +18,13 @@ pub enum Phase {
     #[default]
     Idle,
     /// A create request is in flight on the current connection.
-    Asking(Id),
+    Creating(Id),
     /// The connection broke, so it is unknown whether the node was created.
     Searching {
         /// The claim id.
         id: Id,
         /// Whether a request is in flight.
-        asked: bool,
+        in_flight: bool,
     },
     /// The node is in the queue, behind another.
     Waiting {
@@ -48,10 +48,10 @@ pub enum Phase {
         /// Whether a renewal is in flight.
         renewing: bool,
         /// The transaction that created the node.
-        made: u8,
+        node_zxid: u8,
     },
     /// Renewing another session's lease, by replacing that session's node.
-    Taking {
+    TakingOver {
         /// The claim id.
         id: Id,
         /// The node to replace.
@@ -59,17 +59,17 @@ pub enum Phase {
         /// The validity deadline that applies meanwhile, if any.
         until: Option<BootTime>,
         /// Whether a request is in flight.
-        asked: bool,
+        in_flight: bool,
     },
     /// Deleting the claim's node.
-    Leaving {
+    Releasing {
         /// The claim id.
         id: Id,
         /// Restricts the delete to the node created by this transaction, since another session may own the
         /// claim by now.
-        made: Option<u8>,
+        node_zxid: Option<u8>,
         /// Whether the delete was sent on the current connection.
-        asked: bool,
+        in_flight: bool,
     },
 }
 
@@ -77,11 +77,11 @@ pub enum Phase {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Stage {
     /// About to read the queue.
-    Look,
+    ReadQueue,
     /// About to watch this claim's node.
-    Arm(Id),
+    Watch(Id),
     /// Watching this claim's node.
-    Armed(Id),
+    Watching(Id),
     /// First in the queue.
     First,
     /// Waiting for a quorum to confirm that the client's own node still exists.
@@ -97,7 +97,7 @@ pub enum Reply {
         sent: u8,
     },
     /// The watched node was deleted.
-    Gone,
+    NodeDeleted,
     /// The response to a quorum write.
     Done {
         /// The transaction id.
@@ -119,7 +119,7 @@ pub enum Reply {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Client {
     /// The server that it is connected to.
-    pub link: Option<u8>,
+    pub server: Option<u8>,
     /// How many connections it has had.
     pub connection: u8,
     /// The session that the client believes it has.
@@ -127,9 +127,9 @@ pub struct Client {
     /// The last transaction seen. The client does not connect to a server that is behind it.
     pub zxid: u8,
     /// The send time of the latest touch that reaches the leader before any request sent from now on.
-    pub ripe: Option<u8>,
+    pub propagated_touch: Option<u8>,
     /// The send time of a touch that was answered less than half a tick ago.
-    pub fresh: Option<u8>,
+    pub recent_touch: Option<u8>,
     /// When the client last touched its session.
     pub touched: Option<u8>,
     /// Unread responses.
@@ -143,10 +143,10 @@ pub struct Client {
 }
 
 /// Returns a claim's node and its predecessor.
-fn place(line: &[Node], id: Id) -> (Option<Node>, Option<Id>) {
-    let mine = line.iter().position(|node| node.id == id);
-    let ahead = mine.and_then(|place| place.checked_sub(1)).map(|place| line[place].id);
-    (mine.map(|place| line[place]), ahead)
+fn locate(queue: &[Node], id: Id) -> (Option<Node>, Option<Id>) {
+    let mine = queue.iter().position(|node| node.id == id);
+    let ahead = mine.and_then(|index| index.checked_sub(1)).map(|index| queue[index].id);
+    (mine.map(|index| queue[index]), ahead)
 }
 
 impl Client {
@@ -154,21 +154,21 @@ impl Client {
     pub(super) fn id(&self) -> Option<Id> {
         match self.phase {
             Phase::Idle => None,
-            Phase::Asking(id)
+            Phase::Creating(id)
             | Phase::Searching { id, .. }
             | Phase::Waiting { id, .. }
             | Phase::Holding { id, .. }
-            | Phase::Taking { id, .. }
-            | Phase::Leaving { id, .. } => Some(id),
+            | Phase::TakingOver { id, .. }
+            | Phase::Releasing { id, .. } => Some(id),
         }
     }
 
     /// Returns the transaction that created the client's own node. A release over any session deletes only
     /// that node, because another client may have taken the claim over.
-    fn made(&self) -> Option<u8> {
+    fn node_zxid(&self) -> Option<u8> {
         match self.phase {
-            Phase::Holding { made, .. } => Some(made),
-            Phase::Leaving { made, .. } => made,
+            Phase::Holding { node_zxid, .. } => Some(node_zxid),
+            Phase::Releasing { node_zxid, .. } => node_zxid,
             _ => None,
         }
     }
@@ -176,43 +176,45 @@ impl Client {
     /// Returns whether the client believes that it holds the lock.
     pub(super) fn holds(&self, time: u8) -> bool {
         match self.phase {
-            Phase::Holding { until, .. } | Phase::Taking { until: Some(until), .. } => at(time) < until,
+            Phase::Holding { until, .. } | Phase::TakingOver { until: Some(until), .. } => at(time) < until,
             _ => false,
         }
     }
 
     /// Advances by half a tick, after which a fresh touch has reached the leader.
-    pub(super) fn ripen(&mut self) {
-        self.ripe = self.ripe.max(self.fresh.take());
+    pub(super) fn propagate_touch(&mut self) {
+        self.propagated_touch = self.propagated_touch.max(self.recent_touch.take());
     }
 
     /// Drops the connection and its pending responses.
     pub(super) fn disconnect(&mut self) {
-        (self.link, self.ripe, self.fresh) = (None, None, None);
+        (self.server, self.propagated_touch, self.recent_touch) = (None, None, None);
         self.replies.clear();
         match &mut self.phase {
             Phase::Idle => {}
-            Phase::Asking(id) => self.phase = Phase::Searching { id: *id, asked: false },
-            Phase::Searching { asked, .. } | Phase::Leaving { asked, .. } | Phase::Taking { asked, .. } => {
-                *asked = false;
+            Phase::Creating(id) => self.phase = Phase::Searching { id: *id, in_flight: false },
+            Phase::Searching { in_flight, .. }
+            | Phase::Releasing { in_flight, .. }
+            | Phase::TakingOver { in_flight, .. } => {
+                *in_flight = false;
             }
-            Phase::Waiting { stage, .. } => *stage = Stage::Look,
+            Phase::Waiting { stage, .. } => *stage = Stage::ReadQueue,
             Phase::Holding { renewing, .. } => *renewing = false,
         }
     }
 
     /// Fires the client's watch if this change to the queue deleted the watched node.
-    pub(super) fn notice(&mut self, before: &[Node], now: &[Node]) {
-        let Phase::Waiting { stage: Stage::Armed(ahead), .. } = self.phase else { return };
-        let stands = |line: &[Node]| line.iter().any(|node| node.id == ahead);
-        if stands(before) && !stands(now) {
-            self.replies.push_back(Reply::Gone);
+    pub(super) fn fire_watch(&mut self, before: &[Node], now: &[Node]) {
+        let Phase::Waiting { stage: Stage::Watching(ahead), .. } = self.phase else { return };
+        let exists = |queue: &[Node]| queue.iter().any(|node| node.id == ahead);
+        if exists(before) && !exists(now) {
+            self.replies.push_back(Reply::NodeDeleted);
         }
     }
 
     /// Queues the response to a quorum write.
-    pub(super) fn answer(&mut self, zxid: u8, base: u8, write: Write, ok: bool, line: &[Node]) {
-        let (mine, ahead) = self.id().map_or((None, None), |id| place(line, id));
+    pub(super) fn push_reply(&mut self, zxid: u8, base: u8, write: Write, ok: bool, queue: &[Node]) {
+        let (mine, ahead) = self.id().map_or((None, None), |id| locate(queue, id));
         self.replies.push_back(Reply::Done { zxid, base, write, ok, mine, ahead });
     }
 }
@@ -224,14 +226,18 @@ impl ZooKeeper {
         if self.is(Mutant::CountsOwnSending) {
             return Some(world.time);
         }
-        if self.is(Mutant::CountsUnripe) { me.ripe.max(me.fresh) } else { me.ripe }
+        if self.is(Mutant::CountsUnripe) {
+            me.propagated_touch.max(me.recent_touch)
+        } else {
+            me.propagated_touch
+        }
     }
 
     /// Sends a quorum write on the client's current connection.
     pub(super) fn send(&self, world: &mut World, client: u8, write: Write) {
         let base = self.base(world, client);
         let me = &world.clients[usize::from(client)];
-        if let (Some(server), Some(session), Some(base)) = (me.link, me.session, base) {
+        if let (Some(server), Some(session), Some(base)) = (me.server, me.session, base) {
             let request = Forward::Request { session, conn: (client, me.connection), base, write };
             let server = &mut world.servers[usize::from(server)];
             server.touched.insert(session);
@@ -242,9 +248,9 @@ impl ZooKeeper {
     /// Opens a new session. The leader's timeout starts no earlier than now.
     pub(super) fn open(&self, world: &mut World, client: u8, server: u8) {
         let number = u8::try_from(world.sessions.len()).unwrap_or(u8::MAX);
-        world.sessions.push(Session { owner: server, ends: world.time + self.timeout, open: true });
+        world.sessions.push(Session { owner: server, expires_at: world.time + self.timeout, open: true });
         world.clients[usize::from(client)].session = Some(number);
-        self.linked(world, client, server);
+        self.on_connected(world, client, server);
     }
 
     /// Reconnects the existing session. A server whose leader was deposed accepts it without the quorum
@@ -260,13 +266,13 @@ impl ZooKeeper {
         let time = world.time;
         let me = &mut world.clients[usize::from(client)];
         if !open {
-            world.seen.expired |= matches!(me.phase, Phase::Holding { .. });
+            world.coverage.expired |= matches!(me.phase, Phase::Holding { .. });
             (me.session, me.phase) = (None, Phase::Idle);
             return;
         }
         if !deposed {
             let of = &mut world.sessions[usize::from(session)];
-            (of.owner, of.ends) = (server, of.ends.max(time + self.timeout));
+            (of.owner, of.expires_at) = (server, of.expires_at.max(time + self.timeout));
         }
         if self.is(Mutant::ReconnectCounts)
             && let Phase::Holding { until, .. } = &mut me.phase
@@ -274,91 +280,91 @@ impl ZooKeeper {
         {
             *until = holds_until(time, self.timeout);
         }
-        self.linked(world, client, server);
+        self.on_connected(world, client, server);
     }
 
-    fn linked(&self, world: &mut World, client: u8, server: u8) {
+    fn on_connected(&self, world: &mut World, client: u8, server: u8) {
         let time = world.time;
         let me = &mut world.clients[usize::from(client)];
-        (me.link, me.ripe, me.fresh) = (Some(server), Some(time), None);
+        (me.server, me.propagated_touch, me.recent_touch) = (Some(server), Some(time), None);
         me.connection += 1;
         if let Phase::Searching { id, .. } = me.phase {
             if self.is(Mutant::NeverSearches) {
                 me.phase = Phase::Idle;
             } else if self.is(Mutant::SearchesByRead) {
-                let (mine, ahead) = place(&world.seen_by(server), id);
+                let (mine, ahead) = locate(&world.seen_by(server), id);
                 let zxid = world.servers[usize::from(server)].applied;
-                self.found(world, client, zxid, time, mine, ahead);
+                self.on_search_result(world, client, zxid, time, mine, ahead);
             }
         }
     }
 
     /// Abandons the session, as the client library does when it is unrecoverable.
-    pub(super) fn forsake(&self, world: &mut World, client: u8) {
+    pub(super) fn abandon_session(&self, world: &mut World, client: u8) {
         let me = &mut world.clients[usize::from(client)];
         me.session = None;
-        if matches!(me.phase, Phase::Taking { .. }) {
+        if matches!(me.phase, Phase::TakingOver { .. }) {
             me.phase = Phase::Idle;
         }
         if let Some(id) = me.id()
             && !matches!(me.phase, Phase::Searching { .. })
         {
-            me.phase = Phase::Leaving { id, made: me.made(), asked: false };
+            me.phase = Phase::Releasing { id, node_zxid: me.node_zxid(), in_flight: false };
         }
     }
 
-    pub(super) fn ask(&self, world: &mut World, client: u8) {
+    pub(super) fn acquire(&self, world: &mut World, client: u8) {
         let me = &mut world.clients[usize::from(client)];
         me.claims += 1;
         let id = (client, me.claims);
-        me.phase = Phase::Asking(id);
+        me.phase = Phase::Creating(id);
         self.send(world, client, Write::Create(id));
     }
 
     /// Reads the queue from the client's server.
-    pub(super) fn look(&self, world: &mut World, client: u8) {
+    pub(super) fn read_queue(&self, world: &mut World, client: u8) {
         let me = &world.clients[usize::from(client)];
-        let (Some(server), Some(id)) = (me.link, me.id()) else { return };
-        let (mine, ahead) = place(&world.seen_by(server), id);
+        let (Some(server), Some(id)) = (me.server, me.id()) else { return };
+        let (mine, ahead) = locate(&world.seen_by(server), id);
         let me = &mut world.clients[usize::from(client)];
         match (mine, &mut me.phase) {
-            (Some(_), Phase::Waiting { stage, .. }) => *stage = ahead.map_or(Stage::First, Stage::Arm),
+            (Some(_), Phase::Waiting { stage, .. }) => *stage = ahead.map_or(Stage::First, Stage::Watch),
             (None, _) => me.phase = Phase::Idle,
             _ => {}
         }
     }
 
     /// Watches the predecessor's node, unless it is already deleted.
-    pub(super) fn arm(&self, world: &mut World, client: u8) {
-        let Some(server) = world.clients[usize::from(client)].link else { return };
-        let line = world.seen_by(server);
+    pub(super) fn watch(&self, world: &mut World, client: u8) {
+        let Some(server) = world.clients[usize::from(client)].server else { return };
+        let queue = world.seen_by(server);
         if let Phase::Waiting { stage, .. } = &mut world.clients[usize::from(client)].phase
-            && let Stage::Arm(ahead) = *stage
+            && let Stage::Watch(ahead) = *stage
         {
-            let stands = line.iter().any(|node| node.id == ahead) || self.is(Mutant::WatchesFromNow);
-            *stage = if stands { Stage::Armed(ahead) } else { Stage::Look };
+            let exists = queue.iter().any(|node| node.id == ahead) || self.is(Mutant::WatchesFromNow);
+            *stage = if exists { Stage::Watching(ahead) } else { Stage::ReadQueue };
         }
     }
 
     /// Asks a quorum whether the client's node exists, once it is first in the queue.
     pub(super) fn confirm(&self, world: &mut World, client: u8) {
         let me = &mut world.clients[usize::from(client)];
-        let (Some(server), ripe) = (me.link, me.ripe) else { return };
+        let (Some(server), propagated_touch) = (me.server, me.propagated_touch) else { return };
         let Phase::Waiting { id, node, stage } = &mut me.phase else { return };
         let (id, node) = (*id, *node);
         if self.is(Mutant::ConfirmsByRead) {
             let zxid = world.servers[usize::from(server)].applied;
-            self.grant(world, client, zxid, ripe.unwrap_or(0), node);
+            self.grant(world, client, zxid, propagated_touch.unwrap_or(0), node);
             return;
         }
         *stage = Stage::Confirming;
-        self.send(world, client, Write::Check(id, node.made));
+        self.send(world, client, Write::Check(id, node.node_zxid));
     }
 
     pub(super) fn touch(&self, world: &mut World, client: u8) {
         let time = world.time;
         let me = &mut world.clients[usize::from(client)];
-        let (Some(server), Some(session)) = (me.link, me.session) else { return };
+        let (Some(server), Some(session)) = (me.server, me.session) else { return };
         me.touched = Some(time);
         me.replies.push_back(Reply::Touched { sent: time });
         let touched: &mut BTreeSet<SessionId> = &mut world.servers[usize::from(server)].touched;
@@ -366,37 +372,37 @@ impl ZooKeeper {
     }
 
     /// Releases or cancels the client's claim.
-    pub(super) fn leave(&self, world: &mut World, client: u8) {
+    pub(super) fn release(&self, world: &mut World, client: u8) {
         let me = &mut world.clients[usize::from(client)];
         let Some(id) = me.id() else { return };
-        me.phase = Phase::Leaving { id, made: me.made(), asked: false };
-        if me.link.is_some() {
+        me.phase = Phase::Releasing { id, node_zxid: me.node_zxid(), in_flight: false };
+        if me.server.is_some() {
             self.delete(world, client);
         }
     }
 
     pub(super) fn delete(&self, world: &mut World, client: u8) {
-        if let Phase::Leaving { id, made, asked } = &mut world.clients[usize::from(client)].phase {
-            *asked = true;
-            let delete = Write::Delete(*id, *made);
+        if let Phase::Releasing { id, node_zxid, in_flight } = &mut world.clients[usize::from(client)].phase {
+            *in_flight = true;
+            let delete = Write::Delete(*id, *node_zxid);
             self.send(world, client, delete);
         }
     }
 
     pub(super) fn search(&self, world: &mut World, client: u8) {
-        if let Phase::Searching { asked, .. } = &mut world.clients[usize::from(client)].phase {
-            *asked = true;
-            self.send(world, client, Write::Nothing);
+        if let Phase::Searching { in_flight, .. } = &mut world.clients[usize::from(client)].phase {
+            *in_flight = true;
+            self.send(world, client, Write::Sync);
         }
     }
 
     pub(super) fn renew(&self, world: &mut World, client: u8) {
         let me = &mut world.clients[usize::from(client)];
-        if let Phase::Holding { id, renewing, made, .. } = &mut me.phase {
+        if let Phase::Holding { id, renewing, node_zxid, .. } = &mut me.phase {
             *renewing = true;
             me.renewals += 1;
-            let (id, made) = (*id, *made);
-            self.send(world, client, Write::Check(id, made));
+            let (id, node_zxid) = (*id, *node_zxid);
+            self.send(world, client, Write::Check(id, node_zxid));
         }
     }
 
@@ -414,7 +420,7 @@ impl ZooKeeper {
         match me.replies.pop_front() {
             None => {}
             Some(Reply::Touched { sent }) => {
-                me.fresh = me.fresh.max(Some(sent));
+                me.recent_touch = me.recent_touch.max(Some(sent));
                 if self.is(Mutant::RenewsByRead)
                     && let Phase::Holding { until, .. } = &mut me.phase
                     && at(time) < *until
@@ -422,20 +428,20 @@ impl ZooKeeper {
                     *until = (*until).max(holds_until(sent, self.timeout));
                 }
             }
-            Some(Reply::Gone) => {
+            Some(Reply::NodeDeleted) => {
                 if let Phase::Waiting { stage, .. } = &mut me.phase {
-                    *stage = Stage::Look;
+                    *stage = Stage::ReadQueue;
                 }
             }
             Some(Reply::Done { zxid, base, write, ok, mine, ahead }) => {
                 me.zxid = me.zxid.max(zxid);
                 let base = if self.is(Mutant::CountsFromReply) { time } else { base };
-                self.hear(world, client, (zxid, base, write, ok), mine, ahead);
+                self.handle_response(world, client, (zxid, base, write, ok), mine, ahead);
             }
         }
     }
 
-    fn hear(
+    fn handle_response(
         &self,
         world: &mut World,
         client: u8,
@@ -446,14 +452,16 @@ impl ZooKeeper {
         let time = world.time;
         let me = &mut world.clients[usize::from(client)];
         match (&mut me.phase, write) {
-            (Phase::Asking(id), Write::Create(of)) if *id == of => {
-                self.place(world, client, zxid, base, mine, ahead);
+            (Phase::Creating(id), Write::Create(of)) if *id == of => {
+                self.on_enqueued(world, client, zxid, base, mine, ahead);
             }
-            (Phase::Searching { .. }, Write::Nothing) => self.found(world, client, zxid, base, mine, ahead),
+            (Phase::Searching { .. }, Write::Sync) => {
+                self.on_search_result(world, client, zxid, base, mine, ahead)
+            }
             (Phase::Waiting { id, node, stage: Stage::Confirming }, Write::Check(of, _)) if *id == of => {
                 let node = *node;
                 if ok {
-                    world.seen.waited = true;
+                    world.coverage.waited = true;
                     self.grant(world, client, zxid, base, node);
                 } else {
                     me.phase = Phase::Idle;
@@ -464,29 +472,33 @@ impl ZooKeeper {
                 if !ok {
                     // The lease may continue under another session.
                     let until = Some(*until);
-                    me.phase =
-                        mine.map_or(Phase::Idle, |node| Phase::Taking { id: of, node, until, asked: false });
+                    me.phase = mine.map_or(Phase::Idle, |node| Phase::TakingOver {
+                        id: of,
+                        node,
+                        until,
+                        in_flight: false,
+                    });
                 } else if at(time) >= *until {
-                    self.leave(world, client);
+                    self.release(world, client);
                 } else {
                     *counts = (*counts).max(base);
                     *until = (*until).max(holds_until(base, self.timeout));
-                    world.seen.renewed = true;
+                    world.coverage.renewed = true;
                 }
             }
-            (Phase::Taking { id, .. }, Write::TakeOver(of, _)) if *id == of => {
-                self.taken(world, client, base, ok.then_some(zxid), mine);
+            (Phase::TakingOver { id, .. }, Write::TakeOver(of, _)) if *id == of => {
+                self.on_takeover(world, client, base, ok.then_some(zxid), mine);
             }
-            (Phase::Taking { node, .. }, Write::Resettle(of)) if *node == of => {
-                self.taken(world, client, base, Some(zxid), mine);
+            (Phase::TakingOver { node, .. }, Write::Recreate(of)) if *node == of => {
+                self.on_takeover(world, client, base, Some(zxid), mine);
             }
-            (Phase::Leaving { id, .. }, Write::Delete(of, _)) if *id == of => me.phase = Phase::Idle,
+            (Phase::Releasing { id, .. }, Write::Delete(of, _)) if *id == of => me.phase = Phase::Idle,
             _ => {}
         }
     }
 
     /// Handles a node that is now in the queue, with or without a predecessor.
-    fn place(
+    fn on_enqueued(
         &self,
         world: &mut World,
         client: u8,
@@ -502,12 +514,12 @@ impl ZooKeeper {
         };
         match ahead {
             None => self.grant(world, client, zxid, base, node),
-            Some(ahead) => me.phase = Phase::Waiting { id: node.id, node, stage: Stage::Arm(ahead) },
+            Some(ahead) => me.phase = Phase::Waiting { id: node.id, node, stage: Stage::Watch(ahead) },
         }
     }
 
     /// Handles the result of a search for the client's own node.
-    fn found(
+    fn on_search_result(
         &self,
         world: &mut World,
         client: u8,
@@ -520,11 +532,11 @@ impl ZooKeeper {
         match mine {
             // The node belongs to an abandoned session, and would expire without notice to its holder.
             Some(node) if me.session != Some(node.session) && !self.is(Mutant::AdoptsAnothers) => {
-                self.leave(world, client);
+                self.release(world, client);
             }
             Some(_) => {
-                world.seen.adopted = true;
-                self.place(world, client, zxid, base, mine, ahead);
+                world.coverage.adopted = true;
+                self.on_enqueued(world, client, zxid, base, mine, ahead);
             }
             None => me.phase = Phase::Idle,
         }
@@ -533,13 +545,13 @@ impl ZooKeeper {
     fn grant(&self, world: &mut World, client: u8, zxid: u8, base: u8, node: Node) {
         let until = holds_until(base, self.timeout);
         if at(world.time) >= until {
-            self.leave(world, client);
+            self.release(world, client);
             return;
         }
         let token = if self.is(Mutant::TokenIsSequence) { node.sequence + 1 } else { node.czxid };
-        world.won(zxid, token);
+        world.record_grant(zxid, token);
         let id = node.id;
         world.clients[usize::from(client)].phase =
-            Phase::Holding { id, token, base, until, renewing: false, made: node.made };
+            Phase::Holding { id, token, base, until, renewing: false, node_zxid: node.node_zxid };
     }
 }

@@ -67,9 +67,9 @@ pub struct ZooKeeper {
     /// Maximum sessions in total.
     pub sessions: u8,
     /// Whether each client starts with a session.
-    pub begun: bool,
+    pub start_connected: bool,
     /// Events applied to the initial state.
-    pub before: Vec<Event>,
+    pub setup: Vec<Event>,
     /// Maximum renewals per client.
     pub renewals: u8,
     /// The session timeout, in halves of a tick.
@@ -77,9 +77,9 @@ pub struct ZooKeeper {
     /// The time bound.
     pub horizon: u8,
     /// Maximum broken connections.
-    pub breaks: u8,
+    pub disconnects: u8,
     /// Maximum server partitions.
-    pub cuts: u8,
+    pub partitions: u8,
     /// Whether partitions may heal.
     pub heals: bool,
     /// Maximum server crashes.
@@ -91,7 +91,7 @@ pub struct ZooKeeper {
     /// Maximum ping rounds that the leader misses.
     pub stalls: u8,
     /// Maximum lease takeovers.
-    pub takes: u8,
+    pub takeovers: u8,
     /// The active mutant, if any.
     pub mutant: Option<Mutant>,
 }
@@ -105,19 +105,19 @@ impl ZooKeeper {
             clients: 2,
             claims: 1,
             sessions: 3,
-            begun: true,
-            before: Vec::new(),
+            start_connected: true,
+            setup: Vec::new(),
             renewals: 1,
             timeout: 4,
             horizon: 8,
-            breaks: 1,
-            cuts: 1,
+            disconnects: 1,
+            partitions: 1,
             heals: true,
             deaths: 1,
             elections: 1,
             cancels: 1,
             stalls: 0,
-            takes: 0,
+            takeovers: 0,
             mutant,
         }
     }
@@ -130,11 +130,11 @@ impl ZooKeeper {
             clients: 3,
             claims: 2,
             sessions: 6,
-            begun: false,
+            start_connected: false,
             renewals: 3,
             horizon: 14,
-            breaks: 3,
-            cuts: 2,
+            disconnects: 3,
+            partitions: 2,
             elections: 2,
             cancels: 1,
             stalls: 1,
@@ -144,19 +144,27 @@ impl ZooKeeper {
 
     /// Returns a three-client configuration with lease takeovers, for random walks.
     #[must_use]
-    pub fn takes_over(mutant: Option<Mutant>) -> Self {
+    pub fn with_takeovers(mutant: Option<Mutant>) -> Self {
         let large = Self::large(mutant);
-        Self { begun: true, before: first_holds(), takes: 2, claims: 1, breaks: 2, stalls: 0, ..large }
+        Self {
+            start_connected: true,
+            setup: first_holds(),
+            takeovers: 2,
+            claims: 1,
+            disconnects: 2,
+            stalls: 0,
+            ..large
+        }
     }
 
     /// Returns the smallest configuration that exposes a mutant, so that it is detected quickly.
     #[must_use]
     pub fn for_mutant(mutant: Mutant) -> Self {
-        let still = Self {
+        let base = Self {
             sessions: 2,
             renewals: 0,
-            breaks: 0,
-            cuts: 0,
+            disconnects: 0,
+            partitions: 0,
             heals: false,
             deaths: 0,
             elections: 0,
@@ -165,35 +173,35 @@ impl ZooKeeper {
         };
         match mutant {
             Mutant::RenewsByRead => {
-                let before = [first_holds(), vec![Event::Cut(0), Event::Tick]].concat();
-                Self { cuts: 1, horizon: 6, before, ..still }
+                let setup = [first_holds(), vec![Event::Partition(0), Event::Tick]].concat();
+                Self { partitions: 1, horizon: 6, setup, ..base }
             }
-            Mutant::CountsOwnSending | Mutant::CountsUnripe => Self { deaths: 1, horizon: 6, ..still },
-            Mutant::CountsFromReply => Self { horizon: 6, ..still },
+            Mutant::CountsOwnSending | Mutant::CountsUnripe => Self { deaths: 1, horizon: 6, ..base },
+            Mutant::CountsFromReply => Self { horizon: 6, ..base },
             Mutant::ReconnectCounts => {
-                let before = [first_holds(), vec![Event::Cut(0), Event::Elect]].concat();
-                Self { breaks: 1, cuts: 1, elections: 1, horizon: 7, before, ..still }
+                let setup = [first_holds(), vec![Event::Partition(0), Event::Elect]].concat();
+                Self { disconnects: 1, partitions: 1, elections: 1, horizon: 7, setup, ..base }
             }
             // The first client's create response was lost, and the second client is queued behind it.
             Mutant::AdoptsAnothers => {
-                let made = vec![Event::Ask(0), Event::Lead(0)];
-                let before = [made, second_watches(), vec![Event::Break(0)]].concat();
-                Self { breaks: 1, sessions: 3, horizon: 6, before, ..still }
+                let created = vec![Event::Acquire(0), Event::Process(0)];
+                let setup = [created, second_watches(), vec![Event::Disconnect(0)]].concat();
+                Self { disconnects: 1, sessions: 3, horizon: 6, setup, ..base }
             }
             Mutant::NeverSearches | Mutant::SearchesByRead => {
-                Self { clients: 1, sessions: 1, breaks: 1, horizon: 2, ..still }
+                Self { clients: 1, sessions: 1, disconnects: 1, horizon: 2, ..base }
             }
-            Mutant::TokenIsSequence => Self { horizon: 3, ..still },
+            Mutant::TokenIsSequence => Self { horizon: 3, ..base },
             Mutant::ConfirmsByRead => {
-                let before = [first_holds(), second_watches()].concat();
-                Self { claims: 2, cuts: 1, horizon: 6, before, ..still }
+                let setup = [first_holds(), second_watches()].concat();
+                Self { claims: 2, partitions: 1, horizon: 6, setup, ..base }
             }
-            Mutant::WatchesFromNow => Self { horizon: 3, ..still },
+            Mutant::WatchesFromNow => Self { horizon: 3, ..base },
             // The third client is ready to take over the first one's lease, and the second to acquire the
             // lock.
             Mutant::TakesOverApart | Mutant::TakesOverWhatIsGone | Mutant::TokenOfNewNode => {
-                let before = first_holds();
-                Self { clients: 3, sessions: 3, takes: 1, horizon: 6, before, ..still }
+                let setup = first_holds();
+                Self { clients: 3, sessions: 3, takeovers: 1, horizon: 6, setup, ..base }
             }
         }
     }
@@ -201,11 +209,12 @@ impl ZooKeeper {
 
 /// Returns the events that grant the lock to the first client.
 fn first_holds() -> Vec<Event> {
-    vec![Event::Ask(0), Event::Lead(0), Event::Apply(0), Event::Read(0)]
+    vec![Event::Acquire(0), Event::Process(0), Event::Apply(0), Event::Read(0)]
 }
 
 /// Returns the events that queue the second client behind the first.
 fn second_watches() -> Vec<Event> {
-    let stands = vec![Event::Ask(1), Event::Lead(1), Event::Apply(1), Event::Apply(1), Event::Read(1)];
-    [stands, vec![Event::Arm(1)]].concat()
+    let enqueued =
+        vec![Event::Acquire(1), Event::Process(1), Event::Apply(1), Event::Apply(1), Event::Read(1)];
+    [enqueued, vec![Event::Watch(1)]].concat()
 }

@@ -17,7 +17,7 @@ pub struct Session {
     /// The server that the session is connected through.
     pub owner: u8,
     /// When the leader may expire the session.
-    pub ends: u8,
+    pub expires_at: u8,
     /// Whether the session is still open.
     pub open: bool,
 }
@@ -26,9 +26,9 @@ pub struct Session {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Health {
     /// Following the leader.
-    Follows,
+    Following,
     /// Partitioned from the leader, without having noticed.
-    Cut,
+    Partitioned,
     /// Partitioned, and the other servers have since elected a new leader.
     Deposed,
     /// Crashed. Its forwarded messages may still arrive.
@@ -48,11 +48,11 @@ pub enum Write {
     /// Atomically replaces that node with one of the requesting session, at the same position.
     TakeOver(Id, u8),
     /// Only the create half of a takeover, at another node's position. Used by mutants.
-    Resettle(Node),
+    Recreate(Node),
     /// Deletes the claim's node, optionally only if this transaction created it.
     Delete(Id, Option<u8>),
     /// A no-op write. Its response guarantees that all earlier writes are visible.
-    Nothing,
+    Sync,
 }
 
 /// A message from a server to its leader.
@@ -116,7 +116,7 @@ pub struct Node {
     /// The transaction that created the claim's first node. This is the token.
     pub czxid: u8,
     /// The transaction that created this node. It changes on takeover.
-    pub made: u8,
+    pub node_zxid: u8,
     /// The queue position.
     pub sequence: u8,
     /// The session that owns the ephemeral node.
@@ -124,34 +124,34 @@ pub struct Node {
 }
 
 impl Node {
-    /// Returns whether the node belongs to claim `id` and, if given, was created by transaction `made`.
-    fn is(&self, id: Id, made: Option<u8>) -> bool {
-        self.id == id && made.is_none_or(|made| made == self.made)
+    /// Returns whether the node belongs to claim `id` and, if given, was created by transaction `node_zxid`.
+    fn is(&self, id: Id, node_zxid: Option<u8>) -> bool {
+        self.id == id && node_zxid.is_none_or(|node_zxid| node_zxid == self.node_zxid)
     }
 }
 
 /// Replays a log and returns the nodes in order, and the next sequence number.
-pub(super) fn line(log: &[Txn]) -> (Vec<Node>, u8) {
+pub(super) fn replay(log: &[Txn]) -> (Vec<Node>, u8) {
     let (mut nodes, mut next): (Vec<Node>, u8) = (Vec::new(), 0);
     for (txn, zxid) in log.iter().zip(1..) {
         match *txn {
             Txn::Done { ok: false, .. } => {}
             Txn::Done { session, write, .. } => match write {
                 Write::Create(id) => {
-                    nodes.push(Node { id, czxid: zxid, made: zxid, sequence: next, session });
+                    nodes.push(Node { id, czxid: zxid, node_zxid: zxid, sequence: next, session });
                     next += 1;
                 }
-                Write::Delete(id, made) => nodes.retain(|node| !node.is(id, made)),
+                Write::Delete(id, node_zxid) => nodes.retain(|node| !node.is(id, node_zxid)),
                 Write::TakeOver(id, _) => {
                     for node in nodes.iter_mut().filter(|node| node.id == id) {
-                        (node.made, node.session) = (zxid, session);
+                        (node.node_zxid, node.session) = (zxid, session);
                     }
                 }
-                Write::Resettle(node) => {
-                    nodes.push(Node { made: zxid, session, ..node });
+                Write::Recreate(node) => {
+                    nodes.push(Node { node_zxid: zxid, session, ..node });
                     nodes.sort_by_key(|node| node.sequence);
                 }
-                Write::Check(..) | Write::Nothing => {}
+                Write::Check(..) | Write::Sync => {}
             },
             Txn::Closed(session) => nodes.retain(|node| node.session != session),
             Txn::Reaped => next = 0,
@@ -163,15 +163,15 @@ pub(super) fn line(log: &[Txn]) -> (Vec<Node>, u8) {
 impl World {
     /// Returns the queue as this server sees it.
     pub(super) fn seen_by(&self, server: u8) -> Vec<Node> {
-        line(&self.log[..usize::from(self.servers[usize::from(server)].applied)]).0
+        replay(&self.log[..usize::from(self.servers[usize::from(server)].applied)]).0
     }
 
     /// Returns whether any client counts this claim's validity from later than `base`.
-    fn proved_later(&self, claim: Id, base: u8) -> bool {
+    fn has_later_base(&self, claim: Id, base: u8) -> bool {
         let later = |txn: &Txn| match *txn {
             Txn::Done { base: other, write, ok: true, .. } if other > base => match write {
                 Write::Create(id) | Write::Check(id, _) | Write::TakeOver(id, _) => id == claim,
-                Write::Delete(..) | Write::Resettle(_) | Write::Nothing => false,
+                Write::Delete(..) | Write::Recreate(_) | Write::Sync => false,
             },
             _ => false,
         };
@@ -190,9 +190,9 @@ impl World {
     }
 
     /// Disconnects all clients of a server.
-    pub(super) fn hang_up(&mut self, server: u8) {
+    pub(super) fn disconnect_clients(&mut self, server: u8) {
         for client in &mut self.clients {
-            if client.link == Some(server) {
+            if client.server == Some(server) {
                 client.disconnect();
             }
         }
@@ -201,13 +201,13 @@ impl World {
 
 impl ZooKeeper {
     /// Lets the leader process a server's next forwarded message.
-    pub(super) fn lead(&self, world: &mut World, server: u8) {
+    pub(super) fn process(&self, world: &mut World, server: u8) {
         let Some(forward) = world.servers[usize::from(server)].queue.pop_front() else { return };
         match forward {
             Forward::Touched(sessions) => {
                 for session in sessions {
                     let session = &mut world.sessions[usize::from(session)];
-                    session.ends = session.ends.max(world.time + self.timeout);
+                    session.expires_at = session.expires_at.max(world.time + self.timeout);
                 }
             }
             Forward::Request { session, conn, base, write } => {
@@ -216,19 +216,19 @@ impl ZooKeeper {
                     return;
                 }
                 if of.owner != server {
-                    world.seen.moved = true;
+                    world.coverage.moved = true;
                     return;
                 }
-                let (nodes, _) = line(&world.log);
+                let (nodes, _) = replay(&world.log);
                 let ok = match write {
-                    Write::Create(_) | Write::Nothing | Write::Resettle(_) => true,
-                    Write::Delete(id, made) => nodes.iter().any(|node| node.is(id, made)),
-                    Write::Check(id, made) | Write::TakeOver(id, made) => {
-                        nodes.iter().any(|node| node.is(id, Some(made)))
+                    Write::Create(_) | Write::Sync | Write::Recreate(_) => true,
+                    Write::Delete(id, node_zxid) => nodes.iter().any(|node| node.is(id, node_zxid)),
+                    Write::Check(id, node_zxid) | Write::TakeOver(id, node_zxid) => {
+                        nodes.iter().any(|node| node.is(id, Some(node_zxid)))
                     }
                 };
                 if let (Write::TakeOver(id, _), true) = (write, ok) {
-                    world.stalled |= world.proved_later(id, base);
+                    world.stalled |= world.has_later_base(id, base);
                 }
                 world.log.push(Txn::Done { session, conn, base, write, ok });
             }
@@ -238,24 +238,24 @@ impl ZooKeeper {
     /// Applies the next transaction on a server.
     pub(super) fn apply(&self, world: &mut World, server: u8) {
         let before = world.seen_by(server);
-        let it = &mut world.servers[usize::from(server)];
-        let txn = world.log[usize::from(it.applied)];
-        it.applied += 1;
+        let state = &mut world.servers[usize::from(server)];
+        let txn = world.log[usize::from(state.applied)];
+        state.applied += 1;
         let now = world.seen_by(server);
         for number in 0..self.clients {
             let client = &mut world.clients[usize::from(number)];
-            if client.link != Some(server) {
+            if client.server != Some(server) {
                 continue;
             }
             if matches!(txn, Txn::Closed(session) if client.session == Some(session)) {
                 client.disconnect();
                 continue;
             }
-            client.notice(&before, &now);
+            client.fire_watch(&before, &now);
             if let Txn::Done { conn, base, write, ok, .. } = txn
                 && conn == (number, client.connection)
             {
-                client.answer(world.servers[usize::from(server)].applied, base, write, ok, &now);
+                client.push_reply(world.servers[usize::from(server)].applied, base, write, ok, &now);
             }
         }
     }
@@ -263,18 +263,18 @@ impl ZooKeeper {
     /// Elects a new leader, which restarts all session timeouts. Uncommitted requests are lost.
     pub(super) fn elect(&self, world: &mut World) {
         for session in &mut world.sessions {
-            session.ends = world.time + self.timeout;
+            session.expires_at = world.time + self.timeout;
         }
         for server in 0..self.servers {
             let at = usize::from(server);
             match world.servers[at].health {
-                Health::Follows => {
+                Health::Following => {
                     world.clear(at);
                     world.servers[at].applied = u8::try_from(world.log.len()).unwrap_or(u8::MAX);
-                    world.hang_up(server);
+                    world.disconnect_clients(server);
                 }
                 // This server now forwards to a deposed leader.
-                Health::Cut => world.servers[at].health = Health::Deposed,
+                Health::Partitioned => world.servers[at].health = Health::Deposed,
                 Health::Deposed => {}
                 Health::Dead => world.clear(at),
             }
@@ -287,9 +287,9 @@ impl ZooKeeper {
         if world.servers[at].health == Health::Deposed {
             world.clear(at);
             world.servers[at].applied = u8::try_from(world.log.len()).unwrap_or(u8::MAX);
-            world.hang_up(server);
+            world.disconnect_clients(server);
         }
-        world.servers[at].health = Health::Follows;
+        world.servers[at].health = Health::Following;
     }
 
     /// Advances by half a tick. Unless stalled, the leader collects the touched sessions from its followers.
@@ -298,14 +298,14 @@ impl ZooKeeper {
         world.stalled |= stalled;
         for server in &mut world.servers {
             // A partitioned server receives no ping, so it reports nothing.
-            let asked = server.health == Health::Follows && !stalled;
-            if asked && !server.touched.is_empty() {
+            let is_pinged = server.health == Health::Following && !stalled;
+            if is_pinged && !server.touched.is_empty() {
                 let touched = std::mem::take(&mut server.touched);
                 server.queue.push_back(Forward::Touched(touched));
             }
         }
         for client in &mut world.clients {
-            client.ripen();
+            client.propagate_touch();
         }
     }
 

@@ -7,9 +7,9 @@ use stateright::Model;
 fn play(model: &Etcd, events: &[Event]) -> World {
     let mut world = model.init_states().remove(0);
     for event in events {
-        let mut may = Vec::new();
-        model.actions(&world, &mut may);
-        assert!(may.contains(event), "{event:?} cannot happen in {world:#?}");
+        let mut enabled = Vec::new();
+        model.actions(&world, &mut enabled);
+        assert!(enabled.contains(event), "{event:?} cannot happen in {world:#?}");
         world = model.next_state(&world, event.clone()).unwrap();
     }
     world
@@ -19,21 +19,24 @@ fn play(model: &Etcd, events: &[Event]) -> World {
 fn a_lease_that_was_there_does_not_count_from_when_it_was_asked_for_again() {
     let id = (0, 1);
     let events = [
-        Event::Ask(0),
+        Event::Acquire(0),
         Event::Deliver(Message::Grant { id, sent: 1 }),
-        Event::Lose(Message::Granted { id, sent: 1, made: true }),
+        Event::Lose(Message::Granted { id, sent: 1, is_new: true }),
         Event::Tick,
-        Event::AskAgain(0),
+        Event::Retry(0),
         Event::Deliver(Message::Grant { id, sent: 2 }),
-        Event::Deliver(Message::Granted { id, sent: 2, made: false }),
+        Event::Deliver(Message::Granted { id, sent: 2, is_new: false }),
         Event::Deliver(Message::Put { id }),
-        Event::Deliver(Message::Placed { id, created: Some(1), ahead: None, revision: 1 }),
+        Event::Deliver(Message::Enqueued { id, created: Some(1), ahead: None, revision: 1 }),
     ];
     let broken = Etcd::for_mutant(Mutant::CountsFoundLease);
-    let sound = Etcd { mutant: None, ..broken.clone() };
-    let world = play(&sound, &events);
-    assert_eq!(world.leases[&id].ends, 1 + sound.ttl);
-    assert!(matches!(world.clients[0].phase, Phase::Waiting { .. }), "it is to be proved: {world:#?}");
+    let correct = Etcd { mutant: None, ..broken.clone() };
+    let world = play(&correct, &events);
+    assert_eq!(world.leases[&id].ends, 1 + correct.ttl);
+    assert!(
+        matches!(world.clients[0].phase, Phase::Waiting { .. }),
+        "the lease must be confirmed first: {world:#?}"
+    );
     assert!(matches!(play(&broken, &events).clients[0].phase, Phase::Holding { .. }));
 }
 
@@ -42,10 +45,10 @@ fn what_a_leader_says_that_leads_no_more_does_not_count() {
     let id = (0, 1);
     let broken = Etcd::for_mutant(Mutant::TermsNotCompared);
     let events = [
-        Event::Deliver(Message::Keep { id, sent: 2, to: 1 }),
-        Event::Deliver(Message::Kept { id, sent: 2, term: 1, ok: true }),
-        Event::Deliver(Message::Own { id, sent: 2 }),
-        Event::Deliver(Message::Owns { id, sent: 2, term: 2, ok: true, revision: 3 }),
+        Event::Deliver(Message::KeepAlive { id, sent: 2, to: 1 }),
+        Event::Deliver(Message::KeptAlive { id, sent: 2, term: 1, ok: true }),
+        Event::Deliver(Message::CheckKey { id, sent: 2 }),
+        Event::Deliver(Message::KeyChecked { id, sent: 2, term: 2, ok: true, revision: 3 }),
     ];
     let until = |model: &Etcd| match play(model, &events).clients[0].phase {
         Phase::Holding { until, .. } => until,

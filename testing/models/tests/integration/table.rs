@@ -1,15 +1,15 @@
 //! Scenario tests of the SQL table model.
 
-use leasehold_models::table::{Event, Mutant, Phase, Table, Trouble, World};
+use leasehold_models::table::{Event, FaultBudget, Mutant, Phase, Table, World};
 use stateright::Model;
 
 /// Applies the events in order and returns the final state.
 fn play(model: &Table, events: &[Event]) -> World {
     let mut world = model.init_states().remove(0);
     for event in events {
-        let mut may = Vec::new();
-        model.actions(&world, &mut may);
-        assert!(may.contains(event), "{event:?} cannot happen in {world:#?}");
+        let mut enabled = Vec::new();
+        model.actions(&world, &mut enabled);
+        assert!(enabled.contains(event), "{event:?} cannot happen in {world:#?}");
         world = model.next_state(&world, event.clone()).unwrap();
     }
     world
@@ -17,7 +17,7 @@ fn play(model: &Table, events: &[Event]) -> World {
 
 /// Returns the events that execute a request and deliver its response.
 fn done(request: usize) -> [Event; 3] {
-    [Event::Take(request), Event::Commit(request), Event::Hear(request)]
+    [Event::LockRow(request), Event::Commit(request), Event::Respond(request)]
 }
 
 fn holders(world: &World) -> usize {
@@ -26,49 +26,49 @@ fn holders(world: &World) -> usize {
 
 #[test]
 fn a_clock_that_is_read_before_the_wait_looks_like_a_step_back_and_cuts_a_lease_short() {
-    let story = |hastes: bool| {
-        let haste: &[Event] = if hastes { &[Event::Haste(0)] } else { &[] };
-        let second = Event::Pass(1000);
+    let events = |reads_early: bool| {
+        let early_read: &[Event] = if reads_early { &[Event::ReadEarly(0)] } else { &[] };
+        let second = Event::AdvanceTime(1000);
         [
             // The second client waits for the row lock while the first renews its lease.
-            &[Event::Ask(1)],
-            haste,
-            &[second.clone(), second.clone(), Event::Prolong(0)],
-            haste,
+            &[Event::Acquire(1)],
+            early_read,
+            &[second.clone(), second.clone(), Event::Renew(0)],
+            early_read,
             &done(0),
             &done(0),
-            &[second, Event::Ask(2)],
-            haste,
+            &[second, Event::Acquire(2)],
+            early_read,
             &done(0),
         ]
         .concat()
     };
     let broken = Table::for_mutant(Mutant::ClockBeforeWait);
-    let sound = Table { mutant: None, ..broken.clone() };
-    assert_eq!(holders(&play(&broken, &story(true))), 2);
-    assert_eq!(holders(&play(&sound, &story(false))), 1);
+    let correct = Table { mutant: None, ..broken.clone() };
+    assert_eq!(holders(&play(&broken, &events(true))), 2);
+    assert_eq!(holders(&play(&correct, &events(false))), 1);
 }
 
 #[test]
 fn a_step_back_is_taken_off_once() {
-    let second = Event::Pass(1000);
-    let story = [
-        &[Event::Step(-2000), Event::Prolong(0)][..],
+    let second = Event::AdvanceTime(1000);
+    let events = [
+        &[Event::Step(-2000), Event::Renew(0)][..],
         &done(0),
-        &[second.clone(), Event::Ask(1)],
+        &[second.clone(), Event::Acquire(1)],
         &done(0),
-        &[second, Event::AskAgain(1)],
+        &[second, Event::Retry(1)],
         &done(0),
     ]
     .concat();
     let broken = Table::for_mutant(Mutant::RewoundAgain);
-    let sound = Table { mutant: None, ..broken.clone() };
+    let correct = Table { mutant: None, ..broken.clone() };
     assert_eq!(
-        holders(&play(&broken, &story)),
+        holders(&play(&broken, &events)),
         2,
-        "the date from before the step is still in the name's row"
+        "the lock's row still has its timestamp from before the step"
     );
-    assert_eq!(holders(&play(&sound, &story)), 1);
+    assert_eq!(holders(&play(&correct, &events)), 1);
 }
 
 /// A known limit: a claim's execution deadline and the tombstone lifetime both depend on the server's clock.
@@ -76,20 +76,20 @@ fn a_step_back_is_taken_off_once() {
 fn a_claim_that_was_given_up_while_the_clock_stepped_back_may_stand_for_its_ttl() {
     let world = Table {
         clients: 1,
-        widths: &[-60_000],
+        clock_steps: &[-60_000],
         horizon: 10_000,
-        before: Vec::new(),
-        trouble: Trouble { cancels: 1, ..Table::small(None).trouble },
+        setup: Vec::new(),
+        faults: FaultBudget { cancels: 1, ..Table::small(None).faults },
         ..Table::small(None)
     };
-    let story = |steps: &[Event]| {
-        let ten_seconds = vec![Event::Pass(1000); 10];
-        let late = [Event::Take(0), Event::Commit(0)];
-        [&[Event::Ask(0)], steps, &[Event::Leave(0)], &done(1), &ten_seconds, &late].concat()
+    let events = |steps: &[Event]| {
+        let ten_seconds = vec![Event::AdvanceTime(1000); 10];
+        let late = [Event::LockRow(0), Event::Commit(0)];
+        [&[Event::Acquire(0)], steps, &[Event::Release(0)], &done(1), &ten_seconds, &late].concat()
     };
-    let stepped = play(&world, &story(&[Event::Step(-60_000)]));
-    assert_eq!(stepped.rows.line.members.len(), 1, "nobody will give it back: {stepped:#?}");
-    assert!(stepped.strays, "that much is known, and nothing else is excused");
-    let steady = play(&world, &story(&[]));
-    assert!(steady.rows.line.members.is_empty(), "it came too late: {steady:#?}");
+    let stepped = play(&world, &events(&[Event::Step(-60_000)]));
+    assert_eq!(stepped.rows.queue.members.len(), 1, "the claim is never released: {stepped:#?}");
+    assert!(stepped.has_stray_claim, "the model must flag this known limit");
+    let steady = play(&world, &events(&[]));
+    assert!(steady.rows.queue.members.is_empty(), "the claim missed its deadline: {steady:#?}");
 }

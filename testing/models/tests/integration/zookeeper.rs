@@ -7,9 +7,9 @@ use stateright::Model;
 fn play(model: &ZooKeeper, events: &[Event]) -> World {
     let mut world = model.init_states().remove(0);
     for event in events {
-        let mut may = Vec::new();
-        model.actions(&world, &mut may);
-        assert!(may.contains(event), "{event:?} cannot happen in {world:#?}");
+        let mut enabled = Vec::new();
+        model.actions(&world, &mut enabled);
+        assert!(enabled.contains(event), "{event:?} cannot happen in {world:#?}");
         world = model.next_state(&world, event.clone()).unwrap();
     }
     world
@@ -22,74 +22,83 @@ fn holders(world: &World) -> usize {
 /// A known limit: safety depends on the leader collecting session touches from its followers on time.
 #[test]
 fn a_leader_that_does_not_ask_in_time_ends_what_is_held() {
-    let granted =
-        [Event::Ask(0), Event::Lead(0), Event::Apply(0), Event::Read(0), Event::Tick, Event::Lead(0)];
+    let granted = [
+        Event::Acquire(0),
+        Event::Process(0),
+        Event::Apply(0),
+        Event::Read(0),
+        Event::Tick,
+        Event::Process(0),
+    ];
     let first = [&granted[..], &[Event::Tick, Event::Touch(0), Event::Read(0)]].concat();
-    let renews = [Event::Renew(0), Event::Lead(0), Event::Apply(0), Event::Read(0), Event::Die(0)];
-    let touches = [Event::Tick, Event::Touch(1), Event::Read(1), Event::Tick, Event::Lead(1)];
-    let second = [&touches[..], &[Event::Expire(0), Event::Ask(1), Event::Lead(1)]].concat();
+    let renews = [Event::Renew(0), Event::Process(0), Event::Apply(0), Event::Read(0), Event::Die(0)];
+    let touches = [Event::Tick, Event::Touch(1), Event::Read(1), Event::Tick, Event::Process(1)];
+    let second = [&touches[..], &[Event::Expire(0), Event::Acquire(1), Event::Process(1)]].concat();
     let applies = vec![Event::Apply(1); 4];
-    let then = |asked: Event| [&first[..], &[asked], &renews, &second, &applies, &[Event::Read(1)]].concat();
+    let then = |ping: Event| [&first[..], &[ping], &renews, &second, &applies, &[Event::Read(1)]].concat();
     let stalls = ZooKeeper { stalls: 1, ..ZooKeeper::small(None) };
     let world = play(&stalls, &then(Event::Stall));
     assert_eq!(holders(&world), 2, "{world:#?}");
-    assert!(world.fallen.is_none(), "tokens rise all the same: {world:#?}");
+    assert!(world.token_regression.is_none(), "tokens must still rise: {world:#?}");
     // Without the stall, the forwarded touch extends the session.
-    let asked = [&first[..], &[Event::Tick, Event::Renew(0), Event::Lead(0)]].concat();
-    assert_eq!(play(&stalls, &asked).sessions[0].ends, 4 + stalls.timeout);
+    let ping = [&first[..], &[Event::Tick, Event::Renew(0), Event::Process(0)]].concat();
+    assert_eq!(play(&stalls, &ping).sessions[0].expires_at, 4 + stalls.timeout);
 }
 
 #[test]
 fn a_server_that_lets_a_session_in_proves_nothing_by_that() {
-    let reconnects = [Event::Tick, Event::Break(0), Event::Connect(0, 0)];
+    let reconnects = [Event::Tick, Event::Disconnect(0), Event::Connect(0, 0)];
     let until = |model: &ZooKeeper| {
         let world = play(model, &reconnects);
-        assert_eq!(world.sessions[0].ends, 1 + model.timeout, "its leader has not heard of it");
+        assert_eq!(world.sessions[0].expires_at, 1 + model.timeout, "the leader must not see the reconnect");
         let Phase::Holding { until, .. } = world.clients[0].phase else { panic!("{world:#?}") };
         until
     };
     let broken = ZooKeeper::for_mutant(Mutant::ReconnectCounts);
-    let sound = ZooKeeper { mutant: None, ..broken.clone() };
-    assert!(until(&broken) > until(&sound));
+    let correct = ZooKeeper { mutant: None, ..broken.clone() };
+    assert!(until(&broken) > until(&correct));
 }
 
 /// A session must be touched shortly before it takes over a lease. An unaware holder counts from its own last
 /// renewal, but the servers expire the node with the new session.
 #[test]
 fn a_lease_that_goes_over_to_a_session_that_was_not_touched_for_long_ends_before_its_holder_thinks() {
-    let world = ZooKeeper { clients: 3, takes: 1, claims: 1, ..ZooKeeper::small(None) };
-    let holds = [Event::Ask(0), Event::Lead(0), Event::Apply(0), Event::Read(0)];
+    let world = ZooKeeper { clients: 3, takeovers: 1, claims: 1, ..ZooKeeper::small(None) };
+    let holds = [Event::Acquire(0), Event::Process(0), Event::Apply(0), Event::Read(0)];
     let early = |more: &[Event]| [&holds[..], &[Event::Tick, Event::Touch(0), Event::Read(0)], more].concat();
     // The third client, which is waiting, stays alive.
-    let tick = [Event::Tick, Event::Lead(0), Event::Lead(0), Event::Touch(2), Event::Read(2)];
-    let renews = [Event::Renew(0), Event::Lead(0), Event::Apply(0), Event::Read(0)];
-    let goes_over = [Event::Apply(1), Event::Apply(1), Event::Help(1, 0), Event::Lead(1), Event::Die(1)];
+    let tick = [Event::Tick, Event::Process(0), Event::Process(0), Event::Touch(2), Event::Read(2)];
+    let renews = [Event::Renew(0), Event::Process(0), Event::Apply(0), Event::Read(0)];
+    let takeover =
+        [Event::Apply(1), Event::Apply(1), Event::StartTakeover(1, 0), Event::Process(1), Event::Die(1)];
     let all =
-        [&early(&[])[..], &tick, &renews, &goes_over, &[Event::Tick, Event::Lead(0), Event::Tick]].concat();
-    let ends = [Event::Expire(1), Event::Ask(2), Event::Lead(0)];
+        [&early(&[])[..], &tick, &renews, &takeover, &[Event::Tick, Event::Process(0), Event::Tick]].concat();
+    let expiry = [Event::Expire(1), Event::Acquire(2), Event::Process(0)];
     let applies = vec![Event::Apply(0); 3];
-    let world_then = play(&world, &[&all[..], &ends, &applies, &[Event::Read(2)]].concat());
-    let believe = |world: &World| {
-        let holding =
-            |client: &&leasehold_models::zookeeper::Client| matches!(client.phase, Phase::Holding { .. });
-        world.clients.iter().filter(holding).count()
-    };
-    assert_eq!(believe(&world_then), 2, "{world_then:#?}");
-    assert!(world_then.stalled, "that much is known, and nothing else is excused");
-    assert!(world_then.fallen.is_none(), "tokens rise all the same: {world_then:#?}");
+    let after = play(&world, &[&all[..], &expiry, &applies, &[Event::Read(2)]].concat());
+    assert_eq!(holders(&after), 2, "{after:#?}");
+    assert!(after.stalled, "the model must flag this known limit");
+    assert!(after.token_regression.is_none(), "tokens must still rise: {after:#?}");
     // Sessions are touched twelve times per timeout, and the servers see those touches.
-    let touched = early(&[Event::Touch(1), Event::Read(1), Event::Tick, Event::Lead(1)]);
-    assert_eq!(play(&world, &touched).sessions[1].ends, 3 + world.timeout);
+    let touched = early(&[Event::Touch(1), Event::Read(1), Event::Tick, Event::Process(1)]);
+    assert_eq!(play(&world, &touched).sessions[1].expires_at, 3 + world.timeout);
 }
 
 /// A release retried over a new session must not delete the node of another client that took the lease over
 /// meanwhile.
 #[test]
 fn who_gives_back_over_another_session_takes_away_its_own_node_only() {
-    let holds = [Event::Ask(0), Event::Lead(0), Event::Apply(0), Event::Read(0)];
-    let goes_over = [Event::Apply(1), Event::Help(1, 0), Event::Leave(0), Event::Break(0), Event::Lead(1)];
-    let again = [Event::Forsake(0), Event::Open(0, 0), Event::Delete(0), Event::Lead(0), Event::Lead(0)];
-    let model = ZooKeeper { takes: 1, ..ZooKeeper::small(None) };
-    let world = play(&model, &[&holds[..], &goes_over, &again].concat());
+    let holds = [Event::Acquire(0), Event::Process(0), Event::Apply(0), Event::Read(0)];
+    let takeover = [
+        Event::Apply(1),
+        Event::StartTakeover(1, 0),
+        Event::Release(0),
+        Event::Disconnect(0),
+        Event::Process(1),
+    ];
+    let again =
+        [Event::AbandonSession(0), Event::Open(0, 0), Event::Delete(0), Event::Process(0), Event::Process(0)];
+    let model = ZooKeeper { takeovers: 1, ..ZooKeeper::small(None) };
+    let world = play(&model, &[&holds[..], &takeover, &again].concat());
     assert!(matches!(world.log.last(), Some(Txn::Done { ok: false, .. })), "{world:#?}");
 }
