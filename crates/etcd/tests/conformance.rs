@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use leasehold_conformance::{Check, Fixture, Suite};
 use leasehold_etcd::EtcdStore;
 use leasehold_harness::servers::etcd::{Etcd, Members, url};
-use leasehold_harness::servers::{NoServer, Server, require};
+use leasehold_harness::servers::{Server, StartError, require};
 
 /// The cluster that a suite's cases share. Each case uses its own key prefix.
 struct Cluster {
@@ -20,14 +20,14 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn one(etcd: Etcd) -> Result<Self, NoServer> {
+    fn one(etcd: Etcd) -> Result<Self, StartError> {
         let server = etcd.start()?;
         Ok(Self { url: url(&server), _server: Some(server), _members: None })
     }
 
-    fn three() -> Result<Self, NoServer> {
+    fn three() -> Result<Self, StartError> {
         let members = Members::start(3, &Etcd::default())?;
-        members.settled()?;
+        members.wait_until_stable()?;
         Ok(Self { url: members.url(""), _server: None, _members: Some(members) })
     }
 }
@@ -47,7 +47,7 @@ fn main() -> ExitCode {
     exit_code
 }
 
-fn suite(name: &str, shared: &SharedCluster, start: fn() -> Result<Cluster, NoServer>) -> Suite {
+fn suite(name: &str, shared: &SharedCluster, start: fn() -> Result<Cluster, StartError>) -> Suite {
     let missing = require("etcd").err().map(|missing| missing.to_string());
     let shared = shared.clone();
     let subject = move || {
@@ -58,7 +58,7 @@ fn suite(name: &str, shared: &SharedCluster, start: fn() -> Result<Cluster, NoSe
 }
 
 /// Creates two clients that share a fresh key prefix.
-fn fixture(shared: &SharedCluster, start: fn() -> Result<Cluster, NoServer>) -> Check<Fixture> {
+fn fixture(shared: &SharedCluster, start: fn() -> Result<Cluster, StartError>) -> Check<Fixture> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
     let cluster = match &mut *shared {

@@ -2,39 +2,20 @@
 //! because tests cannot set the server's clock.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::collections::VecDeque;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use leasehold_conformance::{Check, Fixture, Suite};
 use leasehold_core::{LockName, Store as _};
-use leasehold_harness::servers::mysql::{Flavor, Mysqld, ask};
+use leasehold_harness::servers::mysql::{Flavor, Mysqld, query};
+use leasehold_harness::servers::schema_pool::{InUse, SchemaPool};
 use leasehold_harness::servers::{Server, require};
 use leasehold_mysql::MySqlStore;
 
 /// Started by the first case that needs it. `main` stops it, because statics are never dropped.
 type Shared = Arc<Mutex<Option<Server>>>;
 
-/// The databases of finished cases, oldest first. Emptying one is much cheaper than creating its tables.
-type Idle = Arc<Mutex<VecDeque<String>>>;
-/// How many stay idle, so that the connections of a finished case are gone before its tables are reused.
-const MIN_IDLE: usize = 4;
 const TABLES: [&str; 6] = ["claim", "ended", "mark", "record", "mail", "name"];
-
-/// Marks a database as idle when its case ends.
-struct InUse(String, Idle);
-
-impl Drop for InUse {
-    fn drop(&mut self) {
-        self.1.lock().unwrap().push_back(std::mem::take(&mut self.0));
-    }
-}
-
-fn oldest(idle: &Idle) -> Option<String> {
-    let mut idle = idle.lock().unwrap();
-    if idle.len() > MIN_IDLE { idle.pop_front() } else { None }
-}
 
 fn main() -> ExitCode {
     let (mariadb, mysql) = (Shared::default(), Shared::default());
@@ -48,17 +29,16 @@ fn main() -> ExitCode {
 
 fn suite(name: &str, flavor: Flavor, shared: &Shared) -> Suite {
     let missing = require(flavor.tool()).err().map(|missing| missing.to_string());
-    let (server, idle) = (shared.clone(), Idle::default());
+    let (server, pool) = (shared.clone(), SchemaPool::default());
     let subject = move || {
-        let (server, idle) = (server.clone(), idle.clone());
-        async move { fixture(&server, flavor, idle).await }
+        let (server, pool) = (server.clone(), pool.clone());
+        async move { fixture(&server, flavor, pool).await }
     };
     Suite::new(name, subject).called(name).unless(missing).as_one()
 }
 
 /// Creates two clients that share an otherwise unused database.
-async fn fixture(shared: &Shared, flavor: Flavor, idle: Idle) -> Check<Fixture> {
-    static NEXT: AtomicU64 = AtomicU64::new(0);
+async fn fixture(shared: &Shared, flavor: Flavor, pool: SchemaPool) -> Check<Fixture> {
     let (url, case) = {
         let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
         let server = match &mut *shared {
@@ -66,21 +46,19 @@ async fn fixture(shared: &Shared, flavor: Flavor, idle: Idle) -> Check<Fixture> 
             // Each case has two clients with a few connections each.
             none => none.insert(fast_server(flavor).start()?),
         };
-        let case = if let Some(case) = oldest(&idle) {
-            ask(server, &TABLES.map(|table| format!("DELETE FROM {case}.leasehold_{table}")).join(";"))?;
-            case
+        let (case, is_new) = pool.take();
+        if is_new {
+            query(server, &format!("CREATE DATABASE {case}; GRANT ALL ON {case}.* TO 'locks'@'127.0.0.1'"))?;
         } else {
-            let case = format!("case{}", NEXT.fetch_add(1, Ordering::Relaxed));
-            ask(server, &format!("CREATE DATABASE {case}; GRANT ALL ON {case}.* TO 'locks'@'127.0.0.1'"))?;
-            case
-        };
+            query(server, &TABLES.map(|table| format!("DELETE FROM {case}.leasehold_{table}")).join(";"))?;
+        }
         // The timeout is long because concurrent cases share one disk.
         (format!("mysql://locks@{}/{case}?timeout=30s", server.address()).parse().unwrap(), case)
     };
     let (one, two) = (MySqlStore::open(&url)?, MySqlStore::open(&url)?);
     // The first request creates the tables, which takes longer than any case allows for a claim.
     one.inspect(&LockName::parse("first")?).await?;
-    Ok(Fixture::new(one).second(two).guard(InUse(case, idle)))
+    Ok(Fixture::new(one).second(two).guard(InUse(case, pool)))
 }
 
 /// Configures a server for many databases and connections (two clients per case), without durability across

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use leasehold_conformance::{Check, Fixture, Suite};
 use leasehold_harness::servers::zookeeper::{Ensemble, TOOL, ZooKeeper};
-use leasehold_harness::servers::{NoServer, require};
+use leasehold_harness::servers::{StartError, require};
 use leasehold_zookeeper::ZooKeeperStore;
 
 /// Started by the first case that needs it. `main` stops it, because statics are never dropped.
@@ -49,10 +49,10 @@ fn fixture(shared: &SharedCluster, members: usize) -> Check<Fixture> {
     Ok(Fixture::new(ZooKeeperStore::open(&url)?).second(ZooKeeperStore::open(&url)?).client_expiry())
 }
 
-fn start(members: usize) -> Result<Ensemble, NoServer> {
+fn start(members: usize) -> Result<Ensemble, StartError> {
     // The minimum is that of a server with the default tick. Shorter sessions lose their connection on a busy machine.
     let server = ZooKeeper::default().line("minSessionTimeout=4000").line("maxSessionTimeout=60000");
     let servers = Ensemble::start(members, &server)?;
-    servers.settled()?;
+    servers.wait_until_stable()?;
     Ok(servers)
 }

@@ -2,7 +2,7 @@
 
 use leasehold_harness::BoxError;
 use leasehold_harness::servers::Server;
-use leasehold_harness::servers::redis::{ask, url};
+use leasehold_harness::servers::redis::{query, url};
 
 use crate::metrics::Metrics;
 use crate::process::SubjectProcess;
@@ -118,7 +118,7 @@ impl<'a> Runner<'a> {
                 let runner = &mut runners[*number];
                 let (measure_round, _) = runner.run_once(*subject, &request)?;
                 // Otherwise leftover keys would expire during the next subject's round.
-                runner.redis.map(|redis| ask(redis, &["FLUSHALL"])).transpose()?;
+                runner.redis.map(|redis| query(redis, &["FLUSHALL"])).transpose()?;
                 rounds.extend((round > 0).then_some(measure_round));
             }
         }

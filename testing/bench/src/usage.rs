@@ -3,7 +3,7 @@
 use std::io;
 
 use leasehold_harness::servers::Server;
-use leasehold_harness::servers::redis::ask;
+use leasehold_harness::servers::redis::query;
 
 use crate::process::SubjectProcess;
 
@@ -30,7 +30,7 @@ impl Usage {
         let Some(redis) = redis else { return Ok(usage) };
         let pid = redis.pid().ok_or_else(|| io::Error::other("the server is not running"))?;
         (usage.server, _) = scheduled(pid.as_raw_nonzero().get().cast_unsigned())?;
-        let info = ask(redis, &["INFO", "commandstats"])? + &ask(redis, &["INFO", "stats"])?;
+        let info = query(redis, &["INFO", "commandstats"])? + &query(redis, &["INFO", "stats"])?;
         let count = |name: &str| {
             let digits = info.lines().find_map(|line| line.strip_prefix(name)?.split(',').next());
             digits.and_then(|digits| digits.parse().ok()).unwrap_or(0.0)

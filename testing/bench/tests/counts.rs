@@ -5,8 +5,8 @@ use std::process::Command;
 use leasehold_bench::process::SubjectProcess;
 use leasehold_bench::protocol::RoundRequest;
 use leasehold_bench::recording::{self, Template};
+use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::redis::{Redis, url};
-use leasehold_harness::servers::there;
 
 /// Maximum allocations per acquire and release with one task. With many tasks, half of the 26 are shared
 /// within a batch, whose size varies. Lower this limit when the count drops.
@@ -19,7 +19,7 @@ const MAX_BYTES: usize = 885;
 
 #[tokio::test]
 async fn redis_lock_takes_two_small_commands() {
-    let Some(server) = there(Redis::default().start()) else { return };
+    let Some(server) = or_skip(Redis::default().start()) else { return };
     // This fails unless there are exactly two commands.
     let output = recording::record(&url(&server)).await.unwrap();
     let bytes = |template: &Template| template.command(&recording::name(1), 1).get_packed_command().len();
@@ -30,7 +30,7 @@ async fn redis_lock_takes_two_small_commands() {
 
 #[test]
 fn redis_lock_allocates_little() {
-    let Some(server) = there(Redis::default().start()) else { return };
+    let Some(server) = or_skip(Redis::default().start()) else { return };
     let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold-bench"));
     command.args(["play", "ours", &url(&server), "--one-thread"]);
     let mut child = SubjectProcess::start("ours", &mut command).unwrap();

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use leasehold::{Clock, Leasehold};
 
-use crate::servers::NoServer;
+use crate::servers::StartError;
 use crate::{BoxError, programs};
 use clients::{Action, ClientError, ThirdParty};
 use contenders::{BUSY, Cli, Counts, LIBRARY, RUN};
@@ -142,7 +142,7 @@ impl Testbed {
     /// # Errors
     ///
     /// Fails if the server is not installed or a binary has not been built.
-    pub fn open(deployment: Deployment) -> Result<Self, NoServer> {
+    pub fn open(deployment: Deployment) -> Result<Self, StartError> {
         let leasehold = programs::leasehold()?;
         let harness = programs::harness()?;
         let servers = Servers::start(deployment)?;

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::servers::NoServer;
+use crate::servers::StartError;
 
 /// Returns the path of `leasehold-harness`.
 ///
@@ -20,8 +20,8 @@ pub fn harness() -> io::Result<PathBuf> {
 /// # Errors
 ///
 /// When it has not been built, or is older than one of its sources.
-pub fn leasehold() -> Result<PathBuf, NoServer> {
-    let broken = |why: String| NoServer::Broken {
+pub fn leasehold() -> Result<PathBuf, StartError> {
+    let broken = |why: String| StartError::Broken {
         tool: "leasehold",
         why: format!("{why}: `cargo build -p leasehold-cli`, or test the whole workspace"),
     };

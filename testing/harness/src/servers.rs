@@ -11,7 +11,7 @@
 //! | a public configuration type with `Default`, a `line` or `word` method for extra settings, `host: Option<Host>` and `start` | every test that needs the server |
 //! | a `Recipe`: the program, its command and files, and a readiness check, if possible without a client library (`raw_client`) | [`Server`] |
 //! | `url(&Server)`, or `url` with a `more` suffix for several servers | store tests, which add a prefix and a timeout |
-//! | `ask`, and helpers that list and delete stored data | tests of outside changes to the store, and CLI tests |
+//! | `query`, and helpers that list and delete stored data | tests of outside changes to the store, and CLI tests |
 //! | a test that the server keeps its data across a kill and restart | the file itself |
 //! | with leader election: a [`Kind`](members::Kind) for [`Members`](members::Members), and a variant of [`ConsensusKind`](consensus::ConsensusKind) | chaos and partition tests |
 //!
@@ -36,6 +36,7 @@ mod process_tree;
 mod raw_client;
 pub mod redis;
 pub mod replica;
+pub mod schema_pool;
 pub mod sentinel;
 pub mod standalone;
 pub mod standby;
@@ -68,7 +69,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(40);
 
 /// The reason a server could not be started.
 #[derive(Debug, thiserror::Error)]
-pub enum NoServer {
+pub enum StartError {
     /// It is not installed. Tests that need it report themselves as skipped.
     #[error("missing {}: {}", .0, locate::remedy(.0))]
     Missing(&'static str),
@@ -90,10 +91,10 @@ pub enum NoServer {
 /// # Panics
 ///
 /// Panics if it is installed but does not start.
-pub fn there<T>(started: Result<T, NoServer>) -> Option<T> {
+pub fn or_skip<T>(started: Result<T, StartError>) -> Option<T> {
     match started {
         Ok(started) => Some(started),
-        Err(missing @ NoServer::Missing(_)) => {
+        Err(missing @ StartError::Missing(_)) => {
             // The test runner lists lines with this prefix.
             eprintln!("skipped: {missing}");
             None
@@ -137,11 +138,11 @@ pub struct Server {
 
 impl Server {
     /// Starts a server on a free port and waits until it responds.
-    pub(crate) fn start(recipe: impl Recipe + 'static) -> Result<Self, NoServer> {
+    pub(crate) fn start(recipe: impl Recipe + 'static) -> Result<Self, StartError> {
         let program = require(recipe.tool())?;
         let (folder, port) = (tempfile::tempdir()?, Port::reserve()?);
         let mut server = Self { recipe: Box::new(recipe), program, folder, port, child: None };
-        server.go_on()?;
+        server.restart()?;
         Ok(server)
     }
 
@@ -151,16 +152,16 @@ impl Server {
     /// # Errors
     ///
     /// Fails if the server does not respond.
-    pub fn go_on(&mut self) -> Result<(), NoServer> {
-        self.start_again()?;
+    pub fn restart(&mut self) -> Result<(), StartError> {
+        self.respawn()?;
         let clock = Clock::system();
         let until = clock.now().after(WAIT_TIMEOUT);
         let mut pause = Duration::from_millis(4);
         while !self.recipe.is_ready(self.folder.path(), self.port.number()) {
-            if !self.runs() || clock.now() >= until {
+            if !self.is_running() || clock.now() >= until {
                 let why = self.log_tail();
                 self.kill();
-                return Err(NoServer::Broken { tool: self.recipe.tool(), why });
+                return Err(StartError::Broken { tool: self.recipe.tool(), why });
             }
             std::thread::sleep(pause);
             pause = (pause + pause / 4).min(MAX_PAUSE);
@@ -173,7 +174,7 @@ impl Server {
     /// # Errors
     ///
     /// Fails if the process cannot be spawned.
-    pub fn start_again(&mut self) -> Result<(), NoServer> {
+    pub fn respawn(&mut self) -> Result<(), StartError> {
         self.kill();
         let log = File::create(self.log_file())?;
         let mut command = self.recipe.command(&self.program, self.folder.path(), self.port.number())?;
@@ -183,13 +184,13 @@ impl Server {
     }
 
     /// Returns whether the process is running.
-    pub fn runs(&mut self) -> bool {
+    pub fn is_running(&mut self) -> bool {
         self.child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))
     }
 
     /// Kills the server with SIGKILL and waits for it to exit. Its files are kept.
     pub fn kill(&mut self) {
-        let workers = if self.runs() { self.workers() } else { Vec::new() };
+        let workers = if self.is_running() { self.workers() } else { Vec::new() };
         process_tree::signal(&workers, Signal::KILL);
         if let Some(mut child) = self.child.take() {
             // This also kills a stopped process.
@@ -199,14 +200,14 @@ impl Server {
         drop(process_tree::wait_for_exit(&workers));
     }
 
-    /// Sends a shutdown signal and waits for the server to exit. [`go_on`](Self::go_on) restarts it.
+    /// Sends a shutdown signal and waits for the server to exit. [`restart`](Self::restart) restarts it.
     ///
     /// # Errors
     ///
     /// Fails if it is not running or does not exit in time.
-    pub fn end(&mut self, signal: Signal) -> io::Result<()> {
+    pub fn stop(&mut self, signal: Signal) -> io::Result<()> {
         self.signal(signal)?;
-        until("the server ends", || Ok(!self.runs()))?;
+        until("the server ends", || Ok(!self.is_running()))?;
         self.child = None;
         Ok(())
     }
@@ -319,8 +320,8 @@ fn addresses(servers: &[Server]) -> String {
 /// Starts servers in parallel, since some do not respond until a majority is up.
 fn start_all<T: Send>(
     recipes: Vec<T>,
-    start: impl Fn(T) -> Result<Server, NoServer> + Sync,
-) -> Result<Vec<Server>, NoServer> {
+    start: impl Fn(T) -> Result<Server, StartError> + Sync,
+) -> Result<Vec<Server>, StartError> {
     std::thread::scope(|scope| {
         let start = &start;
         let starting: Vec<_> = recipes.into_iter().map(|recipe| scope.spawn(move || start(recipe))).collect();

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex};
 
 use leasehold::{Clock, Quorum, QuorumBuilder, Store};
 use leasehold_conformance::{Check, Fixture, Suite};
-use leasehold_harness::servers::clock::{self, ToldClock};
+use leasehold_harness::servers::clock::{self, FakeClock};
 use leasehold_harness::servers::nodes::Nodes;
-use leasehold_harness::servers::redis::{Redis, ask};
+use leasehold_harness::servers::redis::{Redis, query};
 use leasehold_harness::servers::require;
 use leasehold_harness::servers::synced::{InFlight, Settled, Synced};
 use leasehold_redis::RedisNodes;
@@ -77,13 +77,13 @@ fn with_fake_clock() -> Check<Fixture> {
     let nodes = Arc::new(Borrowed(Some(nodes)));
     let (clock, in_flight) = (Clock::frozen(), InFlight::default());
     for server in &nodes.get().servers {
-        ToldClock::of(server)?.set(clock.wall_micros())?;
-        ask(server, &["FLUSHALL"])?;
+        FakeClock::of(server)?.set(clock.wall_micros())?;
+        query(server, &["FLUSHALL"])?;
     }
     let client = || {
         let synced = |number: usize, store| {
-            let fake_clock = ToldClock::of(&nodes.get().servers[number]).unwrap();
-            Arc::new(Synced::new(store, vec![fake_clock], &clock, nodes.clone()).counted(&in_flight))
+            let fake_clock = FakeClock::of(&nodes.get().servers[number]).unwrap();
+            Arc::new(Synced::new(store, vec![fake_clock], &clock, nodes.clone()).counted_in(&in_flight))
                 as Arc<dyn Store>
         };
         let quorum = client(&nodes.get().url(OPTIONS), &clock, synced)?.build()?;

@@ -6,13 +6,13 @@ mod doctor;
 mod third_party;
 mod torture;
 
-use leasehold_harness::servers::redis::{Redis, ask, socket};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::redis::{Redis, query, socket};
+use leasehold_harness::servers::{Server, or_skip};
 
 /// Starts Redis with these configuration lines. Returns `None`, and reports a skip, if it is not installed.
 fn start(lines: &[&str]) -> Option<Server> {
     let redis = lines.iter().fold(Redis::default(), |redis, line| redis.line(*line));
-    there(redis.start())
+    or_skip(redis.start())
 }
 
 /// Returns the URL of the server's Unix socket.
@@ -23,7 +23,7 @@ fn url(server: &Server) -> String {
 /// Sends a command that must succeed, and returns the raw reply.
 fn redis_command(server: &Server, args: &str) -> String {
     let args: Vec<&str> = args.split_whitespace().collect();
-    let reply = ask(server, &args).unwrap();
+    let reply = query(server, &args).unwrap();
     assert!(!reply.starts_with('-'), "{args:?}: {reply}");
     reply
 }

@@ -12,7 +12,7 @@ use leasehold_harness::servers::mysql::Mysqld;
 use leasehold_harness::servers::postgres::Postgres;
 use leasehold_harness::servers::redis::Redis;
 use leasehold_harness::servers::zookeeper::ZooKeeper;
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::{Server, or_skip};
 use tempfile::TempDir;
 
 use crate::tools::{self, kill_command, poll};
@@ -57,7 +57,7 @@ impl Fixture {
             Kind::Postgres => Postgres::default().start(),
             Kind::Mysql => Mysqld::mariadb().start(),
         };
-        there(server).map(|server| Self::with_server(kind, server))
+        or_skip(server).map(|server| Self::with_server(kind, server))
     }
 
     /// Uses a server that the test configured itself.

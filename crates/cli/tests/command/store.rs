@@ -16,7 +16,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use leasehold_harness::servers::{NoServer, Server, there};
+use leasehold_harness::servers::{Server, StartError, or_skip};
 use rustix::process::Signal;
 
 const VARIABLE: &str = "LEASEHOLD_TEST_STORE";
@@ -31,7 +31,7 @@ const ALL: [&Capabilities; 8] = [
     &mysql::MYSQL,
 ];
 
-type Started = Result<Box<dyn Driver>, NoServer>;
+type Started = Result<Box<dyn Driver>, StartError>;
 
 /// What tests must know about a kind of store.
 pub(crate) struct Capabilities {
@@ -119,7 +119,7 @@ impl Drop for Blocked<'_> {
 impl Capabilities {
     /// Starts a store. Returns `None`, and reports a skip, if its server is not installed.
     pub(crate) fn try_start(&self, directory: &Path) -> Option<Box<dyn Driver>> {
-        there((self.start)(directory))
+        or_skip((self.start)(directory))
     }
 
     /// Starts a store. If its server is not installed, a process that runs one test reports a skip and exits. A
@@ -127,7 +127,7 @@ impl Capabilities {
     pub(crate) fn start(&self, directory: &Path) -> Box<dyn Driver> {
         match (self.start)(directory) {
             Ok(driver) => driver,
-            Err(missing @ NoServer::Missing(_)) if std::env::args().any(|word| word == "--exact") => {
+            Err(missing @ StartError::Missing(_)) if std::env::args().any(|word| word == "--exact") => {
                 // Not `eprintln!`, whose output is captured until the test returns.
                 std::io::stderr().write_all(format!("\nskipped: {missing}\n").as_bytes()).unwrap();
                 std::process::exit(0)

@@ -8,8 +8,8 @@ use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::Duration;
 
 use leasehold::Clock;
+use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::redis::Redis;
-use leasehold_harness::servers::there;
 use tempfile::TempDir;
 
 use crate::store::{self, Capabilities, Driver, redis, sqlite};
@@ -64,7 +64,7 @@ impl TestEnv {
     }
 
     pub(crate) fn redis_with(settings: Redis) -> Option<Self> {
-        let store = Box::new(redis::Store(there(settings.start())?));
+        let store = Box::new(redis::Store(or_skip(settings.start())?));
         Some(Self { store, capabilities: &redis::CAPABILITIES, dir: tempfile::tempdir().unwrap() })
     }
 
@@ -86,7 +86,7 @@ impl TestEnv {
 
     /// Kills the Redis server and starts it again.
     pub(crate) fn restart_redis(&mut self) {
-        (&mut *self.store as &mut dyn Any).downcast_mut::<redis::Store>().unwrap().0.go_on().unwrap();
+        (&mut *self.store as &mut dyn Any).downcast_mut::<redis::Store>().unwrap().0.restart().unwrap();
     }
 
     /// Stops a `leasehold` process outside of a transaction. On SQLite, a stopped transaction would block all

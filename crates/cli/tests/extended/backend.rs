@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use leasehold_harness::servers::mysql::Mysqld;
 use leasehold_harness::servers::postgres::Postgres;
-use leasehold_harness::servers::{nodes, there};
+use leasehold_harness::servers::{nodes, or_skip};
 
 use crate::fixture::{Fixture, Kind};
 
@@ -30,7 +30,7 @@ impl Backend {
     /// Returns `None`, and reports a skip, if the server is not installed.
     pub(crate) fn start(store: Store) -> Option<Self> {
         const CONNECTIONS: &str = "max_connections = 500";
-        let database = |kind, server| Some(vec![Fixture::with_server(kind, there(server)?)]);
+        let database = |kind, server| Some(vec![Fixture::with_server(kind, or_skip(server)?)]);
         let plain = |kind, count| (0..count).map(|_| Fixture::start(kind)).collect::<Option<Vec<_>>>();
         let servers = match store {
             Store::Sqlite => Vec::new(),

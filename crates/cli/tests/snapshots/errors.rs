@@ -1,7 +1,7 @@
 //! Errors for invalid command lines and unusable stores. Each suggests a fix.
 
 use leasehold_harness::servers::redis::{Redis, url};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::{Server, or_skip};
 
 use crate::test_env::{TestEnv, stdout, wait_until};
 use crate::transcript::Transcript;
@@ -23,7 +23,7 @@ fn usage_errors() {
 }
 
 fn start(lines: &[&str]) -> Option<Server> {
-    there(lines.iter().fold(Redis::default(), |redis, line| redis.line(*line)).start())
+    or_skip(lines.iter().fold(Redis::default(), |redis, line| redis.line(*line)).start())
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn store_errors() {
         return;
     };
     let Some(other) = start(&[]) else { return };
-    let Some(secure) = there(Redis { tls: true, ..Redis::default() }.start()) else { return };
+    let Some(secure) = or_skip(Redis { tls: true, ..Redis::default() }.start()) else { return };
     let env = TestEnv::uninitialized_sqlite();
     let mut transcript = Transcript::new(&env);
     let quorum = format!(

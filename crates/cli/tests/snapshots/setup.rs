@@ -1,7 +1,7 @@
 //! The output seen during setup: the first screen, `doctor`, `bench` and completions.
 
+use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::redis::{Redis, url};
-use leasehold_harness::servers::there;
 
 use crate::run::non_root_prefix;
 use crate::test_env::TestEnv;
@@ -21,7 +21,7 @@ fn first_screen() {
 fn doctor_and_bench() {
     let redis =
         Redis::default().line("maxmemory-policy allkeys-lru").line("user locks on nopass ~* &* +@all");
-    let Some(server) = there(redis.start()) else { return };
+    let Some(server) = or_skip(redis.start()) else { return };
     let env = TestEnv::uninitialized_sqlite();
     env.write(
         ".config/leasehold/config.toml",

@@ -10,11 +10,11 @@ use leasehold_core::{
 };
 use leasehold_etcd::EtcdStore;
 use leasehold_harness::faults::proxy::{Fault, Mode, Proxy};
-use leasehold_harness::servers::etcd::{Etcd, ask, url, written as base64};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::etcd::{Etcd, encode_base64, query, url};
+use leasehold_harness::servers::{Server, or_skip};
 
 fn start(etcd: Etcd) -> Option<Server> {
-    there(etcd.start())
+    or_skip(etcd.start())
 }
 
 fn open(url: &str) -> EtcdStore {
@@ -23,14 +23,14 @@ fn open(url: &str) -> EtcdStore {
 
 /// Returns the IDs of all etcd leases.
 fn leases(server: &Server) -> Vec<String> {
-    let response = ask(server, "/v3/lease/leases", "{}").unwrap();
+    let response = query(server, "/v3/lease/leases", "{}").unwrap();
     response.split("\"ID\":\"").skip(1).filter_map(|rest| Some(rest.split_once('"')?.0.to_owned())).collect()
 }
 
 /// Returns the server's response for all keys from `start` up to `end`.
 fn keys(server: &Server, start: &str, end: &str) -> String {
-    let body = format!(r#"{{"key":"{}","range_end":"{}"}}"#, base64(start), base64(end));
-    ask(server, "/v3/kv/range", &body).unwrap()
+    let body = format!(r#"{{"key":"{}","range_end":"{}"}}"#, encode_base64(start), encode_base64(end));
+    query(server, "/v3/kv/range", &body).unwrap()
 }
 
 /// Revokes a lease directly in etcd, bypassing its holder.
@@ -40,7 +40,7 @@ fn revoke(server: &Server, name: &str, token: Token) {
     let created = format!("\"create_revision\":\"{token}\"");
     let key = stored.split("{\"key\"").find(|key| key.contains(&created)).unwrap();
     let lease = key.split("\"lease\":\"").nth(1).unwrap().split_once('"').unwrap().0.to_owned();
-    ask(server, "/v3/lease/revoke", &format!(r#"{{"ID":"{lease}"}}"#)).unwrap();
+    query(server, "/v3/lease/revoke", &format!(r#"{{"ID":"{lease}"}}"#)).unwrap();
 }
 
 #[tokio::test]
@@ -82,8 +82,9 @@ async fn lease_is_lost_when_its_key_is_deleted() {
     let store = open(&url(&server));
     let held = claim("job");
     let token = granted(&store, &held).await;
-    let range = format!(r#"{{"key":"{}","range_end":"{}"}}"#, base64("lock/job/"), base64("lock/job0"));
-    ask(&server, "/v3/kv/deleterange", &range).unwrap();
+    let range =
+        format!(r#"{{"key":"{}","range_end":"{}"}}"#, encode_base64("lock/job/"), encode_base64("lock/job0"));
+    query(&server, "/v3/kv/deleterange", &range).unwrap();
     assert_eq!(
         renewed(&store, &held, token).await.unwrap(),
         Renewal::Lost,
@@ -123,8 +124,9 @@ async fn waiter_whose_key_was_deleted_is_not_granted() {
     let before = keys(&server, "lock/job/", "lock/job0").matches("\"lease\"").count();
     assert_eq!(before, 2);
     // Delete both keys. The waiter must not be granted the lock on a key that no longer exists.
-    let range = format!(r#"{{"key":"{}","range_end":"{}"}}"#, base64("lock/job/"), base64("lock/job0"));
-    ask(&server, "/v3/kv/deleterange", &range).unwrap();
+    let range =
+        format!(r#"{{"key":"{}","range_end":"{}"}}"#, encode_base64("lock/job/"), encode_base64("lock/job0"));
+    query(&server, "/v3/kv/deleterange", &range).unwrap();
     let other = claim("job");
     granted(&store, &other).await;
     waits(&store, &waiting).await;
@@ -184,7 +186,7 @@ async fn cooldown_blocks_third_party_clients() {
     let release_mode = ReleaseMode::Closed { lasting: Duration::from_secs(30), note: Note::NONE };
     store.release(&held.name, held.id, release_mode).await.unwrap();
     // Third-party mutexes wait for every key that precedes theirs.
-    assert!(keys(&server, "lock/job/", "lock/job0").contains(&base64("lock/job/+shut")));
+    assert!(keys(&server, "lock/job/", "lock/job0").contains(&encode_base64("lock/job/+shut")));
     assert!(matches!(store.claim(&claim("job")).await.unwrap().state, State::Closed(_)));
 }
 
@@ -236,9 +238,9 @@ async fn wait_survives_a_frozen_connection_and_compaction() {
         granted(&store, &other).await;
         end(&store, &other).await;
     }
-    let response = ask(&server, "/v3/kv/range", r#"{"key":"YQ=="}"#).unwrap();
+    let response = query(&server, "/v3/kv/range", r#"{"key":"YQ=="}"#).unwrap();
     let revision = response.split("\"revision\":\"").nth(1).unwrap().split_once('"').unwrap().0.to_owned();
-    ask(&server, "/v3/kv/compaction", &format!(r#"{{"revision":"{revision}"}}"#)).unwrap();
+    query(&server, "/v3/kv/compaction", &format!(r#"{{"revision":"{revision}"}}"#)).unwrap();
     assert_eq!(soon("a suspected loss", proxied.doubt()).await, SuspectedLoss::Cut);
     proxy.set(Mode::Pass);
     let clock = Clock::system();
@@ -289,7 +291,7 @@ async fn wiped_cluster_is_detected_and_grants_no_lower_token() {
     let token = granted(&store, &held).await;
     server.kill();
     std::fs::remove_dir_all(server.folder().join("data")).unwrap();
-    server.go_on().unwrap();
+    server.restart().unwrap();
     // A client that has seen no token yet gets the new cluster's low tokens.
     assert!(granted(&other, &claim("other")).await < token);
     soon("a suspected loss", async { while store.doubt().await != SuspectedLoss::Replaced {} }).await;
@@ -330,14 +332,14 @@ async fn wiped_cluster_is_detected_and_grants_no_lower_token() {
 
 #[tokio::test]
 async fn full_cluster_rejects_claims_but_renews_and_releases() {
-    let Some(server) = start(Etcd::default().word("--quota-backend-bytes=100000")) else { return };
+    let Some(server) = start(Etcd::default().arg("--quota-backend-bytes=100000")) else { return };
     let store = open(&url(&server));
     let held = claim("job");
     let token = granted(&store, &held).await;
-    let big = base64(&"x".repeat(50_000));
+    let big = encode_base64(&"x".repeat(50_000));
     let full = (0..100).any(|number| {
-        let put = format!(r#"{{"key":"{}","value":"{big}"}}"#, base64(&format!("fill{number}")));
-        let response = ask(&server, "/v3/kv/put", &put);
+        let put = format!(r#"{{"key":"{}","value":"{big}"}}"#, encode_base64(&format!("fill{number}")));
+        let response = query(&server, "/v3/kv/put", &put);
         !response.is_ok_and(|response| response.contains("revision"))
     });
     assert!(full, "the cluster never ran out of space");

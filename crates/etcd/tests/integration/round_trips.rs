@@ -1,15 +1,15 @@
 //! Request counts: each acquisition takes two claim requests, regardless of the number of waiters.
 
-use leasehold_conformance::direct::{count_queue_requests, claim, end, granted, soon, waits};
+use leasehold_conformance::direct::{claim, count_queue_requests, end, granted, soon, waits};
 use leasehold_core::{Claim, Clock, LockMode, Note, QueuePolicy, ReleaseMode, State, Store, WAITER_TTL};
 use leasehold_etcd::EtcdStore;
 use leasehold_harness::servers::etcd::{Etcd, requests, url};
-use leasehold_harness::servers::there;
+use leasehold_harness::servers::or_skip;
 
 const WAITERS: usize = 32;
 
 async fn assert_two_claims_per_waiter(mode: LockMode) {
-    let Some(server) = there(Etcd::default().start()) else { return };
+    let Some(server) = or_skip(Etcd::default().start()) else { return };
     let stores: Vec<_> = (0..2).map(|_| EtcdStore::open(&url(&server).parse().unwrap()).unwrap()).collect();
     let started = Clock::system().now();
     let count = count_queue_requests([&stores[0], &stores[1]], WAITERS, mode, || {}).await.turns.into_inner();
@@ -31,7 +31,7 @@ async fn semaphore_waiter_claims_twice() {
 
 #[tokio::test]
 async fn optimistic_claim_skips_the_read_and_never_gets_a_busy_lock() {
-    let Some(server) = there(Etcd::default().start()) else { return };
+    let Some(server) = or_skip(Etcd::default().start()) else { return };
     let open = || EtcdStore::open_with(&url(&server).parse().unwrap(), Clock::frozen()).unwrap();
     let (store, other) = (open(), open());
     let (held, in_cooldown, spent) = (claim("held"), claim("shut"), claim("spent"));
@@ -63,7 +63,7 @@ async fn optimistic_claim_skips_the_read_and_never_gets_a_busy_lock() {
 
 #[tokio::test]
 async fn queued_grant_is_one_request_unless_the_position_is_old() {
-    let Some(server) = there(Etcd::default().start()) else { return };
+    let Some(server) = or_skip(Etcd::default().start()) else { return };
     let clock = Clock::frozen();
     let store = EtcdStore::open_with(&url(&server).parse().unwrap(), clock.clone()).unwrap();
     let requests_for_grant_after = async |waited| {

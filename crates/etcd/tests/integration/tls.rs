@@ -7,8 +7,8 @@ use std::time::Duration;
 use leasehold_core::{Check, Clock, Code, Doctor, Error, Health, LockName, Store};
 use leasehold_etcd::EtcdStore;
 use leasehold_harness::servers::certificates::{HOST, authority};
-use leasehold_harness::servers::etcd::{Etcd, ask};
-use leasehold_harness::servers::{Port, require, there};
+use leasehold_harness::servers::etcd::{Etcd, query};
+use leasehold_harness::servers::{Port, or_skip, require};
 use rcgen::{CertificateParams, KeyPair};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -91,7 +91,7 @@ impl Drop for TlsServer {
 
 #[tokio::test]
 async fn only_the_configured_ca_is_trusted() {
-    let Some(program) = there(require("etcd")) else { return };
+    let Some(program) = or_skip(require("etcd")) else { return };
     let mut server = TlsServer::start(&program);
     let (url, clock) = (server.url("ca.pem", "&cert=CERT&key=KEY"), Clock::system());
     let limit = clock.now().after(TIMEOUT);
@@ -116,7 +116,7 @@ async fn only_the_configured_ca_is_trusted() {
 
 #[tokio::test]
 async fn tls_to_a_plain_text_server_is_refused() {
-    let Some(server) = there(Etcd::default().start()) else { return };
+    let Some(server) = or_skip(Etcd::default().start()) else { return };
     let folder = tempfile::tempdir().unwrap();
     let ca = folder.path().join("ca.pem");
     std::fs::write(&ca, authority().unwrap().pem()).unwrap();
@@ -134,7 +134,7 @@ fn base64(text: &str) -> &'static str {
 
 #[tokio::test]
 async fn minimal_permissions_suffice_and_login_is_repeated_after_a_restart() {
-    let Some(mut server) = there(Etcd::default().start()) else { return };
+    let Some(mut server) = or_skip(Etcd::default().start()) else { return };
     let permission = format!(
         r#"{{"name":"locks","perm":{{"permType":"READWRITE","key":"{}","range_end":"{}"}}}}"#,
         base64("lock/"),
@@ -150,7 +150,7 @@ async fn minimal_permissions_suffice_and_login_is_repeated_after_a_restart() {
         ("/v3/auth/user/grant", r#"{"user":"me","role":"locks"}"#),
         ("/v3/auth/enable", "{}"),
     ] {
-        ask(&server, path, body).unwrap();
+        query(&server, path, body).unwrap();
     }
     // A login costs the server a bcrypt hash, which is slow on a busy machine.
     let (at, long_timeout) = (server.address(), "?timeout=20s");
@@ -165,7 +165,7 @@ async fn minimal_permissions_suffice_and_login_is_repeated_after_a_restart() {
     assert!(checks.iter().all(|check| check.health != Health::Failed), "{checks:?}");
     // A restart invalidates all logins.
     server.kill();
-    server.go_on().unwrap();
+    server.restart().unwrap();
     let clock = Clock::system();
     let limit = clock.now().after(TIMEOUT * 2);
     while let Err(error) = store.inspect(&name).await {

@@ -9,14 +9,14 @@ use leasehold_core::{
     State, Store, SuspectedLoss,
 };
 use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::mysql::{Flavor, Mysqld, ask, kill_connections, url};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::mysql::{Flavor, Mysqld, kill_connections, query, url};
+use leasehold_harness::servers::{Server, or_skip};
 use leasehold_mysql::{MySql, MySqlStore};
 use leasehold_sql::{Connection as _, Database, Statement};
 use rustix::process::Signal;
 
 fn start(server: Mysqld) -> Option<Server> {
-    there(server.start())
+    or_skip(server.start())
 }
 
 fn open(url: &str) -> MySqlStore {
@@ -31,8 +31,8 @@ fn open_with_long_timeout(server: &Server) -> MySqlStore {
 /// Waits until the query returns `expected`.
 async fn wait_for_result(server: &Server, sql: &str, expected: &str) {
     let limit = Clock::system().now().after(TIMEOUT);
-    while ask(server, sql).unwrap() != expected {
-        assert!(Clock::system().now() < limit, "{sql} returns {}", ask(server, sql).unwrap());
+    while query(server, sql).unwrap() != expected {
+        assert!(Clock::system().now() < limit, "{sql} returns {}", query(server, sql).unwrap());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -90,7 +90,7 @@ async fn hostile_names_stay_literal_and_distinct(flavor: Flavor) {
     assert_eq!(store.list("", None).await.unwrap(), names);
     // The human-readable view shows the same text.
     let seen =
-        ask(&server, "SELECT COUNT(*) FROM leasehold_locks WHERE HEX(name) = HEX(host) AND note = host")
+        query(&server, "SELECT COUNT(*) FROM leasehold_locks WHERE HEX(name) = HEX(host) AND note = host")
             .unwrap();
     assert_eq!(seen, texts.len().to_string());
 }
@@ -193,7 +193,7 @@ async fn claim_is_retried_after_a_lost_reply(flavor: Flavor) {
     // Lose the response to each round trip in turn: the transaction's first half, then the commit.
     for lost in 0..4 {
         let held = claim(&format!("job{lost}"));
-        proxy.eat_next_replies(1 + lost % 2);
+        proxy.drop_next_replies(1 + lost % 2);
         let limit = Clock::system().now().after(TIMEOUT);
         let token = loop {
             match proxied.claim(&held).await {
@@ -219,7 +219,7 @@ async fn read_only_server_is_skipped(flavor: Flavor) {
     assert!(error.to_string().contains("read-only") && error.help().is_some(), "{error}");
     let both = format!("mysql://locks@{},{}/locks?timeout=10s", replica.address(), server.address());
     granted(&open(&both), &claim("job")).await;
-    assert_eq!(ask(&server, "SELECT COUNT(*) FROM leasehold_claim").unwrap(), "1");
+    assert_eq!(query(&server, "SELECT COUNT(*) FROM leasehold_claim").unwrap(), "1");
 }
 
 async fn concurrent_clients_create_the_tables_once(flavor: Flavor) {
@@ -229,7 +229,7 @@ async fn concurrent_clients_create_the_tables_once(flavor: Flavor) {
         granted(store, &claim(&format!("job{number}"))).await;
     });
     soon("all claims are granted", futures_util::future::join_all(all)).await;
-    assert_eq!(ask(&server, "SELECT COUNT(*) FROM leasehold_layout").unwrap(), "1");
+    assert_eq!(query(&server, "SELECT COUNT(*) FROM leasehold_layout").unwrap(), "1");
 }
 
 async fn messages_for_dead_listeners_are_deleted(flavor: Flavor) {
@@ -237,7 +237,7 @@ async fn messages_for_dead_listeners_are_deleted(flavor: Flavor) {
     let (store, other) = (open_with_long_timeout(&server), open_with_long_timeout(&server));
     let (held, waiting) = (claim("job"), claim("job"));
     granted(&store, &held).await;
-    ask(&server, "INSERT INTO leasehold_mail (ear, word, made) VALUES ('dead', 'g00', 0)").unwrap();
+    query(&server, "INSERT INTO leasehold_mail (ear, word, made) VALUES ('dead', 'g00', 0)").unwrap();
     let cursor = waits(&other, &waiting).await;
     let gone = wait_for_result(&server, "SELECT COUNT(*) FROM leasehold_mail WHERE ear = 'dead'", "0");
     tokio::select! {
@@ -284,7 +284,7 @@ async fn lock_names_match_the_servers_sha1() {
     let Some(server) = start(Mysqld::mariadb()) else { return };
     let database = MySql::from_url(&url(&server).parse().unwrap()).unwrap();
     let link = database.connect().await.unwrap();
-    let expected = ask(&server, "SELECT SHA1(CONCAT(DATABASE(), '.leasehold_')), SHA1('job')").unwrap();
+    let expected = query(&server, "SELECT SHA1(CONCAT(DATABASE(), '.leasehold_')), SHA1('job')").unwrap();
     assert_eq!(format!("{}\t{}", link.build_lock_name(database.tables()), link.lock_name("job")), expected);
 }
 
@@ -328,7 +328,7 @@ async fn every_waiter_is_served_after_the_server_was_killed(flavor: Flavor) {
     server.kill();
     // The waiters keep retrying while the server is down.
     let _server =
-        tokio::task::spawn_blocking(move || server.go_on().map(|()| server)).await.unwrap().unwrap();
+        tokio::task::spawn_blocking(move || server.restart().map(|()| server)).await.unwrap().unwrap();
     assert_eq!(end(&holder, &held).await, Release::Released);
     soon("every waiter is granted", futures_util::future::try_join_all(waiters)).await.unwrap();
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leasehold_conformance::direct::{claim, end};
 use leasehold_core::{BootTime, Clock, State, Store, WAITER_TTL};
-use leasehold_harness::servers::mysql::{Mysqld, ask, url};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::mysql::{Mysqld, query, url};
+use leasehold_harness::servers::{Server, or_skip};
 use leasehold_mysql::MySqlStore;
 
 /// How long each waiter holds the lock.
@@ -26,7 +26,7 @@ struct Measurement {
 #[ignore = "a measurement: cargo test -p leasehold-mysql --test integration latency:: -- --ignored --nocapture"]
 async fn handoff_latency() {
     let lines = ["max_connections = 4000", "innodb_file_per_table = OFF"];
-    let Some(server) = there(lines.into_iter().fold(Mysqld::mariadb(), Mysqld::line).start()) else {
+    let Some(server) = or_skip(lines.into_iter().fold(Mysqld::mariadb(), Mysqld::line).start()) else {
         return;
     };
     for waiters in [1, 16, 128] {
@@ -44,7 +44,7 @@ async fn measure(server: &Server, waiters: usize, poll_interval: Option<Duration
     let name = format!("waiting:{waiters}:{poll_interval:?}");
     join_all(stores.iter().map(|store| async { store.inspect(&claim(&name).name).await.unwrap() })).await;
     let questions = || -> f64 {
-        let reported = ask(server, "SHOW GLOBAL STATUS LIKE 'Questions'").unwrap();
+        let reported = query(server, "SHOW GLOBAL STATUS LIKE 'Questions'").unwrap();
         reported.split_whitespace().last().unwrap().parse().unwrap()
     };
     let (statements, begin) = (questions(), measurement.clock.now());

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{Claim, Release, ReleaseMode, Renewal, State, Store as _};
-use leasehold_harness::servers::mysql::{Flavor, Mysqld, ask, url};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::mysql::{Flavor, Mysqld, query, url};
+use leasehold_harness::servers::{Server, or_skip};
 use leasehold_mysql::MySqlStore;
 use sqlx::{Connection as _, MySqlConnection};
 
@@ -36,8 +36,8 @@ impl ShedLockClient {
 }
 
 async fn start(flavor: Flavor) -> Option<(Server, MySqlStore, ShedLockClient)> {
-    let server = there(Mysqld::new(flavor).line("default-time-zone = '+09:00'").start())?;
-    ask(&server, TABLE).unwrap();
+    let server = or_skip(Mysqld::new(flavor).line("default-time-zone = '+09:00'").start())?;
+    query(&server, TABLE).unwrap();
     // Keep the server's time zone, as a JDBC driver does.
     let options = url(&server).parse::<sqlx::mysql::MySqlConnectOptions>().unwrap().timezone(None);
     let shedlock = ShedLockClient(MySqlConnection::connect_with(&options).await.unwrap());
@@ -97,7 +97,7 @@ async fn shedlock_holder_blocks_us_and_is_shown(flavor: Flavor) {
     let tried = store.release(&waiting.name, waiting.id, ReleaseMode::Open).await.unwrap();
     assert_eq!(tried, Release::NotHeld);
     assert!(!shedlock.try_lock().await, "the other lock must stay held");
-    assert_eq!(ask(&server, "SELECT count(*) FROM shedlock").unwrap(), "1");
+    assert_eq!(query(&server, "SELECT count(*) FROM shedlock").unwrap(), "1");
 }
 
 on_both_servers!(our_lease_blocks_shedlock_until_release_or_expiry, shedlock_holder_blocks_us_and_is_shown,);

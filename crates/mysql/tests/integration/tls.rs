@@ -4,11 +4,11 @@ use leasehold_conformance::direct::{claim, granted};
 use leasehold_core::{Doctor as _, Health, Store as _};
 use leasehold_harness::servers::certificates::{Certificates, HOST};
 use leasehold_harness::servers::mysql::{Flavor, Mysqld};
-use leasehold_harness::servers::there;
+use leasehold_harness::servers::or_skip;
 use leasehold_mysql::MySqlStore;
 
 async fn certificate_issuer_and_host_name_are_verified(flavor: Flavor) {
-    let Some(server) = there(Mysqld { tls: true, ..Mysqld::new(flavor) }.start()) else { return };
+    let Some(server) = or_skip(Mysqld { tls: true, ..Mysqld::new(flavor) }.start()) else { return };
     let open = |host: &str, more: &str| {
         let url = format!("mysql://locks@{host}:{}/locks?timeout=10s{more}", server.address().port());
         MySqlStore::open(&url.parse().unwrap()).unwrap()

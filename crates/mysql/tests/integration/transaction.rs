@@ -5,8 +5,8 @@ use std::time::Duration;
 use leasehold_conformance::direct::{claim, end, granted, soon};
 use leasehold_core::{Claim, Release, State, Store as _, Token};
 use leasehold_fence::mysql::KEEP_LEASE;
-use leasehold_harness::servers::mysql::{Flavor, Mysqld, ask, url};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::mysql::{Flavor, Mysqld, query, url};
+use leasehold_harness::servers::{Server, or_skip};
 use leasehold_mysql::MySqlStore;
 use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection};
 
@@ -32,7 +32,7 @@ async fn wait_until_blocked(server: &Server) {
     // `innodb_trx` is unusable here: its cache never refreshes if it is polled more than ten times a second.
     let waiting = "SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'";
     soon("a transaction blocks on a row lock", async {
-        while ask(server, waiting).unwrap().ends_with("\t0") {
+        while query(server, waiting).unwrap().ends_with("\t0") {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     })
@@ -40,7 +40,7 @@ async fn wait_until_blocked(server: &Server) {
 }
 
 async fn expired_lease_is_kept_until_the_transaction_ends(flavor: Flavor) {
-    let Some(server) = there(Mysqld::new(flavor).start()) else { return };
+    let Some(server) = or_skip(Mysqld::new(flavor).start()) else { return };
     let (store, other, mut db) = (open(&server), open(&server), connect(&server).await);
     for level in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"] {
         let held = Claim { ttl: Duration::from_secs(1), ..claim("job") };
@@ -65,7 +65,7 @@ async fn expired_lease_is_kept_until_the_transaction_ends(flavor: Flavor) {
         let unexpired = "SELECT count(*) FROM leasehold_claim WHERE token IS NOT NULL
                     AND until_at > TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
         soon("the lease expires", async {
-            while ask(&server, unexpired).unwrap() != "0" {
+            while query(&server, unexpired).unwrap() != "0" {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         })
@@ -82,7 +82,7 @@ async fn expired_lease_is_kept_until_the_transaction_ends(flavor: Flavor) {
 }
 
 async fn lease_check_sees_concurrent_changes(flavor: Flavor) {
-    let Some(server) = there(Mysqld::new(flavor).start()) else { return };
+    let Some(server) = or_skip(Mysqld::new(flavor).start()) else { return };
     let (store, mut one) = (open(&server), connect(&server).await);
     let token = granted(&store, &claim("job")).await;
     for (sql, end, kept) in [
@@ -100,7 +100,7 @@ async fn lease_check_sees_concurrent_changes(flavor: Flavor) {
 }
 
 async fn blocked_claim_is_not_granted_after_cancellation(flavor: Flavor) {
-    let Some(server) = there(Mysqld::new(flavor).start()) else { return };
+    let Some(server) = or_skip(Mysqld::new(flavor).start()) else { return };
     let (store, mut db) = (open(&server), connect(&server).await);
     let (first, abandoned) = (claim("job"), claim("job"));
     granted(&store, &first).await;

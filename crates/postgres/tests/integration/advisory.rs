@@ -6,8 +6,8 @@ use leasehold_conformance::direct::soon;
 use leasehold_core::{LockName, StoreUrl};
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::pgbouncer::{self, PgBouncer};
-use leasehold_harness::servers::postgres::{Postgres, ask, terminate_backends, url};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::postgres::{Postgres, query, terminate_backends, url};
+use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::advisory::SessionLock;
 
 fn job() -> LockName {
@@ -15,7 +15,7 @@ fn job() -> LockName {
 }
 
 fn start() -> Option<(Server, StoreUrl)> {
-    let server = there(Postgres::default().start())?;
+    let server = or_skip(Postgres::default().start())?;
     let url = url(&server).parse().unwrap();
     Some((server, url))
 }
@@ -26,7 +26,7 @@ async fn wait_for_locks(server: &Server, held: &str, waited_for: &str) {
                   FROM pg_locks WHERE locktype = 'advisory'";
     let wanted = format!("{held}|{waited_for}");
     soon(&wanted, async {
-        while ask(server, counts).unwrap() != wanted {
+        while query(server, counts).unwrap() != wanted {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     })
@@ -86,7 +86,7 @@ async fn holder_is_notified_before_the_next_grant() {
 async fn transaction_pooler_is_rejected() {
     let Some((server, _)) = start() else { return };
     for order in ["server_round_robin = 0", "server_round_robin = 1"] {
-        let Some(pooler) = there(PgBouncer::at(server.address()).line(order).start()) else { return };
+        let Some(pooler) = or_skip(PgBouncer::new(server.address()).line(order).start()) else { return };
         let url = pgbouncer::url(&pooler).parse().unwrap();
         for _ in 0..3 {
             let refused = SessionLock::try_lock(&url, &job()).await.unwrap_err();
@@ -95,8 +95,8 @@ async fn transaction_pooler_is_rejected() {
         }
     }
     wait_for_locks(&server, "0", "0").await;
-    let session_mode = PgBouncer::at(server.address()).line("pool_mode = session").start();
-    let Some(pooler) = there(session_mode) else { return };
+    let session_mode = PgBouncer::new(server.address()).line("pool_mode = session").start();
+    let Some(pooler) = or_skip(session_mode) else { return };
     let lock = SessionLock::lock(&pgbouncer::url(&pooler).parse().unwrap(), &job()).await.unwrap();
     wait_for_locks(&server, "1", "0").await;
     lock.release().await.unwrap();

@@ -9,18 +9,18 @@ use leasehold_core::{
     Store, SuspectedLoss, Token,
 };
 use leasehold_harness::faults::proxy::{Fault, Mode, Proxy};
-use leasehold_harness::servers::clock::{self, ToldClock};
+use leasehold_harness::servers::clock::{self, FakeClock};
 use leasehold_harness::servers::pgbouncer::{self, PgBouncer};
-use leasehold_harness::servers::postgres::{Postgres, ask, restart, terminate_backends, url};
+use leasehold_harness::servers::postgres::{Postgres, query, restart, terminate_backends, url};
 use leasehold_harness::servers::standby::Standby;
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::PostgresStore;
 
 const HOUR: i64 = 3_600_000_000_000;
 const SHORT: Duration = Duration::from_secs(2);
 
 fn start(postgres: Postgres) -> Option<Server> {
-    there(postgres.start())
+    or_skip(postgres.start())
 }
 
 fn open(url: &str) -> PostgresStore {
@@ -61,7 +61,7 @@ async fn lease_survives_a_terminated_session_and_a_restart() {
     );
     server.kill();
     assert!(renewed(&store, &held, token).await.is_err(), "an outage must be an error, not a loss");
-    server.go_on().unwrap();
+    server.restart().unwrap();
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
     assert_eq!(end(&store, &held).await, Release::Released);
 }
@@ -74,7 +74,7 @@ async fn retried_claim_is_granted_once() {
     granted(&direct, &claim("first")).await;
     for lost in 1..=12 {
         let held = claim(&format!("job{lost}"));
-        proxy.eat_next_replies(lost);
+        proxy.drop_next_replies(lost);
         let token = soon("a response", async {
             loop {
                 match store.claim(&held).await {
@@ -108,7 +108,7 @@ async fn stalled_transaction_does_not_block_others() {
         let between =
             "SELECT count(*) FROM pg_stat_activity WHERE usename = 'locks' AND state = 'idle in transaction'";
         soon("the client is idle in its transaction", async {
-            while ask(&server, between).unwrap() == "0" {
+            while query(&server, between).unwrap() == "0" {
                 tokio::task::yield_now().await;
             }
         })
@@ -121,11 +121,11 @@ async fn stalled_transaction_does_not_block_others() {
 
 #[tokio::test]
 async fn backward_clock_step_extends_no_lease_or_cooldown() {
-    let Some(library) = there(clock::library()) else { return };
+    let Some(library) = or_skip(clock::library()) else { return };
     let mut postgres = Postgres::default();
     postgres.clock = Some(library);
     let Some(server) = start(postgres) else { return };
-    let (store, clock) = (open(&url(&server)), ToldClock::of(&server).unwrap());
+    let (store, clock) = (open(&url(&server)), FakeClock::of(&server).unwrap());
     let held = Claim { ttl: SHORT, ..claim("held") };
     let token = granted(&store, &held).await;
     let cooling = claim("shut");
@@ -153,11 +153,11 @@ async fn lease_lost_in_a_failover_is_reported() {
     let first = open(&url(&primary));
     let kept = claim("kept");
     let kept_token = granted(&first, &kept).await;
-    let Some(standby) = there(Standby::of(&primary)) else { return };
-    standby.caught_up(&primary).unwrap();
+    let Some(standby) = or_skip(Standby::start(&primary)) else { return };
+    standby.wait_until_caught_up(&primary).unwrap();
     let both = format!("postgres://locks@{},{}/locks", primary.address(), standby.server.address());
     let store = open(&both);
-    standby.fall_behind().unwrap();
+    standby.pause_replication().unwrap();
     let lost = claim("lost");
     let lost_token = granted(&store, &lost).await;
     primary.kill();
@@ -172,7 +172,7 @@ async fn lease_lost_in_a_failover_is_reported() {
 #[tokio::test]
 async fn standby_is_rejected_with_help() {
     let Some(primary) = start(Postgres::default()) else { return };
-    let Some(standby) = there(Standby::of(&primary)) else { return };
+    let Some(standby) = or_skip(Standby::start(&primary)) else { return };
     let store = open(&format!("postgres://locks@{}/locks", standby.server.address()));
     let error = store.claim(&claim("job")).await.unwrap_err();
     assert!(error.to_string().contains("standby") && !error.outcome_unknown(), "{error}");
@@ -182,18 +182,18 @@ async fn standby_is_rejected_with_help() {
 #[tokio::test]
 async fn queue_survives_a_pooler_restart() {
     let Some(server) = start(Postgres::default()) else { return };
-    let Some(mut pooler) = there(PgBouncer::before(&server)) else { return };
+    let Some(mut pooler) = or_skip(PgBouncer::start_for(&server)) else { return };
     let store = open(&pgbouncer::url(&pooler));
     let (held, waiting) = (claim("job"), claim("job"));
     let token = granted(&store, &held).await;
     waits(&store, &waiting).await;
     pooler.kill();
-    pooler.go_on().unwrap();
+    pooler.restart().unwrap();
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
     end(&store, &held).await;
     acquire(&store, &waiting).await;
     let left = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'locks' AND state LIKE 'idle in%'";
-    assert_eq!(ask(&server, left).unwrap(), "0");
+    assert_eq!(query(&server, left).unwrap(), "0");
 }
 
 #[tokio::test]
@@ -206,7 +206,7 @@ async fn concurrent_clients_create_the_tables_once() {
     let granted =
         results.into_iter().filter(|result| matches!(result.as_ref().unwrap().state, State::Granted(_)));
     assert_eq!(granted.count(), 1);
-    assert_eq!(ask(&server, "SELECT count(*) FROM leasehold_layout").unwrap(), "1");
+    assert_eq!(query(&server, "SELECT count(*) FROM leasehold_layout").unwrap(), "1");
 }
 
 #[tokio::test]
@@ -215,10 +215,10 @@ async fn printed_grants_are_sufficient() {
     let owner = open(&url(&server));
     granted(&owner, &claim("first")).await;
     let restricted = format!("postgres://few@{}/locks", server.address());
-    ask(&server, "CREATE ROLE few LOGIN").unwrap();
+    query(&server, "CREATE ROLE few LOGIN").unwrap();
     let refused = open(&restricted).claim(&claim("job")).await.unwrap_err();
     assert!(refused.help().unwrap().contains("grants.sql"), "{refused}: {:?}", refused.help());
-    ask(&server, &PostgresStore::setup(&restricted.parse().unwrap()).unwrap().grants).unwrap();
+    query(&server, &PostgresStore::setup(&restricted.parse().unwrap()).unwrap().grants).unwrap();
     let store = open(&restricted);
     let held = claim("job");
     let token = granted(&store, &held).await;
@@ -277,13 +277,13 @@ async fn waiter_refresh_needs_no_row_lock() {
     let server = std::sync::Arc::new(server);
     let other = server.clone();
     let taken = "BEGIN; SELECT 1 FROM leasehold_name WHERE name = 'job' FOR UPDATE; SELECT pg_sleep(600)";
-    let taken = tokio::task::spawn_blocking(move || ask(&other, taken).unwrap_err());
+    let taken = tokio::task::spawn_blocking(move || query(&other, taken).unwrap_err());
     let sleeps = "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
-    while ask(&server, &sleeps.replace("pg_cancel_backend(pid)", "pid")).unwrap() == "0" {
+    while query(&server, &sleeps.replace("pg_cancel_backend(pid)", "pid")).unwrap() == "0" {
         tokio::task::yield_now().await;
     }
     let result = store.claim(&waiting).await;
-    assert_eq!(ask(&server, sleeps).unwrap(), "1");
+    assert_eq!(query(&server, sleeps).unwrap(), "1");
     taken.await.unwrap();
     assert!(matches!(
         result.expect("a waiter's refresh must not need the row lock").state,
@@ -306,7 +306,7 @@ async fn record_is_not_duplicated_after_a_lost_reply() {
             Record { kind: RecordKind::Run, name, by: "me".into(), text: "{}".into(), age: Duration::ZERO };
         let written = ledger.record(&record).await;
         let count =
-            ask(&server, &format!("SELECT count(*) FROM leasehold_record WHERE name = '{}'", record.name))
+            query(&server, &format!("SELECT count(*) FROM leasehold_record WHERE name = '{}'", record.name))
                 .unwrap();
         match written {
             Ok(_) => assert_eq!(count, "1"),

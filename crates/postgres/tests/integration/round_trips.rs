@@ -2,20 +2,21 @@
 
 use leasehold_conformance::direct::count_queue_requests;
 use leasehold_core::{Clock, LockMode, WAITER_TTL};
+use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::pgbouncer::{self, PgBouncer};
 use leasehold_harness::servers::postgres::{Postgres, url};
-use leasehold_harness::servers::there;
 use leasehold_postgres::PostgresStore;
 use leasehold_sql::{Connection as _, Database as _};
 
 const WAITERS: usize = 32;
 
 async fn assert_two_claims_each(mode: LockMode) {
-    let Some(server) = there(Postgres::default().start()) else { return };
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
     let stores: Vec<_> =
         (0..2).map(|_| PostgresStore::open(&url(&server).parse().unwrap()).unwrap()).collect();
     let began = Clock::system().now();
-    let requests = count_queue_requests([&stores[0], &stores[1]], WAITERS, mode, || {}).await.turns.into_inner();
+    let requests =
+        count_queue_requests([&stores[0], &stores[1]], WAITERS, mode, || {}).await.turns.into_inner();
     println!("{requests} claims for {WAITERS} tenures of {mode}");
     // On a busy machine each waiter may lose its position once per `WAITER_TTL`, and then asks again.
     let lapses = Clock::system().now().since(began).div_duration_f64(WAITER_TTL) as usize;
@@ -50,10 +51,10 @@ async fn peak_prepared(url: &str) -> i64 {
 
 #[tokio::test]
 async fn frequent_statements_are_prepared_except_behind_a_pooler() {
-    let Some(server) = there(Postgres::default().start()) else { return };
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
     for mode in ["disable", "prefer"] {
         assert_eq!(peak_prepared(&format!("{}?sslmode={mode}", url(&server))).await, 1, "{mode}");
     }
-    let Some(pooler) = there(PgBouncer::before(&server)) else { return };
+    let Some(pooler) = or_skip(PgBouncer::start_for(&server)) else { return };
     assert_eq!(peak_prepared(&pgbouncer::url(&pooler)).await, 0, "nothing may be prepared behind a pooler");
 }

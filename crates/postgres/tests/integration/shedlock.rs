@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{Claim, LockMode, Note, QueuePolicy, Release, ReleaseMode, Renewal, State, Store as _};
-use leasehold_harness::servers::postgres::{Postgres, ask, url};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::postgres::{Postgres, query, url};
+use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::PostgresStore;
 use tokio_postgres::{Client, NoTls};
 
@@ -34,7 +34,7 @@ impl ShedLockClient {
 }
 
 async fn start() -> Option<(Server, PostgresStore, ShedLockClient)> {
-    let server = there(Postgres::default().start())?;
+    let server = or_skip(Postgres::default().start())?;
     let (client, connection) = tokio_postgres::connect(&url(&server), NoTls).await.unwrap();
     tokio::spawn(connection);
     // The stored times must not depend on the session's time zone.
@@ -116,13 +116,13 @@ async fn shedlock_holder_blocks_us_is_shown_and_can_be_broken() {
     let stuck = store.inspect(&waiting.name).await.unwrap().holders.remove(0);
     assert_eq!(store.release(&waiting.name, stuck.id, ReleaseMode::Open).await.unwrap(), Release::Released);
     granted(&store, &ours()).await;
-    assert_eq!(ask(&server, "SELECT count(*) FROM shedlock").unwrap(), "1");
+    assert_eq!(query(&server, "SELECT count(*) FROM shedlock").unwrap(), "1");
 }
 
 #[tokio::test]
 async fn exclusion_holds_under_mixed_contention() {
     let Some((server, _, shedlock)) = start().await else { return };
-    ask(
+    query(
         &server,
         "CREATE TABLE work (busy int, done int); INSERT INTO work VALUES (0, 0); GRANT ALL ON work TO locks",
     )
@@ -164,12 +164,12 @@ async fn exclusion_holds_under_mixed_contention() {
         }
     };
     soon("all clients finish", async { tokio::join!(theirs, us(), us()) }).await;
-    assert_eq!(ask(&server, "SELECT busy, done FROM work").unwrap(), "0|32");
+    assert_eq!(query(&server, "SELECT busy, done FROM work").unwrap(), "0|32");
 }
 
 #[tokio::test]
 async fn missing_shedlock_table_is_explained() {
-    let Some(server) = there(Postgres::default().start()) else { return };
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
     let error = open(&server).claim(&ours()).await.unwrap_err();
     assert!(error.help().unwrap().contains("layout=shedlock"), "{error}");
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use leasehold_conformance::direct::{claim, end, granted, soon};
 use leasehold_core::{Claim, QueuePolicy, Release, State, Store as _, Token};
 use leasehold_fence::postgres::KEEP_LEASE;
-use leasehold_harness::servers::postgres::{Postgres, ask, url};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::postgres::{Postgres, query, url};
+use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::{PostgresStore, advisory};
 use tokio_postgres::{Client, NoTls};
 
@@ -33,7 +33,7 @@ async fn execute(db: &Client, sql: &str) {
 async fn wait_until_blocked(server: &Server) {
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
     soon("a transaction blocks on a row lock", async {
-        while ask(server, waiting).unwrap() == "0" {
+        while query(server, waiting).unwrap() == "0" {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     })
@@ -42,7 +42,7 @@ async fn wait_until_blocked(server: &Server) {
 
 #[tokio::test]
 async fn expired_lease_is_kept_until_the_transaction_ends() {
-    let Some(server) = there(Postgres::default().start()) else { return };
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
     let (store, other, db) = (open(&server), open(&server), connect(&server).await);
     for level in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"] {
         let held = Claim { ttl: Duration::from_secs(1), ..claim("job") };
@@ -80,7 +80,7 @@ async fn expired_lease_is_kept_until_the_transaction_ends() {
 
 #[tokio::test]
 async fn lease_check_sees_concurrent_changes() {
-    let Some(server) = there(Postgres::default().start()) else { return };
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
     let (store, one) = (open(&server), connect(&server).await);
     let token = granted(&store, &claim("job")).await;
     for (sql, end, kept) in [
@@ -99,7 +99,7 @@ async fn lease_check_sees_concurrent_changes() {
 
 #[tokio::test]
 async fn lease_check_accepts_local_handoff_tokens() {
-    let Some(server) = there(Postgres::default().start()) else { return };
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
     let db = connect(&server).await;
     let first = granted(&open(&server), &Claim { tokens: 5, ..claim("job") }).await.as_i64();
     for (token, kept) in [(first - 1, false), (first, true), (first + 4, true), (first + 5, false)] {
@@ -114,7 +114,7 @@ async fn lease_check_accepts_local_handoff_tokens() {
 
 #[tokio::test]
 async fn advisory_lock_ends_with_its_transaction_or_savepoint() {
-    let Some(server) = there(Postgres::default().start()) else { return };
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
     let (one, other) = (connect(&server).await, connect(&server).await);
     let free = async || -> bool { other.query_one(advisory::TRY_LOCK, &[&"job"]).await.unwrap().get(0) };
     for end in ["COMMIT", "ROLLBACK", "ROLLBACK TO before"] {

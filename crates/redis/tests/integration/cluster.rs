@@ -6,16 +6,16 @@ use leasehold_core::{
     BatchResult, Claim, Clock, Cursor, Error, QueuePolicy, Release, ReleaseMode, Renew, Renewal, State,
     Store, SuspectedLoss, Token,
 };
-use leasehold_harness::servers::cluster::{Cluster, Shape};
-use leasehold_harness::servers::redis::ask;
-use leasehold_harness::servers::there;
+use leasehold_harness::servers::cluster::{Cluster, ClusterConfig};
+use leasehold_harness::servers::or_skip;
+use leasehold_harness::servers::redis::query;
 use leasehold_redis::RedisStore;
 use rustix::process::Signal;
 
 /// Starts a cluster of this shape, or prints the reason and skips the test.
 macro_rules! cluster {
-    ($shape:expr) => {
-        match start_cluster(&$shape) {
+    ($config:expr) => {
+        match start_cluster(&$config) {
             Some(cluster) => cluster,
             None => return,
         }
@@ -28,12 +28,12 @@ mod permissions;
 mod waiters;
 
 /// Returns the shape that most tests use: three masters without replicas.
-fn masters_only() -> Shape {
-    Shape { replicas: 0, ..Shape::default() }
+fn masters_only() -> ClusterConfig {
+    ClusterConfig { replicas: 0, ..ClusterConfig::default() }
 }
 
-fn start_cluster(shape: &Shape) -> Option<Cluster> {
-    there(Cluster::start(shape))
+fn start_cluster(config: &ClusterConfig) -> Option<Cluster> {
+    or_skip(Cluster::start(config))
 }
 
 fn store(cluster: &Cluster, options: &str) -> RedisStore {
@@ -83,7 +83,7 @@ fn locate(cluster: &Cluster, text: &str) -> (usize, usize, usize) {
 
 /// Sends a command to a node and returns the raw response.
 fn command(cluster: &Cluster, node: usize, args: &[&str]) -> String {
-    ask(&cluster.servers[node], args).unwrap()
+    query(&cluster.servers[node], args).unwrap()
 }
 
 /// Waits until `done` returns true.

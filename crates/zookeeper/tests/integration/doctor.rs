@@ -2,11 +2,11 @@
 
 use leasehold_core::{Doctor as _, Health, LockName, Store as _};
 use leasehold_harness::servers::zookeeper::{Ensemble, ZooKeeper, url};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::{Server, or_skip};
 use leasehold_zookeeper::ZooKeeperStore;
 
 fn start() -> Option<Server> {
-    there(ZooKeeper::default().start())
+    or_skip(ZooKeeper::default().start())
 }
 
 fn open(url: &str) -> ZooKeeperStore {
@@ -35,8 +35,8 @@ async fn doctor_reports_its_checks_and_leaves_no_node() {
 
 #[tokio::test]
 async fn doctor_warns_about_a_down_member_and_a_single_address() {
-    let Some(mut ensemble) = there(Ensemble::start(3, &ZooKeeper::default())) else { return };
-    ensemble.settled().unwrap();
+    let Some(mut ensemble) = or_skip(Ensemble::start(3, &ZooKeeper::default())) else { return };
+    ensemble.wait_until_stable().unwrap();
     let servers = async |url: &str| {
         let checks = open(url).checkup().await;
         checks.into_iter().find(|check| check.name == "servers").unwrap()

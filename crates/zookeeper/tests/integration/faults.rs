@@ -17,7 +17,7 @@ use leasehold_core::{
 };
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::zookeeper::{Ensemble, ZooKeeper, url};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::{Server, or_skip};
 use leasehold_zookeeper::ZooKeeperStore;
 use rustix::process::Signal;
 use zookeeper_client::{Acls, Client, CreateMode};
@@ -41,7 +41,7 @@ async fn nodes(client: &Client, name: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn lease_is_lost_when_its_node_is_deleted() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let store = open(&url(&server));
     let held = claim("job");
     let token = granted(&store, &held).await;
@@ -61,7 +61,7 @@ async fn lease_is_lost_when_its_node_is_deleted() {
 
 #[tokio::test]
 async fn node_is_adopted_after_a_lost_response() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
     let store = open(&url_of(proxy.address()));
     // Create the session and the directory first.
@@ -70,7 +70,7 @@ async fn node_is_adopted_after_a_lost_response() {
     end(&store, &first).await;
     let client = Client::connect(&server.address().to_string()).await.unwrap();
     let held = claim("job");
-    proxy.eat_next_replies(1);
+    proxy.drop_next_replies(1);
     let error = store.claim(&held).await.unwrap_err();
     assert!(error.outcome_unknown(), "{error}");
     let token = soon("the claim is granted", async {
@@ -85,7 +85,7 @@ async fn node_is_adopted_after_a_lost_response() {
         }
     })
     .await;
-    assert!(proxy.counts().eaten >= 1);
+    assert!(proxy.counts().dropped >= 1);
     assert_eq!(nodes(&client, "job").await.len(), 1);
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
     assert_eq!(end(&store, &held).await, Release::Released);
@@ -94,14 +94,14 @@ async fn node_is_adopted_after_a_lost_response() {
 
 #[tokio::test]
 async fn release_after_a_lost_response_leaves_no_node() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
     let store = open(&url_of(proxy.address()));
     let first = claim("job");
     granted(&store, &first).await;
     end(&store, &first).await;
     let held = claim("job");
-    proxy.eat_next_replies(1);
+    proxy.drop_next_replies(1);
     store.claim(&held).await.unwrap_err();
     soon("the claim is released", async {
         while let Err(error) = store.release(&held.name, held.id, ReleaseMode::Open).await {
@@ -116,7 +116,7 @@ async fn release_after_a_lost_response_leaves_no_node() {
 
 #[tokio::test]
 async fn node_of_another_session_is_never_adopted() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
     let held = claim("job");
     let token = granted(&store, &held).await;
@@ -134,7 +134,7 @@ async fn node_of_another_session_is_never_adopted() {
 
 #[tokio::test]
 async fn claim_after_its_release_is_never_granted() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
     let late = claim("job");
     assert_eq!(end(&other, &late).await, Release::NotHeld);
@@ -148,7 +148,7 @@ async fn claim_after_its_release_is_never_granted() {
 
 #[tokio::test]
 async fn partitioned_session_warns_and_then_loses_all_its_leases() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
     let (store, other) = (open(&url_of(proxy.address())), open(&url(&server)));
     let clock = Clock::system();
@@ -197,7 +197,7 @@ async fn partitioned_session_warns_and_then_loses_all_its_leases() {
 
 #[tokio::test]
 async fn abandoned_claims_expire_in_a_live_session() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
     let short_claim = || Claim { ttl: Duration::from_secs(2), ..claim("job") };
     let (held, abandoned, kept) = (short_claim(), short_claim(), short_claim());
@@ -213,7 +213,7 @@ async fn abandoned_claims_expire_in_a_live_session() {
 /// A client that missed the grant repeats its claim just as the lease expires.
 #[tokio::test]
 async fn repeated_claim_of_an_expired_lease_leaves_no_node() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let clock = Clock::frozen();
     let store = ZooKeeperStore::open_with(&url(&server).parse().unwrap(), clock.clone()).unwrap();
     let held = claim("job");
@@ -231,13 +231,13 @@ async fn repeated_claim_of_an_expired_lease_leaves_no_node() {
 
 #[tokio::test]
 async fn reconnects_are_rate_limited() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
     let store = open(&url_of(proxy.address()));
     let held = Claim { ttl: Duration::from_secs(2), ..claim("job") };
     granted(&store, &held).await;
     // The proxy closes each connection on its first request.
-    proxy.set(Mode::EatRequests);
+    proxy.set(Mode::DropRequests);
     let before = proxy.counts().connections;
     soon("the disconnect is reported", store.doubt()).await;
     let until = Clock::system().now().after(Duration::from_secs(1));
@@ -257,8 +257,8 @@ struct IsolatableFollower {
 
 impl IsolatableFollower {
     fn start() -> Option<Self> {
-        let ensemble = there(Ensemble::start(3, &server_config()))?;
-        ensemble.settled().unwrap();
+        let ensemble = or_skip(Ensemble::start(3, &server_config()))?;
+        ensemble.wait_until_stable().unwrap();
         let follower = ensemble.followers().unwrap()[0];
         Some(Self { ensemble, follower })
     }
@@ -329,7 +329,7 @@ async fn isolated_member_does_not_grant() {
 
 #[tokio::test]
 async fn failed_try_creates_no_node() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let store = open(&url(&server));
     let client = Client::connect(&server.address().to_string()).await.unwrap();
     // A persistent directory survives being empty, so its `cversion` keeps counting.

@@ -3,15 +3,15 @@
 
 use leasehold_conformance::direct::{RequestCounts, count_queue_requests};
 use leasehold_core::{Clock, LockMode, WAITER_TTL};
-use leasehold_harness::servers::zookeeper::{ZooKeeper, ask, url};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::zookeeper::{ZooKeeper, query, url};
+use leasehold_harness::servers::{Server, or_skip};
 use leasehold_zookeeper::ZooKeeperStore;
 
 const WAITERS: usize = 32;
 
 /// Returns the number of requests that the server has received.
 fn received(server: &Server) -> usize {
-    let response = ask(server, "srvr").unwrap();
+    let response = query(server, "srvr").unwrap();
     response.lines().find_map(|queue| queue.strip_prefix("Received: ")).unwrap().parse().unwrap()
 }
 
@@ -21,12 +21,13 @@ const MAX_REQUESTS_PER_GRANT: usize = 20;
 const MAX_REQUESTS_PER_REFRESH: usize = 8;
 
 async fn assert_two_claims_per_waiter(mode: LockMode, no_herd: bool) {
-    let Some(server) = there(ZooKeeper::default().line("maxSessionTimeout=60000").start()) else { return };
+    let Some(server) = or_skip(ZooKeeper::default().line("maxSessionTimeout=60000").start()) else { return };
     let stores: Vec<_> =
         (0..2).map(|_| ZooKeeperStore::open(&url(&server).parse().unwrap()).unwrap()).collect();
     let (mut before, started) = (0, Clock::system().now());
     let on_start = || before = received(&server);
-    let RequestCounts { turns, refreshes } = count_queue_requests([&stores[0], &stores[1]], WAITERS, mode, on_start).await;
+    let RequestCounts { turns, refreshes } =
+        count_queue_requests([&stores[0], &stores[1]], WAITERS, mode, on_start).await;
     let (claims, refreshes) = (turns.into_inner(), refreshes.into_inner());
     println!("{claims} claims for {WAITERS} grants of {mode}");
     // On a busy machine each waiter may lose its position once per `WAITER_TTL`, and then asks again.

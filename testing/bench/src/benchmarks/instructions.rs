@@ -42,10 +42,10 @@ fn server_table(request: &RoundRequest) -> Result<Table, BoxError> {
     let mut bars = Vec::new();
     for subject in [RAW, RAW_COUNTING, RAW_REENTRANT, RAW_MINIMAL, RAW_REPLAY, LEASEHOLD] {
         let counts = tempfile::NamedTempFile::new()?;
-        let mut server = Redis { under: valgrind(counts.path()), ..Redis::default() }.start()?;
+        let mut server = Redis { wrapper: valgrind(counts.path()), ..Redis::default() }.start()?;
         let pairs = run_round(subject, &mut command(subject, &url(&server))?, request)?;
         server.signal(rustix::process::Signal::TERM)?;
-        while server.runs() {
+        while server.is_running() {
             std::thread::yield_now();
         }
         let all: f64 = by_category(&std::fs::read_to_string(counts.path())?).iter().sum();

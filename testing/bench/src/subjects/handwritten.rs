@@ -27,7 +27,7 @@ impl Handwritten {
         Ok(Self { connection, commands, claims: AtomicU64::new(claims) })
     }
 
-    async fn ask(&self, template: &Template, lock: &str, claim: u64) -> Result<(), BoxError> {
+    async fn send(&self, template: &Template, lock: &str, claim: u64) -> Result<(), BoxError> {
         let command = template.command(lock, claim);
         // A rejected claim is returned as an error.
         let _reply: Value = command.query_async(&mut self.connection.clone()).await?;
@@ -45,11 +45,11 @@ impl LockClient for Handwritten {
 
     async fn acquire(&self, lock: &String) -> Result<u64, BoxError> {
         let claim = self.claims.fetch_add(1, Ordering::Relaxed);
-        self.ask(&self.commands.acquire, lock, claim).await?;
+        self.send(&self.commands.acquire, lock, claim).await?;
         Ok(claim)
     }
 
     async fn release(&self, lock: &String, claim: u64) -> Result<(), BoxError> {
-        self.ask(&self.commands.release, lock, claim).await
+        self.send(&self.commands.release, lock, claim).await
     }
 }

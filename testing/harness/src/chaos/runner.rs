@@ -37,7 +37,7 @@ use sentinel::SentinelEnv;
 use sql::SqlEnv;
 pub use verdict::{RoundResult, Tally};
 
-use crate::servers::NoServer;
+use crate::servers::StartError;
 use crate::servers::net::Host;
 use crate::starvation::Starvation;
 
@@ -71,10 +71,10 @@ pub enum ChaosError {
     Broken(Failure),
 }
 
-impl From<NoServer> for ChaosError {
-    fn from(error: NoServer) -> Self {
+impl From<StartError> for ChaosError {
+    fn from(error: StartError) -> Self {
         match error {
-            NoServer::Missing(tool) => Self::Missing(tool),
+            StartError::Missing(tool) => Self::Missing(tool),
             error => Self::Broken(error.into()),
         }
     }
@@ -120,7 +120,7 @@ fn run_rounds<S: Environment>(
     duration: Duration,
     seed: u64,
     clients: usize,
-    open: impl Fn() -> Result<S, NoServer>,
+    open: impl Fn() -> Result<S, StartError>,
 ) -> Result<Vec<RoundResult>, ChaosError> {
     let mut rounds = Vec::new();
     let mut failure = Failure::new("no round was run");
@@ -156,7 +156,7 @@ fn run_round(
     duration: Duration,
     seed: u64,
     clients: usize,
-    env: Result<impl Environment, NoServer>,
+    env: Result<impl Environment, StartError>,
 ) -> Result<(RoundResult, Check), ChaosError> {
     let to_error = |failure: Failure| ChaosError::Broken(failure);
     let mut env = env?;

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use leasehold_conformance::{Check, Failure, EventKind, ensure};
+use leasehold_conformance::{Check, EventKind, Failure, ensure};
 use leasehold_core::Clock;
 use leasehold_witness::contention::ContentionTest;
 use leasehold_witness::latency::takeovers;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use leasehold_harness::BoxError;
 use leasehold_harness::interop::release::{MAX_DELAY, WaitMode, measure};
-use leasehold_harness::servers::NoServer;
+use leasehold_harness::servers::StartError;
 use leasehold_witness::latency::quantile;
 
 /// Compares waiting for a third-party holder with keyspace events, without them, and by plain polling.
@@ -34,7 +34,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     for count in waiters {
         for mode in WaitMode::ALL {
             let measured = match measure(mode, count, duration).await {
-                Err(error) if error.downcast_ref::<NoServer>().is_some() => {
+                Err(error) if error.downcast_ref::<StartError>().is_some() => {
                     println!("skipped: {error}");
                     return Ok(());
                 }

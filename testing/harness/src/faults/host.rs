@@ -10,11 +10,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use cgroup::{Cgroup, FREEZE, STARVE};
-use leasehold_conformance::{FaultKind, EventKind, Record};
+use leasehold_conformance::{EventKind, FaultKind, Record};
 use leasehold_core::{BootTime, Clock};
 
-use crate::servers::NoServer;
-use crate::servers::clock::{self, ToldClock};
+use crate::servers::StartError;
+use crate::servers::clock::{self, FakeClock};
 
 /// The maximum clock step in either direction, in nanoseconds.
 const MAX_CLOCK_STEP: i64 = 3_600_000_000_000;
@@ -55,7 +55,7 @@ pub struct HostEnv {
 #[derive(Debug)]
 enum Mechanism {
     Group(Cgroup),
-    Clock { clock: ToldClock, library: std::path::PathBuf, folder: tempfile::TempDir },
+    Clock { clock: FakeClock, library: std::path::PathBuf, folder: tempfile::TempDir },
 }
 
 impl HostEnv {
@@ -64,14 +64,14 @@ impl HostEnv {
     /// # Errors
     ///
     /// Fails if this machine does not support it.
-    pub fn open(host_fault: HostFault) -> Result<Self, NoServer> {
+    pub fn open(host_fault: HostFault) -> Result<Self, StartError> {
         let mechanism = match host_fault {
             HostFault::Frozen => Mechanism::Group(Cgroup::with(FREEZE)?),
             HostFault::Starved => Mechanism::Group(Cgroup::with(STARVE)?),
             HostFault::Stepped => {
                 let folder = tempfile::tempdir()?;
                 Mechanism::Clock {
-                    clock: ToldClock::in_folder(folder.path())?,
+                    clock: FakeClock::in_folder(folder.path())?,
                     library: clock::library()?,
                     folder,
                 }

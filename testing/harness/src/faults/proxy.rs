@@ -28,9 +28,9 @@ pub enum Mode {
     #[default]
     Pass,
     /// Forwards requests, but closes the connection instead of forwarding a reply.
-    EatReplies,
+    DropReplies,
     /// Closes the connection instead of forwarding a request.
-    EatRequests,
+    DropRequests,
     /// Holds all traffic without closing connections, and delivers it when the mode changes.
     Freeze,
     /// Freezes existing connections, but forwards new ones.
@@ -60,11 +60,11 @@ pub enum Fault {
 
 /// Per-message fault probabilities in percent, drawn from the seed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Odds {
+pub struct FaultRates {
     /// The chance of dropping a reply.
-    pub eat_reply: u8,
+    pub drop_reply: u8,
     /// The chance of dropping a request.
-    pub eat_request: u8,
+    pub drop_request: u8,
     /// The chance of a delay of up to [`late_by`](Self::late_by).
     pub late: u8,
     /// The maximum delay.
@@ -81,7 +81,7 @@ pub struct Counts {
     /// Pieces that came back.
     pub replies: u64,
     /// Pieces that were dropped.
-    pub eaten: u64,
+    pub dropped: u64,
 }
 
 #[derive(Debug, Default)]
@@ -89,7 +89,7 @@ struct Counters {
     connections: AtomicU64,
     requests: AtomicU64,
     replies: AtomicU64,
-    eaten: AtomicU64,
+    dropped: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -98,11 +98,11 @@ struct Shared {
     mode: watch::Sender<Mode>,
     /// Incremented by each cut, which closes all older connections.
     generation: watch::Sender<u64>,
-    eat_next: AtomicU64,
+    drop_next: AtomicU64,
     /// A scheduled fault, and how many requests pass before it.
     fault: Mutex<Option<(u64, Fault)>>,
     rng: Mutex<fastrand::Rng>,
-    odds: Mutex<Odds>,
+    rates: Mutex<FaultRates>,
     counters: Counters,
 }
 
@@ -153,10 +153,10 @@ impl Proxy {
             target: Mutex::new(target),
             mode: watch::Sender::new(Mode::Pass),
             generation: watch::Sender::new(0),
-            eat_next: AtomicU64::new(0),
+            drop_next: AtomicU64::new(0),
             fault: Mutex::new(None),
             rng: Mutex::new(fastrand::Rng::with_seed(seed)),
-            odds: Mutex::default(),
+            rates: Mutex::default(),
             counters: Counters::default(),
         });
         let (stop, stopped) = oneshot::channel();
@@ -196,13 +196,13 @@ impl Proxy {
     }
 
     /// Sets random per-message faults, in addition to the mode.
-    pub fn odds(&self, odds: Odds) {
-        *lock(&self.shared.odds) = odds;
+    pub fn set_fault_rates(&self, rates: FaultRates) {
+        *lock(&self.shared.rates) = rates;
     }
 
     /// Drops the next `count` replies and closes their connections, in any mode.
-    pub fn eat_next_replies(&self, count: u64) {
-        self.shared.eat_next.store(count, Ordering::SeqCst);
+    pub fn drop_next_replies(&self, count: u64) {
+        self.shared.drop_next.store(count, Ordering::SeqCst);
     }
 
     /// Switches to another server, like a DNS change, and closes existing connections.
@@ -219,13 +219,13 @@ impl Proxy {
     /// Returns the traffic counters.
     #[must_use]
     pub fn counts(&self) -> Counts {
-        let Counters { connections, requests, replies, eaten } = &self.shared.counters;
+        let Counters { connections, requests, replies, dropped } = &self.shared.counters;
         let read = |count: &AtomicU64| count.load(Ordering::SeqCst);
         Counts {
             connections: read(connections),
             requests: read(requests),
             replies: read(replies),
-            eaten: read(eaten),
+            dropped: read(dropped),
         }
     }
 }
@@ -332,7 +332,7 @@ async fn receive(
         if (direction == Direction::Reply && lose_reply.load(Ordering::SeqCst))
             || should_drop(shared, direction, mode)
         {
-            shared.counters.eaten.fetch_add(1, Ordering::SeqCst);
+            shared.counters.dropped.fetch_add(1, Ordering::SeqCst);
             return;
         }
         let delay = Box::pin(tokio::time::sleep(delay_for(shared, mode)));
@@ -404,18 +404,18 @@ async fn wait_while_frozen(gate: &mut FreezeGate) {
 fn should_drop(shared: &Shared, direction: Direction, mode: Mode) -> bool {
     let by_mode = matches!(
         (mode, direction),
-        (Mode::EatReplies, Direction::Reply) | (Mode::EatRequests, Direction::Request)
+        (Mode::DropReplies, Direction::Reply) | (Mode::DropRequests, Direction::Request)
     );
     if by_mode {
         return true;
     }
     let take = |left: u64| left.checked_sub(1);
-    let next = &shared.eat_next;
+    let next = &shared.drop_next;
     if direction == Direction::Reply && next.fetch_update(Ordering::SeqCst, Ordering::SeqCst, take).is_ok() {
         return true;
     }
-    let odds = *lock(&shared.odds);
-    let percent = if direction == Direction::Reply { odds.eat_reply } else { odds.eat_request };
+    let rates = *lock(&shared.rates);
+    let percent = if direction == Direction::Reply { rates.drop_reply } else { rates.drop_request };
     lock(&shared.rng).u8(..100) < percent
 }
 
@@ -423,7 +423,7 @@ fn delay_for(shared: &Shared, mode: Mode) -> Duration {
     if let Mode::Delay(by) = mode {
         return by;
     }
-    let Odds { late, late_by, .. } = *lock(&shared.odds);
+    let FaultRates { late, late_by, .. } = *lock(&shared.rates);
     let mut rng = lock(&shared.rng);
     if rng.u8(..100) < late { late_by.mul_f64(rng.f64()) } else { Duration::ZERO }
 }

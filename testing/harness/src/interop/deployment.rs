@@ -6,9 +6,9 @@ use super::NAME;
 use crate::BoxError;
 use crate::servers::etcd::{self, Etcd};
 use crate::servers::nodes::Nodes;
-use crate::servers::redis::{Redis, ask};
+use crate::servers::redis::{Redis, query};
 use crate::servers::zookeeper::{self, ZooKeeper};
-use crate::servers::{NoServer, Server};
+use crate::servers::{Server, StartError};
 
 /// A deployment that third-party clients share with Leasehold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +69,7 @@ impl KeySnapshot {
 }
 
 impl Servers {
-    pub(super) fn start(deployment: Deployment) -> Result<Self, NoServer> {
+    pub(super) fn start(deployment: Deployment) -> Result<Self, StartError> {
         Ok(match deployment {
             Deployment::Redis => Self::Redis(Nodes::start(1, &Redis::default())?),
             Deployment::Quorum => Self::Redis(Nodes::start(5, &Redis::default())?),
@@ -120,11 +120,13 @@ impl Servers {
     pub(super) fn version(&self) -> Result<String, BoxError> {
         let (name, reply, before) = match self {
             Self::Redis(nodes) => {
-                ("redis-server", ask(&nodes.servers[0], &["INFO", "server"])?, "redis_version:")
+                ("redis-server", query(&nodes.servers[0], &["INFO", "server"])?, "redis_version:")
             }
-            Self::ZooKeeper(server) => ("zookeeper", zookeeper::ask(server, "srvr")?, "Zookeeper version: "),
+            Self::ZooKeeper(server) => {
+                ("zookeeper", zookeeper::query(server, "srvr")?, "Zookeeper version: ")
+            }
             Self::Etcd(server) => {
-                let reply = etcd::ask(server, "/v3/maintenance/status", "{}")?;
+                let reply = etcd::query(server, "/v3/maintenance/status", "{}")?;
                 ("etcd", reply.replace([',', '{'], "\n"), "\"version\":")
             }
         };
@@ -142,14 +144,14 @@ impl Servers {
                 let server = &nodes.servers[0];
                 // Compare digests, since the value may be binary.
                 let digest = "return redis.sha1hex(redis.call('GET', KEYS[1]))";
-                let contents = ask(server, &["EVAL", digest, "1", &key])?;
-                let ttl_ms = ask(server, &["PTTL", &key])?;
+                let contents = query(server, &["EVAL", digest, "1", &key])?;
+                let ttl_ms = query(server, &["PTTL", &key])?;
                 let ttl_ms =
                     ttl_ms.trim().strip_prefix(':').ok_or_else(|| format!("invalid PTTL reply: {ttl_ms}"))?;
                 Ok(KeySnapshot { contents, ttl_ms: Some(ttl_ms.parse()?) })
             }
             Self::ZooKeeper(server) => {
-                let reply = zookeeper::ask(server, "dump")?;
+                let reply = zookeeper::query(server, "dump")?;
                 let below = format!("{key}/");
                 let nodes = reply.lines().map(str::trim).filter(|line| line.starts_with(&below));
                 Ok(KeySnapshot { contents: nodes.collect::<Vec<_>>().join("\n"), ttl_ms: None })

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 use crate::BoxError;
 use crate::servers::Server;
-use crate::servers::redis::{Redis, ask, ask_socket, socket};
+use crate::servers::redis::{Redis, query, query_socket, socket};
 
 /// The guaranteed maximum time from release to acquisition.
 pub const MAX_DELAY: Duration = Duration::from_secs(1);
@@ -72,7 +72,7 @@ pub async fn measure(mode: WaitMode, waiters: usize, duration: Duration) -> Resu
     }
     let (mut measured, mut requests, mut waited) = (Measured::default(), 0, Duration::ZERO);
     while measured.delays.is_empty() || clock.now() < until {
-        ask(&server, &["SET", "lock:job", "their-secret"])?;
+        query(&server, &["SET", "lock:job", "their-secret"])?;
         let round = match mode {
             WaitMode::Polling => Round::polling(&server, waiters),
             WaitMode::Events | WaitMode::NoEvents => Round::ours(&clients),
@@ -84,7 +84,7 @@ pub async fn measure(mode: WaitMode, waiters: usize, duration: Duration) -> Resu
         requests += requests_of(&server, mode)? - before;
         waited += clock.now().since(from);
         let released = clock.now();
-        ask(&server, &["DEL", "lock:job"])?;
+        query(&server, &["DEL", "lock:job"])?;
         measured.delays.push(round.first().await?.since(released));
     }
     for client in clients {
@@ -125,11 +125,12 @@ impl Round {
                 // Stagger the pollers.
                 tokio::time::sleep(BASELINE_POLL_INTERVAL.mul_f64(fastrand::f64())).await;
                 while !over.load(Ordering::SeqCst) {
-                    if ask_socket(&socket, &["SET", "lock:job", &me, "NX", "PX", "60000"])?.starts_with("+OK")
+                    if query_socket(&socket, &["SET", "lock:job", &me, "NX", "PX", "60000"])?
+                        .starts_with("+OK")
                     {
                         over.store(true, Ordering::SeqCst);
                         let acquired = clock.now();
-                        ask_socket(&socket, &["DEL", "lock:job"])?;
+                        query_socket(&socket, &["DEL", "lock:job"])?;
                         return Ok(acquired);
                     }
                     tokio::time::sleep(BASELINE_POLL_INTERVAL).await;
@@ -153,7 +154,7 @@ impl Round {
 
 /// Counts the waiters' requests so far. A script counts once, whatever commands it runs.
 fn requests_of(server: &Server, mode: WaitMode) -> Result<u64, BoxError> {
-    let info = ask(server, &["INFO", "commandstats"])?;
+    let info = query(server, &["INFO", "commandstats"])?;
     let sent: &[&str] = if mode == WaitMode::Polling { &["set"] } else { &["eval", "evalsha", "subscribe"] };
     let mut requests = 0;
     for line in info.lines() {

@@ -112,7 +112,7 @@ impl<F: Fn(Clock) -> Arc<dyn Store> + Sync> Backend for WithFaults<F> {
     }
 }
 
-fn odds(late: Duration) -> FaultRates {
+fn fault_rates(late: Duration) -> FaultRates {
     FaultRates { loses_reply: 8, loses_request: 4, refused: 2, late: (6, late) }
 }
 
@@ -243,8 +243,8 @@ where
 /// Creates a host with message faults. The last host runs the final check and gets none.
 fn faulty_host(number: usize, store: Arc<dyn Store>, clock: &Clock, late: Duration, seed: u64) -> Host {
     let host_seed = seed.wrapping_mul(31).wrapping_add(number as u64);
-    let odds = if number < HOSTS { odds(late) } else { FaultRates::default() };
-    let chaos = Arc::new(Chaos::new(store, clock.clone(), odds, host_seed));
+    let rates = if number < HOSTS { fault_rates(late) } else { FaultRates::default() };
+    let chaos = Arc::new(Chaos::new(store, clock.clone(), rates, host_seed));
     let builder = Leasehold::builder().clock(clock.clone()).timeout(TIMEOUT);
     let client = builder.store(Arc::clone(&chaos) as Arc<dyn Store>);
     Host { number, client, chaos: Some(chaos), dead: watch::Sender::new(false) }
@@ -272,14 +272,14 @@ impl Environment {
 
     async fn settle(&self) {
         // The engine handles commands in order, so a response means that all earlier ones are done.
-        let ask = |host: &Host| {
+        let query = |host: &Host| {
             let client = host.client.clone();
             async move {
                 // A store without a ledger, or a client that is closed, answers too.
                 drop(client.with_ledger(nothing).await);
             }
         };
-        join_all(self.hosts.iter().map(ask)).await;
+        join_all(self.hosts.iter().map(query)).await;
     }
 
     /// Ends all faults and closes all clients.

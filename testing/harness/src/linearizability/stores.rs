@@ -12,13 +12,13 @@ use leasehold_redis::{RedisNodes, RedisStore};
 use leasehold_zookeeper::ZooKeeperStore;
 
 use super::environment::{Backend, ByUrl, RemoteWithFaults, WithFaults};
-use crate::servers::cluster::{Cluster, Shape};
+use crate::servers::cluster::{Cluster, ClusterConfig};
 use crate::servers::database::Database;
 use crate::servers::etcd::{Etcd, url as etcd_url};
 use crate::servers::nodes::Nodes;
 use crate::servers::redis::{Redis, socket_url};
 use crate::servers::zookeeper::{ZooKeeper, url as zookeeper_url};
-use crate::servers::{NoServer, Server};
+use crate::servers::{Server, StartError};
 use crate::servers::{mysql, postgres};
 
 /// Concurrent runs per server. They mostly wait.
@@ -45,7 +45,7 @@ pub fn sqlite() -> impl Backend {
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn redis() -> Result<impl Backend, NoServer> {
+pub fn redis() -> Result<impl Backend, StartError> {
     let server = Redis::default().start()?;
     Ok(ByUrl::new("redis", move |seed| Ok((run_url(&server, seed), ())), CONCURRENCY))
 }
@@ -55,8 +55,8 @@ pub fn redis() -> Result<impl Backend, NoServer> {
 /// # Errors
 ///
 /// Fails if the cluster cannot be started.
-pub fn cluster() -> Result<impl Backend, NoServer> {
-    let cluster = Cluster::start(&Shape { replicas: 0, ..Shape::default() })?;
+pub fn cluster() -> Result<impl Backend, StartError> {
+    let cluster = Cluster::start(&ClusterConfig { replicas: 0, ..ClusterConfig::default() })?;
     let url = move |seed| Ok((cluster.url(&format!("?prefix=run{seed}:")), ()));
     Ok(ByUrl::new("redis cluster", url, CONCURRENCY))
 }
@@ -66,7 +66,7 @@ pub fn cluster() -> Result<impl Backend, NoServer> {
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn redis_with_faults() -> Result<impl Backend, NoServer> {
+pub fn redis_with_faults() -> Result<impl Backend, StartError> {
     let server = Redis::default().start()?;
     let open = move |seed, clock: Clock| {
         let store = RedisStore::open_with(&run_url(&server, seed).parse()?, clock)?;
@@ -86,7 +86,7 @@ const ZOOKEEPER_TTL: Duration = Duration::from_secs(2);
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn etcd() -> Result<impl Backend, NoServer> {
+pub fn etcd() -> Result<impl Backend, StartError> {
     let server = Etcd::default().start()?;
     let url = move |seed| Ok((format!("{}/run{seed}", etcd_url(&server)), ()));
     Ok(ByUrl::new("etcd", url, CONCURRENCY).ttl(ETCD_TTL))
@@ -97,7 +97,7 @@ pub fn etcd() -> Result<impl Backend, NoServer> {
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn etcd_with_faults() -> Result<impl Backend, NoServer> {
+pub fn etcd_with_faults() -> Result<impl Backend, StartError> {
     let server = Etcd::default().start()?;
     let open = move |seed, clock: Clock| {
         let url = format!("{}/run{seed}", etcd_url(&server)).parse()?;
@@ -111,7 +111,7 @@ pub fn etcd_with_faults() -> Result<impl Backend, NoServer> {
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn zookeeper() -> Result<impl Backend, NoServer> {
+pub fn zookeeper() -> Result<impl Backend, StartError> {
     let server = ZooKeeper::default().start()?;
     let url = move |seed| Ok((format!("{}/run{seed}", zookeeper_url(&server)), ()));
     Ok(ByUrl::new("zookeeper", url, CONCURRENCY).ttl(ZOOKEEPER_TTL))
@@ -122,7 +122,7 @@ pub fn zookeeper() -> Result<impl Backend, NoServer> {
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn zookeeper_with_faults() -> Result<impl Backend, NoServer> {
+pub fn zookeeper_with_faults() -> Result<impl Backend, StartError> {
     let server = ZooKeeper::default().start()?;
     let open = move |seed, clock: Clock| {
         let url = format!("{}/run{seed}", zookeeper_url(&server)).parse()?;
@@ -139,7 +139,7 @@ const DATABASE_TTL: Duration = Duration::from_secs(1);
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn postgres() -> Result<impl Backend, NoServer> {
+pub fn postgres() -> Result<impl Backend, StartError> {
     let server = Database::Postgres.start(&[], false)?;
     let url = move |seed| Ok((schema_url(&server, seed)?, ()));
     Ok(ByUrl::new("postgres", url, CONCURRENCY / 2).ttl(DATABASE_TTL))
@@ -150,7 +150,7 @@ pub fn postgres() -> Result<impl Backend, NoServer> {
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn postgres_with_faults() -> Result<impl Backend, NoServer> {
+pub fn postgres_with_faults() -> Result<impl Backend, StartError> {
     let server = Database::Postgres.start(&[], false)?;
     let open = move |seed, clock: Clock| {
         let url = schema_url(&server, seed)?.parse()?;
@@ -161,7 +161,7 @@ pub fn postgres_with_faults() -> Result<impl Backend, NoServer> {
 
 fn schema_url(server: &Server, seed: u64) -> Check<String> {
     // This runs once per host, so it must be idempotent.
-    postgres::ask(server, &format!("CREATE SCHEMA IF NOT EXISTS run{seed} AUTHORIZATION locks"))?;
+    postgres::query(server, &format!("CREATE SCHEMA IF NOT EXISTS run{seed} AUTHORIZATION locks"))?;
     Ok(format!("{}?schema=run{seed}", postgres::url(server)))
 }
 
@@ -170,7 +170,7 @@ fn schema_url(server: &Server, seed: u64) -> Check<String> {
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn mysql(database: Database) -> Result<impl Backend, NoServer> {
+pub fn mysql(database: Database) -> Result<impl Backend, StartError> {
     let server = database.start(&[], false)?;
     let url = move |seed| Ok((database_url(&server, seed)?, ()));
     Ok(ByUrl::new("mysql", url, CONCURRENCY / 2).ttl(DATABASE_TTL))
@@ -181,7 +181,7 @@ pub fn mysql(database: Database) -> Result<impl Backend, NoServer> {
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn mysql_with_faults(database: Database) -> Result<impl Backend, NoServer> {
+pub fn mysql_with_faults(database: Database) -> Result<impl Backend, StartError> {
     let server = database.start(&[], false)?;
     let open = move |seed, clock: Clock| {
         let url = database_url(&server, seed)?.parse()?;
@@ -191,7 +191,7 @@ pub fn mysql_with_faults(database: Database) -> Result<impl Backend, NoServer> {
 }
 
 fn database_url(server: &Server, seed: u64) -> Check<String> {
-    mysql::ask(
+    mysql::query(
         server,
         &format!("CREATE DATABASE IF NOT EXISTS run{seed}; GRANT ALL ON run{seed}.* TO 'locks'@'127.0.0.1'"),
     )?;
@@ -206,7 +206,7 @@ const QUORUM_TTL: Duration = Duration::from_secs(1);
 /// # Errors
 ///
 /// Fails if the servers cannot be started.
-pub fn quorum() -> Result<impl Backend, NoServer> {
+pub fn quorum() -> Result<impl Backend, StartError> {
     let nodes = Nodes::start(5, &Redis::default())?;
     let backend = ByUrl::new("quorum", move |seed| Ok((nodes.url(&run_query(seed)), ())), CONCURRENCY / 2);
     Ok(backend.ttl(QUORUM_TTL))
@@ -217,15 +217,20 @@ pub fn quorum() -> Result<impl Backend, NoServer> {
 /// # Errors
 ///
 /// Fails if the servers cannot be started.
-pub fn quorum_with_faults() -> Result<impl Backend, NoServer> {
+pub fn quorum_with_faults() -> Result<impl Backend, StartError> {
     let nodes = Nodes::start(5, &Redis::default())?;
     let open = move |seed: u64, clock: Clock| {
         let opened = RedisNodes::open_with(&nodes.url(&run_query(seed)).parse()?, &clock)?;
-        let odds = FaultRates { loses_reply: 20, loses_request: 10, refused: 10, late: (20, QUORUM_TTL / 4) };
+        let rates =
+            FaultRates { loses_reply: 20, loses_request: 10, refused: 10, late: (20, QUORUM_TTL / 4) };
         let two = [seed, seed / 5 + 1].map(|number| usize::try_from(number % 5).unwrap_or_default());
         let node = |(number, store): (usize, RedisStore)| {
             let store = Arc::new(store) as Arc<dyn Store>;
-            if two.contains(&number) { Arc::new(Chaos::new(store, clock.clone(), odds, seed)) } else { store }
+            if two.contains(&number) {
+                Arc::new(Chaos::new(store, clock.clone(), rates, seed))
+            } else {
+                store
+            }
         };
         let stores = opened.stores.into_iter().enumerate().map(node).collect();
         Ok(Arc::new(Quorum::builder(stores).clock(clock.clone()).build()?) as Arc<dyn Store>)

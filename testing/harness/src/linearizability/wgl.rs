@@ -127,8 +127,8 @@ impl<R: Model> Search<'_, R> {
         let operation = self.operations[at];
         let waits = |other: usize| {
             let Operation { from, to, step } = self.operations[other];
-            let there = other != at && from <= limit && to >= operation.from;
-            R::waits_for(step).filter(|_| there)
+            let overlaps = other != at && from <= limit && to >= operation.from;
+            R::waits_for(step).filter(|_| overlaps)
         };
         self.model.step(state, operation.step, open.iter().filter_map(waits))
     }

@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{NoServer, Server, locate};
+use super::{Server, StartError, locate};
 
 const SOURCE: &str = include_str!("clockshim.c");
 /// The environment variable that names the clock file.
@@ -19,9 +19,9 @@ const SIZE: u64 = 16;
 
 /// Controls the fake clock of a server.
 #[derive(Debug)]
-pub struct ToldClock(File);
+pub struct FakeClock(File);
 
-impl ToldClock {
+impl FakeClock {
     /// Opens the server's clock.
     ///
     /// # Errors
@@ -63,8 +63,8 @@ impl ToldClock {
 }
 
 /// Gives the server a fake clock in `folder`. The clock survives restarts.
-pub(super) fn give(command: &mut Command, library: &Path, folder: &Path) -> io::Result<()> {
-    ToldClock::in_folder(folder)?;
+pub(super) fn install(command: &mut Command, library: &Path, folder: &Path) -> io::Result<()> {
+    FakeClock::in_folder(folder)?;
     preload(command, library, folder);
     Ok(())
 }
@@ -83,7 +83,7 @@ fn file_in(folder: &Path) -> PathBuf {
 /// # Errors
 ///
 /// Fails if there is no C compiler.
-pub fn library() -> Result<PathBuf, NoServer> {
+pub fn library() -> Result<PathBuf, StartError> {
     let mut hasher = DefaultHasher::new();
     SOURCE.hash(&mut hasher);
     let folder = locate::cache_directory()?;
@@ -95,7 +95,7 @@ pub fn library() -> Result<PathBuf, NoServer> {
 }
 
 /// Safe to run concurrently: each caller builds its own copy, and the last rename wins.
-fn compile(folder: &Path, library: &Path) -> Result<(), NoServer> {
+fn compile(folder: &Path, library: &Path) -> Result<(), StartError> {
     let work = tempfile::tempdir_in(folder)?;
     let (source, built) = (work.path().join("clock.c"), work.path().join("clock.so"));
     std::fs::write(&source, SOURCE)?;
@@ -104,9 +104,9 @@ fn compile(folder: &Path, library: &Path) -> Result<(), NoServer> {
         Ok(output) if output.status.success() => Ok(std::fs::rename(built, library)?),
         Ok(output) => {
             let why = String::from_utf8_lossy(&output.stderr).into_owned();
-            Err(NoServer::Broken { tool: "cc", why })
+            Err(StartError::Broken { tool: "cc", why })
         }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Err(NoServer::Missing("cc")),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Err(StartError::Missing("cc")),
         Err(error) => Err(error.into()),
     }
 }

@@ -10,8 +10,8 @@ use leasehold_core::Clock;
 pub use migration::Migration;
 
 use super::net::Host;
-use super::redis::{Redis, ask, bulk_reply, check_reply, ok};
-use super::{NoServer, Server, addresses, until};
+use super::redis::{Redis, bulk_reply, check_reply, ok, query};
+use super::{Server, StartError, addresses, until};
 
 const SLOTS: usize = 16_384;
 /// A manual failover has completed or been aborted after this long.
@@ -19,7 +19,7 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The configuration of a test cluster.
 #[derive(Debug, Clone)]
-pub struct Shape {
+pub struct ClusterConfig {
     /// How many masters share the slots.
     pub masters: usize,
     /// Replicas per master.
@@ -33,7 +33,7 @@ pub struct Shape {
     pub hosts: Vec<Host>,
 }
 
-impl Default for Shape {
+impl Default for ClusterConfig {
     fn default() -> Self {
         Self {
             masters: 3,
@@ -67,13 +67,13 @@ struct Entry {
 }
 
 impl Cluster {
-    /// Starts a cluster and waits until it is [settled](Self::settled).
+    /// Starts a cluster and waits until it is [settled](Self::wait_until_stable).
     ///
     /// # Errors
     ///
     /// Fails if Redis is not installed or the cluster does not form.
-    pub fn start(shape: &Shape) -> Result<Self, NoServer> {
-        let Shape { masters, replicas, node_timeout, redis, hosts } = shape;
+    pub fn start(config: &ClusterConfig) -> Result<Self, StartError> {
+        let ClusterConfig { masters, replicas, node_timeout, redis, hosts } = config;
         let redis = redis
             .clone()
             .clustered()
@@ -113,10 +113,10 @@ impl Cluster {
             let (server, master) = (&self.servers[node], &self.ids[node % masters]);
             // This fails until the replica has learned of its master.
             until("each replica knows its master", || {
-                Ok(ask(server, &["CLUSTER", "REPLICATE", master])?.starts_with("+OK"))
+                Ok(query(server, &["CLUSTER", "REPLICATE", master])?.starts_with("+OK"))
             })?;
         }
-        self.settled()
+        self.wait_until_stable()
     }
 
     /// Returns the store URL with `more` appended, such as `?min_replicas=1`.
@@ -131,7 +131,7 @@ impl Cluster {
     ///
     /// Fails if no node responds.
     pub fn slot_of(&self, key: &str) -> io::Result<usize> {
-        let mut answers = self.servers.iter().map(|server| ask(server, &["CLUSTER", "KEYSLOT", key]));
+        let mut answers = self.servers.iter().map(|server| query(server, &["CLUSTER", "KEYSLOT", key]));
         let answer = answers.find_map(Result::ok).ok_or_else(|| io::Error::other("no node responds"))?;
         answer.trim_start_matches(':').trim().parse().map_err(|_| io::Error::other(answer))
     }
@@ -192,11 +192,11 @@ impl Cluster {
     /// # Errors
     ///
     /// Fails if the server does not respond.
-    pub fn cut_off(&self, replica: usize) -> io::Result<()> {
+    pub fn pause_replication(&self, replica: usize) -> io::Result<()> {
         let server = &self.servers[replica];
         // Invalid credentials make its reconnects fail.
         ok(server, &["CONFIG", "SET", "masteruser", "nobody", "masterauth", "nothing"])?;
-        check_reply(&ask(server, &["CLIENT", "KILL", "TYPE", "master"])?)?;
+        check_reply(&query(server, &["CLIENT", "KILL", "TYPE", "master"])?)?;
         until("the link is down", || {
             Ok(bulk_reply(server, &["INFO", "replication"])?.contains("master_link_status:down"))
         })
@@ -217,7 +217,7 @@ impl Cluster {
     /// # Errors
     ///
     /// Fails if that takes too long.
-    pub fn settled(&self) -> io::Result<()> {
+    pub fn wait_until_stable(&self) -> io::Result<()> {
         until("the cluster is settled", || Ok(self.is_settled().unwrap_or(false)))
     }
 

@@ -5,7 +5,7 @@ use std::io;
 use super::etcd::{Etcd, Members};
 use super::net::Host;
 use super::zookeeper::{Ensemble, ZooKeeper};
-use super::{NoServer, Server, until};
+use super::{Server, StartError, until};
 
 /// The kind of cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ impl Consensus {
     /// # Errors
     ///
     /// Fails if the server is not installed or the cluster does not form.
-    pub fn start(kind: ConsensusKind, count: usize) -> Result<Self, NoServer> {
+    pub fn start(kind: ConsensusKind, count: usize) -> Result<Self, StartError> {
         Ok(match kind {
             ConsensusKind::ZooKeeper => Self::ZooKeeper(Ensemble::start(count, &ZooKeeper::default())?),
             ConsensusKind::Etcd => Self::Etcd(Members::start(count, &Etcd::default())?),
@@ -43,10 +43,10 @@ impl Consensus {
     /// # Errors
     ///
     /// As [`start`](Self::start).
-    pub fn on(kind: ConsensusKind, hosts: &[Host]) -> Result<Self, NoServer> {
+    pub fn start_on(kind: ConsensusKind, hosts: &[Host]) -> Result<Self, StartError> {
         Ok(match kind {
-            ConsensusKind::ZooKeeper => Self::ZooKeeper(Ensemble::on(hosts, &ZooKeeper::default())?),
-            ConsensusKind::Etcd => Self::Etcd(Members::on(hosts, &Etcd::default())?),
+            ConsensusKind::ZooKeeper => Self::ZooKeeper(Ensemble::start_on(hosts, &ZooKeeper::default())?),
+            ConsensusKind::Etcd => Self::Etcd(Members::start_on(hosts, &Etcd::default())?),
         })
     }
 
@@ -115,10 +115,10 @@ impl Consensus {
     /// # Errors
     ///
     /// Fails if that takes too long.
-    pub fn settled(&self) -> io::Result<()> {
+    pub fn wait_until_stable(&self) -> io::Result<()> {
         match self {
-            Self::ZooKeeper(ensemble) => ensemble.settled(),
-            Self::Etcd(members) => members.settled(),
+            Self::ZooKeeper(ensemble) => ensemble.wait_until_stable(),
+            Self::Etcd(members) => members.wait_until_stable(),
         }
     }
 
@@ -160,16 +160,16 @@ impl Consensus {
 
 #[cfg(test)]
 mod tests {
-    use super::super::there;
+    use super::super::or_skip;
     use super::*;
 
     #[test]
     fn etcd_leaks_are_listed_until_revoked() {
-        let Some(cluster) = there(Consensus::start(ConsensusKind::Etcd, 1)) else { return };
+        let Some(cluster) = or_skip(Consensus::start(ConsensusKind::Etcd, 1)) else { return };
         let Consensus::Etcd(members) = &cluster else { unreachable!() };
-        members.ask(0, "/v3/lease/grant", r#"{"ID":"77","TTL":"5"}"#).unwrap();
+        members.query(0, "/v3/lease/grant", r#"{"ID":"77","TTL":"5"}"#).unwrap();
         // "lock/x/4d", the key format of `etcdctl lock`.
-        members.ask(0, "/v3/kv/put", r#"{"key":"bG9jay94LzRk","value":"","lease":"77"}"#).unwrap();
+        members.query(0, "/v3/kv/put", r#"{"key":"bG9jay94LzRk","value":"","lease":"77"}"#).unwrap();
         assert_eq!((cluster.queue_len("x").unwrap(), cluster.queue_len("y").unwrap()), (1, 0));
         assert_eq!(cluster.leaked().unwrap(), ["lock/x/4d", "lease 77 of 5 s"]);
         members.revoke_all(0).unwrap();

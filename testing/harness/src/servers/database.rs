@@ -9,7 +9,7 @@ use super::mysql::{self, Flavor, Mysqld};
 use super::postgres::{self, Postgres};
 use super::replica::{self, Replica};
 use super::standby::Standby;
-use super::{NoServer, Server, clock};
+use super::{Server, StartError, clock};
 
 /// The kind of SQL server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,12 +33,12 @@ pub enum Follower {
 
 impl Database {
     /// Starts a server sized for many clients, with extra configuration lines `more` and optionally a [fake
-    /// clock](clock::ToldClock).
+    /// clock](clock::FakeClock).
     ///
     /// # Errors
     ///
     /// Fails if the server is not installed or does not start.
-    pub fn start(self, more: &[&str], fake_clock: bool) -> Result<Server, NoServer> {
+    pub fn start(self, more: &[&str], fake_clock: bool) -> Result<Server, StartError> {
         let clock = fake_clock.then(clock::library).transpose()?;
         match self {
             Self::Postgres => Postgres { clock, ..for_postgres(more) }.start(),
@@ -47,9 +47,9 @@ impl Database {
         }
     }
 
-    /// Returns the configuration lines that a primary needs for [replicas](Self::follow).
+    /// Returns the configuration lines that a primary needs for [replicas](Self::start_replica).
     #[must_use]
-    pub fn followed(self) -> &'static [&'static str] {
+    pub fn primary_config(self) -> &'static [&'static str] {
         match self {
             Self::Postgres => &[],
             Self::MariaDb => replica::source_lines(Flavor::MariaDb),
@@ -61,12 +61,12 @@ impl Database {
     ///
     /// # Errors
     ///
-    /// As [`start`](Self::start), or if the primary is not [configured for replication](Self::followed).
-    pub fn follow(self, primary: &Server) -> Result<Follower, NoServer> {
+    /// As [`start`](Self::start), or if the primary lacks its [configuration](Self::primary_config).
+    pub fn start_replica(self, primary: &Server) -> Result<Follower, StartError> {
         Ok(match self {
-            Self::Postgres => Follower::Postgres(Standby::like(for_postgres(&[]), primary)?),
+            Self::Postgres => Follower::Postgres(Standby::start_with(for_postgres(&[]), primary)?),
             Self::MariaDb | Self::MySql => {
-                Follower::Mysqld(Replica::like(for_mysqld(Flavor::of(primary), &[]), primary)?)
+                Follower::Mysqld(Replica::start(for_mysqld(Flavor::of(primary), &[]), primary)?)
             }
         })
     }
@@ -99,7 +99,7 @@ impl Database {
     ///
     /// Fails if it is not running or does not exit in time.
     pub fn shut_down(self, server: &mut Server) -> io::Result<()> {
-        server.end(match self {
+        server.stop(match self {
             Self::Postgres => Signal::INT,
             Self::MariaDb | Self::MySql => Signal::TERM,
         })
@@ -113,8 +113,10 @@ impl Database {
     /// Fails if the server does not respond.
     pub fn leaked(self, server: &Server, pooled: bool) -> io::Result<Vec<String>> {
         let left = match self {
-            Self::Postgres => postgres::ask(server, &POSTGRES_LEAKS.replace("{pooled}", &pooled.to_string())),
-            Self::MariaDb | Self::MySql => mysql::ask(server, MYSQLD_LEAKS),
+            Self::Postgres => {
+                postgres::query(server, &POSTGRES_LEAKS.replace("{pooled}", &pooled.to_string()))
+            }
+            Self::MariaDb | Self::MySql => mysql::query(server, MYSQLD_LEAKS),
         };
         Ok(left?.lines().map(str::to_owned).collect())
     }
@@ -137,10 +139,10 @@ impl Follower {
     /// # Errors
     ///
     /// Fails if the server does not respond.
-    pub fn fall_behind(&self) -> io::Result<()> {
+    pub fn pause_replication(&self) -> io::Result<()> {
         match self {
-            Self::Postgres(standby) => standby.fall_behind(),
-            Self::Mysqld(replica) => replica.fall_behind(),
+            Self::Postgres(standby) => standby.pause_replication(),
+            Self::Mysqld(replica) => replica.pause_replication(),
         }
     }
 
@@ -149,7 +151,7 @@ impl Follower {
     /// # Errors
     ///
     /// Fails if the server does not respond or is not promoted.
-    pub fn take_over(self) -> io::Result<Server> {
+    pub fn promote(self) -> io::Result<Server> {
         match self {
             Self::Postgres(standby) => standby.promote().map(|()| standby.server),
             Self::Mysqld(replica) => replica.promote().map(|()| replica.server),
@@ -178,24 +180,24 @@ fn for_mysqld(flavor: Flavor, more: &[&str]) -> Mysqld {
 
 #[cfg(test)]
 mod tests {
-    use super::super::there;
+    use super::super::or_skip;
     use super::*;
 
     fn fails_over(database: Database) {
-        let ask = if database == Database::Postgres { postgres::ask } else { mysql::ask };
-        let Some(mut primary) = there(database.start(database.followed(), false)) else { return };
-        ask(&primary, "CREATE TABLE leasehold_claim (place int, name text)").unwrap();
-        ask(&primary, "INSERT INTO leasehold_claim VALUES (1, 'a')").unwrap();
-        let follower = database.follow(&primary).unwrap();
+        let query = if database == Database::Postgres { postgres::query } else { mysql::query };
+        let Some(mut primary) = or_skip(database.start(database.primary_config(), false)) else { return };
+        query(&primary, "CREATE TABLE leasehold_claim (place int, name text)").unwrap();
+        query(&primary, "INSERT INTO leasehold_claim VALUES (1, 'a')").unwrap();
+        let follower = database.start_replica(&primary).unwrap();
         match &follower {
-            Follower::Postgres(standby) => standby.caught_up(&primary).unwrap(),
-            Follower::Mysqld(replica) => replica.caught_up(&primary).unwrap(),
+            Follower::Postgres(standby) => standby.wait_until_caught_up(&primary).unwrap(),
+            Follower::Mysqld(replica) => replica.wait_until_caught_up(&primary).unwrap(),
         }
-        follower.fall_behind().unwrap();
-        ask(&primary, "INSERT INTO leasehold_claim VALUES (2, 'a')").unwrap();
+        follower.pause_replication().unwrap();
+        query(&primary, "INSERT INTO leasehold_claim VALUES (2, 'a')").unwrap();
         database.end_sessions(&primary).unwrap();
         database.shut_down(&mut primary).unwrap();
-        let promoted = follower.take_over().unwrap();
+        let promoted = follower.promote().unwrap();
         assert_eq!(database.leaked(&promoted, false).unwrap(), ["the claim at position 1 of a"]);
     }
 

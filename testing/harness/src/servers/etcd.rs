@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::members::{Kind, ip_of};
 use super::net::Host;
-use super::{NoServer, Port, Recipe, Server, raw_client};
+use super::{Port, Recipe, Server, StartError, raw_client};
 
 /// The store keeps tombstones under leases of at least this many seconds.
 const MIN_TOMBSTONE_TTL: u64 = 16;
@@ -17,7 +17,7 @@ const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz
 #[derive(Debug, Clone, Default)]
 pub struct Etcd {
     /// Extra command-line arguments, such as `--quota-backend-bytes=1048576`.
-    pub words: Vec<String>,
+    pub args: Vec<String>,
     /// The host of a test network to run on, instead of this machine.
     pub host: Option<Host>,
     member: Member,
@@ -39,7 +39,7 @@ impl Etcd {
     /// # Errors
     ///
     /// Fails if it is not installed or does not start.
-    pub fn start(mut self) -> Result<Server, NoServer> {
+    pub fn start(mut self) -> Result<Server, StartError> {
         if self.member.peer_port.is_none() {
             self.member.peer_port = Some(Arc::new(Port::reserve()?));
         }
@@ -48,8 +48,8 @@ impl Etcd {
 
     /// Adds a command-line argument.
     #[must_use]
-    pub fn word(mut self, word: impl Into<String>) -> Self {
-        self.words.push(word.into());
+    pub fn arg(mut self, arg: impl Into<String>) -> Self {
+        self.args.push(arg.into());
         self
     }
 }
@@ -65,7 +65,7 @@ pub fn url(server: &Server) -> String {
 /// # Errors
 ///
 /// Fails if the request fails.
-pub fn ask(server: &Server, path: &str, body: &str) -> io::Result<String> {
+pub fn query(server: &Server, path: &str, body: &str) -> io::Result<String> {
     raw_client::http(None, server.address(), path, Some(body))
 }
 
@@ -88,7 +88,7 @@ pub fn requests(server: &Server) -> io::Result<u64> {
 ///
 /// Fails if the server does not respond.
 pub fn keys(server: &Server) -> io::Result<Vec<(String, String)>> {
-    let reply = ask(server, "/v3/kv/range", r#"{"key":"AA==","range_end":"AA=="}"#)?;
+    let reply = query(server, "/v3/kv/range", r#"{"key":"AA==","range_end":"AA=="}"#)?;
     let reply: serde_json::Value = serde_json::from_str(unchunked(&reply)).map_err(io::Error::other)?;
     let pairs = reply["kvs"].as_array().into_iter().flatten();
     Ok(pairs.map(|pair| (decode_base64(&text(&pair["key"])), decode_base64(&text(&pair["value"])))).collect())
@@ -110,7 +110,7 @@ pub fn keys_from(server: &Server, prefix: &str) -> io::Result<Vec<String>> {
 ///
 /// Fails if the server does not respond.
 pub fn remove(server: &Server, key: &str) -> io::Result<()> {
-    ask(server, "/v3/kv/deleterange", &format!(r#"{{"key":"{}"}}"#, written(key))).map(drop)
+    query(server, "/v3/kv/deleterange", &format!(r#"{{"key":"{}"}}"#, encode_base64(key))).map(drop)
 }
 
 impl Recipe for Etcd {
@@ -119,7 +119,7 @@ impl Recipe for Etcd {
     }
 
     fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
-        let Self { words, host, member } = self;
+        let Self { args, host, member } = self;
         let Member { number, peer_port, all } = member;
         let (ip, name) = (self.ip(), name(*number));
         let at = format!("http://{ip}:{port}");
@@ -135,7 +135,7 @@ impl Recipe for Etcd {
             .arg(format!("--initial-advertise-peer-urls={peers}"));
         command.arg(format!("--initial-cluster={all}"));
         command.args(["--logger=zap", "--log-outputs=stderr", "--log-level=warn"]);
-        command.args(words).current_dir(folder);
+        command.args(args).current_dir(folder);
         Ok(command)
     }
 
@@ -179,7 +179,7 @@ impl Kind for Etcd {
         Ok((0..count).map(member).collect())
     }
 
-    fn start(self) -> Result<Server, NoServer> {
+    fn start(self) -> Result<Server, StartError> {
         Self::start(self)
     }
 
@@ -209,7 +209,7 @@ impl Members {
     /// # Errors
     ///
     /// Fails if the request fails.
-    pub fn ask(&self, member: usize, path: &str, body: &str) -> io::Result<serde_json::Value> {
+    pub fn query(&self, member: usize, path: &str, body: &str) -> io::Result<serde_json::Value> {
         let reply = raw_client::http(self.host(member), self.servers[member].address(), path, Some(body))?;
         serde_json::from_str(unchunked(&reply)).map_err(io::Error::other)
     }
@@ -218,10 +218,10 @@ impl Members {
     ///
     /// # Errors
     ///
-    /// As [`ask`](Self::ask).
+    /// As [`query`](Self::query).
     pub fn compact(&self, member: usize) -> io::Result<()> {
-        let now = text(&self.ask(member, "/v3/kv/range", r#"{"key":"AA=="}"#)?["header"]["revision"]);
-        match self.ask(member, "/v3/kv/compaction", &format!(r#"{{"revision":"{now}","physical":true}}"#)) {
+        let now = text(&self.query(member, "/v3/kv/range", r#"{"key":"AA=="}"#)?["header"]["revision"]);
+        match self.query(member, "/v3/kv/compaction", &format!(r#"{{"revision":"{now}","physical":true}}"#)) {
             // Nothing was written since the last compaction.
             Err(error) if error.to_string().contains("has been compacted") => Ok(()),
             reply => reply.map(drop),
@@ -232,10 +232,10 @@ impl Members {
     ///
     /// # Errors
     ///
-    /// As [`ask`](Self::ask).
+    /// As [`query`](Self::query).
     pub fn revoke_all(&self, member: usize) -> io::Result<()> {
         for id in self.lease_ids(member)? {
-            match self.ask(member, "/v3/lease/revoke", &format!(r#"{{"ID":"{id}"}}"#)) {
+            match self.query(member, "/v3/lease/revoke", &format!(r#"{{"ID":"{id}"}}"#)) {
                 // Its owner revoked it first.
                 Err(error) if error.to_string().contains("lease not found") => {}
                 reply => drop(reply?),
@@ -247,7 +247,7 @@ impl Members {
     /// Lists the keys of all queues under the default prefix.
     pub(super) fn queue_keys(&self, member: usize) -> io::Result<Vec<String>> {
         let reply =
-            self.ask(member, "/v3/kv/range", r#"{"key":"AA==","range_end":"AA==","keys_only":true}"#)?;
+            self.query(member, "/v3/kv/range", r#"{"key":"AA==","range_end":"AA==","keys_only":true}"#)?;
         let keys =
             reply["kvs"].as_array().into_iter().flatten().map(|pair| decode_base64(&text(&pair["key"])));
         Ok(keys.filter(|key| key.starts_with("lock/") && !key.starts_with("lock/~")).collect())
@@ -257,7 +257,7 @@ impl Members {
     pub(super) fn leases(&self, member: usize) -> io::Result<Vec<String>> {
         let mut short = Vec::new();
         for id in self.lease_ids(member)? {
-            let reply = self.ask(member, "/v3/lease/timetolive", &format!(r#"{{"ID":"{id}"}}"#))?;
+            let reply = self.query(member, "/v3/lease/timetolive", &format!(r#"{{"ID":"{id}"}}"#))?;
             let ttl = text(&reply["grantedTTL"]).parse::<u64>().unwrap_or(0);
             if (1..MIN_TOMBSTONE_TTL).contains(&ttl) {
                 short.push(format!("lease {id} of {ttl} s"));
@@ -267,7 +267,7 @@ impl Members {
     }
 
     fn lease_ids(&self, member: usize) -> io::Result<Vec<String>> {
-        let reply = self.ask(member, "/v3/lease/leases", "{}")?;
+        let reply = self.query(member, "/v3/lease/leases", "{}")?;
         Ok(reply["leases"].as_array().into_iter().flatten().map(|lease| text(&lease["ID"])).collect())
     }
 
@@ -275,7 +275,7 @@ impl Members {
         if !self.servers[member].is_awake() {
             return Err(io::ErrorKind::NotConnected.into());
         }
-        let reply = self.ask(member, "/v3/maintenance/status", "{}")?;
+        let reply = self.query(member, "/v3/maintenance/status", "{}")?;
         Ok(Status { id: text(&reply["header"]["member_id"]), leader: text(&reply["leader"]) })
     }
 }
@@ -285,10 +285,10 @@ fn text(value: &serde_json::Value) -> String {
 }
 
 /// Decodes base64.
-fn decode_base64(written: &str) -> String {
+fn decode_base64(encoded: &str) -> String {
     let mut bytes = Vec::new();
     let (mut bits, mut count) = (0_u32, 0);
-    for digit in written.bytes().filter_map(|byte| DIGITS.iter().position(|digit| *digit == byte)) {
+    for digit in encoded.bytes().filter_map(|byte| DIGITS.iter().position(|digit| *digit == byte)) {
         (bits, count) = (bits << 6 | u32::try_from(digit).unwrap_or(0), count + 6);
         if count >= 8 {
             count -= 8;
@@ -300,7 +300,7 @@ fn decode_base64(written: &str) -> String {
 
 /// Encodes text as base64, for the JSON gateway.
 #[must_use]
-pub fn written(plain: &str) -> String {
+pub fn encode_base64(plain: &str) -> String {
     let mut text = String::new();
     for three in plain.as_bytes().chunks(3) {
         let bits =
@@ -313,6 +313,10 @@ pub fn written(plain: &str) -> String {
     text
 }
 
+// The names that the frozen tests in `crates/cli/tests/compat` use.
+#[doc(hidden)]
+pub use self::{encode_base64 as written, query as ask};
+
 /// Strips the chunk framing from a JSON body that was sent as one chunk.
 fn unchunked(body: &str) -> &str {
     let (start, end) = (body.find('{').unwrap_or(0), body.rfind('}').map_or(body.len(), |end| end + 1));
@@ -321,24 +325,26 @@ fn unchunked(body: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use super::super::there;
+    use super::super::or_skip;
     use super::*;
 
     #[test]
     fn base64_round_trips() {
-        assert_eq!([written("a"), written("ab"), written("abc")], ["YQ==", "YWI=", "YWJj"]);
+        assert_eq!([encode_base64("a"), encode_base64("ab"), encode_base64("abc")], ["YQ==", "YWI=", "YWJj"]);
         for text in ["", "lock/demo/7587", "~\u{ff}"] {
-            assert_eq!(decode_base64(&written(text)), text);
+            assert_eq!(decode_base64(&encode_base64(text)), text);
         }
     }
 
     #[test]
     fn keeps_its_data_when_killed() {
-        let Some(mut server) = there(Etcd::default().start()) else { return };
-        assert!(ask(&server, "/v3/kv/put", r#"{"key":"YQ==","value":"Yg=="}"#).unwrap().contains("revision"));
+        let Some(mut server) = or_skip(Etcd::default().start()) else { return };
+        assert!(
+            query(&server, "/v3/kv/put", r#"{"key":"YQ==","value":"Yg=="}"#).unwrap().contains("revision")
+        );
         server.kill();
-        assert!(ask(&server, "/v3/kv/range", r#"{"key":"YQ=="}"#).is_err());
-        server.go_on().unwrap();
-        assert!(ask(&server, "/v3/kv/range", r#"{"key":"YQ=="}"#).unwrap().contains("Yg=="));
+        assert!(query(&server, "/v3/kv/range", r#"{"key":"YQ=="}"#).is_err());
+        server.restart().unwrap();
+        assert!(query(&server, "/v3/kv/range", r#"{"key":"YQ=="}"#).unwrap().contains("Yg=="));
     }
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::NoServer;
+use super::StartError;
 
 /// Names a directory that is searched first, to test another version of a server.
 const OVERRIDE: &str = "LEASEHOLD_TEST_SERVERS";
@@ -32,9 +32,9 @@ pub fn find(tool: &str) -> Option<PathBuf> {
 ///
 /// # Errors
 ///
-/// [`NoServer::Missing`], whose message says what to install.
-pub fn require(tool: &'static str) -> Result<PathBuf, NoServer> {
-    find(tool).ok_or(NoServer::Missing(tool))
+/// [`StartError::Missing`], whose message says what to install.
+pub fn require(tool: &'static str) -> Result<PathBuf, StartError> {
+    find(tool).ok_or(StartError::Missing(tool))
 }
 
 fn first_in(directories: impl Iterator<Item = PathBuf>, tool: &str) -> Option<PathBuf> {
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn the_error_says_what_to_install() {
-        let message = |missing| NoServer::Missing(missing).to_string();
+        let message = |missing| StartError::Missing(missing).to_string();
         assert!(message("mysqld").contains("install micromamba"));
         assert!(message("ip").ends_with("install iproute2"));
         assert!(message("permission to create a network namespace").contains("as root"));

@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use std::net::Ipv4Addr;
 
 use super::net::Host;
-use super::{NoServer, Server, addresses, start_all, until};
+use super::{Server, StartError, addresses, start_all, until};
 
 /// How to configure a cluster of one kind of server and find its leader.
 pub trait Kind: Clone + Send + Sized {
@@ -24,7 +24,7 @@ pub trait Kind: Clone + Send + Sized {
     /// # Errors
     ///
     /// Fails if it is not installed or does not serve in time.
-    fn start(self) -> Result<Server, NoServer>;
+    fn start(self) -> Result<Server, StartError>;
 
     /// Returns the leader's index, if the reachable members agree on one.
     fn leader(members: &Members<Self>) -> Option<usize>;
@@ -48,8 +48,8 @@ impl<K: Kind> Members<K> {
     /// # Errors
     ///
     /// Fails if the server is not installed or the cluster does not form.
-    pub fn start(count: usize, like: &K) -> Result<Self, NoServer> {
-        Self::on_hosts(count, &[], like)
+    pub fn start(count: usize, config: &K) -> Result<Self, StartError> {
+        Self::on_hosts(count, &[], config)
     }
 
     /// Starts a member on each of these hosts.
@@ -57,12 +57,12 @@ impl<K: Kind> Members<K> {
     /// # Errors
     ///
     /// As [`start`](Self::start).
-    pub fn on(hosts: &[Host], like: &K) -> Result<Self, NoServer> {
-        Self::on_hosts(hosts.len(), hosts, like)
+    pub fn start_on(hosts: &[Host], config: &K) -> Result<Self, StartError> {
+        Self::on_hosts(hosts.len(), hosts, config)
     }
 
-    fn on_hosts(count: usize, hosts: &[Host], like: &K) -> Result<Self, NoServer> {
-        let servers = start_all(like.members(count, hosts)?, K::start)?;
+    fn on_hosts(count: usize, hosts: &[Host], config: &K) -> Result<Self, StartError> {
+        let servers = start_all(config.members(count, hosts)?, K::start)?;
         Ok(Self { servers, hosts: hosts.to_owned(), kind: PhantomData })
     }
 
@@ -96,7 +96,7 @@ impl<K: Kind> Members<K> {
     /// # Errors
     ///
     /// Fails if that takes too long.
-    pub fn settled(&self) -> io::Result<()> {
+    pub fn wait_until_stable(&self) -> io::Result<()> {
         until("all members serve, and one leads", || Ok(K::is_settled(self)))
     }
 
@@ -115,18 +115,18 @@ pub(super) fn ip_of(hosts: &[Host], member: usize) -> Ipv4Addr {
 mod tests {
     use super::super::etcd::Etcd;
     use super::super::net::Net;
-    use super::super::there;
+    use super::super::or_skip;
     use super::super::zookeeper::ZooKeeper;
     use super::*;
 
-    fn check_leader_killed<K: Kind>(like: &K) {
-        let Some(mut three) = there(Members::start(3, like)) else { return };
-        three.settled().unwrap();
+    fn check_leader_killed<K: Kind>(config: &K) {
+        let Some(mut three) = or_skip(Members::start(3, config)) else { return };
+        three.wait_until_stable().unwrap();
         let old = three.leader().unwrap();
         three.servers[old].kill();
         until("another member leads", || Ok(three.leader().is_ok_and(|leader| leader != old))).unwrap();
-        three.servers[old].go_on().unwrap();
-        three.settled().unwrap();
+        three.servers[old].restart().unwrap();
+        three.wait_until_stable().unwrap();
         assert_eq!(three.followers().unwrap().len(), 2);
     }
 
@@ -141,16 +141,16 @@ mod tests {
     }
 
     /// `leads` tells whether a member says that it leads.
-    fn check_leader_partitioned<K: Kind>(like: &K, leads: impl Fn(&Members<K>, usize) -> bool) {
-        let Some(net) = there(Net::start(3)) else { return };
-        let Some(three) = there(Members::on(&net.hosts, like)) else { return };
-        three.settled().unwrap();
+    fn check_leader_partitioned<K: Kind>(config: &K, leads: impl Fn(&Members<K>, usize) -> bool) {
+        let Some(net) = or_skip(Net::start(3)) else { return };
+        let Some(three) = or_skip(Members::start_on(&net.hosts, config)) else { return };
+        three.wait_until_stable().unwrap();
         let old = three.leader().unwrap();
-        let others = net.but(&[old]);
+        let others = net.all_except(&[old]);
         net.cut(&[old], &others).unwrap();
         until("another member leads", || Ok(others.iter().any(|member| leads(&three, *member)))).unwrap();
         net.heal().unwrap();
-        three.settled().unwrap();
+        three.wait_until_stable().unwrap();
     }
 
     #[test]

@@ -12,7 +12,7 @@ use super::net::Host;
 use super::postgres::ESCAPED;
 pub use super::postgres::PASSWORD;
 use super::raw_client::stdout_of;
-use super::{NoServer, Recipe, Server, clock, replica, require, template};
+use super::{Recipe, Server, StartError, clock, replica, require, template};
 
 /// Which of the two servers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -129,7 +129,7 @@ impl Mysqld {
     /// # Errors
     ///
     /// When it is not installed, or does not start.
-    pub fn start(self) -> Result<Server, NoServer> {
+    pub fn start(self) -> Result<Server, StartError> {
         if self.flavor == Flavor::MariaDb {
             require("mariadb")?;
         }
@@ -145,7 +145,7 @@ impl Mysqld {
 
     /// Lets [replicas](replica::Replica) follow it.
     #[must_use]
-    pub fn followed(self) -> Self {
+    pub fn with_replication(self) -> Self {
         replica::source_lines(self.flavor).iter().fold(self, |server, line| server.line(*line))
     }
 }
@@ -193,7 +193,7 @@ impl Recipe for Mysqld {
         let mut command = Host::command_on(host.as_ref(), &program);
         command.arg(format!("--defaults-file={}", file.display())).args(as_root()).current_dir(folder);
         if let Some(library) = clock {
-            clock::give(&mut command, library, folder)?;
+            clock::install(&mut command, library, folder)?;
         }
         Ok(command)
     }
@@ -253,13 +253,17 @@ pub fn password_url(server: &Server) -> String {
 /// # Errors
 ///
 /// When the server does not answer, or a statement fails.
-pub fn ask(server: &Server, sql: &str) -> io::Result<String> {
+pub fn query(server: &Server, sql: &str) -> io::Result<String> {
     let mut client = client(server)?;
     client.args(["--user=root", "--connect-timeout=10", "--batch", "--raw", "--skip-column-names"]);
     stdout_of(
         client.arg(format!("--socket={}", socket_in(server.folder()).display())).args(["--execute", sql]),
     )
 }
+
+// The name that the frozen tests in `crates/cli/tests/compat` use.
+#[doc(hidden)]
+pub use self::query as ask;
 
 /// The server's own command-line client.
 fn client(server: &Server) -> io::Result<Command> {
@@ -278,19 +282,19 @@ fn client(server: &Server) -> io::Result<Command> {
 /// When the server does not answer.
 pub fn kill_connections(server: &Server) -> io::Result<()> {
     if Flavor::of(server) == Flavor::MariaDb {
-        return ask(server, "KILL HARD CONNECTION USER locks").map(drop);
+        return query(server, "KILL HARD CONNECTION USER locks").map(drop);
     }
     // MySQL kills only by id. Connections that are opened from now on are spared.
-    let newest = ask(server, "SELECT connection_id()")?;
+    let newest = query(server, "SELECT connection_id()")?;
     let list = format!(
         "SELECT concat('KILL ', id, ';') FROM information_schema.processlist WHERE user = 'locks' AND id < {newest}"
     );
     loop {
-        let kills = ask(server, &list)?;
+        let kills = query(server, &list)?;
         if kills.is_empty() {
             return Ok(());
         }
-        match ask(server, &kills) {
+        match query(server, &kills) {
             // One closed by itself, and the client stopped at that statement.
             Err(error) if error.to_string().contains("Unknown thread id") => {}
             result => return result.map(drop),
@@ -303,8 +307,8 @@ mod tests {
     use std::process::Stdio;
 
     use super::super::certificates::HOST;
-    use super::super::clock::ToldClock;
-    use super::super::{there, until};
+    use super::super::clock::FakeClock;
+    use super::super::{or_skip, until};
     use super::*;
 
     /// Runs a statement over TCP as the user `locks`.
@@ -317,18 +321,21 @@ mod tests {
     }
 
     fn keeps_its_data_when_killed(flavor: Flavor) {
-        let Some(mut server) = there(Mysqld::new(flavor).start()) else { return };
-        assert_eq!(ask(&server, "SELECT version()").unwrap().contains("MariaDB"), flavor == Flavor::MariaDb);
-        ask(&server, "CREATE TABLE a (b text); INSERT INTO a VALUES ('c')").unwrap();
+        let Some(mut server) = or_skip(Mysqld::new(flavor).start()) else { return };
+        assert_eq!(
+            query(&server, "SELECT version()").unwrap().contains("MariaDB"),
+            flavor == Flavor::MariaDb
+        );
+        query(&server, "CREATE TABLE a (b text); INSERT INTO a VALUES ('c')").unwrap();
         server.kill();
-        assert!(ask(&server, "SELECT b FROM a").is_err());
-        server.go_on().unwrap();
-        assert_eq!(ask(&server, "SELECT b FROM a").unwrap(), "c");
+        assert!(query(&server, "SELECT b FROM a").is_err());
+        server.restart().unwrap();
+        assert_eq!(query(&server, "SELECT b FROM a").unwrap(), "c");
     }
 
     fn enforces_password_tls_and_rights(flavor: Flavor) {
         let config = Mysqld { password: true, tls: true, ..Mysqld::new(flavor) };
-        let Some(server) = there(config.start()) else { return };
+        let Some(server) = or_skip(config.start()) else { return };
         let (verify, plain) = match flavor {
             Flavor::MariaDb => ("--ssl-verify-server-cert", "--skip-ssl"),
             Flavor::MySql => ("--ssl-mode=VERIFY_IDENTITY", "--ssl-mode=DISABLED"),
@@ -343,21 +350,21 @@ mod tests {
     }
 
     fn kills_connections(flavor: Flavor) {
-        let Some(server) = there(Mysqld::new(flavor).start()) else { return };
+        let Some(server) = or_skip(Mysqld::new(flavor).start()) else { return };
         let mut session = as_user(&server, "", "SELECT sleep(600)").arg("--skip-reconnect").spawn().unwrap();
         let sleeps = "SELECT count(*) FROM information_schema.processlist WHERE state = 'User sleep'";
-        until("the session sleeps", || Ok(ask(&server, sleeps)? == "1")).unwrap();
+        until("the session sleeps", || Ok(query(&server, sleeps)? == "1")).unwrap();
         kill_connections(&server).unwrap();
         assert!(!session.wait().unwrap().success());
     }
 
     fn follows_the_test_clock(flavor: Flavor) {
-        let Some(library) = there(clock::library()) else { return };
-        let Some(server) = there(Mysqld { clock: Some(library), ..Mysqld::new(flavor) }.start()) else {
+        let Some(library) = or_skip(clock::library()) else { return };
+        let Some(server) = or_skip(Mysqld { clock: Some(library), ..Mysqld::new(flavor) }.start()) else {
             return;
         };
-        let now = || -> i64 { ask(&server, "SELECT unix_timestamp()").unwrap().parse().unwrap() };
-        let (before, clock) = (now(), ToldClock::of(&server).unwrap());
+        let now = || -> i64 { query(&server, "SELECT unix_timestamp()").unwrap().parse().unwrap() };
+        let (before, clock) = (now(), FakeClock::of(&server).unwrap());
         clock.step(-3_600_000_000_000).unwrap();
         assert!(now() + 3000 < before);
         clock.set(1_900_000_000_000_000).unwrap();

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
 
-use super::{NoServer, find};
+use super::{StartError, find};
 
 /// Keeps a namespace until its standard input ends.
 const KEEP: &str = "echo ready; exec cat > /dev/null";
@@ -64,10 +64,10 @@ impl Net {
     ///
     /// # Errors
     ///
-    /// [`NoServer::Missing`] if permissions, tools or kernel support are missing.
-    pub fn start(count: usize) -> Result<Self, NoServer> {
+    /// [`StartError::Missing`] if permissions, tools or kernel support are missing.
+    pub fn start(count: usize) -> Result<Self, StartError> {
         let [ip, nsenter, unshare] =
-            ["ip", "nsenter", "unshare"].map(|tool| find(tool).ok_or(NoServer::Missing(tool)));
+            ["ip", "nsenter", "unshare"].map(|tool| find(tool).ok_or(StartError::Missing(tool)));
         let (ip, nsenter, unshare) = (ip?, nsenter?, unshare?);
         let hub = Keeper::start(&unshare, KEEP_HUB)?;
         let at_hub = hub.host(&nsenter, Ipv4Addr::LOCALHOST);
@@ -81,7 +81,7 @@ impl Net {
             net.hub.send_line(&std::fs::read_link(&host.namespace)?.display().to_string())?;
             let end = format!("lh-{}-{number}", std::process::id());
             let link = format!("link add {end} type veth peer name eth0 netns {pid}");
-            batch(&at_hub, &ip, &link).map_err(|_| NoServer::Missing("virtual network in this kernel"))?;
+            batch(&at_hub, &ip, &link).map_err(|_| StartError::Missing("virtual network in this kernel"))?;
             batch(&at_hub, &ip, &format!("addr add {gateway}/24 dev {end}\nlink set {end} up"))?;
             let own = format!("addr add {address}/24 dev eth0\nlink set eth0 up\nlink set lo up");
             batch(&host, &ip, &format!("{own}\nroute add default via {gateway}"))?;
@@ -132,7 +132,7 @@ impl Net {
 
     /// All hosts but these.
     #[must_use]
-    pub fn but(&self, some: &[usize]) -> Vec<usize> {
+    pub fn all_except(&self, some: &[usize]) -> Vec<usize> {
         (0..self.hosts.len()).filter(|host| !some.contains(host)).collect()
     }
 }
@@ -176,7 +176,7 @@ impl Host {
     }
 
     /// Runs `work` on `host`, or locally for `None`.
-    pub(crate) fn there<T: Send>(
+    pub(crate) fn run_inside<T: Send>(
         host: Option<&Self>,
         work: impl FnOnce() -> io::Result<T> + Send,
     ) -> io::Result<T> {
@@ -199,7 +199,7 @@ fn enter(_space: &std::fs::File) -> io::Result<()> {
 }
 
 impl Keeper {
-    fn start(unshare: &Path, script: &str) -> Result<Self, NoServer> {
+    fn start(unshare: &Path, script: &str) -> Result<Self, StartError> {
         let mut command = Command::new(unshare);
         command.args(["--net", "--", "sh", "-c", script]);
         // Its own process group shields it from Ctrl-C, so it can clean up.
@@ -213,7 +213,7 @@ impl Keeper {
             Ok(keeper)
         } else {
             keeper.end();
-            Err(NoServer::Missing("permission to create a network namespace"))
+            Err(StartError::Missing("permission to create a network namespace"))
         }
     }
 

@@ -1,8 +1,8 @@
 //! Independent Redis servers for Redlock.
 
 use super::net::Host;
-use super::redis::{Redis, ask};
-use super::{NoServer, Server, start_all};
+use super::redis::{Redis, query};
+use super::{Server, StartError, start_all};
 
 /// Independent servers.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ impl Nodes {
     /// # Errors
     ///
     /// Fails if Redis is not installed or a server does not start.
-    pub fn start(count: usize, redis: &Redis) -> Result<Self, NoServer> {
+    pub fn start(count: usize, redis: &Redis) -> Result<Self, StartError> {
         // Start them in parallel, since each takes a while.
         let servers = start_all(vec![redis.clone(); count], Redis::start)?;
         Ok(Self { servers })
@@ -28,7 +28,7 @@ impl Nodes {
     /// # Errors
     ///
     /// As [`start`](Self::start).
-    pub fn on(hosts: &[Host], redis: &Redis) -> Result<Self, NoServer> {
+    pub fn start_on(hosts: &[Host], redis: &Redis) -> Result<Self, StartError> {
         let servers = hosts.iter().map(|host| redis.clone().on(host).start()).collect::<Result<_, _>>()?;
         Ok(Self { servers })
     }
@@ -41,8 +41,9 @@ impl Nodes {
 
     /// Counts the reachable nodes that have `key`.
     #[must_use]
-    pub fn having(&self, key: &str) -> usize {
-        let has = |server: &&Server| ask(server, &["EXISTS", key]).is_ok_and(|reply| reply.starts_with(":1"));
+    pub fn count_with_key(&self, key: &str) -> usize {
+        let has =
+            |server: &&Server| query(server, &["EXISTS", key]).is_ok_and(|reply| reply.starts_with(":1"));
         self.servers.iter().filter(has).count()
     }
 }

@@ -7,8 +7,8 @@ use std::process::Command;
 
 use super::net::Host;
 pub use super::postgres::url;
-use super::postgres::{PASSWORD, ask_as};
-use super::{NoServer, Recipe, Server, find, raw_client, unprivileged};
+use super::postgres::{PASSWORD, query_as};
+use super::{Recipe, Server, StartError, find, raw_client, unprivileged};
 
 /// Opens and closes an admin console session, which works even without a PostgreSQL backend.
 const HELLO: &str = "\0\0\0\x2b\0\x03\0\0user\0pgbouncer\0database\0pgbouncer\0\0X\0\0\0\x04";
@@ -26,7 +26,7 @@ pub struct PgBouncer {
 impl PgBouncer {
     /// Configures a PgBouncer in front of the PostgreSQL or proxy at `backend`.
     #[must_use]
-    pub fn at(backend: SocketAddr) -> Self {
+    pub fn new(backend: SocketAddr) -> Self {
         Self { lines: Vec::new(), host: None, backend }
     }
 
@@ -36,16 +36,16 @@ impl PgBouncer {
     /// # Errors
     ///
     /// Fails if it is not installed or does not start.
-    pub fn before(server: &Server) -> Result<Server, NoServer> {
-        Self::at(server.address()).start()
+    pub fn start_for(server: &Server) -> Result<Server, StartError> {
+        Self::new(server.address()).start()
     }
 
     /// Starts it and waits until it responds.
     ///
     /// # Errors
     ///
-    /// As [`before`](Self::before).
-    pub fn start(self) -> Result<Server, NoServer> {
+    /// As [`start_for`](Self::start_for).
+    pub fn start(self) -> Result<Server, StartError> {
         Server::start(self)
     }
 
@@ -62,9 +62,9 @@ impl PgBouncer {
 /// # Errors
 ///
 /// Fails if the command fails.
-pub fn ask(server: &Server, args: &str) -> io::Result<String> {
+pub fn query(server: &Server, args: &str) -> io::Result<String> {
     let psql = find("psql").ok_or(io::ErrorKind::NotFound)?;
-    ask_as(&psql, server, ["--username=pgbouncer", "--dbname=pgbouncer"], args)
+    query_as(&psql, server, ["--username=pgbouncer", "--dbname=pgbouncer"], args)
 }
 
 impl Recipe for PgBouncer {
@@ -112,14 +112,16 @@ impl Recipe for PgBouncer {
 mod tests {
     use std::process::Stdio;
 
+    use super::super::or_skip;
     use super::super::postgres::Postgres;
-    use super::super::there;
     use super::*;
 
     #[test]
     fn queries_reach_postgres_before_and_after_a_restart() {
-        let Some(backend) = there(Postgres { password: true, ..Postgres::default() }.start()) else { return };
-        let Some(mut server) = there(PgBouncer::before(&backend)) else { return };
+        let Some(backend) = or_skip(Postgres { password: true, ..Postgres::default() }.start()) else {
+            return;
+        };
+        let Some(mut server) = or_skip(PgBouncer::start_for(&backend)) else { return };
         let asks = |server: &Server| {
             let mut psql = Command::new(find("psql").unwrap());
             psql.args(["--no-psqlrc", "--no-password", "--tuples-only", "--no-align"]).arg(url(server));
@@ -128,8 +130,8 @@ mod tests {
         assert_eq!(asks(&server), b"locks\n");
         server.kill();
         assert_eq!(asks(&server), b"");
-        server.go_on().unwrap();
+        server.restart().unwrap();
         assert_eq!(asks(&server), b"locks\n");
-        assert!(ask(&server, "SHOW POOLS").unwrap().contains("locks|locks|"));
+        assert!(query(&server, "SHOW POOLS").unwrap().contains("locks|locks|"));
     }
 }

@@ -13,7 +13,7 @@ use super::certificates::Certificates;
 use super::locate::beside;
 use super::net::Host;
 use super::raw_client::stdout_of;
-use super::{NoServer, Recipe, Server, clock, raw_client, standby, template, unprivileged};
+use super::{Recipe, Server, StartError, clock, raw_client, standby, template, unprivileged};
 
 /// The role's password, if [required](Postgres::password). It has characters that URLs must escape.
 pub const PASSWORD: &str = "open/sesame:100%@";
@@ -51,7 +51,7 @@ impl Postgres {
     /// # Errors
     ///
     /// Fails if it is not installed or does not start.
-    pub fn start(self) -> Result<Server, NoServer> {
+    pub fn start(self) -> Result<Server, StartError> {
         Server::start(self)
     }
 
@@ -80,12 +80,16 @@ pub fn password_url(server: &Server) -> String {
 /// # Errors
 ///
 /// Fails if the server does not respond or a statement fails.
-pub fn ask(server: &Server, sql: &str) -> io::Result<String> {
-    ask_as(&beside(&server.program, "psql")?, server, ["--username=postgres", "--dbname=locks"], sql)
+pub fn query(server: &Server, sql: &str) -> io::Result<String> {
+    query_as(&beside(&server.program, "psql")?, server, ["--username=postgres", "--dbname=locks"], sql)
 }
 
+// The name that the frozen tests in `crates/cli/tests/compat` use.
+#[doc(hidden)]
+pub use self::query as ask;
+
 /// Runs `psql` against the Unix socket in the server's directory.
-pub(super) fn ask_as(psql: &Path, server: &Server, who: [&str; 2], sql: &str) -> io::Result<String> {
+pub(super) fn query_as(psql: &Path, server: &Server, who: [&str; 2], sql: &str) -> io::Result<String> {
     let mut psql = Command::new(psql);
     psql.env("PGCONNECT_TIMEOUT", "5").args(["--no-psqlrc", "--no-password", "--quiet", "--no-align"]);
     psql.args(["--tuples-only", "--set=ON_ERROR_STOP=1"]).args(who);
@@ -101,7 +105,7 @@ pub(super) fn ask_as(psql: &Path, server: &Server, who: [&str; 2], sql: &str) ->
 /// Fails if the server does not respond.
 pub fn terminate_backends(server: &Server) -> io::Result<u32> {
     let end = "SELECT count(pg_terminate_backend(pid, 30000)) FROM pg_stat_activity WHERE usename = 'locks'";
-    ask(server, end)?.parse().map_err(io::Error::other)
+    query(server, end)?.parse().map_err(io::Error::other)
 }
 
 /// Shuts the server down cleanly and restarts it, as a package upgrade does.
@@ -109,9 +113,9 @@ pub fn terminate_backends(server: &Server) -> io::Result<u32> {
 /// # Errors
 ///
 /// Fails if it does not exit or does not come back.
-pub fn restart(server: &mut Server) -> Result<(), NoServer> {
-    server.end(Signal::INT)?;
-    server.go_on()
+pub fn restart(server: &mut Server) -> Result<(), StartError> {
+    server.stop(Signal::INT)?;
+    server.restart()
 }
 
 impl Recipe for Postgres {
@@ -164,7 +168,7 @@ impl Recipe for Postgres {
         let mut command = unprivileged::command_on(host.as_ref(), &program.canonicalize()?);
         command.arg("-D").arg(data).current_dir(folder);
         if let Some(library) = clock {
-            clock::give(&mut command, library, folder)?;
+            clock::install(&mut command, library, folder)?;
         }
         Ok(command)
     }
@@ -230,24 +234,24 @@ mod tests {
     use std::process::Stdio;
 
     use super::super::certificates::HOST;
-    use super::super::clock::ToldClock;
-    use super::super::there;
+    use super::super::clock::FakeClock;
+    use super::super::or_skip;
     use super::*;
 
     #[test]
     fn keeps_its_data_when_killed_or_restarted() {
-        let Some(mut server) = there(Postgres::default().start()) else { return };
-        ask(&server, "CREATE TABLE a (b text); INSERT INTO a VALUES ('c')").unwrap();
+        let Some(mut server) = or_skip(Postgres::default().start()) else { return };
+        query(&server, "CREATE TABLE a (b text); INSERT INTO a VALUES ('c')").unwrap();
         server.kill();
-        assert!(ask(&server, "SELECT b FROM a").is_err());
-        server.go_on().unwrap();
-        assert_eq!(ask(&server, "SELECT b FROM a").unwrap(), "c");
+        assert!(query(&server, "SELECT b FROM a").is_err());
+        server.restart().unwrap();
+        assert_eq!(query(&server, "SELECT b FROM a").unwrap(), "c");
         restart(&mut server).unwrap();
-        assert_eq!(ask(&server, "SELECT b FROM a").unwrap(), "c");
+        assert_eq!(query(&server, "SELECT b FROM a").unwrap(), "c");
     }
 
     /// Builds a `psql` command that connects by URL.
-    fn ask_by(server: &Server, url: &str, sql: &str) -> Command {
+    fn query_by_url(server: &Server, url: &str, sql: &str) -> Command {
         let mut psql = Command::new(beside(&server.program, "psql").unwrap());
         psql.args(["--no-psqlrc", "--no-password", "--quiet", "--tuples-only", "--no-align"]);
         psql.arg(format!("--command={sql}")).arg(url).stdin(Stdio::null());
@@ -256,25 +260,27 @@ mod tests {
 
     #[test]
     fn role_has_permissions_only_in_its_database() {
-        let Some(server) = there(Postgres::default().start()) else { return };
-        let asks = |sql| ask_by(&server, &url(&server), sql).output().unwrap().status.success();
+        let Some(server) = or_skip(Postgres::default().start()) else { return };
+        let asks = |sql| query_by_url(&server, &url(&server), sql).output().unwrap().status.success();
         assert!(asks("CREATE TABLE a (b text)") && !asks("CREATE ROLE other"));
     }
 
     #[test]
     fn enforces_the_password() {
-        let Some(server) = there(Postgres { password: true, ..Postgres::default() }.start()) else { return };
-        let asks = |url: String| ask_by(&server, &url, "SELECT 1").output().unwrap().status.success();
+        let Some(server) = or_skip(Postgres { password: true, ..Postgres::default() }.start()) else {
+            return;
+        };
+        let asks = |url: String| query_by_url(&server, &url, "SELECT 1").output().unwrap().status.success();
         assert!(asks(password_url(&server)) && !asks(url(&server)));
     }
 
     #[test]
     fn enforces_tls() {
-        let Some(server) = there(Postgres { tls: true, ..Postgres::default() }.start()) else { return };
+        let Some(server) = or_skip(Postgres { tls: true, ..Postgres::default() }.start()) else { return };
         let ca = Certificates::of(server.folder()).ca;
         let asks = |more: String| {
             let url = format!("postgres://locks@{HOST}:{}/locks?{more}", server.address().port());
-            ask_by(&server, &url, "SELECT 1").output().unwrap().status.success()
+            query_by_url(&server, &url, "SELECT 1").output().unwrap().status.success()
         };
         assert!(asks(format!("sslmode=verify-full&sslrootcert={}", ca.display())));
         assert!(!asks("sslmode=disable".to_owned()));
@@ -282,28 +288,28 @@ mod tests {
 
     #[test]
     fn session_survives_a_pause_and_ends_when_terminated() {
-        let Some(server) = there(Postgres::default().start()) else { return };
+        let Some(server) = or_skip(Postgres::default().start()) else { return };
         let count = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'locks' AND state = 'active'";
-        let mut session = ask_by(&server, &url(&server), "SELECT pg_sleep(600)");
+        let mut session = query_by_url(&server, &url(&server), "SELECT pg_sleep(600)");
         let mut session = session.stderr(Stdio::null()).spawn().unwrap();
-        super::super::until("the session sleeps", || Ok(ask(&server, count)? == "1")).unwrap();
+        super::super::until("the session sleeps", || Ok(query(&server, count)? == "1")).unwrap();
         server.signal(Signal::STOP).unwrap();
-        assert!(ask(&server, "SELECT 1").is_err());
+        assert!(query(&server, "SELECT 1").is_err());
         server.signal(Signal::CONT).unwrap();
-        assert_eq!(ask(&server, count).unwrap(), "1");
+        assert_eq!(query(&server, count).unwrap(), "1");
         assert_eq!(terminate_backends(&server).unwrap(), 1);
         assert!(!session.wait().unwrap().success());
     }
 
     #[test]
     fn follows_the_test_clock() {
-        let Some(clock) = there(clock::library()).map(Some) else { return };
-        let Some(server) = there(Postgres { clock, ..Postgres::default() }.start()) else { return };
+        let Some(clock) = or_skip(clock::library()).map(Some) else { return };
+        let Some(server) = or_skip(Postgres { clock, ..Postgres::default() }.start()) else { return };
         let now = || -> i64 {
-            ask(&server, "SELECT extract(epoch FROM clock_timestamp())::bigint").unwrap().parse().unwrap()
+            query(&server, "SELECT extract(epoch FROM clock_timestamp())::bigint").unwrap().parse().unwrap()
         };
         let before = now();
-        ToldClock::of(&server).unwrap().step(-3_600_000_000_000).unwrap();
+        FakeClock::of(&server).unwrap().step(-3_600_000_000_000).unwrap();
         assert!(now() + 3000 < before);
     }
 }

@@ -12,7 +12,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends `request` from the server's own host and reads until the connection closes.
 pub(super) fn tcp_request(host: Option<&Host>, address: SocketAddr, request: &str) -> io::Result<String> {
-    Host::there(host, || {
+    Host::run_inside(host, || {
         let mut stream = TcpStream::connect_timeout(&address, WAIT_TIMEOUT)?;
         stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
         stream.write_all(request.as_bytes())?;

@@ -9,9 +9,9 @@ use std::time::Duration;
 use leasehold_core::Clock;
 
 use super::certificates::{Certificates, HOST};
-use super::clock::ToldClock;
+use super::clock::FakeClock;
 use super::net::Host;
-use super::{NoServer, Recipe, Server, clock};
+use super::{Recipe, Server, StartError, clock};
 
 /// The configuration of a test Redis.
 #[derive(Debug, Clone, Default)]
@@ -27,7 +27,7 @@ pub struct Redis {
     /// The host of a test network to run on, instead of this machine.
     pub host: Option<Host>,
     /// A wrapper command, such as a profiler with its flags.
-    pub under: Vec<String>,
+    pub wrapper: Vec<String>,
 }
 
 impl Redis {
@@ -36,7 +36,7 @@ impl Redis {
     /// # Errors
     ///
     /// Fails if it is not installed or does not start.
-    pub fn start(self) -> Result<Server, NoServer> {
+    pub fn start(self) -> Result<Server, StartError> {
         Server::start(self)
     }
 
@@ -85,7 +85,7 @@ pub fn socket_url(server: &Server) -> String {
 ///
 /// Fails if the clock file cannot be written.
 pub fn step(server: &Server, nanos: i64) -> io::Result<()> {
-    ToldClock::of(server)?.step(nanos)
+    FakeClock::of(server)?.step(nanos)
 }
 
 /// Freezes the server's fake clock, so that nothing expires.
@@ -94,7 +94,7 @@ pub fn step(server: &Server, nanos: i64) -> io::Result<()> {
 ///
 /// Fails if the clock file cannot be written.
 pub fn freeze(server: &Server, clock: &Clock) -> io::Result<()> {
-    ToldClock::of(server)?.set(clock.wall_micros())
+    FakeClock::of(server)?.set(clock.wall_micros())
 }
 
 /// Returns the path of the Unix socket.
@@ -112,11 +112,15 @@ fn socket_in(folder: &Path) -> PathBuf {
 /// # Errors
 ///
 /// Fails if the server does not respond.
-pub fn ask(server: &Server, args: &[&str]) -> io::Result<String> {
-    ask_socket(&socket(server), args)
+pub fn query(server: &Server, args: &[&str]) -> io::Result<String> {
+    query_socket(&socket(server), args)
 }
 
-pub(crate) fn ask_socket(socket: &Path, args: &[&str]) -> io::Result<String> {
+// The name that the frozen tests in `crates/cli/tests/compat` use.
+#[doc(hidden)]
+pub use self::query as ask;
+
+pub(crate) fn query_socket(socket: &Path, args: &[&str]) -> io::Result<String> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(Duration::from_secs(2)))?;
     let mut request = format!("*{}\r\n", args.len());
@@ -145,7 +149,7 @@ pub(super) fn tls_lines(port: u16, folder: &Path) -> io::Result<[String; 5]> {
 
 /// Sends a command and returns its bulk string reply.
 pub(crate) fn bulk_reply(server: &Server, args: &[&str]) -> io::Result<String> {
-    let answer = ask(server, args)?;
+    let answer = query(server, args)?;
     check_reply(&answer)?;
     let text = answer.split_once("\r\n").map(|(_length, text)| text.trim_end());
     text.map(str::to_owned).ok_or_else(|| io::Error::other(answer.clone()))
@@ -158,7 +162,7 @@ pub(crate) fn check_reply(answer: &str) -> io::Result<()> {
 
 /// Sends a command and expects `+OK`.
 pub(crate) fn ok(server: &Server, args: &[&str]) -> io::Result<()> {
-    let answer = ask(server, args)?;
+    let answer = query(server, args)?;
     if answer.starts_with("+OK") { Ok(()) } else { Err(io::Error::other(format!("{args:?}: {answer}"))) }
 }
 
@@ -186,18 +190,18 @@ impl Recipe for Redis {
         lines.extend(self.lines.iter().cloned());
         let file = folder.join("redis.conf");
         std::fs::write(&file, lines.join("\n") + "\n")?;
-        let args: Vec<&Path> = self.under.iter().map(Path::new).chain([program]).collect();
+        let args: Vec<&Path> = self.wrapper.iter().map(Path::new).chain([program]).collect();
         let mut command = Host::command_on(self.host.as_ref(), args[0]);
         command.args(&args[1..]).arg(file).current_dir(folder);
         if let Some(library) = &self.clock {
-            clock::give(&mut command, library, folder)?;
+            clock::install(&mut command, library, folder)?;
         }
         Ok(command)
     }
 
     fn is_ready(&self, folder: &Path, _port: u16) -> bool {
         // A server that demands a password is also ready.
-        let answer = ask_socket(&socket_in(folder), &["PING"]);
+        let answer = query_socket(&socket_in(folder), &["PING"]);
         answer.is_ok_and(|answer| answer.starts_with("+PONG") || answer.starts_with("-NOAUTH"))
     }
 
@@ -208,26 +212,26 @@ impl Recipe for Redis {
 
 #[cfg(test)]
 mod tests {
-    use super::super::there;
+    use super::super::or_skip;
     use super::*;
 
     #[test]
     fn keeps_its_data_when_killed() {
         let redis = Redis::default().line("appendonly yes").line("appendfsync always");
-        let Some(mut server) = there(redis.start()) else { return };
-        assert_eq!(ask(&server, &["SET", "a", "b"]).unwrap(), "+OK\r\n");
+        let Some(mut server) = or_skip(redis.start()) else { return };
+        assert_eq!(query(&server, &["SET", "a", "b"]).unwrap(), "+OK\r\n");
         server.kill();
-        assert!(ask(&server, &["GET", "a"]).is_err());
-        server.go_on().unwrap();
-        assert_eq!(ask(&server, &["GET", "a"]).unwrap(), "$1\r\nb\r\n");
+        assert!(query(&server, &["GET", "a"]).is_err());
+        server.restart().unwrap();
+        assert_eq!(query(&server, &["GET", "a"]).unwrap(), "$1\r\nb\r\n");
     }
 
     #[test]
     fn follows_the_test_clock() {
-        let Some(clock) = there(clock::library()) else { return };
+        let Some(clock) = or_skip(clock::library()) else { return };
         let redis = Redis { clock: Some(clock), ..Redis::default() };
-        let Some(server) = there(redis.start()) else { return };
-        let time = || -> u64 { ask(&server, &["TIME"]).unwrap().lines().nth(2).unwrap().parse().unwrap() };
+        let Some(server) = or_skip(redis.start()) else { return };
+        let time = || -> u64 { query(&server, &["TIME"]).unwrap().lines().nth(2).unwrap().parse().unwrap() };
         let before = time();
         step(&server, -3_600_000_000_000).unwrap();
         // Redis caches the time and updates it a few times per second.
@@ -239,8 +243,8 @@ mod tests {
     #[test]
     fn invalid_config_line_is_reported() {
         match Redis::default().line("no-such-thing 1").start() {
-            Err(missing @ NoServer::Missing(_)) => eprintln!("skipped: {missing}"),
-            Err(NoServer::Broken { why, .. }) => assert!(!why.is_empty()),
+            Err(missing @ StartError::Missing(_)) => eprintln!("skipped: {missing}"),
+            Err(StartError::Broken { why, .. }) => assert!(!why.is_empty()),
             other => panic!("{other:?}"),
         }
     }

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use super::mysql::{Flavor, Mysqld, ask};
-use super::{NoServer, Server, until};
+use super::mysql::{Flavor, Mysqld, query};
+use super::{Server, StartError, until};
 
 /// An asynchronous replica, read-only except for administrators.
 #[derive(Debug)]
@@ -22,14 +22,14 @@ pub(super) fn source_lines(flavor: Flavor) -> &'static [&'static str] {
 }
 
 impl Replica {
-    /// Starts a replica of `primary`, which must have been [configured as a source](Mysqld::followed) since
-    /// its first start.
+    /// Starts a replica of `primary`, which must have been [configured as a source](Mysqld::with_replication)
+    /// since its first start.
     ///
     /// # Errors
     ///
     /// Fails if the server or replication does not start.
-    pub fn like(like: Mysqld, primary: &Server) -> Result<Self, NoServer> {
-        let server = like.followed().line("read-only = on").start()?;
+    pub fn start(config: Mysqld, primary: &Server) -> Result<Self, StartError> {
+        let server = config.with_replication().line("read-only = on").start()?;
         let (ip, port) = (primary.address().ip(), primary.address().port());
         let follow = match Flavor::of(&server) {
             Flavor::MariaDb => format!(
@@ -41,7 +41,7 @@ impl Replica {
                  source_auto_position = 1, source_connect_retry = 1, source_retry_count = 86400; START REPLICA"
             ),
         };
-        ask(&server, &follow)?;
+        query(&server, &follow)?;
         Ok(Self { server })
     }
 
@@ -50,25 +50,28 @@ impl Replica {
     /// # Errors
     ///
     /// Fails if either server does not respond, or on timeout.
-    pub fn caught_up(&self, primary: &Server) -> io::Result<()> {
+    pub fn wait_until_caught_up(&self, primary: &Server) -> io::Result<()> {
         let has = match Flavor::of(primary) {
             Flavor::MariaDb => {
-                format!("SELECT @@gtid_slave_pos = '{}'", ask(primary, "SELECT @@gtid_binlog_pos")?)
+                format!("SELECT @@gtid_slave_pos = '{}'", query(primary, "SELECT @@gtid_binlog_pos")?)
             }
             Flavor::MySql => {
-                format!("SELECT gtid_subset('{}', @@gtid_executed)", ask(primary, "SELECT @@gtid_executed")?)
+                format!(
+                    "SELECT gtid_subset('{}', @@gtid_executed)",
+                    query(primary, "SELECT @@gtid_executed")?
+                )
             }
         };
-        until("the replica has caught up", || Ok(ask(&self.server, &has)? == "1"))
+        until("the replica has caught up", || Ok(query(&self.server, &has)? == "1"))
     }
 
-    /// Pauses replication until [`follow`](Self::follow).
+    /// Pauses replication until [`resume_replication`](Self::resume_replication).
     ///
     /// # Errors
     ///
     /// Fails if the server does not respond.
-    pub fn fall_behind(&self) -> io::Result<()> {
-        ask(&self.server, "STOP REPLICA IO_THREAD").map(drop)
+    pub fn pause_replication(&self) -> io::Result<()> {
+        query(&self.server, "STOP REPLICA IO_THREAD").map(drop)
     }
 
     /// Resumes replication.
@@ -76,8 +79,8 @@ impl Replica {
     /// # Errors
     ///
     /// Fails if the server does not respond.
-    pub fn follow(&self) -> io::Result<()> {
-        ask(&self.server, "START REPLICA IO_THREAD").map(drop)
+    pub fn resume_replication(&self) -> io::Result<()> {
+        query(&self.server, "START REPLICA IO_THREAD").map(drop)
     }
 
     /// Promotes the replica with the data it has and makes it writable. The old primary is not told.
@@ -86,36 +89,36 @@ impl Replica {
     ///
     /// Fails if the server does not respond.
     pub fn promote(&self) -> io::Result<()> {
-        ask(&self.server, "STOP REPLICA; RESET REPLICA ALL; SET GLOBAL read_only = off").map(drop)
+        query(&self.server, "STOP REPLICA; RESET REPLICA ALL; SET GLOBAL read_only = off").map(drop)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::there;
+    use super::super::or_skip;
     use super::*;
 
     fn follows_falls_behind_and_takes_over(flavor: Flavor) {
-        let Some(primary) = there(Mysqld::new(flavor).followed().start()) else { return };
-        ask(&primary, "CREATE TABLE a (b int); INSERT INTO a VALUES (1)").unwrap();
-        let replica = Replica::like(Mysqld::new(flavor), &primary).unwrap();
-        let has = |server| ask(server, "SELECT max(b) FROM a").unwrap();
-        ask(&primary, "INSERT INTO a VALUES (2)").unwrap();
-        replica.caught_up(&primary).unwrap();
+        let Some(primary) = or_skip(Mysqld::new(flavor).with_replication().start()) else { return };
+        query(&primary, "CREATE TABLE a (b int); INSERT INTO a VALUES (1)").unwrap();
+        let replica = Replica::start(Mysqld::new(flavor), &primary).unwrap();
+        let has = |server| query(server, "SELECT max(b) FROM a").unwrap();
+        query(&primary, "INSERT INTO a VALUES (2)").unwrap();
+        replica.wait_until_caught_up(&primary).unwrap();
         assert_eq!(has(&replica.server), "2");
-        replica.fall_behind().unwrap();
-        ask(&primary, "INSERT INTO a VALUES (4)").unwrap();
+        replica.pause_replication().unwrap();
+        query(&primary, "INSERT INTO a VALUES (4)").unwrap();
         assert_eq!(has(&replica.server), "2");
-        replica.follow().unwrap();
-        replica.caught_up(&primary).unwrap();
-        replica.fall_behind().unwrap();
-        ask(&primary, "INSERT INTO a VALUES (5)").unwrap();
+        replica.resume_replication().unwrap();
+        replica.wait_until_caught_up(&primary).unwrap();
+        replica.pause_replication().unwrap();
+        query(&primary, "INSERT INTO a VALUES (5)").unwrap();
         replica.promote().unwrap();
-        ask(&replica.server, "INSERT INTO a VALUES (0)").unwrap();
+        query(&replica.server, "INSERT INTO a VALUES (0)").unwrap();
         assert_eq!(has(&replica.server), "4");
         // A new replica gets the full history from the promoted server.
-        let next = Replica::like(Mysqld::new(flavor), &replica.server).unwrap();
-        next.caught_up(&replica.server).unwrap();
+        let next = Replica::start(Mysqld::new(flavor), &replica.server).unwrap();
+        next.wait_until_caught_up(&replica.server).unwrap();
         assert_eq!(has(&next.server), "4");
     }
 

@@ -11,8 +11,8 @@ use tempfile::TempDir;
 
 use super::certificates::{Certificates, HOST};
 use super::net::Host;
-use super::redis::{Redis, ask, ask_socket, tls_lines};
-use super::{NoServer, PAUSE, Recipe, Server, until};
+use super::redis::{Redis, query, query_socket, tls_lines};
+use super::{PAUSE, Recipe, Server, StartError, until};
 
 /// The master's name in Sentinel.
 pub const NAME: &str = "main";
@@ -21,7 +21,7 @@ const FAILOVER_RETRY: Duration = Duration::from_secs(5);
 
 /// The configuration of a Sentinel deployment.
 #[derive(Debug, Clone)]
-pub struct Shape {
+pub struct SentinelConfig {
     /// The configuration of each server. If it enables TLS, the sentinels use TLS too.
     pub redis: Redis,
     /// How many replicas the master has.
@@ -34,7 +34,7 @@ pub struct Shape {
     pub hosts: Vec<Host>,
 }
 
-impl Default for Shape {
+impl Default for SentinelConfig {
     fn default() -> Self {
         let (redis, down_after) = (Redis::default(), Duration::from_secs(1));
         Self { redis, replicas: 2, sentinels: 3, down_after, hosts: Vec::new() }
@@ -43,7 +43,7 @@ impl Default for Shape {
 
 /// A running Sentinel deployment. The first server is the initial master.
 #[derive(Debug)]
-pub struct Watched {
+pub struct SentinelDeployment {
     /// The servers, which tests may signal or kill directly.
     pub servers: Vec<Server>,
     /// The sentinels.
@@ -130,7 +130,7 @@ impl Recipe for Sentinel {
     }
 
     fn is_ready(&self, folder: &Path, _port: u16) -> bool {
-        ask_socket(&socket(folder), SHORT_PERIODS).is_ok_and(|answer| answer.starts_with("+OK"))
+        query_socket(&socket(folder), SHORT_PERIODS).is_ok_and(|answer| answer.starts_with("+OK"))
     }
 }
 
@@ -143,14 +143,14 @@ fn socket(folder: &Path) -> PathBuf {
     folder.join("redis.sock")
 }
 
-impl Watched {
-    /// Starts the deployment and waits until it is [settled](Self::settled).
+impl SentinelDeployment {
+    /// Starts the deployment and waits until it is [settled](Self::wait_until_stable).
     ///
     /// # Errors
     ///
     /// Fails if Redis is not installed or the deployment does not settle.
-    pub fn start(shape: &Shape) -> Result<Self, NoServer> {
-        let Shape { redis, replicas, sentinels, down_after, hosts } = shape;
+    pub fn start(config: &SentinelConfig) -> Result<Self, StartError> {
+        let SentinelConfig { redis, replicas, sentinels, down_after, hosts } = config;
         // Start the initial sync without waiting for more replicas.
         let mut redis = redis.clone().line("repl-diskless-sync-delay 0");
         let (tls, certificates) = (redis.tls, if redis.tls { Some(tempfile::tempdir()?) } else { None });
@@ -174,9 +174,9 @@ impl Watched {
         };
         let sentinels =
             (0..*sentinels).map(|number| Server::start(sentinel(number))).collect::<Result<_, _>>()?;
-        let watched = Self { servers, sentinels, certificates };
-        watched.settled()?;
-        Ok(watched)
+        let deployment = Self { servers, sentinels, certificates };
+        deployment.wait_until_stable()?;
+        Ok(deployment)
     }
 
     /// Returns the store URL with `more` appended, such as `?min_replicas=1`. With TLS it includes the CA.
@@ -201,7 +201,7 @@ impl Watched {
 
     /// Returns the epoch and master index that a sentinel reports, if it responds.
     fn master_reported_by(&self, sentinel: &Server) -> Option<(u64, usize)> {
-        let reply = ask(sentinel, &["SENTINEL", "MASTER", NAME]).ok()?;
+        let reply = query(sentinel, &["SENTINEL", "MASTER", NAME]).ok()?;
         let epoch: u64 = field(&reply, "config-epoch")?.parse().ok()?;
         let address = format!("{}:{}", field(&reply, "ip")?, field(&reply, "port")?);
         let tls = self.certificates.is_some();
@@ -246,7 +246,7 @@ impl Watched {
     /// # Errors
     ///
     /// Fails if that takes too long.
-    pub fn settled(&self) -> io::Result<()> {
+    pub fn wait_until_stable(&self) -> io::Result<()> {
         until("all servers and sentinels are up and know each other", || Ok(self.is_settled()))
     }
 
@@ -257,7 +257,7 @@ impl Watched {
         let Some((_, master)) = named.first().copied().filter(|_| agreed) else { return false };
         let replicas = self.servers.len() - 1;
         let fine = |sentinel: &Server| {
-            let of = |what| ask(sentinel, &["SENTINEL", what, NAME]).unwrap_or_default();
+            let of = |what| query(sentinel, &["SENTINEL", what, NAME]).unwrap_or_default();
             let (reply, slaves) = (of("MASTER"), of("SLAVES"));
             let is = |key, value: &str| field(&reply, key).is_some_and(|reply| reply == value);
             is("flags", "master")
@@ -266,7 +266,7 @@ impl Watched {
                 && slaves.matches("\r\nslave\r\n").count() >= replicas
                 && slaves.matches("\r\nok\r\n").count() >= replicas
         };
-        let reply = ask(&self.servers[master], &["INFO", "replication"]).unwrap_or_default();
+        let reply = query(&self.servers[master], &["INFO", "replication"]).unwrap_or_default();
         reply.contains("role:master")
             && reply.matches("state=online").count() == replicas
             && self.sentinels.iter().all(fine)
@@ -284,7 +284,7 @@ impl Watched {
         until("the failover completes", || {
             if clock.now() >= order_at {
                 // Skip paused sentinels, which would run the command on resuming.
-                let request_failover = |sentinel| ask(sentinel, &["SENTINEL", "FAILOVER", NAME]);
+                let request_failover = |sentinel| query(sentinel, &["SENTINEL", "FAILOVER", NAME]);
                 let ordered = |reply: io::Result<String>| reply.is_ok_and(|reply| reply.starts_with("+OK"));
                 let ordered = self.awake().any(|one| ordered(request_failover(one)));
                 order_at = clock.now().after(if ordered { FAILOVER_RETRY } else { PAUSE });
@@ -311,7 +311,7 @@ impl Watched {
 
     fn is_master_after(&self, old: usize) -> io::Result<Option<usize>> {
         let Ok(master) = self.master() else { return Ok(None) };
-        Ok((master != old && self.say(master, &["ROLE"])?.contains("master")).then_some(master))
+        Ok((master != old && self.query(master, &["ROLE"])?.contains("master")).then_some(master))
     }
 
     /// Stops replication to a replica, which can still be promoted.
@@ -319,12 +319,12 @@ impl Watched {
     /// # Errors
     ///
     /// Fails if the server does not respond.
-    pub fn cut_off(&self, replica: usize) -> io::Result<()> {
+    pub fn pause_replication(&self, replica: usize) -> io::Result<()> {
         // Invalid credentials make its reconnects fail.
-        self.say(replica, &["CONFIG", "SET", "masteruser", "nobody", "masterauth", "nothing"])?;
-        self.say(replica, &["CLIENT", "KILL", "TYPE", "master"])?;
+        self.query(replica, &["CONFIG", "SET", "masteruser", "nobody", "masterauth", "nothing"])?;
+        self.query(replica, &["CLIENT", "KILL", "TYPE", "master"])?;
         until("the link is down", || {
-            Ok(self.say(replica, &["INFO", "replication"])?.contains("master_link_status:down"))
+            Ok(self.query(replica, &["INFO", "replication"])?.contains("master_link_status:down"))
         })
     }
 
@@ -334,18 +334,18 @@ impl Watched {
     ///
     /// Fails if the server does not respond.
     pub fn resume_replication(&self, replica: usize) -> io::Result<()> {
-        self.say(replica, &["CONFIG", "SET", "masteruser", "", "masterauth", ""]).map(drop)
+        self.query(replica, &["CONFIG", "SET", "masteruser", "", "masterauth", ""]).map(drop)
     }
 
-    /// Deletes a key from a replica that is [cut off](Self::cut_off), as if it had never been replicated.
+    /// Deletes a key from a [paused](Self::pause_replication) replica, as if it had never been replicated.
     ///
     /// # Errors
     ///
     /// Fails if the server does not respond.
-    pub fn forget(&self, replica: usize, key: &str) -> io::Result<()> {
-        self.say(replica, &["CONFIG", "SET", "replica-read-only", "no"])?;
-        self.say(replica, &["DEL", key])?;
-        self.say(replica, &["CONFIG", "SET", "replica-read-only", "yes"]).map(drop)
+    pub fn delete_on_replica(&self, replica: usize, key: &str) -> io::Result<()> {
+        self.query(replica, &["CONFIG", "SET", "replica-read-only", "no"])?;
+        self.query(replica, &["DEL", key])?;
+        self.query(replica, &["CONFIG", "SET", "replica-read-only", "yes"]).map(drop)
     }
 
     /// Excludes a replica from promotion and waits until all sentinels know.
@@ -354,10 +354,10 @@ impl Watched {
     ///
     /// Fails if the replica does not respond, or on timeout.
     pub fn never_promote(&self, replica: usize) -> io::Result<()> {
-        self.say(replica, &["CONFIG", "SET", "replica-priority", "0"])?;
+        self.query(replica, &["CONFIG", "SET", "replica-priority", "0"])?;
         let port = self.servers[replica].address().port().to_string();
         let knows = |sentinel: &Server| {
-            let reply = ask(sentinel, &["SENTINEL", "SLAVES", NAME]).unwrap_or_default();
+            let reply = query(sentinel, &["SENTINEL", "SLAVES", NAME]).unwrap_or_default();
             let each = reply.split("\r\nname\r\n").skip(1);
             let of = each.filter(|one| field(one, "port").is_some_and(|reply| reply == port));
             of.filter_map(|one| field(one, "slave-priority")).any(|priority| priority == "0")
@@ -370,8 +370,8 @@ impl Watched {
     /// # Errors
     ///
     /// Fails if the server does not respond or returns an error.
-    pub fn say(&self, server: usize, args: &[&str]) -> io::Result<String> {
-        let answer = ask(&self.servers[server], args)?;
+    pub fn query(&self, server: usize, args: &[&str]) -> io::Result<String> {
+        let answer = query(&self.servers[server], args)?;
         if answer.starts_with('-') {
             Err(io::Error::other(format!("{args:?}: {answer}")))
         } else {
@@ -381,8 +381,8 @@ impl Watched {
 
     /// Returns whether a server is reachable and has `key`.
     #[must_use]
-    pub fn has(&self, server: usize, key: &str) -> bool {
-        self.say(server, &["EXISTS", key]).is_ok_and(|reply| reply.starts_with(":1"))
+    pub fn has_key(&self, server: usize, key: &str) -> bool {
+        self.query(server, &["EXISTS", key]).is_ok_and(|reply| reply.starts_with(":1"))
     }
 }
 
@@ -397,27 +397,28 @@ fn field<'a>(reply: &'a str, key: &str) -> Option<&'a str> {
 mod tests {
     use rustix::process::Signal;
 
-    use super::super::there;
+    use super::super::or_skip;
     use super::*;
 
     #[test]
     fn fails_over_manually_and_automatically() {
-        let Some(watched) = there(Watched::start(&Shape::default())) else { return };
-        assert_eq!((watched.master().unwrap(), watched.replicas().unwrap()), (0, vec![1, 2]));
-        watched.say(0, &["SET", "a", "b"]).unwrap();
-        until("both replicas have the key", || Ok(watched.has(1, "a") && watched.has(2, "a"))).unwrap();
-        watched.cut_off(1).unwrap();
-        watched.say(0, &["SET", "c", "d"]).unwrap();
-        until("the other replica has the key", || Ok(watched.has(2, "c"))).unwrap();
-        assert!(!watched.has(1, "c"));
-        watched.resume_replication(1).unwrap();
-        watched.settled().unwrap();
-        let second = watched.fail_over(0).unwrap();
-        watched.settled().unwrap();
-        watched.servers[second].signal(Signal::STOP).unwrap();
-        let third = watched.master_after(second).unwrap();
-        watched.servers[second].signal(Signal::CONT).unwrap();
-        watched.settled().unwrap();
-        assert!(watched.has(third, "c") && watched.has(second, "c"));
+        let Some(deployment) = or_skip(SentinelDeployment::start(&SentinelConfig::default())) else { return };
+        assert_eq!((deployment.master().unwrap(), deployment.replicas().unwrap()), (0, vec![1, 2]));
+        deployment.query(0, &["SET", "a", "b"]).unwrap();
+        until("both replicas have the key", || Ok(deployment.has_key(1, "a") && deployment.has_key(2, "a")))
+            .unwrap();
+        deployment.pause_replication(1).unwrap();
+        deployment.query(0, &["SET", "c", "d"]).unwrap();
+        until("the other replica has the key", || Ok(deployment.has_key(2, "c"))).unwrap();
+        assert!(!deployment.has_key(1, "c"));
+        deployment.resume_replication(1).unwrap();
+        deployment.wait_until_stable().unwrap();
+        let second = deployment.fail_over(0).unwrap();
+        deployment.wait_until_stable().unwrap();
+        deployment.servers[second].signal(Signal::STOP).unwrap();
+        let third = deployment.master_after(second).unwrap();
+        deployment.servers[second].signal(Signal::CONT).unwrap();
+        deployment.wait_until_stable().unwrap();
+        assert!(deployment.has_key(third, "c") && deployment.has_key(second, "c"));
     }
 }

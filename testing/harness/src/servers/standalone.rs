@@ -7,8 +7,8 @@ use clap::ValueEnum;
 
 use crate::servers::consensus::{Consensus, ConsensusKind};
 use crate::servers::database::Database;
-use crate::servers::redis::{Redis, ask, url};
-use crate::servers::{NoServer, Server, mysql, postgres};
+use crate::servers::redis::{Redis, query, url};
+use crate::servers::{Server, StartError, mysql, postgres};
 
 /// The stores that need at most one server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -48,10 +48,10 @@ impl Standalone {
     /// # Errors
     ///
     /// Fails if the server is not installed or does not start.
-    pub fn open(kind: Kind, processes: u32) -> Result<Self, NoServer> {
+    pub fn open(kind: Kind, processes: u32) -> Result<Self, StartError> {
         // Each process has a few connections.
         let connections = format!("max_connections = {}", processes * 6);
-        let database = |database: Database| -> Result<Self, NoServer> {
+        let database = |database: Database| -> Result<Self, StartError> {
             Ok(Self::Database(database, database.start(&[&connections], false)?))
         };
         match kind {
@@ -91,20 +91,20 @@ impl Standalone {
         };
         match self {
             Self::File(path, _) => count_rows_in_file(path).map_err(io::Error::other),
-            Self::Redis(server) => number(&ask(server, &["DBSIZE"])?),
+            Self::Redis(server) => number(&query(server, &["DBSIZE"])?),
             Self::Consensus(Consensus::Etcd(members)) => {
                 // This range covers all keys.
                 let range = r#"{"key": "AA==", "range_end": "AA==", "count_only": true}"#;
-                let reply = members.ask(0, "/v3/kv/range", range)?;
+                let reply = members.query(0, "/v3/kv/range", range)?;
                 number(reply["count"].as_str().unwrap_or("0"))
             }
             Self::Consensus(Consensus::ZooKeeper(ensemble)) => {
-                let reply = ensemble.ask(0, "mntr")?;
+                let reply = ensemble.query(0, "mntr")?;
                 number(reply.lines().find_map(|line| line.strip_prefix("zk_znode_count")).unwrap_or(""))
             }
-            Self::Database(Database::Postgres, server) => number(&postgres::ask(server, &rows())?),
+            Self::Database(Database::Postgres, server) => number(&postgres::query(server, &rows())?),
             Self::Database(Database::MariaDb | Database::MySql, server) => {
-                number(&mysql::ask(server, &rows())?)
+                number(&mysql::query(server, &rows())?)
             }
         }
     }

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use super::net::Host;
-use super::postgres::{Postgres, ask};
+use super::postgres::{Postgres, query};
 use super::raw_client::stdout_of;
-use super::{NoServer, Server, unprivileged, until};
+use super::{Server, StartError, unprivileged, until};
 
 /// An asynchronous hot standby.
 #[derive(Debug)]
@@ -22,17 +22,17 @@ impl Standby {
     /// # Errors
     ///
     /// Fails if the base backup fails or the standby does not start.
-    pub fn of(primary: &Server) -> Result<Self, NoServer> {
-        Self::like(Postgres::default(), primary)
+    pub fn start(primary: &Server) -> Result<Self, StartError> {
+        Self::start_with(Postgres::default(), primary)
     }
 
     /// Starts a standby configured as `like`.
     ///
     /// # Errors
     ///
-    /// As [`of`](Self::of).
-    pub fn like(like: Postgres, primary: &Server) -> Result<Self, NoServer> {
-        Ok(Self { server: Postgres { primary: Some(primary.address()), ..like }.start()? })
+    /// As [`start`](Self::start).
+    pub fn start_with(config: Postgres, primary: &Server) -> Result<Self, StartError> {
+        Ok(Self { server: Postgres { primary: Some(primary.address()), ..config }.start()? })
     }
 
     /// Waits until the standby has everything that `primary` has now.
@@ -40,20 +40,20 @@ impl Standby {
     /// # Errors
     ///
     /// Fails if either server does not respond, or on timeout.
-    pub fn caught_up(&self, primary: &Server) -> io::Result<()> {
-        let there = ask(primary, "SELECT pg_current_wal_flush_lsn()")?;
-        let has = format!("SELECT pg_last_wal_replay_lsn() >= '{there}'");
-        until("the standby has caught up", || Ok(ask(&self.server, &has)? == "t"))
+    pub fn wait_until_caught_up(&self, primary: &Server) -> io::Result<()> {
+        let lsn = query(primary, "SELECT pg_current_wal_flush_lsn()")?;
+        let has = format!("SELECT pg_last_wal_replay_lsn() >= '{lsn}'");
+        until("the standby has caught up", || Ok(query(&self.server, &has)? == "t"))
     }
 
-    /// Pauses replication until [`follow`](Self::follow).
+    /// Pauses replication until [`resume_replication`](Self::resume_replication).
     ///
     /// # Errors
     ///
     /// Fails if the server does not respond or keeps replicating.
-    pub fn fall_behind(&self) -> io::Result<()> {
+    pub fn pause_replication(&self) -> io::Result<()> {
         self.configure("ALTER SYSTEM SET primary_conninfo = ''")?;
-        until("the standby stops receiving", || Ok(ask(&self.server, COUNT_WAL_RECEIVERS)? == "0"))
+        until("the standby stops receiving", || Ok(query(&self.server, COUNT_WAL_RECEIVERS)? == "0"))
     }
 
     /// Resumes replication.
@@ -61,7 +61,7 @@ impl Standby {
     /// # Errors
     ///
     /// Fails if the server does not respond.
-    pub fn follow(&self) -> io::Result<()> {
+    pub fn resume_replication(&self) -> io::Result<()> {
         self.configure("ALTER SYSTEM RESET primary_conninfo")
     }
 
@@ -71,13 +71,13 @@ impl Standby {
     ///
     /// Fails if the server does not respond or is not promoted.
     pub fn promote(&self) -> io::Result<()> {
-        ask(&self.server, "SELECT pg_promote(false)")?;
-        until("the standby is promoted", || Ok(ask(&self.server, "SELECT pg_is_in_recovery()")? == "f"))
+        query(&self.server, "SELECT pg_promote(false)")?;
+        until("the standby is promoted", || Ok(query(&self.server, "SELECT pg_is_in_recovery()")? == "f"))
     }
 
     fn configure(&self, sql: &str) -> io::Result<()> {
-        ask(&self.server, sql)?;
-        ask(&self.server, "SELECT pg_reload_conf()").map(drop)
+        query(&self.server, sql)?;
+        query(&self.server, "SELECT pg_reload_conf()").map(drop)
     }
 }
 
@@ -104,44 +104,44 @@ pub(super) fn follows(primary: SocketAddr) -> [String; 2] {
 #[cfg(test)]
 mod tests {
     use super::super::net::Net;
-    use super::super::there;
+    use super::super::or_skip;
     use super::*;
 
     #[test]
     fn postgres_standby_replicates_lags_and_is_promoted() {
-        let Some(primary) = there(Postgres::default().start()) else { return };
-        ask(&primary, "CREATE TABLE a (b int); INSERT INTO a VALUES (1)").unwrap();
-        let standby = Standby::of(&primary).unwrap();
-        let has = || ask(&standby.server, "SELECT max(b) FROM a").unwrap();
-        ask(&primary, "INSERT INTO a VALUES (2)").unwrap();
-        standby.caught_up(&primary).unwrap();
+        let Some(primary) = or_skip(Postgres::default().start()) else { return };
+        query(&primary, "CREATE TABLE a (b int); INSERT INTO a VALUES (1)").unwrap();
+        let standby = Standby::start(&primary).unwrap();
+        let has = || query(&standby.server, "SELECT max(b) FROM a").unwrap();
+        query(&primary, "INSERT INTO a VALUES (2)").unwrap();
+        standby.wait_until_caught_up(&primary).unwrap();
         assert_eq!(has(), "2");
-        assert!(ask(&standby.server, "INSERT INTO a VALUES (3)").is_err());
-        standby.fall_behind().unwrap();
-        ask(&primary, "INSERT INTO a VALUES (4)").unwrap();
+        assert!(query(&standby.server, "INSERT INTO a VALUES (3)").is_err());
+        standby.pause_replication().unwrap();
+        query(&primary, "INSERT INTO a VALUES (4)").unwrap();
         assert_eq!(has(), "2");
-        standby.follow().unwrap();
-        standby.caught_up(&primary).unwrap();
+        standby.resume_replication().unwrap();
+        standby.wait_until_caught_up(&primary).unwrap();
         assert_eq!(has(), "4");
-        standby.fall_behind().unwrap();
-        ask(&primary, "INSERT INTO a VALUES (5)").unwrap();
+        standby.pause_replication().unwrap();
+        query(&primary, "INSERT INTO a VALUES (5)").unwrap();
         standby.promote().unwrap();
-        ask(&standby.server, "INSERT INTO a VALUES (0)").unwrap();
+        query(&standby.server, "INSERT INTO a VALUES (0)").unwrap();
         assert_eq!(has(), "4");
     }
 
     #[test]
     fn postgres_standby_stops_replicating_during_a_partition() {
-        let Some(net) = there(Net::start(2)) else { return };
+        let Some(net) = or_skip(Net::start(2)) else { return };
         let on = |host: usize| Postgres { host: Some(net.hosts[host].clone()), ..Postgres::default() };
-        let Some(primary) = there(on(0).start()) else { return };
-        let standby = Standby::like(on(1), &primary).unwrap();
-        standby.caught_up(&primary).unwrap();
+        let Some(primary) = or_skip(on(0).start()) else { return };
+        let standby = Standby::start_with(on(1), &primary).unwrap();
+        standby.wait_until_caught_up(&primary).unwrap();
         net.cut(&[0], &[1]).unwrap();
-        ask(&primary, "CREATE TABLE a (b int)").unwrap();
-        assert!(ask(&standby.server, "SELECT b FROM a").is_err());
+        query(&primary, "CREATE TABLE a (b int)").unwrap();
+        assert!(query(&standby.server, "SELECT b FROM a").is_err());
         net.heal().unwrap();
-        standby.caught_up(&primary).unwrap();
-        assert_eq!(ask(&standby.server, "SELECT b FROM a").unwrap(), "");
+        standby.wait_until_caught_up(&primary).unwrap();
+        assert_eq!(query(&standby.server, "SELECT b FROM a").unwrap(), "");
     }
 }

@@ -13,13 +13,13 @@ use leasehold_core::{
     Store, SuspectedLoss, Unsupported,
 };
 
-use super::clock::ToldClock;
+use super::clock::FakeClock;
 
 /// A store whose server clocks follow a test clock.
 #[derive(Clone)]
 pub struct Synced {
     store: Arc<dyn Store>,
-    clocks: Arc<Vec<ToldClock>>,
+    clocks: Arc<Vec<FakeClock>>,
     clock: Clock,
     apart: bool,
     in_flight: InFlight,
@@ -44,7 +44,7 @@ impl InFlight {
     }
 
     /// Waits until no request is in flight and none follows.
-    pub async fn none(&self) {
+    pub async fn wait_until_idle(&self) {
         let mut turns = 0;
         while turns < TURNS {
             tokio::task::yield_now().await;
@@ -67,7 +67,7 @@ impl Synced {
     /// Wraps `store`, setting the `clocks` clocks from `clock`. Keeps `guard` alive as long as the wrapper.
     pub fn new(
         store: Arc<dyn Store>,
-        clocks: Vec<ToldClock>,
+        clocks: Vec<FakeClock>,
         clock: &Clock,
         guard: Arc<dyn Any + Send + Sync>,
     ) -> Self {
@@ -83,13 +83,13 @@ impl Synced {
 
     /// Counts this store's requests in `in_flight`.
     #[must_use]
-    pub fn counted(self, in_flight: &InFlight) -> Self {
+    pub fn counted_in(self, in_flight: &InFlight) -> Self {
         Self { in_flight: in_flight.clone(), ..self }
     }
 
     /// Hides the `together` capability, for a store that can claim only certain names atomically.
     #[must_use]
-    pub fn apart(self) -> Self {
+    pub fn without_batches(self) -> Self {
         Self { apart: true, ..self }
     }
 
@@ -100,7 +100,7 @@ impl Synced {
         self.clocks.iter().for_each(|clocks| clocks.set(micros).unwrap());
     }
 
-    fn ask(&self) -> RequestGuard {
+    fn begin_request(&self) -> RequestGuard {
         self.sync();
         self.in_flight.begin_request()
     }
@@ -130,12 +130,12 @@ impl Store for Synced {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        let _request = self.ask();
+        let _request = self.begin_request();
         self.store.claim(claim).await
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
-        let _request = self.ask();
+        let _request = self.begin_request();
         self.store.claim_all(claims).await
     }
 
@@ -154,22 +154,22 @@ impl Store for Synced {
     }
 
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
-        let _request = self.ask();
+        let _request = self.begin_request();
         self.store.renew(batch).await
     }
 
     async fn release(&self, name: &LockName, id: ClaimId, release_mode: ReleaseMode) -> Result<Release> {
-        let _request = self.ask();
+        let _request = self.begin_request();
         self.store.release(name, id, release_mode).await
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
-        let _request = self.ask();
+        let _request = self.begin_request();
         self.store.inspect(name).await
     }
 
     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
-        let _request = self.ask();
+        let _request = self.begin_request();
         self.store.list(prefix, after).await
     }
 
@@ -193,22 +193,22 @@ impl Store for Synced {
 #[async_trait]
 impl Ledger for Synced {
     async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
-        let _request = self.ask();
+        let _request = self.begin_request();
         self.own_ledger()?.mark(mark).await
     }
 
     async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
-        let _request = self.ask();
+        let _request = self.begin_request();
         self.own_ledger()?.marks(kind, name).await
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
-        let _request = self.ask();
+        let _request = self.begin_request();
         self.own_ledger()?.unmark(kind, name, key).await
     }
 
     async fn record(&self, record: &Record) -> Result<RecordId> {
-        let _request = self.ask();
+        let _request = self.begin_request();
         self.own_ledger()?.record(record).await
     }
 
@@ -218,7 +218,7 @@ impl Ledger for Synced {
         after: RecordId,
         limit: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
-        let _request = self.ask();
+        let _request = self.begin_request();
         self.own_ledger()?.records(name, after, limit).await
     }
 }
@@ -252,13 +252,13 @@ impl Store for Settled {
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         let answer = self.store.claim(claim).await;
-        self.in_flight.none().await;
+        self.in_flight.wait_until_idle().await;
         answer
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         let answer = self.store.claim_all(claims).await;
-        self.in_flight.none().await;
+        self.in_flight.wait_until_idle().await;
         answer
     }
 
@@ -268,25 +268,25 @@ impl Store for Settled {
 
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
         let answer = self.store.renew(batch).await;
-        self.in_flight.none().await;
+        self.in_flight.wait_until_idle().await;
         answer
     }
 
     async fn release(&self, name: &LockName, id: ClaimId, release_mode: ReleaseMode) -> Result<Release> {
         let answer = self.store.release(name, id, release_mode).await;
-        self.in_flight.none().await;
+        self.in_flight.wait_until_idle().await;
         answer
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
         let answer = self.store.inspect(name).await;
-        self.in_flight.none().await;
+        self.in_flight.wait_until_idle().await;
         answer
     }
 
     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
         let answer = self.store.list(prefix, after).await;
-        self.in_flight.none().await;
+        self.in_flight.wait_until_idle().await;
         answer
     }
 

@@ -9,7 +9,7 @@ use zookeeper_client::{Client, Error};
 
 use super::members::{Kind, ip_of};
 use super::net::Host;
-use super::{NoServer, Port, Recipe, Server, raw_client};
+use super::{Port, Recipe, Server, StartError, raw_client};
 
 /// The tick time in milliseconds. The minimum session timeout is two ticks.
 pub const TICK: u64 = 500;
@@ -38,7 +38,7 @@ impl ZooKeeper {
     /// # Errors
     ///
     /// Fails if it is not installed or does not start.
-    pub fn start(self) -> Result<Server, NoServer> {
+    pub fn start(self) -> Result<Server, StartError> {
         Server::start(self)
     }
 
@@ -68,8 +68,8 @@ pub fn url(server: &Server) -> String {
 /// # Errors
 ///
 /// Fails if the server does not respond.
-pub fn ask(server: &Server, word: &str) -> io::Result<String> {
-    raw_client::tcp_request(None, server.address(), word)
+pub fn query(server: &Server, command: &str) -> io::Result<String> {
+    raw_client::tcp_request(None, server.address(), command)
 }
 
 /// Returns all descendants of a path with their data as text.
@@ -220,7 +220,7 @@ impl Kind for ZooKeeper {
         Ok((0..count).map(member).collect())
     }
 
-    fn start(self) -> Result<Server, NoServer> {
+    fn start(self) -> Result<Server, StartError> {
         Self::start(self)
     }
 
@@ -245,19 +245,19 @@ impl Ensemble {
     /// # Errors
     ///
     /// Fails if the server does not respond.
-    pub fn ask(&self, member: usize, word: &str) -> io::Result<String> {
-        raw_client::tcp_request(self.host(member), self.servers[member].address(), word)
+    pub fn query(&self, member: usize, command: &str) -> io::Result<String> {
+        raw_client::tcp_request(self.host(member), self.servers[member].address(), command)
     }
 
     /// Lists the ephemeral nodes that a member knows of.
     pub(super) fn ephemerals(&self, member: usize) -> io::Result<Vec<String>> {
-        let reply = self.ask(member, "dump")?;
+        let reply = self.query(member, "dump")?;
         Ok(reply.lines().map(str::trim).filter(|line| line.starts_with('/')).map(str::to_owned).collect())
     }
 
     /// Describes the live sessions that the leader counts, if any.
     pub(super) fn sessions(&self, leader: usize) -> io::Result<Vec<String>> {
-        let reply = self.ask(leader, "mntr")?;
+        let reply = self.query(leader, "mntr")?;
         let count = reply.lines().find_map(|line| line.strip_prefix("zk_global_sessions\t"));
         let count = count.ok_or_else(|| io::Error::other(format!("no count of sessions: {reply}")))?;
         Ok(if count == "0" { Vec::new() } else { vec![format!("{count} sessions")] })
@@ -275,15 +275,15 @@ impl Ensemble {
 
 #[cfg(test)]
 mod tests {
-    use super::super::there;
+    use super::super::or_skip;
     use super::*;
 
     #[test]
     fn restarts_after_a_kill() {
-        let Some(mut server) = there(ZooKeeper::default().start()) else { return };
-        assert!(ask(&server, "srvr").unwrap().contains("Mode: standalone"));
+        let Some(mut server) = or_skip(ZooKeeper::default().start()) else { return };
+        assert!(query(&server, "srvr").unwrap().contains("Mode: standalone"));
         server.kill();
-        assert!(ask(&server, "srvr").is_err());
-        server.go_on().unwrap();
+        assert!(query(&server, "srvr").is_err());
+        server.restart().unwrap();
     }
 }

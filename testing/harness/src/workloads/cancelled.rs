@@ -11,8 +11,8 @@ use leasehold::{Leasehold, Lock};
 use leasehold_conformance::{Check, Failure, drop_after, ensure};
 use leasehold_core::Clock;
 
-use crate::servers::redis::{Redis, ask, freeze};
-use crate::servers::{NoServer, Server, clock};
+use crate::servers::redis::{Redis, freeze, query};
+use crate::servers::{Server, StartError, clock};
 
 /// The most polls that an unblocked acquire needs.
 const MAX_POLLS: usize = 6;
@@ -48,7 +48,7 @@ pub struct Outcome {
 /// # Errors
 ///
 /// Fails if Redis or a C compiler is missing, or the server does not start.
-pub fn server() -> Result<Server, NoServer> {
+pub fn server() -> Result<Server, StartError> {
     let server = Redis { clock: Some(clock::library()?), ..Redis::default() }.start()?;
     freeze(&server, &Clock::system())?;
     Ok(server)
@@ -85,7 +85,7 @@ async fn all(server: &Server, tries: u64, seed: u64) -> Check<Outcome> {
     for task in each {
         task.await??;
     }
-    let leaked = ask(server, &["EVAL", LIST_LEAKED_KEYS, "0"])?;
+    let leaked = query(server, &["EVAL", LIST_LEAKED_KEYS, "0"])?;
     ensure!(leaked.starts_with("$0"), "keys leaked: {leaked}");
     let read = |count: &AtomicU64| count.load(Ordering::SeqCst);
     Ok(Outcome {

@@ -123,7 +123,7 @@ impl LockProcess {
     /// # Errors
     ///
     /// As [`send`](Self::send) and [`expect`](Self::expect).
-    pub async fn ask(&mut self, command_line: &str, word: &str) -> Result<Response, BoxError> {
+    pub async fn request(&mut self, command_line: &str, word: &str) -> Result<Response, BoxError> {
         self.send(command_line).await?;
         self.expect(word).await
     }

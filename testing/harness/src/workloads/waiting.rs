@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use crate::BoxError;
 use crate::servers::Server;
-use crate::servers::redis::{ask, socket, socket_url};
+use crate::servers::redis::{query, socket, socket_url};
 use leasehold_witness::latency::quantile;
 
 /// Long enough that no lease expires.
@@ -228,7 +228,7 @@ impl Shared {
 
 /// Returns the call count of each command, including calls from scripts.
 fn counts(server: &Server) -> Result<BTreeMap<String, u64>, BoxError> {
-    let info = ask(server, &["INFO", "commandstats"])?;
+    let info = query(server, &["INFO", "commandstats"])?;
     let counts = info.lines().filter_map(|line| {
         let (name, rest) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
         Some((name.to_owned(), rest.split_once(',')?.0.parse().ok()?))

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_harness::servers::{mysql, postgres, there};
+use leasehold_harness::servers::{mysql, or_skip, postgres};
 use leasehold_harness::workloads::bank::{self, Bank};
 
 /// Checks that balances are correct with fencing, and that the test detects a loss without it.
@@ -33,12 +33,12 @@ async fn fencing_preserves_balances_on_sqlite() {
 
 #[tokio::test]
 async fn fencing_preserves_balances_on_postgres() {
-    let Some(server) = there(postgres::Postgres::default().start()) else { return };
+    let Some(server) = or_skip(postgres::Postgres::default().start()) else { return };
     open(postgres::url(&server), postgres::url(&server)).await;
 }
 
 #[tokio::test]
 async fn fencing_preserves_balances_on_mariadb() {
-    let Some(server) = there(mysql::Mysqld::mariadb().start()) else { return };
+    let Some(server) = or_skip(mysql::Mysqld::mariadb().start()) else { return };
     open(mysql::url(&server), mysql::url(&server)).await;
 }

@@ -6,7 +6,7 @@ use leasehold::Leasehold;
 use leasehold_core::Clock;
 use leasehold_harness::servers::consensus::{Consensus, ConsensusKind};
 use leasehold_harness::servers::database::Database;
-use leasehold_harness::servers::there;
+use leasehold_harness::servers::or_skip;
 use leasehold_harness::workloads::contention::run_until_conclusive;
 use leasehold_witness::contention::ContentionTest;
 
@@ -51,7 +51,7 @@ pub(crate) async fn on_sqlite(processes: u32, ttl: Duration) {
 }
 
 async fn on_sql(database: Database) {
-    let Some(server) = there(database.start(&[], false)) else { return };
+    let Some(server) = or_skip(database.start(&[], false)) else { return };
     let ttl = Duration::from_secs(1);
     let url = database.url(server.address());
     contend(Some(url.clone()), 32, Duration::from_millis(20), ttl, ttl * 3).await;
@@ -63,7 +63,7 @@ async fn on_sql(database: Database) {
 }
 
 async fn on_consensus(kind: ConsensusKind) {
-    let Some(server) = there(Consensus::start(kind, 1)) else { return };
+    let Some(server) = or_skip(Consensus::start(kind, 1)) else { return };
     // The minimum lease on these servers.
     let ttl = Duration::from_secs(2);
     contend(Some(server.url()), 32, Duration::from_millis(20), ttl, ttl * 3).await;

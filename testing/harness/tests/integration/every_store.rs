@@ -6,11 +6,11 @@ use std::any::Any;
 use std::time::Duration;
 
 use leasehold::{Clock, Error, LeaseTicket, Leasehold, OnceOutcome, Queueing};
-use leasehold_harness::servers::cluster::{Cluster, Shape};
+use leasehold_harness::servers::cluster::{Cluster, ClusterConfig};
 use leasehold_harness::servers::etcd::{Etcd, url as etcd_url};
 use leasehold_harness::servers::nodes::Nodes;
+use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::redis::{Redis, socket_url};
-use leasehold_harness::servers::there;
 
 const TTL: Duration = Duration::from_secs(3);
 /// Longer than the TTL: a lease that is still held after this was renewed.
@@ -39,22 +39,23 @@ fn sqlite_file() -> Fixture {
 }
 
 fn redis() -> Option<Fixture> {
-    there(Redis::default().start())
+    or_skip(Redis::default().start())
         .map(|server| Fixture { url: socket_url(&server), _guard: Box::new(server) })
 }
 
 fn etcd() -> Option<Fixture> {
-    there(Etcd::default().start()).map(|server| Fixture { url: etcd_url(&server), _guard: Box::new(server) })
+    or_skip(Etcd::default().start())
+        .map(|server| Fixture { url: etcd_url(&server), _guard: Box::new(server) })
 }
 
 /// The lock names in these tests span several slots.
 fn cluster() -> Option<Fixture> {
-    there(Cluster::start(&Shape { replicas: 0, ..Shape::default() }))
+    or_skip(Cluster::start(&ClusterConfig { replicas: 0, ..ClusterConfig::default() }))
         .map(|cluster| Fixture { url: cluster.url(""), _guard: Box::new(cluster) })
 }
 
 fn quorum() -> Option<Fixture> {
-    there(Nodes::start(5, &Redis::default()))
+    or_skip(Nodes::start(5, &Redis::default()))
         .map(|nodes| Fixture { url: nodes.url("?restart_delay=0s&node_timeout=1s"), _guard: Box::new(nodes) })
 }
 

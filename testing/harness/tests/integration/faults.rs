@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use leasehold_harness::chaos::runner::{ChaosError, Fault, run_chaos_test};
-use leasehold_harness::servers::NoServer;
+use leasehold_harness::servers::StartError;
 
 const ROUND: Duration = Duration::from_secs(3);
 
 fn run(name: &str) {
     match run_chaos_test(Fault::named(name).unwrap(), ROUND, 1) {
         Ok(rounds) => rounds.iter().for_each(|round| println!("{round}")),
-        Err(ChaosError::Missing(tool)) => eprintln!("skipped: {}", NoServer::Missing(tool)),
+        Err(ChaosError::Missing(tool)) => eprintln!("skipped: {}", StartError::Missing(tool)),
         Err(ChaosError::Broken(failure)) => panic!("{failure}"),
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use leasehold_conformance::{EventKind, MinActivity, Record};
 use leasehold_core::Clock;
 use leasehold_harness::faults::host::{HostEnv, HostFault};
+use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::standalone::{Kind, Standalone};
-use leasehold_harness::servers::there;
 use leasehold_harness::workloads::contention::run_until_conclusive;
 use leasehold_witness::contention::ContentionTest;
 
@@ -18,8 +18,8 @@ const MIN_COUNTS: MinActivity = MinActivity { grants: 50, contended: 10, faults:
 
 /// Runs the test and returns its history, or `None` if it was skipped.
 async fn run_with_faults(kind: Kind) -> Option<Vec<Record>> {
-    let site = there(Standalone::open(kind, PROCESSES + 4))?;
-    let host_envs: Vec<_> = there(HostFault::ALL.into_iter().map(HostEnv::open).collect())?;
+    let site = or_skip(Standalone::open(kind, PROCESSES + 4))?;
+    let host_envs: Vec<_> = or_skip(HostFault::ALL.into_iter().map(HostEnv::open).collect())?;
     let plan = ContentionTest {
         name: "fight".to_owned(),
         processes: PROCESSES,

@@ -18,11 +18,11 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Starts the servers, or prints a skip notice and returns `None`.
 fn testbed(deployment: Deployment) -> Option<Testbed> {
-    servers::there(Testbed::open(deployment))
+    servers::or_skip(Testbed::open(deployment))
 }
 
 /// Unwraps the result, or prints a skip notice and returns `None` if the client is not installed.
-fn there<T>(result: Result<T, ClientError>) -> Option<T> {
+fn or_skip<T>(result: Result<T, ClientError>) -> Option<T> {
     match result {
         Ok(result) => Some(result),
         Err(missing @ ClientError::Missing(_)) => {
@@ -43,14 +43,14 @@ async fn check_shared_lock(name: &str, deployment: Deployment) {
     let mut grants = [(third_party.name, 0), (LIBRARY, 0), (RUN, 0)];
     while grants.iter().any(|(_, count)| *count < MIN_GRANTS) {
         assert!(clock.now() < deadline, "a contender had fewer than {MIN_GRANTS} grants: {grants:?}");
-        let Some(outcome) = there(testbed.contend(third_party, RunConfig::duration(ROUND)).await) else {
+        let Some(outcome) = or_skip(testbed.contend(third_party, RunConfig::duration(ROUND)).await) else {
             return;
         };
         println!("{outcome}");
         outcome.verify().unwrap();
         grants.iter_mut().for_each(|(who, count)| *count += outcome.verdict.entries(who));
     }
-    there(testbed.check_lock_is_respected(third_party).await).unwrap();
+    or_skip(testbed.check_lock_is_respected(third_party).await).unwrap();
 }
 
 /// Checks that a broken client is detected. Omits `leasehold run`, which would fail on its lost lease before
@@ -62,7 +62,7 @@ async fn check_is_detected(broken: &ThirdParty) {
     let deadline = clock.now().after(TIMEOUT);
     // The broken client causes an overlap only when it meets one of our holds.
     loop {
-        let Some(outcome) = there(testbed.contend(broken, config).await) else { return };
+        let Some(outcome) = or_skip(testbed.contend(broken, config).await) else { return };
         println!("{}\n{outcome}\n{}", RunResult::table_header(), outcome.verdict);
         if !outcome.verdict.overlaps.is_empty() {
             outcome.verify().unwrap_err();

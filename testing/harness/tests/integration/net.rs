@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use leasehold::Clock;
 use leasehold_harness::servers::net::{Host, Net};
-use leasehold_harness::servers::redis::{Redis, ask};
-use leasehold_harness::servers::there;
+use leasehold_harness::servers::or_skip;
+use leasehold_harness::servers::redis::{Redis, query};
 
 /// The timeout after which a host counts as unreachable.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn net(hosts: usize) -> Option<Net> {
-    there(Net::start(hosts))
+    or_skip(Net::start(hosts))
 }
 
 /// Sends `INCR` from `host` and returns whether a reply arrived.
@@ -35,18 +35,18 @@ fn can_reach(host: &Host, to: SocketAddr) -> bool {
 #[test]
 fn partition_blocks_traffic_until_healed() {
     let Some(net) = net(3) else { return };
-    let Some(server) = there(Redis::default().on(&net.hosts[0]).start()) else { return };
+    let Some(server) = or_skip(Redis::default().on(&net.hosts[0]).start()) else { return };
     let to = server.address();
     let namespace = |process: &str| std::fs::read_link(format!("/proc/{process}/ns/net")).unwrap();
     assert_ne!(namespace(&server.pid().unwrap().as_raw_nonzero().to_string()), namespace("self"));
-    let counted = || ask(&server, &["GET", "counted"]).unwrap();
+    let counted = || query(&server, &["GET", "counted"]).unwrap();
     assert!(can_reach(&net.hosts[1], to) && can_reach(&net.hosts[2], to));
     net.cut(&[0], &[1]).unwrap();
     assert!(!can_reach(&net.hosts[1], to) && can_reach(&net.hosts[2], to));
     net.heal().unwrap();
     assert!(can_reach(&net.hosts[1], to));
     assert_eq!(counted(), "$1\r\n4\r\n");
-    net.cut(&[0], &net.but(&[0])).unwrap();
+    net.cut(&[0], &net.all_except(&[0])).unwrap();
     assert!(!can_reach(&net.hosts[1], to) && !can_reach(&net.hosts[2], to));
     net.heal().unwrap();
     assert!(can_reach(&net.hosts[1], to));
@@ -55,7 +55,7 @@ fn partition_blocks_traffic_until_healed() {
 #[test]
 fn one_way_partition_drops_only_replies() {
     let Some(net) = net(2) else { return };
-    let Some(server) = there(Redis::default().on(&net.hosts[0]).start()) else { return };
+    let Some(server) = or_skip(Redis::default().on(&net.hosts[0]).start()) else { return };
     let mut stream = {
         let (host, to) = (net.hosts[1].clone(), server.address());
         let connects = std::thread::spawn(move || {
@@ -68,7 +68,7 @@ fn one_way_partition_drops_only_replies() {
     net.cut_from(&[0], &[1]).unwrap();
     stream.write_all(b"SET a b\r\n").unwrap();
     assert!(stream.read(&mut [0; 16]).is_err(), "the reply is lost");
-    assert_eq!(ask(&server, &["GET", "a"]).unwrap(), "$1\r\nb\r\n", "the request must arrive");
+    assert_eq!(query(&server, &["GET", "a"]).unwrap(), "$1\r\nb\r\n", "the request must arrive");
     net.heal().unwrap();
     stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let mut reply = [0; 5];
@@ -88,7 +88,7 @@ fn nothing_is_left_when_the_test_is_killed() {
         return;
     }
     let Some(_) = net(1) else { return };
-    let Some(_) = there(Redis::default().start()) else { return };
+    let Some(_) = or_skip(Redis::default().start()) else { return };
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", "net::nothing_is_left_when_the_test_is_killed", "--nocapture"]);
     let mut test =

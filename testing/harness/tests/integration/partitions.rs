@@ -10,7 +10,7 @@ mod redlock;
 use std::time::Duration;
 
 use leasehold_core::Clock;
-use leasehold_harness::servers::there;
+use leasehold_harness::servers::or_skip;
 
 /// The timeout for any expected event.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);

@@ -7,11 +7,11 @@ use leasehold_harness::linearizability::{
     zookeeper_with_faults,
 };
 use leasehold_harness::servers::database::Database;
-use leasehold_harness::servers::{NoServer, there};
+use leasehold_harness::servers::{StartError, or_skip};
 
 /// Checks that `histories` histories are linearizable, unless the store is not installed.
-fn linearizable(backend: Result<impl Backend, NoServer>, histories: u64, faults: bool) {
-    let Some(backend) = there(backend) else { return };
+fn linearizable(backend: Result<impl Backend, StartError>, histories: u64, faults: bool) {
+    let Some(backend) = or_skip(backend) else { return };
     println!("{}", check_store(&backend, histories, faults).unwrap());
 }
 

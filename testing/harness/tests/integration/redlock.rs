@@ -6,8 +6,8 @@ use std::time::Duration;
 use leasehold::{Check, Clock, Code, Error, Health, LeaseState, Leasehold, Token};
 use leasehold_harness::programs;
 use leasehold_harness::servers::nodes::{Nodes, url};
-use leasehold_harness::servers::redis::{Redis, ask};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::redis::{Redis, query};
+use leasehold_harness::servers::{Server, or_skip};
 use rustix::process::Signal;
 
 const TTL: Duration = Duration::from_secs(2);
@@ -17,7 +17,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts `count` nodes, or prints a skip notice and returns `None`.
 fn nodes(count: usize) -> Option<Nodes> {
-    there(Nodes::start(count, &Redis::default()))
+    or_skip(Nodes::start(count, &Redis::default()))
 }
 
 /// Connects without a restart delay, since the nodes have just started.
@@ -64,8 +64,8 @@ async fn tolerates_two_dead_or_paused_nodes() {
     check_token_rises("and one is dead").await;
     nodes.servers[4].kill();
     check_token_rises("two are dead").await;
-    nodes.servers[0].go_on().unwrap();
-    nodes.servers[4].go_on().unwrap();
+    nodes.servers[0].restart().unwrap();
+    nodes.servers[4].restart().unwrap();
     check_token_rises("both have restarted").await;
 }
 
@@ -101,7 +101,7 @@ async fn three_dead_nodes_are_reported_within_the_deadline() {
         assert!(message.contains(&server.address().to_string()), "{message}");
     }
     // The partial grants on the live nodes are released.
-    until("no entry is left", || nodes.having("lock:x") == 0).await;
+    until("no entry is left", || nodes.count_with_key("lock:x") == 0).await;
 }
 
 #[tokio::test]
@@ -124,7 +124,7 @@ async fn recently_started_node_has_no_vote() {
     let lease = one.lock("x").ttl(TTL).or_wait().await;
     // Restart two nodes without data, so that a majority has forgotten the holder.
     for node in 0..2 {
-        nodes.servers[node].go_on().unwrap();
+        nodes.servers[node].restart().unwrap();
     }
     let two = connect(&url).await;
     loop {
@@ -180,7 +180,7 @@ async fn a_server_under_two_names_has_one_vote() {
 async fn replica_has_no_vote() {
     let Some(mut nodes) = nodes(3) else { return };
     let port = nodes.servers[0].address().port().to_string();
-    assert!(ask(&nodes.servers[1], &["REPLICAOF", "127.0.0.1", &port]).unwrap().starts_with("+OK"));
+    assert!(query(&nodes.servers[1], &["REPLICAOF", "127.0.0.1", &port]).unwrap().starts_with("+OK"));
     let client = client(&nodes).await;
     token(&client, "x").await;
     nodes.servers[2].kill();
@@ -201,7 +201,7 @@ async fn command_dies_in_time_when_three_nodes_fail() {
     command.env("XDG_STATE_HOME", folder.path()).env("XDG_CONFIG_HOME", folder.path());
     command.stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
     let run = command.spawn().unwrap();
-    until("the command runs", || beat.exists() && nodes.having("lock:x") == 5).await;
+    until("the command runs", || beat.exists() && nodes.count_with_key("lock:x") == 5).await;
     let clock = Clock::system();
     let start = clock.now();
     nodes.servers[..2].iter_mut().for_each(Server::kill);
@@ -248,7 +248,7 @@ async fn client_with_a_replaced_node_list_is_refused() {
     // A connected client continues until its connections close, so the operator must close them when changing
     // the list.
     for server in &nodes.servers[..3] {
-        drop(ask(server, &["CLIENT", "KILL", "TYPE", "normal"]));
+        drop(query(server, &["CLIENT", "KILL", "TYPE", "normal"]));
     }
     let refused = async |client: &Leasehold| match client.lock("x").ttl(TTL).attempt().await {
         Ok(lease) => {
@@ -267,7 +267,7 @@ async fn client_with_a_replaced_node_list_is_refused() {
     let mut reversed = addresses.clone();
     reversed.reverse();
     let reversed = url(reversed.into_iter(), "?restart_delay=0s&epoch=2");
-    assert!(ask(&nodes.servers[0], &["HSET", "leasehold:quorum:lock:", "other:1", "9 1"]).is_ok());
+    assert!(query(&nodes.servers[0], &["HSET", "leasehold:quorum:lock:", "other:1", "9 1"]).is_ok());
     assert!(token(&connect(&reversed).await, "x").await > last);
     assert_eq!(members(&reversed).await.health, Health::Ok);
 }
@@ -287,7 +287,7 @@ async fn different_node_lists_only_cause_a_warning() {
         assert!(check.fix.is_some_and(|fix| fix.contains("epoch=")));
     }
     // Third-party clients on the same nodes register no list and are not checked.
-    assert!(ask(&nodes.servers[2], &["SET", "lock:foreign", "x", "NX", "PX", "1000"]).is_ok());
+    assert!(query(&nodes.servers[2], &["SET", "lock:foreign", "x", "NX", "PX", "1000"]).is_ok());
 }
 
 #[tokio::test]
@@ -296,13 +296,13 @@ async fn late_responses_grant_no_lease() {
     let client = client(&nodes).await;
     token(&client, "x").await;
     for server in &nodes.servers {
-        assert!(ask(server, &["CLIENT", "PAUSE", "4000", "ALL"]).is_ok());
+        assert!(query(server, &["CLIENT", "PAUSE", "4000", "ALL"]).is_ok());
     }
     let error = client.lock("x").ttl(TTL).attempt().await.unwrap_err();
     assert!(error.to_string().contains("0 of 5 nodes answered"), "{error}");
     // Grants that executed late are released, so they do not block the next client for a TTL.
     client.lock("x").ttl(TTL).or_wait().await.release().await.unwrap();
-    until("no entry is left", || nodes.having("lock:x") == 0).await;
+    until("no entry is left", || nodes.count_with_key("lock:x") == 0).await;
 }
 
 #[tokio::test]
@@ -327,16 +327,16 @@ async fn rolling_data_loss_keeps_the_lease() {
     let lease = one.lock("x").ttl(TTL).acquire().await.unwrap();
     // A node's key may belong to another client's brief attempt, so compare it with the holder's.
     let on = |nodes: &Nodes, node: usize| {
-        let message = ask(&nodes.servers[node], &["GET", "lock:x"]).unwrap_or_default();
+        let message = query(&nodes.servers[node], &["GET", "lock:x"]).unwrap_or_default();
         // The value starts with the claim ID. The rest differs between nodes.
         message.lines().nth(1).and_then(|value| value.get(..16)).map(str::to_owned)
     };
-    until("every node has the lock", || nodes.having("lock:x") == 3).await;
+    until("every node has the lock", || nodes.count_with_key("lock:x") == 3).await;
     let value = on(&nodes, 0);
     let each_has_it = |nodes: &Nodes| (0..3).all(|node| on(nodes, node) == value);
     for node in [2, 1, 0, 2] {
         until("every node has the lock", || each_has_it(&nodes)).await;
-        nodes.servers[node].go_on().unwrap();
+        nodes.servers[node].restart().unwrap();
         match two.lock("x").ttl(TTL).try_acquire().await {
             Ok(None) | Err(Error::Store(_)) => {}
             other => panic!("expected a held lock: {other:?}"),
@@ -355,8 +355,8 @@ async fn key_of_another_type_is_reported_and_left_unchanged() {
         for server in &nodes.servers[..count] {
             // Retry, since nodes that granted the lock release it in the background.
             until("the key is a hash", || {
-                drop(ask(server, &["HSET", "lock:data", "field", "user-data"]));
-                ask(server, &["HGET", "lock:data", "field"]).is_ok_and(|reply| reply.contains("user-data"))
+                drop(query(server, &["HSET", "lock:data", "field", "user-data"]));
+                query(server, &["HGET", "lock:data", "field"]).is_ok_and(|reply| reply.contains("user-data"))
             })
             .await;
         }
@@ -364,6 +364,6 @@ async fn key_of_another_type_is_reported_and_left_unchanged() {
         assert!(error.to_string().contains("the key lock:data is a hash"), "{error}");
     }
     for server in &nodes.servers {
-        assert!(ask(server, &["HGET", "lock:data", "field"]).unwrap().contains("user-data"));
+        assert!(query(server, &["HGET", "lock:data", "field"]).unwrap().contains("user-data"));
     }
 }

@@ -116,7 +116,7 @@ fn normalize(name: &str, reply: Reply) -> Reply {
 
 #[test]
 fn random_commands_match_a_real_server() {
-    let Some(real) = leasehold_harness::servers::there(Redis::default().start()) else { return };
+    let Some(real) = leasehold_harness::servers::or_skip(Redis::default().start()) else { return };
     let client = redis::Client::open(servers::url(&real)).unwrap();
     let mut connection = client.get_connection().unwrap();
     let simulated = Server::new(Clock::system());

@@ -4,8 +4,8 @@ mod outages;
 mod pauses;
 mod periods;
 
-use leasehold_harness::servers::redis::{Redis, ask};
-use leasehold_harness::servers::there;
+use leasehold_harness::servers::or_skip;
+use leasehold_harness::servers::redis::{Redis, query};
 
 use crate::fixture::{Finished, Fixture, Kind};
 
@@ -44,7 +44,7 @@ fn config_show_lists_every_key_that_a_file_accepts_on_sqlite() {
 #[test]
 fn a_record_that_cannot_be_written_is_a_warning_on_redis() {
     let Some(store) = Fixture::start(Kind::Redis) else { return };
-    ask(store.server(), &["SET", "leasehold:{records}:last", "not a number"]).unwrap();
+    query(store.server(), &["SET", "leasehold:{records}:last", "not a number"]).unwrap();
     let run = job(&store, "j", &["--overdue", "1h"]);
     assert_eq!((run.code, runs(&store)), (Some(0), 1), "{run:?}");
     assert!(run.stderr.contains("missing from the history, and --overdue was not checked"), "{run:?}");
@@ -53,7 +53,7 @@ fn a_record_that_cannot_be_written_is_a_warning_on_redis() {
 #[test]
 fn a_marker_or_pause_that_may_be_evicted_is_a_warning_on_redis() {
     let redis = Redis::default().line("maxmemory 64mb").line("maxmemory-policy volatile-lru");
-    let Some(server) = there(redis.start()) else { return };
+    let Some(server) = or_skip(redis.start()) else { return };
     let store = Fixture::with_server(Kind::Redis, server);
     for finished in [job(&store, "j", &["--once", "k"]), store.run(&["pause", "p", "--for", "1h"])] {
         assert_eq!(finished.code, Some(0), "{finished:?}");
@@ -63,6 +63,6 @@ fn a_marker_or_pause_that_may_be_evicted_is_a_warning_on_redis() {
         );
     }
     assert_eq!(job(&store, "j", &["--once", "k"]).stderr, "", "a skip writes no marker");
-    ask(store.server(), &["CONFIG", "SET", "maxmemory-policy", "noeviction"]).unwrap();
+    query(store.server(), &["CONFIG", "SET", "maxmemory-policy", "noeviction"]).unwrap();
     assert_eq!(job(&store, "j", &["--once", "other"]).stderr, "");
 }

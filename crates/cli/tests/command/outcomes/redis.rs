@@ -1,14 +1,14 @@
 //! Outcomes that are specific to Redis and Valkey.
 
-use leasehold_harness::servers::redis::{Redis, ask, tls_url, url};
-use leasehold_harness::servers::there;
+use leasehold_harness::servers::or_skip;
+use leasehold_harness::servers::redis::{Redis, query, tls_url, url};
 
 use crate::fixture::{Fixture, Kind, Process};
 
 #[test]
 fn fail_open_does_not_cover_a_wrong_scheme_database_or_trust_store() {
     let Some(plain) = Fixture::start(Kind::Redis) else { return };
-    let Some(secure) = there(Redis { tls: true, ..Redis::default() }.start()) else { return };
+    let Some(secure) = or_skip(Redis { tls: true, ..Redis::default() }.start()) else { return };
     let secure_port = secure.address().port();
     let tls_to_plain = tls_url(&secure)
         .replace(&format!(":{secure_port}"), &format!(":{}", plain.server().address().port()));
@@ -31,8 +31,8 @@ fn fail_open_does_not_cover_a_wrong_scheme_database_or_trust_store() {
 fn a_marker_or_pause_in_a_newer_format_stops_the_job() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
     for key in ["lh:{lock:job}:m:once", "lh:{lock:lh:pauses}:m:pause"] {
-        ask(fixture.server(), &["FLUSHALL"]).unwrap();
-        ask(fixture.server(), &["HSET", key, "job", "v2|1|2|me|"]).unwrap();
+        query(fixture.server(), &["FLUSHALL"]).unwrap();
+        query(fixture.server(), &["HSET", key, "job", "v2|1|2|me|"]).unwrap();
         let run = fixture.run(&["run", "job", "--once", "daily", "--", "echo", "ran"]);
         assert_eq!((run.code, run.stdout.as_str()), (Some(76), ""), "{key}: {run:?}");
     }

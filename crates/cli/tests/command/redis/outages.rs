@@ -28,7 +28,7 @@ fn check_11_rejected_renewals_stop_the_command() {
     ] {
         let Some(env) = TestEnv::redis() else { return };
         let holder = env.start(&TTL, IGNORES_SIGTERM);
-        let (reply, expires) = inject_after_renewal(&env, || env.redis_store().ask(args));
+        let (reply, expires) = inject_after_renewal(&env, || env.redis_store().query(args));
         assert_eq!(reply, "+OK\r\n", "{args:?}");
         let output = holder.output();
         assert_killed_before(&env, &output, expires);
@@ -48,7 +48,7 @@ fn script_flush_and_client_kill_are_harmless() {
         &["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"],
         &["CLIENT", "KILL", "TYPE", "pubsub"],
     ] {
-        env.redis_store().ask(args);
+        env.redis_store().query(args);
         env.wait_for_renewal("demo");
         assert!(is_queued(), "{args:?}");
     }

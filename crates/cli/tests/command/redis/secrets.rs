@@ -79,7 +79,7 @@ fn password_is_never_shown() {
         assert!(!text.is_empty() && !text.contains(SECRET), "{file}: {text}");
     }
     // Every user of the store can read the stored data.
-    let stored = env.redis_store().ask(&["EVAL", DUMP_ALL, "0"]);
+    let stored = env.redis_store().query(&["EVAL", DUMP_ALL, "0"]);
     assert!(stored.len() > 20 && !stored.contains("hunter2"), "{stored}");
     let log = env.redis_store().server().log();
     assert!(!log.contains(SECRET), "{log}");

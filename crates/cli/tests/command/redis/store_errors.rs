@@ -36,7 +36,7 @@ fn check_14_network_faults_follow_the_store_down_policy() {
     let Some(env) = TestEnv::redis() else { return };
     let network = Proxy::start(env.redis_store().server().address(), 1).unwrap();
     let url = format!("redis://{}", network.address());
-    for mode in [Mode::Freeze, Mode::Refuse, Mode::EatReplies] {
+    for mode in [Mode::Freeze, Mode::Refuse, Mode::DropReplies] {
         network.set(mode);
         let (output, took) = timed(|| run(&env, &url, &["--timeout", "1s"]));
         assert_refused(&env, &output, 69, &["error[LH0101]: "]);
@@ -115,19 +115,19 @@ fn check_14_key_of_another_type_is_left_alone() {
     for (kind, args) in
         [("a hash", &["HSET", "lock:demo", "a", "b"][..]), ("a list", &["RPUSH", "lock:demo", "a"])]
     {
-        env.redis_store().ask(&["DEL", "lock:demo"]);
-        env.redis_store().ask(args);
+        env.redis_store().query(&["DEL", "lock:demo"]);
+        env.redis_store().query(args);
         for flags in STORE_DOWN_POLICIES {
             assert_refused(&env, &run(&env, &env.url(), flags), 76, &["the key lock:demo is ", kind]);
         }
-        assert_eq!(env.redis_store().ask(&["EXISTS", "lock:demo"]), ":1\r\n");
+        assert_eq!(env.redis_store().query(&["EXISTS", "lock:demo"]), ":1\r\n");
     }
     // A third-party client's lock counts as held.
-    env.redis_store().ask(&["DEL", "lock:demo"]);
-    env.redis_store().ask(&["SET", "lock:demo", "somebody", "PX", "60000"]);
+    env.redis_store().query(&["DEL", "lock:demo"]);
+    env.redis_store().query(&["SET", "lock:demo", "somebody", "PX", "60000"]);
     let output = run(&env, &env.url(), &["--busy", "fail"]);
     assert_eq!(code(output.status), 75, "{output:?}");
-    assert!(env.redis_store().ask(&["GET", "lock:demo"]).contains("somebody"));
+    assert!(env.redis_store().query(&["GET", "lock:demo"]).contains("somebody"));
     assert!(!env.path("ran").exists());
 }
 
@@ -135,7 +135,7 @@ fn check_14_key_of_another_type_is_left_alone() {
 fn check_14_full_server_refuses_new_leases_but_renews() {
     let Some(env) = TestEnv::redis() else { return };
     let holder = env.start(&["--ttl", "6s"], "until [ -e done ]; do sleep 0.02; done; exit 8");
-    env.redis_store().ask(&["CONFIG", "SET", "maxmemory", "1"]);
+    env.redis_store().query(&["CONFIG", "SET", "maxmemory", "1"]);
     let args = ["run", "other", "--", "touch", "ran"];
     assert_refused(&env, &env.leasehold(args).output().unwrap(), 69, &["maxmemory"]);
     // Wait longer than the TTL.

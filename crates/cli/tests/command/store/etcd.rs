@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use leasehold_harness::encoding;
 use leasehold_harness::servers::Server;
 use leasehold_harness::servers::etcd::{Etcd, keys, remove};
-use leasehold_harness::encoding;
 
 use super::{Capabilities, Driver};
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use leasehold_harness::servers::Server;
-use leasehold_harness::servers::postgres::{Postgres, ask};
+use leasehold_harness::servers::postgres::{Postgres, query};
 
 use super::{Capabilities, Driver};
 
@@ -33,7 +33,7 @@ impl Driver for Store {
     }
 
     fn other_url(&self) -> String {
-        ask(&self.0, "CREATE SCHEMA IF NOT EXISTS other AUTHORIZATION locks").unwrap();
+        query(&self.0, "CREATE SCHEMA IF NOT EXISTS other AUTHORIZATION locks").unwrap();
         format!("{}?schema=other", self.url())
     }
 
@@ -43,19 +43,19 @@ impl Driver for Store {
 
     fn delete_leases(&self) {
         let delete = "WITH gone AS (DELETE FROM leasehold_claim RETURNING 1) SELECT count(*) FROM gone";
-        assert_ne!(ask(&self.0, delete).unwrap(), "0", "no lease is held");
+        assert_ne!(query(&self.0, delete).unwrap(), "0", "no lease is held");
     }
 
     fn claim_id(&self) -> String {
         let id = "SELECT encode(id, 'hex') FROM leasehold_claim WHERE name = 'demo' AND token IS NOT NULL";
-        let id = ask(&self.0, id).unwrap();
+        let id = query(&self.0, id).unwrap();
         assert_eq!(id.len(), 32, "{id:?}");
         id
     }
 
     fn records(&self, name: &str) -> Vec<(String, String)> {
         let all = format!("SELECT kind, body FROM leasehold_record WHERE name = '{name}' ORDER BY id");
-        let all = ask(&self.0, &all).unwrap();
+        let all = query(&self.0, &all).unwrap();
         all.lines()
             .filter_map(|line| line.split_once('|'))
             .map(|(a, b)| (a.to_owned(), b.to_owned()))
@@ -67,6 +67,6 @@ impl Driver for Store {
             "SELECT count(*) FROM leasehold_claim WHERE name = 'demo' AND token IS NOT NULL AND pid = {pid}"
         );
         // The tables do not exist before the first request.
-        ask(&self.0, &held).is_ok_and(|count| count != "0")
+        query(&self.0, &held).is_ok_and(|count| count != "0")
     }
 }

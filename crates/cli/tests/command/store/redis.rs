@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use leasehold_harness::servers::Server;
-use leasehold_harness::servers::redis::{Redis, ask};
+use leasehold_harness::servers::redis::{Redis, query};
 
 use super::{Capabilities, Driver};
 
@@ -29,8 +29,8 @@ impl Store {
     }
 
     /// Sends a command and returns the raw reply.
-    pub(crate) fn ask(&self, args: &[&str]) -> String {
-        ask(&self.0, args).unwrap()
+    pub(crate) fn query(&self, args: &[&str]) -> String {
+        query(&self.0, args).unwrap()
     }
 }
 
@@ -56,12 +56,12 @@ impl Driver for Store {
     }
 
     fn claim_id(&self) -> String {
-        id_in(&self.ask(&["GET", "lock:demo"])).unwrap()
+        id_in(&self.query(&["GET", "lock:demo"])).unwrap()
     }
 
     fn records(&self, name: &str) -> Vec<(String, String)> {
         let all =
-            self.ask(&["EVAL", "return table.concat(redis.call('HVALS', KEYS[1]), '\\n')", "1", RECORDS]);
+            self.query(&["EVAL", "return table.concat(redis.call('HVALS', KEYS[1]), '\\n')", "1", RECORDS]);
         // Fields: time, kind, name, author, text.
         let parts = all.lines().map(|line| line.split('\u{1f}').collect::<Vec<_>>());
         let of_name = parts.filter(|parts| parts.get(2) == Some(&name));
@@ -69,13 +69,13 @@ impl Driver for Store {
     }
 
     fn is_held_by(&self, pid: u32) -> bool {
-        self.ask(&["GET", "lock:demo"]).contains(&format!("/{pid}/"))
+        self.query(&["GET", "lock:demo"]).contains(&format!("/{pid}/"))
     }
 }
 
 /// Deletes the key of every lease, and returns whether there was one.
 pub(super) fn delete_leases(server: &Server) -> bool {
-    let reply = ask(server, &["EVAL", DELETE_LEASES, "0"]).unwrap();
+    let reply = query(server, &["EVAL", DELETE_LEASES, "0"]).unwrap();
     assert!(reply.starts_with(':'), "{reply}");
     reply != ":0\r\n"
 }

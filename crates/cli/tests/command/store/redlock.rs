@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use leasehold_harness::servers::Server;
 use leasehold_harness::servers::nodes::{self, Nodes};
-use leasehold_harness::servers::redis::{Redis, ask};
+use leasehold_harness::servers::redis::{Redis, query};
 
 use super::{Capabilities, Driver, redis};
 
@@ -24,7 +24,7 @@ struct Store(Nodes);
 impl Store {
     /// The value of `demo` on each node.
     fn values(&self) -> impl Iterator<Item = String> {
-        self.servers().iter().map(|server| ask(server, &["GET", "lock:demo"]).unwrap())
+        self.servers().iter().map(|server| query(server, &["GET", "lock:demo"]).unwrap())
     }
 }
 

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use leasehold_harness::encoding;
 use leasehold_harness::servers::Server;
 use leasehold_harness::servers::zookeeper::{ZooKeeper, nodes, remove};
-use leasehold_harness::encoding;
 
 use super::{Capabilities, Driver};
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use leasehold_fence::mysql::{HIGHEST_TOKEN, SHOW_TOKEN, TABLE};
-use leasehold_harness::servers::mysql::{Flavor, Mysqld, ask, url};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::mysql::{Flavor, Mysqld, query, url};
+use leasehold_harness::servers::{Server, or_skip};
 use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection};
 
 use super::wait_until;
@@ -27,7 +27,7 @@ macro_rules! on_both_servers {
 
 /// Starts a server with the fence table and an account table.
 async fn start(flavor: Flavor) -> Option<(Server, MySqlConnection)> {
-    let server = there(Mysqld::new(flavor).start())?;
+    let server = or_skip(Mysqld::new(flavor).start())?;
     let mut db = connect(&server).await;
     execute(&mut db, TABLE).await;
     execute(&mut db, TABLE).await;
@@ -95,7 +95,7 @@ async fn race(server: &Server, name: &str, tokens: [i64; 2], end: &'static str) 
     });
     // `innodb_trx` is unusable here: its cache never refreshes if it is polled more than ten times a second.
     let waiting = "SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'";
-    wait_until("the second transaction blocks", || ask(server, waiting).unwrap().ends_with("\t1")).await;
+    wait_until("the second transaction blocks", || query(server, waiting).unwrap().ends_with("\t1")).await;
     execute(&mut one, end).await;
     tokio::time::timeout(Duration::from_secs(30), blocked).await.unwrap().unwrap()
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use leasehold_fence::postgres::{SHOW_TOKEN, TABLE};
-use leasehold_harness::servers::postgres::{Postgres, ask, url};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::postgres::{Postgres, query, url};
+use leasehold_harness::servers::{Server, or_skip};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error, NoTls};
 
@@ -12,7 +12,7 @@ use super::wait_until;
 
 /// Starts a server with the fence table and an account table.
 async fn start() -> Option<(Server, Client)> {
-    let server = there(Postgres::default().start())?;
+    let server = or_skip(Postgres::default().start())?;
     let db = connect(&server).await;
     db.batch_execute(TABLE).await.unwrap();
     db.batch_execute(TABLE).await.unwrap();
@@ -57,7 +57,7 @@ async fn race(server: &Server, level: &str, name: &str, tokens: [i64; 2], end: &
     let name = name.to_owned();
     let blocked = tokio::spawn(async move { is_admitted(&other, &name, tokens[1]).await });
     wait_until("the second transaction blocks", || {
-        ask(server, "SELECT count(*) FROM pg_locks WHERE NOT granted").unwrap() == "1"
+        query(server, "SELECT count(*) FROM pg_locks WHERE NOT granted").unwrap() == "1"
     })
     .await;
     one.batch_execute(end).await.unwrap();

@@ -1,8 +1,8 @@
 //! Redis: the token check and the command run atomically.
 
 use leasehold_fence::redis::{SCRIPT, STALE_TOKEN, fence_key};
-use leasehold_harness::servers::redis::{Redis, ask, url};
-use leasehold_harness::servers::there;
+use leasehold_harness::servers::or_skip;
+use leasehold_harness::servers::redis::{Redis, query, url};
 use redis::{Commands as _, Connection, RedisResult, Script, Value};
 
 /// Runs one fenced command on a key that has the same name as its lock.
@@ -12,7 +12,7 @@ fn fenced(db: &mut Connection, key: &str, token: &str, args: &[&str]) -> RedisRe
 
 #[test]
 fn stale_token_blocks_reads_and_writes() {
-    let Some(server) = there(Redis::default().start()) else { return };
+    let Some(server) = or_skip(Redis::default().start()) else { return };
     let mut db = redis::Client::open(url(&server)).unwrap().get_connection().unwrap();
     let last = ((1_u64 << 53) - 1).to_string();
     assert_eq!(fenced(&mut db, "order:17", "41", &["SET", "old"]), Ok(Value::Okay));
@@ -35,8 +35,8 @@ fn stale_token_blocks_reads_and_writes() {
 
 #[test]
 fn fence_key_shares_the_slot_of_the_lock() {
-    let Some(server) = there(Redis::default().clustered().start()) else { return };
-    let slot = |key: &str| ask(&server, &["CLUSTER", "KEYSLOT", key]).unwrap();
+    let Some(server) = or_skip(Redis::default().clustered().start()) else { return };
+    let slot = |key: &str| query(&server, &["CLUSTER", "KEYSLOT", key]).unwrap();
     for name in ["order:17", "{shop}:17", "shop:{17}:log", "a{b", "{{x}}"] {
         assert_eq!(slot(&fence_key(name)), slot(name), "{name}");
     }

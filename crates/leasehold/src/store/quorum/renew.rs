@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use leasehold_core::quorum::{RenewalVote, RenewalOutcome, renewal_outcome};
+use leasehold_core::quorum::{RenewalOutcome, RenewalVote, renewal_outcome};
 use leasehold_core::{ClaimStatus, Op, ReleaseMode, Renew, Renewal, Result, State, fault};
 
 use super::Quorum;

@@ -50,13 +50,13 @@ async fn plain_lease_is_renewed_during_a_migration() {
     let claim = claim("half");
     let token = granted(&store, &claim).await;
     let (slot, _, to) = locate(&cluster, "half");
-    let migration = cluster.begin(slot, to).unwrap();
+    let migration = cluster.begin_migration(slot, to).unwrap();
     assert_renewed(&store, &claim, token).await;
     let mut keys = migration.keys().unwrap();
     keys.sort();
     assert!(keys.len() >= 3 && keys.iter().any(|key| key == "lock:half"), "{keys:?}");
     for key in &keys {
-        migration.key(key).unwrap();
+        migration.move_key(key).unwrap();
         assert_renewed(&store, &claim, token).await;
     }
     // Acquire and release need all of the lock's keys on one node.

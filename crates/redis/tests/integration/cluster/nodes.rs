@@ -24,7 +24,7 @@ fn name_per_node(cluster: &Cluster) -> [String; 3] {
 
 #[tokio::test]
 async fn frozen_node_does_not_block_other_renewals() {
-    let cluster = cluster!(Shape { node_timeout: NEVER, ..masters_only() });
+    let cluster = cluster!(ClusterConfig { node_timeout: NEVER, ..masters_only() });
     let store = store(&cluster, "?timeout=60s");
     let mut batch = Vec::new();
     for text in name_per_node(&cluster) {
@@ -50,7 +50,7 @@ async fn is_answered(store: &RedisStore, renew: &Renew) -> bool {
 
 #[tokio::test]
 async fn unknown_outcome_is_not_resent() {
-    let cluster = cluster!(Shape { node_timeout: NEVER, ..masters_only() });
+    let cluster = cluster!(ClusterConfig { node_timeout: NEVER, ..masters_only() });
     let store = store(&cluster, "?timeout=2s");
     let (_, node, _) = locate(&cluster, "once");
     // Load all scripts first, so that each later request is a single call.
@@ -101,7 +101,7 @@ async fn cluster_down_is_reported_and_recovers() {
     assert!(!error.outcome_unknown() && error.is_retryable(), "{error:?}");
     let error = store.claim(&crate::cluster::claim(&second)).await.unwrap_err();
     assert!(!error.outcome_unknown() && error.is_retryable(), "{error:?}");
-    cluster.servers[node].go_on().unwrap();
+    cluster.servers[node].restart().unwrap();
     wait_until("the cluster is up again", async || {
         store.claim(&crate::cluster::claim(&second)).await.is_ok()
     })
@@ -110,7 +110,7 @@ async fn cluster_down_is_reported_and_recovers() {
 
 #[tokio::test]
 async fn failover_reports_suspected_loss_and_keeps_the_lease() {
-    let mut cluster = cluster!(Shape::default());
+    let mut cluster = cluster!(ClusterConfig::default());
     let store = store(&cluster, "?min_replicas=1&timeout=2s");
     let [_, text, _] = name_per_node(&cluster);
     let claim = Claim { ttl: Duration::from_secs(60), ..claim(&text) };
@@ -142,7 +142,7 @@ async fn failover_reports_suspected_loss_and_keeps_the_lease() {
     }
     assert_eq!(cluster.master_of(cluster.slot_of(&format!("lock:{text}")).unwrap()).unwrap(), replica);
     // The old master rejoins as a replica of the new one.
-    cluster.servers[1].go_on().unwrap();
+    cluster.servers[1].restart().unwrap();
     wait_until("the renewal is replicated", async || {
         matches!(store.renew(std::slice::from_ref(&renew)).await.pop().unwrap(), Ok(Renewal::Kept { .. }))
     })
@@ -152,7 +152,7 @@ async fn failover_reports_suspected_loss_and_keeps_the_lease() {
 
 #[tokio::test]
 async fn manual_failover_keeps_leases_and_wakes_waiters() {
-    let cluster = cluster!(Shape::default());
+    let cluster = cluster!(ClusterConfig::default());
     let (one, two) = (store(&cluster, ""), non_polling_store(&cluster.url("")));
     let [text, ..] = name_per_node(&cluster);
     let (holder, waiter) = (claim(&text), Claim { turn: QueuePolicy::Fifo, ..claim(&text) });
@@ -170,7 +170,7 @@ async fn manual_failover_keeps_leases_and_wakes_waiters() {
 
 #[tokio::test]
 async fn one_seed_discovers_all_nodes() {
-    let cluster = cluster!(Shape::default());
+    let cluster = cluster!(ClusterConfig::default());
     let replica = cluster.replicas_of(0).unwrap()[0];
     let address = cluster.servers[replica].address();
     // Nothing listens at the first address.
@@ -231,7 +231,7 @@ async fn tls_uses_the_announced_hostname() {
         redis = redis.line(line);
     }
     let server = crate::support::server::Server::with_config(redis).unwrap();
-    ask(server.running(), &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).unwrap();
+    query(server.running(), &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).unwrap();
     // The certificate does not name 127.0.0.1.
     let url = tls_url(server.running()).replace("rediss:", "rediss+cluster:");
     let (one, two) = (RedisStore::open(&url.parse().unwrap()).unwrap(), non_polling_store(&url));

@@ -5,10 +5,10 @@ use leasehold_core::{Check, Health};
 use crate::cluster::*;
 use crate::support::setup::{CLUSTER_PERMISSIONS, MIN_PERMISSIONS};
 
-fn with_permissions(permissions: &str) -> Shape {
-    let mut shape = masters_only();
-    shape.redis = shape.redis.line(format!("user {} {permissions}", *MIN_PERMISSIONS));
-    shape
+fn with_permissions(permissions: &str) -> ClusterConfig {
+    let mut config = masters_only();
+    config.redis = config.redis.line(format!("user {} {permissions}", *MIN_PERMISSIONS));
+    config
 }
 
 fn restricted_store(cluster: &Cluster) -> RedisStore {
@@ -29,10 +29,10 @@ async fn minimum_permissions_suffice() {
     let token = granted(&one, &holder).await;
     let status = two.claim(&waiter).await.unwrap();
     let (slot, from, to) = locate(&cluster, "least");
-    let migration = cluster.begin(slot, to).unwrap();
-    migration.key("lock:least").unwrap();
+    let migration = cluster.begin_migration(slot, to).unwrap();
+    migration.move_key("lock:least").unwrap();
     assert_renewed(&one, &holder, token).await;
-    migration.all().unwrap();
+    migration.move_all().unwrap();
     migration.finish().unwrap();
     notified(&two, &waiter, &status.cursor).await;
     two.claim(&waiter).await.unwrap();

@@ -3,9 +3,9 @@
 use std::io;
 use std::time::Duration;
 
-use leasehold_harness::servers::clock::{self, ToldClock};
-use leasehold_harness::servers::cluster::{Cluster, Shape};
-use leasehold_harness::servers::redis::{Redis, ask};
+use leasehold_harness::servers::clock::{self, FakeClock};
+use leasehold_harness::servers::cluster::{Cluster, ClusterConfig};
+use leasehold_harness::servers::redis::{Redis, query};
 
 use super::server::Server;
 use super::setup::Setup;
@@ -14,7 +14,7 @@ use super::setup::Setup;
 #[derive(Debug)]
 pub(crate) enum Host {
     Server(Server),
-    Cluster(Cluster, Vec<ToldClock>),
+    Cluster(Cluster, Vec<FakeClock>),
 }
 
 impl Host {
@@ -22,17 +22,17 @@ impl Host {
     pub(crate) fn cluster() -> io::Result<Self> {
         let redis = Redis { clock: Some(clock::library().map_err(io::Error::other)?), ..Redis::default() };
         let node_timeout = Duration::from_secs(30 * 24 * 3600);
-        let shape = Shape { node_timeout, redis, ..Shape::default() };
-        let cluster = Cluster::start(&shape).map_err(io::Error::other)?;
-        let clocks = cluster.servers.iter().map(ToldClock::of).collect::<io::Result<_>>()?;
+        let config = ClusterConfig { node_timeout, redis, ..ClusterConfig::default() };
+        let cluster = Cluster::start(&config).map_err(io::Error::other)?;
+        let clocks = cluster.servers.iter().map(FakeClock::of).collect::<io::Result<_>>()?;
         Ok(Self::Cluster(cluster, clocks))
     }
 
     /// Returns the controllable clock of each server.
-    pub(crate) fn clocks(&self) -> io::Result<Vec<ToldClock>> {
+    pub(crate) fn clocks(&self) -> io::Result<Vec<FakeClock>> {
         match self {
-            Self::Server(server) => Ok(vec![ToldClock::of(server.running())?]),
-            Self::Cluster(cluster, _) => cluster.servers.iter().map(ToldClock::of).collect(),
+            Self::Server(server) => Ok(vec![FakeClock::of(server.running())?]),
+            Self::Cluster(cluster, _) => cluster.servers.iter().map(FakeClock::of).collect(),
         }
     }
 
@@ -64,7 +64,7 @@ impl Host {
             }
             Self::Cluster(cluster, _) => {
                 // Replicas reject the command but receive it from their masters.
-                cluster.servers.iter().try_for_each(|server| ask(server, &["FLUSHALL"]).map(drop))
+                cluster.servers.iter().try_for_each(|server| query(server, &["FLUSHALL"]).map(drop))
             }
         }
     }

@@ -6,24 +6,24 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use leasehold_harness::servers as harness;
-use leasehold_harness::servers::clock::{self, ToldClock};
+use leasehold_harness::servers::clock::{self, FakeClock};
 use leasehold_harness::servers::redis::{self as servers, Redis};
-use leasehold_harness::servers::sentinel::{Shape, Watched};
+use leasehold_harness::servers::sentinel::{SentinelConfig, SentinelDeployment};
 use rustix::process::Signal;
 
 /// A server that stops on drop.
 #[derive(Debug)]
 pub(crate) struct Server {
     running: harness::Server,
-    clock: Option<ToldClock>,
-    watched: Option<Sentinels>,
+    clock: Option<FakeClock>,
+    sentinels: Option<Sentinels>,
 }
 
 /// The sentinels that monitor a server. They resolve to it until a failover.
 #[derive(Debug)]
 struct Sentinels {
     url: String,
-    _others: Watched,
+    _others: SentinelDeployment,
 }
 
 impl Server {
@@ -44,18 +44,19 @@ impl Server {
     }
 
     /// Starts a server with this configuration, two replicas, and three sentinels that do not fail over.
-    pub(crate) fn watched(redis: Redis) -> io::Result<Self> {
+    pub(crate) fn with_sentinels(redis: Redis) -> io::Result<Self> {
         let has_clock = redis.clock.is_some();
-        let shape = Shape { redis, down_after: Duration::from_secs(600), ..Shape::default() };
-        let mut watched = Watched::start(&shape).map_err(io::Error::other)?;
-        let url = watched.url("");
-        let running = watched.servers.remove(0);
-        Self::of(running, has_clock, Some(Sentinels { url, _others: watched }))
+        let config =
+            SentinelConfig { redis, down_after: Duration::from_secs(600), ..SentinelConfig::default() };
+        let mut deployment = SentinelDeployment::start(&config).map_err(io::Error::other)?;
+        let url = deployment.url("");
+        let running = deployment.servers.remove(0);
+        Self::of(running, has_clock, Some(Sentinels { url, _others: deployment }))
     }
 
-    fn of(running: harness::Server, has_clock: bool, watched: Option<Sentinels>) -> io::Result<Self> {
-        let clock = if has_clock { Some(ToldClock::of(&running)?) } else { None };
-        Ok(Self { running, clock, watched })
+    fn of(running: harness::Server, has_clock: bool, sentinels: Option<Sentinels>) -> io::Result<Self> {
+        let clock = if has_clock { Some(FakeClock::of(&running)?) } else { None };
+        Ok(Self { running, clock, sentinels })
     }
 
     /// Returns the harness's server.
@@ -80,7 +81,7 @@ impl Server {
 
     /// Returns the store URL that goes through the sentinels.
     pub(crate) fn sentinel_url(&self) -> &str {
-        &self.watched.as_ref().unwrap().url
+        &self.sentinels.as_ref().unwrap().url
     }
 
     /// Opens a plain connection, as a third-party client would.
@@ -107,9 +108,9 @@ impl Server {
     /// Kills the server and restarts it in the same directory. Returns once it listens; it may still be
     /// loading data.
     pub(crate) fn restart(&mut self) {
-        self.running.start_again().unwrap();
+        self.running.respawn().unwrap();
         while UnixStream::connect(self.socket()).is_err() {
-            assert!(self.running.runs(), "{}", self.running.log());
+            assert!(self.running.is_running(), "{}", self.running.log());
             std::thread::sleep(Duration::from_millis(5));
         }
     }

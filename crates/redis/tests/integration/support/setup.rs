@@ -33,7 +33,9 @@ impl Setup {
     /// Starts a server for this mode. All modes except `RealTime` use a test-controlled clock.
     pub(crate) fn start(self) -> io::Result<Host> {
         let redis = match self {
-            Self::Sentinel => return Server::watched(with_test_clock(Redis::default())?).map(Host::Server),
+            Self::Sentinel => {
+                return Server::with_sentinels(with_test_clock(Redis::default())?).map(Host::Server);
+            }
             Self::Plain | Self::Socket => Redis::default(),
             Self::Tls => Redis { tls: true, ..Redis::default() },
             Self::MinPermissions => Redis::default().line(format!("user {}", *MIN_PERMISSIONS)),

@@ -5,7 +5,7 @@ use leasehold_core::{Claim, ClaimId, ClaimStatus, LockMode, Release, State, Stor
 use leasehold_harness::servers::zookeeper::url;
 use zookeeper_client::{Acls, Client, CreateMode};
 
-use crate::faults::{claim, end, granted, open, server_config, soon, there, waits};
+use crate::faults::{claim, end, granted, open, or_skip, server_config, soon, waits};
 
 /// The node names that Curator and kazoo use, without the sequence number.
 const READERS: [&str; 2] =
@@ -28,7 +28,7 @@ async fn enqueue_foreign(client: &Client, stem: &str) -> String {
 
 #[tokio::test]
 async fn foreign_readers_share_with_readers_and_block_writers() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let store = open(&url(&server));
     let client = Client::connect(&server.address().to_string()).await.unwrap();
     for stem in READERS {
@@ -51,7 +51,7 @@ async fn foreign_readers_share_with_readers_and_block_writers() {
 
 #[tokio::test]
 async fn foreign_writers_block_readers_and_writers() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let store = open(&url(&server));
     let client = Client::connect(&server.address().to_string()).await.unwrap();
     for stem in WRITERS {
@@ -73,7 +73,7 @@ async fn foreign_writers_block_readers_and_writers() {
 
 #[tokio::test]
 async fn reader_does_not_overtake_a_waiting_foreign_writer() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let store = open(&url(&server));
     let client = Client::connect(&server.address().to_string()).await.unwrap();
     for (read_stem, write_stem) in READERS.into_iter().zip(WRITERS) {
@@ -93,7 +93,7 @@ async fn reader_does_not_overtake_a_waiting_foreign_writer() {
 
 #[tokio::test]
 async fn curator_read_node_may_reuse_its_write_position() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let store = open(&url(&server));
     let client = Client::connect(&server.address().to_string()).await.unwrap();
     let writer = enqueue_foreign(&client, WRITERS[0]).await;

@@ -10,7 +10,7 @@ use leasehold_zookeeper::ZooKeeperStore;
 use zookeeper_client::Client;
 
 use crate::faults::{
-    TIMEOUT, claim, end, granted, nodes, open, renewed, server_config, soon, there, url_of,
+    TIMEOUT, claim, end, granted, nodes, open, or_skip, renewed, server_config, soon, url_of,
 };
 
 const TTL: Duration = Duration::from_secs(3);
@@ -59,7 +59,7 @@ async fn wait_until_granted(store: &ZooKeeperStore, waiter: &Claim) {
 
 #[tokio::test]
 async fn unreleased_lease_starts_its_cooldown() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     // `long` must exceed the session timeout, or the session alone would cover the cooldown.
     let (second, long) = (Duration::from_secs(1), Duration::from_secs(6));
     let clock = Clock::system();
@@ -106,7 +106,7 @@ async fn unreleased_lease_starts_its_cooldown() {
 
 #[tokio::test]
 async fn released_lease_leaves_no_deferred_cooldown() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
     let hour = Duration::from_secs(3600);
     let cooldown =

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use leasehold_core::{Clock, Release, Store};
-use leasehold_harness::servers::zookeeper::{ask, url};
+use leasehold_harness::servers::zookeeper::{query, url};
 use leasehold_zookeeper::ZooKeeperStore;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::faults::{claim, end, granted, open, server_config, soon, there, url_of, waits};
+use crate::faults::{claim, end, granted, open, or_skip, server_config, soon, url_of, waits};
 
 /// The interval at which a waiter polls regardless of watches.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -56,7 +56,7 @@ async fn packet(from: &mut (impl AsyncRead + Unpin)) -> Option<Vec<u8>> {
 
 #[tokio::test]
 async fn waiter_polls_when_its_watch_event_is_lost() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let (address, lost) = drop_watch_events(server.address()).await;
     let (store, clock) = (open(&url(&server)), Clock::frozen());
     let proxied = ZooKeeperStore::open_with(&url_of(address).parse().unwrap(), clock.clone()).unwrap();
@@ -66,7 +66,7 @@ async fn waiter_polls_when_its_watch_event_is_lost() {
     let turn = proxied.changed(&waiter.name, &cursor);
     let release_unnoticed = async {
         soon("the watch is set", async {
-            while !ask(&server, "wchs").unwrap().contains("Total watches:1") {
+            while !query(&server, "wchs").unwrap().contains("Total watches:1") {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         })

@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use leasehold_core::{Release, Renewal, Store, Token};
 use zookeeper_client::Client;
 
-use crate::faults::{claim, end, granted, nodes, open, renewed, server_config, soon, there, waits};
+use crate::faults::{claim, end, granted, nodes, open, or_skip, renewed, server_config, soon, waits};
 use leasehold_harness::servers::zookeeper::url;
 
 #[tokio::test]
 async fn renewal_from_another_session_takes_over() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
     let (held, waiter) = (claim("job"), claim("job"));
     let token = granted(&store, &held).await;
@@ -50,7 +50,7 @@ const TAKEOVERS: usize = 100;
 
 #[tokio::test]
 async fn lock_is_never_free_during_a_takeover() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
     let held = claim("job");
     let token = granted(&store, &held).await;

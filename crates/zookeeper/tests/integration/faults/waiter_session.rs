@@ -9,11 +9,11 @@ use leasehold_harness::servers::zookeeper::url;
 use leasehold_zookeeper::ZooKeeperStore;
 use zookeeper_client::Client;
 
-use crate::faults::{claim, end, granted, nodes, open, renewed, server_config, soon, there, url_of, waits};
+use crate::faults::{claim, end, granted, nodes, open, or_skip, renewed, server_config, soon, url_of, waits};
 
 #[tokio::test]
 async fn dead_waiter_does_not_block_for_its_ttl() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
     let (store, proxied) = (open(&url(&server)), open(&url_of(proxy.address())));
     let (held, dying, next) = (claim("job"), claim("job"), claim("job"));
@@ -41,7 +41,7 @@ async fn dead_waiter_does_not_block_for_its_ttl() {
 
 #[tokio::test]
 async fn moved_node_keeps_its_position_and_token() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
     let client = Client::connect(&server.address().to_string()).await.unwrap();
     let mut last = granted(&store, &claim("other")).await;
@@ -77,7 +77,7 @@ async fn moved_node_keeps_its_position_and_token() {
 /// A position is dropped after two seconds without a request. A request in flight counts as a refresh.
 #[tokio::test]
 async fn slow_response_keeps_the_position() {
-    let Some(server) = there(server_config().line("minSessionTimeout=20000").start()) else { return };
+    let Some(server) = or_skip(server_config().line("minSessionTimeout=20000").start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
     let open_with_clock = |url: String, clock: &Clock| {
         ZooKeeperStore::open_with(&format!("{url}?timeout=20s").parse().unwrap(), clock.clone()).unwrap()
@@ -115,7 +115,7 @@ async fn slow_response_keeps_the_position() {
 /// Whichever response is lost, the retry finds what that step did, and releasing the claim leaves no node.
 #[tokio::test]
 async fn lost_response_keeps_the_position_and_leaves_no_node() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
     let (store, proxied) = (open(&url(&server)), open(&url_of(proxy.address())));
     let client = Client::connect(&server.address().to_string()).await.unwrap();
@@ -126,7 +126,7 @@ async fn lost_response_keeps_the_position_and_leaves_no_node() {
             granted(&store, &held).await;
             let cursor = waits(&proxied, &waiter).await;
             let second = claim("job");
-            proxy.eat_next_replies(lost_replies);
+            proxy.drop_next_replies(lost_replies);
             soon("the claim is queued", async {
                 while let Err(error) = proxied.claim(&second).await {
                     assert!(error.is_retryable(), "{error}");
@@ -141,7 +141,7 @@ async fn lost_response_keeps_the_position_and_leaves_no_node() {
                 }
             })
             .await;
-            proxy.eat_next_replies(lost_replies);
+            proxy.drop_next_replies(lost_replies);
             let first = proxied.claim(&waiter).await;
             if !abandons {
                 soon("the claim is granted", async {
@@ -171,7 +171,7 @@ async fn lost_response_keeps_the_position_and_leaves_no_node() {
 
 #[tokio::test]
 async fn expected_waiter_starts_in_the_waiter_session_and_still_gets_its_full_ttl() {
-    let Some(server) = there(server_config().start()) else { return };
+    let Some(server) = or_skip(server_config().start()) else { return };
     let store = open(&url(&server));
     let client = Client::connect(&server.address().to_string()).await.unwrap();
     granted(&store, &claim("job")).await;

@@ -10,9 +10,9 @@ use rustix::process::Signal;
 use super::catalog::ClusterFault;
 use super::environment::{Environment, FaultLog, FaultWindow, leaked, sleep_measured};
 use super::{NAMES, TTL};
-use crate::servers::NoServer;
-use crate::servers::cluster::{Cluster, Shape};
-use crate::servers::redis::ask;
+use crate::servers::StartError;
+use crate::servers::cluster::{Cluster, ClusterConfig};
+use crate::servers::redis::query;
 use leasehold_witness::Worker;
 
 /// The node timeout when failover is wanted: a replica takes over within two TTLs.
@@ -29,12 +29,12 @@ pub(super) struct ClusterEnv {
 }
 
 impl ClusterEnv {
-    pub(super) fn open(failure: ClusterFault, seed: u64) -> Result<Self, NoServer> {
+    pub(super) fn open(failure: ClusterFault, seed: u64) -> Result<Self, StartError> {
         let node_timeout = match failure {
             ClusterFault::Moved | ClusterFault::ManualFailover | ClusterFault::Lagging => LONG_NODE_TIMEOUT,
             ClusterFault::Stopped | ClusterFault::Killed => SHORT_NODE_TIMEOUT,
         };
-        let cluster = Cluster::start(&Shape { node_timeout, ..Shape::default() })?;
+        let cluster = Cluster::start(&ClusterConfig { node_timeout, ..ClusterConfig::default() })?;
         Ok(Self { failure, cluster, rng: fastrand::Rng::with_seed(seed) })
     }
 
@@ -61,12 +61,12 @@ impl ClusterEnv {
                 let length = TTL.mul_f64(2.5 * self.rng.f64());
                 self.cluster.servers[master].kill();
                 sleep_measured(clock, length, injected);
-                self.cluster.servers[master].go_on()?;
+                self.cluster.servers[master].restart()?;
             }
             ClusterFault::Lagging => {
                 // The replica misses the master's latest grants, then takes over without a vote.
                 let replica = self.replica_of(master)?;
-                self.cluster.cut_off(replica)?;
+                self.cluster.pause_replication(replica)?;
                 sleep_measured(clock, TTL.mul_f64(0.1 + 0.5 * self.rng.f64()), injected);
                 self.cluster.fail_over(replica, Some("TAKEOVER"))?;
                 self.cluster.resume_replication(replica)?;
@@ -84,15 +84,15 @@ impl ClusterEnv {
     fn migrate(&mut self, clock: &Clock, slot: usize, from: usize, injected: &mut FaultLog) -> Check {
         let masters: Vec<usize> = (0..3).filter(|master| *master != from).collect();
         let to = masters[self.rng.usize(..masters.len())];
-        let migration = self.cluster.begin(slot, to)?;
+        let migration = self.cluster.begin_migration(slot, to)?;
         if self.rng.u8(..3) == 0 {
             let keys = migration.keys()?;
             for key in keys.iter().take(self.rng.usize(..=keys.len())) {
-                migration.key(key)?;
+                migration.move_key(key)?;
             }
             sleep_measured(clock, TTL, injected);
         }
-        migration.all()?;
+        migration.move_all()?;
         migration.finish()?;
         Ok(())
     }
@@ -113,13 +113,13 @@ impl Environment for ClusterEnv {
             injected.windows.push(FaultWindow { from, to: clock.now() });
             // Migrations can follow each other at once. Other faults wait for the cluster to settle.
             if self.failure != ClusterFault::Moved {
-                self.cluster.settled()?;
+                self.cluster.wait_until_stable()?;
             }
             let quiet_time =
                 if self.failure == ClusterFault::Moved { 0.05 } else { 0.3 + 0.9 * self.rng.f64() };
             sleep_measured(clock, TTL.mul_f64(quiet_time), &mut injected);
         }
-        self.cluster.settled()?;
+        self.cluster.wait_until_stable()?;
         injected.endangered = workers.iter().map(|worker| worker.pen.endangered()).sum();
         Ok(injected)
     }
@@ -133,6 +133,6 @@ impl Environment for ClusterEnv {
 pub(super) fn leaked_in_cluster(cluster: &Cluster) -> Check<Vec<String>> {
     leaked(|key| {
         let master = cluster.master_of(cluster.slot_of(key)?)?;
-        Ok(!ask(&cluster.servers[master], &["EXISTS", key])?.starts_with(":0"))
+        Ok(!query(&cluster.servers[master], &["EXISTS", key])?.starts_with(":0"))
     })
 }

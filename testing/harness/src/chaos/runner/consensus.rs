@@ -12,7 +12,7 @@ use super::DEFAULT_CLIENTS;
 use super::catalog::{ConsensusFault, Fault};
 use super::environment::{Environment, FaultLog, FaultWindow, sleep_measured, victims};
 use crate::faults::proxy::{Mode, Proxy};
-use crate::servers::NoServer;
+use crate::servers::StartError;
 use crate::servers::consensus::{Consensus, ConsensusKind};
 use leasehold_witness::Worker;
 
@@ -35,7 +35,7 @@ impl ConsensusFault {
     /// Returns whether the fault affects client connections to a single server.
     fn affects_connections(self) -> bool {
         match self {
-            Self::EatReplies | Self::Freeze | Self::Compact => true,
+            Self::DropReplies | Self::Freeze | Self::Compact => true,
             Self::LeaderKilled
             | Self::LeaderStopped
             | Self::MemberKilled
@@ -52,10 +52,10 @@ impl ConsensusEnv {
         kind: ConsensusKind,
         failure: ConsensusFault,
         seed: u64,
-    ) -> Result<Self, NoServer> {
+    ) -> Result<Self, StartError> {
         let single_server = failure.affects_connections();
         let servers = Consensus::start(kind, if single_server { 1 } else { 3 })?;
-        servers.settled()?;
+        servers.wait_until_stable()?;
         let proxy_count = if single_server { DEFAULT_CLIENTS } else { 0 };
         let address = servers.servers()[0].address();
         let proxies = (0..proxy_count).map(|number| Proxy::start(address, seed.wrapping_add(number as u64)));
@@ -72,7 +72,7 @@ impl ConsensusEnv {
                 vec![(leader + self.rng.usize(1..=2)) % 3]
             }
             ConsensusFault::AllStopped => vec![0, 1, 2],
-            ConsensusFault::EatReplies
+            ConsensusFault::DropReplies
             | ConsensusFault::Freeze
             | ConsensusFault::Revoke
             | ConsensusFault::Compact => Vec::new(),
@@ -88,7 +88,7 @@ impl ConsensusEnv {
             ConsensusFault::LeaderStopped | ConsensusFault::MemberStopped | ConsensusFault::AllStopped => {
                 self.signal(servers, Signal::STOP)?;
             }
-            ConsensusFault::EatReplies => all(Mode::EatReplies),
+            ConsensusFault::DropReplies => all(Mode::DropReplies),
             ConsensusFault::Freeze => all(Mode::Freeze),
             ConsensusFault::Compact => all(Mode::Refuse),
             ConsensusFault::Revoke => {
@@ -104,13 +104,13 @@ impl ConsensusEnv {
         match self.failure {
             ConsensusFault::LeaderKilled | ConsensusFault::MemberKilled => {
                 for server in servers {
-                    self.servers.servers_mut()[*server].go_on()?;
+                    self.servers.servers_mut()[*server].restart()?;
                 }
             }
             ConsensusFault::LeaderStopped | ConsensusFault::MemberStopped | ConsensusFault::AllStopped => {
                 self.signal(servers, Signal::CONT)?;
             }
-            ConsensusFault::EatReplies | ConsensusFault::Freeze | ConsensusFault::Compact => {
+            ConsensusFault::DropReplies | ConsensusFault::Freeze | ConsensusFault::Compact => {
                 if let (ConsensusFault::Compact, Consensus::Etcd(members)) = (self.failure, &self.servers) {
                     members.compact(0)?;
                 }
@@ -156,7 +156,7 @@ impl Environment for ConsensusEnv {
             let resumes = clock.now();
             self.end(&servers, &clients)?;
             injected.windows.push(FaultWindow { from, to: clock.now() });
-            self.servers.settled()?;
+            self.servers.wait_until_stable()?;
             injected.resumes.push(FaultWindow { from: resumes, to: clock.now() });
             let quiet_time = ttl.mul_f64(0.3 + 0.6 * self.rng.f64());
             sleep_measured(clock, quiet_time, &mut injected);

@@ -11,10 +11,10 @@ use rustix::process::Signal;
 
 use super::catalog::{Fault, Injection};
 use super::{DEFAULT_CLIENTS, NAMES, TTL};
-use crate::faults::proxy::{Mode, Odds, Proxy};
+use crate::faults::proxy::{FaultRates, Mode, Proxy};
 use crate::servers::net::Host;
-use crate::servers::redis::{Redis, ask, socket, step};
-use crate::servers::{NoServer, Server, clock};
+use crate::servers::redis::{Redis, query, socket, step};
+use crate::servers::{Server, StartError, clock};
 use leasehold_witness::Worker;
 
 /// The request timeout. Two timeouts trigger a reconnect, which fits within one TTL.
@@ -66,7 +66,7 @@ pub(super) struct RedisEnv {
 }
 
 impl RedisEnv {
-    pub(super) fn open(fault: &'static Fault, seed: u64) -> Result<Self, NoServer> {
+    pub(super) fn open(fault: &'static Fault, seed: u64) -> Result<Self, StartError> {
         let mut redis = Redis::default().line("maxmemory-policy noeviction");
         match fault.injection {
             Injection::Restart { durable: true } => {
@@ -107,8 +107,8 @@ impl RedisEnv {
                     self.command(&["CLIENT", "KILL", "TYPE", kind])?;
                 }
             }
-            Injection::EatReplies => all(Mode::EatReplies),
-            Injection::EatRequests => all(Mode::EatRequests),
+            Injection::DropReplies => all(Mode::DropReplies),
+            Injection::DropRequests => all(Mode::DropRequests),
             Injection::Freeze => all(Mode::Freeze),
             Injection::FreezeOld => all(Mode::FreezeOld),
             Injection::Delay => {
@@ -123,8 +123,9 @@ impl RedisEnv {
                 victims.iter().for_each(|number| self.proxies[*number].set(Mode::Duplicate(by)));
             }
             Injection::RandomFaults => {
-                let odds = Odds { eat_reply: 5, eat_request: 5, late: 10, late_by: TTL.mul_f64(0.4) };
-                victims.iter().for_each(|number| self.proxies[*number].odds(odds));
+                let rates =
+                    FaultRates { drop_reply: 5, drop_request: 5, late: 10, late_by: TTL.mul_f64(0.4) };
+                victims.iter().for_each(|number| self.proxies[*number].set_fault_rates(rates));
             }
             Injection::Deny => self.ok(&["ACL", "SETUSER", "fighter", "-eval", "-evalsha"])?,
             Injection::Fill => self.ok(&["CONFIG", "SET", "maxmemory", "1"])?,
@@ -158,7 +159,7 @@ impl RedisEnv {
     fn end(&mut self, victims: &[usize]) -> Check {
         match self.fault.injection {
             Injection::Stop => self.server.signal(Signal::CONT)?,
-            Injection::Restart { .. } => self.server.go_on()?,
+            Injection::Restart { .. } => self.server.restart()?,
             Injection::Deny => self.ok(&["ACL", "SETUSER", "fighter", "+eval", "+evalsha"])?,
             Injection::Fill => self.ok(&["CONFIG", "SET", "maxmemory", "0"])?,
             Injection::Pause => self.ok(&["CLIENT", "UNPAUSE"])?,
@@ -166,7 +167,7 @@ impl RedisEnv {
             Injection::Busy => while !self.command(&["SCRIPT", "KILL"])?.starts_with("+OK") {},
             Injection::Demote => self.ok(&["REPLICAOF", "NO", "ONE"])?,
             Injection::RandomFaults => {
-                victims.iter().for_each(|number| self.proxies[*number].odds(Odds::default()))
+                victims.iter().for_each(|number| self.proxies[*number].set_fault_rates(FaultRates::default()))
             }
             _ => victims.iter().for_each(|number| self.proxies[*number].set(Mode::Pass)),
         }
@@ -180,7 +181,7 @@ impl RedisEnv {
     }
 
     fn command(&self, args: &[&str]) -> Check<String> {
-        Ok(ask(&self.server, args)?)
+        Ok(query(&self.server, args)?)
     }
 
     fn ok(&self, args: &[&str]) -> Check {

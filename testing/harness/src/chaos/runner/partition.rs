@@ -10,13 +10,13 @@ use super::catalog::Kind;
 use super::cluster::leaked_in_cluster;
 use super::consensus::leaked_in_consensus;
 use super::environment::{Environment, FaultLog, FaultWindow, leaked, sleep_measured};
-use crate::servers::NoServer;
+use crate::servers::StartError;
 use crate::servers::cluster::{self, Cluster};
 use crate::servers::consensus::Consensus;
 use crate::servers::net::{Host, Net};
 use crate::servers::nodes::Nodes;
 use crate::servers::redis::Redis;
-use crate::servers::sentinel::{self, Watched};
+use crate::servers::sentinel::{self, SentinelDeployment};
 use leasehold_witness::Worker;
 
 /// The servers' failure detection timeout.
@@ -31,7 +31,7 @@ const MAX_UNNOTICED: usize = 8;
 #[derive(Debug)]
 enum Servers {
     Quorum(Nodes),
-    Sentinel(Watched),
+    Sentinel(SentinelDeployment),
     Cluster(Cluster),
     Consensus(Consensus),
 }
@@ -51,7 +51,7 @@ pub(super) struct PartitionEnv {
 }
 
 impl PartitionEnv {
-    pub(super) fn open(kind: Kind, ttl: Duration, seed: u64) -> Result<Self, NoServer> {
+    pub(super) fn open(kind: Kind, ttl: Duration, seed: u64) -> Result<Self, StartError> {
         let nodes = match kind {
             Kind::Quorum => 5,
             Kind::Sentinel { .. } | Kind::Consensus(_) => 3,
@@ -60,18 +60,24 @@ impl PartitionEnv {
         let net = Net::start(nodes + CLIENT_HOSTS)?;
         let hosts = net.hosts[..nodes].to_vec();
         let servers = match kind {
-            Kind::Quorum => Servers::Quorum(Nodes::on(&hosts, &Redis::default())?),
+            Kind::Quorum => Servers::Quorum(Nodes::start_on(&hosts, &Redis::default())?),
             Kind::Sentinel { .. } => {
-                let shape =
-                    sentinel::Shape { down_after: FAILURE_TIMEOUT, hosts, ..sentinel::Shape::default() };
-                Servers::Sentinel(Watched::start(&shape)?)
+                let config = sentinel::SentinelConfig {
+                    down_after: FAILURE_TIMEOUT,
+                    hosts,
+                    ..sentinel::SentinelConfig::default()
+                };
+                Servers::Sentinel(SentinelDeployment::start(&config)?)
             }
             Kind::Cluster { .. } => {
-                let shape =
-                    cluster::Shape { node_timeout: FAILURE_TIMEOUT, hosts, ..cluster::Shape::default() };
-                Servers::Cluster(Cluster::start(&shape)?)
+                let config = cluster::ClusterConfig {
+                    node_timeout: FAILURE_TIMEOUT,
+                    hosts,
+                    ..cluster::ClusterConfig::default()
+                };
+                Servers::Cluster(Cluster::start(&config)?)
             }
-            Kind::Consensus(kind) => Servers::Consensus(Consensus::on(kind, &hosts)?),
+            Kind::Consensus(kind) => Servers::Consensus(Consensus::start_on(kind, &hosts)?),
         };
         let query = match kind {
             Kind::Consensus(_) => "",
@@ -87,9 +93,9 @@ impl PartitionEnv {
     fn settled(&self) -> Check {
         match &self.servers {
             Servers::Quorum(_) => Ok(()),
-            Servers::Sentinel(deployment) => Ok(deployment.settled()?),
-            Servers::Cluster(cluster) => Ok(cluster.settled()?),
-            Servers::Consensus(members) => Ok(members.settled()?),
+            Servers::Sentinel(deployment) => Ok(deployment.wait_until_stable()?),
+            Servers::Cluster(cluster) => Ok(cluster.wait_until_stable()?),
+            Servers::Consensus(members) => Ok(members.wait_until_stable()?),
         }
     }
 
@@ -108,14 +114,14 @@ impl PartitionEnv {
             // Split the servers into two groups, each with clients.
             0 | 1 => {
                 nodes.extend(client_hosts);
-                self.net.cut(&nodes, &self.net.but(&nodes))?;
+                self.net.cut(&nodes, &self.net.all_except(&nodes))?;
             }
             // Replies are lost, requests are not.
             2 => self.net.cut_from(&nodes, &client_hosts)?,
             // Requests are lost, but replies still arrive.
             3 => self.net.cut_from(&client_hosts, &nodes)?,
             // Isolate some clients.
-            _ => self.net.cut(&client_hosts, &self.net.but(&client_hosts))?,
+            _ => self.net.cut(&client_hosts, &self.net.all_except(&client_hosts))?,
         }
         Ok(())
     }
@@ -161,10 +167,10 @@ impl Environment for PartitionEnv {
 
     fn leaked(&self) -> Check<Vec<String>> {
         match &self.servers {
-            Servers::Quorum(nodes) => leaked(|key| Ok(nodes.having(key) > 0)),
+            Servers::Quorum(nodes) => leaked(|key| Ok(nodes.count_with_key(key) > 0)),
             Servers::Sentinel(deployment) => {
                 let master = deployment.master()?;
-                leaked(|key| Ok(deployment.has(master, key)))
+                leaked(|key| Ok(deployment.has_key(master, key)))
             }
             Servers::Cluster(cluster) => leaked_in_cluster(cluster),
             Servers::Consensus(members) => leaked_in_consensus(members, self.ttl),

@@ -9,8 +9,8 @@ use rustix::process::Signal;
 
 use super::TTL;
 use super::environment::{Environment, FaultLog, FaultWindow, leaked, sleep_measured};
-use crate::faults::proxy::{Mode, Odds, Proxy};
-use crate::servers::NoServer;
+use crate::faults::proxy::{FaultRates, Mode, Proxy};
+use crate::servers::StartError;
 use crate::servers::nodes::{Nodes, url};
 use crate::servers::redis::Redis;
 use leasehold_witness::Worker;
@@ -32,12 +32,12 @@ enum Injection {
     Stop,
     Restart,
     ProxyMode(Mode),
-    Odds,
+    RandomFaults,
     Cut,
 }
 
 impl RedlockEnv {
-    pub(super) fn open(clients: usize, seed: u64) -> Result<Self, NoServer> {
+    pub(super) fn open(clients: usize, seed: u64) -> Result<Self, StartError> {
         // Persist every write. Data loss on restart is tested elsewhere.
         let redis = Redis::default().line("appendonly yes").line("appendfsync always");
         let nodes = Nodes::start(NODES, &redis)?;
@@ -54,12 +54,12 @@ impl RedlockEnv {
         match self.rng.u8(..9) {
             0 => Injection::Stop,
             1 | 2 => Injection::Restart,
-            3 => Injection::ProxyMode(Mode::EatReplies),
-            4 => Injection::ProxyMode(Mode::EatRequests),
+            3 => Injection::ProxyMode(Mode::DropReplies),
+            4 => Injection::ProxyMode(Mode::DropRequests),
             5 => Injection::ProxyMode(Mode::Freeze),
             // A partition.
             6 => Injection::ProxyMode(Mode::Refuse),
-            7 => Injection::Odds,
+            7 => Injection::RandomFaults,
             _ => Injection::Cut,
         }
     }
@@ -84,18 +84,18 @@ impl RedlockEnv {
     }
 
     fn begin(&mut self, injection: Injection, nodes: &[usize], proxies: &[(usize, usize)]) -> Check {
-        let odds = Odds { eat_reply: 5, eat_request: 5, late: 10, late_by: TTL.mul_f64(0.4) };
+        let rates = FaultRates { drop_reply: 5, drop_request: 5, late: 10, late_by: TTL.mul_f64(0.4) };
         for node in nodes {
             match injection {
                 Injection::Stop => self.nodes.servers[*node].signal(Signal::STOP)?,
                 Injection::Restart => self.nodes.servers[*node].kill(),
-                Injection::ProxyMode(_) | Injection::Odds | Injection::Cut => {}
+                Injection::ProxyMode(_) | Injection::RandomFaults | Injection::Cut => {}
             }
         }
         for proxy in proxies.iter().map(|(client, node)| &self.proxies[*client][*node]) {
             match injection {
                 Injection::ProxyMode(mode) => proxy.set(mode),
-                Injection::Odds => proxy.odds(odds),
+                Injection::RandomFaults => proxy.set_fault_rates(rates),
                 Injection::Cut => proxy.cut(),
                 Injection::Stop | Injection::Restart => {}
             }
@@ -107,13 +107,13 @@ impl RedlockEnv {
         for node in nodes {
             match injection {
                 Injection::Stop => self.nodes.servers[*node].signal(Signal::CONT)?,
-                Injection::Restart => self.nodes.servers[*node].go_on()?,
-                Injection::ProxyMode(_) | Injection::Odds | Injection::Cut => {}
+                Injection::Restart => self.nodes.servers[*node].restart()?,
+                Injection::ProxyMode(_) | Injection::RandomFaults | Injection::Cut => {}
             }
         }
         for proxy in proxies.iter().map(|(client, node)| &self.proxies[*client][*node]) {
             proxy.set(Mode::Pass);
-            proxy.odds(Odds::default());
+            proxy.set_fault_rates(FaultRates::default());
         }
         Ok(())
     }
@@ -147,6 +147,6 @@ impl Environment for RedlockEnv {
 
     /// Keys that any node still has.
     fn leaked(&self) -> Check<Vec<String>> {
-        leaked(|key| Ok(self.nodes.having(key) > 0))
+        leaked(|key| Ok(self.nodes.count_with_key(key) > 0))
     }
 }

@@ -9,15 +9,15 @@ use rustix::process::Signal;
 
 use super::TTL;
 use super::environment::{Environment, FaultLog, FaultWindow, leaked, sleep_measured};
-use crate::servers::NoServer;
+use crate::servers::StartError;
 use crate::servers::redis::Redis;
-use crate::servers::sentinel::{Shape, Watched};
+use crate::servers::sentinel::{SentinelConfig, SentinelDeployment};
 use leasehold_witness::Worker;
 
 /// The environment of a Sentinel chaos test.
 #[derive(Debug)]
 pub(super) struct SentinelEnv {
-    deployment: Watched,
+    deployment: SentinelDeployment,
     /// Whether the new master lacks the latest grants. Otherwise each grant must reach both replicas.
     behind: bool,
     rng: fastrand::Rng,
@@ -37,9 +37,13 @@ enum Reason {
 }
 
 impl SentinelEnv {
-    pub(super) fn open(behind: bool, seed: u64) -> Result<Self, NoServer> {
+    pub(super) fn open(behind: bool, seed: u64) -> Result<Self, StartError> {
         let down_after = TTL / 2;
-        let deployment = Watched::start(&Shape { redis: Redis::default(), down_after, ..Shape::default() })?;
+        let deployment = SentinelDeployment::start(&SentinelConfig {
+            redis: Redis::default(),
+            down_after,
+            ..SentinelConfig::default()
+        })?;
         let epoch_and_master = deployment.epoch_and_master()?;
         Ok(Self { deployment, behind, rng: fastrand::Rng::with_seed(seed), epoch_and_master })
     }
@@ -63,7 +67,7 @@ impl SentinelEnv {
         let replicas = self.deployment.replicas()?;
         if self.behind {
             for replica in &replicas {
-                self.deployment.cut_off(*replica)?;
+                self.deployment.pause_replication(*replica)?;
             }
             // The replicas will miss these grants.
             let during_fault = TTL.mul_f64(0.1 + 0.5 * self.rng.f64());
@@ -89,7 +93,7 @@ impl SentinelEnv {
         self.epoch_and_master = self.deployment.epoch_and_master()?;
         match reason {
             Reason::Stopped => self.deployment.servers[old].signal(Signal::CONT)?,
-            Reason::Killed => self.deployment.servers[old].go_on()?,
+            Reason::Killed => self.deployment.servers[old].restart()?,
             Reason::Manual => {}
         }
         injected.windows.push(FaultWindow { from, to: clock.now() });
@@ -101,7 +105,7 @@ impl SentinelEnv {
                 self.deployment.resume_replication(*replica)?;
             }
         }
-        self.deployment.settled()?;
+        self.deployment.wait_until_stable()?;
         self.record_unplanned_failover(clock, injected)
     }
 }
@@ -128,6 +132,6 @@ impl Environment for SentinelEnv {
     /// Keys that the master still has long after the last lease has run out.
     fn leaked(&self) -> Check<Vec<String>> {
         let master = self.deployment.master()?;
-        leaked(|key| Ok(self.deployment.has(master, key)))
+        leaked(|key| Ok(self.deployment.has_key(master, key)))
     }
 }

@@ -11,10 +11,10 @@ use super::MANY_CLIENTS;
 use super::catalog::{Fault, SqlFault};
 use super::environment::{Environment, FaultLog, FaultWindow, sleep_measured, victims};
 use crate::faults::proxy::{Mode, Proxy};
-use crate::servers::clock::ToldClock;
+use crate::servers::clock::FakeClock;
 use crate::servers::database::{Database, Follower};
 use crate::servers::pgbouncer::PgBouncer;
-use crate::servers::{NoServer, Server};
+use crate::servers::{Server, StartError};
 use leasehold_witness::Worker;
 
 const HOUR: i64 = 3_600_000_000_000;
@@ -38,7 +38,7 @@ pub(super) struct SqlEnv {
 
 impl SqlFault {
     fn affects_connections(self) -> bool {
-        matches!(self, Self::EatReplies | Self::Freeze | Self::Failover)
+        matches!(self, Self::DropReplies | Self::Freeze | Self::Failover)
     }
 }
 
@@ -48,17 +48,17 @@ impl SqlEnv {
         database: Database,
         failure: SqlFault,
         seed: u64,
-    ) -> Result<Self, NoServer> {
+    ) -> Result<Self, StartError> {
         let fake_clock = matches!(failure, SqlFault::StepBack | SqlFault::StepForward);
         let more = match failure {
             SqlFault::IdleTimeout => &["wait_timeout = 2"],
-            SqlFault::Failover => database.followed(),
+            SqlFault::Failover => database.primary_config(),
             _ => &[],
         };
         let server = database.start(more, fake_clock)?;
         let pooler = (failure == SqlFault::Pooler)
-            .then(|| PgBouncer::at(server.address()).line("max_client_conn = 400").start());
-        let follower = (failure == SqlFault::Failover).then(|| database.follow(&server));
+            .then(|| PgBouncer::new(server.address()).line("max_client_conn = 400").start());
+        let follower = (failure == SqlFault::Failover).then(|| database.start_replica(&server));
         let proxy_count = if failure.affects_connections() { MANY_CLIENTS } else { 0 };
         let proxies =
             (0..proxy_count).map(|number| Proxy::start(server.address(), seed.wrapping_add(number as u64)));
@@ -81,13 +81,13 @@ impl SqlEnv {
             SqlFault::Restarted => self.database.shut_down(&mut self.server)?,
             SqlFault::Stopped => self.server.signal(Signal::STOP)?,
             SqlFault::Killed => self.server.kill(),
-            SqlFault::EatReplies => self.all(clients, Mode::EatReplies),
+            SqlFault::DropReplies => self.all(clients, Mode::DropReplies),
             SqlFault::Freeze => self.all(clients, Mode::Freeze),
             SqlFault::Pooler => self.pooler.iter_mut().for_each(Server::kill),
             SqlFault::StepBack => self.step(-HOUR)?,
             SqlFault::StepForward => self.step(MINUTE)?,
             // The replica will miss every grant from now on.
-            SqlFault::Failover => self.follower.iter().try_for_each(Follower::fall_behind)?,
+            SqlFault::Failover => self.follower.iter().try_for_each(Follower::pause_replication)?,
             // The server closes idle connections on its own.
             SqlFault::IdleTimeout => {}
         }
@@ -96,14 +96,14 @@ impl SqlEnv {
 
     fn end(&mut self, clients: &[usize]) -> Check {
         match self.failure {
-            SqlFault::Restarted | SqlFault::Killed => self.server.go_on()?,
+            SqlFault::Restarted | SqlFault::Killed => self.server.restart()?,
             SqlFault::Stopped => self.server.signal(Signal::CONT)?,
-            SqlFault::EatReplies | SqlFault::Freeze => self.all(clients, Mode::Pass),
-            SqlFault::Pooler => self.pooler.iter_mut().try_for_each(Server::go_on)?,
+            SqlFault::DropReplies | SqlFault::Freeze => self.all(clients, Mode::Pass),
+            SqlFault::Pooler => self.pooler.iter_mut().try_for_each(Server::restart)?,
             SqlFault::Failover => {
                 if let Some(follower) = self.follower.take() {
                     self.server.kill();
-                    self.server = follower.take_over()?;
+                    self.server = follower.promote()?;
                     self.proxies.iter().for_each(|proxy| proxy.redirect_to(self.server.address()));
                 }
             }
@@ -119,7 +119,7 @@ impl SqlEnv {
     /// Steps the clock by `by` nanoseconds.
     fn step(&mut self, by: i64) -> Check {
         self.clock_offset += by;
-        Ok(ToldClock::of(&self.server)?.step(self.clock_offset)?)
+        Ok(FakeClock::of(&self.server)?.step(self.clock_offset)?)
     }
 }
 
@@ -149,7 +149,7 @@ impl Environment for SqlEnv {
             self.end(&clients)?;
             injected.windows.push(FaultWindow { from, to: clock.now() });
             if self.failure == SqlFault::Failover {
-                self.follower = Some(self.database.follow(&self.server)?);
+                self.follower = Some(self.database.start_replica(&self.server)?);
             }
             let quiet_time = ttl.mul_f64(0.3 + 0.6 * self.rng.f64());
             sleep_measured(clock, quiet_time, &mut injected);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
 
-use crate::servers::NoServer;
+use crate::servers::StartError;
 
 /// A cgroup control file and the values that turn the fault on and off.
 #[derive(Debug)]
@@ -38,14 +38,14 @@ pub(super) struct Cgroup {
 
 impl Cgroup {
     /// Creates a cgroup with the first of `controls` that this machine supports.
-    pub(super) fn with(controls: &'static [Control]) -> Result<Self, NoServer> {
+    pub(super) fn with(controls: &'static [Control]) -> Result<Self, StartError> {
         let make = |control: &'static Control| {
             let folder =
                 own_directory(control.controller)?.join(format!("leasehold-{:016x}", fastrand::u64(..)));
             fs::create_dir(&folder).ok()?;
             Some(Self { folder, control }).filter(|group| group.set_active(false).is_ok())
         };
-        controls.iter().find_map(make).ok_or(NoServer::Missing("writable cgroup"))
+        controls.iter().find_map(make).ok_or(StartError::Missing("writable cgroup"))
     }
 
     /// Returns a command that runs `program` in the group.
@@ -95,12 +95,12 @@ mod tests {
     use leasehold_core::Clock;
 
     use super::*;
-    use crate::servers::there;
+    use crate::servers::or_skip;
 
     #[test]
     fn frozen_or_throttled_process_gets_almost_no_cpu() {
         for controls in [FREEZE, STARVE] {
-            let Some(group) = there(Cgroup::with(controls)) else { continue };
+            let Some(group) = or_skip(Cgroup::with(controls)) else { continue };
             let mut busy = group.command("sh");
             let mut busy =
                 busy.args(["-c", "echo; while :; do :; done"]).stdout(Stdio::piped()).spawn().unwrap();

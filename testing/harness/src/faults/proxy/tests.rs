@@ -30,7 +30,7 @@ fn client(proxy: &Proxy) -> std::net::TcpStream {
     client
 }
 
-fn ask(client: &mut std::net::TcpStream, text: &str) -> io::Result<String> {
+fn round_trip(client: &mut std::net::TcpStream, text: &str) -> io::Result<String> {
     client.write_all(text.as_bytes())?;
     let mut bytes = vec![0; text.len()];
     client.read_exact(&mut bytes)?;
@@ -41,9 +41,9 @@ fn ask(client: &mut std::net::TcpStream, text: &str) -> io::Result<String> {
 fn forwards_whole_and_trickled_messages() {
     let proxy = Proxy::start(echo(), 1).unwrap();
     let mut one = client(&proxy);
-    assert_eq!(ask(&mut one, "hello").unwrap(), "hello");
+    assert_eq!(round_trip(&mut one, "hello").unwrap(), "hello");
     proxy.set(Mode::Trickle(Duration::from_micros(100)));
-    assert_eq!(ask(&mut one, "in parts").unwrap(), "in parts");
+    assert_eq!(round_trip(&mut one, "in parts").unwrap(), "in parts");
     assert_eq!(proxy.counts().connections, 1);
 }
 
@@ -51,12 +51,12 @@ fn forwards_whole_and_trickled_messages() {
 fn drops_replies_and_requests() {
     let proxy = Proxy::start(echo(), 1).unwrap();
     let mut one = client(&proxy);
-    proxy.eat_next_replies(1);
-    assert!(ask(&mut one, "hello").is_err(), "the connection is closed instead");
-    assert_eq!(proxy.counts(), Counts { connections: 1, requests: 1, replies: 1, eaten: 1 });
-    assert_eq!(ask(&mut client(&proxy), "again").unwrap(), "again");
-    proxy.set(Mode::EatRequests);
-    assert!(ask(&mut client(&proxy), "lost").is_err());
+    proxy.drop_next_replies(1);
+    assert!(round_trip(&mut one, "hello").is_err(), "the connection is closed instead");
+    assert_eq!(proxy.counts(), Counts { connections: 1, requests: 1, replies: 1, dropped: 1 });
+    assert_eq!(round_trip(&mut client(&proxy), "again").unwrap(), "again");
+    proxy.set(Mode::DropRequests);
+    assert!(round_trip(&mut client(&proxy), "lost").is_err());
     assert_eq!(proxy.counts().replies, 2, "it never arrived");
 }
 
@@ -64,7 +64,7 @@ fn drops_replies_and_requests() {
 fn frozen_connection_delivers_after_thaw() {
     let proxy = Proxy::start(echo(), 1).unwrap();
     let mut one = client(&proxy);
-    ask(&mut one, "x").unwrap();
+    round_trip(&mut one, "x").unwrap();
     proxy.set(Mode::Freeze);
     one.write_all(b"later").unwrap();
     one.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
@@ -80,35 +80,35 @@ fn frozen_connection_delivers_after_thaw() {
 fn old_connections_freeze_while_new_ones_pass() {
     let proxy = Proxy::start(echo(), 1).unwrap();
     let mut old = client(&proxy);
-    ask(&mut old, "x").unwrap();
+    round_trip(&mut old, "x").unwrap();
     proxy.set(Mode::FreezeOld);
-    assert_eq!(ask(&mut client(&proxy), "new").unwrap(), "new");
+    assert_eq!(round_trip(&mut client(&proxy), "new").unwrap(), "new");
     old.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
-    assert!(ask(&mut old, "old").is_err());
+    assert!(round_trip(&mut old, "old").is_err());
 }
 
 #[test]
 fn cut_closes_open_connections_and_refuse_closes_new_ones() {
     let proxy = Proxy::start(echo(), 1).unwrap();
     let mut one = client(&proxy);
-    ask(&mut one, "x").unwrap();
+    round_trip(&mut one, "x").unwrap();
     proxy.cut();
-    assert!(ask(&mut one, "y").is_err());
-    assert_eq!(ask(&mut client(&proxy), "z").unwrap(), "z");
+    assert!(round_trip(&mut one, "y").is_err());
+    assert_eq!(round_trip(&mut client(&proxy), "z").unwrap(), "z");
     proxy.set(Mode::Refuse);
-    assert!(ask(&mut client(&proxy), "w").is_err());
+    assert!(round_trip(&mut client(&proxy), "w").is_err());
 }
 
 #[test]
 fn redirect_switches_the_target() {
     let proxy = Proxy::start(echo(), 1).unwrap();
     let mut one = client(&proxy);
-    ask(&mut one, "x").unwrap();
+    round_trip(&mut one, "x").unwrap();
     let unused = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
     proxy.redirect_to(unused);
-    assert!(ask(&mut one, "y").is_err() && ask(&mut client(&proxy), "z").is_err());
+    assert!(round_trip(&mut one, "y").is_err() && round_trip(&mut client(&proxy), "z").is_err());
     proxy.redirect_to(echo());
-    assert_eq!(ask(&mut client(&proxy), "w").unwrap(), "w");
+    assert_eq!(round_trip(&mut client(&proxy), "w").unwrap(), "w");
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn duplicated_request_gets_one_reply() {
     proxy.set(Mode::Duplicate(Duration::from_millis(1)));
     let mut one = client(&proxy);
     for text in ["hello", "again"] {
-        assert_eq!(ask(&mut one, text).unwrap(), text, "no reply belongs to another request");
+        assert_eq!(round_trip(&mut one, text).unwrap(), text, "no reply belongs to another request");
     }
     let mut all: Vec<_> = (0..4).map(|_| received.recv_timeout(Duration::from_secs(10)).unwrap()).collect();
     all.sort_unstable();
@@ -142,8 +142,8 @@ fn duplicated_request_gets_one_reply() {
 fn same_seed_injects_the_same_faults() {
     let run = |seed| {
         let proxy = Proxy::start(echo(), seed).unwrap();
-        proxy.odds(Odds { eat_reply: 30, ..Odds::default() });
-        (0..40).map(|_| ask(&mut client(&proxy), "x").is_ok()).collect::<Vec<_>>()
+        proxy.set_fault_rates(FaultRates { drop_reply: 30, ..FaultRates::default() });
+        (0..40).map(|_| round_trip(&mut client(&proxy), "x").is_ok()).collect::<Vec<_>>()
     };
     let (first, again) = (run(7), run(7));
     assert_eq!(first, again);
@@ -173,7 +173,7 @@ fn a_delay_applies_in_each_direction() {
     proxy.set(Mode::Delay(Duration::from_millis(50)));
     let clock = leasehold_core::Clock::system();
     let start = clock.now();
-    assert_eq!(ask(&mut client(&proxy), "x").unwrap(), "x");
+    assert_eq!(round_trip(&mut client(&proxy), "x").unwrap(), "x");
     assert!(clock.now().since(start) >= Duration::from_millis(100));
 }
 
@@ -189,7 +189,7 @@ fn a_fault_starts_at_the_chosen_request() {
             if fault == Fault::Freeze && proxy.counts().requests > 0 {
                 client.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
             }
-            ask(&mut client, "x").is_ok()
+            round_trip(&mut client, "x").is_ok()
         };
         assert!(answers() && proxy.has_pending_fault(), "{fault:?}");
         assert!(!answers(), "{fault:?}");

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::super::redis::{ask, check_reply, ok};
+use super::super::redis::{check_reply, ok, query};
 use super::{Cluster, until};
 
 /// The timeout for migrating one key.
@@ -14,7 +14,7 @@ impl Cluster {
     /// # Errors
     ///
     /// Fails if either master refuses.
-    pub fn begin(&self, slot: usize, to: usize) -> io::Result<Migration<'_>> {
+    pub fn begin_migration(&self, slot: usize, to: usize) -> io::Result<Migration<'_>> {
         let from = self.master_of(slot)?;
         let number = slot.to_string();
         ok(&self.servers[to], &["CLUSTER", "SETSLOT", &number, "IMPORTING", &self.ids[from]])?;
@@ -29,8 +29,8 @@ impl Cluster {
     /// Fails if any step fails.
     pub fn move_slot(&self, slot: usize, to: usize) -> io::Result<()> {
         if self.master_of(slot)? != to {
-            let migration = self.begin(slot, to)?;
-            migration.all()?;
+            let migration = self.begin_migration(slot, to)?;
+            migration.move_all()?;
             migration.finish()?;
         }
         Ok(())
@@ -53,7 +53,8 @@ impl Migration<'_> {
     ///
     /// Fails if the old master does not respond.
     pub fn keys(&self) -> io::Result<Vec<String>> {
-        let answer = ask(&self.cluster.servers[self.from], &["CLUSTER", "GETKEYSINSLOT", &self.slot, "100"])?;
+        let answer =
+            query(&self.cluster.servers[self.from], &["CLUSTER", "GETKEYSINSLOT", &self.slot, "100"])?;
         check_reply(&answer)?;
         Ok(answer.lines().skip(1).filter(|line| !line.starts_with('$')).map(str::to_owned).collect())
     }
@@ -63,11 +64,11 @@ impl Migration<'_> {
     /// # Errors
     ///
     /// Fails if either master refuses.
-    pub fn key(&self, key: &str) -> io::Result<()> {
+    pub fn move_key(&self, key: &str) -> io::Result<()> {
         let Self { cluster, slot: _, from, to } = self;
         let address = cluster.servers[*to].address();
         let (ip, port) = (address.ip().to_string(), address.port().to_string());
-        check_reply(&ask(&cluster.servers[*from], &["MIGRATE", &ip, &port, key, "0", MIGRATE_MILLIS])?)
+        check_reply(&query(&cluster.servers[*from], &["MIGRATE", &ip, &port, key, "0", MIGRATE_MILLIS])?)
     }
 
     /// Migrates all keys.
@@ -75,10 +76,10 @@ impl Migration<'_> {
     /// # Errors
     ///
     /// Fails if either master refuses.
-    pub fn all(&self) -> io::Result<()> {
+    pub fn move_all(&self) -> io::Result<()> {
         until("all keys have been moved", || {
             let keys = self.keys()?;
-            keys.iter().try_for_each(|key| self.key(key))?;
+            keys.iter().try_for_each(|key| self.move_key(key))?;
             Ok(keys.is_empty())
         })
     }
@@ -95,7 +96,7 @@ impl Migration<'_> {
         ok(&cluster.servers[from], &args)?;
         for server in &cluster.servers {
             // Replicas reject this command. They and paused nodes learn of the change later.
-            drop(ask(server, &args));
+            drop(query(server, &args));
         }
         Ok(())
     }

@@ -89,7 +89,7 @@ impl Accounts {
     pub async fn fill(&mut self) -> Result<(), BoxError> {
         self.db.make().await?;
         for account in 0..ACCOUNTS {
-            self.db.ask("INSERT INTO account (id, balance) VALUES (?, ?)", &[account, START]).await?;
+            self.db.query_ints("INSERT INTO account (id, balance) VALUES (?, ?)", &[account, START]).await?;
         }
         Ok(())
     }
@@ -123,10 +123,12 @@ impl Accounts {
         // Update in a fixed order, since concurrent unfenced writers would otherwise deadlock.
         both.sort_unstable();
         for (account, balance) in both {
-            self.db.ask("UPDATE account SET balance = ? WHERE id = ?", &[balance, account]).await?;
+            self.db.query_ints("UPDATE account SET balance = ? WHERE id = ?", &[balance, account]).await?;
         }
         let row = [source.0, target.0, amount, token.as_i64()];
-        self.db.ask("INSERT INTO move (giver, taker, amount, token) VALUES (?, ?, ?, ?)", &row).await?;
+        self.db
+            .query_ints("INSERT INTO move (giver, taker, amount, token) VALUES (?, ?, ?, ?)", &row)
+            .await?;
         self.db.commit().await?;
         Ok(true)
     }
@@ -138,12 +140,12 @@ impl Accounts {
             return Ok(true);
         }
         self.db.roll_back().await?;
-        self.db.ask("INSERT INTO refused (token) VALUES (?)", &[token.as_i64()]).await?;
+        self.db.query_ints("INSERT INTO refused (token) VALUES (?)", &[token.as_i64()]).await?;
         Ok(false)
     }
 
     async fn balance(&mut self, account: i64) -> Result<i64, BoxError> {
-        let rows = self.db.ask("SELECT balance FROM account WHERE id = ?", &[account]).await?;
+        let rows = self.db.query_ints("SELECT balance FROM account WHERE id = ?", &[account]).await?;
         Ok(rows.first().and_then(|row| row.first()).copied().ok_or("no such account")?)
     }
 
@@ -155,12 +157,14 @@ impl Accounts {
     pub async fn audit(&mut self) -> Result<Audit, BoxError> {
         loop {
             let transfers =
-                self.db.ask("SELECT giver, taker, amount, token FROM move ORDER BY id", &[]).await?;
-            let balances = self.db.ask("SELECT id, balance FROM account ORDER BY id", &[]).await?;
-            let refused = self.db.ask("SELECT token FROM refused", &[]).await?.len();
+                self.db.query_ints("SELECT giver, taker, amount, token FROM move ORDER BY id", &[]).await?;
+            let balances = self.db.query_ints("SELECT id, balance FROM account ORDER BY id", &[]).await?;
+            let refused = self.db.query_ints("SELECT token FROM refused", &[]).await?.len();
             // Every balance change logs a transfer, so an unchanged count means that the reads are
             // consistent.
-            if self.db.ask("SELECT count(*) FROM move", &[]).await? == [[i64::try_from(transfers.len())?]] {
+            if self.db.query_ints("SELECT count(*) FROM move", &[]).await?
+                == [[i64::try_from(transfers.len())?]]
+            {
                 return Ok(audit(&balances, &transfers, refused));
             }
         }

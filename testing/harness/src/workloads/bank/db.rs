@@ -21,7 +21,7 @@ pub(super) trait Db: Send {
     /// Returns whether the fence accepts this token. Others are blocked until the transaction ends.
     async fn check_token(&mut self, name: &str, token: Token) -> Result<bool, BoxError>;
     /// Runs a statement with one number per `?` and returns the rows.
-    async fn ask(&mut self, sql: &'static str, numbers: &[i64]) -> Result<Vec<Vec<i64>>, BoxError>;
+    async fn query_ints(&mut self, sql: &'static str, numbers: &[i64]) -> Result<Vec<Vec<i64>>, BoxError>;
     async fn commit(&mut self) -> Result<(), BoxError>;
     async fn roll_back(&mut self) -> Result<(), BoxError>;
 }
@@ -76,7 +76,7 @@ impl Db for rusqlite::Connection {
         Ok(self.execute(sqlite::SHOW_TOKEN, (name, token.as_i64()))? == 1)
     }
 
-    async fn ask(&mut self, sql: &'static str, numbers: &[i64]) -> Result<Vec<Vec<i64>>, BoxError> {
+    async fn query_ints(&mut self, sql: &'static str, numbers: &[i64]) -> Result<Vec<Vec<i64>>, BoxError> {
         let mut statement = self.prepare_cached(sql)?;
         let columns = statement.column_count();
         let rows = statement.query_map(params_from_iter(numbers), |row| {
@@ -113,7 +113,7 @@ impl Db for tokio_postgres::Client {
         Ok(self.execute(postgres::SHOW_TOKEN, &[&name, &token.as_i64()]).await? == 1)
     }
 
-    async fn ask(&mut self, sql: &'static str, numbers: &[i64]) -> Result<Vec<Vec<i64>>, BoxError> {
+    async fn query_ints(&mut self, sql: &'static str, numbers: &[i64]) -> Result<Vec<Vec<i64>>, BoxError> {
         let mut parts = sql.split('?');
         let mut text = parts.next().unwrap_or_default().to_owned();
         for (at, part) in parts.enumerate() {
@@ -159,7 +159,7 @@ impl Db for sqlx::MySqlConnection {
         Ok(highest == token)
     }
 
-    async fn ask(&mut self, sql: &'static str, numbers: &[i64]) -> Result<Vec<Vec<i64>>, BoxError> {
+    async fn query_ints(&mut self, sql: &'static str, numbers: &[i64]) -> Result<Vec<Vec<i64>>, BoxError> {
         let query = numbers.iter().fold(sqlx::query(sql), |query, number| query.bind(*number));
         let rows = query.fetch_all(self).await?;
         let numbers =

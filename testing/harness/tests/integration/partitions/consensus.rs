@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use leasehold_core::Clock;
-use leasehold_harness::servers::NoServer;
+use leasehold_harness::servers::StartError;
 use leasehold_harness::servers::consensus::{Consensus, ConsensusKind};
 use leasehold_harness::servers::net::Net;
 use rustix::process::Signal;
 
 use super::command::Run;
-use super::{there, until};
+use super::{or_skip, until};
 
 /// The hosts of the two clients.
 const FIRST_HOST: usize = 3;
@@ -26,10 +26,10 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn start(kind: ConsensusKind) -> Result<Self, NoServer> {
+    fn start(kind: ConsensusKind) -> Result<Self, StartError> {
         let net = Net::start(5)?;
-        let members = Consensus::on(kind, &net.hosts[..3])?;
-        members.settled()?;
+        let members = Consensus::start_on(kind, &net.hosts[..3])?;
+        members.wait_until_stable()?;
         Ok(Self { members, net, folder: tempfile::tempdir()? })
     }
 
@@ -55,7 +55,7 @@ impl Fixture {
         let (mut first, mut second) = self.two();
         let (_, low) = first.wait_started();
         let alone = [member, FIRST_HOST];
-        self.net.cut(&alone, &self.net.but(&alone)).unwrap();
+        self.net.cut(&alone, &self.net.all_except(&alone)).unwrap();
         first.assert_lost();
         let (entered, high) = second.wait_started();
         assert!(
@@ -65,7 +65,7 @@ impl Fixture {
         );
         assert!(low < high, "{low:?}, {high:?}");
         self.net.heal().unwrap();
-        self.members.settled().unwrap();
+        self.members.wait_until_stable().unwrap();
         second.stop();
         let mut third = self.run(FIRST_HOST, "third");
         let (_, highest) = third.wait_started();
@@ -84,7 +84,7 @@ impl Fixture {
         std::thread::sleep(LONG_PAUSE);
         let woke = clock.now();
         server.signal(Signal::CONT).unwrap();
-        self.members.settled().unwrap();
+        self.members.wait_until_stable().unwrap();
         // The first run either kept its lease or lost it in time.
         first.stop();
         let (entered, high) = second.wait_started();
@@ -114,25 +114,25 @@ macro_rules! of {
 
             #[test]
             fn command_isolated_with_the_leader_dies_before_the_next_starts() {
-                let Some(fixture) = there(Fixture::start(ConsensusKind::$kind)) else { return };
+                let Some(fixture) = or_skip(Fixture::start(ConsensusKind::$kind)) else { return };
                 fixture.partition(fixture.members.leader().unwrap());
             }
 
             #[test]
             fn command_isolated_with_a_follower_dies_before_the_next_starts() {
-                let Some(fixture) = there(Fixture::start(ConsensusKind::$kind)) else { return };
+                let Some(fixture) = or_skip(Fixture::start(ConsensusKind::$kind)) else { return };
                 fixture.partition(fixture.follower());
             }
 
             #[test]
             fn commands_do_not_overlap_when_the_leader_is_paused() {
-                let Some(fixture) = there(Fixture::start(ConsensusKind::$kind)) else { return };
+                let Some(fixture) = or_skip(Fixture::start(ConsensusKind::$kind)) else { return };
                 fixture.stop(fixture.members.leader().unwrap(), $may_revoke);
             }
 
             #[test]
             fn commands_do_not_overlap_when_a_follower_is_paused() {
-                let Some(fixture) = there(Fixture::start(ConsensusKind::$kind)) else { return };
+                let Some(fixture) = or_skip(Fixture::start(ConsensusKind::$kind)) else { return };
                 fixture.stop(fixture.follower(), false);
             }
         }

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use leasehold_harness::servers::NoServer;
-use leasehold_harness::servers::cluster::{Cluster, Shape};
+use leasehold_harness::servers::StartError;
+use leasehold_harness::servers::cluster::{Cluster, ClusterConfig};
 use leasehold_harness::servers::net::Net;
-use leasehold_harness::servers::redis::ask;
+use leasehold_harness::servers::redis::query;
 
 use super::command::Run;
-use super::{there, until};
+use super::{or_skip, until};
 
 /// The hosts of the two clients.
 const FIRST_HOST: usize = 6;
@@ -26,10 +26,11 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn start() -> Result<Self, NoServer> {
+    fn start() -> Result<Self, StartError> {
         let net = Net::start(8)?;
         let hosts = net.hosts[..6].to_vec();
-        let cluster = Cluster::start(&Shape { node_timeout: NODE_TIMEOUT, hosts, ..Shape::default() })?;
+        let cluster =
+            Cluster::start(&ClusterConfig { node_timeout: NODE_TIMEOUT, hosts, ..ClusterConfig::default() })?;
         let master = cluster.master_of(cluster.slot_of("lock:x")?)?;
         Ok(Self { cluster, master, net, folder: tempfile::tempdir()? })
     }
@@ -39,20 +40,20 @@ impl Fixture {
     }
 
     fn request(&self, args: &[&str]) -> String {
-        ask(&self.cluster.servers[self.master], args).unwrap_or_default()
+        query(&self.cluster.servers[self.master], args).unwrap_or_default()
     }
 
     /// Waits until the second client is queued, then isolates the master with the first client.
     fn partition(&self) {
         until("the second is queued", || self.request(&["EXISTS", "lh:{lock:x}:p"]).starts_with(":1"));
         let alone = [self.master, FIRST_HOST];
-        self.net.cut(&alone, &self.net.but(&alone)).unwrap();
+        self.net.cut(&alone, &self.net.all_except(&alone)).unwrap();
     }
 }
 
 #[test]
 fn min_replicas_stops_the_isolated_command_before_the_next_starts() {
-    let Some(fixture) = there(Fixture::start()) else { return };
+    let Some(fixture) = or_skip(Fixture::start()) else { return };
     let mut first = fixture.run(FIRST_HOST, "first", "?min_replicas=1");
     let (_, low) = first.wait_started();
     // The promoted replica has no replica of its own, so the second client cannot require one.
@@ -67,7 +68,7 @@ fn min_replicas_stops_the_isolated_command_before_the_next_starts() {
     );
     assert!(low < high, "{low:?}, {high:?}");
     fixture.net.heal().unwrap();
-    fixture.cluster.settled().unwrap();
+    fixture.cluster.wait_until_stable().unwrap();
     second.stop();
     let mut third = fixture.run(FIRST_HOST, "third", "?min_replicas=1");
     let (_, highest) = third.wait_started();
@@ -77,7 +78,7 @@ fn min_replicas_stops_the_isolated_command_before_the_next_starts() {
 
 #[test]
 fn without_min_replicas_tokens_still_increase() {
-    let Some(fixture) = there(Fixture::start()) else { return };
+    let Some(fixture) = or_skip(Fixture::start()) else { return };
     let mut first = fixture.run(FIRST_HOST, "first", "");
     let (_, low) = first.wait_started();
     let second = fixture.run(SECOND_HOST, "second", "");
@@ -88,7 +89,7 @@ fn without_min_replicas_tokens_still_increase() {
     let (_, high) = second.wait_started();
     assert!(low < high, "{low:?}, {high:?}");
     fixture.net.heal().unwrap();
-    fixture.cluster.settled().unwrap();
+    fixture.cluster.wait_until_stable().unwrap();
     let healed = second.last();
     until("the second command keeps running", || second.last() > healed);
 }

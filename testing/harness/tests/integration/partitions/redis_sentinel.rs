@@ -1,12 +1,12 @@
 //! Tests a master and two replicas, each with a sentinel on its host, when the master is partitioned off
 //! together with a client.
 
-use leasehold_harness::servers::NoServer;
+use leasehold_harness::servers::StartError;
 use leasehold_harness::servers::net::Net;
-use leasehold_harness::servers::sentinel::{Shape, Watched};
+use leasehold_harness::servers::sentinel::{SentinelConfig, SentinelDeployment};
 
 use super::command::Run;
-use super::{there, until};
+use super::{or_skip, until};
 
 /// The hosts of the two clients.
 const FIRST_HOST: usize = 3;
@@ -14,34 +14,37 @@ const SECOND_HOST: usize = 4;
 
 struct Fixture {
     // Declared first, so that the servers are dropped before the network.
-    watched: Watched,
+    deployment: SentinelDeployment,
     net: Net,
     folder: tempfile::TempDir,
 }
 
 impl Fixture {
-    fn start() -> Result<Self, NoServer> {
+    fn start() -> Result<Self, StartError> {
         let net = Net::start(5)?;
-        let watched = Watched::start(&Shape { hosts: net.hosts[..3].to_vec(), ..Shape::default() })?;
-        Ok(Self { watched, net, folder: tempfile::tempdir()? })
+        let deployment = SentinelDeployment::start(&SentinelConfig {
+            hosts: net.hosts[..3].to_vec(),
+            ..SentinelConfig::default()
+        })?;
+        Ok(Self { deployment, net, folder: tempfile::tempdir()? })
     }
 
     fn run(&self, host: usize, who: &str, more: &str) -> Run {
-        Run::start(&self.net.hosts[host], &self.watched.url(more), self.folder.path(), who)
+        Run::start(&self.net.hosts[host], &self.deployment.url(more), self.folder.path(), who)
     }
 
     /// Waits until the second client is queued, isolates the master with the first client, and waits for the
     /// failover.
     fn partition(&self) {
-        until("the second is queued", || self.watched.has(0, "lh:{lock:x}:p"));
+        until("the second is queued", || self.deployment.has_key(0, "lh:{lock:x}:p"));
         self.net.cut(&[0, FIRST_HOST], &[1, 2, SECOND_HOST]).unwrap();
-        self.watched.master_after(0).unwrap();
+        self.deployment.master_after(0).unwrap();
     }
 }
 
 #[test]
 fn min_replicas_stops_the_isolated_command_before_the_next_starts() {
-    let Some(fixture) = there(Fixture::start()) else { return };
+    let Some(fixture) = or_skip(Fixture::start()) else { return };
     let mut first = fixture.run(FIRST_HOST, "first", "?min_replicas=1");
     let (_, low) = first.wait_started();
     let mut second = fixture.run(SECOND_HOST, "second", "?min_replicas=1");
@@ -64,7 +67,7 @@ fn min_replicas_stops_the_isolated_command_before_the_next_starts() {
 
 #[test]
 fn without_min_replicas_commands_overlap_but_tokens_increase() {
-    let Some(fixture) = there(Fixture::start()) else { return };
+    let Some(fixture) = or_skip(Fixture::start()) else { return };
     let mut first = fixture.run(FIRST_HOST, "first", "");
     let (_, low) = first.wait_started();
     let second = fixture.run(SECOND_HOST, "second", "");

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use leasehold::Code;
-use leasehold_harness::servers::NoServer;
+use leasehold_harness::servers::StartError;
 use leasehold_harness::servers::net::Net;
 use leasehold_harness::servers::nodes::Nodes;
 use leasehold_harness::servers::redis::Redis;
 
 use super::command::Run;
 use super::holder::{Holder, acquire_once};
-use super::{there, until};
+use super::{or_skip, until};
 
 /// The hosts of the two clients.
 const FIRST_HOST: usize = 5;
@@ -25,9 +25,9 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn start() -> Result<Self, NoServer> {
+    fn start() -> Result<Self, StartError> {
         let net = Net::start(7)?;
-        let nodes = Nodes::on(&net.hosts[..5], &Redis::default())?;
+        let nodes = Nodes::start_on(&net.hosts[..5], &Redis::default())?;
         let url = nodes.url("?restart_delay=0s&node_timeout=500ms");
         Ok(Self { nodes, net, url, folder: tempfile::tempdir()? })
     }
@@ -61,7 +61,7 @@ impl Fixture {
 
 #[test]
 fn minority_command_dies_before_the_majority_grants() {
-    let Some(fixture) = there(Fixture::start()) else { return };
+    let Some(fixture) = or_skip(Fixture::start()) else { return };
     let (_first, mut second) =
         fixture.check_takeover(|net| net.cut(&[0, 1, FIRST_HOST], &[2, 3, 4, SECOND_HOST]).unwrap());
     let (_, high) = second.wait_started();
@@ -79,12 +79,12 @@ fn minority_command_dies_before_the_majority_grants() {
     let (_, highest) = third.wait_started();
     assert!(high < highest, "{high:?}, {highest:?}");
     third.stop();
-    until("no entry is left", || fixture.nodes.having("lock:x") == 0);
+    until("no entry is left", || fixture.nodes.count_with_key("lock:x") == 0);
 }
 
 #[test]
 fn minority_holder_is_endangered_and_then_lost() {
-    let Some(fixture) = there(Fixture::start()) else { return };
+    let Some(fixture) = or_skip(Fixture::start()) else { return };
     let holder = fixture.holder(FIRST_HOST, "x");
     let (_, low) = holder.wait_granted();
     let next = fixture.holder(SECOND_HOST, "x");
@@ -100,17 +100,17 @@ fn minority_holder_is_endangered_and_then_lost() {
 
 #[test]
 fn command_without_replies_dies_before_the_next_starts() {
-    let Some(fixture) = there(Fixture::start()) else { return };
+    let Some(fixture) = or_skip(Fixture::start()) else { return };
     fixture.check_takeover(|net| net.cut_from(&[2, 3, 4], &[FIRST_HOST]).unwrap());
 }
 
 #[test]
 fn isolated_command_dies_before_the_next_starts() {
-    let Some(fixture) = there(Fixture::start()) else { return };
+    let Some(fixture) = or_skip(Fixture::start()) else { return };
     let (first, mut second) =
-        fixture.check_takeover(|net| net.cut(&[FIRST_HOST], &net.but(&[FIRST_HOST])).unwrap());
+        fixture.check_takeover(|net| net.cut(&[FIRST_HOST], &net.all_except(&[FIRST_HOST])).unwrap());
     drop(first);
     fixture.net.heal().unwrap();
     second.stop();
-    until("no entry is left", || fixture.nodes.having("lock:x") == 0);
+    until("no entry is left", || fixture.nodes.count_with_key("lock:x") == 0);
 }

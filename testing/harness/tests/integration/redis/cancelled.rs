@@ -1,13 +1,13 @@
 //! A tenth of what `cargo xtask prove cancelled-redis` does: 1,000 acquires that are dropped on a real Redis server.
 
-use leasehold_harness::servers::there;
+use leasehold_harness::servers::or_skip;
 use leasehold_harness::workloads::cancelled::{cancelled, server};
 
 const MAX_ROUNDS: u64 = 10;
 
 #[test]
 fn cancelled_acquires_leak_nothing() {
-    let Some(server) = there(server()) else { return };
+    let Some(server) = or_skip(server()) else { return };
     // How many acquires complete before they are dropped depends on the machine's load.
     let (mut dropped, mut done, mut inspections) = (0, 0, 0);
     for seed in 1..=MAX_ROUNDS {

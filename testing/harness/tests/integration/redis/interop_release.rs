@@ -3,28 +3,28 @@
 use std::time::Duration;
 
 use leasehold::{Clock, Leasehold};
-use leasehold_harness::servers::redis::{Redis, ask, socket_url};
-use leasehold_harness::servers::there;
+use leasehold_harness::servers::or_skip;
+use leasehold_harness::servers::redis::{Redis, query, socket_url};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The foreign key never expires, so the waiter can only get the lock by noticing the `DEL`.
 async fn release_is_noticed(events: &str) {
     let redis = Redis::default().line(format!("notify-keyspace-events \"{events}\""));
-    let Some(server) = there(redis.start()) else { return };
+    let Some(server) = or_skip(redis.start()) else { return };
     let client = Leasehold::connect(&socket_url(&server)).await.unwrap();
-    ask(&server, &["SET", "lock:job", "their-secret"]).unwrap();
+    query(&server, &["SET", "lock:job", "their-secret"]).unwrap();
     let lock = client.lock("job");
     let waiter = tokio::spawn(async move { lock.acquire_within(TIMEOUT).await });
     let clock = Clock::system();
     let deadline = clock.now().after(TIMEOUT);
-    let subscribed = || ask(&server, &["PUBSUB", "CHANNELS"]).unwrap().contains("__keyspace@0__:lock:job");
+    let subscribed = || query(&server, &["PUBSUB", "CHANNELS"]).unwrap().contains("__keyspace@0__:lock:job");
     while client.inspect("job").await.unwrap().waiters.is_empty() || !(events.is_empty() || subscribed()) {
         assert!(clock.now() < deadline, "the waiter did not queue, or did not subscribe to the key's events");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert!(!waiter.is_finished(), "the foreign lock was ignored");
-    ask(&server, &["DEL", "lock:job"]).unwrap();
+    query(&server, &["DEL", "lock:job"]).unwrap();
     waiter.await.unwrap().unwrap().release().await.unwrap();
     client.close().await.unwrap();
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold::{Event, Lease, LeaseState, Leasehold, LostReason, Observer};
 use leasehold_core::Clock;
-use leasehold_harness::servers::redis::{Redis, ask};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::redis::{Redis, query};
+use leasehold_harness::servers::{Server, or_skip};
 
 /// Long enough that no renewal, due after a third of it, falls within a test.
 const TTL: Duration = Duration::from_secs(600);
@@ -46,7 +46,7 @@ impl Log {
 }
 
 async fn held(redis: Redis) -> Option<(Server, Arc<Log>, Lease)> {
-    let server = there(redis.start())?;
+    let server = or_skip(redis.start())?;
     let log = Arc::new(Log::default());
     let url = format!("redis://{}", server.address());
     let client = Leasehold::builder().observer(log.clone()).connect(&url).await.unwrap();
@@ -58,7 +58,7 @@ async fn held(redis: Redis) -> Option<(Server, Arc<Log>, Lease)> {
 async fn restart_without_data_loses_the_lease_at_once() {
     let Some((mut server, log, lease)) = held(Redis::default()).await else { return };
     server.kill();
-    server.go_on().unwrap();
+    server.restart().unwrap();
     let lost = tokio::time::timeout(EVENT_TIMEOUT, lease.lost()).await.unwrap();
     assert_eq!(lost.reason, LostReason::StoreForgot);
     assert_eq!(log.until("lost").await, ["endangered", "lost"]);
@@ -69,7 +69,7 @@ async fn restart_with_data_endangers_the_lease_until_renewed() {
     let durable = Redis::default().line("appendonly yes").line("appendfsync always");
     let Some((mut server, log, lease)) = held(durable).await else { return };
     server.kill();
-    server.go_on().unwrap();
+    server.restart().unwrap();
     assert_eq!(log.until("renewed").await, ["endangered", "renewed"]);
     assert_eq!(lease.state(), LeaseState::Held);
     lease.release().await.unwrap();
@@ -78,7 +78,7 @@ async fn restart_with_data_endangers_the_lease_until_renewed() {
 #[tokio::test]
 async fn reconnect_renews_without_endangering_the_lease() {
     let Some((server, log, lease)) = held(Redis::default()).await else { return };
-    ask(&server, &["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
+    query(&server, &["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
     assert_eq!(log.until("renewed").await, ["renewed"]);
     lease.release().await.unwrap();
 }
@@ -87,11 +87,11 @@ async fn reconnect_renews_without_endangering_the_lease() {
 async fn demotion_endangers_the_lease_until_promotion() {
     let Some((server, log, lease)) = held(Redis::default()).await else { return };
     // As Sentinel does it.
-    assert_eq!(ask(&server, &["REPLICAOF", "127.0.0.1", "1"]).unwrap(), "+OK\r\n");
-    ask(&server, &["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
+    assert_eq!(query(&server, &["REPLICAOF", "127.0.0.1", "1"]).unwrap(), "+OK\r\n");
+    query(&server, &["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
     assert_eq!(log.until("endangered").await, ["endangered"]);
     lease.check().unwrap();
-    assert_eq!(ask(&server, &["REPLICAOF", "NO", "ONE"]).unwrap(), "+OK\r\n");
+    assert_eq!(query(&server, &["REPLICAOF", "NO", "ONE"]).unwrap(), "+OK\r\n");
     assert_eq!(log.until("renewed").await, ["endangered", "renewed"]);
     assert_eq!(lease.state(), LeaseState::Held);
     lease.release().await.unwrap();

@@ -7,9 +7,9 @@ use std::time::Duration;
 use leasehold::{Clock, Event, Lease, LeaseState, Leasehold, LockName, LostReason, Observer, Store, Token};
 use leasehold_core::{Code, Health, SuspectedLoss};
 use leasehold_harness::programs;
-use leasehold_harness::servers::redis::{Redis, ask};
-use leasehold_harness::servers::sentinel::{NAME, Shape, Watched};
-use leasehold_harness::servers::{Server, there};
+use leasehold_harness::servers::redis::{Redis, query};
+use leasehold_harness::servers::sentinel::{NAME, SentinelConfig, SentinelDeployment};
+use leasehold_harness::servers::{Server, or_skip};
 use leasehold_redis::RedisStore;
 use rustix::process::Signal;
 use tokio::io::AsyncReadExt as _;
@@ -22,15 +22,15 @@ const NOTIFY_DEADLINE: Duration = Duration::from_secs(4);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts the default deployment, or prints a skip notice and returns `None`.
-fn deployment() -> Option<Watched> {
-    start(&Shape::default())
+fn deployment() -> Option<SentinelDeployment> {
+    start(&SentinelConfig::default())
 }
 
-fn start(shape: &Shape) -> Option<Watched> {
-    there(Watched::start(shape))
+fn start(config: &SentinelConfig) -> Option<SentinelDeployment> {
+    or_skip(SentinelDeployment::start(config))
 }
 
-async fn connect(deployment: &Watched, more: &str) -> Leasehold {
+async fn connect(deployment: &SentinelDeployment, more: &str) -> Leasehold {
     Leasehold::builder().timeout(Duration::from_secs(1)).connect(&deployment.url(more)).await.unwrap()
 }
 
@@ -51,7 +51,7 @@ impl Observer for Seen {
 }
 
 impl Seen {
-    async fn client(deployment: &Watched, more: &str) -> (Leasehold, Arc<Self>) {
+    async fn client(deployment: &SentinelDeployment, more: &str) -> (Leasehold, Arc<Self>) {
         let seen = Arc::new(Self::default());
         let builder = Leasehold::builder().timeout(Duration::from_secs(5)).observer(seen.clone());
         (builder.connect(&deployment.url(more)).await.unwrap(), seen)
@@ -98,7 +98,10 @@ async fn replicated_lease_survives_a_failover() {
     let ((other, _), (holder, seen)) =
         (Seen::client(&deployment, "").await, Seen::client(&deployment, "").await);
     let lease = acquire(&holder, "x").await;
-    until("both replicas have the lock", || deployment.has(1, "lock:x") && deployment.has(2, "lock:x")).await;
+    until("both replicas have the lock", || {
+        deployment.has_key(1, "lock:x") && deployment.has_key(2, "lock:x")
+    })
+    .await;
     deployment.servers[0].signal(Signal::STOP).unwrap();
     let new = deployment.master_after(0).unwrap();
     // The lease is renewed on the new master at once.
@@ -108,7 +111,7 @@ async fn replicated_lease_survives_a_failover() {
     deployment.servers[0].signal(Signal::CONT).unwrap();
     let held = lease.token();
     lease.release().await.unwrap();
-    assert!(!deployment.has(new, "lock:x"), "the release must reach the new master");
+    assert!(!deployment.has_key(new, "lock:x"), "the release must reach the new master");
     assert!(token(&other, "x").await > held);
 }
 
@@ -120,9 +123,12 @@ async fn manual_failover_keeps_leases_and_waiters() {
     let held = lease.token();
     let waiting = tokio::spawn(async move { token(&waiter, "x").await });
     let listens =
-        |server| deployment.say(server, &["PUBSUB", "CHANNELS", "lh:wake:*"]).unwrap().contains("lh:wake");
+        |server| deployment.query(server, &["PUBSUB", "CHANNELS", "lh:wake:*"]).unwrap().contains("lh:wake");
     until("the waiter subscribes", || listens(0)).await;
-    until("both replicas have the lock", || deployment.has(1, "lock:x") && deployment.has(2, "lock:x")).await;
+    until("both replicas have the lock", || {
+        deployment.has_key(1, "lock:x") && deployment.has_key(2, "lock:x")
+    })
+    .await;
     let new = deployment.fail_over(0).unwrap();
     seen.ends_with("renewed").await;
     until("the waiter subscribes on the new master", || listens(new)).await;
@@ -136,8 +142,8 @@ async fn unreplicated_lease_is_lost_at_once_and_tokens_increase() {
     let Some(deployment) = deployment() else { return };
     let (other, holder) = (connect(&deployment, "").await, connect(&deployment, "").await);
     let before = token(&other, "x").await;
-    deployment.cut_off(1).unwrap();
-    deployment.cut_off(2).unwrap();
+    deployment.pause_replication(1).unwrap();
+    deployment.pause_replication(2).unwrap();
     let lease = acquire(&holder, "x").await;
     assert!(lease.token() > before);
     deployment.servers[0].signal(Signal::STOP).unwrap();
@@ -146,14 +152,14 @@ async fn unreplicated_lease_is_lost_at_once_and_tokens_increase() {
         .await
         .expect("the loss must be reported long before expiry");
     assert_eq!(lost.reason, LostReason::StoreForgot);
-    assert!(!deployment.has(new, "lock:x"), "the lease must not be silently reacquired");
+    assert!(!deployment.has_key(new, "lock:x"), "the lease must not be silently reacquired");
     let next = acquire(&other, "x").await;
     assert!(next.token() > lease.token(), "the new token must fence the old holder");
     // The old master still has the old lease, but no longer has any effect.
     deployment.servers[0].signal(Signal::CONT).unwrap();
     deployment.resume_replication(1).unwrap();
     deployment.resume_replication(2).unwrap();
-    deployment.settled().unwrap();
+    deployment.wait_until_stable().unwrap();
     assert_eq!(next.state(), LeaseState::Held);
     next.release().await.unwrap();
 }
@@ -162,16 +168,17 @@ async fn unreplicated_lease_is_lost_at_once_and_tokens_increase() {
 async fn promoted_master_is_used_before_replicas_follow() {
     // The failover leader announces the switch only once the other replica follows, or after three times
     // `down_after`.
-    let shape = Shape { sentinels: 1, down_after: Duration::from_secs(5), ..Shape::default() };
-    let Some(deployment) = start(&shape) else { return };
+    let config =
+        SentinelConfig { sentinels: 1, down_after: Duration::from_secs(5), ..SentinelConfig::default() };
+    let Some(deployment) = start(&config) else { return };
     let holder = connect(&deployment, "").await;
-    deployment.cut_off(1).unwrap();
-    deployment.cut_off(2).unwrap();
+    deployment.pause_replication(1).unwrap();
+    deployment.pause_replication(2).unwrap();
     let lease = acquire(&holder, "x").await;
     until("a replica is promoted", || {
         // Repeat the command in case the failover is aborted.
-        let _ = ask(&deployment.sentinels[0], &["SENTINEL", "FAILOVER", NAME]);
-        [1, 2].iter().any(|replica| deployment.say(*replica, &["ROLE"]).unwrap().contains("master"))
+        let _ = query(&deployment.sentinels[0], &["SENTINEL", "FAILOVER", NAME]);
+        [1, 2].iter().any(|replica| deployment.query(*replica, &["ROLE"]).unwrap().contains("master"))
     })
     .await;
     let lost = tokio::time::timeout(NOTIFY_DEADLINE, lease.lost())
@@ -190,7 +197,7 @@ async fn min_replicas_prevents_grants_that_a_failover_would_lose() {
     let lease = holder.lock("x").ttl(ttl).acquire_within(WAIT_TIMEOUT).await.unwrap();
     // The replica that will be promoted has the grant, but receives no further renewals.
     deployment.never_promote(1).unwrap();
-    deployment.cut_off(2).unwrap();
+    deployment.pause_replication(2).unwrap();
     let error = careful.lock("y").ttl(ttl).acquire_within(Duration::from_secs(3)).await.unwrap_err();
     assert!(error.to_string().contains("fewer than 2 replicas"), "{error}");
     deployment.servers[0].signal(Signal::STOP).unwrap();
@@ -215,16 +222,19 @@ async fn resumed_old_master_is_never_used_again() {
     assert_eq!(loss, SuspectedLoss::Replaced);
     // Delay the old master's demotion.
     for sentinel in &deployment.sentinels {
-        ask(sentinel, &["SENTINEL", "DEBUG", "PUBLISH-PERIOD", "20000"]).unwrap();
+        query(sentinel, &["SENTINEL", "DEBUG", "PUBLISH-PERIOD", "20000"]).unwrap();
     }
     deployment.servers[0].signal(Signal::CONT).unwrap();
     let idle = Leasehold::builder().store(Arc::new(idle));
     let lease = acquire(&idle, "x").await;
     assert!(
-        deployment.say(0, &["ROLE"]).unwrap().contains("master"),
+        deployment.query(0, &["ROLE"]).unwrap().contains("master"),
         "the old master must still report that role"
     );
-    assert!(deployment.has(new, "lock:x") && !deployment.has(0, "lock:x"), "the old master was used again");
+    assert!(
+        deployment.has_key(new, "lock:x") && !deployment.has_key(0, "lock:x"),
+        "the old master was used again"
+    );
     lease.release().await.unwrap();
 }
 
@@ -255,14 +265,17 @@ async fn master_that_became_a_replica_is_not_queried() {
     let outsider = Redis::default().line("repl-diskless-sync-delay 0").start().unwrap();
     let holder = connect(&deployment, "").await;
     let _lease = acquire(&holder, "x").await;
-    until("both replicas have the lock", || deployment.has(1, "lock:x") && deployment.has(2, "lock:x")).await;
+    until("both replicas have the lock", || {
+        deployment.has_key(1, "lock:x") && deployment.has_key(2, "lock:x")
+    })
+    .await;
     // Make the master a replica of an unrelated server before the sentinels notice. Cut off its replicas
     // first, or they would copy that data too.
-    deployment.cut_off(1).unwrap();
-    deployment.cut_off(2).unwrap();
+    deployment.pause_replication(1).unwrap();
+    deployment.pause_replication(2).unwrap();
     let port = outsider.address().port().to_string();
-    deployment.say(0, &["REPLICAOF", "127.0.0.1", &port]).unwrap();
-    until("the master has copied the other server's data", || !deployment.has(0, "lock:x")).await;
+    deployment.query(0, &["REPLICAOF", "127.0.0.1", &port]).unwrap();
+    until("the master has copied the other server's data", || !deployment.has_key(0, "lock:x")).await;
     let clock = Clock::system();
     let end = clock.now().after(WAIT_TIMEOUT);
     let snapshot = loop {
@@ -295,7 +308,7 @@ async fn live_sentinels_suffice_and_stale_ones_are_ignored() {
     deployment.servers[0].signal(Signal::CONT).unwrap();
     deployment.sentinels[0].signal(Signal::CONT).unwrap();
     check_token_rises(&connect(&deployment, "").await, "one sentinel is stale").await;
-    deployment.settled().unwrap();
+    deployment.wait_until_stable().unwrap();
     deployment.sentinels[1..].iter_mut().for_each(Server::kill);
     check_token_rises(&connect(&deployment, "").await, "two sentinels are down").await;
     // No failover is possible any more, so the connection that the client has now stays valid.
@@ -335,7 +348,7 @@ struct Run {
 }
 
 impl Run {
-    async fn start(deployment: &Watched) -> Self {
+    async fn start(deployment: &SentinelDeployment) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let beat = folder.path().join("beat");
         let script = format!("while :; do date >> {}; sleep 0.02; done", beat.display());
@@ -359,15 +372,18 @@ impl Run {
 async fn command_survives_a_failover_unless_its_lease_is_lost() {
     let Some(deployment) = deployment() else { return };
     let mut run = Run::start(&deployment).await;
-    until("both replicas have the lock", || deployment.has(1, "lock:x") && deployment.has(2, "lock:x")).await;
+    until("both replicas have the lock", || {
+        deployment.has_key(1, "lock:x") && deployment.has_key(2, "lock:x")
+    })
+    .await;
     let second = deployment.fail_over(0).unwrap();
-    deployment.settled().unwrap();
+    deployment.wait_until_stable().unwrap();
     until("the command writes a heartbeat", || run.silent() < Duration::from_millis(100)).await;
     assert!(run.child.try_wait().unwrap().is_none());
     // Now fail over to a replica that lacks the lease.
     for replica in deployment.replicas().unwrap() {
-        deployment.cut_off(replica).unwrap();
-        deployment.forget(replica, "lock:x").unwrap();
+        deployment.pause_replication(replica).unwrap();
+        deployment.delete_on_replica(replica, "lock:x").unwrap();
     }
     deployment.servers[second].signal(Signal::STOP).unwrap();
     deployment.master_after(second).unwrap();
@@ -402,7 +418,7 @@ async fn doctor_checks_sentinels_and_the_old_master() {
     );
     let old = check("old_master").await;
     assert_eq!((old.health, old.code), (Health::Warning, Some(Code::FAILOVER)), "{old:?}");
-    deployment.say(0, &["CONFIG", "SET", "min-replicas-to-write", "1"]).unwrap();
+    deployment.query(0, &["CONFIG", "SET", "min-replicas-to-write", "1"]).unwrap();
     assert_eq!(check("old_master").await.health, Health::Ok);
     deployment.sentinels[2].kill();
     let sentinels = check("sentinels").await;
@@ -420,8 +436,8 @@ async fn sentinel_login_works_with_minimal_permissions() {
     for sentinel in &deployment.sentinels {
         let mut args = vec!["ACL", "SETUSER", "listener", "on", ">hunter2", "resetchannels", "-@all"];
         args.extend(&permissions);
-        assert_eq!(ask(sentinel, &args).unwrap(), "+OK\r\n", "{args:?}");
-        assert_eq!(ask(sentinel, &["ACL", "SETUSER", "default", "resetpass"]).unwrap(), "+OK\r\n");
+        assert_eq!(query(sentinel, &args).unwrap(), "+OK\r\n", "{args:?}");
+        assert_eq!(query(sentinel, &["ACL", "SETUSER", "default", "resetpass"]).unwrap(), "+OK\r\n");
     }
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "hunter2").unwrap();
@@ -438,11 +454,14 @@ async fn sentinel_login_works_with_minimal_permissions() {
 #[tokio::test]
 async fn tls_works_before_and_after_a_failover() {
     let redis = Redis { tls: true, ..Redis::default() };
-    let Some(deployment) = start(&Shape { redis, ..Shape::default() }) else { return };
+    let Some(deployment) = start(&SentinelConfig { redis, ..SentinelConfig::default() }) else { return };
     let ((other, _), (holder, seen)) =
         (Seen::client(&deployment, "").await, Seen::client(&deployment, "").await);
     let lease = acquire(&holder, "x").await;
-    until("both replicas have the lock", || deployment.has(1, "lock:x") && deployment.has(2, "lock:x")).await;
+    until("both replicas have the lock", || {
+        deployment.has_key(1, "lock:x") && deployment.has_key(2, "lock:x")
+    })
+    .await;
     // Fail over manually, since a frozen server stalls sentinels that use TLS.
     deployment.fail_over(0).unwrap();
     seen.ends_with("renewed").await;

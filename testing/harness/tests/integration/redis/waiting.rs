@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::redis::Redis;
-use leasehold_harness::servers::there;
 use leasehold_harness::workloads::waiting::{Plan, WaitMode, measure};
 
 #[tokio::test]
 async fn handoff_takes_two_commands_and_one_push() {
-    let Some(server) = there(Redis::default().start()) else { return };
+    let Some(server) = or_skip(Redis::default().start()) else { return };
     for waiters in [1, 16] {
         let (hold, duration) = (Duration::from_millis(1), Duration::from_secs(30));
         let plan = Plan { waiters, hold, handoffs: 200, duration };

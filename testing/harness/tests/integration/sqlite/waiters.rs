@@ -48,10 +48,10 @@ fn acquire(extra: &str) -> String {
 async fn release_wakes_the_next_process_with_a_higher_token() {
     let fixture = Fixture::new();
     let (mut one, mut two) = (fixture.process().await, fixture.process().await);
-    let first = one.ask(&acquire(""), "granted").await.unwrap();
+    let first = one.request(&acquire(""), "granted").await.unwrap();
     two.send(&acquire("")).await.unwrap();
     fixture.wait_for_waiters(1).await;
-    let released = one.ask("release", "released").await.unwrap();
+    let released = one.request("release", "released").await.unwrap();
     let second = two.expect("granted").await.unwrap();
     assert!(second.token().unwrap() > first.token().unwrap());
     assert!(second.at > released.at);
@@ -61,7 +61,7 @@ async fn release_wakes_the_next_process_with_a_higher_token() {
 async fn killed_holder_frees_its_lock_at_once() {
     let fixture = Fixture::new();
     let (mut one, mut two) = (fixture.process().await, fixture.process().await);
-    one.ask(&acquire(""), "granted").await.unwrap();
+    one.request(&acquire(""), "granted").await.unwrap();
     two.send(&acquire("")).await.unwrap();
     fixture.wait_for_waiters(1).await;
     let killed = one.kill().await.unwrap();
@@ -75,7 +75,7 @@ async fn killed_or_frozen_first_waiter_delays_the_queue_by_at_most_two_seconds()
         let fixture = Fixture::new();
         let (mut one, mut head, mut next) =
             (fixture.process().await, fixture.process().await, fixture.process().await);
-        one.ask(&acquire(""), "granted").await.unwrap();
+        one.request(&acquire(""), "granted").await.unwrap();
         head.send(&acquire(" fair")).await.unwrap();
         fixture.wait_for_waiters(1).await;
         next.send(&acquire(" fair")).await.unwrap();
@@ -87,7 +87,7 @@ async fn killed_or_frozen_first_waiter_delays_the_queue_by_at_most_two_seconds()
             head.kill().await.unwrap();
             None
         };
-        let released = one.ask("release", "released").await.unwrap();
+        let released = one.request("release", "released").await.unwrap();
         let granted = next.expect("granted").await.unwrap();
         let cost = granted.at.since(released.at);
         // Allow for scheduling delays.
@@ -95,7 +95,7 @@ async fn killed_or_frozen_first_waiter_delays_the_queue_by_at_most_two_seconds()
         if let Some(mut head) = head {
             // On resuming, it rejoins the end of the queue and is served in turn.
             head.signal(Signal::CONT).unwrap();
-            next.ask("release", "released").await.unwrap();
+            next.request("release", "released").await.unwrap();
             head.expect("granted").await.unwrap();
         }
     }
@@ -105,7 +105,7 @@ async fn killed_or_frozen_first_waiter_delays_the_queue_by_at_most_two_seconds()
 async fn twenty_waiters_are_served_in_arrival_order() {
     let fixture = Fixture::new();
     let mut holder = fixture.process().await;
-    holder.ask(&acquire(""), "granted").await.unwrap();
+    holder.request(&acquire(""), "granted").await.unwrap();
     let mut waiters = Vec::new();
     for place in 1..=20 {
         let mut waiter = fixture.process().await;
@@ -113,13 +113,13 @@ async fn twenty_waiters_are_served_in_arrival_order() {
         fixture.wait_for_waiters(place).await;
         waiters.push(waiter);
     }
-    holder.ask("release", "released").await.unwrap();
+    holder.request("release", "released").await.unwrap();
     let mut last = 0;
     for mut waiter in waiters {
         let token = waiter.expect("granted").await.unwrap().token().unwrap();
         assert!(token > last, "served out of order");
         last = token;
-        waiter.ask("release", "released").await.unwrap();
+        waiter.request("release", "released").await.unwrap();
     }
 }
 
@@ -127,12 +127,12 @@ async fn twenty_waiters_are_served_in_arrival_order() {
 async fn lease_is_renewed_while_the_only_thread_blocks() {
     let fixture = Fixture::new();
     let (mut one, mut two) = (fixture.process().await, fixture.process().await);
-    let granted = one.ask("acquire x 1000", "granted").await.unwrap();
+    let granted = one.request("acquire x 1000", "granted").await.unwrap();
     one.send("block 5000").await.unwrap();
     let clock = leasehold::Clock::system();
     let end = clock.now().after(Duration::from_millis(4500));
     while clock.now() < end {
-        two.ask("try x 1000", "busy").await.unwrap();
+        two.request("try x 1000", "busy").await.unwrap();
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let held = one.expect("held").await.unwrap();
@@ -143,46 +143,46 @@ async fn lease_is_renewed_while_the_only_thread_blocks() {
 async fn frozen_holder_loses_its_lease_and_has_the_lower_token() {
     let fixture = Fixture::new();
     let (mut one, mut two) = (fixture.process().await, fixture.process().await);
-    let first = one.ask("acquire x 1000", "granted").await.unwrap();
+    let first = one.request("acquire x 1000", "granted").await.unwrap();
     one.signal(Signal::STOP).unwrap();
-    let second = two.ask("acquire x 1000", "granted").await.unwrap();
+    let second = two.request("acquire x 1000", "granted").await.unwrap();
     assert!(second.at.since(first.at) >= Duration::from_millis(900), "the lease expired early");
     one.signal(Signal::CONT).unwrap();
-    let lost = one.ask("check", "lost").await.unwrap();
+    let lost = one.request("check", "lost").await.unwrap();
     assert_eq!(lost.fields["reason"], "Expired");
     assert!(second.token().unwrap() > first.token().unwrap());
     // The old holder's release does not affect the new one.
-    one.ask("release", "failed").await.unwrap();
-    two.ask("check", "held").await.unwrap();
+    one.request("release", "failed").await.unwrap();
+    two.request("check", "held").await.unwrap();
 }
 
 #[tokio::test]
 async fn a_fork_does_not_inherit_the_lease() {
     let fixture = Fixture::new();
     let (mut one, mut two) = (fixture.process().await, fixture.process().await);
-    one.ask(&acquire(""), "granted").await.unwrap();
+    one.request(&acquire(""), "granted").await.unwrap();
     one.send("fork-check").await.unwrap();
     let child = one.expect("lost").await.unwrap();
     assert_eq!(child.fields["reason"], "Forked");
     let refused = one.expect("client").await.unwrap();
     assert_eq!(refused.fields["code"], "LH0140");
     one.expect("held").await.unwrap();
-    two.ask("try x 1000", "busy").await.unwrap();
-    one.ask("release", "released").await.unwrap();
-    two.ask("try x 1000", "granted").await.unwrap();
+    two.request("try x 1000", "busy").await.unwrap();
+    one.request("release", "released").await.unwrap();
+    two.request("try x 1000", "granted").await.unwrap();
 }
 
 #[tokio::test]
 async fn anchored_lease_lasts_while_a_child_of_the_killed_holder_lives() {
     let fixture = Fixture::new();
     let (mut one, mut two) = (fixture.process().await, fixture.process().await);
-    one.ask("anchor x 1000", "granted").await.unwrap();
-    let child = one.ask("leave-child 60", "started").await.unwrap();
+    one.request("anchor x 1000", "granted").await.unwrap();
+    let child = one.request("leave-child 60", "started").await.unwrap();
     let child = Pid::from_raw(child.fields["pid"].parse().unwrap()).unwrap();
     let killed = one.kill().await.unwrap();
     let clock = leasehold::Clock::system();
     while clock.now().since(killed) < Duration::from_secs(3) {
-        two.ask("try x 1000", "busy").await.unwrap();
+        two.request("try x 1000", "busy").await.unwrap();
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     two.send("acquire x 1000").await.unwrap();
@@ -198,15 +198,15 @@ async fn anchored_lease_lasts_while_a_child_of_the_killed_holder_lives() {
 async fn cooldown_survives_a_killed_holder() {
     let fixture = Fixture::new();
     let (mut one, mut two) = (fixture.process().await, fixture.process().await);
-    let granted = one.ask("acquire x 60000 at-least=3000", "granted").await.unwrap();
+    let granted = one.request("acquire x 60000 at-least=3000", "granted").await.unwrap();
     one.kill().await.unwrap();
     let client = leasehold::Leasehold::connect(&fixture.url()).await.unwrap();
     while !client.inspect("x").await.unwrap().holders.is_empty() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    two.ask("try x 1000", "busy").await.unwrap();
+    two.request("try x 1000", "busy").await.unwrap();
     assert!(client.inspect("x").await.unwrap().closed.is_some());
-    let next = two.ask("acquire x 1000", "granted").await.unwrap();
+    let next = two.request("acquire x 1000", "granted").await.unwrap();
     let after = next.at.since(granted.at);
     assert!(after >= Duration::from_millis(2900), "{after:?}");
     assert!(next.token().unwrap() > granted.token().unwrap());

@@ -1,7 +1,7 @@
 //! How `run` handles a pause, and what `pause` and `resume` report.
 
 use leasehold_harness::faults::proxy::{Fault, Mode};
-use leasehold_harness::servers::redis::ask;
+use leasehold_harness::servers::redis::query;
 
 use super::{job, runs, write_config};
 use crate::fixture::{Fixture, Kind, Process};
@@ -64,7 +64,7 @@ fn pause_and_resume_cover_the_stores_that_rules_select_on_sqlite() {
 #[test]
 fn a_pause_is_reported_even_if_its_holders_cannot_be_listed_on_redis() {
     let Some(store) = Fixture::start(Kind::Redis) else { return };
-    ask(store.server(), &["ACL", "SETUSER", "default", "-scan"]).unwrap();
+    query(store.server(), &["ACL", "SETUSER", "default", "-scan"]).unwrap();
     let pause = store.run(&["pause", "dep*", "--for", "10m"]);
     assert!(pause.code == Some(0) && pause.stdout.starts_with("paused dep* until"), "{pause:?}");
     assert!(pause.stderr.contains("holders could not be listed"), "{pause:?}");
@@ -109,7 +109,7 @@ fn an_unreadable_pause_or_marker_fails_every_kind_of_run_on_redis() {
     let corrupt = |pattern: &str, field: &str| {
         let script =
             "return redis.call('HSET', redis.call('KEYS', ARGV[1])[1], ARGV[2], 'v9 from a newer version')";
-        ask(store.server(), &["EVAL", script, "0", pattern, field]).unwrap();
+        query(store.server(), &["EVAL", script, "0", pattern, field]).unwrap();
     };
     job(&store, "j", &["--once", "k"]);
     corrupt("*once*", "k");

@@ -1,8 +1,8 @@
 //! `acquire`, `try` and the commands that use their lease.
 
 use leasehold_harness::faults::proxy::Mode;
+use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::redis::Redis;
-use leasehold_harness::servers::there;
 use leasehold_harness::servers::zookeeper::ZooKeeper;
 
 use super::{expect, hold, run, shell, spawn, spawn_to_files, status, write_config};
@@ -92,8 +92,8 @@ fn release_finds_the_store_and_namespace_of_its_lease_on_sqlite() {
 
 #[test]
 fn exports_have_no_password_and_release_uses_the_configured_one_on_redis() {
-    let Some(server) = there(Redis::default().start()) else { return };
-    leasehold_harness::servers::redis::ask(&server, &["CONFIG", "SET", "requirepass", "hunter2"]).unwrap();
+    let Some(server) = or_skip(Redis::default().start()) else { return };
+    leasehold_harness::servers::redis::query(&server, &["CONFIG", "SET", "requirepass", "hunter2"]).unwrap();
     let fixture = Fixture::with_server(Kind::Redis, server);
     let url = fixture.url().replace("//", "//:hunter2@");
     let exports = run(&fixture, &format!("-s {url} acquire x --print sh")).stdout;
@@ -155,7 +155,7 @@ fn acquire_keeps_waiting_through_an_outage_on_redis() {
 
 #[test]
 fn ttl_capped_by_zookeeper_is_reported() {
-    let Some(server) = there(ZooKeeper::default().line("maxSessionTimeout=40000").start()) else { return };
+    let Some(server) = or_skip(ZooKeeper::default().line("maxSessionTimeout=40000").start()) else { return };
     let fixture = Fixture::with_server(Kind::Zookeeper, server);
     let refused = run(&fixture, "acquire import --ttl 5m");
     expect(&refused, 78, "the TTL is 40s, not 5m");

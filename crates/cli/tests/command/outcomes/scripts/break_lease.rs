@@ -33,9 +33,9 @@ fn a_run_that_never_gets_all_its_locks_starts_no_cooldown_on_sqlite() {
 #[test]
 fn break_names_a_third_party_holder_on_redis() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
-    redis::ask(fixture.server(), &["SET", "lock:x", "theirs"]).unwrap();
+    redis::query(fixture.server(), &["SET", "lock:x", "theirs"]).unwrap();
     expect(&run(&fixture, "break x --token 7 --yes"), 75, "held by a third-party client");
-    assert!(redis::ask(fixture.server(), &["GET", "lock:x"]).unwrap().contains("theirs"));
+    assert!(redis::query(fixture.server(), &["GET", "lock:x"]).unwrap().contains("theirs"));
 }
 
 #[test]

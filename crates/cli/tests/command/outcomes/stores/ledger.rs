@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::Clock;
 use leasehold_harness::servers::etcd::{self, Etcd};
-use leasehold_harness::servers::{there, zookeeper};
+use leasehold_harness::servers::{or_skip, zookeeper};
 
 use crate::fixture::{Fixture, Kind, wait_until};
 
@@ -28,9 +28,9 @@ fn etcd_refuses_markers_in_a_newer_format() {
     let server = fixture.server();
     assert_newer_format_is_refused(&fixture, |kind| {
         for key in etcd::keys_from(server, &format!("lock/~mark/{kind}/")).unwrap() {
-            let (key, value) = (etcd::written(&key), etcd::written("lh2 newer"));
+            let (key, value) = (etcd::encode_base64(&key), etcd::encode_base64("lh2 newer"));
             let put = format!(r#"{{"key":"{key}","value":"{value}","ignore_lease":true}}"#);
-            etcd::ask(server, "/v3/kv/put", &put).unwrap();
+            etcd::query(server, "/v3/kv/put", &put).unwrap();
         }
     });
 }
@@ -70,7 +70,7 @@ fn history_is_kept_per_prefix_on_zookeeper() {
 #[test]
 fn etcd_ages_and_pauses_survive_a_new_leader() {
     const AGE: Duration = Duration::from_secs(6);
-    let Some(mut server) = there(Etcd::default().start()) else { return };
+    let Some(mut server) = or_skip(Etcd::default().start()) else { return };
     let (fixture, url) = (Fixture::sqlite(), etcd::url(&server));
     let run = |args: &[&str]| fixture.run(&[&["-s", &url], args].concat());
     assert_eq!(run(ONCE).stdout, "ran\n");
@@ -80,7 +80,7 @@ fn etcd_ages_and_pauses_survive_a_new_leader() {
     // A restart elects a leader, which restarts every lease.
     server.kill();
     wait_until("the pause is over", || clock.now().since(written) > AGE);
-    server.go_on().unwrap();
+    server.restart().unwrap();
 
     assert_eq!(run(PAUSED).stdout, "ran\n");
     let skipped = run(&["run", "done", "--once", "order-17", "--overdue", "5s", "--", "echo", "ran"]);

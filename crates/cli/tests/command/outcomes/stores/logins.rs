@@ -2,9 +2,9 @@
 
 use leasehold_harness::servers::certificates::HOST;
 use leasehold_harness::servers::mysql::{self, Mysqld};
+use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::pgbouncer::PgBouncer;
 use leasehold_harness::servers::postgres::{self, Postgres};
-use leasehold_harness::servers::there;
 
 use crate::fixture::Fixture;
 
@@ -19,11 +19,11 @@ fn assert_refused(url: &str, hint: &str) {
 fn postgres_refuses_a_missing_password_and_missing_tls() {
     let mut settings = Postgres::default();
     settings.password = true;
-    let Some(server) = there(settings.start()) else { return };
+    let Some(server) = or_skip(settings.start()) else { return };
     assert_refused(&postgres::url(&server), "password_file=");
     assert_refused(&format!("{}?sslmode=require", postgres::password_url(&server)), "sslmode=");
     // A later host that is down does not turn the refusal into an outage.
-    let Some(mut down) = there(PgBouncer::before(&server)) else { return };
+    let Some(mut down) = or_skip(PgBouncer::start_for(&server)) else { return };
     assert_refused(&format!("postgres://stranger@{}/nowhere", down.address()), "pooler");
     down.kill();
     assert_refused(&format!("postgres://locks@{},{}/locks", server.address(), down.address()), "password");
@@ -33,14 +33,14 @@ fn postgres_refuses_a_missing_password_and_missing_tls() {
 fn postgres_refuses_an_untrusted_certificate() {
     let mut settings = Postgres::default();
     settings.tls = true;
-    let Some(server) = there(settings.start()) else { return };
+    let Some(server) = or_skip(settings.start()) else { return };
     let url = format!("postgres://locks@{HOST}:{}/locks?sslmode=verify-full", server.address().port());
     assert_refused(&url, "sslrootcert=");
 }
 
 #[test]
 fn mysql_needs_tls_for_the_first_login_with_caching_sha2_password() {
-    let Some(server) = there(Mysqld { password: true, ..Mysqld::mysql() }.start()) else { return };
+    let Some(server) = or_skip(Mysqld { password: true, ..Mysqld::mysql() }.start()) else { return };
     let url = mysql::password_url(&server);
     assert_refused(&format!("{url}?ssl-mode=disabled"), "ssl-mode=required");
     assert_refused(&format!("{url}?ssl-mode=verify_identity"), "ca=");
@@ -50,7 +50,7 @@ fn mysql_needs_tls_for_the_first_login_with_caching_sha2_password() {
 
 #[test]
 fn mariadb_refuses_a_locked_account() {
-    let Some(server) = there(Mysqld::mariadb().start()) else { return };
-    mysql::ask(&server, "CREATE USER closed@'127.0.0.1' ACCOUNT LOCK").unwrap();
+    let Some(server) = or_skip(Mysqld::mariadb().start()) else { return };
+    mysql::query(&server, "CREATE USER closed@'127.0.0.1' ACCOUNT LOCK").unwrap();
     assert_refused(&format!("mysql://closed@{}/locks", server.address()), "account");
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::Clock;
 use leasehold_harness::servers::mysql::{self, Mysqld};
-use leasehold_harness::servers::{postgres, there};
+use leasehold_harness::servers::{or_skip, postgres};
 
 use crate::fixture::{Fixture, Kind, wait_until};
 
@@ -24,7 +24,7 @@ fn printed(fixture: &Fixture, url: &str, file: &str) -> String {
 
 #[test]
 fn a_new_mysql_database_locks_waits_and_keeps_history() {
-    let Some(server) = there(Mysqld::mysql().start()) else { return };
+    let Some(server) = or_skip(Mysqld::mysql().start()) else { return };
     let fixture = Fixture::with_server(Kind::Mysql, server);
     let hold = "touch held; until [ -e done ]; do sleep 0.05; done";
     let mut holder = fixture.spawn(&["run", "queue", "--", "sh", "-c", hold]);
@@ -32,13 +32,13 @@ fn a_new_mysql_database_locks_waits_and_keeps_history() {
     assert!(holder.is_running(), "{:?}", holder.wait());
     let waiter = fixture.spawn(&["run", "queue", "--wait", "60s", "--", "test", "-e", "done"]);
     let waiting = "SELECT COUNT(*) FROM leasehold_locks WHERE state = 'waits'";
-    wait_until("the waiter queues", || mysql::ask(fixture.server(), waiting).unwrap() == "1");
+    wait_until("the waiter queues", || mysql::query(fixture.server(), waiting).unwrap() == "1");
     std::fs::write(fixture.path("done"), "").unwrap();
     assert_eq!((holder.wait().code, waiter.wait().code), (Some(0), Some(0)));
 
     let url = format!("mysql://least@{}/locks", fixture.server().address());
     let grants = printed(&fixture, &url, "grants.sql");
-    mysql::ask(fixture.server(), &format!("CREATE USER least;\n{grants}")).unwrap();
+    mysql::query(fixture.server(), &format!("CREATE USER least;\n{grants}")).unwrap();
     assert_records_history(&fixture, &url);
 }
 
@@ -48,7 +48,7 @@ fn a_postgres_user_with_the_printed_grants_keeps_history() {
     let url = format!("postgresql://least@{}/locks?schema=jobs", fixture.server().address());
     let (schema, grants) = (printed(&fixture, &url, "schema.sql"), printed(&fixture, &url, "grants.sql"));
     let setup = format!("CREATE ROLE least LOGIN; CREATE SCHEMA jobs;\n{schema}\n{grants}");
-    postgres::ask(fixture.server(), &setup).unwrap();
+    postgres::query(fixture.server(), &setup).unwrap();
     assert_records_history(&fixture, &url);
 }
 
@@ -60,23 +60,23 @@ fn a_postgres_user_without_sequence_privileges_keeps_history() {
     let grants = "GRANT SELECT, INSERT, UPDATE, DELETE
                   ON leasehold_name, leasehold_claim, leasehold_ended, leasehold_mark, leasehold_record TO least;
                   GRANT SELECT, UPDATE ON leasehold_layout TO least";
-    postgres::ask(fixture.server(), &format!("CREATE ROLE least LOGIN;\n{schema}\n{grants}")).unwrap();
+    postgres::query(fixture.server(), &format!("CREATE ROLE least LOGIN;\n{schema}\n{grants}")).unwrap();
     assert_records_history(&fixture, &url);
 }
 
 #[test]
 fn blocked_mariadb_grant_is_not_committed_after_a_disconnect() {
     let Some(fixture) = Fixture::start(Kind::Mysql) else { return };
-    let ask = |sql: &str| mysql::ask(fixture.server(), sql).unwrap();
+    let query = |sql: &str| mysql::query(fixture.server(), sql).unwrap();
     let sessions =
-        |filter: &str| ask(&format!("SELECT id FROM information_schema.processlist WHERE {filter}"));
-    let is_blocked = || !ask("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'").ends_with("\t0");
+        |filter: &str| query(&format!("SELECT id FROM information_schema.processlist WHERE {filter}"));
+    let is_blocked = || !query("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'").ends_with("\t0");
     assert_eq!(fixture.run(&["run", "job", "--", "true"]).code, Some(0));
 
     std::thread::scope(|scope| {
         // Locks the table's gaps, as `KEEP_LEASE` does for a lease that is gone.
         let blocker = "START TRANSACTION; SELECT 1 FROM leasehold_claim LOCK IN SHARE MODE; SELECT SLEEP(60)";
-        scope.spawn(|| drop(mysql::ask(fixture.server(), blocker)));
+        scope.spawn(|| drop(mysql::query(fixture.server(), blocker)));
         wait_until("the transaction has its locks", || !sessions("state = 'User sleep'").is_empty());
         let url = format!("{}?timeout=30s", fixture.direct_url());
         let client = fixture.spawn(&["-s", &url, "run", "job", "--ttl", "10m", "--", "true"]);
@@ -85,8 +85,8 @@ fn blocked_mariadb_grant_is_not_committed_after_a_disconnect() {
         let clock = Clock::system();
         let limit = clock.now().after(Duration::from_secs(10));
         wait_until("the server gives up", || sessions("user = 'locks'").is_empty() || clock.now() > limit);
-        ask(&format!("KILL {}", sessions("state = 'User sleep'")));
+        query(&format!("KILL {}", sessions("state = 'User sleep'")));
     });
     wait_until("the server has finished the client's work", || sessions("user = 'locks'").is_empty());
-    assert_eq!(ask("SELECT name FROM leasehold_locks"), "");
+    assert_eq!(query("SELECT name FROM leasehold_locks"), "");
 }

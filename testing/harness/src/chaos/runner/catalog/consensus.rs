@@ -47,7 +47,7 @@ pub const ETCD: &[Fault] = &[
         "etcd_replies_eaten",
         "Replies of some clients are lost, with their connection",
         (30, 150),
-        ConsensusFault::EatReplies,
+        ConsensusFault::DropReplies,
     ),
     etcd(
         "etcd_frozen",
@@ -104,7 +104,7 @@ pub const ZOOKEEPER: &[Fault] = &[
         "zookeeper_replies_eaten",
         "Replies of some clients are lost, with their connection, including replies to node creation",
         (30, 150),
-        ConsensusFault::EatReplies,
+        ConsensusFault::DropReplies,
     ),
     zookeeper(
         "zookeeper_frozen",

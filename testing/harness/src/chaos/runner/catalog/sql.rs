@@ -37,7 +37,7 @@ pub const POSTGRES: &[Fault] = &[
         "postgres_replies_eaten",
         "Replies of some clients are lost, with their connection, including replies to commits",
         (30, 150),
-        SqlFault::EatReplies,
+        SqlFault::DropReplies,
     ),
     postgres(
         "postgres_frozen",
@@ -99,7 +99,7 @@ macro_rules! mysqld_faults {
                 concat!($prefix, "_replies_eaten"),
                 "Some clients lose replies, including those to commits, and their connection",
                 (30, 150),
-                SqlFault::EatReplies,
+                SqlFault::DropReplies,
             ),
             on(
                 $database,
