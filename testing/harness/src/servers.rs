@@ -8,7 +8,7 @@
 //!
 //! | item | used by |
 //! |---|---|
-//! | a public configuration type with `Default`, a `line` or `word` method for extra settings, `host: Option<Host>` and `start` | every test that needs the server |
+//! | a public configuration type with `Default`, a `line` or `arg` method for extra settings, `host: Option<Host>` and `start` | every test that needs the server |
 //! | a `Recipe`: the program, its command and files, and a readiness check, if possible without a client library (`raw_client`) | [`Server`] |
 //! | `url(&Server)`, or `url` with a `more` suffix for several servers | store tests, which add a prefix and a timeout |
 //! | `query`, and helpers that list and delete stored data | tests of outside changes to the store, and CLI tests |

@@ -436,8 +436,7 @@ impl Quorum {
             }
             Message::Voted { node, id, token, vote } => {
                 let phase = &world.clients[usize::from(id.0)].phase;
-                if matches!(*phase, Phase::Proposing { id: mine, token: now, .. } if (mine, now) == (id, token))
-                {
+                if matches!(*phase, Phase::Proposing { id: of, token: now, .. } if (of, now) == (id, token)) {
                     self.vote(world, id.0, node, vote);
                 } else {
                     self.handle_late_vote(world, id, node, token, vote);
