@@ -110,30 +110,30 @@ pub fn records(input: &[u8]) {
 
 #[cfg(test)]
 mod tests {
-    use leasehold_conformance::corpus::hold;
+    use leasehold_conformance::corpus;
 
     #[test]
     fn arguments_corpus() {
-        hold("arguments", super::arguments);
+        corpus::check("arguments", super::arguments);
     }
 
     #[test]
     fn shell_corpus() {
-        hold("shell", super::shell_lines);
+        corpus::check("shell", super::shell_lines);
     }
 
     #[test]
     fn frames_corpus() {
-        hold("frames", super::frames);
+        corpus::check("frames", super::frames);
     }
 
     #[test]
     fn control_requests_corpus() {
-        hold("questions", super::questions);
+        corpus::check("questions", super::questions);
     }
 
     #[test]
     fn records_corpus() {
-        hold("records", super::records);
+        corpus::check("records", super::records);
     }
 }
