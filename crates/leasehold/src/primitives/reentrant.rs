@@ -32,7 +32,7 @@ use crate::primitives::mutex::Lock;
 /// - The first acquire sets the TTL, note and other options; later options are ignored while the lock is
 ///   held. If a later acquire asks for more (a longer `ttl`, `at_least` or `lock_delay`, a shorter
 ///   `max_hold`, or `anchored`), the client warns with
-/// [`Event::OptionsIgnored`](crate::Event::OptionsIgnored).
+///   [`Event::OptionsIgnored`](crate::Event::OptionsIgnored).
 /// - An exclusive lease also satisfies a shared acquire. The reverse could deadlock two readers, so it fails
 ///   with [`Error::Config`](crate::Error::Config) and [`Code::GROW`](crate::Code::GROW).
 ///
