@@ -74,7 +74,7 @@ pub(crate) async fn run(
             (Some(client), result)
         }
         Err(Err(error)) if plan.options.dry_run => return Err(connect::failure(&error, NOT_RUN, false)),
-        Err(Err(error)) => (None, run.traced(run.on_store_error(&error, &mut signals)).await),
+        Err(Err(error)) => (None, Box::pin(run.traced(run.on_store_error(&error, &mut signals))).await),
         Err(Ok(signalled)) => (None, Ok(signalled)),
     };
     // Print the error first, because the remaining store requests may be slow.
