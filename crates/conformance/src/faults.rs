@@ -183,7 +183,7 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
         "faults::foreign_keys::key_without_a_ttl_is_reported_and_unchanged",
         "a foreign key must block us: Granted";
     "redis_keeps_silent_connection": "leasehold-cli", "command",
-        "redis::interrupted::check_12_a_connection_that_is_silent_for_good_is_replaced_in_time",
+        "redis::outages::check_12_silent_connection_is_replaced",
         "demo is not held";
     "cluster_ignores_moved": "leasehold-redis", "integration",
         "cluster::migration::lease_survives_a_slot_migration",
