@@ -53,7 +53,7 @@ pub(crate) fn parse(argv: &[OsString]) -> Result<Parsed, Failure> {
             Ok(Parsed::Text(if color { text.ansi().to_string() } else { text.to_string() }))
         }
         _ => {
-            let mut failure = failure(&error);
+            let mut failure = failure(&error, argv);
             if let Some(line) = flock_hint(&error, argv) {
                 failure = failure.also(line);
             }
@@ -134,7 +134,7 @@ fn context_values(error: &clap::Error, kind: ContextKind) -> Vec<String> {
     }
 }
 
-fn failure(error: &clap::Error) -> Failure {
+fn failure(error: &clap::Error, argv: &[OsString]) -> Failure {
     let argument = context(error, ContextKind::InvalidArg).unwrap_or_default();
     match error.kind() {
         ErrorKind::ValueValidation => {
@@ -142,7 +142,7 @@ fn failure(error: &clap::Error) -> Failure {
             invalid_value(&argument, &value, error)
         }
         ErrorKind::UnknownArgument if argument.strip_prefix('-').is_some_and(starts_with_digit) => {
-            Failure::usage(Code::DURATION, format!("{argument}: a duration cannot be negative"))
+            negative_value(&argument, argv)
         }
         ErrorKind::UnknownArgument => {
             let what = if argument.starts_with('-') { "flag" } else { "argument" };
@@ -161,10 +161,12 @@ fn failure(error: &clap::Error) -> Failure {
         }
         ErrorKind::InvalidSubcommand => {
             let word = context(error, ContextKind::InvalidSubcommand).unwrap_or_default();
-            unknown_command(&word, context(error, ContextKind::SuggestedSubcommand))
+            // clap lists the best match last.
+            unknown_command(&word, context_values(error, ContextKind::SuggestedSubcommand).pop())
         }
         ErrorKind::MissingRequiredArgument if argument == "<NAME>" => {
-            Failure::usage(Code::NAME, "missing lock name").hint("report:daily   noun first")
+            Failure::usage(Code::NAME, "missing lock name")
+                .hint("a name for the job or resource, such as report:daily")
         }
         ErrorKind::MissingRequiredArgument if argument.contains("SHELL") => {
             Failure::usage(Code::VALUE, "missing shell name").hint(SHELLS)
@@ -206,6 +208,23 @@ fn failure(error: &clap::Error) -> Failure {
 
 fn starts_with_digit(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_digit())
+}
+
+/// Reports a negative number. clap takes `-1s` for short flags and reports only `-1`, as `start`.
+fn negative_value(start: &str, argv: &[OsString]) -> Failure {
+    let words: Vec<_> = argv.iter().map(|word| word.to_string_lossy()).collect();
+    let found = words.iter().zip(words.iter().skip(1)).find(|(_, value)| value.starts_with(start));
+    let (flag, value) = found.map_or(("", start), |(flag, value)| (flag.as_ref(), value.as_ref()));
+    let typed = if flag.starts_with('-') { format!("{flag} {value}") } else { value.to_owned() };
+    let parser = Cli::command();
+    let mut arguments = parser.get_subcommands().flat_map(clap::Command::get_arguments);
+    let takes_number = arguments.any(|argument| {
+        argument.get_long().is_some_and(|long| flag.strip_prefix("--") == Some(long))
+            && argument.get_value_names().is_some_and(|names| names.iter().any(|name| name == "N"))
+    });
+    let what = if takes_number { "the number" } else { "a duration" };
+    Failure::usage(Code::DURATION, format!("{typed}: {what} cannot be negative"))
+        .hint("remove the minus sign")
 }
 
 fn invalid_value(argument: &str, value: &str, error: &clap::Error) -> Failure {

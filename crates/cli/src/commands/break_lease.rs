@@ -149,7 +149,9 @@ impl Breaker<'_> {
             }));
         } else if printer.level >= 0 {
             let next = token.get().saturating_add(1);
-            print(&sanitize(&format!("broken. next token is {next} or higher{recorded}")));
+            print(&sanitize(&format!(
+                "ended the lease on {name}; the next token is {next} or higher{recorded}"
+            )));
             print("\n");
         }
         Ok(exit::OK)
@@ -158,8 +160,10 @@ impl Breaker<'_> {
     /// Returns the last part of the success message. Warns if the record was not written.
     fn record_suffix(&self, written: leasehold::Result<()>) -> String {
         if let Err(error) = written {
-            self.printer
-                .warn(format_args!("{}: broken, but cannot record that in the history: {error}", self.name));
+            self.printer.warn(format_args!(
+                "{}: ended the lease, but cannot record that in the history: {error}",
+                self.name
+            ));
             return String::new();
         }
         let by = self.client.owner();
@@ -185,7 +189,7 @@ impl Breaker<'_> {
             (None, None, Some(closed)) => {
                 format!("{name} is in cooldown for another {}", humanize(closed.left))
             }
-            (None, None, None) => format!("nobody holds {name}"),
+            (None, None, None) => format!("{name} is not held"),
         })
     }
 

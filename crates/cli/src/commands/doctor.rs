@@ -94,17 +94,22 @@ fn count(checks: &[Check], health: Health) -> usize {
 }
 
 fn text(store: &str, origin: &str, checks: &[Check]) -> String {
-    let not_ok = checks.iter().filter(|check| check.health != Health::Ok).count();
-    let failed = count(checks, Health::Failed);
-    let end = match (not_ok, failed) {
-        (0, _) => format!("all {} checks are ok\n", checks.len()),
-        (not_ok, 0) => format!("{not_ok} of {} checks need attention, none must be fixed\n", checks.len()),
-        (not_ok, failed) => {
-            format!("{not_ok} of {} checks need attention, {failed} must be fixed\n", checks.len())
-        }
-    };
     let store = sanitize(&format::store(store));
-    format!("store      {store} (from {origin})\n{}{end}", format_checks(checks))
+    format!("store      {store} (from {origin})\n{}{}\n", format_checks(checks), summary(checks))
+}
+
+/// Counts the verdicts: `1 warning, 0 failures`.
+fn summary(checks: &[Check]) -> String {
+    let counted = |health, noun: &str| match count(checks, health) {
+        1 => format!("1 {noun}"),
+        number => format!("{number} {noun}s"),
+    };
+    let problems = format!("{}, {}", counted(Health::Warning, "warning"), counted(Health::Failed, "failure"));
+    match count(checks, Health::Unknown) {
+        _ if count(checks, Health::Ok) == checks.len() => format!("all {} checks are ok", checks.len()),
+        0 => problems,
+        unknown => format!("{problems}, {unknown} could not be checked"),
+    }
 }
 
 /// The results of all checks.
@@ -156,7 +161,7 @@ mod tests {
              FAIL  eviction LH0203      Redis may drop?a lock\n\
              \x20       fix   CONFIG SET x\n\
              \x20             or y\n\
-             1 of 2 checks need attention, 1 must be fixed\n"
+             0 warnings, 1 failure\n"
         );
     }
 }

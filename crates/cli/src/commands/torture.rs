@@ -51,13 +51,13 @@ const NOT_COMPLETED: &str = "the test did not complete; any lease that it acquir
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct TortureArgs {
-    /// Number of contending processes
+    /// Number of contending processes, from 2 to 1024
     #[arg(long, value_name = "N", default_value = "16", value_parser = parse_processes)]
     pub(crate) processes: u32,
-    /// Test duration
+    /// Test duration, from 5s to 48h
     #[arg(long = "for", value_name = "DUR", default_value = "30s", value_parser = parse_run_time)]
     pub(crate) lasting: Duration,
-    /// TTL of each lease; adjusted to the range that the store supports
+    /// TTL of each lease, from 1s to 1m; adjusted to the range that the store supports
     #[arg(long, value_name = "DUR", default_value = "2s", value_parser = parse_ttl)]
     pub(crate) ttl: Duration,
     /// Reuse the random seed of an earlier test; process timing still varies

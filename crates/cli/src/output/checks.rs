@@ -7,19 +7,41 @@ use serde::Serialize;
 use crate::output::format::sanitize;
 use crate::output::json::ErrorCode;
 
+/// Starts the finding of a check that had nothing to test. Such a check is shown as skipped.
+pub(crate) const NOT_TESTED: &str = "not tested";
+/// Minimum width of the column of labels.
+const LABEL_WIDTH: usize = 20;
+
+/// Returns the label of a check, with its error code. The names themselves are stable JSON values.
+fn label(check: &Check) -> String {
+    let label = match check.name {
+        "alone" => "exclusion",
+        "line" => "order",
+        "death" => "takeover",
+        "left" => "cleanup",
+        "foreign_keys" => "third-party locks",
+        "room" => "disk space",
+        "rights" => "permissions",
+        name => name,
+    };
+    let code = check.code.map_or_else(String::new, |code| format!(" {code}"));
+    format!("{}{code}", label.replace('_', " "))
+}
+
 /// Formats one line per check, followed by its fix.
 pub(crate) fn format_checks(checks: &[Check]) -> String {
     let mut text = String::new();
-    for Check { name, health, says, fix, code, .. } in checks {
+    let width = checks.iter().map(|check| label(check).len()).fold(LABEL_WIDTH, usize::max);
+    for check in checks {
+        let Check { health, says, fix, .. } = check;
         let word = match health {
+            Health::Ok if says.starts_with(NOT_TESTED) => "skip",
             Health::Ok => "ok",
             Health::Warning => "warn",
             Health::Failed => "FAIL",
             _ => "?",
         };
-        let code = code.map_or_else(String::new, |code| format!(" {code}"));
-        let about = format!("{}{code}", name.replace('_', " "));
-        text.push_str(&format!("{word:5} {about:20} {}\n", sanitize(says)));
+        text.push_str(&format!("{word:5} {:width$} {}\n", label(check), sanitize(says)));
         for (at, line) in fix.iter().flat_map(|fix| fix.lines()).enumerate() {
             let label = if at == 0 { "fix" } else { "" };
             text.push_str(&format!("        {label:5} {}\n", sanitize(line)));

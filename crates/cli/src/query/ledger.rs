@@ -12,11 +12,10 @@ use leasehold::{
 };
 use serde_json::Value;
 
+use crate::output::error::PAUSES;
 use crate::query::summary::{History, WINDOW};
 use crate::query::view;
 
-/// All pauses are stored under this name, so one read finds every matching pause.
-const PAUSES: &str = "lh:pauses";
 /// Each host raises the overdue warning at most once in this interval.
 const OVERDUE_INTERVAL: Duration = Duration::from_secs(3600);
 

@@ -47,9 +47,12 @@ fn text(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock) 
     match (holder, failed) {
         (Some(holder), _) => {
             let (host, pid, token) = (&holder.host, holder.pid, holder.token);
-            rows.push(("likely", format!("the job on {host} hangs: its lease is still being renewed")));
             rows.push((
-                "do",
+                "cause",
+                format!("the job on {host} is probably hung: its lease is still being renewed"),
+            ));
+            rows.push((
+                "fix",
                 format!("ssh {host} kill {pid}     or     leasehold break {name} --token {token}"),
             ));
         }
@@ -61,10 +64,10 @@ fn text(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock) 
                 "not_started" => "could not be started".to_owned(),
                 _ => format!("{}{code}", run.outcome_text()),
             };
-            rows.push(("likely", format!("the job is failing: the last run ({}) {how}", run.host)));
-            rows.push(("do", format!("leasehold status {name}")));
+            rows.push(("cause", format!("the job is failing: the last run ({}) {how}", run.host)));
+            rows.push(("fix", format!("leasehold status {name}")));
         }
-        (None, None) => rows.push(("do", format!("leasehold status {name}"))),
+        (None, None) => rows.push(("fix", format!("leasehold status {name}"))),
     }
     rows.push(("help", format!("leasehold explain {}", Code::OVERDUE)));
     text.push_str(&format_rows(rows.iter().map(|(label, text)| (*label, text))));
@@ -99,7 +102,7 @@ mod tests {
         for line in [
             "report:daily is overdue: last successful run ended 31h00m ago (limit 26h)",
             "  skipped  1741 times since then on 2 hosts",
-            "  likely   the job is failing: the last run (web-3) failed with 3",
+            "  cause    the job is failing: the last run (web-3) failed with 3",
             "  help     leasehold explain LH0051",
         ] {
             assert!(text.lines().any(|found| found == line), "{line}: {text}");

@@ -235,7 +235,7 @@ impl Run<'_> {
                 .into_iter()
                 .chain(self.timeout_note().map(|note| ("note", note.to_owned())))
                 .chain([("wait", self.command_with_wait()), ("status", self.plan.status_command(Some(busy)))])
-                .chain(busy.closed.as_ref().map(|_| ("end it", self.plan.command_line("break", Some(busy)))));
+                .chain(busy.closed.as_ref().map(|_| ("break", self.plan.command_line("break", Some(busy)))));
             let rows: Vec<_> = rows.collect();
             let rows = format_rows(rows.iter().map(|(label, text)| (*label, text)));
             self.printer.info(format_args!("skipped, {}{rows}", format::sanitize(&busy.to_string())));

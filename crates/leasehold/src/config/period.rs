@@ -94,10 +94,14 @@ impl Period {
             || (unit != text && MISSPELT.contains(&unit.to_ascii_lowercase().as_str()))
             || (letters && MISSPELT.contains(&text.to_ascii_lowercase().as_str()));
         if typo {
-            return Err(invalid(
-                "invalid period",
-                "write hourly, daily, weekly, monthly, a duration such as 15m, or a custom key",
-            ));
+            let start = text.get(..2).unwrap_or(text).to_ascii_lowercase();
+            let similar =
+                ["hourly", "daily", "weekly", "monthly"].into_iter().find(|word| word.starts_with(&start));
+            let advice = similar.map_or_else(
+                || "write hourly, daily, weekly, monthly or a duration such as 15m.".to_owned(),
+                |word| format!("did you mean {word}?"),
+            );
+            return Err(invalid("invalid period", format!("{advice} For a literal key, use --once-key")));
         }
         Ok(key)
     }

@@ -88,7 +88,7 @@ pub(crate) fn text(store: &str, duration: Duration, rows: &[Row], interrupted: b
         if let (Some(raw), Some(what)) = (row.raw_per_s(), row.baseline_name) {
             let ratio = row.of_raw().map_or_else(|| "-".to_owned(), |ratio| format!("{ratio:.2}"));
             text.push_str(&format!(
-                "  raw limit  {:>9} of {what}/s: {}   ratio {ratio}\n",
+                "  baseline   {:>9} of {what}/s: {}   ratio {ratio}\n",
                 with_separators(raw),
                 Percentiles::of(&row.raw).text(),
             ));

@@ -21,6 +21,8 @@ use crate::runner::plan::{Plan, lock_mode};
 /// The library's margin for clock drift.
 const MARGIN_PERCENT: u32 = 1;
 const MARGIN: Duration = Duration::from_millis(2);
+/// The stable JSON value of `would` for `--busy replace`.
+const REPLACE: &str = "replace: end the lease that is in the way, then wait";
 
 /// What a run would do. Without `--dry-run`, `run` prints only its command's output; see `--report`.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -48,9 +50,9 @@ pub(crate) struct DryRunOutput<'a> {
 /// Prints the dry run.
 pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, printer: Printer) -> Result<()> {
     let slot = plan.options.once.as_ref().map(|once| once.slot(clock.wall_micros()));
+    let snapshot = client.inspect(&plan.name).await?;
     let ledger_state = ledger::read_state(client, &plan.name, slot.as_ref(), false).await?;
     let slot = slot.as_ref().map(leasehold::markers::PeriodSlot::key);
-    let snapshot = client.inspect(&plan.name).await?;
     let state = State::of(&snapshot);
     let mut free = lock_mode::fits(plan.mode, &snapshot);
     for name in &plan.also {
@@ -83,14 +85,14 @@ pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, printer
             let scope = view::scope(client.capabilities().reach);
             format!("{} · {scope}-wide · from {}", format::store(client.store()), plan.store.origin)
         }),
-        ("key", snapshot.name.to_string()),
+        ("lock", snapshot.name.to_string()),
         ("state", state.to_string()),
     ];
     if !plan.also.is_empty() {
-        rows.push(("with", plan.also.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")));
+        rows.push(("also", plan.also.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")));
     }
     if plan.mode != LockMode::EXCLUSIVE {
-        rows.push(("share", plan.mode.to_string()));
+        rows.push(("mode", plan.mode.to_string()));
     }
     let busy = Busy::from_snapshot(&snapshot, None, client.owner());
     if let Some(holder) = &busy.holder {
@@ -118,7 +120,8 @@ pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, printer
         ));
     }
     rows.push(("command", format::command_line(plan.command.iter().map(std::ffi::OsString::as_os_str))));
-    rows.push(("would", would.to_owned()));
+    let action = if would == REPLACE { "replace: end the current holder's lease, then wait" } else { would };
+    rows.push(("action", action.to_owned()));
     let durations = advice::recent_success_durations(client, &plan.name).await;
     if let Some(advice) = Advice::of(&durations) {
         rows.push(("advice", advice.text_with_limit(&durations, plan.at_most)));
@@ -136,7 +139,7 @@ fn predict(plan: &Plan, ledger_state: &LedgerState, free: bool) -> &'static str 
         (true, ..) => "skip: paused",
         (_, true, _) => "skip: done already",
         (.., true) => "run",
-        _ if plan.busy == OnBusy::Replace => "replace: end the lease that is in the way, then wait",
+        _ if plan.busy == OnBusy::Replace => REPLACE,
         _ if plan.wait.is_some() => "wait",
         _ if plan.busy == OnBusy::Fail => "fail: busy",
         _ => "skip: busy",

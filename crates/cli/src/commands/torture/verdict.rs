@@ -10,7 +10,7 @@ use leasehold_witness::latency::takeovers;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::output::checks::{CheckResult, format_checks};
+use crate::output::checks::{CheckResult, NOT_TESTED, format_checks};
 use crate::output::format::{self, humanize, millis};
 use crate::output::json::{self, V1, Version};
 
@@ -42,7 +42,7 @@ impl Verdict {
     pub(super) fn text(&self, store: &str, plan: &ContentionTest) -> String {
         let Self { report, kills, freezes, checks } = self;
         let end = if self.passed() {
-            "passed: all guarantees held\n"
+            "passed: all tested guarantees held\n"
         } else {
             "not passed: a check failed or was inconclusive; see above\n"
         };
@@ -133,6 +133,9 @@ fn checks(
         times => violated("tokens", format!("a token did not increase, {times} times")),
     };
     let ordering = match others {
+        0 if report.turns_compared == 0 => {
+            Check::ok("line", format!("{NOT_TESTED}: no two waiters could be compared in this run"))
+        }
         0 => Check::ok("line", format!("waiters were served in order, {} compared", report.turns_compared)),
         times => {
             violated("line", format!("{times} leases were granted out of order, twice, or after they ended"))
@@ -197,5 +200,12 @@ mod tests {
         assert_eq!(health(&bad, Some(second * 5), 1), [Health::Failed; 5]);
         let inconclusive = health(&Report::default(), None, 0);
         assert_eq!((inconclusive[0], inconclusive[3]), (Health::Unknown, Health::Unknown));
+    }
+
+    #[test]
+    fn order_is_skipped_if_no_waiters_were_compared() {
+        let text = |report: &Report| format_checks(&checks(report, None, 0, &plan()));
+        assert!(text(&Report::default()).contains("\nskip  order                not tested: "));
+        assert!(text(&Report { turns_compared: 1, ..Report::default() }).contains("\nok    order "));
     }
 }

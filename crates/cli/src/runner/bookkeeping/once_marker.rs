@@ -45,13 +45,13 @@ impl Bookkeeper<'_> {
         let (name, command) = (&self.plan.name, self.forget_command());
         if let Some(warning) = slot.offset_warning(marker, self.clock.wall_micros()) {
             return self.printer.warn(format_args!(
-                "{name} was skipped: {warning}. Use --tz local to follow this host's clock\n  again    {command}"
+                "{name} was skipped: {warning}. Use --tz local to follow this host's clock\n  reset    {command}"
             ));
         }
         let (by, ago) = (format::sanitize(host_of(&marker.by)), format::humanize(marker.age));
         let key = format::sanitize(slot.key());
         self.printer
-            .info(format_args!("skipped, {name} is done for {key}, by {by} {ago} ago\n  again    {command}"));
+            .info(format_args!("skipped, {name} is done for {key}, by {by} {ago} ago\n  reset    {command}"));
     }
 
     /// Returns the `leasehold forget` command for this run's slot.

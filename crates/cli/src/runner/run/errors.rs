@@ -20,11 +20,13 @@ pub(super) fn lost_failure(name: &LockName, token: Option<Token>, ran: Duration,
 
 pub(super) fn not_started(command: &[OsString], error: &io::Error) -> Failure {
     let program = command.first().map(|word| format::quoted(word)).unwrap_or_default();
+    let reason = error.to_string();
+    let reason = reason.split(" (os error ").next().unwrap_or_default();
     let (exit, what) = match error.kind() {
-        io::ErrorKind::NotFound => (exit::NOT_FOUND, "not found"),
-        _ => (exit::NOT_EXECUTABLE, "cannot be executed"),
+        io::ErrorKind::NotFound => (exit::NOT_FOUND, "command not found".to_owned()),
+        _ => (exit::NOT_EXECUTABLE, format!("cannot be executed ({reason})")),
     };
-    let failure = Failure::new(Code::NOT_STARTED, exit, format!("{program}: {what} ({error})"));
+    let failure = Failure::new(Code::NOT_STARTED, exit, format!("{program}: {what}"));
     let exists = command.first().is_some_and(|word| std::path::Path::new(word).is_file());
     match exit {
         exit::NOT_FOUND if exists => {

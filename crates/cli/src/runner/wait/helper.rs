@@ -171,7 +171,7 @@ impl QueueHelper {
                     self.printer.notice(
                         "",
                         format_args!(
-                            "{name}: missed its turn while suspended; rejoining the back of the queue"
+                            "{name}: lost the queue position while this process was suspended; rejoining at the back"
                         ),
                     );
                 }

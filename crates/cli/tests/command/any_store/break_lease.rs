@@ -21,7 +21,7 @@ fn check_24_stale_token_changes_nothing() {
     assert_eq!(code(output.status), 75, "{output:?}");
     let text = stderr(&output);
     assert!(
-        text.starts_with("error[LH0061]: token 4100 no longer holds the lock (nobody holds demo); nothing")
+        text.starts_with("error[LH0061]: token 4100 no longer holds the lock (demo is not held); nothing")
     );
 
     let mut holder = env.start(&["--ttl", "6s"], "while [ ! -e done ]; do sleep 0.02; done");
@@ -50,7 +50,9 @@ fn check_13_break_stops_the_command_at_its_next_renewal() {
     let output = break_lease(&env, broken, &["--note", "hung on NFS"]);
     assert_eq!(code(output.status), 0, "{output:?}");
     let text = stdout(&output);
-    let rest = text.strip_prefix(&format!("broken. next token is {} or higher", broken + 1)).unwrap();
+    let rest = text
+        .strip_prefix(&format!("ended the lease on demo; the next token is {} or higher", broken + 1))
+        .unwrap();
     if env.capabilities.has_ledger {
         assert!(output.stderr.is_empty(), "{output:?}");
         assert!(
@@ -123,6 +125,6 @@ fn prompts_for_the_name_at_a_terminal() {
     assert!(holder.is_running() && !env.is_free("demo"));
     let output = confirm("demo\n");
     assert_eq!(code(output.status), 0, "{}", stdout(&output));
-    assert!(stdout(&output).contains("broken. next token is "), "{}", stdout(&output));
+    assert!(stdout(&output).contains("; the next token is "), "{}", stdout(&output));
     assert!(env.is_free("demo"));
 }

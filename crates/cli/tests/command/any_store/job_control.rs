@@ -177,7 +177,7 @@ fn stopped_waiter_is_passed_over_and_requeues() {
     assert_eq!(env.read("order"), "second\n");
     assert_eq!(foreground(&env, shell), "code 0\n");
     assert_eq!(env.read("order"), "second\nfirst\n");
-    assert!(env.read("typescript").contains("missed its turn while suspended"), "{}", env.read("typescript"));
+    assert!(env.read("typescript").contains("lost the queue position"), "{}", env.read("typescript"));
 }
 
 #[test]

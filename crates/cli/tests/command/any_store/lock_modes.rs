@@ -59,7 +59,7 @@ fn config_sets_the_lock_mode() {
     assert_eq!(code(two.output().status), 0);
     assert_eq!(try_run(&env, &[]), 0, "at_least applies only to exclusive locks: {}", env.status("demo"));
     let output = env.leasehold(["run", "demo", "--dry-run", "--", "true"]).output().unwrap();
-    assert!(stdout(&output).contains("1 of 2") && stdout(&output).contains("would    run"), "{output:?}");
+    assert!(stdout(&output).contains("1 of 2") && stdout(&output).contains("action   run"), "{output:?}");
     for (text, part) in [
         ("slots = 2\nshared = true", "[[lock]] \"demo\" shared cannot be used with "),
         ("slots = 2\nonce = 'daily'", "[[lock]] \"demo\" once cannot be used with "),

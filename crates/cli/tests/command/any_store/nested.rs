@@ -113,5 +113,5 @@ fn missing_command_exits_127() {
     let env = TestEnv::new();
     let output = env.shell("\"$LH\" run demo -- \"$LH\" run demo -- ./nothing").output().unwrap();
     assert_eq!(code(output.status), 127, "{output:?}");
-    assert!(stderr(&output).starts_with("error[LH0041]: ./nothing: not found"), "{output:?}");
+    assert!(stderr(&output).starts_with("error[LH0041]: ./nothing: command not found\n"), "{output:?}");
 }

@@ -29,7 +29,7 @@ fn check_22_warns_once_per_host_and_hour_after_the_limit() {
         " ago (limit 10ms)",
         "  holder   ",
         "  skipped  2 times since then on 1 host",
-        "hangs: its lease is still being renewed",
+        "is probably hung: its lease is still being renewed",
         "leasehold break demo --token ",
         "leasehold explain LH0051",
     ] {
@@ -46,7 +46,7 @@ fn check_22_warns_once_per_host_and_hour_after_the_limit() {
     });
     assert!(text.contains("no successful run since its first record"), "{text}");
     assert!(
-        text.contains("likely   the job is failing: the last run (") && text.contains("failed with 3"),
+        text.contains("cause    the job is failing: the last run (") && text.contains("failed with 3"),
         "{text}"
     );
     assert_eq!(run("other", "100ms", "exit 3"), (3, String::new()));

@@ -134,12 +134,12 @@ fn dry_run_prints_the_plan_and_runs_nothing() {
     assert_eq!((code(output.status), output.stderr.len()), (0, 0), "{output:?}");
     for part in [
         "store    ",
-        "key      demo",
+        "lock     demo",
         "state    free",
         "once     daily: 2",
         "not done yet",
         "command  touch ran",
-        "would    run",
+        "action   run",
         "40.0s 80.0s ..",
         "+40.0s  first failure",
         "+59.4s  half of the lease has elapsed",

@@ -17,7 +17,7 @@ fn compares_with_the_baseline_and_cleans_up_on_redis() {
     assert_eq!(code(output.status), 0, "{output:?}");
     let text = stdout(&output);
     assert!(
-        text.contains("\n4 clients ") && text.contains("raw limit ") && text.contains("ratio 0."),
+        text.contains("\n4 clients ") && text.contains("baseline ") && text.contains("ratio 0."),
         "{text}"
     );
     assert!(stderr(&output).contains("up to 4 clients"), "the load must be announced: {output:?}");

@@ -110,7 +110,7 @@ fn eviction_policy_fails_on_redis() {
     let text = stdout(&env.leasehold(["doctor", "--store", &url(&server)]).output().unwrap());
     assert!(text.contains("\nFAIL  eviction LH0203      maxmemory-policy is volatile-lfu: "), "{text}");
     assert!(text.contains("\n        fix   CONFIG SET maxmemory-policy noeviction"), "{text}");
-    assert!(text.ends_with("1 of 14 checks need attention, 1 must be fixed\n"), "{text}");
+    assert!(text.ends_with("0 warnings, 1 failure\n"), "{text}");
 }
 
 #[test]

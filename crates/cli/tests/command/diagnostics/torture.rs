@@ -35,7 +35,7 @@ fn deleted_lock_is_detected_as_an_overlap_on_redis() {
     let output = running.output();
     let text = stdout(&output);
     assert_eq!(code(output.status), 1, "{output:?}");
-    assert!(text.contains("FAIL  alone LH0212") && text.contains("two holders overlapped"), "{text}");
+    assert!(text.contains("FAIL  exclusion LH0212") && text.contains("two holders overlapped"), "{text}");
 }
 
 #[test]

@@ -9,7 +9,9 @@ use crate::test_env::{TestEnv, code, stderr};
 /// parts of the message.
 const TABLE: &[(&str, i32, &[&str])] = &[
     ("run a --wait 30", 64, &["error[LH0003]: --wait 30: missing unit: write 30s, 30m or 30h\n"]),
-    ("run a --ttl -3s", 64, &["LH0003", "cannot be negative"]),
+    ("run a --ttl -3s", 64, &["LH0003", "--ttl -3s: a duration cannot be negative"]),
+    ("run a --wait -1s", 64, &["LH0003", "--wait -1s: a duration cannot be negative"]),
+    ("run a --slots -2", 64, &["--slots -2: the number cannot be negative"]),
     ("run a --ttl 0", 64, &["LH0005", "at least 1s"]),
     ("run a --ttl 500ms", 64, &["LH0005", "at least 1s"]),
     ("run a --ttl forever", 64, &["LH0003", "invalid duration"]),
@@ -21,7 +23,11 @@ const TABLE: &[(&str, i32, &[&str])] = &[
     ("run a --scope world", 64, &["LH0005", "write host or fleet"]),
     ("run a --color pink", 64, &["LH0005", "auto, always or never"]),
     ("run a --no-more 1h", 64, &["LH0001", "unknown flag --no-more"]),
-    ("run a --once dayly", 64, &["LH0005", "--once dayly: invalid period", "hourly, daily"]),
+    (
+        "run a --once dayly",
+        64,
+        &["LH0005", "--once dayly: invalid period", "did you mean daily? For a literal key, use --once-key"],
+    ),
     ("run a --once 15min", 64, &["LH0005", "invalid period"]),
     ("run a --tz Mars/Olympus", 64, &["LH0005", "unknown time zone", "Europe/Berlin"]),
     ("run a --at-least 2", 64, &["LH0003", "missing unit: write 2s"]),
@@ -44,6 +50,7 @@ const TABLE: &[(&str, i32, &[&str])] = &[
     ("!run a", 64, &["LH0002", "you mean    leasehold run a -- COMMAND"]),
     ("!run a --", 64, &["LH0002", "you mean    leasehold run a -- COMMAND"]),
     ("!runn a", 64, &["LH0001", "unknown command runn; did you mean run?"]),
+    ("!stauts a", 64, &["LH0001", "did you mean status?"]),
     ("!lock a", 64, &["LH0001", "did you mean run or acquire?"]),
     (
         "!unlock a",
