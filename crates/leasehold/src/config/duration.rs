@@ -10,10 +10,22 @@ use super::error::one_line;
 
 /// Units and their length in milliseconds. A duration uses each at most once, in this order.
 const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
+/// The units of the long spellings, and the words for each.
+const WORDS: [(&str, u64, &[&str]); 6] = [
+    ("w", 604_800_000, &["wk", "wks", "week", "weeks"]),
+    ("d", 86_400_000, &["day", "days"]),
+    ("h", 3_600_000, &["hr", "hrs", "hour", "hours"]),
+    ("m", 60_000, &["min", "mins", "minute", "minutes"]),
+    ("s", 1000, &["sec", "secs", "second", "seconds"]),
+    ("ms", 1, &["msec", "msecs", "milli", "millis", "millisecond", "milliseconds"]),
+];
 /// Maximum accepted duration.
 pub(super) const MAX_DURATION: Duration = Duration::from_secs(100 * 366 * 86_400);
 
 /// Parses `250ms`, `90s`, `2m`, `1h30m`, `1d` or the ISO 8601 form `PT2M`. `0` needs no unit.
+///
+/// Also accepts weeks, unit words, upper case and spaces: `1w`, `5min`, `30S`, `1h 30m`. `5M` is rejected,
+/// because it can mean minutes or months.
 ///
 /// Other numbers without a unit are rejected as ambiguous: flock reads them as seconds and Redis as
 /// milliseconds.
@@ -22,6 +34,43 @@ pub(super) const MAX_DURATION: Duration = Duration::from_secs(100 * 366 * 86_400
 ///
 /// Returns an error if the text is not a valid duration. The error suggests a correct form.
 pub fn parse_duration(text: &str) -> Result<Duration, ConfigError> {
+    let text = text.trim();
+    let Some(terms) = split_terms(text) else { return parse_compact(text) };
+    let mut compact = String::new();
+    for (number, word) in terms {
+        if word == "M" {
+            return Err(invalid_duration("the unit M is ambiguous: it can mean minutes or months")
+                .help("write m for minutes, or a number of days such as 30d"));
+        }
+        let word = word.to_ascii_lowercase();
+        let unit = WORDS.iter().find(|(_, _, words)| words.contains(&word.as_str()));
+        compact.push_str(number);
+        compact.push_str(unit.map_or(word.as_str(), |(unit, _, _)| *unit));
+    }
+    within_limit(parse_units(&compact, &WORDS.map(|(unit, millis, _)| (unit, millis))))
+}
+
+/// Splits `1 hour, 30min` into numbers and unit words. Returns `None` for text of any other shape.
+fn split_terms(text: &str) -> Option<Vec<(&str, &str)>> {
+    let (mut rest, mut terms) = (text, Vec::new());
+    loop {
+        let (number, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
+        let after = after.trim_start();
+        let (word, after) =
+            after.split_at(after.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(after.len()));
+        if number.is_empty() || word.is_empty() {
+            return None;
+        }
+        terms.push((number, word));
+        if after.is_empty() {
+            return Some(terms);
+        }
+        rest = after.strip_prefix(',').unwrap_or(after).trim_start();
+    }
+}
+
+/// Parses only the short and ISO 8601 spellings. Periods use this, because the other spellings are valid keys.
+pub(super) fn parse_compact(text: &str) -> Result<Duration, ConfigError> {
     if text == "0" {
         return Ok(Duration::ZERO);
     }
@@ -36,15 +85,20 @@ pub fn parse_duration(text: &str) -> Result<Duration, ConfigError> {
     if !text.is_empty() && text.chars().all(|c| c.is_ascii_digit()) {
         return Err(invalid_duration(missing_unit(text)));
     }
-    let parsed = match text.strip_prefix(['P', 'p']) {
+    within_limit(match text.strip_prefix(['P', 'p']) {
         Some(iso) => parse_iso(iso),
         None => parse_units(text, &UNITS),
-    };
+    })
+}
+
+fn within_limit(parsed: Option<Duration>) -> Result<Duration, ConfigError> {
     match parsed {
         Some(duration) if duration <= MAX_DURATION => Ok(duration),
         Some(_) => Err(invalid_duration("the duration is longer than 100 years")),
-        None => Err(invalid_duration("invalid duration")
-            .help("write a duration such as 250ms, 90s, 2m, 1h30m or 1d, without spaces")),
+        None => {
+            Err(invalid_duration("invalid duration")
+                .help("write a duration such as 250ms, 90s, 2m, 1h30m or 1d"))
+        }
     }
 }
 
@@ -177,6 +231,11 @@ mod tests {
             ("P1D", 86_400_000),
             ("0", 0),
             ("0s", 0),
+            ("5min", 300_000),
+            ("30S", 30_000),
+            ("1w", 604_800_000),
+            ("1h 30m", 5_400_000),
+            (" 1 Hour, 1.5 mins\r", 3_690_000),
         ] {
             let parsed = parse_duration(text).unwrap();
             assert_eq!(parsed, Duration::from_millis(millis), "{text}");
@@ -187,13 +246,28 @@ mod tests {
     }
 
     #[test]
+    fn long_spellings_are_not_periods() {
+        use crate::Period;
+
+        for key in ["30S", "24H", "1h 30m", "2 m", "1w2d", "1.5hours"] {
+            assert!(parse_duration(key).is_ok(), "{key}");
+            assert_eq!(key.parse::<Period>().unwrap(), Period::Text(key.to_owned()));
+        }
+    }
+
+    #[test]
     fn ambiguous_or_malformed_durations_are_rejected() {
         for bad in [
             "",
             "s",
             "2",
             "2x",
-            "2 m",
+            "1 5s",
+            "5M",
+            "1mo",
+            "1h,",
+            "1h 30",
+            "1min 1m",
             "1m1h",
             "1m1m",
             "-3s",

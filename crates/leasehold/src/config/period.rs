@@ -13,8 +13,8 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use leasehold_core::ConfigError;
 
+use super::duration::{exact, parse_compact};
 use super::error::invalid;
-use super::{exact, parse_duration};
 
 /// Default marker lifetime for a constant key, which has no period to derive one from.
 const KEY_LIFETIME: Duration = Duration::from_secs(30 * DAY);
@@ -24,7 +24,7 @@ const DAY: u64 = 86_400;
 const MAX_BYTES: usize = 200;
 /// Minimum period. Schedules have at most one-second resolution.
 const MIN_PERIOD: Duration = Duration::from_secs(1);
-/// Common unit names that durations do not accept.
+/// Common unit names that periods do not accept.
 const MISSPELT: [&str; 20] = [
     "sec", "secs", "second", "seconds", "min", "mins", "minute", "minutes", "hr", "hrs", "hour", "hours",
     "day", "days", "w", "wk", "week", "weeks", "month", "months",
@@ -80,7 +80,7 @@ impl Period {
             "monthly" => return Ok(Self::Monthly),
             _ => {}
         }
-        if let Ok(length) = parse_duration(text) {
+        if let Ok(length) = parse_compact(text) {
             if length < MIN_PERIOD {
                 return Err(invalid("the period must be at least 1s", "write a duration such as 15m"));
             }
