@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::{Cooldown, LockName, Marker, MarkerKind, Record, Secret, StoreUrl, encoding};
+use crate::{Cooldown, LockName, Marker, MarkerKind, Record, StoreUrl, encoding, redact};
 
 /// The string that stands for a password in the inputs.
 const SECRET: &str = "hunter2";
@@ -39,12 +39,13 @@ fn name(text: &str) {
 /// error reveals the password.
 pub fn url(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
+    let has_login = text.split_once(':').is_some_and(|(_, rest)| rest.starts_with("//"));
+    assert!(!has_login || !is_secret(text) || !redact(text).contains(SECRET), "{}", redact(text));
     match text.parse::<StoreUrl>() {
         Ok(url) => {
             let shown = url.to_string();
             assert!(!shown.contains(char::is_control), "{shown:?}");
-            let hidden =
-                StoreUrl { password: url.password.as_ref().map(|_| Secret::new("***")), ..url.clone() };
+            let hidden = url.masked();
             assert_eq!(shown.parse().as_ref(), Ok(&hidden), "{shown:?}");
             assert!(
                 !is_secret(text) || url.password.is_none() || !format!("{url} {url:?}").contains(SECRET),
@@ -71,7 +72,12 @@ fn is_secret(url: &str) -> bool {
     if url.matches(SECRET).count() != 1 {
         return false;
     }
-    let login = url.split_once(':').and_then(|(_, rest)| rest.rsplit_once('@')).map(|(login, _)| login);
+    // `jdbc:` is a second scheme, not a user name.
+    let login = url.split_once(':').and_then(|(scheme, rest)| {
+        let is_jdbc = scheme.to_ascii_lowercase().ends_with("jdbc");
+        if is_jdbc { rest.split_once(':').map(|(_, rest)| rest) } else { Some(rest) }
+    });
+    let login = login.and_then(|rest| rest.rsplit_once('@')).map(|(login, _)| login);
     // After an `=`, the `@` belongs to an option's value.
     let login = login.filter(|login| !login.contains('='));
     login.and_then(|login| login.split_once(':')).is_some_and(|(_, password)| password.contains(SECRET))

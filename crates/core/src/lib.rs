@@ -75,7 +75,7 @@ pub use store::{
 };
 pub use time::{Backoff, BootTime, Clock, RoundTrip, ServerTime, StopDeadlines, margin, valid_until};
 pub use token::{Cursor, Token};
-pub use url::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
+pub use url::{Endpoint, Scheme, Secret, StoreUrl, UrlError, redact};
 
 // Released names. They are not deprecated, because users build with `-D warnings`.
 #[doc(hidden)]

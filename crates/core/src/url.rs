@@ -1,12 +1,16 @@
 //! Parses store URLs. All stores share this parser, so the same mistake gets the same message.
 
+mod normalize;
+mod redact;
 mod scheme;
 mod settings;
+mod suggest;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
 use percent_encoding::percent_decode_str;
+pub use redact::redact;
 pub use scheme::Scheme;
 use scheme::Syntax;
 
@@ -56,6 +60,8 @@ impl fmt::Display for Endpoint {
 
 /// A parsed store URL. Printing it masks the password.
 ///
+/// Parsing also accepts the connection strings of libpq, JDBC, SQLAlchemy and the common Redis clients.
+///
 /// ```
 /// use leasehold_core::{Scheme, StoreUrl};
 ///
@@ -65,7 +71,7 @@ impl fmt::Display for Endpoint {
 /// assert!("redis://h?colour=red".parse::<StoreUrl>().is_err());
 /// # Ok::<(), leasehold_core::UrlError>(())
 /// ```
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct StoreUrl {
     /// The kind of store.
     pub scheme: Scheme,
@@ -122,29 +128,16 @@ impl std::str::FromStr for StoreUrl {
     type Err = UrlError;
 
     fn from_str(text: &str) -> Result<Self, UrlError> {
-        let known = || {
-            let names: Vec<_> = Scheme::ALL.iter().map(|scheme| format!("{}:", scheme.as_str())).collect();
-            format!("known: {}", names.join(" "))
-        };
-        // Config files and crontabs add spaces and carriage returns. In a path, these would name a different
-        // store.
-        let text = text.trim();
-        // The text may contain a password, so no message quotes more than its scheme.
-        let Some((name, rest)) = text.split_once(':') else {
-            return invalid("invalid store URL: it has no scheme", known());
-        };
-        let Some(scheme) = Scheme::from_name(name) else {
-            let shown: String = name.chars().filter(|c| !c.is_control()).take(40).collect();
-            return invalid(format!("unknown store type {shown:?}"), known());
-        };
-        let (rest, query) = rest.split_once('?').map_or((rest, None), |(rest, query)| (rest, Some(query)));
+        let (scheme, rest) = normalize::normalize(text)?;
+        let name = scheme.as_str();
+        let (rest, query) = rest.split_once('?').unwrap_or((&rest, ""));
         let mut url = Self {
             scheme,
             user: None,
             password: None,
             hosts: Vec::new(),
             path: String::new(),
-            options: query.map_or(Ok(BTreeMap::new()), |query| parse_options(scheme, query))?,
+            options: parse_options(scheme, query, text)?,
         };
         match scheme.syntax() {
             Syntax::Empty if rest.is_empty() || rest == "//" => {}
@@ -154,14 +147,48 @@ impl std::str::FromStr for StoreUrl {
                     format!("{name}:"),
                 );
             }
+            Syntax::Path if scheme == Scheme::RedisUnix => {
+                let (login, path) = split_socket_login(rest)?;
+                url.parse_login(login)?;
+                url.path = decode(scheme, path)?;
+            }
             Syntax::Path => url.path = decode(scheme, rest.strip_prefix("//").unwrap_or(rest))?,
             Syntax::Hosts => url.parse_hosts(rest)?,
+        }
+        if (scheme.is_redis() || scheme.is_sql()) && url.has_misplaced_password() {
+            return invalid(
+                format!("password= is inside another part of the {name} URL"),
+                "start the options with ? and separate them with &; after host=, separate them with spaces",
+            );
         }
         Ok(url)
     }
 }
 
+/// Splits the address of a Redis socket, `[//[login@]]/path`, into its login, which may be empty, and its path.
+fn split_socket_login(text: &str) -> Result<(&str, &str), UrlError> {
+    let Some(rest) = text.strip_prefix("//") else { return Ok(("", text)) };
+    if rest.starts_with('/') {
+        return Ok(("", rest));
+    }
+    match rest.rfind("@/") {
+        Some(at) => Ok((&rest[..at], &rest[at + 1..])),
+        None if rest.split_once(':').is_some_and(|(user, after)| user.is_empty() || after.contains('@')) => {
+            let help = format!("write redis+unix://:password@/run/redis.sock; {PASSWORD_ESCAPING_HELP}");
+            invalid("expected an absolute path after the login", help)
+        }
+        None => Ok(("", rest)),
+    }
+}
+
 impl StoreUrl {
+    fn parse_login(&mut self, login: &str) -> Result<(), UrlError> {
+        let (user, password) = login.split_once(':').map_or((login, None), |(u, p)| (u, Some(p)));
+        self.user = (!user.is_empty()).then(|| decode(self.scheme, user)).transpose()?;
+        self.password = password.map(|text| decode(self.scheme, text).map(Secret)).transpose()?;
+        Ok(())
+    }
+
     fn parse_hosts(&mut self, rest: &str) -> Result<(), UrlError> {
         let scheme = self.scheme;
         let example = || format!("for example {}://host1", scheme.as_str());
@@ -169,13 +196,8 @@ impl StoreUrl {
             return invalid(format!("invalid store URL: expected // after {}:", scheme.as_str()), example());
         };
         let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let (login, hosts) =
-            authority.rsplit_once('@').map_or((None, authority), |(login, hosts)| (Some(login), hosts));
-        if let Some(login) = login {
-            let (user, password) = login.split_once(':').map_or((login, None), |(u, p)| (u, Some(p)));
-            self.user = (!user.is_empty()).then(|| decode(scheme, user)).transpose()?;
-            self.password = password.map(|text| decode(scheme, text).map(Secret)).transpose()?;
-        }
+        let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
+        self.parse_login(login)?;
         // This usually means that the URL was split at a `/` in the password, so the host and path are both
         // wrong.
         if path.contains('@') {
@@ -210,10 +232,10 @@ fn parse_endpoint(scheme: Scheme, text: &str, example: &str) -> Result<Endpoint,
         None => None,
         Some(text) => match text.parse::<u16>() {
             Ok(port) if port > 0 => Some(port),
-            // Do not quote the port: it may be part of a password.
+            // Do not quote the host or port: they may be part of a password.
             _ => {
                 return invalid(
-                    format!("invalid port for host {host}: expected 1 to 65535"),
+                    format!("invalid port in the {} URL: expected 1 to 65535", scheme.as_str()),
                     "write host:port, or omit the port to use the default",
                 );
             }
@@ -222,26 +244,39 @@ fn parse_endpoint(scheme: Scheme, text: &str, example: &str) -> Result<Endpoint,
     Ok(Endpoint { host: host.to_owned(), port })
 }
 
-fn parse_options(scheme: Scheme, query: &str) -> Result<BTreeMap<String, String>, UrlError> {
+/// Parses the query. `source` is the connection string as the user wrote it.
+fn parse_options(scheme: Scheme, query: &str, source: &str) -> Result<BTreeMap<String, String>, UrlError> {
     let mut options = BTreeMap::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         if !scheme.options().contains(&name) {
-            if query.contains('@') {
-                let message = format!("the {} URL has an unknown option", scheme.as_str());
-                return invalid(message, PASSWORD_ESCAPING_HELP);
-            }
-            let help = match scheme.options() {
-                [] => format!("{}: takes no options", scheme.as_str()),
-                known => format!("known: {}", known.join(", ")),
-            };
-            return invalid(format!("{}: has no option {name:?}", scheme.as_str()), help);
+            return Err(unknown_option(scheme, name, query, source));
         }
         if options.insert(name.to_owned(), decode(scheme, value)?).is_some() {
             return invalid(format!("the option {name} appears twice in the URL"), "write it once");
         }
     }
     Ok(options)
+}
+
+fn unknown_option(scheme: Scheme, name: &str, query: &str, source: &str) -> UrlError {
+    let known = scheme.options();
+    let help = match suggest::closest(name, known) {
+        _ if known.is_empty() => format!("{}: takes no options", scheme.as_str()),
+        Some(closest) => format!("did you mean {closest}? known: {}", known.join(", ")),
+        None => format!("known: {}", known.join(", ")),
+    };
+    let unnamed = format!("the {} URL has an unknown option", scheme.as_str());
+    if query.contains('@') {
+        UrlError::new(unnamed, PASSWORD_ESCAPING_HELP)
+    } else if redact::is_quotable(name, source) {
+        UrlError::new(format!("{}: has no option {name:?}", scheme.as_str()), help)
+    } else {
+        UrlError::new(
+            unnamed,
+            format!("{help}; to see its name, put the password last; write & in a password as %26"),
+        )
+    }
 }
 
 fn decode(scheme: Scheme, text: &str) -> Result<String, UrlError> {
@@ -255,13 +290,14 @@ fn decode(scheme: Scheme, text: &str) -> Result<String, UrlError> {
     }
 }
 
-impl fmt::Display for StoreUrl {
-    /// Prints the URL with its password masked. Percent-encodes only what is needed for it to parse back
-    /// unchanged.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl StoreUrl {
+    /// Writes the URL, with a mask for the login's password. Percent-encodes only what is needed for it to parse
+    /// back unchanged.
+    fn write(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { scheme, user, password, hosts, path, options } = self;
         write!(f, "{}:", scheme.as_str())?;
-        if scheme.syntax() == Syntax::Hosts {
+        let is_socket_with_login = *scheme == Scheme::RedisUnix && (user.is_some() || password.is_some());
+        if scheme.syntax() == Syntax::Hosts || is_socket_with_login {
             f.write_str("//")?;
             encode(f, user.as_deref().unwrap_or(""), ":/?@")?;
             if password.is_some() {
@@ -273,7 +309,7 @@ impl fmt::Display for StoreUrl {
             for (index, host) in hosts.iter().enumerate() {
                 write!(f, "{}{host}", if index == 0 { "" } else { "," })?;
             }
-            if !path.is_empty() {
+            if !path.is_empty() && !is_socket_with_login {
                 f.write_str("/")?;
             }
             encode(f, path, "?@")?;

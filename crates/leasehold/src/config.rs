@@ -39,6 +39,7 @@ pub use choice::{Descendants, OnBusy, OnFail, OnLost, OnPaused, OnceAfter, Scope
 pub use duration::{exact, parse_duration};
 use error::with_source;
 use file::{Contents, File};
+pub use leasehold_core::redact;
 use leasehold_core::{Code, ConfigError};
 pub use lock::{DEFAULT_TTL, LockSettings};
 pub use log_to::LogTo;

@@ -148,7 +148,10 @@ impl Settings {
                     "redis+unix:///run/redis.sock",
                 ));
             }
-            Scheme::RedisUnix => (Topology::Fixed(ServerAddr::Unix(path.into())), 0),
+            Scheme::RedisUnix => {
+                let number = options.get("db").map_or("", String::as_str);
+                (Topology::Fixed(ServerAddr::Unix(path.into())), database(number, "db=1")?)
+            }
             Scheme::RedisSentinel | Scheme::RedissSentinel => {
                 let (master, path) = path.split_once('/').unwrap_or((path, ""));
                 let sentinels = sentinels(url, master, &tls)?;
@@ -176,7 +179,8 @@ impl Settings {
         };
         let password = url.password_or_file()?;
         if user.is_some() && password.is_none() {
-            return Err(UrlError::new("the URL has a user but no password", "add password_file=/path"));
+            let help = "add password_file=/path; if the text before @ is the password, put a colon before it";
+            return Err(UrlError::new("the URL has a user but no password", help));
         }
         let prefix = options.get("prefix").cloned().unwrap_or_else(|| DEFAULT_PREFIX.to_owned());
         if prefix.chars().any(char::is_control)
@@ -210,6 +214,9 @@ fn label(scheme: Scheme, topology: &Topology, database: i64) -> String {
     let scheme = scheme.as_str();
     let database = if database == 0 { String::new() } else { format!("/{database}") };
     match topology {
+        Topology::Fixed(addr @ ServerAddr::Unix(_)) => {
+            format!("{scheme}://{addr}{}", database.replace('/', "?db="))
+        }
         Topology::Fixed(addr) => format!("{scheme}://{addr}{database}"),
         Topology::Sentinel(Sentinels { addrs, master, .. }) => {
             format!("{scheme}://{}/{master}{database}", join_addrs(addrs))
@@ -238,7 +245,12 @@ fn sentinels(url: &StoreUrl, master: &str, tls: &Tls) -> Result<Sentinels, UrlEr
         let help = "use the name that the sentinels monitor: redis+sentinel://host1,host2,host3/name";
         return Err(UrlError::new(message, help));
     }
-    let password = url.secret("sentinel_password_file", "the password")?;
+    let inline = url.options.get("sentinel_password").filter(|text| !text.is_empty()).map(Secret::new);
+    if inline.is_some() && url.options.contains_key("sentinel_password_file") {
+        let message = "the URL has both sentinel_password= and sentinel_password_file=";
+        return Err(UrlError::new(message, "remove one of them"));
+    }
+    let password = url.secret("sentinel_password_file", "the password")?.or(inline);
     let user = url.options.get("sentinel_user").cloned();
     if user.is_some() && password.is_none() {
         let message = "the URL has sentinel_user= but no sentinel password";

@@ -18,7 +18,6 @@ use crate::commands::check::CheckArgs;
 use crate::commands::doctor::crontab::Invocation;
 use crate::context::global::{Global, json_variable};
 use crate::output::error::Failure;
-use crate::output::format::without_password;
 use crate::runner::args::RunArgs;
 
 /// The result of parsing.
@@ -58,7 +57,7 @@ pub(crate) fn parse(argv: &[OsString]) -> Result<Parsed, Failure> {
                 failure = failure.also(line);
             }
             // The message may quote a misplaced URL.
-            failure.message = without_password(&failure.message);
+            failure.message = leasehold::config::redact(&failure.message);
             Err(failure)
         }
     }

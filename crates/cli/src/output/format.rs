@@ -4,6 +4,7 @@ use std::ffi::OsStr;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use leasehold::config::redact;
 
 /// Formats a measured duration: `0.4s`, `12s`, `3m12s`, `29h05m`, `5d03h`.
 pub(crate) fn humanize(duration: Duration) -> String {
@@ -96,19 +97,8 @@ pub(crate) fn single_quoted(text: &str) -> String {
 
 /// Formats a command line. Redacts URL passwords, because the text ends up in mails and logs.
 pub(crate) fn command_line<'a>(words: impl IntoIterator<Item = &'a OsStr>) -> String {
-    let shown = |word: &OsStr| quoted(without_password(&word.to_string_lossy()).as_ref());
+    let shown = |word: &OsStr| quoted(redact(&word.to_string_lossy()).as_ref());
     words.into_iter().map(shown).collect::<Vec<_>>().join(" ")
-}
-
-/// Replaces the text between `://user:` and `@` with `***`.
-pub(crate) fn without_password(text: &str) -> String {
-    let parts = || {
-        let (scheme, rest) = text.split_once("://")?;
-        let (login, address) = rest.rsplit_once('@')?;
-        let (user, _) = login.split_once(':')?;
-        Some(format!("{scheme}://{user}:***@{address}"))
-    };
-    parts().unwrap_or_else(|| text.to_owned())
 }
 
 /// Replaces control characters with `?`, so that untrusted text cannot control the terminal.

@@ -239,7 +239,10 @@ fn url_identity(url: &StoreUrl) -> Option<String> {
             all.sort_unstable();
             (format!("{} {master}", all.join(",")), database()?)
         }
-        [] if socket => (std::fs::canonicalize(path).ok()?.display().to_string(), 0),
+        [] if socket => {
+            let database = options.get("db").map_or(Some(0), |number| number.parse().ok())?;
+            (std::fs::canonicalize(path).ok()?.display().to_string(), database)
+        }
         [at] => (address(&at.host, at.port), database()?),
         _ => return None,
     };

@@ -1,6 +1,7 @@
 //! Tests that use Redis commands or configuration. The other stores test logins, permissions and restarts in
 //! their own crates.
 
+mod connection_strings;
 mod outages;
 mod secrets;
 mod store_errors;

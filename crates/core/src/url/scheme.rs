@@ -51,16 +51,16 @@ schemes! {
     /// Redis over TLS.
     Rediss "rediss" Hosts ["prefix", "timeout", "min_replicas", "restart_delay", "ca", "password_file"];
     /// Redis over a unix socket.
-    RedisUnix "redis+unix" Path ["prefix", "timeout", "min_replicas", "restart_delay", "password_file"];
+    RedisUnix "redis+unix" Path ["prefix", "timeout", "min_replicas", "restart_delay", "password_file", "db"];
     /// Redis behind Sentinel.
     RedisSentinel "redis+sentinel" Hosts [
         "prefix", "timeout", "min_replicas", "restart_delay", "ca", "password_file", "sentinel_user",
-        "sentinel_password_file"
+        "sentinel_password_file", "sentinel_password"
     ];
     /// Redis behind Sentinel, over TLS.
     RedissSentinel "rediss+sentinel" Hosts [
         "prefix", "timeout", "min_replicas", "restart_delay", "ca", "password_file", "sentinel_user",
-        "sentinel_password_file"
+        "sentinel_password_file", "sentinel_password"
     ];
     /// A Redis Cluster.
     RedisCluster "redis+cluster" Hosts [
@@ -106,6 +106,16 @@ schemes! {
 }
 
 impl Scheme {
+    /// Returns whether the store speaks the Redis protocol.
+    pub(super) fn is_redis(self) -> bool {
+        ["redis", "redlock", "valkey", "tair"].iter().any(|name| self.as_str().starts_with(name))
+    }
+
+    /// Returns whether the store is a SQL server.
+    pub(super) const fn is_sql(self) -> bool {
+        matches!(self, Self::Postgres | Self::Mysql | Self::Mariadb)
+    }
+
     /// Looks up a scheme by its name or an alias.
     pub(super) fn from_name(name: &str) -> Option<Self> {
         match name {

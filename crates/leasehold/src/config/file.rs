@@ -198,9 +198,11 @@ pub(super) fn parse(text: &str) -> Result<Contents, ParseError> {
 
 /// Redacts URL credentials. A message quotes the URL if it appears where a table is expected.
 fn redact_credentials(message: &str) -> String {
+    let message = leasehold_core::redact(message);
+    // The quoted value may also be a login without a scheme.
     match (message.find(['"', '`']), message.rfind('@')) {
         (Some(quote), Some(at)) if quote < at => format!("{}***{}", &message[..=quote], &message[at..]),
-        _ => message.to_owned(),
+        _ => message,
     }
 }
 
@@ -217,7 +219,7 @@ impl Contents {
                 ));
             }
             let url = url_from(path, &format!("[stores.{name}]"), &table.url)?;
-            if url.password.is_some() && world_readable {
+            if url.has_secret() && world_readable {
                 return Err(invalid("the URL has a password, and all users may read the file".to_owned())
                     .code(Code::READABLE_SECRET)
                     .help(format!("chmod o-r {shown}   or move the password to a password_file")));
@@ -243,9 +245,10 @@ impl Contents {
         let store = self.store.as_deref().map(|text| ("store", text));
         let of_rules =
             self.rules.iter().filter_map(|rule| rule.store.as_deref().map(|text| ("[[lock]] store", text)));
-        for (key, text) in store.into_iter().chain(of_rules).filter(|(_, text)| text.contains(':')) {
+        let is_url = |text: &str| text.contains(':') || text.parse::<StoreUrl>().is_ok();
+        for (key, text) in store.into_iter().chain(of_rules).filter(|(_, text)| is_url(text)) {
             let url = url_from(path, key, text)?;
-            if url.password.is_some() && world_readable {
+            if url.has_secret() && world_readable {
                 let message =
                     format!("{shown} {key}: the URL has a password, and all users may read the file");
                 return Err(ConfigError::new(message)

@@ -54,7 +54,8 @@ impl Config {
         if let Some((file, table)) = self.store_table(&value) {
             return self.choice_of(&value, file, table, origin);
         }
-        if !value.contains(':') {
+        // Any other text may contain a password, so it goes to the URL parser, which does not quote it.
+        if !value.contains([':', '=', '@']) {
             let known: Vec<_> = self.files.iter().flat_map(|file| file.contents.stores.keys()).collect();
             let known = known.into_iter().map(String::as_str).collect::<Vec<_>>().join(", ");
             return Err(ConfigError::new(format!("unknown store {value:?} (from {origin})")).help(
@@ -151,7 +152,7 @@ impl Config {
         let password =
             password(table).map_err(|error| with_source(&format_args!("{shown} [stores.{name}]"), error))?;
         if password.is_some() {
-            if url.hosts.is_empty() {
+            if url.hosts.is_empty() && url.scheme != Scheme::RedisUnix {
                 let message = format!("{shown} [stores.{name}]: {}: takes no password", url.scheme.as_str());
                 return Err(ConfigError::new(message).code(Code::URL).help("remove the password"));
             }

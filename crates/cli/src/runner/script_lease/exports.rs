@@ -149,14 +149,13 @@ pub(super) fn locate(
 /// The store's URL without its password, valid in any working directory.
 fn public_url(store: &StoreChoice) -> String {
     let mut url = store.url.clone();
-    url.password = None;
     if matches!(url.scheme, Scheme::Sqlite | Scheme::RedisUnix)
         && let Ok(path) = std::path::absolute(&url.path)
         && let Some(path) = path.to_str()
     {
         url.path = path.to_owned();
     }
-    url.to_string()
+    url.without_secrets()
 }
 
 fn outer(leases: &[Exported]) -> Option<String> {

@@ -1,0 +1,123 @@
+//! Other clients' connection strings reach the same locks, and their passwords are never printed.
+
+use std::os::unix::fs::PermissionsExt;
+
+use leasehold_harness::servers::or_skip;
+use leasehold_harness::servers::postgres::{PASSWORD, Postgres};
+use leasehold_harness::servers::redis::{Redis, query, socket};
+use leasehold_harness::servers::sentinel::{NAME, SentinelConfig, SentinelDeployment};
+
+use crate::test_env::{TestEnv, code, stderr, stdout};
+
+#[test]
+fn every_spelling_reaches_the_same_lock() {
+    let Some(env) = TestEnv::redis_with(Redis::default().line("user locks on >hunter2 ~* &* +@all")) else {
+        return;
+    };
+    let server = env.redis_store().server();
+    let (address, socket) = (server.address(), socket(server));
+    let socket = socket.display();
+    let _holder = env.start(&["-s", &format!("redis://{address}/3")], "sleep 60");
+    let status = |store: &str| {
+        let output = env.leasehold(["status", "demo", "-vv", "-s", store]).output().unwrap();
+        assert!(!format!("{output:?}").contains("hunter2"), "{output:?}");
+        code(output.status)
+    };
+    for store in [
+        format!(" \"REDIS://:@{address}/3\" "),
+        format!("redis://{address}?db=3&username=locks&password=hunter2&socket_timeout=30&family=0"),
+        format!("unix://locks:hunter2@{socket}?db=3"),
+        format!("redis-socket://{socket}?database=3&clientName=app"),
+    ] {
+        assert_eq!(status(&store), 0, "{store}");
+    }
+    assert_eq!(status(&format!("unix://{socket}")), 1, "database 0 has no such lock");
+    assert_eq!(status(&format!("unix://locks:wrong@{socket}?db=3")), 77);
+}
+
+/// Returns the exit code of `status` for a lock that nobody holds.
+fn status_of_free_lock(store: &str) -> i32 {
+    let env = TestEnv::uninitialized_sqlite();
+    code(env.leasehold(["status", "demo", "--timeout", "60s", "-s", store]).output().unwrap().status)
+}
+
+#[test]
+fn lettuce_url_logs_in_to_the_sentinels() {
+    let config = SentinelConfig { replicas: 0, sentinels: 1, ..SentinelConfig::default() };
+    let Some(deployment) = or_skip(SentinelDeployment::start(&config)) else { return };
+    let sentinel = &deployment.sentinels[0];
+    let reply = query(sentinel, &["ACL", "SETUSER", "app", "on", ">hunter2", "&*", "+@all"]).unwrap();
+    assert_eq!(reply, "+OK\r\n");
+    let login = format!("redis-sentinel://{}/1?sentinel_username=app&sentinel_password", sentinel.address());
+    assert_eq!(status_of_free_lock(&format!("{login}=hunter2#{NAME}")), 1);
+    assert_eq!(status_of_free_lock(&format!("{login}=wrong#{NAME}")), 77);
+}
+
+#[test]
+fn libpq_jdbc_and_sqlalchemy_strings_log_in_to_postgres() {
+    let mut settings = Postgres::default();
+    settings.password = true;
+    let Some(server) = or_skip(settings.start()) else { return };
+    let address = server.address();
+    let escaped = PASSWORD.replace('%', "%25").replace('/', "%2F");
+    for store in [
+        format!(
+            "host={} port={} user=locks password='{PASSWORD}' dbname=locks",
+            address.ip(),
+            address.port()
+        ),
+        format!("jdbc:postgresql://{address}/locks?user=locks&password={escaped}"),
+        format!("postgresql+psycopg://locks:{escaped}@{address}/locks"),
+    ] {
+        assert_eq!(status_of_free_lock(&store), 1, "{store}");
+    }
+}
+
+#[test]
+fn passwords_of_any_spelling_are_not_printed() {
+    let env = TestEnv::uninitialized();
+    let socket = env.path("none.sock");
+    for store in [
+        &format!("redis+unix://:hunter2@{}", socket.display()),
+        "redis://hunter2@127.0.0.1:1",
+        "hunter2@127.0.0.1",
+        "host=127.0.0.1 port=1 user=me password=hunter2",
+        "host=127.0.0.1 port=1 password=a hunter2",
+        "redis+sentinel://127.0.0.1:1/main?sentinel_password=hunter2",
+    ] {
+        let output = env.leasehold(["config", "show", "--origin", "-s", store]).output().unwrap();
+        let printed = format!("{output:?}");
+        assert!(!printed.contains("hunter2"), "{printed}");
+        assert!(printed.contains("***") || printed.contains("LH0102"), "{printed}");
+    }
+    for store in ["redis://hunter2@127.0.0.1:1", "host=127.0.0.1 port=1 password=hunter2"] {
+        for args in [&["status", "demo", "--timeout", store][..], &["run", "demo", "-s", store, "true"]] {
+            let output = env.leasehold(args).output().unwrap();
+            assert_eq!(code(output.status), 64, "{output:?}");
+            assert!(!format!("{output:?}").contains("hunter2"), "{output:?}");
+        }
+    }
+}
+
+#[test]
+fn world_readable_password_of_any_spelling_is_refused() {
+    let env = TestEnv::uninitialized();
+    for store in ["host=127.0.0.1 user=me password=a", "redis+sentinel://127.0.0.1/main?sentinel_password=a"]
+    {
+        let path = env.write(".config/leasehold/config.toml", &format!("store = '{store}'\n"));
+        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
+        let output = env.leasehold(["config", "show"]).output().unwrap();
+        assert!(stderr(&output).contains("LH0081"), "{output:?}");
+    }
+}
+
+#[test]
+fn store_name_wins_over_a_connection_string() {
+    let env = TestEnv::uninitialized();
+    for name in ["main", "REDIS", "zk", "host=a", "me@work"] {
+        let text = format!("[stores.'{name}']\nurl = 'sqlite:{}'\n", env.path("named.db").display());
+        env.write(".config/leasehold/config.toml", &text);
+        let output = env.leasehold(["config", "show", "--store", name]).output().unwrap();
+        assert!(stdout(&output).contains("named.db"), "{name}: {output:?}");
+    }
+}

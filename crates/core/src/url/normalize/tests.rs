@@ -1,0 +1,122 @@
+//! Other clients' connection strings, and the URLs that they mean.
+
+use crate::url::StoreUrl;
+
+fn parse(text: &str) -> StoreUrl {
+    text.parse().unwrap_or_else(|error| panic!("{text}: {error}"))
+}
+
+fn assert_same(cases: &[(&str, &str)]) {
+    for (foreign, own) in cases {
+        let url = parse(foreign);
+        assert_eq!(url, parse(own), "{foreign}");
+        assert_eq!(parse(&url.to_string()), url.masked(), "{foreign}");
+    }
+}
+
+#[test]
+fn quotes_case_and_aliases() {
+    assert_same(&[
+        (" \"REDIS://Cache/1\"\r\n", "redis://Cache/1"),
+        ("' SQLite:/srv/A.db '", "sqlite:/srv/A.db"),
+        ("zk://z1,z2/app", "zookeeper://z1,z2/app"),
+        ("valkey+cluster://a,b", "redis+cluster://a,b"),
+        ("tairs+cluster://a", "rediss+cluster://a"),
+        ("valkey+sentinel://a/main", "redis+sentinel://a/main"),
+        ("redlock+valkeys://a,b,c", "redlock+rediss://a,b,c"),
+        ("postgresql+psycopg://me:pw@h/app", "postgres://me:pw@h/app"),
+        ("mysql+pymysql://me@h/app", "mysql://me@h/app"),
+        ("mysql2://me@h/app", "mysql://me@h/app"),
+        ("mariadb+mariadbconnector://me@h/app", "mariadb://me@h/app"),
+    ]);
+}
+
+#[test]
+fn jdbc_and_libpq() {
+    assert_same(&[
+        (
+            "jdbc:postgresql://h:1/app?user=me&password=a@b+c&sslmode=require",
+            "postgres://me:a%40b%20c@h:1/app?sslmode=require",
+        ),
+        ("JDBC:mariadb://h/app?user=me&password=a+b", "mariadb://me:a+b@h/app"),
+        ("host=h dbname=app user=me sslmode=require", "postgres://me@h/app?sslmode=require"),
+        (
+            r"host = a,::1 port=1,2 user=x user=me password='a \'b%41'",
+            "postgres://me:a%20'b%2541@a:1,[::1]:2",
+        ),
+        ("host=a,b port=1 user=me password=''", "postgres://me@a:1,b:1"),
+        ("host=/run/pg port=1 user=me", "postgres://me@localhost:1?host=/run/pg"),
+        ("postgresql:///app?host=/run/pg&user=me", "postgres://me@localhost/app?host=/run/pg"),
+        ("postgresql://me@%2Frun%2Fpg:1/app", "postgres://me@localhost:1/app?host=/run/pg"),
+        ("postgresql://?host=h&port=1&dbname=app&user=me", "postgres://me@h:1/app"),
+        ("mysql://me@/app?socket=/run/my.sock", "mysql://me@localhost/app?socket=/run/my.sock"),
+    ]);
+}
+
+#[test]
+fn redis_clients() {
+    assert_same(&[
+        ("redis://h?db=2&username=me&password=a/b", "redis://me:a%2Fb@h/2"),
+        ("redis://h/2?database=2&family=0&clientName=x&health_check_interval=30", "redis://h/2"),
+        ("redis://h?socket_timeout=0.25", "redis://h?timeout=250ms"),
+        ("redis://h?commandTimeout=900000", "redis://h?timeout=60000ms"),
+        ("redis://h?socket_timeout=5&timeout=1s", "redis://h?timeout=1s"),
+        ("redlock+redis://a,b,c?socket_timeout=5", "redlock+redis://a,b,c"),
+        ("redis://h?ssl=True&ssl_cert_reqs=CERT_REQUIRED&ssl_ca_certs=/ca.pem", "rediss://h?ca=/ca.pem"),
+        ("unix:///run/r.sock?password=pw&database=3", "redis+unix://:pw@/run/r.sock?db=3"),
+        ("redis-socket://pw@/run/r.sock", "redis+unix://:pw@/run/r.sock"),
+        ("redis-sentinel://p#w@s1,s2/3#main", "redis+sentinel://:p#w@s1,s2/main/3"),
+        ("rediss-sentinel://s1?sentinelMasterId=main-1", "rediss+sentinel://s1/main-1"),
+        (
+            "redis+sentinel://s1/main?db=1&sentinelPassword=a",
+            "redis+sentinel://s1/main/1?sentinel_password=a",
+        ),
+    ]);
+    assert_eq!(parse("redis://:@h").password, None);
+    let socket = parse("unix://me:p/w@/run/redis@1/r.sock");
+    assert_eq!((socket.user.as_deref(), &*socket.path), (Some("me"), "/run/redis@1/r.sock"));
+    assert_eq!(socket.password.unwrap().expose(), "p/w");
+}
+
+#[test]
+fn released_urls_keep_their_meaning() {
+    assert_eq!(parse("redis://me:@h").password.unwrap().expose(), "");
+    assert_eq!(parse("redis://h?prefix=a+b#c").options["prefix"], "a+b#c");
+    assert_eq!(parse("sqlite:/srv/a=b 'c'").path, "/srv/a=b 'c'");
+    for (text, path) in [("///run/a@/r.sock", "/run/a@/r.sock"), ("//a@b/r.sock", "a@b/r.sock"), ("r", "r")] {
+        assert_eq!(parse(&format!("redis+unix:{text}")).path, path);
+    }
+    let url = parse("postgres://me@a:1/app?host=b");
+    assert_eq!((&*url.hosts[0].host, &*url.options["host"]), ("a", "b"));
+}
+
+#[test]
+fn refusals_say_what_to_write() {
+    for (text, advice) in [
+        ("http://e1:2379", "etcd://"),
+        ("https://e1:2379", "etcds://"),
+        ("prisma://h", "direct URL"),
+        ("jdbc:sqlserver://h", "jdbc:postgresql://"),
+        ("postgres+ssl://me@h", "known: sqlite:"),
+        ("DATABASE_URL=postgres://me@h", "write a URL"),
+        ("host=h password='open", "single quotes"),
+        ("host=a,b,c port=1,2", "one for each host"),
+        ("postgres://me@h:1?port=2", "write it once"),
+        ("redis://h/1?db=2", "write it once"),
+        ("redis://:a@h?password=b", "write it once"),
+        ("redis://h?timout=1s", "did you mean timeout?"),
+        ("redis://h?keyPrefix=app:", "did you mean prefix?"),
+        ("redis://h?ssl_cert_reqs=required", "rediss://"),
+        ("redis://h?ssl=maybe", "true"),
+        ("redis://h?tls", "true"),
+        ("rediss://h?ssl=false", "remove ssl="),
+        ("rediss://h?ssl_cert_reqs=none", "ca="),
+        ("rediss://h?verifyPeer=NONE", "ca="),
+        ("rediss://h?ssl_ciphers=HIGH", "known: "),
+        ("unix:///r.sock?ssl=true", "remove ssl="),
+        ("unix:r.sock?password=a", "/run/redis.sock"),
+    ] {
+        let error = text.parse::<StoreUrl>().unwrap_err();
+        assert!(error.help().contains(advice), "{text}: {error:?}");
+    }
+}
