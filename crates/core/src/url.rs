@@ -423,7 +423,7 @@ mod tests {
             "sqlite:////srv/x.db",
             "sqlite:/srv/x.db%20",
             "sqlite:/srv/a b.db?group=a%26b",
-            "redis://a%3Ab%40c@h/a%3Fb",
+            "postgres://a%3Ab%40c@h/a%3Fb",
             "etcd://[::1]:1,e2?ca=/run/a@b/ca.pem",
         ] {
             assert_eq!(parse(text).unwrap().to_string(), text);
