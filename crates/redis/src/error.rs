@@ -259,8 +259,8 @@ impl Failure {
         self.help.is_some()
     }
 
-    /// Returns whether a permission error concerns a key rather than a command.
-    pub(crate) fn is_key_denied(&self) -> bool {
+    /// Returns whether a permission error concerns a key or a channel rather than a command.
+    pub(crate) fn is_pattern_denied(&self) -> bool {
         self.source_contains("permissions to access")
     }
 

@@ -1,142 +1,245 @@
-//! The minimum ACL permissions, and a check for missing ones.
+//! Finds the ACL permissions that the user lacks, and builds the command that adds them.
+//!
+//! The user is often shared with an application, so the advice never removes anything. It also adds only what a probe
+//! was denied: the server rejects the whole command if it adds a pattern to a user who has `~*` or `&*`.
 
+use futures_util::future::join_all;
 use leasehold_core::{Check, ClaimId, Code, LockName, Op};
+use redis::Cmd;
 
 use crate::error::{Failure, Result};
 use crate::ops::Context;
-use crate::schema::keys::{Keys, escape_glob, hex, tag_for};
-use crate::schema::reply::Reply;
-use crate::schema::script::{NOOP, PROBE_PERMISSIONS};
+use crate::schema::keys::{Keys, LAST_RECORD_ID, escape_glob, hex, tag_for};
+use crate::schema::script::NOOP;
 use crate::watch::pubsub;
 
 const NAME: &str = "rights";
-/// Every command that the client or its scripts use. A test compares this list with the documentation.
-const COMMANDS: &str = "+eval +evalsha +get +mget +set +del +exists +pttl +pexpire +pexpireat +getset +time +type +publish \
-                        +subscribe +unsubscribe +ping +info +role +select +scan +hget +hset +hdel +hgetall +hmget \
-                        +zadd +zrem +zcard +zscore +zrange +zrevrange +zrangebyscore +zrevrangebyscore +wait";
-/// The additional commands needed in a cluster.
-const CLUSTER_COMMANDS: &str = "+asking +cluster|slots +spublish +ssubscribe +sunsubscribe";
-/// Commands without which locks still work, but replicas are detected later.
+const CHANNELS: &str = "&lh:wake:*";
+/// A channel that no waiter uses.
+const PROBE_CHANNEL: &str = "lh:wake:doctor";
+/// Commands without which locks still work.
 const OPTIONAL: [&str; 2] = ["INFO", "ROLE"];
+/// Commands that servers before Redis 7 lack. The client then uses a broadcast channel.
+const SHARDED: [&str; 3] = ["SPUBLISH", "SSUBSCRIBE", "SUNSUBSCRIBE"];
+/// Calls of the key commands, without the key. None of them writes to an unused key: `HSET` lacks a value.
+const KEY_PROBES: [&str; 22] = [
+    "GET",
+    "MGET",
+    "SET 1 XX",
+    "DEL",
+    "EXISTS",
+    "PTTL",
+    "PEXPIRE 1",
+    "PEXPIREAT 1",
+    "TYPE",
+    "HGET a",
+    "HSET a 1 b",
+    "HDEL a",
+    "HGETALL",
+    "HMGET a",
+    "ZADD XX 1 a",
+    "ZREM a",
+    "ZCARD",
+    "ZSCORE a",
+    "ZRANGE 0 0",
+    "ZREVRANGE 0 0",
+    "ZRANGEBYSCORE 0 0",
+    "ZREVRANGEBYSCORE 0 0",
+];
+
+/// What the probes were refused.
+#[derive(Debug, Default)]
+struct Missing {
+    /// Key and channel patterns, as ACL rules.
+    patterns: Vec<String>,
+    /// Commands that the ACL denies.
+    denied: Vec<&'static str>,
+    /// Commands that the server does not have, which no ACL rule can bring back.
+    disabled: Vec<&'static str>,
+}
+
+impl Missing {
+    /// Records the outcome of a probe, and returns whether its key or channel was denied. Any other error reply shows
+    /// that the command passed the ACL.
+    fn record<T>(&mut self, command: &'static str, outcome: Result<T>) -> Result<bool> {
+        let Err(failure) = outcome else { return Ok(false) };
+        if failure.is("NOPERM") {
+            if failure.is_pattern_denied() {
+                return Ok(true);
+            }
+            self.denied.push(command);
+        } else if failure.is_unknown_command() {
+            self.disabled.extend(Some(command).filter(|command| !SHARDED.contains(command)));
+        } else if failure.is_unknown() || !failure.is_reply() {
+            return Err(failure);
+        }
+        Ok(false)
+    }
+
+    fn record_channel<T>(&mut self, command: &'static str, outcome: Result<T>) -> Result<()> {
+        if self.record(command, outcome)? {
+            self.add_pattern(CHANNELS.to_owned());
+        }
+        Ok(())
+    }
+
+    fn add_pattern(&mut self, rule: String) {
+        // `~*` covers all keys, and no key pattern may follow it.
+        let is_covered = |known: &String| *known == rule || (known == "~*" && rule.starts_with('~'));
+        if !self.patterns.iter().any(is_covered) {
+            self.patterns.push(rule);
+        }
+    }
+
+    fn lacks(&self, command: &str) -> bool {
+        self.denied.iter().chain(&self.disabled).any(|missing| *missing == command)
+    }
+
+    fn lacks_scripts(&self) -> bool {
+        self.lacks("EVAL") || self.lacks("EVALSHA")
+    }
+
+    /// Returns whether a denied command kept another probe from running.
+    fn is_partial(&self) -> bool {
+        self.lacks_scripts() || self.lacks("DEL") || (self.lacks("PUBLISH") && self.lacks("SUBSCRIBE"))
+    }
+
+    /// Returns the `ACL SETUSER` command that adds the missing permissions.
+    fn acl_command(&self, user: &str) -> String {
+        let commands = self.denied.iter().map(|name| format!("+{}", name.to_lowercase().replace(' ', "|")));
+        let rules: Vec<String> = self.patterns.iter().cloned().chain(commands).collect();
+        format!("ACL SETUSER {user} {}", rules.join(" "))
+    }
+}
 
 impl Context {
     /// Checks the user's permissions by running the required commands in ways that have no effect.
     pub(crate) async fn check_permissions(&self) -> Check {
-        match self.missing_permissions().await {
-            Ok(missing) if missing.iter().all(|permission| OPTIONAL.contains(&permission.as_str())) => {
-                let prefix = self.prefix();
-                let caveat = if missing.is_empty() {
-                    String::new()
-                } else {
-                    format!("; without {}, a replica is detected late", missing.join(" and "))
-                };
-                Check::ok(
-                    NAME,
-                    format!("the user has all required permissions for locks under {prefix}*{caveat}"),
-                )
-            }
-            Ok(missing) => {
-                let says = format!("missing permissions: {}", missing.join(", "));
-                Check::failed(NAME, Code::RIGHTS, says, self.acl_command())
-            }
-            Err(failure) => Check::untold(NAME, &self.error_for(Op::Check, None)(failure)),
+        let missing = match self.missing_permissions().await {
+            Ok(missing) => missing,
+            Err(failure) => return Check::untold(NAME, &self.error_for(Op::Check, None)(failure)),
+        };
+        let is_required = |command: &&str| !OPTIONAL.contains(command);
+        if !missing.patterns.is_empty() || missing.denied.iter().any(is_required) {
+            let names: Vec<&str> =
+                missing.patterns.iter().map(String::as_str).chain(missing.denied.iter().copied()).collect();
+            let again =
+                if missing.is_partial() { "; add them and run doctor again to check the rest" } else { "" };
+            let says = format!("missing permissions: {}{again}", names.join(", "));
+            let user = self.settings.user.as_deref().unwrap_or("default");
+            return Check::failed(NAME, Code::RIGHTS, says, missing.acl_command(user));
         }
+        if missing.disabled.iter().any(is_required) {
+            let says = format!("the server does not have these commands: {}", missing.disabled.join(", "));
+            let fix =
+                "enable them on the server: look for rename-command, or the provider's disabled commands";
+            return Check::failed(NAME, Code::RIGHTS, says, fix);
+        }
+        let (prefix, caveat) = (self.prefix(), optional_caveat(&missing));
+        Check::ok(NAME, format!("the user has all required permissions for locks under {prefix}*{caveat}"))
     }
 
-    /// Returns the denied key patterns, commands and channels, formatted for display.
-    async fn missing_permissions(&self) -> Result<Vec<String>> {
-        let mut missing = Vec::new();
+    async fn missing_permissions(&self) -> Result<Missing> {
+        let mut missing = Missing::default();
         let keys = self.probe_keys()?;
-        let tokens = self.router.token_counter(&keys);
-        let [plain, .., index] = keys.queue_keys();
-        let mut usable = None;
-        // The server checks a script's declared keys before running it, so an empty script tests access
-        // without side effects.
-        for (key, pattern) in [
-            (plain, format!("~{}*", self.prefix())),
-            (index, self.queue_key_pattern()),
-            (tokens.to_string(), "~leasehold:*".to_owned()),
-        ] {
-            match self.router.run(&NOOP, std::slice::from_ref(&key), &[]).await {
-                Ok(_) => usable = usable.or((key != tokens).then_some(key)),
-                Err(failure) if failure.is("NOPERM") && failure.is_key_denied() => {
-                    missing.push(format!("keys {pattern}"));
-                }
-                Err(failure) if failure.is("NOPERM") => {
-                    missing.push("EVAL and EVALSHA".to_owned());
-                    break;
-                }
-                Err(failure) => return Err(failure),
-            }
-        }
-        if let Some(key) = usable {
-            let channel = format!("lh:wake:{}", hex(ClaimId::from_bytes([0; 16])));
-            let shard_channel = self.router.slot(&key).map(probe_channel).unwrap_or_default();
-            let args = [channel, shard_channel].map(String::into_bytes);
-            let denied = Reply::new(self.router.run(&PROBE_PERMISSIONS, &[key], &args).await?)?.strings()?;
-            for pair in denied.chunks_exact(2) {
-                let (command, message) = (&pair[0], &pair[1]);
-                if is_permission_error(message) {
-                    let channel = if message.contains("channel") { " to lh:wake:*" } else { "" };
-                    missing.push(format!("{command}{channel}"));
-                }
-            }
-        }
-        let node = self.router.node_for(keys.plain()).await?;
-        for command in self.direct_commands() {
-            // Use a separate connection for each probe, so that probes cannot affect other requests.
-            match node.link.call_dedicated(&command).await {
-                Err(failure) if failure.is("NOPERM") => {
-                    let name = command.args_iter().next();
-                    missing.extend(name.and_then(|name| match name {
-                        redis::Arg::Simple(name) => Some(String::from_utf8_lossy(name).into_owned()),
-                        _ => None,
-                    }));
-                }
-                Ok(_) => {}
-                Err(failure) if failure.is_unknown() => return Err(failure),
-                Err(_) => {}
-            }
-        }
-        match node.link.subscribe("lh:wake:doctor").await {
-            Ok(_) => {}
-            Err(failure) if failure.is("NOPERM") => missing.push("SUBSCRIBE to lh:wake:*".to_owned()),
-            Err(failure) => return Err(failure),
-        }
-        if let Some(slot) = self.router.slot(keys.plain()) {
-            let channel = probe_channel(slot);
-            let (mut sink, _stream) = pubsub::open(&node, &channel).await?;
-            match sink.subscribe(&channel).await {
-                Ok(()) => {}
-                Err(failure) if failure.is("NOPERM") => missing.push("SSUBSCRIBE to lh:wake:*".to_owned()),
-                // Servers before Redis 7 have no shard channels and use the broadcast channel instead.
-                Err(failure) if failure.is_unknown_command() => {}
-                Err(failure) => return Err(failure),
-            }
-        }
+        self.probe_server_commands(keys.plain(), &mut missing).await?;
+        self.probe_key_patterns(&keys, &mut missing).await?;
+        self.probe_key_commands(keys.plain(), &mut missing).await?;
+        self.probe_channels(keys.plain(), &mut missing).await?;
         Ok(missing)
     }
 
-    /// Returns probes for the commands that are sent outside scripts.
-    fn direct_commands(&self) -> Vec<redis::Cmd> {
-        let command = |args: &[&str]| {
-            let mut command = redis::cmd(args[0]);
-            command.arg(&args[1..]);
-            command
-        };
-        let mut all = vec![
-            command(&["PING"]),
-            command(&["INFO", "server"]),
-            command(&["ROLE"]),
-            command(&["SCAN", "0", "MATCH", "lh:doctor", "COUNT", "1"]),
+    async fn probe_server_commands(&self, key: &str, missing: &mut Missing) -> Result<()> {
+        let node = self.router.node_for(key).await?;
+        let mut probes = vec![
+            ("EVAL", "return 0"),
+            ("EVALSHA", "0000000000000000000000000000000000000000 0"),
+            ("TIME", ""),
+            ("PING", ""),
+            ("INFO", "server"),
+            ("ROLE", ""),
+            ("SCAN", "0 MATCH lh:doctor COUNT 1"),
+            ("UNSUBSCRIBE", PROBE_CHANNEL),
         ];
         if self.router.is_cluster() {
-            all.extend([command(&["ASKING"]), command(&["CLUSTER", "SLOTS"])]);
+            probes.extend([("ASKING", ""), ("CLUSTER SLOTS", ""), ("SUNSUBSCRIBE", PROBE_CHANNEL)]);
         }
         if self.settings.min_replicas > 0 {
-            all.push(command(&["WAIT", "0", "1"]));
+            probes.push(("WAIT", "0 1"));
         }
-        all
+        for (name, args) in probes {
+            let probe = command(name.split(' ').chain(args.split_whitespace()));
+            // Use a separate connection for each probe, so that probes cannot affect other requests.
+            missing.record(name, node.link.call_dedicated(&probe).await)?;
+        }
+        Ok(())
+    }
+
+    async fn probe_key_patterns(&self, keys: &Keys, missing: &mut Missing) -> Result<()> {
+        let prefix = escape_glob(self.prefix());
+        // If the prefix or the name contains braces, a queue's keys start with a hash tag and the plain key follows.
+        let queue = if prefix.contains(['{', '}']) {
+            vec!["~lh:{*".to_owned()]
+        } else {
+            vec![format!("~lh:{{{prefix}*"), format!("~lh:{{*}}{prefix}*")]
+        };
+        for (key, rules) in [
+            (keys.plain().to_owned(), vec![format!("~{prefix}*")]),
+            (keys.index(), queue),
+            (self.router.token_counter(keys).into_owned(), vec!["~leasehold:*".to_owned()]),
+            (LAST_RECORD_ID.to_owned(), vec!["~leasehold:*".to_owned()]),
+        ] {
+            // The server checks a script's declared keys before running it, so an empty script tests read and write
+            // access without side effects.
+            let outcome = if missing.lacks_scripts() {
+                self.router.call(&key, &command(["EXISTS", &key])).await
+            } else {
+                self.router.run(&NOOP, std::slice::from_ref(&key), &[]).await
+            };
+            match outcome {
+                Err(failure) if failure.is_pattern_denied() => {
+                    rules.into_iter().for_each(|rule| missing.add_pattern(rule));
+                }
+                Err(failure) if !failure.is("NOPERM") => return Err(failure),
+                Ok(_) | Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// The server checks the command before its key, so this also works for a key that the user may not access.
+    async fn probe_key_commands(&self, key: &str, missing: &mut Missing) -> Result<()> {
+        let probes = KEY_PROBES.map(|probe| {
+            let (name, args) = probe.split_once(' ').unwrap_or((probe, ""));
+            (name, command([name, key].into_iter().chain(args.split_whitespace())))
+        });
+        let mut calls = Vec::new();
+        for (_, probe) in &probes {
+            calls.push(self.router.call(key, probe));
+        }
+        let outcomes = join_all(calls).await;
+        for ((name, _), outcome) in probes.iter().zip(outcomes) {
+            missing.record(name, outcome)?;
+        }
+        // `GETSET` always writes, so try it only if the key can be deleted again.
+        if !missing.lacks("DEL") {
+            missing.record("GETSET", self.router.call(key, &command(["GETSET", key, "1"])).await)?;
+            missing.record("DEL", self.router.call(key, &command(["DEL", key])).await)?;
+        }
+        Ok(())
+    }
+
+    async fn probe_channels(&self, key: &str, missing: &mut Missing) -> Result<()> {
+        let node = self.router.node_for(key).await?;
+        missing.record_channel("PUBLISH", node.link.call(&command(["PUBLISH", PROBE_CHANNEL, ""])).await)?;
+        missing.record_channel("SUBSCRIBE", node.link.subscribe(PROBE_CHANNEL).await)?;
+        if let Some(slot) = self.router.slot(key) {
+            let channel = format!("lh:wake:{{{}}}:doctor", tag_for(slot));
+            missing.record_channel("SPUBLISH", node.link.call(&command(["SPUBLISH", &channel, ""])).await)?;
+            let (mut sink, _stream) = pubsub::open(&node, &channel).await?;
+            missing.record_channel("SSUBSCRIBE", sink.subscribe(&channel).await)?;
+        }
+        Ok(())
     }
 
     /// Returns the keys of a random, unused lock name.
@@ -146,38 +249,26 @@ impl Context {
         let name = LockName::parse(&format!("leasehold-doctor:{}", hex(id)));
         self.keys(&name.map_err(|_| Failure::malformed("cannot generate a probe name"))?).map_err(no_name)
     }
+}
 
-    fn queue_key_pattern(&self) -> String {
-        let prefix = self.prefix();
-        // If the prefix contains braces, the hash tag depends on the lock name.
-        if prefix.contains(['{', '}']) {
-            "~lh:{*".to_owned()
-        } else {
-            format!("~lh:{{{}*", escape_glob(prefix))
+fn command<'a>(words: impl IntoIterator<Item = &'a str>) -> Cmd {
+    let mut command = Cmd::new();
+    for word in words {
+        command.arg(word);
+    }
+    command
+}
+
+/// Says what cannot be checked without the optional commands.
+fn optional_caveat(missing: &Missing) -> &'static str {
+    match OPTIONAL.map(|command| missing.lacks(command)) {
+        [false, false] => "",
+        [false, true] => "; without ROLE, the server's role is read from INFO",
+        [true, false] => "; without INFO, the server's identity and uptime cannot be checked",
+        [true, true] => {
+            "; without INFO and ROLE, the server's identity and uptime cannot be checked, and its role only with HELLO"
         }
     }
-
-    /// Returns the `ACL SETUSER` command that grants the minimum permissions.
-    fn acl_command(&self) -> String {
-        let user = self.settings.user.as_deref().unwrap_or("default");
-        let (plain, queue) = (escape_glob(self.prefix()), self.queue_key_pattern());
-        // If a lock name contains braces, its keys start with a hash tag and the plain key follows.
-        let queue = format!("{queue} ~lh:{{*}}{plain}*");
-        let more = if self.router.is_cluster() { format!(" {CLUSTER_COMMANDS}") } else { String::new() };
-        format!(
-            "ACL SETUSER {user} resetkeys ~{plain}* {queue} ~leasehold:* resetchannels &lh:wake:* -@all {COMMANDS}{more}"
-        )
-    }
-}
-
-/// Returns a shard channel in this slot that no waiter uses.
-fn probe_channel(slot: u16) -> String {
-    format!("lh:wake:{{{}}}:doctor", tag_for(slot))
-}
-
-/// Returns whether a script error is a permission error, in the wording of any server version.
-fn is_permission_error(message: &str) -> bool {
-    ["NOPERM", "permissions", "The user executing the script"].iter().any(|name| message.contains(name))
 }
 
 #[cfg(test)]
@@ -185,18 +276,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn docs_list_the_same_permissions() {
-        let page = include_str!("../../../../docs/stores/redis.md");
-        let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-        let keys = "resetkeys ~lock:* ~lh:{lock:* ~lh:{*}lock:* ~leasehold:*";
-        let line = format!("{keys} resetchannels &lh:wake:* -@all {COMMANDS}");
-        assert!(words(page).contains(&words(&line)), "{line}");
-        assert!(words(page).contains(&format!("In a cluster also ``` {CLUSTER_COMMANDS} ```")));
-    }
-
-    #[test]
-    fn recognises_permission_errors() {
-        assert!(is_permission_error("The user executing the script can't run this command or subcommand"));
-        assert!(!is_permission_error("OOM command not allowed when used memory > 'maxmemory'."));
+    fn no_key_pattern_follows_all_keys() {
+        let mut missing = Missing { denied: vec!["CLUSTER SLOTS"], ..Missing::default() };
+        for rule in ["~*", "~leasehold:*", CHANNELS, CHANNELS] {
+            missing.add_pattern(rule.to_owned());
+        }
+        assert_eq!(missing.acl_command("app"), "ACL SETUSER app ~* &lh:wake:* +cluster|slots");
     }
 }

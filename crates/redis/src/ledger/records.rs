@@ -15,12 +15,9 @@ use super::SEPARATOR;
 use crate::config::DEFAULT_PREFIX;
 use crate::error::{Failure, Result};
 use crate::ops::Context;
+use crate::schema::keys::LAST_RECORD_ID;
 use crate::schema::reply::{Reply, number, text};
 use crate::schema::script::RECORD;
-
-/// The key of the last record id. Ids increase across all names and prefixes, so all record keys share its
-/// cluster slot.
-const LAST_ID: &str = "leasehold:{records}:last";
 
 /// The keys that hold the records of one prefix.
 struct RecordKeys {
@@ -69,7 +66,7 @@ impl Context {
     pub(crate) async fn write_record(&self, record: &Record) -> Result<RecordId> {
         let Record { kind, name, by, text, age: _ } = record;
         let RecordKeys { ids, all, by_name } = RecordKeys::of(self.prefix());
-        let keys = [LAST_ID.to_owned(), ids, all, format!("{by_name}{name}")];
+        let keys = [LAST_RECORD_ID.to_owned(), ids, all, format!("{by_name}{name}")];
         let by = by.replace(SEPARATOR, " ");
         let args = [kind.word(), name.as_str(), &by, text, &by_name].map(|arg| arg.as_bytes().to_vec());
         record_id(&self.router.run(&RECORD, &keys, &args).await?)
@@ -85,7 +82,7 @@ impl Context {
         if limit == 0 {
             return Ok(Vec::new());
         }
-        let now = self.server_micros(LAST_ID).await?;
+        let now = self.server_micros(LAST_RECORD_ID).await?;
         let mut found = self.newest_records(self.prefix(), name, after, limit).await?;
         if self.prefix() != DEFAULT_PREFIX {
             // If the page is full, only newer records can still get into it.
@@ -125,14 +122,14 @@ impl Context {
         let index = name.map_or(ids, |name| format!("{by_name}{name}"));
         let mut range = redis::cmd("ZREVRANGEBYSCORE");
         range.arg(index).arg("+inf").arg(format!("({}", after.0)).arg("LIMIT").arg(0).arg(limit);
-        let ids = Reply::new(self.router.call(LAST_ID, &range).await?)?.rest();
+        let ids = Reply::new(self.router.call(LAST_RECORD_ID, &range).await?)?.rest();
         let ids = ids.map(|id| record_id(&id)).collect::<Result<Vec<_>>>()?;
         if ids.is_empty() {
             return Ok(Vec::new());
         }
         let mut get = redis::cmd("HMGET");
         get.arg(all).arg(ids.iter().map(|id| id.0).collect::<Vec<_>>());
-        let values = Reply::new(self.router.call(LAST_ID, &get).await?)?.rest();
+        let values = Reply::new(self.router.call(LAST_RECORD_ID, &get).await?)?.rest();
         let present = ids.into_iter().zip(values).filter(|(_, value)| *value != Value::Nil);
         present.map(|(id, value)| Ok(Stored { id, value: text(value)? })).collect()
     }

@@ -11,6 +11,9 @@ use redis::{Cmd, RedisWrite as _};
 
 /// The key of the server-wide token counter.
 pub(crate) const TOKEN_COUNTER: &str = "leasehold:tokens";
+/// The key of the last record id. Ids increase across all names and prefixes, so all record keys share its
+/// cluster slot.
+pub(crate) const LAST_RECORD_ID: &str = "leasehold:{records}:last";
 /// The placeholder value of a plain key whose holders are stored in the queue.
 pub(crate) const OCCUPIED: &str = "leasehold:occupied";
 /// The number of hash slots in a cluster.

@@ -50,8 +50,6 @@ scripts! {
     RECORD = ["record"];
     /// Does nothing. Used to test access to keys.
     NOOP = ["noop"];
-    /// Reports the commands that the user may not call.
-    PROBE_PERMISSIONS = ["probe_permissions"];
     /// Records the client's list of quorum nodes.
     QUORUM_MEMBERS = ["quorum_members"];
     /// Returns the start of the value, the type and the TTL of each key.

@@ -18,6 +18,7 @@ macro_rules! server {
     };
 }
 
+mod acl_advice;
 mod batches;
 mod clock;
 mod connection;

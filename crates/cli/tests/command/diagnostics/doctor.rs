@@ -155,7 +155,13 @@ fn missing_permission_is_named_and_the_fix_works_on_redis() {
     assert!(line.starts_with("ACL SETUSER locks ") && !report.json.to_string().contains("hunter2"), "{line}");
     assert_eq!(report.assert_check("trial", "failed", Some("LH0103"))["verdict"], "failed");
 
+    // Channels can be checked only once the user may subscribe or publish, and GETSET once it may delete.
+    assert!(permissions["says"].as_str().unwrap().contains("run doctor again"), "{permissions}");
     redis_command(&server, &line);
+    let report = Report::run(&env, &tcp);
+    let rest = "ACL SETUSER locks &lh:wake:* +getset";
+    assert_eq!(report.assert_check("rights", "failed", Some("LH0201"))["fix"], rest);
+    redis_command(&server, rest);
     let report = Report::run(&env, &tcp);
     assert_eq!((report.code, &report.json["failed"]), (0, &0.into()), "{}", report.json);
     report.assert_check("rights", "ok", None);
@@ -179,15 +185,14 @@ fn missing_permission_is_named_and_the_fix_works_on_redis() {
         ("resetkeys ~leasehold:* ~lh:{lock:*", "~lock:*"),
         ("resetchannels", "lh:wake:*"),
     ] {
-        redis_command(&server, &line);
         redis_command(&server, &format!("ACL SETUSER locks {revoked}"));
         let report = Report::run(&env, &tcp);
         let permissions = report.assert_check("rights", "failed", Some("LH0201"));
         assert!(permissions["says"].as_str().unwrap().contains(named), "{revoked}: {permissions}");
         assert_eq!(report.code, 1, "{revoked}");
+        redis_command(&server, permissions["fix"].as_str().unwrap());
     }
     // A check that the user lacks permission for is reported as unknown, which is not a failure.
-    redis_command(&server, &line);
     redis_command(&server, "ACL SETUSER locks -info -role");
     let report = Report::run(&env, &tcp);
     assert_eq!(report.code, 0);

@@ -65,7 +65,7 @@ async fn doctor_reports_missing_permissions() {
         assert!(check.says.contains(permission), "{check:?}");
     }
     let fix = check.fix.unwrap();
-    assert!(fix.contains(&*CLUSTER_PERMISSIONS), "{fix}");
+    assert_eq!(fix, "ACL SETUSER locks +asking +sunsubscribe +spublish +ssubscribe");
 }
 
 #[tokio::test]
