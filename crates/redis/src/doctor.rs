@@ -23,7 +23,7 @@ const EVENT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The TTL of probe and benchmark keys in milliseconds, so that they expire if they are not deleted.
 const PROBE_TTL: &str = "10000";
 
-const NO_PERMISSION: &str = "cannot check: this user has no permission for INFO or CONFIG";
+const NOT_REPORTED: &str = "cannot check: INFO or CONFIG is disabled, restricted or denied to this user";
 
 impl Context {
     pub(crate) async fn greet(&self) -> Result<String> {
@@ -126,10 +126,10 @@ impl Context {
     fn check_failover(&self, fields: Option<&HashMap<String, String>>) -> Check {
         const NAME: &str = "failover";
         let required = self.settings.min_replicas;
-        let Some(fields) = fields else {
+        let Some(fields) = fields.filter(|fields| fields.contains_key("role")) else {
             return Check::unknown(
                 NAME,
-                "cannot check: this user has no permission for INFO",
+                "cannot check: INFO is disabled, restricted or denied to this user",
                 "run: redis-cli INFO replication",
             );
         };
@@ -178,7 +178,7 @@ impl Context {
         }
         let fix = "CONFIG SET min-replicas-to-write 1 and min-replicas-max-lag 10 on every server, or min_replicas=1 in the URL";
         match config(node, "min-replicas-to-write").await.as_deref() {
-            None => Check::unknown(NAME, NO_PERMISSION, "run: redis-cli CONFIG GET min-replicas-to-write"),
+            None => Check::unknown(NAME, NOT_REPORTED, "run: redis-cli CONFIG GET min-replicas-to-write"),
             Some("0") => {
                 let says = "min-replicas-to-write is 0: after a failover, a partitioned master keeps granting locks \
                             to the clients that can still reach it";
@@ -250,10 +250,7 @@ async fn probe_role(node: &Node) -> error::Result<(&'static str, String)> {
         _ => {}
     }
     // The handshake has already rejected replicas.
-    let role = match node.link.call_on(&conn, &redis::cmd("ROLE")).await {
-        Ok(_) => "primary",
-        Err(_) => "role unknown",
-    };
+    let role = if conn.is_known_master { "primary" } else { "role unknown" };
     Ok((role, conn.addr().to_string()))
 }
 
@@ -279,7 +276,7 @@ fn worst(checks: Vec<Check>) -> Option<Check> {
 async fn check_eviction(node: &Node) -> Check {
     const NAME: &str = "eviction";
     let Some(Eviction { policy, unlimited }) = Eviction::of(node).await else {
-        return Check::unknown(NAME, NO_PERMISSION, "run: redis-cli CONFIG GET maxmemory-policy");
+        return Check::unknown(NAME, NOT_REPORTED, "run: redis-cli CONFIG GET maxmemory-policy");
     };
     if policy == "noeviction" {
         return Check::ok(NAME, "maxmemory-policy is noeviction: locks are never evicted");
@@ -295,8 +292,10 @@ async fn check_eviction(node: &Node) -> Check {
 
 async fn check_persistence(node: &Node) -> Check {
     const NAME: &str = "persistence";
-    let Some(persistence) = info(node, "persistence").await else {
-        return Check::unknown(NAME, NO_PERMISSION, "run: redis-cli INFO persistence");
+    let Some(persistence) =
+        info(node, "persistence").await.filter(|fields| fields.contains_key("aof_enabled"))
+    else {
+        return Check::unknown(NAME, NOT_REPORTED, "run: redis-cli INFO persistence");
     };
     let is = |key: &str, value: &str| persistence.get(key).is_some_and(|found| found == value);
     if is("aof_last_write_status", "err") || is("rdb_last_bgsave_status", "err") {

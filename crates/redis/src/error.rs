@@ -302,6 +302,13 @@ impl Failure {
         self.source_contains("unknown command")
     }
 
+    /// Returns whether the server will not run this command for this user, as opposed to being unable to serve any.
+    /// Proxies and hosted services each word this differently, so every unrecognised error reply counts.
+    pub(crate) fn is_refused(&self) -> bool {
+        self.is("NOPERM")
+            || (self.is_reply() && self.kind == StoreErrorKind::Unexpected && !self.is_unknown())
+    }
+
     /// Returns whether the underlying error's text contains `text`.
     fn source_contains(&self, text: &str) -> bool {
         let source = self.source.as_ref().map(ToString::to_string);

@@ -4,4 +4,5 @@ pub(crate) mod claim;
 pub(crate) mod keys;
 pub(crate) mod owner;
 pub(crate) mod reply;
+pub(crate) mod role;
 pub(crate) mod script;

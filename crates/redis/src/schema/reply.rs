@@ -66,6 +66,11 @@ pub(crate) fn text(value: Value) -> Result<String> {
     }
 }
 
+/// Returns a field from the text of `INFO`.
+pub(crate) fn info_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
+}
+
 /// Describes the type of a value without its contents, which may be secret.
 fn kind_of(value: &Value) -> &'static str {
     match value {

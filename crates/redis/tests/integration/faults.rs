@@ -32,6 +32,7 @@ mod lost_leases;
 mod maxmemory;
 mod permissions;
 mod replicas;
+mod restricted;
 mod server_errors;
 
 use crate::support::server::{Server, skip_reason};

@@ -56,6 +56,8 @@ pub(crate) struct Connection {
     driver: Option<AbortHandle>,
     /// The end of `restart_delay`. Until then, leases that the server lost in a restart may still be in use.
     pub(super) no_grants_until: Option<BootTime>,
+    /// Whether the server said in the handshake that it is a master. Some servers do not tell their role.
+    pub(crate) is_known_master: bool,
 }
 
 impl Drop for Connection {
@@ -92,7 +94,7 @@ impl Connection {
         driver: Option<AbortHandle>,
     ) -> Self {
         let (misses, last_used) = (AtomicU32::new(0), AtomicU64::new(0));
-        Self { inner, target, misses, last_used, dead, driver, no_grants_until: None }
+        Self { inner, target, misses, last_used, dead, driver, no_grants_until: None, is_known_master: false }
     }
 
     /// Records a reply to a request that was sent at this time.

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use leasehold_core::{StoreErrorKind, fault};
+use redis::{Cmd, Value};
 
 use super::Link;
 use super::connection::Connection;
 use crate::error::{Failure, Result};
-use crate::schema::reply::{Reply, text};
+use crate::schema::reply::{info_field, text};
+use crate::schema::role::Role;
 use crate::schema::script::QUORUM_MEMBERS;
 
 /// Fields from `INFO server`.
@@ -25,7 +27,7 @@ impl Link {
         let connector = conn.target.connector.clone();
         // A server may reject the client, or disconnect it, only at the first request.
         let setup_error = |failure: Failure| connector.setup_error(failure);
-        self.check_role(conn).await.map_err(setup_error)?;
+        conn.is_known_master = self.check_role(conn).await.map_err(setup_error)?;
         let ServerInfo { run_id, uptime } = self.server_info(conn).await.map_err(setup_error)?;
         if let Some((quorum, run_id)) = self.quorum.as_ref().zip(run_id.as_ref()) {
             quorum.register_node(&self.label, run_id).map_err(Failure::not_executed)?;
@@ -37,7 +39,7 @@ impl Link {
                     StoreErrorKind::Denied,
                     "restart_delay= needs to know when the server was started",
                 )
-                .help("grant this user the +info permission"));
+                .help("allow INFO: grant this user +info, and check that the server has not disabled the command"));
             };
             // Uptime is reported in whole seconds and can be up to one second too high.
             let left = (self.restart_delay + Duration::from_secs(1)).saturating_sub(uptime);
@@ -46,18 +48,16 @@ impl Link {
         Ok(run_id)
     }
 
-    async fn check_role(&self, conn: &Connection) -> Result<()> {
-        let mut reply = match self.call_on(conn, &redis::cmd("ROLE")).await {
-            Ok(value) => Reply::new(value)?,
-            // Without permission for `ROLE`, the first write detects a replica.
-            Err(failure) if failure.is("NOPERM") => return Ok(()),
-            Err(failure) => return Err(failure),
-        };
-        let what = match reply.text()?.as_str() {
-            "master" => return Ok(()),
-            "slave" if fault!("sentinel_trusts_role") => return Ok(()),
-            "slave" => format!("a replica of {}:{}", reply.text()?, reply.unsigned()?),
-            role => format!("not a master: its role is {role}"),
+    /// Rejects a server that is not a master: a writable replica would grant locks that its master knows nothing of.
+    /// Returns whether the server told its role. If not, only a read-only replica is detected, by the first write.
+    async fn check_role(&self, conn: &Connection) -> Result<bool> {
+        let what = match self.role(conn).await? {
+            None => return Ok(false),
+            Some(Role::Master) => return Ok(true),
+            Some(Role::Replica(_)) if fault!("sentinel_trusts_role") => return Ok(true),
+            Some(Role::Replica(Some(master))) => format!("a replica of {master}"),
+            Some(Role::Replica(None)) => "a replica".to_owned(),
+            Some(Role::Other(role)) => format!("not a master: its role is {role}"),
         };
         self.loss_signals.replaced.notify_one();
         Err(conn
@@ -69,19 +69,38 @@ impl Link {
             .help("use the master's address in the URL, or use redis+sentinel: to find it"))
     }
 
+    /// Asks for the server's role with each command that reports it, until one is answered.
+    async fn role(&self, conn: &Connection) -> Result<Option<Role>> {
+        if let Some(role) = self.probe(conn, &redis::cmd("ROLE")).await?.and_then(Role::from_role) {
+            return Ok(Some(role));
+        }
+        if let Some(role) = Role::from_info(&self.info(conn, "replication").await?) {
+            return Ok(Some(role));
+        }
+        // No ACL can deny `HELLO`, and without arguments it leaves the protocol unchanged.
+        Ok(self.probe(conn, &redis::cmd("HELLO")).await?.and_then(Role::from_hello))
+    }
+
     async fn server_info(&self, conn: &Connection) -> Result<ServerInfo> {
-        match self.call_on(conn, redis::cmd("INFO").arg("server")).await {
-            Ok(value) => {
-                let response = text(value)?;
-                let line = |start| response.lines().find_map(|line| line.strip_prefix(start)).map(str::trim);
-                let uptime = line("uptime_in_seconds:").and_then(|seconds| seconds.parse().ok());
-                Ok(ServerInfo {
-                    run_id: line("run_id:").map(str::to_owned),
-                    uptime: uptime.map(Duration::from_secs),
-                })
-            }
-            Err(failure) if failure.is("NOPERM") => Ok(ServerInfo::default()),
-            Err(failure) => Err(failure),
+        let info = self.info(conn, "server").await?;
+        let uptime = info_field(&info, "uptime_in_seconds").and_then(|seconds| seconds.parse().ok());
+        Ok(ServerInfo {
+            run_id: info_field(&info, "run_id").map(str::to_owned),
+            uptime: uptime.map(Duration::from_secs),
+        })
+    }
+
+    /// Returns a section of `INFO`, which is empty if the server refuses the command.
+    async fn info(&self, conn: &Connection, section: &str) -> Result<String> {
+        let reply = self.probe(conn, redis::cmd("INFO").arg(section)).await?;
+        Ok(reply.and_then(|reply| text(reply).ok()).unwrap_or_default())
+    }
+
+    /// Sends a command that locks can do without. Returns `None` if the server refuses it.
+    async fn probe(&self, conn: &Connection, command: &Cmd) -> Result<Option<Value>> {
+        match self.call_on(conn, command).await {
+            Err(failure) if failure.is_refused() => Ok(None),
+            reply => reply.map(Some),
         }
     }
 
