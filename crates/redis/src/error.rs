@@ -143,7 +143,7 @@ const CODE_BY_TEXT: &[(&str, &str)] = &[
 ];
 
 impl Failure {
-    /// Creates the error for a lock key that holds a value of another Redis type.
+    /// Creates the error for a lock key that holds a value of another Redis type and never expires.
     pub(crate) fn foreign(plain: &str, kind: &str) -> Self {
         let value_type = match kind {
             "hash" => "a hash (possibly a Redisson lock)",

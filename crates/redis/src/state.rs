@@ -17,6 +17,9 @@ use crate::schema::keys::{OCCUPIED, parse_id};
 use crate::schema::owner;
 use crate::schema::reply::{Reply, number, text};
 
+/// What `PTTL` returns for a key that does not exist.
+const TTL_OF_MISSING_KEY: i64 = -2;
+
 /// The state of one lock at one moment.
 #[derive(Debug)]
 pub(crate) struct LockState {
@@ -45,6 +48,7 @@ impl LockState {
         let at = Moment { boot: boot(now), wall: ServerTime::from_micros(now) };
         let current = reply.text()?;
         let left = reply.number()?;
+        let is_absent = current.is_empty() && left == TTL_OF_MISSING_KEY;
         let waiters = scored_members(reply.next()?)?;
         let holders = scored_members(reply.next()?)?;
         let deadlines: HashMap<String, u64> = scored_members(reply.next()?)?.into_iter().collect();
@@ -59,7 +63,7 @@ impl LockState {
         let left = u64::try_from(left).ok().map(|left| (left + 1).saturating_mul(1000));
         match parse_plain_lease(&current, now, left.unwrap_or(0)) {
             Some(entry) => queue.members.push(entry),
-            None if current == OCCUPIED || current.is_empty() => {}
+            None if current == OCCUPIED || is_absent => {}
             None => foreign = Some((current.clone(), left.map(Duration::from_micros))),
         }
         for (text, place) in &waiters {

@@ -121,6 +121,10 @@ fn check_14_key_of_another_type_is_left_alone() {
             assert_refused(&env, &run(&env, &env.url(), flags), 76, &["the key lock:demo is ", kind]);
         }
         assert_eq!(env.redis_store().query(&["EXISTS", "lock:demo"]), ":1\r\n");
+        // With an expiry, it is another client's lock.
+        env.redis_store().query(&["PEXPIRE", "lock:demo", "600000"]);
+        let output = run(&env, &env.url(), &["--busy", "fail"]);
+        assert_eq!(code(output.status), 75, "{output:?}");
     }
     // A third-party client's lock counts as held.
     env.redis_store().query(&["DEL", "lock:demo"]);

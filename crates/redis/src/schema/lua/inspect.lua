@@ -3,7 +3,9 @@ local time = redis.call('TIME')
 local current = redis.pcall('GET', KEYS[1])
 if type(current) == 'table' then
   if string.sub(current.err, 1, 9) ~= 'WRONGTYPE' then return current end
-  return {'T', time[1], redis.call('TYPE', KEYS[1]).ok}
+  -- As in `load_lock`, a key of another type is a third-party lock if it expires.
+  current = redis.call('TYPE', KEYS[1]).ok
+  if redis.call('PTTL', KEYS[1]) < 0 then return {'T', time[1], current} end
 end
 return {'l', time[1] * 1000000 + time[2], current or '', current and redis.call('PTTL', KEYS[1]) or -2,
   redis.call('ZRANGE', KEYS[2], 0, -1, 'WITHSCORES'), redis.call('ZRANGE', KEYS[3], 0, -1, 'WITHSCORES'),

@@ -225,7 +225,10 @@ local function load_lock(key, index)
   current, freed, plain, foreign, left = redis.pcall('GET', PLAIN_KEY), false, nil, false, -2
   if type(current) == 'table' then
     if string.sub(current.err, 1, 9) ~= 'WRONGTYPE' then return current end
-    return {'T', now, redis.call('TYPE', PLAIN_KEY).ok}
+    -- A key of another type is a third-party lock if it expires, and otherwise probably data. Its type stands in for
+    -- its value.
+    current = redis.call('TYPE', PLAIN_KEY).ok
+    if key_ttl(PLAIN_KEY) < 0 then return {'T', now, current} end
   end
   if current then
     left = key_ttl(PLAIN_KEY)

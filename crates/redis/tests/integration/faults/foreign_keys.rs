@@ -73,3 +73,29 @@ async fn key_of_another_type_is_an_error() {
     assert!(store.inspect(&name("redisson")).await.is_err());
     assert_eq!(command::<i64>(&server, &["HLEN", "lock:redisson"]), 1);
 }
+
+#[tokio::test]
+async fn expiring_key_of_any_type_is_a_held_lock() {
+    let server = server!();
+    let store = store(&server, "?timeout=30s");
+    for write in
+        [&["HSET", "lock:a", "uuid:1", "1"][..], &["ZADD", "lock:b", "1", "x"], &["SET", "lock:c", ""]]
+    {
+        let (key, lock) = (write[1], write[1].strip_prefix("lock:").unwrap());
+        let _: redis::Value = command(&server, write);
+        let _: i64 = command(&server, &["PEXPIRE", key, "600000"]);
+        let before: Vec<u8> = command(&server, &["DUMP", key]);
+        waits(&store, &non_blocking(claim(lock))).await;
+        waits(&store, &non_blocking(shared(lock))).await;
+        let waiter = claim(lock);
+        let status = store.claim(&waiter).await.unwrap();
+        assert!(matches!(status.state, State::Waiting { .. }), "{status:?}");
+        let holders = store.inspect(&waiter.name).await.unwrap().holders;
+        assert_eq!((holders[0].owner.program.as_str(), holders[0].never_ends()), ("foreign", false));
+        assert_eq!(command::<Vec<u8>>(&server, &["DUMP", key]), before);
+
+        let _: i64 = command(&server, &["PEXPIREAT", key, "1"]);
+        store.changed(&waiter.name, &status.cursor).await.unwrap();
+        granted(&store, &waiter).await;
+    }
+}
