@@ -16,6 +16,7 @@ use std::time::Duration;
 use leasehold_core::{BootTime, ClaimId, Clock, Error, LockName, Op, Result};
 
 use self::batch::Batches;
+use self::list::LatestScan;
 use crate::config::Settings;
 use crate::conn::dial::Dialer;
 use crate::conn::quorum::Quorum;
@@ -33,6 +34,7 @@ pub(crate) struct Context {
     pub(crate) quorum: Option<Quorum>,
     waiters: Arc<Waiters>,
     batches: Batches,
+    latest_scan: LatestScan,
     clock: Clock,
 }
 
@@ -48,7 +50,15 @@ impl Context {
         let waiters = Arc::new(Waiters::new().map_err(to_error)?);
         let router =
             Router::new(&settings, dialer, quorum.clone(), &clock, waiters.clone()).map_err(to_error)?;
-        Ok(Self { settings, router, quorum, waiters, batches: Batches::default(), clock })
+        Ok(Self {
+            settings,
+            router,
+            quorum,
+            waiters,
+            batches: Batches::default(),
+            latest_scan: LatestScan::default(),
+            clock,
+        })
     }
 
     /// Closes all subscriptions and connections.

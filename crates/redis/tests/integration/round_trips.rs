@@ -181,3 +181,53 @@ async fn handoff_costs_one_script_with_16_waiters() {
 async fn handoff_costs_one_script_with_128_waiters() {
     handoffs(128).await;
 }
+
+/// Returns a counter from `INFO stats`.
+fn stat(server: &Server, name: &str) -> u64 {
+    let text: String = redis::cmd("INFO").arg("stats").query(&mut server.connect()).unwrap();
+    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok()).unwrap()
+}
+
+/// Starts a server, runs `script` on it, and opens a store whose clock stands still.
+fn filled(script: &str) -> Option<(Server, RedisStore)> {
+    if let Some(reason) = skip_reason() {
+        eprintln!("skipped: {reason}");
+        return None;
+    }
+    let server = Server::start(&[]).unwrap();
+    redis::cmd("EVAL").arg(script).arg(0).exec(&mut server.connect()).unwrap();
+    let url = format!("{}?timeout=30s", server.url()).parse().unwrap();
+    Some((server, RedisStore::open_with(&url, Clock::frozen()).unwrap()))
+}
+
+#[tokio::test]
+async fn listing_scans_once_for_all_pages() {
+    let fill = "for at = 1, 2500 do redis.call('SET', 'lock:' .. at, 'x') end";
+    let Some((server, store)) = filled(fill) else { return };
+    let mut counts = Counts::new(&server);
+    let mut names = Vec::new();
+    for expected in [1000, 1000, 500, 0] {
+        let page = store.list("", names.last()).await.unwrap();
+        assert_eq!(page.len(), expected);
+        names.extend(page);
+    }
+    assert!(names.is_sorted_by(|a, b| a < b));
+    // One call covers a database of this size.
+    assert_eq!(counts.since().get("scan"), Some(&1));
+
+    // Neither a new listing nor a page out of turn uses an earlier scan.
+    store.list("", None).await.unwrap();
+    redis::cmd("DEL").arg("lock:1").exec(&mut server.connect()).unwrap();
+    assert_eq!(store.list("", None).await.unwrap(), names[1..1001]);
+    assert_eq!(store.list("", Some(&names[4])).await.unwrap(), names[5..1005]);
+}
+
+#[tokio::test]
+async fn listing_pipelines_its_inspections() {
+    let fill = "for at = 1, 2000 do redis.call('HSET', 'lh:{lock:' .. at .. '}:i', 'stale', '') end";
+    let Some((server, store)) = filled(fill) else { return };
+    let before = stat(&server, "total_reads_processed");
+    assert!(store.list("", None).await.unwrap().is_empty());
+    let reads = stat(&server, "total_reads_processed") - before;
+    assert!(reads <= 200, "the server read from its sockets {reads} times");
+}
