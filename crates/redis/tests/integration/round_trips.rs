@@ -231,3 +231,17 @@ async fn listing_pipelines_its_inspections() {
     let reads = stat(&server, "total_reads_processed") - before;
     assert!(reads <= 200, "the server read from its sockets {reads} times");
 }
+
+#[tokio::test]
+async fn large_foreign_value_stays_on_the_server() {
+    let fill = "redis.call('SETRANGE', 'lock:a', 4000000, 'x') \
+                redis.call('SET', 'lock:b', string.rep('|', 4000000))";
+    let Some((server, store)) = filled(fill) else { return };
+    for name in ["a", "b"] {
+        let claim = claim(name, QueuePolicy::Now);
+        assert!(matches!(store.claim(&claim).await.unwrap().state, State::Waiting { .. }));
+        assert_eq!(store.inspect(&claim.name).await.unwrap().holders.len(), 1);
+    }
+    let sent = stat(&server, "total_net_output_bytes");
+    assert!(sent < 100_000, "the server sent {sent} bytes");
+}
