@@ -23,7 +23,7 @@ pub(crate) const DIALECT: Dialect = Dialect {
                            CASE WHEN current_setting('synchronous_commit') IN ('off', 'local') THEN 'on'
                                 ELSE current_setting('synchronous_commit') END, true)",
     ],
-    lightly: &["BEGIN", "SELECT set_config('synchronous_commit', 'off', true)"],
+    lightly: &["BEGIN ISOLATION LEVEL READ COMMITTED", "SELECT set_config('synchronous_commit', 'off', true)"],
     make: INSERT_LOCKS,
     // `DO NOTHING` does not wait for a lock on an existing row.
     make_free: INSERT_LOCKS,
@@ -43,7 +43,7 @@ pub(crate) const DIALECT: Dialect = Dialect {
         &["SELECT pg_advisory_lock(hashtext(?))::text", "SELECT pg_advisory_unlock(hashtext(?))::int::bigint"],
         "pg_advisory_lock and pg_advisory_unlock",
     ),
-    build: &["BEGIN", LOCK_SCHEMA],
+    build: &["BEGIN ISOLATION LEVEL READ COMMITTED", LOCK_SCHEMA],
     built: &["COMMIT"],
     shedlock: ShedlockSql {
         take: &[

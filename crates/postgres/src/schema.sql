@@ -4,7 +4,7 @@
 
 -- The schema version, and the oldest version whose clients may use the tables.
 CREATE TABLE IF NOT EXISTS {t}layout (
-    version    bigint NOT NULL,
+    version    bigint PRIMARY KEY,
     compatible bigint NOT NULL
 );
 
