@@ -7,6 +7,8 @@ use leasehold_core::{StoreUrl, UrlError};
 /// The default request timeout. It allows for a stalled client that holds the row lock, which the server
 /// disconnects after a second, and for other clients queued for that row.
 pub const TIMEOUT: Duration = Duration::from_secs(4);
+/// A longer `connect_timeout` is cut to this, the longest request timeout.
+const MAX_CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns whether a store URL has `layout=shedlock`, which shares ShedLock's table.
 ///
@@ -22,4 +24,43 @@ pub fn shares_shedlock(url: &StoreUrl) -> Result<bool, UrlError> {
             Err(UrlError::new(format!("invalid layout={other:?}"), help))
         }
     }
+}
+
+/// Returns the name and value of an option that clients spell in several ways.
+///
+/// # Errors
+///
+/// Returns an error if two spellings have different values.
+#[doc(hidden)]
+pub fn aliased<'a>(
+    url: &'a StoreUrl,
+    names: &[&'static str],
+) -> Result<Option<(&'static str, &'a str)>, UrlError> {
+    let mut given = names.iter().filter_map(|name| Some((*name, url.options.get(*name)?.as_str())));
+    let Some((name, value)) = given.next() else { return Ok(None) };
+    match given.find(|(_, other)| *other != value) {
+        Some((other, _)) => Err(UrlError::new(format!("{name}= and {other}= differ"), "remove one of them")),
+        None => Ok(Some((name, value))),
+    }
+}
+
+/// Returns the error for an option's invalid value.
+#[doc(hidden)]
+#[must_use]
+pub fn invalid_option(name: &str, value: &str, help: &str) -> UrlError {
+    UrlError::new(format!("invalid {name}={value:?}"), help)
+}
+
+/// Returns how long opening a connection may take: the request `timeout`, or `connect_timeout` if that is
+/// longer, as for a server that first has to wake up.
+///
+/// # Errors
+///
+/// Returns an error if the option is not a whole number of seconds.
+#[doc(hidden)]
+pub fn connect_timeout(url: &StoreUrl, timeout: Duration) -> Result<Duration, UrlError> {
+    let Some(value) = url.options.get("connect_timeout") else { return Ok(timeout) };
+    let help = "write whole seconds, such as connect_timeout=10";
+    let seconds = value.parse().map_err(|_| invalid_option("connect_timeout", value, help))?;
+    Ok(Duration::from_secs(seconds).min(MAX_CONNECT_TIMEOUT).max(timeout))
 }

@@ -37,7 +37,7 @@ mod state;
 mod store;
 mod watch;
 
-pub use config::{TIMEOUT, shares_shedlock};
+pub use config::{TIMEOUT, aliased, connect_timeout, invalid_option, shares_shedlock};
 pub use conn::database::{Connection, Database, ListenCallback};
 pub use error::{Failure, Recovery, Result};
 pub use schema::Setup;

@@ -35,6 +35,11 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     /// Returns the request timeout.
     fn timeout(&self) -> Duration;
 
+    /// Returns how long [`connect`](Self::connect) may take.
+    fn connect_timeout(&self) -> Duration {
+        self.timeout()
+    }
+
     /// Returns the prefix of Leasehold's table names, including the schema if there is one.
     fn tables(&self) -> &str;
 

@@ -123,7 +123,8 @@ impl<D: Database> Pool<D> {
             self.round_trip.record(Clock::system().now().since(started) / CONNECT_ROUND_TRIPS);
             Ok(connection)
         };
-        let connection = within(self.database.timeout(), &timeout_message, connecting).await.flatten();
+        let connection =
+            within(self.database.connect_timeout(), &timeout_message, connecting).await.flatten();
         self.unreachable.store(connection.is_err(), Ordering::Release);
         let connection = connection?;
         let server = connection.server().to_owned();
