@@ -1,9 +1,15 @@
 //! Parses a `postgres:` URL into settings.
 
+mod passfile;
+pub(crate) mod tls;
+
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
-use leasehold_sql::{Result, shares_shedlock};
+use leasehold_sql::{Result, aliased, connect_timeout, shares_shedlock};
+
+use self::tls::TlsSettings;
 
 /// The default schema for Leasehold's tables.
 const DEFAULT_SCHEMA: &str = "public";
@@ -11,46 +17,43 @@ const DEFAULT_SCHEMA: &str = "public";
 const TABLE_PREFIX: &str = "leasehold_";
 const DEFAULT_PORT: u16 = 5432;
 
+/// Looks up an environment variable.
+type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+
 /// The connection settings.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     /// Host names, addresses or a Unix socket directory, each with its port.
     pub(crate) hosts: Vec<(String, u16)>,
     pub(crate) user: String,
-    pub(crate) password: Option<Secret>,
+    password: Option<Secret>,
+    /// libpq's password file, for when there is no `password`.
+    passfile: Option<PathBuf>,
     pub(crate) database: String,
     /// The quoted schema followed by the table name prefix.
     pub(crate) tables: String,
     /// ShedLock's table, if it is shared.
     pub(crate) shedlock: Option<String>,
-    pub(crate) tls: TlsMode,
-    /// The CA certificates to trust instead of the system's.
-    pub(crate) ca: Option<Vec<u8>>,
+    pub(crate) tls: TlsSettings,
     pub(crate) program: String,
     pub(crate) options: Option<String>,
     /// The request timeout.
     pub(crate) timeout: Duration,
+    /// How long opening a connection may take.
+    pub(crate) connect_timeout: Duration,
     /// The store's name in error messages.
     pub(crate) label: String,
-}
-
-/// The TLS mode, as in libpq's `sslmode`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TlsMode {
-    /// `disable`
-    Never,
-    /// `prefer`: uses TLS if the server offers it. The certificate is not verified.
-    IfOffered,
-    /// `require`: always uses TLS. The certificate is not verified. With `sslrootcert`, `Verified` is used
-    /// instead.
-    Always,
-    /// `verify-ca` and `verify-full`: always uses TLS, and verifies the certificate and the host name.
-    Verified,
 }
 
 impl Settings {
     /// Parses the URL and reads the files that it names.
     pub(crate) fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
+        Self::parse_in(url, &|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+    }
+
+    /// The environment never chooses the server, database or schema: two processes with the same URL must
+    /// see the same locks.
+    fn parse_in(url: &StoreUrl, env: Environment<'_>) -> Result<Self, UrlError> {
         // No `..` in the pattern, so a new URL field cannot be ignored by accident.
         let StoreUrl { scheme, user, password: _, hosts: _, path, options } = url;
         if *scheme != Scheme::Postgres {
@@ -59,46 +62,27 @@ impl Settings {
                 "postgres://user@host/database",
             ));
         }
-        let user = user.clone().ok_or_else(|| {
+        // Without a database in the URL, the user's name would choose it.
+        let user = user.clone().or_else(|| env("PGUSER").filter(|_| !path.is_empty()));
+        let user = user.ok_or_else(|| {
             UrlError::new(
                 "the URL has no user",
                 "postgres://user@host/database, with password_file= if the user has a password",
             )
         })?;
         let database = if path.is_empty() { user.clone() } else { path.clone() };
-        let tls = match options.get("sslmode").map(String::as_str) {
-            Some("disable") => TlsMode::Never,
-            None | Some("prefer" | "allow") => TlsMode::IfOffered,
-            Some("require") => TlsMode::Always,
-            Some("verify-ca" | "verify-full") => TlsMode::Verified,
-            Some(other) => {
-                return Err(UrlError::new(
-                    format!("invalid sslmode={other:?}"),
-                    "one of: disable, prefer, require, verify-full",
-                ));
-            }
-        };
-        let ca = url.file("sslrootcert")?;
-        let tls = if ca.is_some() && tls == TlsMode::Always { TlsMode::Verified } else { tls };
-        if ca.is_some() && tls != TlsMode::Verified {
-            let help = "add sslmode=verify-full";
-            return Err(UrlError::new("sslrootcert= has no effect with this sslmode", help));
-        }
-        let schema = options.get("schema").map_or(DEFAULT_SCHEMA, |schema| schema);
+        let schema = &schema(url)?;
         let tables = format!("{}.{TABLE_PREFIX}", quoted(schema)?);
         let shedlock =
             shares_shedlock(url)?.then(|| quoted(schema).map(|schema| format!("{schema}.shedlock")));
         let shedlock = shedlock.transpose()?;
-        let hosts = match options.get("host") {
-            // `host=` gives a Unix socket directory, as in libpq URLs.
-            Some(host) => {
-                vec![(host.clone(), url.hosts.first().and_then(|host| host.port).unwrap_or(DEFAULT_PORT))]
-            }
-            None => {
-                let each = url.each_once(DEFAULT_PORT, "server", "list each server once")?;
-                each.into_iter().map(|host| (host.host, host.port.unwrap_or(DEFAULT_PORT))).collect()
-            }
-        };
+        let hosts = hosts(url)?;
+        // The server offers no TLS on a Unix socket, and libpq does not ask for it there.
+        let is_socket = hosts.iter().all(|(host, _)| host.starts_with('/'));
+        let tls = TlsSettings::parse(url, &|name| env(name).filter(|_| !is_socket))?;
+        let passfile = options.get("passfile").cloned().or_else(|| env("PGPASSFILE")).map(PathBuf::from);
+        let program = aliased(url, &["application_name", "ApplicationName"])?;
+        let timeout = url.timeout_or(leasehold_sql::TIMEOUT)?;
         let endpoints = hosts.iter().map(|(host, port)| Endpoint { host: host.clone(), port: Some(*port) });
         let addresses: Vec<_> = endpoints.map(|endpoint| endpoint.to_string()).collect();
         let suffix = if schema == DEFAULT_SCHEMA { String::new() } else { format!("?schema={schema}") };
@@ -106,18 +90,52 @@ impl Settings {
         Ok(Self {
             hosts,
             user,
-            password: url.password_or_file()?,
+            password: url.password_or_file()?.or_else(|| env("PGPASSWORD").map(Secret::new)),
+            passfile: passfile.or_else(|| env("HOME").map(|home| Path::new(&home).join(".pgpass"))),
             database,
             tables,
             shedlock,
             tls,
-            ca,
-            program: options.get("application_name").map_or("leasehold", |name| name).to_owned(),
+            program: program.map_or("leasehold", |(_, name)| name).to_owned(),
             options: options.get("options").cloned(),
-            timeout: url.timeout_or(leasehold_sql::TIMEOUT)?,
+            timeout,
+            connect_timeout: connect_timeout(url, timeout)?,
             label,
         })
     }
+
+    /// Returns the password for one server. The password file is read each time, so it can be rotated.
+    pub(crate) fn password_for(&self, host: &str, port: u16) -> Option<Secret> {
+        self.password.clone().or_else(|| {
+            let (path, port) = (self.passfile.as_deref()?, port.to_string());
+            let lookup = |host| passfile::lookup(path, [host, port.as_str(), &self.database, &self.user]);
+            lookup(host).or_else(|| host.starts_with('/').then(|| lookup("localhost")).flatten())
+        })
+    }
+}
+
+fn hosts(url: &StoreUrl) -> Result<Vec<(String, u16)>, UrlError> {
+    let Some(host) = url.options.get("host") else {
+        let each = url.each_once(DEFAULT_PORT, "server", "list each server once")?;
+        return Ok(each.into_iter().map(|host| (host.host, host.port.unwrap_or(DEFAULT_PORT))).collect());
+    };
+    // `host=` replaces the URL's hosts, usually with a Unix socket directory.
+    Ok(vec![(host.clone(), url.hosts.first().and_then(|host| host.port).unwrap_or(DEFAULT_PORT))])
+}
+
+/// Returns `schema=`, or else the first entry of another client's search path.
+fn schema(url: &StoreUrl) -> Result<String, UrlError> {
+    if let Some(schema) = url.options.get("schema") {
+        return Ok(schema.clone());
+    }
+    let path = aliased(url, &["currentSchema", "search_path", "schema_search_path"])?;
+    let entries = path.into_iter().flat_map(|(_, path)| path.split(','));
+    let mut names = entries.map(str::trim).map(|entry| {
+        let unquoted = entry.strip_prefix('"').and_then(|entry| entry.strip_suffix('"'));
+        unquoted.map_or_else(|| entry.to_ascii_lowercase(), str::to_owned)
+    });
+    // `$user` would give each login its own locks.
+    Ok(names.find(|name| name != "$user").unwrap_or_else(|| DEFAULT_SCHEMA.to_owned()))
 }
 
 /// Quotes a schema name. It is spliced into every statement, so characters that could escape the quoting are
@@ -134,10 +152,43 @@ fn quoted(schema: &str) -> Result<String, UrlError> {
 
 #[cfg(test)]
 mod tests {
+    use super::tls::TlsMode;
     use super::*;
 
     fn parse(text: &str) -> Result<Settings, UrlError> {
-        Settings::parse(&text.parse()?)
+        Settings::parse_in(&text.parse()?, &|_| None)
+    }
+
+    #[test]
+    fn environment_supplies_credentials_but_no_location() {
+        let env = |name: &str| match name {
+            "PGHOST" | "PGDATABASE" | "PGUSER" | "PGPASSWORD" | "PGOPTIONS" => Some("env".to_owned()),
+            "PGPORT" => Some("1".to_owned()),
+            "PGSSLMODE" => Some("require".to_owned()),
+            _ => None,
+        };
+        let parse = |text: &str| Settings::parse_in(&text.parse().unwrap(), &env);
+        let settings = parse("postgres://me@db").unwrap();
+        assert_eq!((&*settings.label, &*settings.user), ("postgres://db:5432/me", "me"));
+        assert_eq!((settings.password, settings.options), (Some(Secret::new("env")), None));
+        assert_eq!(parse("postgres://me:own@db").unwrap().password, Some(Secret::new("own")));
+        assert_eq!(parse("postgres://db/app").unwrap().user, "env");
+        assert!(parse("postgres://db").is_err());
+        assert_eq!(parse("postgres://me@db?host=/socket").unwrap().tls.mode, TlsMode::IfOffered);
+    }
+
+    #[test]
+    fn search_path_chooses_the_schema() {
+        for (query, schema) in [
+            ("currentSchema=App,public", "app"),
+            ("search_path=%22App%22", "App"),
+            ("schema_search_path=%22$user%22,%20public", "public"),
+            ("currentSchema=app&schema=locks", "locks"),
+            ("options=-csearch_path%3Dapp", "public"),
+        ] {
+            let settings = parse(&format!("postgres://me@db/app?{query}")).unwrap();
+            assert_eq!(settings.tables, format!("\"{schema}\".leasehold_"), "{query}");
+        }
     }
 
     #[test]
@@ -152,7 +203,7 @@ mod tests {
         assert_eq!(settings.shedlock.as_deref(), Some("\"locks\".shedlock"));
         let settings = parse("postgres://me@localhost?host=/run/postgresql").unwrap();
         assert_eq!(settings.hosts, [("/run/postgresql".to_owned(), 5432)]);
-        assert_eq!((&*settings.database, settings.tls), ("me", TlsMode::IfOffered));
+        assert_eq!((&*settings.database, settings.tls.mode), ("me", TlsMode::IfOffered));
     }
 
     #[test]

@@ -1,24 +1,33 @@
 //! Opens connections and runs pipelined batches of statements on them.
 
 mod direct;
+mod hosts;
 mod prepared;
-pub(crate) mod tls;
+mod probe;
+mod tls;
 
 use std::error::Error as StdError;
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::{FutureExt, poll_immediate};
+use leasehold_core::UrlError;
 use leasehold_sql::{Cell, Connection, Failure, Recovery, Result, Row, Statement, Value};
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::JoinHandle;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Config, Socket};
+use tokio_postgres::{AsyncMessage, Client, Config, Socket};
 
 use self::direct::is_served_by;
+use self::hosts::first_success;
 use self::prepared::Prepared;
+use self::probe::{Probes, ServerInfo};
 use self::tls::TlsConfig;
-use crate::config::{Settings, TlsMode};
+use crate::config::Settings;
+use crate::config::tls::TlsMode;
 use crate::error::{classify, server_error};
 
 /// The TCP keepalive idle time and user timeout. Probes repeat at a fifth of this.
@@ -50,72 +59,118 @@ impl Drop for PostgresLink {
     }
 }
 
-/// Connects to the first server that accepts the connection. Fails if that server is a standby.
-pub(crate) async fn connect(settings: &Settings, tls_config: &TlsConfig) -> Result<PostgresLink> {
-    let (client, connection) = open(settings, tls_config).await?;
-    let task = tokio::spawn(async move {
-        if let Err(error) = connection.await {
-            tracing::debug!(target: "leasehold_postgres::link", %error, "database connection closed");
-        }
-    });
-    let mut conn = PostgresLink { client, task, server: String::new(), prepared: None };
-    // Identify the server by its timeline too, because a promoted standby starts a new one and may lack
-    // commits. Take it from the current WAL file: the last checkpoint shows the old timeline for a while
-    // after a promotion.
-    let query = "SELECT (SELECT system_identifier FROM pg_control_system())::text || '/'
-                        || CASE WHEN pg_is_in_recovery() THEN ''
-                                ELSE substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) END,
-                        pg_is_in_recovery()::int::bigint, pg_encoding_to_char(encoding)::text, pg_backend_pid()
-                 FROM pg_database WHERE datname = current_database()";
-    let row = conn.run(&[Statement::from(query)]).await?.into_iter().flatten().next();
-    let mut row = row.ok_or_else(|| Failure::invalid_data("the server did not identify itself"))?;
-    let (server, is_standby, encoding) = (row.text()?, row.int()? == 1, row.text()?);
-    if is_standby {
-        return Err(server_error("25006", "the server is a read-only standby"));
-    }
-    if encoding != "UTF8" {
-        let help = "CREATE DATABASE .. ENCODING 'UTF8' TEMPLATE template0, and use it in the URL";
-        return Err(
-            server_error("22021", &format!("invalid database encoding {encoding}: expected UTF8")).help(help)
-        );
-    }
-    conn.server = server;
-    let direct =
-        is_served_by(&conn.client, row.int()?) || leasehold_core::fault!("postgres_prepares_anywhere");
-    conn.prepared = direct.then(Prepared::default);
-    Ok(conn)
+/// Opens connections to the primary.
+#[derive(Debug)]
+pub(crate) struct Connector {
+    tls: TlsConfig,
+    probes: Probes,
+    /// The index of the host that was the primary last time. It is tried first.
+    primary: AtomicUsize,
 }
 
-type Opened = (Client, tokio_postgres::Connection<Socket, tls::Stream>);
+impl Connector {
+    pub(crate) fn new(settings: &Settings) -> Result<Self, UrlError> {
+        Ok(Self {
+            tls: TlsConfig::new(&settings.tls)?,
+            probes: Probes::default(),
+            primary: AtomicUsize::new(0),
+        })
+    }
 
-/// Opens a connection, which the caller must drive.
-pub(crate) async fn open(settings: &Settings, tls_config: &TlsConfig) -> Result<Opened> {
-    let Settings { hosts, user, password, database, tls, program, options, timeout, .. } = settings;
-    let mut last = Failure::disconnected("the URL has no server");
-    for (host, port) in hosts {
-        let mut config = Config::new();
-        config.host(host).port(*port).user(user).dbname(database).application_name(program);
-        if let Some(password) = password {
-            config.password(password.expose());
+    /// Connects to the primary. The payloads of the connection's notifications go to `notifications`.
+    pub(crate) async fn connect(
+        &self,
+        settings: &Settings,
+        notifications: Option<UnboundedSender<String>>,
+    ) -> Result<PostgresLink> {
+        let count = settings.hosts.len();
+        if count == 1 {
+            return self.connect_to(settings, 0, notifications).await;
         }
-        if let Some(options) = options {
-            config.options(options);
+        let first = self.primary.load(Ordering::Relaxed);
+        let mut attempts = Vec::with_capacity(count);
+        for index in (first..count).chain(0..first) {
+            attempts.push(self.connect_to(settings, index, notifications.clone()));
         }
-        config.ssl_mode(match tls {
-            TlsMode::Never => SslMode::Disable,
-            TlsMode::IfOffered => SslMode::Prefer,
-            TlsMode::Always | TlsMode::Verified => SslMode::Require,
-        });
-        config.connect_timeout(*timeout);
-        // Without keepalive, a half-open connection can go unnoticed for hours.
-        config.keepalives(true).keepalives_idle(KEEP_ALIVE).keepalives_interval(KEEP_ALIVE / 5);
-        config.keepalives_retries(3).tcp_user_timeout(KEEP_ALIVE);
-        match config.connect(tls_config.connector()).await {
-            Ok(opened) => return Ok(opened),
-            Err(error) => last = last.or_later(classify(&error, &format!("{host}:{port}"))),
+        let head_start = settings.timeout / u32::try_from(count).unwrap_or(1).max(1);
+        // End just before the pool's own deadline, which would report a refused login as an outage.
+        first_success(attempts, head_start, settings.connect_timeout * 19 / 20).await
+    }
+
+    /// Connects to one host. Fails unless it can hold locks.
+    async fn connect_to(
+        &self,
+        settings: &Settings,
+        index: usize,
+        notifications: Option<UnboundedSender<String>>,
+    ) -> Result<PostgresLink> {
+        let (host, port) = &settings.hosts[index];
+        let opened = driver_config(settings, host, *port).connect(self.tls.connector()).await;
+        let (client, connection) = opened.map_err(|error| classify(&error, &format!("{host}:{port}")))?;
+        let task = tokio::spawn(drive(connection, notifications));
+        let mut conn = PostgresLink { client, task, server: String::new(), prepared: None };
+        let ServerInfo { identity, is_standby, is_read_only, encoding, process } =
+            self.probes.run(&conn.client).await?;
+        if is_standby {
+            return Err(server_error("25006", "the server is a read-only standby"));
+        }
+        // A demoted primary is often made read-only. If it is the only host, it can still be inspected.
+        if is_read_only && settings.hosts.len() > 1 {
+            return Err(server_error("25006", "the server is read-only"));
+        }
+        if let Some(encoding) = encoding.filter(|encoding| encoding != "UTF8") {
+            let help = "CREATE DATABASE .. ENCODING 'UTF8' TEMPLATE template0, and use it in the URL";
+            let message = format!("invalid database encoding {encoding}: expected UTF8");
+            return Err(server_error("22021", &message).help(help));
+        }
+        conn.server = identity;
+        let direct = process.is_some_and(|process| is_served_by(&conn.client, process))
+            || leasehold_core::fault!("postgres_prepares_anywhere");
+        conn.prepared = direct.then(Prepared::default);
+        self.primary.store(index, Ordering::Relaxed);
+        Ok(conn)
+    }
+}
+
+/// Performs a connection's I/O until it closes.
+async fn drive(
+    mut connection: tokio_postgres::Connection<Socket, tls::Stream>,
+    notifications: Option<UnboundedSender<String>>,
+) {
+    while let Some(message) = poll_fn(|cx| connection.poll_message(cx)).await {
+        match (message, &notifications) {
+            (Ok(AsyncMessage::Notification(notification)), Some(sender)) => {
+                drop(sender.send(notification.payload().to_owned()));
+            }
+            (Ok(_), _) => {}
+            (Err(error), _) => {
+                tracing::debug!(target: "leasehold_postgres::link", %error, "database connection closed");
+                return;
+            }
         }
     }
-    Err(last)
+}
+
+fn driver_config(settings: &Settings, host: &str, port: u16) -> Config {
+    let Settings { user, database, tls, program, options, timeout, .. } = settings;
+    let mut config = Config::new();
+    config.host(host).port(port).user(user).dbname(database).application_name(program);
+    if let Some(password) = settings.password_for(host, port) {
+        config.password(password.expose());
+    }
+    if let Some(options) = options {
+        config.options(options);
+    }
+    config.channel_binding(tls.channel_binding).ssl_mode(match tls.mode {
+        TlsMode::Never => SslMode::Disable,
+        TlsMode::IfOffered => SslMode::Prefer,
+        TlsMode::Always | TlsMode::VerifiedIssuer | TlsMode::Verified => SslMode::Require,
+    });
+    config.connect_timeout(*timeout);
+    // Without keepalive, a half-open connection can go unnoticed for hours.
+    config.keepalives(true).keepalives_idle(KEEP_ALIVE).keepalives_interval(KEEP_ALIVE / 5);
+    config.keepalives_retries(3).tcp_user_timeout(KEEP_ALIVE);
+    config
 }
 
 #[async_trait]

@@ -8,15 +8,14 @@ use leasehold_core::{Check, StoreUrl, UrlError};
 use leasehold_sql::{Database, Dialect, ListenCallback, Result, Statement};
 
 use crate::config::Settings;
-use crate::conn::tls::TlsConfig;
-use crate::conn::{self, PostgresLink};
+use crate::conn::{Connector, PostgresLink};
 use crate::dialect::{CHANNEL, DIALECT};
 use crate::{doctor, watch};
 
 /// The PostgreSQL back end, with its connection settings.
 pub struct Postgres {
     settings: Settings,
-    tls_config: TlsConfig,
+    connector: Connector,
 }
 
 #[async_trait]
@@ -29,8 +28,8 @@ impl Database for Postgres {
 
     fn from_url(url: &StoreUrl) -> Result<Self, UrlError> {
         let settings = Settings::parse(url)?;
-        let tls_config = TlsConfig::new(&settings)?;
-        Ok(Self { settings, tls_config })
+        let connector = Connector::new(&settings)?;
+        Ok(Self { settings, connector })
     }
 
     fn label(&self) -> &str {
@@ -39,6 +38,10 @@ impl Database for Postgres {
 
     fn timeout(&self) -> Duration {
         self.settings.timeout
+    }
+
+    fn connect_timeout(&self) -> Duration {
+        self.settings.connect_timeout
     }
 
     fn tables(&self) -> &str {
@@ -55,11 +58,11 @@ impl Database for Postgres {
     }
 
     async fn connect(&self) -> Result<PostgresLink> {
-        conn::connect(&self.settings, &self.tls_config).await
+        self.connector.connect(&self.settings, None).await
     }
 
     async fn hear(&self, listener_id: &str, callback: ListenCallback<'_>) -> Result<()> {
-        watch::listen(&self.settings, &self.tls_config, &format!("{CHANNEL}{listener_id}"), callback).await
+        watch::listen(&self.settings, &self.connector, &format!("{CHANNEL}{listener_id}"), callback).await
     }
 
     async fn greet(&self, conn: &mut PostgresLink) -> Result<String> {

@@ -69,10 +69,18 @@ async fn logged(conn: &mut PostgresLink, tables: &str) -> Result<Check> {
 
 /// Checks whether a failover could promote a standby that lacks commits.
 async fn standbys(conn: &mut PostgresLink) -> Result<Check> {
-    let query =
-        "SELECT count(*), count(*) FILTER (WHERE sync_state IN ('sync', 'quorum')) FROM pg_stat_replication";
+    // Without `pg_read_all_stats`, each standby has a row but no state.
+    let query = "SELECT count(*), count(*) FILTER (WHERE sync_state IN ('sync', 'quorum')),
+                        count(*) FILTER (WHERE sync_state IS NULL), current_setting('synchronous_standby_names')
+                 FROM pg_stat_replication";
     let mut row = conn.query_row(query.into()).await?;
-    let (all, synchronous) = (row.int()?, row.int()?);
+    let (all, synchronous, hidden, names) = (row.int()?, row.int()?, row.int()?, row.text()?);
+    if synchronous == 0 && hidden > 0 && !names.is_empty() {
+        let message = format!(
+            "{all} standby, and synchronous_standby_names is set, but this user cannot see which is synchronous"
+        );
+        return Ok(Check::unknown("failover", message, "run doctor as a member of pg_read_all_stats"));
+    }
     if all > 0 && synchronous == 0 {
         let message = format!("{all} standby, asynchronous: a lock can be lost in a failover");
         let fix = "if a rare duplicate run is unacceptable, use tokens (leasehold explain fencing) or \

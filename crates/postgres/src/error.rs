@@ -132,6 +132,13 @@ pub(crate) fn classify(error: &Error, address: &str) -> Failure {
 fn misconfiguration(error: &Error) -> Option<&'static str> {
     // The driver exposes an error's kind only as its text.
     match error.to_string().as_str() {
+        "authentication error"
+            if error.source().is_some_and(|why| why.to_string().contains("channel binding")) =>
+        {
+            Some(
+                "channel_binding=require needs TLS and a SCRAM password: check the server, or remove the option",
+            )
+        }
         "invalid configuration" | "authentication error" => Some(LOGIN_HELP),
         "error performing TLS handshake" => {
             // rustls reports its verdicts as invalid data. Any other I/O error is a broken connection.

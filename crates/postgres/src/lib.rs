@@ -26,7 +26,7 @@
 //! - A failover to a lagging standby can lose leases. Their holders are notified immediately.
 //!   `synchronous_standby_names` prevents the loss.
 //! - A forward step of the server's clock ends leases early. Tokens protect the resources that check them.
-//! - Passwords are not read from `~/.pgpass` or the environment. Use `password_file=` in the URL.
+//! - libpq's environment variables supply only credentials and stricter TLS, never a host or a database.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 

@@ -1,37 +1,30 @@
 //! The notification listener: a dedicated connection that runs `LISTEN`.
 
-use futures_util::FutureExt as _;
-use leasehold_sql::{Failure, Result};
-use tokio_postgres::AsyncMessage;
+use leasehold_sql::{Connection as _, Failure, ListenCallback, Result};
+use tokio::sync::mpsc::unbounded_channel;
 
 use crate::config::Settings;
-use crate::conn::open;
-use crate::conn::tls::TlsConfig;
-use crate::error::classify;
+use crate::conn::Connector;
 
-/// Listens on a channel until the connection closes.
+/// Listens on a channel of the primary until the connection closes.
 pub(crate) async fn listen(
     settings: &Settings,
-    tls_config: &TlsConfig,
+    connector: &Connector,
     channel: &str,
-    callback: impl Fn(Option<&str>),
+    callback: ListenCallback<'_>,
 ) -> Result<()> {
-    let (client, mut connection) = open(settings, tls_config).await?;
-    let statement = format!("LISTEN \"{channel}\"");
-    let mut subscribed = std::pin::pin!(client.batch_execute(&statement).fuse());
-    let mut next = std::pin::pin!(futures_util::stream::poll_fn(|cx| connection.poll_message(cx)));
-    loop {
-        tokio::select! {
-            subscribed = &mut subscribed => {
-                subscribed.map_err(|error| classify(&error, "the database"))?;
-                callback(None);
-            }
-            message = futures_util::StreamExt::next(&mut next) => match message {
-                Some(Ok(AsyncMessage::Notification(notification))) => callback(Some(notification.payload())),
-                Some(Ok(_)) => {}
-                Some(Err(error)) => return Err(classify(&error, "the database")),
-                None => return Err(Failure::disconnected("the connection ended")),
-            }
-        }
+    let (sender, mut payloads) = unbounded_channel();
+    let subscribe = async {
+        let mut conn = connector.connect(settings, Some(sender)).await?;
+        conn.run(&[format!("LISTEN \"{channel}\"").as_str().into()]).await?;
+        Ok::<_, Failure>(conn)
+    };
+    let subscribed = tokio::time::timeout(settings.connect_timeout + settings.timeout, subscribe).await;
+    let _conn =
+        subscribed.map_err(|_| Failure::disconnected("the server does not respond to the listener"))??;
+    callback(None);
+    while let Some(payload) = payloads.recv().await {
+        callback(Some(&payload));
     }
+    Err(Failure::disconnected("the connection ended"))
 }

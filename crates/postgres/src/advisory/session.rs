@@ -174,7 +174,7 @@ impl Session {
             let _ = conn.run(&[Statement::from(SETTINGS)]).await;
             Ok((conn, backend))
         };
-        let opened = tokio::time::timeout(postgres.timeout(), opened).await;
+        let opened = tokio::time::timeout(postgres.connect_timeout(), opened).await;
         let opened = opened.unwrap_or_else(|_| Err(Failure::disconnected("the server does not respond")));
         let (conn, backend) =
             opened.map_err(|failure| to_error(failure, Op::Claim, name, postgres.label()))?;

@@ -2,7 +2,9 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod advisory;
+mod deployments;
 mod faults;
 mod round_trips;
 mod shedlock;
+mod tls;
 mod transaction;

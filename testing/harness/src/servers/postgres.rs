@@ -1,5 +1,7 @@
 //! A test PostgreSQL with an unprivileged role that owns one database.
 
+mod certificate;
+
 use std::fs::Permissions;
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
@@ -9,6 +11,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
+pub use self::certificate::PostgresCertificate;
 use super::certificates::Certificates;
 use super::locate::beside;
 use super::net::Host;
@@ -37,6 +40,10 @@ pub struct Postgres {
     pub password: bool,
     /// TCP connections must use TLS. See [`Certificates::of`] for the CA.
     pub tls: bool,
+    /// The certificate to present with [`tls`](Self::tls).
+    pub certificate: PostgresCertificate,
+    /// With [`tls`](Self::tls), clients must present a certificate of the server's CA.
+    pub needs_client_certificate: bool,
     /// The fake clock library: see [`clock::library`].
     pub clock: Option<PathBuf>,
     /// The host of a test network to run on, instead of this machine.
@@ -124,7 +131,8 @@ impl Recipe for Postgres {
     }
 
     fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
-        let Self { lines, password, tls, clock, host, primary } = self;
+        let Self { lines, password, tls, certificate: kind, needs_client_certificate, clock, host, primary } =
+            self;
         let data = folder.join("data");
         if !data.exists() {
             unprivileged::give(folder)?;
@@ -149,8 +157,9 @@ impl Recipe for Postgres {
         ];
         if *tls {
             let made = Certificates::of(folder);
-            made.make()?;
-            let Certificates { ca: _, certificate, key } = made;
+            kind.make(&made)?;
+            let Certificates { ca, certificate, key } = made;
+            all.extend(needs_client_certificate.then(|| format!("ssl_ca_file = '{}'", ca.display())));
             // PostgreSQL rejects a key that others can read.
             std::fs::set_permissions(&key, Permissions::from_mode(0o600))?;
             let files = [("ssl_cert_file", certificate), ("ssl_key_file", key)];
@@ -162,8 +171,10 @@ impl Recipe for Postgres {
         std::fs::write(data.join("postgresql.conf"), all.join("\n") + "\n")?;
         let login = if *password { "scram-sha-256" } else { "trust" };
         let over = if *tls { "hostssl" } else { "host" };
-        let who =
-            format!("local all all trust\nhost replication all all trust\n{over} all all all {login}\n");
+        let check = if *needs_client_certificate { " clientcert=verify-ca" } else { "" };
+        let who = format!(
+            "local all all trust\nhost replication all all trust\n{over} all all all {login}{check}\n"
+        );
         std::fs::write(data.join("pg_hba.conf"), who)?;
         let mut command = unprivileged::command_on(host.as_ref(), &program.canonicalize()?);
         command.arg("-D").arg(data).current_dir(folder);

@@ -1,0 +1,236 @@
+//! The TLS options of libpq and other clients, from the URL and the environment.
+
+use std::path::Path;
+
+use leasehold_core::store_support::client_identity;
+use leasehold_core::{Secret, StoreUrl, UrlError};
+use leasehold_sql::{aliased, invalid_option};
+use tokio_postgres::config::ChannelBinding;
+
+use super::Environment;
+
+/// The `sslrootcert` value that selects the system's trust store.
+const SYSTEM_ROOTS: &str = "system";
+
+/// The TLS mode, as in libpq's `sslmode`, from the weakest to the strictest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum TlsMode {
+    /// `disable`
+    Never,
+    /// `prefer`: uses TLS if the server offers it. The certificate is not verified.
+    IfOffered,
+    /// `require`: always uses TLS. The certificate is not verified.
+    Always,
+    /// `verify-ca` with a CA file: verifies the certificate, but not the host name.
+    VerifiedIssuer,
+    /// `verify-full`: verifies the certificate and the host name.
+    Verified,
+}
+
+/// How connections are secured.
+#[derive(Debug, Clone)]
+pub(crate) struct TlsSettings {
+    pub(crate) mode: TlsMode,
+    /// The CA certificates to trust instead of the system's.
+    pub(crate) ca: Option<Vec<u8>>,
+    /// The client's certificate chain and key, as PEM.
+    pub(crate) identity: Option<(Vec<u8>, Secret)>,
+    pub(crate) channel_binding: ChannelBinding,
+}
+
+impl TlsSettings {
+    /// Reads the options and the files that they name. The environment fills in only what the URL leaves
+    /// open, and never weakens a default.
+    pub(super) fn parse(url: &StoreUrl, env: Environment<'_>) -> Result<Self, UrlError> {
+        refuse_kerberos(url)?;
+        let mut ca = aliased(url, &["sslrootcert", "ca"])?;
+        let mut cert = aliased(url, &["sslcert", "cert"])?;
+        let key = aliased(url, &["sslkey", "key"])?;
+        // In Prisma's URLs, `sslcert` names the server's CA.
+        if url.options.contains_key("sslaccept") && key.is_none() && ca.is_none() {
+            ca = cert.take();
+        }
+        let in_url = mode_in_url(url)?;
+        let mode = match (in_url, env("PGSSLMODE")) {
+            (Some(mode), _) => mode,
+            (None, _) if ca.is_some() => TlsMode::Verified,
+            (None, Some(value)) => parse_mode("PGSSLMODE", &value)?.max(TlsMode::IfOffered),
+            (None, None) => TlsMode::IfOffered,
+        };
+        if let Some((name, _)) = ca.filter(|_| mode < TlsMode::Always) {
+            let message = format!("{name}= has no effect with this sslmode");
+            return Err(UrlError::new(message, "add sslmode=verify-full"));
+        }
+        // libpq skips the files of its environment variables if they do not exist.
+        let env_file = |name| env(name).filter(|path| Path::new(path).exists()).map(|path| (name, path));
+        let owned = |(name, path): (&'static str, &str)| (name, path.to_owned());
+        // Where the URL asks for verification, the environment must not change whom it trusts.
+        let may_add_roots = mode >= TlsMode::Always && in_url.is_none_or(|mode| mode == TlsMode::Always);
+        let env_roots = || match env("PGSSLROOTCERT") {
+            Some(value) if value == SYSTEM_ROOTS => Some(("PGSSLROOTCERT", value)),
+            _ => env_file("PGSSLROOTCERT"),
+        };
+        let in_env = (ca.is_none() && may_add_roots).then(env_roots).flatten();
+        // A CA makes `require` verify. One from the environment adds no host name check, which psql would
+        // not make either.
+        let mode = match (mode, &ca, &in_env) {
+            (TlsMode::Always, Some(_), _) => TlsMode::Verified,
+            (TlsMode::Always, None, Some(_)) => TlsMode::VerifiedIssuer,
+            _ => mode,
+        };
+        let ca = ca.map(owned).or(in_env);
+        let ca = ca.filter(|(_, path)| path != SYSTEM_ROOTS).map(read).transpose()?;
+        // Anyone can get a certificate from a public CA, so only its host name identifies the server.
+        let mode = if mode == TlsMode::VerifiedIssuer && ca.is_none() { TlsMode::Verified } else { mode };
+        let files = client_identity(cert.map(owned), key.map(owned)).map_err(|_| {
+            let help = "set both options; to name the server's CA, write sslrootcert=";
+            UrlError::new("sslcert= and sslkey= must be used together", help)
+        })?;
+        let identity = match files.or_else(|| env_file("PGSSLCERT").zip(env_file("PGSSLKEY"))) {
+            Some((cert, key)) => Some((read(cert)?, Secret::new(String::from_utf8_lossy(&read(key)?)))),
+            None => None,
+        };
+        Ok(Self { mode, ca, identity, channel_binding: channel_binding(url, env)? })
+    }
+}
+
+fn read((name, path): (&str, String)) -> Result<Vec<u8>, UrlError> {
+    std::fs::read(&path).map_err(|error| {
+        UrlError::new(format!("cannot read {name}={path}: {error}"), "make the file readable by this user")
+    })
+}
+
+/// Returns the strictest mode that the URL asks for.
+fn mode_in_url(url: &StoreUrl) -> Result<Option<TlsMode>, UrlError> {
+    let get = |name: &str| url.options.get(name).map(String::as_str);
+    let sslmode = get("sslmode").map(|value| parse_mode("sslmode", value)).transpose()?;
+    let unverified = match get("sslfactory") {
+        None | Some("org.postgresql.ssl.DefaultJavaSSLFactory" | "org.postgresql.ssl.LibPQFactory") => false,
+        Some("org.postgresql.ssl.NonValidatingFactory") => true,
+        Some(other) => {
+            return Err(invalid_option("sslfactory", other, "use sslmode= and sslrootcert= instead"));
+        }
+    };
+    let ssl = match get("ssl") {
+        None => None,
+        // Clients disagree on whether `ssl=true` verifies, so it does unless the URL says otherwise.
+        Some("true" | "1" | "") if unverified || sslmode.is_some() => Some(TlsMode::Always),
+        Some("true" | "1" | "") => Some(TlsMode::Verified),
+        Some("false" | "0") => Some(TlsMode::Never),
+        Some(value) => Some(parse_mode("ssl", value)?),
+    };
+    let sslaccept = match get("sslaccept") {
+        None | Some("accept_invalid_certs") => None,
+        Some("strict") => Some(TlsMode::Verified),
+        Some(other) => {
+            return Err(invalid_option("sslaccept", other, "write strict or accept_invalid_certs"));
+        }
+    };
+    Ok(sslmode.max(ssl).max(sslaccept))
+}
+
+fn parse_mode(name: &str, value: &str) -> Result<TlsMode, UrlError> {
+    match value {
+        "disable" => Ok(TlsMode::Never),
+        "prefer" | "allow" => Ok(TlsMode::IfOffered),
+        "require" | "no-verify" => Ok(TlsMode::Always),
+        "verify-ca" => Ok(TlsMode::VerifiedIssuer),
+        "verify-full" => Ok(TlsMode::Verified),
+        _ => Err(invalid_option(name, value, "one of: disable, prefer, require, verify-ca, verify-full")),
+    }
+}
+
+fn channel_binding(url: &StoreUrl, env: Environment<'_>) -> Result<ChannelBinding, UrlError> {
+    match aliased(url, &["channel_binding", "channelBinding"])? {
+        None if env("PGCHANNELBINDING").as_deref() == Some("require") => Ok(ChannelBinding::Require),
+        None | Some((_, "prefer")) => Ok(ChannelBinding::Prefer),
+        Some((_, "require")) => Ok(ChannelBinding::Require),
+        Some((_, "disable")) => Ok(ChannelBinding::Disable),
+        Some((name, other)) => Err(invalid_option(name, other, "one of: disable, prefer, require")),
+    }
+}
+
+fn refuse_kerberos(url: &StoreUrl) -> Result<(), UrlError> {
+    match aliased(url, &["gssencmode", "gssEncMode"])? {
+        None | Some((_, "disable" | "allow" | "prefer")) => Ok(()),
+        Some((name, other)) => {
+            Err(invalid_option(name, other, "GSSAPI is not supported: write sslmode=verify-full instead"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::TlsMode::{Always, IfOffered, Never, Verified, VerifiedIssuer};
+    use super::*;
+
+    /// Parses a query, in which `FILE` stands for a readable file.
+    fn parse(query: &str, variables: &[(&str, &str)]) -> Result<TlsSettings, UrlError> {
+        let expand = |text: &str| text.replace("FILE", concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml"));
+        let env =
+            |name: &str| variables.iter().find(|(known, _)| *known == name).map(|(_, value)| expand(value));
+        TlsSettings::parse(&format!("postgres://me@db/app?{}", expand(query)).parse()?, &env)
+    }
+
+    #[test]
+    fn only_verify_ca_with_a_file_skips_the_host_name() {
+        for (query, mode, has_ca) in [
+            ("", IfOffered, false),
+            ("sslmode=verify-ca&sslrootcert=FILE", VerifiedIssuer, true),
+            ("sslmode=verify-ca", Verified, false),
+            ("sslmode=verify-ca&sslrootcert=system", Verified, false),
+            ("sslmode=require&sslrootcert=FILE", Verified, true),
+            ("sslmode=require&sslrootcert=system", Verified, false),
+            ("sslrootcert=system", Verified, false),
+            ("ca=FILE", Verified, true),
+            ("sslmode=no-verify", Always, false),
+            ("ssl=true", Verified, false),
+            ("ssl=true&sslmode=require", Always, false),
+            ("ssl=true&sslmode=disable", Always, false),
+            ("ssl=true&sslfactory=org.postgresql.ssl.NonValidatingFactory", Always, false),
+            ("ssl=false", Never, false),
+            ("sslmode=require&sslaccept=strict&sslcert=FILE", Verified, true),
+        ] {
+            let settings = parse(query, &[]).unwrap();
+            assert_eq!((settings.mode, settings.ca.is_some()), (mode, has_ca), "{query}");
+        }
+    }
+
+    #[test]
+    fn environment_only_makes_tls_stricter() {
+        for (query, sslmode, mode, has_ca) in [
+            ("", "disable", IfOffered, false),
+            ("", "verify-full", Verified, true),
+            ("", "verify-ca", VerifiedIssuer, true),
+            ("sslmode=require", "disable", VerifiedIssuer, true),
+            ("sslmode=verify-ca", "disable", Verified, false),
+            ("sslrootcert=system", "verify-ca", Verified, false),
+            ("sslmode=disable", "require", Never, false),
+        ] {
+            let settings = parse(query, &[("PGSSLMODE", sslmode), ("PGSSLROOTCERT", "FILE")]).unwrap();
+            assert_eq!((settings.mode, settings.ca.is_some()), (mode, has_ca), "{query} {sslmode}");
+        }
+        assert!(parse("", &[("PGSSLMODE", "verify_full")]).is_err());
+        let binding = |value| parse("", &[("PGCHANNELBINDING", value)]).unwrap().channel_binding;
+        assert_eq!(
+            [binding("require"), binding("disable")],
+            [ChannelBinding::Require, ChannelBinding::Prefer]
+        );
+    }
+
+    #[test]
+    fn security_options_are_never_dropped() {
+        for query in [
+            "gssencmode=require",
+            "channel_binding=yes",
+            "sslcert=FILE",
+            "sslcrl=FILE",
+            "require_auth=scram-sha-256",
+            "sslfactory=com.example.Factory",
+            "sslmode=disable&sslrootcert=system",
+            "sslrootcert=FILE&ca=system",
+        ] {
+            assert!(parse(query, &[]).is_err(), "{query}");
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Certificate verification, client certificates and channel binding.
+
+use leasehold_core::Doctor as _;
+use leasehold_harness::servers::certificates::{Certificates, HOST};
+use leasehold_harness::servers::postgres::{Postgres, PostgresCertificate, password_url};
+use leasehold_harness::servers::{Server, or_skip};
+use leasehold_postgres::PostgresStore;
+
+const IP: &str = "127.0.0.1";
+
+fn start(certificate: PostgresCertificate, needs_client_certificate: bool) -> Option<Server> {
+    let mut config = Postgres::default();
+    (config.tls, config.password) = (true, true);
+    (config.certificate, config.needs_client_certificate) = (certificate, needs_client_certificate);
+    or_skip(config.start())
+}
+
+/// Returns whether the login succeeds. A failure must be a refusal, not an outage.
+async fn connects(server: &Server, host: &str, options: &str) -> bool {
+    let url = format!("{}?timeout=20s&{options}", password_url(server).replace(IP, host));
+    let result = PostgresStore::open(&url.parse().unwrap()).unwrap().greet().await;
+    result.inspect_err(|error| assert!(!error.is_retryable(), "{options}: {error}")).is_ok()
+}
+
+#[tokio::test]
+async fn verify_ca_with_a_file_skips_only_the_host_name() {
+    let Some(server) = start(PostgresCertificate::Issued, false) else { return };
+    let ca = Certificates::of(server.folder()).ca.display().to_string();
+    let stranger = server.folder().join("stranger.pem");
+    std::fs::write(&stranger, leasehold_harness::servers::certificates::authority().unwrap().pem()).unwrap();
+    for (host, options, expected) in [
+        (HOST, format!("sslmode=verify-full&sslrootcert={ca}"), true),
+        (IP, format!("sslmode=verify-ca&sslrootcert={ca}"), true),
+        (IP, format!("sslmode=verify-full&sslrootcert={ca}"), false),
+        (IP, format!("sslmode=require&sslrootcert={ca}"), false),
+        (HOST, format!("sslmode=verify-ca&sslrootcert={}", stranger.display()), false),
+        (HOST, "sslmode=verify-ca".to_owned(), false),
+        (HOST, "sslrootcert=system".to_owned(), false),
+        (IP, "sslmode=require&channel_binding=require".to_owned(), true),
+    ] {
+        assert_eq!(connects(&server, host, &options).await, expected, "{host} {options}");
+    }
+}
+
+#[tokio::test]
+async fn required_channel_binding_refuses_a_plain_connection() {
+    let mut config = Postgres::default();
+    config.password = true;
+    let Some(server) = or_skip(config.start()) else { return };
+    let url = format!("{}?timeout=20s&channel_binding=require", password_url(&server));
+    let error = PostgresStore::open(&url.parse().unwrap()).unwrap().greet().await.unwrap_err();
+    assert!(error.help().unwrap().contains("channel_binding="), "{error}");
+}
+
+#[tokio::test]
+async fn client_certificate_is_presented() {
+    let Some(server) = start(PostgresCertificate::Issued, true) else { return };
+    // The server accepts any certificate of its CA, including its own.
+    let files = Certificates::of(server.folder());
+    let identity = format!("sslcert={}&sslkey={}", files.certificate.display(), files.key.display());
+    assert!(connects(&server, HOST, &identity).await);
+    assert!(!connects(&server, HOST, "sslmode=require").await);
+}
+
+#[tokio::test]
+async fn self_signed_certificate_is_its_own_authority_until_it_expires() {
+    for (certificate, is_valid) in
+        [(PostgresCertificate::SelfSigned, true), (PostgresCertificate::Expired, false)]
+    {
+        let Some(server) = start(certificate, false) else { return };
+        let own = format!("sslrootcert={}", Certificates::of(server.folder()).certificate.display());
+        let stranger = server.folder().join("stranger.pem");
+        std::fs::write(&stranger, leasehold_harness::servers::certificates::authority().unwrap().pem())
+            .unwrap();
+        assert_eq!(connects(&server, HOST, &own).await, is_valid);
+        assert_eq!(connects(&server, IP, &format!("{own}&sslmode=verify-ca")).await, is_valid);
+        assert!(!connects(&server, IP, &own).await);
+        assert!(!connects(&server, HOST, &format!("sslrootcert={}", stranger.display())).await);
+    }
+}
+
+#[tokio::test]
+async fn version_1_certificate_works_where_nothing_is_verified() {
+    let Some(server) = start(PostgresCertificate::Version1, false) else { return };
+    assert!(connects(&server, HOST, "sslmode=require").await);
+    assert!(!connects(&server, HOST, "sslmode=verify-full").await);
+}
