@@ -1,12 +1,13 @@
 //! Parses a `mysql:` or `mariadb:` URL into settings.
 
+mod tls;
+
 use std::time::Duration;
 
-use leasehold_core::store_support::client_identity;
 use leasehold_core::{Endpoint, Scheme, StoreUrl, UrlError};
-use leasehold_sql::{Result, shares_shedlock};
+use leasehold_sql::{Result, aliased, connect_timeout, shares_shedlock};
 use sqlx::ConnectOptions;
-use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
+use sqlx::mysql::MySqlConnectOptions;
 
 const DEFAULT_PORT: u16 = 3306;
 const EXAMPLE: &str = "mysql://user@host/database";
@@ -20,6 +21,8 @@ pub(crate) struct Settings {
     pub(crate) shedlock: bool,
     /// The request timeout.
     pub(crate) timeout: Duration,
+    /// How long opening a connection may take.
+    pub(crate) connect_timeout: Duration,
     /// The store's name in error messages.
     pub(crate) label: String,
     /// The login name.
@@ -44,7 +47,7 @@ impl Settings {
     /// Parses the URL and reads the files that it names.
     pub(crate) fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
         // No `..` in the pattern, so a new URL field cannot be ignored by accident.
-        let StoreUrl { scheme, user, password: _, hosts: _, path, options } = url;
+        let StoreUrl { scheme, user, password: _, hosts: _, path, options: _ } = url;
         if !matches!(scheme, Scheme::Mysql | Scheme::Mariadb) {
             return Err(UrlError::new(format!("{url} is not a MySQL or MariaDB URL"), EXAMPLE));
         }
@@ -56,12 +59,9 @@ impl Settings {
             return Err(UrlError::new("the URL has no database", help));
         }
         let password = url.password_or_file()?;
-        let (ca, cert, key) = (url.file("ca")?, url.file("cert")?, url.file("key")?);
-        let mode = ssl_mode(options.get("ssl-mode").map(String::as_str), ca.is_some())?;
-        let mut common = MySqlConnectOptions::new()
+        let mut common = tls::configure(url, MySqlConnectOptions::new())?
             .username(&user)
             .database(path)
-            .ssl_mode(mode)
             // Turn off the driver's session setup. `MySqlLink::open` configures the session in one batch.
             .pipes_as_concat(false)
             .no_engine_substitution(false)
@@ -72,24 +72,18 @@ impl Settings {
         if let Some(password) = &password {
             common = common.password(password.expose());
         }
-        if let Some(ca) = ca {
-            common = common.ssl_ca_from_pem(ca);
-        }
-        if let Some((cert, key)) = client_identity(cert, key)? {
-            common = common.ssl_client_cert_from_pem(cert).ssl_client_key_from_pem(key);
-        }
         let hosts = url.each_once(DEFAULT_PORT, "server", "list each server once")?;
-        let servers: Vec<Server> = match options.get("socket") {
+        let servers: Vec<Server> = match aliased(url, &["socket", "unix_socket", "socketPath"])? {
             Some(_) if hosts.len() > 1 => {
                 return Err(UrlError::new("cannot use socket= with several hosts in the URL", EXAMPLE));
             }
-            Some(socket) => vec![Server { name: socket.clone(), options: common.socket(socket) }],
+            Some((_, socket)) => vec![Server { name: socket.to_owned(), options: common.socket(socket) }],
             None => hosts.iter().map(|host| server_at(&common, host)).collect(),
         };
         let names: Vec<_> = servers.iter().map(|server| server.name.as_str()).collect();
         let label = format!("{}://{}/{path}", scheme.as_str(), names.join(","));
         let (shedlock, timeout) = (shares_shedlock(url)?, url.timeout_or(leasehold_sql::TIMEOUT)?);
-        Ok(Self { servers, shedlock, timeout, label, user })
+        Ok(Self { servers, shedlock, timeout, connect_timeout: connect_timeout(url, timeout)?, label, user })
     }
 
     /// Returns whether all servers are on this machine.
@@ -103,32 +97,6 @@ impl Settings {
 fn server_at(common: &MySqlConnectOptions, host: &Endpoint) -> Server {
     let options = common.clone().host(&host.host).port(host.port.unwrap_or(DEFAULT_PORT));
     Server { name: host.to_string(), options }
-}
-
-/// Parses `ssl-mode`, with the values of the `mysql` client. If `ca=` is given, the certificate must be
-/// verified.
-fn ssl_mode(value: Option<&str>, has_ca: bool) -> Result<MySqlSslMode, UrlError> {
-    let Some(value) = value else {
-        return Ok(if has_ca { MySqlSslMode::VerifyIdentity } else { MySqlSslMode::Preferred });
-    };
-    let mode = match &*value.to_ascii_lowercase() {
-        "disabled" => MySqlSslMode::Disabled,
-        "preferred" => MySqlSslMode::Preferred,
-        "required" => MySqlSslMode::Required,
-        "verify_ca" => MySqlSslMode::VerifyCa,
-        "verify_identity" => MySqlSslMode::VerifyIdentity,
-        _ => {
-            return Err(UrlError::new(
-                format!("invalid ssl-mode={value:?}"),
-                "write disabled, preferred, required, verify_ca or verify_identity",
-            ));
-        }
-    };
-    if has_ca && !matches!(mode, MySqlSslMode::VerifyCa | MySqlSslMode::VerifyIdentity) {
-        let message = format!("ca= has no effect with ssl-mode={value}");
-        return Err(UrlError::new(message, "leave ssl-mode= out, or write verify_ca"));
-    }
-    Ok(mode)
 }
 
 #[cfg(test)]
@@ -166,12 +134,5 @@ mod tests {
             assert!(!error.help().is_empty(), "{bad}: {error}");
             assert!(!format!("{error} {error:?}").contains("hunter2"));
         }
-    }
-
-    #[test]
-    fn ca_option_turns_on_verification() {
-        assert!(matches!(ssl_mode(None, true), Ok(MySqlSslMode::VerifyIdentity)));
-        assert!(matches!(ssl_mode(None, false), Ok(MySqlSslMode::Preferred)));
-        assert!(matches!(ssl_mode(Some("VERIFY_CA"), true), Ok(MySqlSslMode::VerifyCa)));
     }
 }

@@ -18,6 +18,11 @@ use crate::error::classify;
 
 /// Sets `sql_mode` first, so that statements behave the same under any server default.
 const SET_SQL_MODE: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION'";
+/// Overrides the other defaults that a server or its `init_connect` may have changed: those that leave a
+/// transaction open, refuse or cut short a statement, or convert results.
+const SET_DEFAULTS: &str = "SET SESSION autocommit = 1, completion_type = 'NO_CHAIN', sql_safe_updates = 0, \
+                            sql_big_selects = 1, sql_select_limit = 18446744073709551615, \
+                            character_set_results = 'utf8mb4'";
 /// Sets the server's lock wait timeouts, so that it stops waiting for a row soon after the client has timed
 /// out. A much shorter timeout would cost the request its place in the row's lock queue.
 const SET_LOCK_TIMEOUTS: &str = "SET SESSION innodb_lock_wait_timeout = ?, lock_wait_timeout = ?";
@@ -39,9 +44,11 @@ pub struct MySqlLink {
 pub(crate) async fn connect(settings: &Settings) -> Result<MySqlLink> {
     let servers = &settings.servers;
     // Split the timeout, so that an unresponsive server leaves time for the others.
-    let per_server = settings.timeout / u32::try_from(servers.len()).unwrap_or(1);
+    let share = settings.timeout / u32::try_from(servers.len()).unwrap_or(1);
     let mut last = Failure::new(StoreErrorKind::Unavailable, "the URL has no server");
-    for server in servers {
+    for (index, server) in servers.iter().enumerate() {
+        let extra = settings.connect_timeout.saturating_sub(settings.timeout);
+        let per_server = if index + 1 == servers.len() { share + extra } else { share };
         let failure = match tokio::time::timeout(per_server, MySqlLink::open(server, settings.timeout)).await
         {
             Ok(Ok(conn)) => return Ok(conn),
@@ -62,6 +69,7 @@ impl MySqlLink {
         let mut open = Self { conn, server: String::new(), database: String::new() };
         let batch = [
             SET_SQL_MODE.into(),
+            SET_DEFAULTS.into(),
             lock_wait_timeout(timeout + Duration::from_secs(1)),
             SET_ISOLATION.into(),
             IDENTIFY.into(),

@@ -39,6 +39,10 @@ impl Database for MySql {
         self.settings.timeout
     }
 
+    fn connect_timeout(&self) -> Duration {
+        self.settings.connect_timeout
+    }
+
     fn tables(&self) -> &str {
         TABLES
     }

@@ -1,7 +1,7 @@
 //! `doctor` checks for MySQL and MariaDB.
 
 use leasehold_core::{Check, Code};
-use leasehold_sql::{Connection as _, Failure, Result, Statement};
+use leasehold_sql::{Connection as _, Failure, Recovery, Result, Statement};
 
 use crate::config::Settings;
 use crate::conn::MySqlLink;
@@ -53,7 +53,7 @@ impl Variables {
         let batch = [
             Statement::from(&*format!("SHOW GLOBAL VARIABLES WHERE Variable_name IN ({names})")),
             Statement::from(
-                "SHOW SESSION STATUS WHERE Variable_name IN ('Ssl_version', 'wsrep_cluster_size')",
+                "SHOW SESSION STATUS WHERE Variable_name IN ('Ssl_version', 'wsrep_cluster_size', 'Slaves_connected')",
             ),
         ];
         let rows = conn.run(&batch).await?.into_iter().flatten();
@@ -173,8 +173,10 @@ async fn replicas(conn: &mut MySqlLink, variables: &Variables) -> Result<Check> 
     if !variables.is_on("log_bin") {
         return Ok(Check::ok(NAME, "no replicas: the binary log is off"));
     }
-    let text = "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE COMMAND LIKE 'Binlog Dump%'";
-    let count = conn.query_row(text.into()).await?.int()?;
+    let Some(count) = count_replicas(conn, variables).await? else {
+        let message = "the binary log is on, but this user cannot see whether there are replicas";
+        return Ok(Check::unknown(NAME, message, "run doctor as a user with the PROCESS privilege"));
+    };
     let semi_sync = conn.run(&[Statement::from("SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_%_clients'")]).await?;
     let mut semi_sync = semi_sync.into_iter().flatten();
     let semi_sync = semi_sync.try_fold(0, |sum, mut row| {
@@ -190,6 +192,22 @@ async fn replicas(conn: &mut MySqlLink, variables: &Variables) -> Result<Check> 
         return Ok(Check::warning(NAME, Code::FAILOVER, message, fix));
     }
     Ok(Check::ok(NAME, if count == 0 { "no replica found" } else { "replicas have every commit" }))
+}
+
+/// Returns the number of connected replicas, or `None` if this user cannot see them.
+async fn count_replicas(conn: &mut MySqlLink, variables: &Variables) -> Result<Option<i64>> {
+    // Only MariaDB tells every user.
+    if let Ok(count) = variables.get("slaves_connected").parse() {
+        return Ok(Some(count));
+    }
+    // Without `PROCESS`, the process list silently omits other users' threads, but this table is refused.
+    match conn.query_row("SELECT COUNT(*) FROM information_schema.INNODB_TRX".into()).await {
+        Ok(_) => {}
+        Err(failure) if failure.recovery() == Recovery::Final => return Ok(None),
+        Err(failure) => return Err(failure),
+    }
+    let text = "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE COMMAND LIKE 'Binlog Dump%'";
+    conn.query_row(text.into()).await?.int().map(Some)
 }
 
 #[cfg(test)]

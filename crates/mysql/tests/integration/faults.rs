@@ -261,7 +261,9 @@ async fn doctor_warns_about_weak_durability(flavor: Flavor) {
     let reported: Vec<_> =
         store.checkup().await.into_iter().map(|check| (check.name, check.health)).collect();
     let ok = |name| (name, Health::Ok);
-    let expected = [ok("writers"), ok("idle"), ok("encryption"), ok("tables"), ok("failover")];
+    // MySQL's binary log is on by default, and this user cannot see replicas.
+    let failover = ("failover", if flavor == Flavor::MySql { Health::Unknown } else { Health::Ok });
+    let expected = [ok("writers"), ok("idle"), ok("encryption"), ok("tables"), failover];
     assert_eq!(reported, [&[("durability", Health::Warning)][..], &expected].concat());
 }
 

@@ -17,6 +17,7 @@ macro_rules! on_both_servers {
     };
 }
 
+mod deployments;
 mod faults;
 mod latency;
 mod shedlock;
