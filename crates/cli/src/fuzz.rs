@@ -60,6 +60,7 @@ pub fn shell_lines(input: &[u8]) {
         root: nowhere,
         program: Path::new("/opt/leasehold"),
         env_only_user: Some("root"),
+        config: None,
         parser: usage::parse_invocation,
     };
     for (line, problems) in crontab::lines(&text, None, &host) {

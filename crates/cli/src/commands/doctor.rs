@@ -7,8 +7,8 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use clap::Args;
-use leasehold::config::Origin;
-use leasehold::{Check, Health, Leasehold, Reach};
+use leasehold::config::{Config, Origin};
+use leasehold::{Check, Code, Health, Leasehold, Reach};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -31,12 +31,14 @@ It acquires and releases one test lock, leasehold-doctor:..
 Examples:
   leasehold doctor
   leasehold doctor report:daily       use the store and TTL configured for this lock
+  leasehold doctor redis://cache-1    check this store instead of the configured one
   leasehold doctor --json | jq '.checks[] | select(.verdict == \"failed\")'
   leasehold explain doctor            describe each check";
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DoctorArgs {
-    /// Check the store and TTL configured for this lock
+    /// Check the store and TTL configured for this lock, or the store at this URL
+    #[arg(value_name = "NAME|URL")]
     pub(crate) name: Option<OsString>,
 }
 
@@ -48,7 +50,14 @@ pub(crate) async fn doctor(
     parser: crontab::Parser,
     printer: Printer,
 ) -> Result<u8, Failure> {
-    let name = args.name.map(|name| settings::name(&name, global.raw_name)).transpose()?;
+    let url = args.name.as_ref().and_then(|word| word.to_str()).filter(|word| !global.raw_name && is_url(word));
+    if url.is_some() && global.store.is_some() && url != global.store.as_deref() {
+        let failure = Failure::usage(Code::FLAG, "two stores are given: a URL and --store");
+        return Err(failure.hint("remove one of them"));
+    }
+    let global = &Global { store: url.map(str::to_owned).or_else(|| global.store.clone()), ..global.clone() };
+    let name = args.name.as_ref().filter(|_| url.is_none());
+    let name = name.map(|name| settings::name(name, global.raw_name)).transpose()?;
     let name = name.as_ref().map(leasehold::LockName::as_str);
     let config = settings::config(global)?;
     let rules = name.map_or_else(|| config.defaults(), |name| config.lock(name));
@@ -61,7 +70,7 @@ pub(crate) async fn doctor(
         }
         Err(error) => (vec![Check::failed_by("reachable", &error)], Failure::from(&error).exit),
     };
-    checks.extend(check_crontabs(&client, &choice.origin, config.files().next().is_some(), parser));
+    checks.extend(check_crontabs(&client, &choice.origin, &config, parser));
     if printer.level >= 0 {
         let origin = choice.origin.to_string();
         print(&if printer.json {
@@ -74,19 +83,28 @@ pub(crate) async fn doctor(
     Ok(code)
 }
 
+/// Returns whether the argument is a store URL. A word such as `sqlite:backup` remains a lock name.
+fn is_url(word: &str) -> bool {
+    let is_file = |path: &str| path.is_empty() || path.contains(['/', '.']);
+    word.contains(":/") || word == "memory:" || word.strip_prefix("sqlite:").is_some_and(is_file)
+}
+
 /// Checks this host's crontabs.
 fn check_crontabs(
     client: &Leasehold,
     origin: &Origin,
-    has_file: bool,
+    config: &Config,
     parser: crontab::Parser,
 ) -> Vec<Check> {
     let Ok(program) = std::env::current_exe() else { return Vec::new() };
+    let has_file = config.files().next().is_some();
     // A single-host store has no other hosts to exclude, and cron jobs read a config file too.
     let env_only_user =
         matches!(origin, Origin::Env(_)) && !has_file && client.capabilities().reach == Reach::Fleet;
     let env_only_user = env_only_user.then(|| client.owner().user.as_str());
-    crontab::checks(&crontab::Host { root: Path::new("/"), program: &program, env_only_user, parser })
+    // A store on the command line is not the one that the user normally has.
+    let config = Some(config).filter(|_| !matches!(origin, Origin::Flag(_)));
+    crontab::checks(&crontab::Host { root: Path::new("/"), program: &program, env_only_user, config, parser })
 }
 
 fn count(checks: &[Check], health: Health) -> usize {

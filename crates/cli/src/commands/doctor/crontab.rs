@@ -1,11 +1,16 @@
 //! The crontab check of `doctor`: finds mistakes in lines that run leasehold.
 //! Cron reports such failures only by mail, if at all.
 
+mod file;
 mod once;
+mod schedule;
+mod store;
 
 use std::ffi::OsString;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use leasehold::config::Config;
 use leasehold::{Check, Code};
 
 use super::shell_words::{Word, commands};
@@ -66,6 +71,8 @@ pub(crate) struct Host<'a> {
     /// The current user, if a multi-host store is set only in that user's environment, which cron does not
     /// see.
     pub(crate) env_only_user: Option<&'a str>,
+    /// The current user's configuration, if the stores of the lines should be compared with it.
+    pub(crate) config: Option<&'a Config>,
     pub(crate) parser: Parser,
 }
 
@@ -74,12 +81,21 @@ pub(crate) struct Host<'a> {
 pub(crate) fn checks(host: &Host<'_>) -> Vec<Check> {
     let mut lines = 0_usize;
     let mut found = Vec::new();
+    let root_owner = std::fs::metadata(host.root).map_or(0, |root| root.uid());
     for (path, has_user_field) in tables(host.root) {
         // An unreadable crontab belongs to another user.
         let Ok(text) = std::fs::read(&path) else { continue };
         let shown = Path::new("/").join(path.strip_prefix(host.root).unwrap_or(&path));
         let user = path.file_name().filter(|_| !has_user_field).and_then(|name| name.to_str());
-        for (line, problems) in self::lines(&String::from_utf8_lossy(&text), user, host) {
+        let text = String::from_utf8_lossy(&text);
+        let jobs = self::lines(&text, user, host);
+        if !jobs.is_empty() {
+            let problems = file::check(&path, &shown, &text, has_user_field.then_some(root_owner));
+            found.extend(problems.into_iter().map(|Problem { message, fix }| {
+                Check::warning(NAME, Code::CRON, format!("{}: {message}", shown.display()), fix)
+            }));
+        }
+        for (line, problems) in jobs {
             lines += 1;
             found.extend(problems.into_iter().map(|Problem { message, fix }| {
                 Check::warning(NAME, Code::CRON, format!("{} line {line}: {message}", shown.display()), fix)
@@ -121,7 +137,7 @@ fn is_backup(path: &Path) -> bool {
 /// Returns the number and problems of each line that runs leasehold. If `user` is `None`, lines have a user
 /// field.
 pub(crate) fn lines(text: &str, user: Option<&str>, host: &Host<'_>) -> Vec<(usize, Vec<Problem>)> {
-    let mut table = Environment { path: PATH.to_owned(), has_store: false, zones: once::Zones::default() };
+    let mut table = Environment { path: PATH.to_owned(), has_store: false, store: None, zones: once::Zones::default() };
     let mut lines = Vec::new();
     for (line, text) in (1..).zip(text.lines()) {
         let text = text.trim();
@@ -138,6 +154,8 @@ pub(crate) fn lines(text: &str, user: Option<&str>, host: &Host<'_>) -> Vec<(usi
 struct Environment {
     path: String,
     has_store: bool,
+    /// The value of `LEASEHOLD_STORE`.
+    store: Option<String>,
     zones: once::Zones,
 }
 
@@ -153,7 +171,8 @@ impl Environment {
         self.zones.set(&name, &value);
         match name.as_str() {
             "PATH" => self.path = value,
-            "LEASEHOLD_STORE" | "LEASEHOLD_CONFIG" => self.has_store = true,
+            "LEASEHOLD_STORE" => (self.has_store, self.store) = (true, Some(value)),
+            "LEASEHOLD_CONFIG" => self.has_store = true,
             _ => {}
         }
         true
@@ -203,16 +222,21 @@ impl<'a> Job<'a> {
             // Cron truncates the command, so further checks would be misleading.
             return Some(vec![problem("cron ends the command at its first %", r"write \% for each")]);
         }
-        let mut problems = Vec::new();
+        let mut problems = Vec::from_iter(schedule::check(self.schedule));
         for (words, at) in runs {
             let (before, words) = words.split_at(at);
             let has_path = before.iter().any(|word| word.text == "sudo") || line.contains("PATH=");
             problems.extend(check_executable(&words[0].text, &table.path, host).filter(|_| !has_path));
             problems.extend(check_arguments(words, host.parser));
             let mut zones = table.zones.clone();
+            let mut variable = table.store.as_deref();
             for (name, value) in before.iter().filter_map(|word| word.text.split_once('=')) {
                 zones.set(name, value);
+                if name == "LEASEHOLD_STORE" {
+                    variable = Some(value);
+                }
             }
+            problems.extend(host.config.and_then(|config| store::check(words, variable, config, host.parser)));
             problems.extend(once::check(self.schedule, words, &zones, host.parser));
             let sets_store = table.has_store || line.contains("LEASEHOLD_") || selects_store(words);
             if host.env_only_user.is_some_and(|user| self.user == Some(user)) && !sets_store {
@@ -292,6 +316,7 @@ fn selects_store(words: &[Word]) -> bool {
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::os::unix::fs::PermissionsExt as _;
 
     use leasehold::Health;
 
@@ -303,13 +328,16 @@ mod tests {
         for (path, text) in tables.iter().chain(&[("usr/local/bin/leasehold", "")]) {
             let path = root.path().join(path);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, text).unwrap();
+            fs::write(&path, text).unwrap();
+            let mode = if text.starts_with("# writable") { 0o666 } else { 0o644 };
+            fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
         }
         let program = Path::new("/usr/local/bin/leasehold");
         let found = checks(&Host {
             root: root.path(),
             program,
             env_only_user,
+            config: None,
             parser: crate::cli::usage::parse_invocation,
         });
         for check in &found {
@@ -366,6 +394,23 @@ mod tests {
             ]
         );
         assert_eq!(warning_for("leasehold run a -- ./x"), None, "PATH includes its directory");
+    }
+
+    #[test]
+    fn reports_files_and_schedules_that_cron_ignores() {
+        let job = "root /usr/local/bin/leasehold run a -- ./x";
+        for (name, text, message, fix) in [
+            ("a", format!("@daily {job}\r\n"), "Windows line endings", r"sed -i 's/\r$//' /etc/cron.d/a"),
+            ("a", format!("@daily {job}"), "has no newline", "echo >> /etc/cron.d/a"),
+            ("a", format!("# writable\n@daily {job}\n"), "(mode 666)", "chmod go-w /etc/cron.d/a"),
+            ("a.cron", format!("@daily {job}\n"), "whose name", "mv -n /etc/cron.d/a.cron /etc/cron.d/a-cron"),
+            ("a", format!("61 25 * * * {job}\n"), "61 is not a valid minute", "write 0 to 59, a range, a list or *"),
+        ] {
+            let found = findings(&[(&format!("etc/cron.d/{name}"), &text)], None);
+            assert!(found.len() == 1 && found[0].0.contains(message), "{found:?}");
+            assert_eq!(found[0].1.as_deref(), Some(fix));
+        }
+        assert_eq!(findings(&[("etc/cron.d/other.cron", "61 * * * * root true")], None), []);
     }
 
     #[test]

@@ -44,4 +44,19 @@ fn broken_crontab_lines_are_reported_on_sqlite() {
         stdout(&doctor("").unwrap())
             .contains("\nok    cron                 1 crontab line runs leasehold; no problems found\n")
     );
+    env.write("etc/cron.d/app", &format!("LEASEHOLD_STORE=redis://me:hunter2@cache-1\n{good}\n"));
+    let text = stdout(&doctor("").unwrap());
+    assert!(text.contains("line 2: the job uses redis://me:***@cache-1, but you use sqlite:"), "{text}");
+}
+
+#[test]
+fn url_argument_selects_the_store_on_sqlite() {
+    let env = TestEnv::uninitialized_sqlite();
+    let url = format!("sqlite:{}", env.path("other.db").display());
+    let output = env.leasehold(["doctor", &url, "--json"]).output().unwrap();
+    let report: Value = serde_json::from_str(&stdout(&output)).unwrap();
+    assert_eq!(report["store"], url.as_str());
+    assert!(!env.path("locks.db").exists());
+    let output = env.leasehold(["doctor", &url, "--store", "memory:"]).output().unwrap();
+    assert_eq!(code(output.status), 64, "{output:?}");
 }

@@ -101,6 +101,7 @@ mod tests {
             root: Path::new("/nowhere"),
             program: Path::new("/opt/leasehold"),
             env_only_user: Some("app"),
+            config: None,
             parser: crate::cli::usage::parse_invocation,
         };
         let (_, problems) = lines(&table, None, &host).remove(0);
