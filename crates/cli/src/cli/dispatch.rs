@@ -57,7 +57,7 @@ fn parse_and_run(argv: &[OsString]) -> u8 {
     let cli = match usage::parse(argv) {
         Ok(Parsed::Command(cli)) => cli,
         Ok(Parsed::Text(text)) => {
-            printer::print(&text);
+            printer::print_help(&text);
             return exit::OK;
         }
         Err(failure) => {

@@ -14,7 +14,7 @@ use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{quoted, sanitize};
+use crate::output::format::sanitize;
 use crate::output::json::{self, V1, Version};
 use crate::output::printer::{Printer, print};
 use crate::query::ledger::{self, ListMarkers};
@@ -63,7 +63,7 @@ pub(crate) async fn forget(args: ForgetArgs, global: &Global, printer: Printer) 
             leasehold::Code::VALUE,
             "nothing to forget: --once is not given, and no rule sets it",
         )
-        .hint(format!("leasehold forget {} --once daily", quoted(name.as_str().as_ref())))
+        .hint(settings::command(global, &["forget", name.as_str(), "--once", "daily"]))
         .also("use the same --once and --tz as the run"));
     };
     let (client, store) = connect::connect(&config, Some(name.as_str()), NOTHING_DONE, printer).await?;

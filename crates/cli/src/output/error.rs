@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::output::exit::{self, ExitKind};
+use crate::output::format::sanitize_lines;
 use crate::output::json::{self, ErrorCode, Time, V1, Version};
 
 /// The column where the text of a row starts, unless a label is longer.
@@ -60,11 +61,11 @@ impl Failure {
         let red = anstyle::AnsiColor::Red.on_default().bold();
         let head = format!("error[{}]", self.code);
         let mut text = if color { format!("{red}{head}{red:#}: ") } else { format!("{head}: ") };
-        text.push_str(&self.message);
+        text.push_str(&sanitize_lines(&self.message));
         let hint =
             self.hint.as_ref().map(|hint| (if self.code == Code::NAME { "try" } else { "hint" }, hint));
         let rows = self.rows.iter().map(|(label, text)| (*label, text)).chain(hint);
-        text.push_str(&format_rows(rows));
+        text.push_str(&sanitize_lines(&format_rows(rows)));
         text
     }
 

@@ -106,6 +106,11 @@ pub(crate) fn sanitize(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '?' } else { c }).collect()
 }
 
+/// Like [`sanitize`], but keeps newlines and tabs. Every message and all data pass through this when printed.
+pub(crate) fn sanitize_lines(text: &str) -> String {
+    text.chars().map(|c| if c.is_control() && !matches!(c, '\n' | '\t') { '?' } else { c }).collect()
+}
+
 /// Formats an ordinal: `1st`, `2nd`, `3rd`, `4th`.
 pub(crate) fn ordinal(number: u32) -> String {
     let ending = match (number % 10, number % 100) {

@@ -12,7 +12,16 @@ pub(crate) fn to_string(value: &impl Serialize) -> String {
     // Only a map with non-string keys fails to serialize, and no output type has one.
     let mut value = serde_json::to_value(value).unwrap_or_default();
     value.sort_all_objects();
-    value.to_string()
+    // JSON allows DEL and the C1 controls unescaped, but a terminal may act on them.
+    let mut text = String::new();
+    for c in value.to_string().chars() {
+        if c.is_control() {
+            text.push_str(&format!("\\u{:04x}", u32::from(c)));
+        } else {
+            text.push(c);
+        }
+    }
+    text
 }
 
 /// Like [`to_string`], with a trailing newline.

@@ -2,7 +2,7 @@
 //!
 //! Each message is a single write. Without a terminal, only messages that need attention are printed by
 //! default. `log` chooses the destination, but a terminal also gets every message except debug output.
-//! Progress lines and prompts bypass the log.
+//! Progress lines and prompts bypass the log. Control characters are replaced, because any text may come from a store.
 
 use std::fmt::Display;
 use std::io::Write as _;
@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use crate::output::error::Failure;
 use crate::output::exit;
+use crate::output::format::sanitize_lines;
 use crate::output::json::{self, Time, V1, Version};
 use crate::output::log::{Log, Message, Severity};
 
@@ -105,6 +106,7 @@ impl Printer {
     }
 
     fn emit(self, severity: Severity, text: &str) {
+        let text = &sanitize_lines(text);
         self.log(Message { severity, code: None, text, json: false }, &format!("leasehold: {text}"), false);
     }
 
@@ -137,8 +139,17 @@ pub(crate) fn print(text: &str) {
     try_print(text);
 }
 
+/// Prints help, which may be in color and contains nothing from a store.
+pub(crate) fn print_help(text: &str) {
+    write_stdout(text);
+}
+
 /// Prints data to stdout, and returns whether the write succeeded.
 pub(crate) fn try_print(text: &str) -> bool {
+    write_stdout(&sanitize_lines(text))
+}
+
+fn write_stdout(text: &str) -> bool {
     let mut stdout = std::io::stdout().lock();
     stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()).is_ok()
 }

@@ -301,7 +301,7 @@ impl<'a> Bookkeeper<'a> {
         let end = self.clock.now().after(timeout);
         match tokio::time::timeout(timeout, record_outcome).await {
             Ok(Ok(Some(overdue))) => {
-                overdue::warn(&self.plan.name, &overdue, busy.as_ref(), &self.clock, self.printer);
+                overdue::warn(self.plan, &overdue, busy.as_ref(), &self.clock, self.printer);
             }
             Ok(Ok(None)) => {}
             Ok(Err(error @ Error::Unsupported(_))) if limit.is_none() => {

@@ -4,16 +4,19 @@ use leasehold::config::exact;
 use leasehold::{Busy, Clock, Code, LockName};
 
 use crate::output::error::format_rows;
-use crate::output::format::{humanize, sanitize, utc_seconds};
+use crate::output::format::{command_line, humanize, sanitize, utc_seconds};
 use crate::output::printer::Printer;
 use crate::query::ledger::Overdue;
+use crate::runner::plan::Plan;
 
 /// Prints the warning.
-pub(crate) fn warn(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock, printer: Printer) {
-    printer.notice("", sanitize_lines(&text(name, overdue, busy, clock)));
+pub(crate) fn warn(plan: &Plan, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock, printer: Printer) {
+    let command = |subcommand: &str| plan.command_line(subcommand, busy);
+    printer.notice("", text(&plan.name, overdue, busy, clock, &command));
 }
 
-fn text(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock) -> String {
+/// Formats the warning. `command` returns the command line of a subcommand for this lock.
+fn text(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock, command: &dyn Fn(&str) -> String) -> String {
     let Overdue { limit, history } = overdue;
     let since = humanize(history.since_last_success().unwrap_or_default());
     let limit = exact(*limit);
@@ -53,7 +56,7 @@ fn text(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock) 
             ));
             rows.push((
                 "fix",
-                format!("ssh {host} kill {pid}     or     leasehold break {name} --token {token}"),
+                format!("{}     or     {} --token {token}", kill_command(host, pid), command("break")),
             ));
         }
         (None, Some(run)) => {
@@ -65,18 +68,22 @@ fn text(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock) 
                 _ => format!("{}{code}", run.outcome_text()),
             };
             rows.push(("cause", format!("the job is failing: the last run ({}) {how}", run.host)));
-            rows.push(("fix", format!("leasehold status {name}")));
+            rows.push(("fix", command("status")));
         }
-        (None, None) => rows.push(("fix", format!("leasehold status {name}"))),
+        (None, None) => rows.push(("fix", command("status"))),
     }
     rows.push(("help", format!("leasehold explain {}", Code::OVERDUE)));
+    let rows: Vec<_> = rows.into_iter().map(|(label, text)| (label, sanitize(&text))).collect();
     text.push_str(&format_rows(rows.iter().map(|(label, text)| (*label, text))));
     text
 }
 
-/// Sanitizes each line, because names from the store may contain control characters.
-fn sanitize_lines(text: &str) -> String {
-    text.lines().map(sanitize).collect::<Vec<_>>().join("\n")
+/// Returns the command that stops a holder. The host comes from the store, so neither the shell nor ssh may
+/// interpret it.
+fn kill_command(host: &str, pid: u32) -> String {
+    let pid = pid.to_string();
+    let words = ["ssh"].into_iter().chain(host.starts_with('-').then_some("--")).chain([host, "kill", &pid]);
+    command_line(words.map(AsRef::as_ref))
 }
 
 #[cfg(test)]
@@ -85,6 +92,13 @@ mod tests {
 
     use super::*;
     use crate::query::summary::{History, PastRun, SuccessfulRun};
+
+    #[test]
+    fn host_in_the_suggested_command_is_only_a_host() {
+        assert_eq!(kill_command("web-1", 7), "ssh web-1 kill 7");
+        assert_eq!(kill_command("$(id)", 7), "ssh '$(id)' kill 7");
+        assert_eq!(kill_command("-v", 7), "ssh -- -v kill 7");
+    }
 
     #[test]
     fn warning_shows_age_cause_and_action() {
@@ -98,7 +112,7 @@ mod tests {
         history.hosts = vec!["web-1".to_owned(), "web-2".to_owned()];
         history.recent = vec![run];
         let overdue = Overdue { limit: Duration::from_secs(93_600), history };
-        let text = text(&name, &overdue, None, &Clock::frozen());
+        let text = text(&name, &overdue, None, &Clock::frozen(), &str::to_owned);
         for line in [
             "report:daily is overdue: last successful run ended 31h00m ago (limit 26h)",
             "  skipped  1741 times since then on 2 hosts",
@@ -111,7 +125,7 @@ mod tests {
             let run = PastRun { outcome: outcome.to_owned(), code: None, ms: 9000, host: "web-3".to_owned() };
             let mut history = overdue.history.clone();
             history.recent = vec![run];
-            super::text(&name, &Overdue { limit: overdue.limit, history }, None, &Clock::frozen())
+            super::text(&name, &Overdue { limit: overdue.limit, history }, None, &Clock::frozen(), &str::to_owned)
         };
         assert!(how("at_most").contains("the last run (web-3) was stopped by --at-most\n"));
         assert!(how("lost").contains("the last run (web-3) lost its lease\n"));

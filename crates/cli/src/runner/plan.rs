@@ -193,7 +193,7 @@ impl Plan {
 
     /// Builds the error for a busy lock.
     pub(crate) fn busy_failure(&self, busy: &Busy) -> Failure {
-        let mut failure = Failure::new(Code::BUSY, exit::TEMPFAIL, busy.to_string());
+        let mut failure = Failure::new(Code::BUSY, exit::TEMPFAIL, format::sanitize(&busy.to_string()));
         failure.retryable = true;
         failure.rows = wait::holder_rows(busy);
         failure.hint(self.busy_hint(busy))
@@ -222,6 +222,9 @@ impl Plan {
             argv.extend(["--store".to_owned(), store.name.clone().unwrap_or_else(|| store.to_string())]);
         }
         argv.push(name.to_string());
+        if LockName::parse_plain(name.as_str()).is_err() {
+            argv.push("--raw-name".to_owned());
+        }
         format::command_line(argv.iter().map(OsStr::new))
     }
 }

@@ -116,7 +116,7 @@ impl Progress<'_> {
                 self.refresh().await;
             }
             let spin = SPINNER[self.frame as usize % SPINNER.len()];
-            let line = truncate(&format!("{spin} {}", self.text()), columns() - 1);
+            let line = truncate(&format!("{spin} {}", sanitize(&self.text())), columns() - 1);
             self.printer.write_raw(&format!("\r{line}\u{1b}[K"));
             self.frame += 1;
             tokio::time::sleep(FRAME_INTERVAL).await;

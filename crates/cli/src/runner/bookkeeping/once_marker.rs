@@ -56,7 +56,7 @@ impl Bookkeeper<'_> {
 
     /// Returns the `leasehold forget` command for this run's slot.
     fn forget_command(&self) -> String {
-        let mut line = format!("leasehold forget {}", self.plan.name);
+        let mut line = self.plan.command_line("forget", None);
         if let Some(once) = self.once() {
             let (period, flag) =
                 (once.spec.period(), if once.spec.is_literal() { "once-key" } else { "once" });

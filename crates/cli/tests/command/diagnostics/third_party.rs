@@ -45,3 +45,29 @@ fn unknown_key_type_does_not_hide_other_locks_on_redis() {
     assert!(stdout(&output).contains("\nstock "), "{output:?}");
     assert!(stderr(&output).contains("Redisson"), "{output:?}");
 }
+
+#[test]
+fn store_text_is_escaped_and_hints_are_quoted_on_redis() {
+    let Some(server) = start(&[]) else { return };
+    let env = TestEnv::uninitialized_sqlite();
+    let (id, time, owner) = ("3b85cee5429f7c6ff372a47eb5f5b41e", "1798230517955775", "vm\u{1b}[2J\u{9b}/root/9/job/5i56");
+    redis_command(&server, &format!("SET lock:a;b {id}|1|{time}|1|600000|{time}|0|{owner}|{time}|1|x EX 600"));
+    let run = |line: &str| {
+        let mut command = env.leasehold(line.split(' '));
+        let output = command.env("LEASEHOLD_STORE", url(&server)).output().unwrap();
+        stdout(&output) + &stderr(&output)
+    };
+    for line in [
+        "run a;b --raw-name --busy fail -- true",
+        "run a;b --raw-name -v -- true",
+        "try a;b --raw-name",
+        "status a;b --raw-name",
+        "status a;b --raw-name --json",
+        "list",
+    ] {
+        let text = run(line);
+        assert!(text.contains("[2J") && !text.contains(['\u{1b}', '\u{9b}']), "{line}: {text:?}");
+    }
+    let text = run("run a;b --raw-name --busy fail -- true");
+    assert!(text.contains("leasehold status 'a;b' --raw-name "), "{text}");
+}
