@@ -3,6 +3,7 @@
 pub(crate) mod connect;
 pub(crate) mod global;
 pub(crate) mod leases;
+pub(crate) mod missing_file;
 pub(crate) mod multi_store;
 pub(crate) mod observer;
 pub(crate) mod patterns;

@@ -13,7 +13,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::context::global::Global;
-use crate::context::{connect, settings};
+use crate::context::{connect, missing_file, settings};
 use crate::output::checks::{CheckResult, format_checks};
 use crate::output::error::Failure;
 use crate::output::exit;
@@ -62,6 +62,7 @@ pub(crate) async fn doctor(
     let config = settings::config(global)?;
     let rules = name.map_or_else(|| config.defaults(), |name| config.lock(name));
     let ttl = rules.ttl.map_or(plan::DEFAULTS.0, |ttl| ttl.value);
+    missing_file::check_owner(&config.store(name)?)?;
     let (client, choice) = connect::connect(&config, name, "nothing was checked", printer).await?;
     let (mut checks, code) = match client.checkup(ttl).await {
         Ok(checks) => {

@@ -47,7 +47,7 @@ pub(crate) struct HistoryArgs {
 pub(crate) async fn history(args: HistoryArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     let name = settings::name(&args.name, global.raw_name)?;
     let config = settings::config(global)?;
-    let (client, timeout) = open_read_only(&config, Some(name.as_str()), printer).await?;
+    let (client, source) = open_read_only(&config, Some(name.as_str()), printer).await?;
     let failed = |error: &leasehold::Error| connect::failure(error, NOTHING_SHOWN, false);
     // Take the snapshot first, so that a run that ends in between appears in both rather than in neither.
     let snapshot = client.inspect(&name).await.map_err(|error| failed(&error))?;
@@ -72,7 +72,7 @@ pub(crate) async fn history(args: HistoryArgs, global: &Global, printer: Printer
             ));
         }
     }
-    connect::close(client, timeout, printer).await;
+    connect::close(client, source.timeout, printer).await;
     Ok(exit::OK)
 }
 

@@ -157,13 +157,13 @@ const DIALECTS: &[Dialect] = &[
 /// Creates the store's tables, as the first acquisition would.
 async fn create_tables(global: &Global, printer: Printer) -> Result<u8, Failure> {
     let config = settings::config(global)?;
-    let (client, timeout) = connect::open_read_only(&config, None, printer).await?;
+    let (client, choice) = connect::connect(&config, None, "nothing was created", printer).await?;
     let inspected = client.inspect(&settings::name("init".as_ref(), false)?).await;
     inspected.map_err(|error| connect::failure(&error, "nothing was created", false))?;
-    let store = config.store(None)?.to_string();
+    let store = choice.to_string();
     let output = InitOutput::Ready { v: V1, store: &store, ready: true };
     print(&if printer.json { json::line(&output) } else { format!("{store} is ready to store locks\n") });
-    connect::close(client, timeout, printer).await;
+    connect::close(client, choice.timeout.value, printer).await;
     Ok(exit::OK)
 }
 

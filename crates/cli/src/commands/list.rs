@@ -6,7 +6,7 @@ use clap::Args;
 use leasehold::config::Pattern;
 use leasehold::{ConfigError, Leasehold, Owner};
 
-use crate::context::connect::{self, open_matching};
+use crate::context::connect::{self, open_read_only, select_store};
 use crate::context::global::Global;
 use crate::context::settings;
 use crate::context::value_parsers::invalid_choice;
@@ -72,7 +72,7 @@ pub(crate) async fn list(args: ListArgs, global: &Global, printer: Printer) -> R
     let patterns: Result<Vec<_>, _> = args.patterns.iter().map(|text| Pattern::parse(text)).collect();
     let patterns = patterns?;
     let config = settings::config(global)?;
-    let (client, timeout) = open_matching(&config, &patterns, printer).await?;
+    let (client, source) = open_read_only(&config, select_store(&config, &patterns, printer)?, printer).await?;
     let mut locks = inspect_all(&client, &config, &patterns, args.all, printer).await?;
     locks.retain(|lock| is_selected(lock, &args, client.owner()));
     sort(&mut locks, args.sort.unwrap_or_default());
@@ -99,10 +99,10 @@ pub(crate) async fn list(args: ListArgs, global: &Global, printer: Printer) -> R
             let noun = if all == 1 { "lock" } else { "locks" };
             let hint = if args.all { "" } else { " · --all includes free locks with history" };
             let cap = if view::caps_ttl(&client) { format!(" · {}", view::TTL_CAP) } else { String::new() };
-            printer.info(format_args!("{count} {noun} · {}{hint}{cap}", format::store(client.store())));
+            printer.info(format_args!("{count} {noun} · {}{hint}{cap}", format::store(&source.store)));
         }
     }
-    connect::close(client, timeout, printer).await;
+    connect::close(client, source.timeout, printer).await;
     Ok(exit::OK)
 }
 

@@ -9,7 +9,7 @@ use leasehold::config::exact;
 
 use crate::context::global::Global;
 use crate::context::observer::ClientObserver;
-use crate::context::{connect, settings};
+use crate::context::{connect, missing_file, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::log::Log;
@@ -48,6 +48,9 @@ pub(crate) async fn run(
         outer_lease::under_outer_lease(&mut plan, &config, argv, global, &mut signals, printer).await
     {
         return result;
+    }
+    if plan.options.dry_run {
+        missing_file::check_owner(&plan.store)?;
     }
     // Spawn the guard first, so that its startup overlaps with the store request.
     let defer_guard = plan.options.only_errors || plan.options.dry_run;

@@ -7,7 +7,7 @@ use clap::Args;
 use leasehold::config::exact;
 use leasehold::{Clock, Entry, Leasehold, Snapshot};
 
-use crate::context::connect::{self, NOTHING_SHOWN, open_read_only};
+use crate::context::connect::{self, NOTHING_SHOWN, Source, open_read_only};
 use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::{Failure, format_rows_at};
@@ -41,7 +41,7 @@ pub(crate) struct StatusArgs {
 pub(crate) async fn status(args: StatusArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     let name = settings::name(&args.name, global.raw_name)?;
     let config = settings::config(global)?;
-    let (client, timeout) = open_read_only(&config, Some(name.as_str()), printer).await?;
+    let (client, source) = open_read_only(&config, Some(name.as_str()), printer).await?;
     let clock = Clock::system();
     let requested = clock.now();
     let snapshot =
@@ -59,7 +59,7 @@ pub(crate) async fn status(args: StatusArgs, global: &Global, printer: Printer) 
         // With `-q`, the exit code is the only output.
     } else if printer.json {
         let status = LockStatus::new(&client, &snapshot, &ledger_state, once.as_ref(), waiting_for.is_some());
-        print(&json::line(&status));
+        print(&json::line(&status.in_source(&source)));
     } else {
         let limit = rules.overdue.map(|limit| limit.value);
         let mut extra_rows = Vec::new();
@@ -76,19 +76,20 @@ pub(crate) async fn status(args: StatusArgs, global: &Global, printer: Printer) 
         extra_rows.extend(ledger_rows::rows(&ledger_state, once.as_ref(), limit, &clock));
         let advice = Advice::of(&advice::recent_success_durations(&client, &name).await);
         extra_rows.extend(advice.map(|advice| ("advice", advice.text())));
-        print(&format!("{}\n", details(&client, &snapshot, state, extra_rows, took)));
+        print(&format!("{}\n", details(&client, &source, &snapshot, state, extra_rows, took)));
     }
     let code = match state {
         State::Free => exit::FREE,
         State::Paused => exit::PAUSED,
         _ => exit::OK,
     };
-    connect::close(client, timeout, printer).await;
+    connect::close(client, source.timeout, printer).await;
     Ok(code)
 }
 
 fn details(
     client: &Leasehold,
+    source: &Source,
     snapshot: &Snapshot,
     state: State,
     extra_rows: Vec<(&'static str, String)>,
@@ -134,7 +135,7 @@ fn details(
         rows.push(("waiting", format!("{}     {}", waiters.len(), waiters.join("   "))));
     }
     rows.extend(extra_rows);
-    let (store, scope) = (format::store(client.store()), view::scope(client.capabilities().reach));
+    let (store, scope) = (format::store(&source.store), view::scope(source.reach));
     let millis = took.as_secs_f64() * 1000.0;
     rows.push(("store", format!("{store} · {scope}-wide · responded in {millis:.1} ms")));
     let rows: Vec<_> = rows.into_iter().map(|(label, text)| (label, sanitize(&text))).collect();

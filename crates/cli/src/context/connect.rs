@@ -7,7 +7,7 @@ use leasehold::config::{Config, Pattern, Scope, StoreChoice, exact};
 use leasehold::{Builder, Clock, Code, Error, Leasehold, Reach, Result, Scheme, StoreErrorKind};
 
 use crate::context::observer::ClientObserver;
-use crate::context::{patterns, settings, store_activity};
+use crate::context::{missing_file, patterns, settings, store_activity};
 use crate::output::error::Failure;
 use crate::output::format;
 use crate::output::printer::Printer;
@@ -181,26 +181,59 @@ pub(crate) fn is_down(error: &Error) -> bool {
     matches!(error, Error::Store(store) if store.kind == StoreErrorKind::Unavailable)
 }
 
-/// Opens the store. Returns the client and the timeout for closing it.
+/// The store that a read-only command reports on.
+pub(crate) struct Source {
+    /// The URL, without secrets.
+    pub(crate) store: String,
+    pub(crate) reach: Reach,
+    /// The timeout for closing the client.
+    pub(crate) timeout: Duration,
+}
+
+/// Opens the store for a single reading. An empty in-memory store stands in for a SQLite file that does not exist,
+/// so describe the store with the [`Source`], not the client.
 pub(crate) async fn open_read_only(
     config: &Config,
     name: Option<&str>,
     printer: Printer,
-) -> Result<(Leasehold, Duration), Failure> {
-    let (client, choice) = connect(config, name, NOTHING_SHOWN, printer).await?;
-    Ok((client, choice.timeout.value))
+) -> Result<(Leasehold, Source), Failure> {
+    let choice = config.store(name)?;
+    let timeout = choice.timeout.value;
+    let Some(path) = missing_file::path(&choice) else {
+        let (client, _) = connect(config, name, NOTHING_SHOWN, printer).await?;
+        let source = Source { store: client.store().to_owned(), reach: client.capabilities().reach, timeout };
+        return Ok((client, source));
+    };
+    settings::warn_about_fallback(config, &choice, printer);
+    let store = format!("sqlite:{}", path.display());
+    check_scope(config.scope().map(|scope| scope.value), Some(Reach::Host), &store)?;
+    printer.info(format_args!("{} does not exist yet, so no lock has been used", format::store(&store)));
+    let client = Leasehold::builder().namespace(config.namespace().value).memory();
+    Ok((client, Source { store, reach: Reach::Host, timeout }))
 }
 
-/// Opens the store of these patterns, or the default store if they differ. Names any other store that may
-/// have matches.
+/// Opens the store of these patterns for repeated readings. Returns the client and the timeout for closing it.
 pub(crate) async fn open_matching(
     config: &Config,
     patterns: &[Pattern],
     printer: Printer,
 ) -> Result<(Leasehold, Duration), Failure> {
+    let name = select_store(config, patterns, printer)?;
+    missing_file::check_owner(&config.store(name)?)?;
+    let (client, choice) = connect(config, name, NOTHING_SHOWN, printer).await?;
+    Ok((client, choice.timeout.value))
+}
+
+/// Returns the name that selects the store of these patterns, or `None` for the default store if they differ. Names
+/// any other store that may have matches.
+pub(crate) fn select_store<'a>(
+    config: &Config,
+    patterns: &'a [Pattern],
+    printer: Printer,
+) -> Result<Option<&'a str>, Failure> {
     let shared = in_one_store(config, patterns)?;
     let name = patterns.first().filter(|_| shared).map(Pattern::as_str);
-    let (client, choice) = connect(config, name, NOTHING_SHOWN, printer).await?;
+    let choice = config.store(name)?;
     for (rule, other) in config.rule_stores() {
         let in_scope =
             patterns.is_empty() || patterns.iter().any(|pattern| patterns::may_overlap(pattern, &rule));
@@ -218,7 +251,7 @@ pub(crate) async fn open_matching(
             format_args!("locks that match {rule} are in {other} and are not shown; query {rule} separately"),
         );
     }
-    Ok((client, choice.timeout.value))
+    Ok(name)
 }
 
 /// Whether the configuration selects the same store for all of these patterns.

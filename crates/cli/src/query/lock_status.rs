@@ -6,6 +6,7 @@ use leasehold::{Clock, Entry, Leasehold, LockMode, Snapshot};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::context::connect::Source;
 use crate::output::format::millis;
 use crate::output::json::{FencingToken, Time, V1, Version};
 use crate::query::ledger::LedgerState;
@@ -146,6 +147,11 @@ impl LockStatus {
             scope: view::scope(client.capabilities().reach),
             store: client.store().to_owned(),
         }
+    }
+
+    /// Names this store instead of the client's.
+    pub(crate) fn in_source(self, source: &Source) -> Self {
+        Self { scope: view::scope(source.reach), store: source.store.clone(), ..self }
     }
 }
 

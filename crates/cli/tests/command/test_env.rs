@@ -75,7 +75,8 @@ impl TestEnv {
 
     fn initialized(self) -> Self {
         // Creating tables can take longer than the default timeout on a loaded machine.
-        let output = self.leasehold(["list", "--timeout", "60s"]).output().unwrap();
+        let command = if self.capabilities.is_server { "list" } else { "init" };
+        let output = self.leasehold([command, "--timeout", "60s"]).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         self
     }

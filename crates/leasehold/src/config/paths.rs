@@ -1,6 +1,8 @@
 //! Default paths of the configuration files and the database.
 
-use std::path::PathBuf;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 
 use leasehold_core::ConfigError;
 
@@ -20,10 +22,19 @@ fn absolute(lookup: Lookup<'_>, name: &str) -> Option<PathBuf> {
 
 /// Returns the default configuration files, in order of precedence.
 pub(super) fn files(lookup: Lookup<'_>) -> Vec<PathBuf> {
-    let user_config = absolute(lookup, "XDG_CONFIG_HOME")
-        .or_else(|| absolute(lookup, "HOME").map(|home| home.join(".config")));
-    let user_config = user_config.map(|folder| folder.join("leasehold/config.toml"));
-    user_config.into_iter().chain([PathBuf::from(SYSTEM_CONFIG)]).collect()
+    let under = |variable, file| absolute(lookup, variable).map(|base| (base.join(file), base));
+    let user_config = under("XDG_CONFIG_HOME", "leasehold/config.toml")
+        .or_else(|| under("HOME", ".config/leasehold/config.toml"))
+        .filter(|(file, base)| !is_another_users(file, base));
+    user_config.map(|(file, _)| file).into_iter().chain([PathBuf::from(SYSTEM_CONFIG)]).collect()
+}
+
+/// Returns whether `file` is out of reach because `base` is another user's directory, as `HOME` is after a change of
+/// user that keeps the environment.
+fn is_another_users(file: &Path, base: &Path) -> bool {
+    let owner = || base.ancestors().find_map(|directory| directory.metadata().ok()).map(|found| found.uid());
+    file.metadata().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+        && owner().is_some_and(|owner| owner != rustix::process::geteuid().as_raw())
 }
 
 /// Returns the default database path for this user and environment.

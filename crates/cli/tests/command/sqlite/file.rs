@@ -4,7 +4,7 @@
 use crate::any_store::guard::alive;
 use crate::any_store::lease_loss::{IGNORES_SIGTERM, TTL, assert_killed_before};
 use crate::any_store::store_errors::run;
-use crate::test_env::{Running, TestEnv, code, stderr, wait_until};
+use crate::test_env::{Running, TestEnv, code, stderr, stdout, wait_until};
 use crate::tools::{has, tool};
 
 #[test]
@@ -17,6 +17,19 @@ fn file_creation_is_reported_once() {
     assert_eq!(text.lines().count(), 1, "{text}");
     let output = env.leasehold(["run", "demo", "--", "true"]).output().unwrap();
     assert!(output.stderr.is_empty(), "{output:?}");
+}
+
+#[test]
+fn read_only_commands_create_nothing() {
+    let env = TestEnv::uninitialized_sqlite();
+    for (args, expected) in [(&["status", "a"][..], 1), (&["history", "a"], 0), (&["list", "--all"], 0)] {
+        let output = env.leasehold(args).output().unwrap();
+        assert_eq!(code(output.status), expected, "{output:?}");
+        assert!(!stdout(&output).contains("memory:") && !env.path("locks.db").exists(), "{output:?}");
+    }
+    let before = env.status("a");
+    assert!(env.leasehold(["init"]).output().unwrap().status.success());
+    assert_eq!(before, env.status("a"));
 }
 
 #[test]

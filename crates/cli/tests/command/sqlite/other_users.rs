@@ -1,15 +1,17 @@
-//! `LEASE_SOCK` and other users: their requests are refused and their responses are not trusted. Reports a
+//! Other users: their files, and their `LEASE_SOCK` requests and responses, which are not trusted. Reports a
 //! skip if the test cannot switch users.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::{UnixListener, UnixStream};
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
+use std::process::Command;
 
 use rustix::process::{Uid, geteuid};
 use rustix::thread::set_thread_res_uid;
 
-use crate::test_env::{TestEnv, code, wait_until};
+use crate::test_env::{BINARY, TestEnv, code, stderr, wait_until};
 
 const REQUEST: &[u8] = b"GET /lease HTTP/1.1\r\n\r\n";
 
@@ -102,5 +104,42 @@ fn responses_from_another_user_are_ignored() {
         });
         assert_eq!(check(&path), expected, "answered by {user}");
         server.join().unwrap();
+    }
+}
+
+#[test]
+fn inaccessible_home_of_another_user_is_skipped() {
+    if !is_root() {
+        return;
+    }
+    let env = TestEnv::uninitialized_sqlite();
+    env.write(".config/leasehold/config.toml", "");
+    let status = || {
+        // The other user may be unable to reach the binary by its path.
+        let mut command = Command::new("/proc/self/fd/0");
+        env.configure(&mut command);
+        command.stdin(std::fs::File::open(BINARY).unwrap()).current_dir("/").uid(65534).gid(65534);
+        command.args(["status", "a", "--store", "memory:"]).output().unwrap()
+    };
+    std::fs::set_permissions(env.path(""), std::fs::Permissions::from_mode(0o700)).unwrap();
+    let output = status();
+    assert_eq!(code(output.status), 1, "{output:?}");
+    // In the user's own home, an unreadable file is still an error.
+    std::os::unix::fs::chown(env.path(""), Some(65534), None).unwrap();
+    let output = status();
+    assert_eq!(code(output.status), 78, "{output:?}");
+}
+
+#[test]
+fn root_creates_no_file_in_another_users_directory_without_a_lock() {
+    if !is_root() {
+        return;
+    }
+    let env = TestEnv::uninitialized_sqlite();
+    std::os::unix::fs::chown(env.path(""), Some(65534), None).unwrap();
+    for line in ["watch a --until free", "doctor", "run a --dry-run -- true"] {
+        let output = env.leasehold(line.split(' ')).output().unwrap();
+        assert!(code(output.status) == 78 && stderr(&output).contains("leasehold init"), "{output:?}");
+        assert!(!env.path("locks.db").exists(), "{line}");
     }
 }
