@@ -50,7 +50,8 @@ pub(crate) async fn doctor(
     parser: crontab::Parser,
     printer: Printer,
 ) -> Result<u8, Failure> {
-    let url = args.name.as_ref().and_then(|word| word.to_str()).filter(|word| !global.raw_name && is_url(word));
+    let url =
+        args.name.as_ref().and_then(|word| word.to_str()).filter(|word| !global.raw_name && is_url(word));
     if url.is_some() && global.store.is_some() && url != global.store.as_deref() {
         let failure = Failure::usage(Code::FLAG, "two stores are given: a URL and --store");
         return Err(failure.hint("remove one of them"));
@@ -87,7 +88,11 @@ pub(crate) async fn doctor(
 /// Returns whether the argument is a store URL. A word such as `sqlite:backup` remains a lock name.
 fn is_url(word: &str) -> bool {
     let is_file = |path: &str| path.is_empty() || path.contains(['/', '.']);
-    word.contains(":/") || word == "memory:" || word.strip_prefix("sqlite:").is_some_and(is_file)
+    let has_keywords = word.contains(' ') && word.contains('=');
+    word.contains(":/")
+        || has_keywords
+        || word == "memory:"
+        || word.strip_prefix("sqlite:").is_some_and(is_file)
 }
 
 /// Checks this host's crontabs.

@@ -72,7 +72,8 @@ pub(crate) async fn list(args: ListArgs, global: &Global, printer: Printer) -> R
     let patterns: Result<Vec<_>, _> = args.patterns.iter().map(|text| Pattern::parse(text)).collect();
     let patterns = patterns?;
     let config = settings::config(global)?;
-    let (client, source) = open_read_only(&config, select_store(&config, &patterns, printer)?, printer).await?;
+    let (client, source) =
+        open_read_only(&config, select_store(&config, &patterns, printer)?, printer).await?;
     let mut locks = inspect_all(&client, &config, &patterns, args.all, printer).await?;
     locks.retain(|lock| is_selected(lock, &args, client.owner()));
     sort(&mut locks, args.sort.unwrap_or_default());

@@ -16,7 +16,13 @@ pub(crate) fn warn(plan: &Plan, overdue: &Overdue, busy: Option<&Busy>, clock: &
 }
 
 /// Formats the warning. `command` returns the command line of a subcommand for this lock.
-fn text(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock, command: &dyn Fn(&str) -> String) -> String {
+fn text(
+    name: &LockName,
+    overdue: &Overdue,
+    busy: Option<&Busy>,
+    clock: &Clock,
+    command: &dyn Fn(&str) -> String,
+) -> String {
     let Overdue { limit, history } = overdue;
     let since = humanize(history.since_last_success().unwrap_or_default());
     let limit = exact(*limit);
@@ -125,7 +131,13 @@ mod tests {
             let run = PastRun { outcome: outcome.to_owned(), code: None, ms: 9000, host: "web-3".to_owned() };
             let mut history = overdue.history.clone();
             history.recent = vec![run];
-            super::text(&name, &Overdue { limit: overdue.limit, history }, None, &Clock::frozen(), &str::to_owned)
+            super::text(
+                &name,
+                &Overdue { limit: overdue.limit, history },
+                None,
+                &Clock::frozen(),
+                &str::to_owned,
+            )
         };
         assert!(how("at_most").contains("the last run (web-3) was stopped by --at-most\n"));
         assert!(how("lost").contains("the last run (web-3) lost its lease\n"));

@@ -200,13 +200,15 @@ fn password(table: &StoreTable) -> Result<Option<Secret>, ConfigError> {
 fn read_password(path: &Path) -> Result<Secret, ConfigError> {
     let shown = path.display();
     let mut bytes = Vec::new();
-    let read = std::fs::File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
+    let read =
+        std::fs::File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
     let size = read.map_err(|error| {
         ConfigError::new(format!("cannot read password_file {shown}: {error}"))
             .help("make the file readable by this user")
     })?;
     let refuse = |what: &str| {
-        ConfigError::new(format!("password_file {shown} {what}")).help("put the password in it, and nothing else")
+        ConfigError::new(format!("password_file {shown} {what}"))
+            .help("put the password in it, and nothing else")
     };
     let text = String::from_utf8(bytes).unwrap_or_default();
     let mut lines = text.strip_prefix('\u{feff}').unwrap_or(&text).split('\n');

@@ -137,7 +137,8 @@ fn is_backup(path: &Path) -> bool {
 /// Returns the number and problems of each line that runs leasehold. If `user` is `None`, lines have a user
 /// field.
 pub(crate) fn lines(text: &str, user: Option<&str>, host: &Host<'_>) -> Vec<(usize, Vec<Problem>)> {
-    let mut table = Environment { path: PATH.to_owned(), has_store: false, store: None, zones: once::Zones::default() };
+    let mut table =
+        Environment { path: PATH.to_owned(), has_store: false, store: None, zones: once::Zones::default() };
     let mut lines = Vec::new();
     for (line, text) in (1..).zip(text.lines()) {
         let text = text.trim();
@@ -236,7 +237,8 @@ impl<'a> Job<'a> {
                     variable = Some(value);
                 }
             }
-            problems.extend(host.config.and_then(|config| store::check(words, variable, config, host.parser)));
+            problems
+                .extend(host.config.and_then(|config| store::check(words, variable, config, host.parser)));
             problems.extend(once::check(self.schedule, words, &zones, host.parser));
             let sets_store = table.has_store || line.contains("LEASEHOLD_") || selects_store(words);
             if host.env_only_user.is_some_and(|user| self.user == Some(user)) && !sets_store {
@@ -403,8 +405,18 @@ mod tests {
             ("a", format!("@daily {job}\r\n"), "Windows line endings", r"sed -i 's/\r$//' /etc/cron.d/a"),
             ("a", format!("@daily {job}"), "has no newline", "echo >> /etc/cron.d/a"),
             ("a", format!("# writable\n@daily {job}\n"), "(mode 666)", "chmod go-w /etc/cron.d/a"),
-            ("a.cron", format!("@daily {job}\n"), "whose name", "mv -n /etc/cron.d/a.cron /etc/cron.d/a-cron"),
-            ("a", format!("61 25 * * * {job}\n"), "61 is not a valid minute", "write 0 to 59, a range, a list or *"),
+            (
+                "a.cron",
+                format!("@daily {job}\n"),
+                "whose name",
+                "mv -n /etc/cron.d/a.cron /etc/cron.d/a-cron",
+            ),
+            (
+                "a",
+                format!("61 25 * * * {job}\n"),
+                "61 is not a valid minute",
+                "write 0 to 59, a range, a list or *",
+            ),
         ] {
             let found = findings(&[(&format!("etc/cron.d/{name}"), &text)], None);
             assert!(found.len() == 1 && found[0].0.contains(message), "{found:?}");

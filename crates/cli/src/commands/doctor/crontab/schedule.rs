@@ -20,7 +20,10 @@ pub(super) fn check(schedule: &str) -> Option<Problem> {
     let rejected = |what: String| format!("{what}, so cron ignores the line or the whole file");
     if schedule.starts_with('@') {
         return (!KEYWORDS.contains(&schedule)).then(|| {
-            problem(rejected(format!("{schedule} is not a schedule")), format!("write one of {}", KEYWORDS.join(", ")))
+            problem(
+                rejected(format!("{schedule} is not a schedule")),
+                format!("write one of {}", KEYWORDS.join(", ")),
+            )
         });
     }
     schedule.split_whitespace().zip(FIELDS).find_map(|(field, (name, min, max, words))| {
@@ -36,7 +39,10 @@ pub(super) fn check(schedule: &str) -> Option<Problem> {
                 && (range == "*" || range.splitn(2, ['-', '~']).all(is_bound))
         };
         (!field.split(',').all(is_valid)).then(|| {
-            problem(rejected(format!("{field} is not a valid {name}")), format!("write {min} to {max}, a range, a list or *"))
+            problem(
+                rejected(format!("{field} is not a valid {name}")),
+                format!("write {min} to {max}, a range, a list or *"),
+            )
         })
     })
 }
@@ -47,10 +53,14 @@ mod tests {
 
     #[test]
     fn accepts_what_cron_accepts() {
-        for good in ["@reboot", "*/5 0-23/2 1,15 JAN-jun mon-fri", "59 23 31 12 7", "~ 1~5 * * Sunday", "-0 2 * * *"] {
+        for good in
+            ["@reboot", "*/5 0-23/2 1,15 JAN-jun mon-fri", "59 23 31 12 7", "~ 1~5 * * Sunday", "-0 2 * * *"]
+        {
             assert!(check(good).is_none(), "{good}");
         }
-        for bad in ["@dayly", "61 2 * * *", "0 24 * * *", "0 0 0 * *", "*/0 * * * *", "0 0 * * root", "1, * * * *"] {
+        for bad in
+            ["@dayly", "61 2 * * *", "0 24 * * *", "0 0 0 * *", "*/0 * * * *", "0 0 * * root", "1, * * * *"]
+        {
             assert!(check(bad).is_some(), "{bad}");
         }
     }

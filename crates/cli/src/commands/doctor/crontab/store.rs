@@ -10,7 +10,12 @@ use crate::commands::doctor::shell_words::Word;
 const DEFAULT_PORTS: [u16; 6] = [6379, 26379, 2379, 2181, 5432, 3306];
 
 /// Returns a problem if the line selects another store. `variable` is the line's `LEASEHOLD_STORE`.
-pub(super) fn check(words: &[Word], variable: Option<&str>, config: &Config, parser: Parser) -> Option<Problem> {
+pub(super) fn check(
+    words: &[Word],
+    variable: Option<&str>,
+    config: &Config,
+    parser: Parser,
+) -> Option<Problem> {
     let Invocation { global, name, .. } = parse(words, parser).ok()??;
     let text = global.store.as_deref().or(variable).filter(|text| !text.contains(['$', '`']))?;
     let named = || config.named_stores().into_iter().find(|store| store.name.as_deref() == Some(text));
