@@ -1,5 +1,6 @@
 //! Parses store URLs. All stores share this parser, so the same mistake gets the same message.
 
+pub(crate) mod files;
 mod normalize;
 mod redact;
 mod scheme;
@@ -116,6 +117,8 @@ impl fmt::Display for UrlError {
 
 impl std::error::Error for UrlError {}
 
+/// The number of options that an error lists. A scheme's own options come first.
+const MAX_LISTED_OPTIONS: usize = 14;
 /// The advice for errors where the offending part of the URL may belong to its password.
 const PASSWORD_ESCAPING_HELP: &str =
     "write / ? and @ in a password as %2F %3F %40, or use a password_file; write any other @ as %40 too";
@@ -261,10 +264,14 @@ fn parse_options(scheme: Scheme, query: &str, source: &str) -> Result<BTreeMap<S
 
 fn unknown_option(scheme: Scheme, name: &str, query: &str, source: &str) -> UrlError {
     let known = scheme.options();
+    let listed = match known.split_at_checked(MAX_LISTED_OPTIONS) {
+        Some((own, [_, ..])) => format!("{} and other clients' options", own.join(", ")),
+        _ => known.join(", "),
+    };
     let help = match suggest::closest(name, known) {
         _ if known.is_empty() => format!("{}: takes no options", scheme.as_str()),
-        Some(closest) => format!("did you mean {closest}? known: {}", known.join(", ")),
-        None => format!("known: {}", known.join(", ")),
+        Some(closest) => format!("did you mean {closest}? known: {listed}"),
+        None => format!("known: {listed}"),
     };
     let unnamed = format!("the {} URL has an unknown option", scheme.as_str());
     if query.contains('@') {

@@ -12,7 +12,7 @@ pub(super) enum Syntax {
 }
 
 macro_rules! schemes {
-    ($($(#[$doc:meta])+ $name:ident $text:literal $syntax:ident [$($option:literal),*];)+) => {
+    ($($(#[$doc:meta])+ $name:ident $text:literal $syntax:ident $options:tt;)+) => {
         /// A URL scheme: the kind of store and its transport.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
@@ -31,7 +31,7 @@ macro_rules! schemes {
             /// Returns the query options that the scheme accepts.
             #[must_use]
             pub const fn options(self) -> &'static [&'static str] {
-                match self { $(Self::$name => &[$($option),*]),+ }
+                match self { $(Self::$name => &$options),+ }
             }
 
             pub(super) const fn syntax(self) -> Syntax {
@@ -40,6 +40,23 @@ macro_rules! schemes {
         }
     };
 }
+
+#[rustfmt::skip]
+const MYSQL_OPTIONS: [&str; 62] = [
+    "layout", "ssl-mode", "ca", "cert", "key", "socket", "password_file", "timeout", "connect_timeout",
+    // Other clients' spellings.
+    "ssl-ca", "ssl_ca", "sslca", "ssl-cert", "ssl_cert", "sslcert", "ssl-key", "ssl_key", "sslkey",
+    "ssl_mode", "sslmode", "sslMode", "sslaccept", "ssl", "tls", "useSSL", "requireSSL",
+    "verifyServerCertificate", "ssl_disabled", "ssl_verify_cert", "ssl_verify_identity",
+    "ssl_check_hostname", "unix_socket", "socketPath",
+    // Other clients' options that have no effect here.
+    "charset", "encoding", "collation", "characterEncoding", "useUnicode", "timezone", "serverTimezone",
+    "connectionTimeZone", "parseTime", "loc", "autocommit", "reconnect", "autoReconnect",
+    "connectTimeout", "socketTimeout", "socket_timeout", "read_timeout", "write_timeout",
+    "allowPublicKeyRetrieval", "allowMultiQueries", "rewriteBatchedStatements", "cachePrepStmts",
+    "useServerPrepStmts", "zeroDateTimeBehavior", "connection_limit", "connectionLimit", "pool",
+    "pool_timeout", "serverVersion"
+];
 
 schemes! {
     /// A SQLite file on this host.
@@ -112,37 +129,9 @@ schemes! {
         "checkout_timeout", "reconnect", "supa", "uselibpqcompat", "serverVersion", "charset"
     ];
     /// MySQL.
-    Mysql "mysql" Hosts [
-        "layout", "ssl-mode", "ca", "cert", "key", "socket", "password_file", "timeout", "connect_timeout",
-        // Other clients' spellings.
-        "ssl-ca", "ssl_ca", "sslca", "ssl-cert", "ssl_cert", "sslcert", "ssl-key", "ssl_key", "sslkey",
-        "ssl_mode", "sslmode", "sslMode", "sslaccept", "ssl", "tls", "useSSL", "requireSSL",
-        "verifyServerCertificate", "ssl_disabled", "ssl_verify_cert", "ssl_verify_identity",
-        "ssl_check_hostname", "unix_socket", "socketPath",
-        // Other clients' options that have no effect here.
-        "charset", "encoding", "collation", "characterEncoding", "useUnicode", "timezone", "serverTimezone",
-        "connectionTimeZone", "parseTime", "loc", "autocommit", "reconnect", "autoReconnect",
-        "connectTimeout", "socketTimeout", "socket_timeout", "read_timeout", "write_timeout",
-        "allowPublicKeyRetrieval", "allowMultiQueries", "rewriteBatchedStatements", "cachePrepStmts",
-        "useServerPrepStmts", "zeroDateTimeBehavior", "connection_limit", "connectionLimit", "pool",
-        "pool_timeout", "serverVersion"
-    ];
+    Mysql "mysql" Hosts MYSQL_OPTIONS;
     /// MariaDB.
-    Mariadb "mariadb" Hosts [
-        "layout", "ssl-mode", "ca", "cert", "key", "socket", "password_file", "timeout", "connect_timeout",
-        // Other clients' spellings.
-        "ssl-ca", "ssl_ca", "sslca", "ssl-cert", "ssl_cert", "sslcert", "ssl-key", "ssl_key", "sslkey",
-        "ssl_mode", "sslmode", "sslMode", "sslaccept", "ssl", "tls", "useSSL", "requireSSL",
-        "verifyServerCertificate", "ssl_disabled", "ssl_verify_cert", "ssl_verify_identity",
-        "ssl_check_hostname", "unix_socket", "socketPath",
-        // Other clients' options that have no effect here.
-        "charset", "encoding", "collation", "characterEncoding", "useUnicode", "timezone", "serverTimezone",
-        "connectionTimeZone", "parseTime", "loc", "autocommit", "reconnect", "autoReconnect",
-        "connectTimeout", "socketTimeout", "socket_timeout", "read_timeout", "write_timeout",
-        "allowPublicKeyRetrieval", "allowMultiQueries", "rewriteBatchedStatements", "cachePrepStmts",
-        "useServerPrepStmts", "zeroDateTimeBehavior", "connection_limit", "connectionLimit", "pool",
-        "pool_timeout", "serverVersion"
-    ];
+    Mariadb "mariadb" Hosts MYSQL_OPTIONS;
 }
 
 impl Scheme {

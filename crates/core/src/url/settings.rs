@@ -4,13 +4,11 @@ use std::collections::HashSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::{Endpoint, Secret, StoreUrl, UrlError};
+use super::{Endpoint, Secret, StoreUrl, UrlError, files};
 
 /// The default request timeout and its allowed range.
 const DEFAULT_TIMEOUT: Duration = Duration::from_millis(1500);
 const TIMEOUT_RANGE: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
-/// The maximum length of a secret. A longer file is probably the wrong one.
-const MAX_SECRET_BYTES: usize = 4096;
 
 impl Endpoint {
     /// Returns this endpoint with `default` as its port if it has none.
@@ -81,16 +79,9 @@ impl StoreUrl {
     ///
     /// # Errors
     ///
-    /// Fails if the file cannot be read.
+    /// Fails if the file cannot be read, or is larger than 4 MiB.
     pub fn file(&self, option: &str) -> Result<Option<Vec<u8>>, UrlError> {
-        let Some(path) = self.options.get(option) else { return Ok(None) };
-        let read = std::fs::read(path).map_err(|error| {
-            UrlError::new(
-                format!("cannot read {option}={path}: {error}"),
-                "make the file readable by this user",
-            )
-        });
-        read.map(Some)
+        self.options.get(option).map(|path| files::read(option, path.as_ref())).transpose()
     }
 
     /// Reads a one-line secret, without its line ending, from the file that an option names. `what` describes
@@ -100,18 +91,7 @@ impl StoreUrl {
     ///
     /// Fails if the file cannot be read, or does not contain exactly one non-empty line.
     pub fn secret(&self, option: &str, what: &str) -> Result<Option<Secret>, UrlError> {
-        let Some(bytes) = self.file(option)? else { return Ok(None) };
-        let text = String::from_utf8(bytes).unwrap_or_default();
-        let text = text.strip_suffix('\n').unwrap_or(&text);
-        let text = text.strip_suffix('\r').unwrap_or(text);
-        if text.is_empty() || text.len() > MAX_SECRET_BYTES || text.contains(['\n', '\0']) {
-            let path = self.options.get(option).map_or("", |path| path);
-            return Err(UrlError::new(
-                format!("{option}={path} must contain exactly one line of text"),
-                format!("put {what} in it, and nothing else"),
-            ));
-        }
-        Ok(Some(Secret::new(text)))
+        self.options.get(option).map(|path| files::read_secret(option, path.as_ref(), what)).transpose()
     }
 
     /// Returns the password from the URL, or from the file that `password_file` names.
@@ -208,11 +188,13 @@ mod tests {
             password
         };
         let there = format!("etcd://me@a?password_file={at}");
-        for good in [&b"hunter2"[..], b"hunter2\n", b"hunter2\r\n"] {
+        for good in
+            [&b"hunter2"[..], b"hunter2\n", b"hunter2\r\n", b"hunter2\n\n", b"\xef\xbb\xbfhunter2\r\n \r\n"]
+        {
             assert_eq!(with(good, &there).unwrap().unwrap().expose(), "hunter2");
         }
-        let long = [b'x'; MAX_SECRET_BYTES + 1];
-        for bad in [&b""[..], b"\n", b"hunter2\nhunter3", b"hunter2\n\n", b"hun\0ter2", b"\xff", &long] {
+        let long = [b'x'; files::MAX_SECRET_BYTES + 1];
+        for bad in [&b""[..], b"\n", b"hunter2\nhunter3", b"\nhunter2", b"hun\0ter2", b"\xff", &long] {
             let error = with(bad, &there).unwrap_err();
             assert_eq!(
                 error.to_string(),
@@ -220,6 +202,9 @@ mod tests {
             );
             assert_eq!(error.help(), "put the password in it, and nothing else");
         }
+        assert_eq!(with(b" p w \n", &there).unwrap().unwrap().expose(), " p w ");
+        let endless = url("etcd://me@a?password_file=/dev/zero").password_or_file().unwrap_err();
+        assert_eq!(endless.to_string(), "password_file=/dev/zero is larger than 4 MiB");
         let both = with(b"hunter2", &format!("etcd://me:hunter3@a?password_file={at}")).unwrap_err();
         assert!(both.to_string().contains("both") && !format!("{both:?}").contains("hunter"));
         let gone = url(&there).password_or_file().unwrap_err();

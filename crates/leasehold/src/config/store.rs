@@ -1,10 +1,9 @@
 //! Resolves the configured store name or URL to a URL to connect to.
 
 use std::fmt;
-use std::io::Read as _;
-use std::path::Path;
 use std::time::Duration;
 
+use leasehold_core::store_support::read_secret;
 use leasehold_core::{Code, ConfigError, Scheme, Secret, StoreUrl};
 
 use super::error::{invalid, with_source};
@@ -13,10 +12,6 @@ use super::{Config, Origin, Setting};
 
 /// The default time to wait for a store to respond.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum password length. A longer file is probably the wrong file.
-const MAX_PASSWORD_BYTES: usize = 4096;
-/// Maximum size of a password file, which leaves room for a byte order mark and blank lines.
-const MAX_FILE_BYTES: u64 = 8192;
 
 /// The store that the configuration selects.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -187,59 +182,12 @@ impl Config {
 /// Reads a store's password from its `password_file` or `password_env`.
 fn password(table: &StoreTable) -> Result<Option<Secret>, ConfigError> {
     if let Some(path) = &table.password_file {
-        return read_password(path).map(Some);
+        let password = read_secret("password_file", path, "the password");
+        return password.map(Some).map_err(|error| ConfigError::new(error.to_string()).help(error.help()));
     }
     let Some(variable) = &table.password_env else { return Ok(None) };
     match std::env::var(variable) {
         Ok(text) if !text.is_empty() => Ok(Some(Secret::new(text))),
         _ => Err(ConfigError::new(format!("password_env: the variable {variable} is not set"))),
-    }
-}
-
-/// Reads a one-line password. Ignores what editors add: a byte order mark, line endings and trailing blank lines.
-fn read_password(path: &Path) -> Result<Secret, ConfigError> {
-    let shown = path.display();
-    let mut bytes = Vec::new();
-    let read =
-        std::fs::File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
-    let size = read.map_err(|error| {
-        ConfigError::new(format!("cannot read password_file {shown}: {error}"))
-            .help("make the file readable by this user")
-    })?;
-    let refuse = |what: &str| {
-        ConfigError::new(format!("password_file {shown} {what}"))
-            .help("put the password in it, and nothing else")
-    };
-    let text = String::from_utf8(bytes).unwrap_or_default();
-    let mut lines = text.strip_prefix('\u{feff}').unwrap_or(&text).split('\n');
-    let password = lines.next().unwrap_or_default();
-    let password = password.strip_suffix('\r').unwrap_or(password);
-    if size as u64 > MAX_FILE_BYTES || password.len() > MAX_PASSWORD_BYTES {
-        return Err(refuse(&format!("is too large: a password has at most {MAX_PASSWORD_BYTES} bytes")));
-    }
-    if password.is_empty() || password.contains('\0') || lines.any(|line| !line.trim().is_empty()) {
-        return Err(refuse("must contain exactly one line of text"));
-    }
-    Ok(Secret::new(password))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn password_file_is_tolerant_and_capped() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let read = |text: &str| {
-            std::fs::write(file.path(), text).unwrap();
-            read_password(file.path())
-        };
-        for good in [" p w ", " p w \n\n", " p w \r\n \r\n", "\u{feff} p w \r\n"] {
-            assert_eq!(read(good).unwrap().expose(), " p w ", "{good:?}");
-        }
-        for bad in ["", "\u{feff}\n", "a\nb", "\na", "a\0"] {
-            assert!(read(bad).unwrap_err().message.ends_with("exactly one line of text"), "{bad:?}");
-        }
-        assert!(read_password(Path::new("/dev/zero")).unwrap_err().message.contains("is too large"));
     }
 }
