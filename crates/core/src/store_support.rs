@@ -10,7 +10,7 @@ mod names;
 mod tls;
 
 pub use crate::define_failure;
-pub use crate::url::files::read_secret;
+pub use crate::url::files::{read_file, read_secret};
 pub use claims::{
     batch_result, check_distinct_names, claim_status, encode_cooldown, mode_conflict, queue_claim_status,
 };

@@ -10,7 +10,12 @@ pub(super) const MAX_SECRET_BYTES: usize = 4096;
 /// The maximum size of any file, in MiB. A system's whole CA bundle takes about a quarter of one.
 const MAX_FILE_MIB: usize = 4;
 
-pub(super) fn read(option: &str, path: &Path) -> Result<Vec<u8>, UrlError> {
+/// Reads the file that `option` names.
+///
+/// # Errors
+///
+/// Fails if the file cannot be read, or is too large.
+pub fn read_file(option: &str, path: &Path) -> Result<Vec<u8>, UrlError> {
     let (mut bytes, shown, max) = (Vec::new(), path.display(), MAX_FILE_MIB << 20);
     let read = std::fs::File::open(path).and_then(|file| file.take(max as u64 + 1).read_to_end(&mut bytes));
     match read {
@@ -32,7 +37,7 @@ pub(super) fn read(option: &str, path: &Path) -> Result<Vec<u8>, UrlError> {
 ///
 /// Fails if the file cannot be read or has other content. The error names `option`, and calls the secret `what`.
 pub fn read_secret(option: &str, path: &Path, what: &str) -> Result<Secret, UrlError> {
-    let text = String::from_utf8(read(option, path)?).unwrap_or_default();
+    let text = String::from_utf8(read_file(option, path)?).unwrap_or_default();
     let mut lines = text.strip_prefix('\u{feff}').unwrap_or(&text).split('\n');
     let secret = lines.next().unwrap_or_default();
     let secret = secret.strip_suffix('\r').unwrap_or(secret);

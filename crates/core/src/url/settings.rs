@@ -81,7 +81,7 @@ impl StoreUrl {
     ///
     /// Fails if the file cannot be read, or is larger than 4 MiB.
     pub fn file(&self, option: &str) -> Result<Option<Vec<u8>>, UrlError> {
-        self.options.get(option).map(|path| files::read(option, path.as_ref())).transpose()
+        self.options.get(option).map(|path| files::read_file(option, path.as_ref())).transpose()
     }
 
     /// Reads a one-line secret, without its line ending, from the file that an option names. `what` describes

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use leasehold_core::store_support::client_identity;
+use leasehold_core::store_support::{client_identity, read_file};
 use leasehold_core::{Secret, StoreUrl, UrlError};
 use leasehold_sql::{aliased, invalid_option};
 use tokio_postgres::config::ChannelBinding;
@@ -95,9 +95,7 @@ impl TlsSettings {
 }
 
 fn read((name, path): (&str, String)) -> Result<Vec<u8>, UrlError> {
-    std::fs::read(&path).map_err(|error| {
-        UrlError::new(format!("cannot read {name}={path}: {error}"), "make the file readable by this user")
-    })
+    read_file(name, path.as_ref())
 }
 
 /// Returns the strictest mode that the URL asks for.
