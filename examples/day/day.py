@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Simulates a day of five hosts that share jobs through `leasehold`, in about a minute.
+"""A day in the life of five hosts that share their jobs by `leasehold`, in a minute.
 
     sudo examples/day/day.py [path of leasehold]
 
-It creates hosts with skewed clocks, kills one, partitions one and hangs a job. It then compares `leasehold history`
-with the expected runs and with the journal that the jobs wrote. See README.md.
+It makes the hosts, lets their clocks differ, kills one, cuts one off, hangs a job; and in the end holds what `leasehold
+history` tells against what was done, and against the journal that all jobs wrote. README.md says more.
 """
 
 import json
@@ -14,93 +14,93 @@ import time
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
-# Keep bytecode caches out of the source tree.
+# Nothing is to be left behind, beside this file neither.
 sys.dont_write_bytecode = True
 
-from checker import Checker
-from hosts import HERE, Host, Missing, Network, start_postgres, start_redis, until
+from stage import HERE, Host, Missing, Stage, start_postgres, start_redis, until
+from story import Story
 
-# Each host's clock offset, in seconds.
+# By how many seconds the clock of each host is ahead.
 AHEAD = {"web-1": 0, "web-2": 1, "web-3": 2, "web-4": -1, "web-5": -2}
-# The TTL in config.toml, and the extra time allowed until the next host starts a job.
-TTL, TAKEOVER_SLACK = 4, 2
+# The ttl of the configuration file, and what may pass beyond it until the next host has started a job.
+TTL, SOON = 4, 2
 
 
 class Day:
-    """The events of the day."""
+    """What happens, hour by hour."""
 
-    def __init__(self, network):
-        self.network = network
-        self.checker = Checker(network, max(AHEAD.values()) - min(AHEAD.values()))
-        # The offset of simulated time from this machine's clock.
+    def __init__(self, stage):
+        self.stage = stage
+        self.story = Story(stage, max(AHEAD.values()) - min(AHEAD.values()))
+        # What the right clock of the day is ahead of this machine's.
         self.shift = 0
-        start_redis(network)
-        self.payments = self.try_setup("a store for payments", lambda: start_postgres(network))
-        self.try_setup("simulated hours and clock skew", network.build_clock)
-        self.web = [Host(network, name, ahead) for name, ahead in AHEAD.items()]
+        start_redis(stage)
+        self.payments = self.has("a store for payments", lambda: start_postgres(stage))
+        self.has("hours, and clocks that differ", stage.build_clock)
+        self.web = [Host(stage, name, ahead) for name, ahead in AHEAD.items()]
         print(f"five hosts are up: {' '.join(AHEAD)}", flush=True)
         for host in self.web:
             (host.etc / "leasehold/config.toml").write_text((HERE / "config.toml").read_text())
         for name in ["report:daily", *(["payment:settle"] if self.payments else [])]:
-            # Exit code 1 means that the lock is free.
-            until(f"the store of {name} responds", lambda: self.on(self.web[0], f"leasehold status {name}").wait() == 1)
+            # 1: it is free.
+            until(f"the store of {name} answers", lambda: self.on(self.web[0], f"leasehold status {name}").wait() == 1)
 
-    def try_setup(self, what, make):
-        """Sets up an optional feature, or reports that it is omitted."""
+    def has(self, what, make):
+        """Makes what the day can do without, and says so if it has to."""
         try:
             make()
         except Missing as missing:
-            print(f"omitted    {what}: it needs {missing}")
+            print(f"LEFT OUT   {what}: it needs {missing}")
             return False
         return True
 
-    # -- commands on hosts
+    # -- what the script does on hosts
 
     def on(self, host, line):
-        """Starts a shell command on a host."""
+        """Starts a line for the shell on a host."""
         return host.start(line, self.shift + host.ahead)
 
-    def run_and_show(self, host, line):
-        """Runs a shell command on a host, prints its output and returns its stdout."""
+    def ask(self, host, line):
+        """Runs a line on a host, shows what it says, and gives that."""
         process = self.on(host, line)
-        output, stderr = process.communicate()
-        show(f"{host.name}# {line}", output + stderr)
-        return output
+        said, complaints = process.communicate()
+        show(f"{host.name}# {line}", said + complaints)
+        return said
 
     def status(self, host, name):
-        """Returns a lock's `status --json`."""
-        output, _ = self.on(host, f"leasehold status {name} --json").communicate()
-        return json.loads(output) if output else {"state": "unknown", "holders": []}
+        """What `status` tells of a lock."""
+        said, _ = self.on(host, f"leasehold status {name} --json").communicate()
+        return json.loads(said) if said else {"state": "unknown", "holders": []}
 
     def held_by(self, host, name):
-        """Waits until a host holds a lock, and returns its status."""
+        """Waits until a host holds a lock, and gives what `status` tells then."""
 
-        def query():
+        def look():
             status = self.status(self.web[0], name)
             return status if [holder["host"] for holder in status["holders"]] == [host.name] else None
 
-        return until(f"{host.name} holds {name}", query)
+        return until(f"{host.name} holds {name}", look)
 
     # -- the clock
 
-    def advance_to(self, hour, text, by=min):
-        """Advances all clocks until the slowest (with `by=max`, the fastest) shows this hour."""
+    def it_is(self, hour, text, by=min):
+        """Puts the clocks of all hosts forward, to this hour by that which is behind all others."""
         tomorrow = datetime.now(timezone.utc).date() + timedelta(days=1)
         hour_at = datetime.fromisoformat(f"{tomorrow}T{hour}+00:00").timestamp()
-        if self.network.clock:
+        if self.stage.clock:
             self.shift = hour_at - time.time() - by(AHEAD.values())
         print(f"\n{hour}  {text}", flush=True)
         return hour_at
 
     def cron(self, hour, text):
-        """Starts each host's crontab entries when its own clock reaches this hour."""
-        at = self.advance_to(hour, text, by=max)
+        """Has each host start its lines of the crontab when its own clock says that it is time."""
+        at = self.it_is(hour, text, by=max)
         lines = [line.split(maxsplit=5) for line in (HERE / "crontab").read_text().splitlines() if line[:1].isdigit()]
         lines = [line for minute, of_hour, _, _, _, line in lines if f"{of_hour:0>2}:{minute:0>2}" == hour]
         lines = [line for line in lines if self.payments or "payment:" not in line]
         started = []
         for host in sorted(self.web, key=lambda host: -host.ahead):
-            if self.network.clock:
+            if self.stage.clock:
                 time.sleep(max(0, at - self.shift - host.ahead - time.time()))
             started += [(host, line, self.on(host, line)) for line in lines]
         return started
@@ -108,164 +108,163 @@ class Day:
     # -- the day
 
     def night(self):
-        """02:00: five hosts have the same crontab, and each job runs once."""
-        started = self.cron("02:00", "cron starts the same jobs on all hosts, whose clocks differ by up to 4 s")
+        """02:00: the same lines of the crontab on five hosts, and each job runs once."""
+        started = self.cron("02:00", "cron starts the same jobs on all of them, by clocks that differ by up to 4 s")
         for host, line, process in started:
-            output = "".join(process.communicate())
-            if process.returncode or output:
-                self.checker.fail(f"{host.name}: {line} exited with {process.returncode} and printed {output!r}")
+            said = "".join(process.communicate())
+            if process.returncode or said:
+                self.story.wrong(f"{host.name}: {line} ended with {process.returncode} and said {said!r}")
         for name in dict.fromkeys(line.split()[2] for _, line, _ in started):
-            host = self.checker.began(name).host
-            print(f"       {name} ran on {host}; the others skipped it silently")
-            self.checker.expect_run(name, host, "ok", skipped=[other for other in AHEAD if other != host])
+            host = self.story.began(name).host
+            print(f"       {name} ran on {host}; the others were skipped, in silence")
+            self.story.ran(name, host, "ok", skipped=[other for other in AHEAD if other != host])
 
     def early(self):
         """04:00: a host dies in the middle of its job, and another does the work."""
         name = "import:orders"
-        started = self.cron("04:00", f"{name} must run once; later hosts wait for the holder")
+        started = self.cron("04:00", f"{name} is to run once, and who comes too late waits for whoever has it")
         running = {host.name: process for host, _, process in started}
-        victim = self.network.hosts[self.checker.began(name).host]
+        victim = self.stage.hosts[self.story.began(name).host]
         others = [host for host in self.web if host is not victim]
         victim.power_off()
-        dead = self.checker.now()
-        # It cannot record its outcome. The hosts that waited for it record the run.
-        self.checker.expect_run(name, victim.name, "unknown")
-        print(f"       {victim.name} lost power while running it")
-        successor = self.checker.began(name, 2)
-        took = successor.began - dead
-        print(f"       {successor.host} started {took:.1f} s later; the TTL is {TTL} s")
-        if took > TTL + TAKEOVER_SLACK:
-            self.checker.fail(f"{name}: the takeover took {took:.1f} s")
+        dead = self.story.now()
+        # It can tell nobody. That it ran is known from those who met it.
+        self.story.ran(name, victim.name, "unknown")
+        print(f"       {victim.name} ran it, and lost its power in the middle of it")
+        heir = self.story.began(name, 2)
+        took = heir.began - dead
+        print(f"       {heir.host} began {took:.1f} s later: the ttl is {TTL} s")
+        if took > TTL + SOON:
+            self.story.wrong(f"{name}: it took {took:.1f} s until somebody took over")
         for host in others:
             running[host.name].wait()
-        skipped = [host.name for host in others if host.name != successor.host]
-        self.checker.expect_run(name, successor.host, "ok", skipped=skipped)
+        self.story.ran(name, heir.host, "ok", skipped=[host.name for host in others if host.name != heir.host])
         victim.power_on()
 
     def morning(self):
         """09:00: a host is cut off, and its command is dead before another host starts it."""
-        name, cut_off, successor = "sync:stock", self.web[0], self.web[3]
-        self.advance_to("09:00", f"{cut_off.name} runs {name} and loses its network; {successor.name} waits")
-        first = self.on(cut_off, f"leasehold run {name} -- job 60 ignore-term")
+        name, cut_off, heir = "sync:stock", self.web[0], self.web[3]
+        self.it_is("09:00", f"{cut_off.name} runs {name}, {heir.name} waits for it; somebody pulls a cable")
+        first = self.on(cut_off, f"leasehold run {name} -- job 60 deaf")
         self.held_by(cut_off, name)
-        second = self.on(successor, f"leasehold run {name} --wait 1m -- job 1")
-        until("the second run waits", lambda: self.status(successor, name)["waiters"])
+        second = self.on(heir, f"leasehold run {name} --wait 1m -- job 1")
+        until("it waits", lambda: self.status(heir, name)["waiters"])
         time.sleep(1)
-        cut_off.set_link("down")
-        old, new = self.checker.began(name), self.checker.began(name, 2)
-        lived = new.began - self.checker.entries(name)[0].last
-        print(f"       the command on {cut_off.name} was dead {lived:.1f} s before {successor.name} started it")
+        cut_off.cable("down")
+        old, new = self.story.began(name), self.story.began(name, 2)
+        lived = new.began - self.story.visits(name)[0].last
+        print(f"       the command on {cut_off.name} was dead {lived:.1f} s before {heir.name} started it")
         second.wait()
         first.wait()
-        cut_off.set_link("up")
-        show(f"{cut_off.name} exited with {first.returncode}", first.stderr.read())
+        cut_off.cable("up")
+        show(f"{cut_off.name} said, and ended with {first.returncode}", first.stderr.read())
         if first.returncode != 79:
-            self.checker.fail(f"{name}: the run that was cut off exited with {first.returncode}, expected 79")
-        # It could not record its outcome. The host that waited for it records the run.
-        self.checker.expect_run(name, old.host, "unknown")
-        self.checker.expect_run(name, new.host, "ok")
+            self.story.wrong(f"{name}: the run that was cut off ended with {first.returncode}, not with 79")
+        # It could tell nobody. That it ran is known from the host that waited for it.
+        self.story.ran(name, old.host, "unknown")
+        self.story.ran(name, new.host, "ok")
 
     def noon(self):
-        """11:00: a job hangs, and an operator intervenes."""
+        """11:00: a job hangs, and somebody looks after it."""
         name, line = "backup:db", "leasehold run backup:db -- job 1"
         good, hung, third, operator = self.web[1], self.web[3], self.web[2], self.web[4]
-        self.advance_to("11:00", f"{name} succeeds on {good.name}, and then hangs on {hung.name}")
+        self.it_is("11:00", f"{name} runs well on {good.name}, and then hangs on {hung.name}")
         self.on(good, line).wait()
-        self.checker.expect_run(name, good.name, "ok")
+        self.story.ran(name, good.name, "ok")
         hanging = self.on(hung, "leasehold run backup:db -- job 600")
         self.held_by(hung, name)
         skips = 0
         while True:
-            output, warning = self.on(third, line).communicate()
+            said, complaint = self.on(third, line).communicate()
             skips += 1
-            if warning:
+            if complaint:
                 break
             time.sleep(1)
-        show(f"{third.name} skipped {skips} times; the last skip printed a warning for cron to mail", output + warning)
-        if "overdue" not in warning or hung.name not in warning:
-            self.checker.fail(f"{name}: the warning does not say that it is overdue on {hung.name}")
-        print(f"       an operator investigates on {operator.name}")
+        show(f"{third.name} was skipped {skips} times, and then cron had a mail to send", said + complaint)
+        if "overdue" not in complaint or hung.name not in complaint:
+            self.story.wrong(f"{name}: the complaint does not say that it is overdue on {hung.name}")
+        print(f"       somebody looks, on {operator.name}")
         token = self.held_by(hung, name)["token"]
-        for query in ["leasehold list", f"leasehold status {name}"]:
-            if hung.name not in self.run_and_show(operator, query):
-                self.checker.fail(f"`{query}` does not name {hung.name}")
-        self.run_and_show(operator, "leasehold pause 'backup:*' --for 1h --note 'the disk is full'")
-        self.run_and_show(operator, f"leasehold break {name} --token {token} --yes --note 'hangs on a full disk'")
+        for look in ["leasehold list", f"leasehold status {name}"]:
+            if hung.name not in self.ask(operator, look):
+                self.story.wrong(f"`{look}` does not name {hung.name}")
+        self.ask(operator, "leasehold pause 'backup:*' --for 1h --note 'the disk is full'")
+        self.ask(operator, f"leasehold break {name} --token {token} --yes --note 'hangs on a full disk'")
         hanging.wait()
-        show(f"{hung.name} exited with {hanging.returncode}", hanging.stderr.read())
-        self.checker.expect_run(name, hung.name, "broken", skipped=[third.name] * skips)
+        show(f"{hung.name} said, and ended with {hanging.returncode}", hanging.stderr.read())
+        self.story.ran(name, hung.name, "broken", skipped=[third.name] * skips)
         self.on(third, line).wait()
-        if len(self.checker.entries(name)) != 2:
-            self.checker.fail(f"{name} ran although it was paused")
-        self.run_and_show(operator, "leasehold resume 'backup:*'")
+        if len(self.story.visits(name)) != 2:
+            self.story.wrong(f"{name} ran although it was paused")
+        self.ask(operator, "leasehold resume 'backup:*'")
         self.on(third, line).wait()
-        self.checker.expect_run(name, third.name, "ok")
+        self.story.ran(name, third.name, "ok")
 
     def afternoon(self):
-        """15:00: one leads, two stand by, and leadership changes twice."""
+        """15:00: one leads, two stand by, and the lead changes hands."""
         name = "indexer"
-        self.advance_to("15:00", f"three hosts start {name}: one leads, two stand by")
+        self.it_is("15:00", f"three hosts start {name}: one leads, two stand by")
         leaders = {host.name: self.on(host, f"leasehold lead {name} -- job 600") for host in self.web[:3]}
-        first = self.checker.began(name)
+        first = self.story.began(name)
         until("two stand by", lambda: len(self.status(self.web[4], name)["waiters"]) == 2)
         print(f"       {first.host} leads; it is asked to step down")
         time.sleep(1)
         self.send("USR1", self.status(self.web[4], name)["holders"][0])
-        second = self.checker.began(name, 2)
-        print(f"       {second.host} leads {second.began - self.checker.entries(name)[0].last:.1f} s later")
-        self.checker.expect_run(name, first.host, "resigned")
-        self.run_and_show(self.web[4], "leasehold list")
+        second = self.story.began(name, 2)
+        print(f"       {second.host} leads {second.began - self.story.visits(name)[0].last:.1f} s later")
+        self.story.ran(name, first.host, "resigned")
+        self.ask(self.web[4], "leasehold list")
         time.sleep(1)
-        dead = self.checker.now()
-        self.network.hosts[second.host].power_off()
-        third = self.checker.began(name, 3)
-        print(f"       {second.host} loses power, and {third.host} leads {third.began - dead:.1f} s later")
-        self.checker.expect_run(name, second.host, "unknown")
-        # Stop the standby first, or it would become the leader.
+        dead = self.story.now()
+        self.stage.hosts[second.host].power_off()
+        third = self.story.began(name, 3)
+        print(f"       {second.host} loses its power, and {third.host} leads {third.began - dead:.1f} s later")
+        self.story.ran(name, second.host, "unknown")
+        # Who stands by goes first, else he would lead.
         status = self.status(self.web[4], name)
         for entry in status["waiters"] + status["holders"]:
             self.send("TERM", entry)
             leaders[entry["host"]].wait()
-        self.checker.expect_run(name, third.host, "failed")
+        self.story.ran(name, third.host, "failed")
 
     def send(self, what, entry):
-        """Sends a signal to the process of a `status` entry, on its host."""
+        """Goes to the host of somebody that `status` tells of, and sends him a signal."""
         pid = entry["id"].split("/")[1]
-        self.network.hosts[entry["host"]].run("sh", "-c", f"kill -{what} {pid}")
+        self.stage.hosts[entry["host"]].run("sh", "-c", f"kill -{what} {pid}")
 
     def evening(self):
-        """Compares `history` with the expected runs."""
-        self.advance_to("23:00", "`leasehold history` for each lock")
-        for name in self.checker.names():
-            self.run_and_show(self.web[4], f"leasehold history {name}")
-            history, _ = self.on(self.web[4], f"leasehold history {name} --json").communicate()
-            self.checker.compare(name, [json.loads(line) for line in history.splitlines()])
-        return self.checker.problems
+        """Reads what `history` tells, and holds it against what was done."""
+        self.it_is("23:00", "what `leasehold history` tells of this day")
+        for name in self.story.names():
+            self.ask(self.web[4], f"leasehold history {name}")
+            told, _ = self.on(self.web[4], f"leasehold history {name} --json").communicate()
+            self.story.compare(name, [json.loads(line) for line in told.splitlines()])
+        return self.story.problems
 
 
 def show(title, text):
-    """Prints a command's output under a title."""
+    """What somebody on a host sees."""
     print(f"       {title}")
     for line in text.splitlines():
         print(f"       | {line}".rstrip())
 
 
 def main():
-    """Runs the day and always cleans up."""
+    """Lets the day pass, and leaves nothing behind, however it ends."""
     built = [HERE / "../../target" / kind / "leasehold" for kind in ["release", "debug"]]
     program = next((path for path in [*map(Path, sys.argv[1:]), *built] if path.exists()), None)
     if program is None:
-        sys.exit("leasehold is not built: run `cargo build`")
+        sys.exit("there is no leasehold yet: cargo build")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    start, network = time.monotonic(), None
+    start, stage = time.monotonic(), None
     try:
-        network = Network(program.resolve())
-        day = Day(network)
+        stage = Stage(program.resolve())
+        day = Day(stage)
         for hour in [day.night, day.early, day.morning, day.noon, day.afternoon]:
             hour()
         problems = day.evening()
     except Missing as missing:
-        print(f"cannot run: it needs {missing}")
+        print(f"nothing was shown: it needs {missing}")
         sys.exit(2)
     except TimeoutError as late:
         problems = [str(late)]
@@ -274,12 +273,11 @@ def main():
     finally:
         for name in [signal.SIGINT, signal.SIGTERM]:
             signal.signal(name, signal.SIG_IGN)
-        if network:
-            network.end()
+        if stage:
+            stage.end()
     for problem in problems:
-        print(f"MISMATCH   {problem}")
-    verdict = "DOES NOT match" if problems else "matches"
-    print(f"\nthe history {verdict} the journal, after {time.monotonic() - start:.0f} s")
+        print(f"NOT TRUE   {problem}")
+    print(f"\nthe story is {'NOT ' if problems else ''}true, after {time.monotonic() - start:.0f} s")
     sys.exit(1 if problems else 0)
 
 
