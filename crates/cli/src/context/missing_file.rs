@@ -1,4 +1,4 @@
-//! Keeps commands that take no lock from creating a SQLite file. The file belongs to whoever creates it, so an
+//! Keeps commands that take no lock from creating a SQLite file. The file belongs to its creator, so an
 //! administrator's `status` would lock out the job's user.
 
 use std::io::ErrorKind;
