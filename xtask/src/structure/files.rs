@@ -70,7 +70,7 @@ mod tests {
             ["home/ann", "root", "work"].map(|top| problems("a.md", &format!("see /{top}/x"))),
             [1; 3]
         );
-        assert_eq!(problems("a.md", "target/work/x, /home/<you>/x, /home/a b/x, https://x.example/work/"), 0);
+        assert_eq!(problems("a.md", "target/root/x, /home/<you>/x, /home/a b/x, https://x.example/root/"), 0);
         assert_eq!(problems("Cargo.lock", &format!("{CRATES_IO}\nsource = \"git+https://x.example\"")), 1);
         assert_eq!(problems("x/Cargo.toml", "a = { git = \"https://x.example\" }"), 1);
         assert_eq!(problems(".cargo/config.toml", "[source.crates-io]"), 1);

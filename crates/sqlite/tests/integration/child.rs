@@ -7,7 +7,7 @@ use leasehold_core::{Claim, Clock, LockDelay, LockMode, QueuePolicy, Release, Re
 use crate::support::{acquire, claim, connection, open, recv_from_parent, role, send_to_parent};
 
 #[tokio::test]
-#[ignore = "the child process of the other tests"]
+#[ignore = "the child process of the other tests: cargo test -p leasehold-sqlite --test integration"]
 async fn run_role() {
     let Some((role, args)) = role() else { return };
     let path = args[0].as_ref();

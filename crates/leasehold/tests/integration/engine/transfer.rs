@@ -234,7 +234,7 @@ mod processes {
     }
 
     #[test]
-    #[ignore = "the test above runs it, as a process of its own with --include-ignored"]
+    #[ignore = "a child process of the test above: cargo test -p leasehold --test integration transfer::"]
     fn new_owner_process() {
         let Ok(url) = std::env::var(URL) else { return };
         let mut lines = std::io::stdin().lines().map(Result::unwrap);
