@@ -1,5 +1,6 @@
 //! The parts of `cargo xtask test`, in the order in which they run.
 
+mod dependents;
 mod lints;
 mod programs;
 pub(crate) mod runner;
@@ -47,6 +48,7 @@ pub(crate) const PARTS: &[Part] = &[
     part("mutants", Tier::Default, mutants::run, "Each mutant fails its test for the expected reason"),
     part("versions", Tier::Full, runner::versions, "The default tests on the other server versions")
         .per_store(),
+    part("dependents", Tier::Full, dependents::run, "The library compiles beside other users of SQLite"),
     part("models", Tier::Full, programs::models, "Model checking of the protocols"),
     part("simulation", Tier::Full, programs::simulation, "500 simulated fault scenarios"),
 ];

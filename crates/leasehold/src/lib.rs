@@ -36,6 +36,7 @@
 //! | Run a job once, or once per period | [`Leasehold::once`], [`Leasehold::once_per`] |
 //! | Fence writes to another system | [`Lease::token`] |
 //! | Test how your code handles a lost lease | [`sim`] |
+//! | Add a store of your own | [`backend`] |
 //! | Events, `tracing` and metrics | [`Observer`] |
 //!
 //! # Stores and features
@@ -82,6 +83,8 @@
 
 // Layers, from top to bottom. A module imports only from those below it.
 mod compat;
+
+pub mod backend;
 
 pub mod blocking;
 

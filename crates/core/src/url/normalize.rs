@@ -2,6 +2,7 @@
 //! that syntax keeps its meaning. Errors here never quote a value.
 
 mod aliases;
+mod ignored;
 mod keywords;
 mod parts;
 mod redis;
@@ -17,6 +18,7 @@ pub(super) fn normalize(text: &str) -> Result<(Scheme, String), UrlError> {
     if keywords::is_keyword_form(text) {
         let mut parts = keywords::parse(text)?;
         sql::rewrite(Scheme::Postgres, &mut parts)?;
+        ignored::remove(Scheme::Postgres, &mut parts);
         return Ok((Scheme::Postgres, parts.join()));
     }
     let jdbc = text.split_once(':').filter(|(name, _)| name.eq_ignore_ascii_case("jdbc"));
@@ -44,6 +46,7 @@ pub(super) fn normalize(text: &str) -> Result<(Scheme, String), UrlError> {
         }
         sql::rewrite(scheme, &mut parts)?;
     }
+    ignored::remove(scheme, &mut parts);
     Ok((scheme, parts.join()))
 }
 

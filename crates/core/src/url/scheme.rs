@@ -42,20 +42,13 @@ macro_rules! schemes {
 }
 
 #[rustfmt::skip]
-const MYSQL_OPTIONS: [&str; 62] = [
+const MYSQL_OPTIONS: [&str; 33] = [
     "layout", "ssl-mode", "ca", "cert", "key", "socket", "password_file", "timeout", "connect_timeout",
     // Other clients' spellings.
     "ssl-ca", "ssl_ca", "sslca", "ssl-cert", "ssl_cert", "sslcert", "ssl-key", "ssl_key", "sslkey",
     "ssl_mode", "sslmode", "sslMode", "sslaccept", "ssl", "tls", "useSSL", "requireSSL",
     "verifyServerCertificate", "ssl_disabled", "ssl_verify_cert", "ssl_verify_identity",
-    "ssl_check_hostname", "unix_socket", "socketPath",
-    // Other clients' options that have no effect here.
-    "charset", "encoding", "collation", "characterEncoding", "useUnicode", "timezone", "serverTimezone",
-    "connectionTimeZone", "parseTime", "loc", "autocommit", "reconnect", "autoReconnect",
-    "connectTimeout", "socketTimeout", "socket_timeout", "read_timeout", "write_timeout",
-    "allowPublicKeyRetrieval", "allowMultiQueries", "rewriteBatchedStatements", "cachePrepStmts",
-    "useServerPrepStmts", "zeroDateTimeBehavior", "connection_limit", "connectionLimit", "pool",
-    "pool_timeout", "serverVersion"
+    "ssl_check_hostname", "unix_socket", "socketPath"
 ];
 
 schemes! {
@@ -117,16 +110,7 @@ schemes! {
         "timeout", "sslcert", "sslkey", "channel_binding", "connect_timeout", "passfile",
         // Other clients' spellings.
         "ca", "cert", "key", "ssl", "sslaccept", "sslfactory", "channelBinding", "gssencmode", "gssEncMode",
-        "ApplicationName", "currentSchema", "search_path", "schema_search_path",
-        // Other clients' options that have no effect here.
-        "target_session_attrs", "targetServerType", "load_balance_hosts", "loadBalanceHosts",
-        "sslnegotiation", "sslsni", "sslcompression", "client_encoding", "encoding",
-        "fallback_application_name", "keepalives", "keepalives_idle", "keepalives_interval",
-        "keepalives_count", "tcp_user_timeout", "tcpKeepAlive", "connectTimeout", "loginTimeout",
-        "socketTimeout", "socket_timeout", "statement_timeout", "prepareThreshold", "prepared_statements",
-        "prepared_statement_cache_size", "statement_cache_size", "reWriteBatchedInserts", "stringtype",
-        "TimeZone", "timezone", "pgbouncer", "connection_limit", "pool", "pool_timeout", "pool_max_conns",
-        "checkout_timeout", "reconnect", "supa", "uselibpqcompat", "serverVersion", "charset"
+        "ApplicationName", "currentSchema", "search_path", "schema_search_path"
     ];
     /// MySQL.
     Mysql "mysql" Hosts MYSQL_OPTIONS;

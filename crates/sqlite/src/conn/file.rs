@@ -276,7 +276,7 @@ fn prepare(
     size: i64,
 ) -> Result<String> {
     let metadata = Metadata::read(connection)?;
-    if connection.is_readonly("main")? {
+    if connection.is_readonly(rusqlite::MAIN_DB)? {
         return Err(Failure::new(StoreErrorKind::Denied, "the file or its file system is read-only")
             .help("the file, its -wal and -shm and their directory must be writable by this user"));
     }

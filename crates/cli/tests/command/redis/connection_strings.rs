@@ -2,6 +2,8 @@
 
 use std::os::unix::fs::PermissionsExt;
 
+use leasehold_harness::servers::cluster::{Cluster, ClusterConfig};
+use leasehold_harness::servers::mysql::{Flavor, Mysqld};
 use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::postgres::{PASSWORD, Postgres};
 use leasehold_harness::servers::redis::{Redis, query, socket};
@@ -70,6 +72,28 @@ fn libpq_jdbc_and_sqlalchemy_strings_log_in_to_postgres() {
         format!("postgresql+psycopg://locks:{escaped}@{address}/locks"),
     ] {
         assert_eq!(status_of_free_lock(&store), 1, "{store}");
+    }
+}
+
+#[test]
+fn jdbc_rails_and_sqlalchemy_strings_log_in_to_mysql() {
+    let Some(server) = or_skip(Mysqld::new(Flavor::MariaDb).start()) else { return };
+    let address = server.address();
+    for store in [
+        format!("jdbc:mysql://{address}/locks?user=locks&useSSL=false&useLegacyDatetimeCode=false"),
+        format!("mysql2://locks@{address}/locks?encoding=utf8mb4&pool=5&timeout=5000"),
+        format!("mysql+pymysql://locks@{address}/locks?charset=utf8mb4"),
+    ] {
+        assert_eq!(status_of_free_lock(&store), 1, "{store}");
+    }
+}
+
+#[test]
+fn valkey_and_tair_spellings_reach_a_cluster() {
+    let config = ClusterConfig { replicas: 0, ..ClusterConfig::default() };
+    let Some(cluster) = or_skip(Cluster::start(&config)) else { return };
+    for scheme in ["valkey+cluster", "tair+cluster"] {
+        assert_eq!(status_of_free_lock(&cluster.url("").replacen("redis+cluster", scheme, 1)), 1, "{scheme}");
     }
 }
 

@@ -3,44 +3,6 @@
 use super::parts::{Parts, merge, unescape};
 use crate::url::{Scheme, UrlError, invalid};
 
-/// Options that tune a client's pool, retries, decoding or name. None affects security or selects data.
-const IGNORED: &[&str] = &[
-    // redis-py
-    "client_name",
-    "decode_responses",
-    "encoding",
-    "encoding_errors",
-    "health_check_interval",
-    "lib_name",
-    "lib_version",
-    "max_connections",
-    "protocol",
-    "retry_on_error",
-    "retry_on_timeout",
-    "socket_connect_timeout",
-    "socket_keepalive",
-    "socket_read_size",
-    // ioredis
-    "autoResendUnfulfilledCommands",
-    "autoResubscribe",
-    "connectionName",
-    "connectTimeout",
-    "enableAutoPipelining",
-    "enableOfflineQueue",
-    "enableReadyCheck",
-    "family",
-    "keepAlive",
-    "lazyConnect",
-    "maxRetriesPerRequest",
-    "noDelay",
-    "showFriendlyErrorStack",
-    "stringNumbers",
-    // Lettuce
-    "clientName",
-    "libraryName",
-    "libraryVersion",
-];
-
 /// Leasehold's options and their other names.
 const RENAMED: [(&str, &[&str]); 5] = [
     ("ca", &["ssl_ca_certs"]),
@@ -96,7 +58,6 @@ pub(super) fn rewrite(scheme: Scheme, parts: &mut Parts, is_lettuce: bool) -> Re
     }
     database(scheme, parts)?;
     timeout(scheme, parts)?;
-    parts.options.retain(|(name, _)| !IGNORED.iter().any(|ignored| ignored.eq_ignore_ascii_case(name)));
     Ok(scheme)
 }
 

@@ -54,6 +54,26 @@ fn jdbc_and_libpq() {
 }
 
 #[test]
+fn sql_options_without_effect_are_dropped() {
+    assert_same(&[
+        ("postgres://me@h/app?encoding=utf8&pool=5&timeout=5000&reaping_frequency=10", "postgres://me@h/app"),
+        ("host=h user=me keepalives=1 ssl_min_protocol_version=TLSv1.2", "postgres://me@h"),
+        ("jdbc:postgresql://h/app?user=me&sslNegotiation=postgres&autosave=always", "postgres://me@h/app"),
+        ("jdbc:mysql://h/app?user=me&useLegacyDatetimeCode=false&tlsVersions=TLSv1.2", "mysql://me@h/app"),
+        ("mysql://me@h/app?parseTime=true&timeout=5s", "mysql://me@h/app?timeout=5s"),
+    ]);
+    assert!(parse("postgres://me@h?timeout=5").timeout().is_err());
+    for option in ["ssl_min_protocol_version=TLSv1.3", "sslcrl=/crl", "requirepeer=postgres", "readOnly=true"]
+    {
+        assert!(format!("postgres://me@h?{option}").parse::<StoreUrl>().is_err(), "{option}");
+    }
+    for option in ["tlsVersions=TLSv1.3", "serverRSAPublicKeyFile=/key", "socksProxyHost=p", "pgbouncer=true"]
+    {
+        assert!(format!("mysql://me@h/app?{option}").parse::<StoreUrl>().is_err(), "{option}");
+    }
+}
+
+#[test]
 fn redis_clients() {
     assert_same(&[
         ("redis://h?db=2&username=me&password=a/b", "redis://me:a%2Fb@h/2"),
