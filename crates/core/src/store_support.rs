@@ -10,10 +10,13 @@ mod names;
 mod tls;
 
 pub use crate::define_failure;
-pub use crate::url::files::{read_file, read_secret};
+pub use crate::url::files::{RotatedFile, read_file};
+pub use crate::url::secret::{Login, MAX_SECRET_BYTES, fetched_secret, load_secret, read_secret};
 pub use claims::{
     batch_result, check_distinct_names, claim_status, encode_cooldown, mode_conflict, queue_claim_status,
 };
 pub use foreign::{foreign_entry, foreign_owner};
 pub use names::{PAGE_SIZE, escape, hex_id, is_listed, unescape_name};
-pub use tls::client_identity;
+#[cfg(feature = "tls")]
+pub use tls::{Loaded, TlsClient, explain_tls};
+pub use tls::{TlsOptions, Verify, client_identity};

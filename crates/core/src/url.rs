@@ -4,6 +4,7 @@ pub(crate) mod files;
 mod normalize;
 mod redact;
 mod scheme;
+pub(crate) mod secret;
 mod settings;
 mod suggest;
 
@@ -14,30 +15,7 @@ use percent_encoding::percent_decode_str;
 pub use redact::redact;
 pub use scheme::Scheme;
 use scheme::Syntax;
-
-/// A string that is never printed, such as a password.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Secret(String);
-
-impl Secret {
-    /// Wraps a secret.
-    #[must_use]
-    pub fn new(text: impl Into<String>) -> Self {
-        Self(text.into())
-    }
-
-    /// Returns the secret, for sending to the server.
-    #[must_use]
-    pub fn expose(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Secret(..)")
-    }
-}
+pub use secret::Secret;
 
 /// One server in a URL.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -118,7 +96,7 @@ impl fmt::Display for UrlError {
 impl std::error::Error for UrlError {}
 
 /// The number of options that an error lists. A scheme's own options come first.
-const MAX_LISTED_OPTIONS: usize = 14;
+const MAX_LISTED_OPTIONS: usize = 16;
 /// The advice for errors where the offending part of the URL may belong to its password.
 const PASSWORD_ESCAPING_HELP: &str =
     "write / ? and @ in a password as %2F %3F %40, or use a password_file; write any other @ as %40 too";
@@ -188,7 +166,7 @@ impl StoreUrl {
     fn parse_login(&mut self, login: &str) -> Result<(), UrlError> {
         let (user, password) = login.split_once(':').map_or((login, None), |(u, p)| (u, Some(p)));
         self.user = (!user.is_empty()).then(|| decode(self.scheme, user)).transpose()?;
-        self.password = password.map(|text| decode(self.scheme, text).map(Secret)).transpose()?;
+        self.password = password.map(|text| decode(self.scheme, text).map(Secret::new)).transpose()?;
         Ok(())
     }
 

@@ -41,6 +41,41 @@ macro_rules! define_failure {
                     .help("a newer Leasehold uses this store: update this program too")
             }
 
+            /// Creates an error with the message and help text of `reason`.
+            #[doc(hidden)]
+            #[must_use]
+            $vis fn explained(kind: $crate::StoreErrorKind, reason: &$crate::UrlError) -> Self {
+                Self::new(kind, reason.to_string()).help(reason.help())
+            }
+
+            /// Runs `attempt` with the current value of `password`, for which it waits up to half of
+            /// `timeout`. The refusal of a password that could not be refreshed counts as an outage.
+            #[doc(hidden)]
+            $vis async fn log_in<T, F: Future<Output = std::result::Result<T, Self>>>(
+                password: Option<&$crate::Secret>,
+                timeout: std::time::Duration,
+                attempt: impl FnOnce(Option<$crate::Secret>) -> F,
+            ) -> std::result::Result<T, Self> {
+                use $crate::StoreErrorKind::{Denied, Unavailable};
+
+                let login = match password {
+                    Some(secret) => {
+                        let login = $crate::store_support::Login::current(secret, timeout / 2).await;
+                        Some((login.map_err(|reason| Self::explained(Denied, &reason))?, secret))
+                    }
+                    None => None,
+                };
+                let result = attempt(login.as_ref().map(|(login, _)| login.password.clone())).await;
+                result.map_err(|failure| {
+                    let refused = login.filter(|_| failure.kind == Denied);
+                    let Some(reason) = refused.and_then(|(login, secret)| login.refused(secret)) else {
+                        return failure;
+                    };
+                    let message = format!("{reason}; with the previous password: {}", failure.message);
+                    Self::new(Unavailable, message).help(reason.help())
+                })
+            }
+
             /// Sets the error code.
             #[must_use]
             $vis fn code(self, code: $crate::Code) -> Self {

@@ -1,12 +1,12 @@
 //! Reads the password, key and certificate files that options name.
 
+use std::fmt;
 use std::io::Read as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::{Secret, UrlError};
+use super::UrlError;
 
-/// The maximum length of a secret. A longer one is probably the wrong file.
-pub(super) const MAX_SECRET_BYTES: usize = 4096;
 /// The maximum size of any file, in MiB. A system's whole CA bundle takes about a quarter of one.
 const MAX_FILE_MIB: usize = 4;
 
@@ -31,22 +31,78 @@ pub fn read_file(option: &str, path: &Path) -> Result<Vec<u8>, UrlError> {
     }
 }
 
-/// Reads a one-line secret. Ignores what editors add: a byte order mark, the line ending and trailing blank lines.
-///
-/// # Errors
-///
-/// Fails if the file cannot be read or has other content. The error names `option`, and calls the secret `what`.
-pub fn read_secret(option: &str, path: &Path, what: &str) -> Result<Secret, UrlError> {
-    let text = String::from_utf8(read_file(option, path)?).unwrap_or_default();
-    let mut lines = text.strip_prefix('\u{feff}').unwrap_or(&text).split('\n');
-    let secret = lines.next().unwrap_or_default();
-    let secret = secret.strip_suffix('\r').unwrap_or(secret);
-    let is_valid = (1..=MAX_SECRET_BYTES).contains(&secret.len()) && !secret.contains('\0');
-    if !is_valid || lines.any(|line| !line.trim().is_empty()) {
-        return Err(UrlError::new(
-            format!("{option}={} must contain exactly one line of text", path.display()),
-            format!("put {what} in it, and nothing else"),
-        ));
+/// A file that may be replaced while a client runs. It is displayed as `option=path`. Clones share its contents.
+#[derive(Clone)]
+pub struct RotatedFile(Arc<Shared>);
+
+struct Shared {
+    option: String,
+    /// The path as the user wrote it.
+    path: PathBuf,
+    /// The path to read again, which does not depend on the working directory. A pipe or descriptor has none.
+    absolute: Option<PathBuf>,
+    last: Mutex<Vec<u8>>,
+}
+
+impl RotatedFile {
+    /// Reads the file that `option` names.
+    ///
+    /// # Errors
+    ///
+    /// As [`read_file`].
+    pub fn open(option: &str, path: &Path) -> Result<Self, UrlError> {
+        // A descriptor's number may later belong to another file.
+        let is_descriptor =
+            |path: &Path| ["/dev/stdin", "/dev/fd", "/proc"].iter().any(|at| path.starts_with(at));
+        let absolute = std::path::absolute(path).ok().filter(|path| path.is_file() && !is_descriptor(path));
+        let last = Mutex::new(read_file(option, path)?);
+        Ok(Self(Arc::new(Shared { option: option.to_owned(), path: path.to_owned(), absolute, last })))
     }
-    Ok(Secret::new(secret))
+
+    /// Returns the contents as they were last read.
+    #[must_use]
+    pub fn last(&self) -> Vec<u8> {
+        self.contents().clone()
+    }
+
+    /// Reads the file again.
+    ///
+    /// # Errors
+    ///
+    /// Fails, and keeps the previous contents, if the file cannot be read or `check` rejects it.
+    pub fn reload(&self, check: impl FnOnce(&[u8]) -> Result<(), UrlError>) -> Result<(), UrlError> {
+        let Some(path) = &self.0.absolute else { return Ok(()) };
+        // Opening a pipe could block.
+        if path.metadata().is_ok_and(|found| !found.is_file()) {
+            return Err(UrlError::new(format!("{self} is no longer a regular file"), "restore the file"));
+        }
+        let bytes = read_file(&self.0.option, path)?;
+        check(&bytes)?;
+        *self.contents() = bytes;
+        Ok(())
+    }
+
+    fn contents(&self) -> MutexGuard<'_, Vec<u8>> {
+        self.0.last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl PartialEq for RotatedFile {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.path == other.0.path
+    }
+}
+
+impl Eq for RotatedFile {}
+
+impl fmt::Display for RotatedFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}={}", self.0.option, self.0.path.display())
+    }
+}
+
+impl fmt::Debug for RotatedFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }

@@ -42,9 +42,36 @@ macro_rules! schemes {
 }
 
 #[rustfmt::skip]
-const MYSQL_OPTIONS: [&str; 33] = [
+const REDIS_OPTIONS: [&str; 10] = [
+    "prefix", "timeout", "min_replicas", "restart_delay", "password_file",
+    "ca", "cert", "key", "server_name", "tls_verify"
+];
+
+#[rustfmt::skip]
+const SENTINEL_OPTIONS: [&str; 13] = [
+    "prefix", "timeout", "min_replicas", "restart_delay", "password_file",
+    "ca", "cert", "key", "server_name", "tls_verify",
+    "sentinel_user", "sentinel_password_file", "sentinel_password"
+];
+
+#[rustfmt::skip]
+const REDLOCK_OPTIONS: [&str; 11] = [
+    "prefix", "node_timeout", "longest_ttl", "restart_delay", "epoch", "password_file",
+    "ca", "cert", "key", "server_name", "tls_verify"
+];
+
+#[rustfmt::skip]
+const ZOOKEEPER_OPTIONS: [&str; 11] = [
+    "auth_file", "session", "timeout", "tick", "sasl", "password_file",
+    "ca", "cert", "key", "server_name", "tls_verify"
+];
+
+#[rustfmt::skip]
+const MYSQL_OPTIONS: [&str; 37] = [
     "layout", "ssl-mode", "ca", "cert", "key", "socket", "password_file", "timeout", "connect_timeout",
+    "server_name", "tls_verify", "enable_cleartext_plugin",
     // Other clients' spellings.
+    "allowCleartextPasswords",
     "ssl-ca", "ssl_ca", "sslca", "ssl-cert", "ssl_cert", "sslcert", "ssl-key", "ssl_key", "sslkey",
     "ssl_mode", "sslmode", "sslMode", "sslaccept", "ssl", "tls", "useSSL", "requireSSL",
     "verifyServerCertificate", "ssl_disabled", "ssl_verify_cert", "ssl_verify_identity",
@@ -57,57 +84,44 @@ schemes! {
     /// The memory of this process.
     Memory "memory" Empty [];
     /// Redis.
-    Redis "redis" Hosts ["prefix", "timeout", "min_replicas", "restart_delay", "ca", "password_file"];
+    Redis "redis" Hosts REDIS_OPTIONS;
     /// Redis over TLS.
-    Rediss "rediss" Hosts ["prefix", "timeout", "min_replicas", "restart_delay", "ca", "password_file"];
+    Rediss "rediss" Hosts REDIS_OPTIONS;
     /// Redis over a unix socket.
     RedisUnix "redis+unix" Path ["prefix", "timeout", "min_replicas", "restart_delay", "password_file", "db"];
     /// Redis behind Sentinel.
-    RedisSentinel "redis+sentinel" Hosts [
-        "prefix", "timeout", "min_replicas", "restart_delay", "ca", "password_file", "sentinel_user",
-        "sentinel_password_file", "sentinel_password"
-    ];
+    RedisSentinel "redis+sentinel" Hosts SENTINEL_OPTIONS;
     /// Redis behind Sentinel, over TLS.
-    RedissSentinel "rediss+sentinel" Hosts [
-        "prefix", "timeout", "min_replicas", "restart_delay", "ca", "password_file", "sentinel_user",
-        "sentinel_password_file", "sentinel_password"
-    ];
+    RedissSentinel "rediss+sentinel" Hosts SENTINEL_OPTIONS;
     /// A Redis Cluster.
-    RedisCluster "redis+cluster" Hosts [
-        "prefix", "timeout", "min_replicas", "restart_delay", "ca", "password_file"
-    ];
+    RedisCluster "redis+cluster" Hosts REDIS_OPTIONS;
     /// A Redis Cluster over TLS.
-    RedissCluster "rediss+cluster" Hosts [
-        "prefix", "timeout", "min_replicas", "restart_delay", "ca", "password_file"
-    ];
+    RedissCluster "rediss+cluster" Hosts REDIS_OPTIONS;
     /// A Redlock quorum of Redis servers.
-    RedlockRedis "redlock+redis" Hosts [
-        "prefix", "node_timeout", "longest_ttl", "restart_delay", "epoch", "ca", "password_file"
-    ];
+    RedlockRedis "redlock+redis" Hosts REDLOCK_OPTIONS;
     /// A Redlock quorum of Redis servers over TLS.
-    RedlockRediss "redlock+rediss" Hosts [
-        "prefix", "node_timeout", "longest_ttl", "restart_delay", "epoch", "ca", "password_file"
-    ];
+    RedlockRediss "redlock+rediss" Hosts REDLOCK_OPTIONS;
     /// Valkey.
-    Valkey "valkey" Hosts ["prefix", "timeout", "min_replicas", "restart_delay", "ca", "password_file"];
+    Valkey "valkey" Hosts REDIS_OPTIONS;
     /// Valkey over TLS.
-    Valkeys "valkeys" Hosts ["prefix", "timeout", "min_replicas", "restart_delay", "ca", "password_file"];
+    Valkeys "valkeys" Hosts REDIS_OPTIONS;
     /// Tair.
-    Tair "tair" Hosts ["prefix", "timeout", "min_replicas", "restart_delay", "ca", "password_file"];
+    Tair "tair" Hosts REDIS_OPTIONS;
     /// Tair over TLS.
-    Tairs "tairs" Hosts ["prefix", "timeout", "min_replicas", "restart_delay", "ca", "password_file"];
+    Tairs "tairs" Hosts REDIS_OPTIONS;
     /// ZooKeeper.
-    Zookeeper "zookeeper" Hosts ["auth_file", "session", "timeout", "tick"];
+    Zookeeper "zookeeper" Hosts ZOOKEEPER_OPTIONS;
     /// ZooKeeper over TLS.
-    Zookeepers "zookeepers" Hosts ["auth_file", "session", "timeout", "tick"];
+    Zookeepers "zookeepers" Hosts ZOOKEEPER_OPTIONS;
     /// etcd.
-    Etcd "etcd" Hosts ["ca", "cert", "key", "password_file", "timeout"];
+    Etcd "etcd" Hosts ["ca", "cert", "key", "server_name", "tls_verify", "password_file", "timeout"];
     /// etcd over TLS.
-    Etcds "etcds" Hosts ["ca", "cert", "key", "password_file", "timeout"];
+    Etcds "etcds" Hosts ["ca", "cert", "key", "server_name", "tls_verify", "password_file", "timeout"];
     /// PostgreSQL.
     Postgres "postgres" Hosts [
         "schema", "layout", "sslmode", "sslrootcert", "application_name", "options", "host", "password_file",
-        "timeout", "sslcert", "sslkey", "channel_binding", "connect_timeout", "passfile",
+        "timeout", "sslcert", "sslkey", "channel_binding", "connect_timeout", "passfile", "server_name",
+        "tls_verify",
         // Other clients' spellings.
         "ca", "cert", "key", "ssl", "sslaccept", "sslfactory", "channelBinding", "gssencmode", "gssEncMode",
         "ApplicationName", "currentSchema", "search_path", "schema_search_path"

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::{Endpoint, Secret, StoreUrl, UrlError, files};
+use super::{Endpoint, Secret, StoreUrl, UrlError, files, secret};
 
 /// The default request timeout and its allowed range.
 const DEFAULT_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -91,7 +91,7 @@ impl StoreUrl {
     ///
     /// Fails if the file cannot be read, or does not contain exactly one non-empty line.
     pub fn secret(&self, option: &str, what: &str) -> Result<Option<Secret>, UrlError> {
-        self.options.get(option).map(|path| files::read_secret(option, path.as_ref(), what)).transpose()
+        self.options.get(option).map(|path| secret::read_secret(option, path.as_ref(), what)).transpose()
     }
 
     /// Returns the password from the URL, or from the file that `password_file` names.
@@ -193,7 +193,7 @@ mod tests {
         {
             assert_eq!(with(good, &there).unwrap().unwrap().expose(), "hunter2");
         }
-        let long = [b'x'; files::MAX_SECRET_BYTES + 1];
+        let long = [b'x'; secret::MAX_SECRET_BYTES + 1];
         for bad in [&b""[..], b"\n", b"hunter2\nhunter3", b"\nhunter2", b"hun\0ter2", b"\xff", &long] {
             let error = with(bad, &there).unwrap_err();
             assert_eq!(

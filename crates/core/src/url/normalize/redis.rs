@@ -4,10 +4,11 @@ use super::parts::{Parts, merge, unescape};
 use crate::url::{Scheme, UrlError, invalid};
 
 /// Leasehold's options and their other names.
-const RENAMED: [(&str, &[&str]); 5] = [
+const RENAMED: [(&str, &[&str]); 6] = [
     ("ca", &["ssl_ca_certs"]),
     ("cert", &["ssl_certfile"]),
     ("key", &["ssl_keyfile"]),
+    ("server_name", &["servername", "tls_server_name", "sni"]),
     ("sentinel_user", &["sentinel_username", "sentinelUsername"]),
     ("sentinel_password", &["sentinelPassword"]),
 ];
@@ -15,11 +16,15 @@ const RENAMED: [(&str, &[&str]); 5] = [
 const YES: &[&str] = &["true", "yes", "1"];
 const NO: &[&str] = &["false", "no", "0"];
 
-/// Options about certificate checks, with the values that ask for full verification and those that ask for less.
-const VERIFICATION: [(&str, &[&str], &[&str]); 3] = [
-    ("ssl_cert_reqs", &["required", "cert_required", "optional", "cert_optional"], &["none", "cert_none"]),
-    ("ssl_check_hostname", YES, NO),
-    ("verifyPeer", &["full"], &["ca", "none"]),
+/// Options about certificate checks, with the values that mean `tls_verify=full`, `ca` and `none`.
+const VERIFICATION: [(&str, [&[&str]; 3]); 4] = [
+    (
+        "ssl_cert_reqs",
+        [&["required", "cert_required", "optional", "cert_optional"], &[], &["none", "cert_none"]],
+    ),
+    ("ssl_check_hostname", [YES, NO, &[]]),
+    ("verifyPeer", [&["full"], &["ca"], &["none"]]),
+    ("skip_verify", [NO, &[], YES]),
 ];
 
 /// Splits off Lettuce's `#master`. A `#` before an `@` belongs to the password.
@@ -89,22 +94,22 @@ fn tls(mut scheme: Scheme, parts: &mut Parts) -> Result<Scheme, UrlError> {
             (Some(false) | None, _) => {}
         }
     }
-    for (name, full, less) in VERIFICATION {
-        match (flag(parts, name, full, less)?, encrypted == Some(scheme)) {
+    let mut asked = Vec::new();
+    for (name, [full, issuer, none]) in VERIFICATION {
+        let is_none = parts.get(name).is_some_and(|value| none.contains(&&*value.to_ascii_lowercase()));
+        match (flag(parts, name, full, &[issuer, none].concat())?, encrypted == Some(scheme)) {
             (Some(true), false) => {
                 let message = format!("{}: is not encrypted, so it cannot use {name}=", scheme.as_str());
                 let help = encrypted.map(|scheme| format!("write {}:// to use TLS", scheme.as_str()));
                 return invalid(message, help.unwrap_or_else(|| format!("remove {name}=")));
             }
-            (Some(false), true) => {
-                return invalid(
-                    format!("{name}= turns off a certificate check, which Leasehold does not support"),
-                    format!("remove {name}=; if the server has a private CA, add ca=/path/to/ca.pem"),
-                );
-            }
+            (Some(false), true) => asked.push(if is_none { "none" } else { "ca" }),
             (Some(_) | None, _) => {}
         }
     }
+    // Each option turns off its own check, as in redis-py.
+    let level = ["none", "ca"].into_iter().find(|level| asked.contains(level));
+    parts.options.extend(level.map(|level| ("tls_verify".to_owned(), level.to_owned())));
     Ok(scheme)
 }
 
