@@ -3,11 +3,13 @@
 //! The [`router`] picks the node for a key. Each node has a [`link`], which keeps one healthy connection and
 //! opens new ones through a [`connector`].
 
+pub(crate) mod bounded;
 pub(crate) mod cluster;
 pub(crate) mod commands;
 pub(crate) mod connector;
 pub(crate) mod dial;
 pub(crate) mod link;
+pub(crate) mod proxy;
 pub(crate) mod quorum;
 pub(crate) mod router;
 pub(crate) mod sentinel;

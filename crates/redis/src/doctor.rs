@@ -16,6 +16,7 @@ use crate::conn::quorum::Quorum;
 use crate::conn::router::Node;
 use crate::error::{self, Failure};
 use crate::ops::Context;
+use crate::schema::keys::KeyRule;
 use crate::watch::keyspace::{self, keyspace_channel};
 
 /// How long to wait for the keyspace event of a deleted key.
@@ -44,9 +45,10 @@ impl Context {
             (None, Some(version)) => format!("Redis {version}"),
             (None, None) => "Redis (version unknown)".to_owned(),
         };
-        let role = match (self.router.is_cluster(), roles.first()) {
-            (true, _) => format!("a cluster of {} masters", nodes.len()),
-            (false, role) => role.copied().unwrap_or_default().to_owned(),
+        let role = match (nodes.first(), roles.first()) {
+            _ if self.router.is_cluster() => format!("a cluster of {} masters", nodes.len()),
+            (Some(node), _) if hides_shards(node).await => "one endpoint for several shards".to_owned(),
+            (_, role) => role.copied().unwrap_or_default().to_owned(),
         };
         let user = self.settings.user.as_deref().unwrap_or("default");
         let tls = match &self.settings.topology {
@@ -252,6 +254,11 @@ async fn probe_role(node: &Node) -> error::Result<(&'static str, String)> {
     // The handshake has already rejected replicas.
     let role = if conn.is_known_master { "primary" } else { "role unknown" };
     Ok((role, conn.addr().to_string()))
+}
+
+async fn hides_shards(node: &Node) -> bool {
+    let Ok(conn) = node.link.connection().await else { return false };
+    node.link.key_rule(&conn).await.is_ok_and(KeyRule::is_sharded)
 }
 
 /// Prefixes the message of a check that did not pass with the address of the cluster node.

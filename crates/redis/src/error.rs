@@ -2,8 +2,8 @@
 
 mod tls;
 
-use std::io;
 use std::time::Duration;
+use std::{fmt, io};
 
 use leasehold_core::StoreErrorKind;
 use leasehold_core::store_support::define_failure;
@@ -103,12 +103,10 @@ const KNOWN_ERRORS: &[KnownError] = &[
         help: "use redis+cluster: in the URL",
     },
     KnownError {
-        // A cluster node usually fails this way, because the token counter and the lock are in different
-        // slots.
         redis_code: "CROSSSLOT",
         kind: StoreErrorKind::Protocol,
-        message: "this server is a node of a Redis Cluster",
-        help: "use redis+cluster: in the URL",
+        message: "this server is sharded, and refused a request that is not limited to one slot of database 0",
+        help: "use database 0 and a user who may access ~leasehold:*; for a Redis Cluster, use redis+cluster: in the URL",
     },
     KnownError {
         redis_code: "ASK",
@@ -128,6 +126,20 @@ const KNOWN_ERRORS: &[KnownError] = &[
         message: "this server is a node of a Redis Cluster that is down",
         help: "check `redis-cli CLUSTER INFO`",
     },
+    KnownError {
+        // From bounded.lua.
+        redis_code: "TOOLARGE",
+        kind: StoreErrorKind::Protocol,
+        message: "the stored queue, markers or history exceed the limit of 16 MiB for one read",
+        help: "`redis-cli --bigkeys` finds the key; docs/stores/redis.md lists the limits",
+    },
+    KnownError {
+        // From counter.lua.
+        redis_code: "COUNTERFORMAT",
+        kind: StoreErrorKind::Protocol,
+        message: "a counter of tokens or history records does not hold a number",
+        help: "another program has overwritten it: delete the key, and the counter resumes from the server's clock",
+    },
 ];
 
 /// Errors that arrive without their code, from `SELECT` during login or from inside a script: part of the text, and the
@@ -141,6 +153,20 @@ const CODE_BY_TEXT: &[(&str, &str)] = &[
     ("is running in protected mode", "DENIED"),
     ("SELECT is not allowed in cluster mode", "CROSSSLOT"),
 ];
+
+/// The I/O error for a reply that exceeds a connection's size limit.
+#[derive(Debug)]
+pub(crate) struct Oversized {
+    pub(crate) limit: u64,
+}
+
+impl fmt::Display for Oversized {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a reply from the server exceeds the limit of {} KiB", self.limit >> 10)
+    }
+}
+
+impl std::error::Error for Oversized {}
 
 impl Failure {
     /// Creates the error for a lock key that holds a value of another Redis type and never expires.
@@ -183,6 +209,11 @@ impl Failure {
         if let Some(tls::TlsFailure { kind, message, help }) = tls::describe(error) {
             // A TLS error can surface after a request was written, so the outcome is reported as unknown.
             return Self::new(kind, message).help(help).because(error.clone()).unknown();
+        }
+        let io_error = tls::cause(error).and_then(|cause| cause.downcast_ref::<io::Error>());
+        if let Some(oversized) = io_error.and_then(|error| error.get_ref()?.downcast_ref::<Oversized>()) {
+            let help = "look for huge keys or key names; docs/stores/redis.md lists the limits";
+            return Self::new(StoreErrorKind::Protocol, oversized.to_string()).help(help).unknown();
         }
         let failure = match known {
             Some(known) => Self::new(known.kind, known.message).help(known.help),
@@ -305,8 +336,12 @@ impl Failure {
     /// Returns whether the server will not run this command for this user, as opposed to being unable to serve any.
     /// Proxies and hosted services each word this differently, so every unrecognised error reply counts.
     pub(crate) fn is_refused(&self) -> bool {
-        self.is("NOPERM")
-            || (self.is_reply() && self.kind == StoreErrorKind::Unexpected && !self.is_unknown())
+        self.is("NOPERM") || self.is_unexplained()
+    }
+
+    /// Returns whether this is an error reply that is not one of the known errors.
+    pub(crate) fn is_unexplained(&self) -> bool {
+        self.is_reply() && self.kind == StoreErrorKind::Unexpected && !self.is_unknown()
     }
 
     /// Returns whether the underlying error's text contains `text`.

@@ -14,7 +14,7 @@ use crate::conn::commands::Eviction;
 use crate::error::{self, Failure};
 use crate::ops::Context;
 use crate::schema::reply::{self, Reply, number};
-use crate::schema::script::{REMOVE_MARKER, SET_MARKER};
+use crate::schema::script::{READ_MARKERS, REMOVE_MARKER, SET_MARKER};
 
 /// The error code for a marker that this version cannot read, as in marker_format.lua.
 const UNKNOWN_FORMAT: &str = "MARKERFORMAT";
@@ -64,9 +64,10 @@ impl Context {
     pub(crate) async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         let markers = self.keys(name)?.markers(kind.word());
         let found = async {
-            let now = self.server_micros(&markers).await?;
-            let all = self.router.call(&markers, redis::cmd("HGETALL").arg(&markers)).await?;
-            let all = Reply::new(all)?.strings()?;
+            let mut reply =
+                Reply::new(self.router.run(&READ_MARKERS, slice::from_ref(&markers), &[]).await?)?;
+            let now = reply.unsigned()?;
+            let all = Reply::new(reply.next()?)?.strings()?;
             let markers = all.chunks_exact(2).map(|pair| parse_marker(kind, name, &pair[0], &pair[1], now));
             let mut markers: Vec<Marker> =
                 markers.filter_map(Result::transpose).collect::<error::Result<_>>()?;

@@ -13,7 +13,7 @@ mod wait;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{BootTime, ClaimId, Clock, Error, LockName, Op, Result};
+use leasehold_core::{BootTime, Clock, Error, LockName, Op, Result};
 
 use self::batch::Batches;
 use self::list::LatestScan;
@@ -84,17 +84,11 @@ impl Context {
         self.clock.now().after(wait)
     }
 
-    /// Returns whether direct handoff and batching are allowed. Grants that need replica confirmation or are
+    /// Returns whether the URL allows direct handoff and batching. Grants that need replica confirmation or are
     /// subject to `restart_delay` must be requested individually, and a cluster has no single token counter.
     pub(crate) fn allows_fast_paths(&self) -> bool {
         let Self { settings, router, .. } = self;
         !router.is_cluster() && settings.min_replicas == 0 && settings.restart_delay.is_zero()
-    }
-
-    /// Returns the extra keys that a script must declare, which is none outside a cluster. See
-    /// [`Keys::extra_keys`].
-    pub(crate) fn extra_keys(&self, keys: &Keys, ids: &[ClaimId]) -> Vec<String> {
-        if self.router.is_cluster() { keys.extra_keys(ids) } else { Vec::new() }
     }
 
     /// Returns the time on the server that stores `key`, in microseconds.

@@ -1,11 +1,13 @@
 //! Runs the conformance suite and the model check for each connection mode, with two clients of a server or
-//! cluster that follows the suite's clock. One more suite runs in real time.
+//! cluster that follows the suite's clock. One more suite runs in real time, and another on the server that
+//! `LEASEHOLD_TEST_REDIS_URL` names, if it is set.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::process::ExitCode;
 
 use leasehold_conformance::{Check, Fixture, Suite};
-use leasehold_core::Clock;
+use leasehold_core::store_support::hex_id;
+use leasehold_core::{ClaimId, Clock, StoreUrl};
 use leasehold_redis::RedisStore;
 
 mod integration {
@@ -19,7 +21,7 @@ use integration::support::synced::synced;
 
 fn main() -> ExitCode {
     let variant = |name, prefix, setup| suite(name, setup).called(prefix).a_tenth();
-    let exit_code = Suite::all([
+    let suites = [
         suite("redis", Setup::Plain),
         suite("redis in real time", Setup::RealTime).called("real_time"),
         variant("redis over a Unix socket", "socket", Setup::Socket),
@@ -28,13 +30,34 @@ fn main() -> ExitCode {
         variant("a redis cluster", "cluster", Setup::Cluster),
         variant("a redis cluster, in one slot", "one_slot", Setup::OneSlot),
         variant("redis through Sentinel", "sentinel", Setup::Sentinel),
-    ]);
+        variant("redis without ROLE, INFO, CONFIG, CLIENT and HELLO", "restricted", Setup::Restricted),
+        variant("redis that refuses undeclared keys", "declared_keys", Setup::DeclaredKeys),
+        variant("a redis cluster behind one endpoint", "endpoint", Setup::Endpoint),
+        variant("redis with the slot rule of Tair's proxy", "tair_proxy", Setup::TairProxy),
+    ];
+    let exit_code =
+        Suite::all(suites.into_iter().chain(std::env::var("LEASEHOLD_TEST_REDIS_URL").ok().map(by_url)));
     pool::clear();
     exit_code
 }
 
 fn suite(name: &str, setup: Setup) -> Suite {
     Suite::new(name, move || async move { fixture(setup) }).unless(skip_reason()).as_one()
+}
+
+/// The server may be in use, so nothing is flushed. Each case has a random prefix, whose hash tag keeps its locks on one
+/// shard.
+fn by_url(url: String) -> Suite {
+    let fixture = move || {
+        let url = url.parse::<StoreUrl>();
+        async move {
+            let mut url = url?;
+            url.options
+                .insert("prefix".to_owned(), format!("{{leasehold-test-{}}}:", hex_id(ClaimId::random()?)));
+            Check::Ok(Fixture::new(RedisStore::open(&url)?).second(RedisStore::open(&url)?))
+        }
+    };
+    Suite::new("redis by URL", fixture).called("by_url").as_one()
 }
 
 fn fixture(setup: Setup) -> Check<Fixture> {
@@ -45,8 +68,9 @@ fn fixture(setup: Setup) -> Check<Fixture> {
     }
     let clock = Clock::frozen();
     server.set_time(clock.wall_micros());
-    let (store, second) = (synced(&server, setup, &clock), synced(&server, setup, &clock));
+    let second_setup = if setup == Setup::Endpoint { Setup::Cluster } else { setup };
+    let (store, second) = (synced(&server, setup, &clock), synced(&server, second_setup, &clock));
     // The guard is dropped last, after every other reference to the server.
     let fixture = Fixture::new(store).second(second).clock(clock).one_clock().guard(pooled);
-    Ok(if matches!(setup, Setup::Cluster | Setup::OneSlot) { fixture } else { fixture.passes_on() })
+    Ok(if setup.has_direct_handoff() { fixture.passes_on() } else { fixture })
 }

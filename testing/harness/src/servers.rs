@@ -35,6 +35,7 @@ pub mod postgres;
 mod process_tree;
 mod raw_client;
 pub mod redis;
+pub mod redis_proxy;
 pub mod replica;
 pub mod schema_pool;
 pub mod sentinel;
@@ -42,6 +43,7 @@ pub mod standalone;
 pub mod standby;
 pub mod synced;
 mod template;
+pub mod twemproxy;
 mod unprivileged;
 pub mod zookeeper;
 

@@ -101,6 +101,7 @@ pub(super) const PROGRAMS: &[Program] = &[
     tool("python3", Source::Debian(&["python3"]), PYTHON),
     tool("pip3", Source::Debian(&["python3-pip"]), PYTHON),
     server("redis-server", Source::Debian(&["redis-tools", "redis-server"]), REDIS),
+    server("nutcracker", Source::Debian(&["nutcracker"]), &["redis"]),
     server("zookeeper-java", ZOOKEEPER, &["zookeeper"]),
     server("curator-java", CURATOR, &["zookeeper"]),
     server("etcd", Source::Debian(&["etcd-server"]), &["etcd"]),

@@ -108,8 +108,7 @@ impl Cluster {
         let Address { host, port } = address.clone();
         let topology = Topology::Fixed(ServerAddr::Tcp { host, port, tls: self.tls.clone() });
         let settings = Settings { label: address.to_string(), topology, ..self.settings.clone() };
-        Ok(Link::new(&settings, &self.dialer, None, self.clock.clone())?
-            .with_loss_signals(&self.loss_signals))
+        Ok(Link::new(&settings, &self.dialer, None, self.clock.clone())?.in_cluster(&self.loss_signals))
     }
 
     /// Returns the owner of a slot, according to the cached slot map.

@@ -18,7 +18,9 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
 use crate::config::ServerAddr;
+use crate::conn::bounded::{Bounded, MAX_MESSAGE_BYTES, MAX_REPLY_BYTES};
 use crate::conn::dial::{Dialer, Wire, keepalive};
+use crate::conn::proxy::detect_command_filter;
 use crate::error::{Failure, Result};
 
 /// The capacity of the outgoing request buffer. The library's default of 50 is less than the client's thread
@@ -109,6 +111,12 @@ impl Connector {
     }
 
     async fn misconfiguration(&self, failure: &Failure) -> Option<Failure> {
+        if failure.is_disconnect() && !self.reached.load(Ordering::Relaxed) {
+            let probe = detect_command_filter(|| async { self.open_stream().await.ok().flatten() });
+            if let Ok(Some(proxy)) = timeout(self.request_timeout / 2, probe).await {
+                return Some(proxy);
+            }
+        }
         let denied = |message: &str, help: &str| Failure::new(StoreErrorKind::Denied, message).help(help);
         let ServerAddr::Tcp { host, port, tls } = &self.addr else {
             return (failure.io_kind() == Some(io::ErrorKind::PermissionDenied)).then(|| {
@@ -157,7 +165,8 @@ impl Connector {
             return opened.map(|connection| (connection, None));
         };
         let login = self.client.get_connection_info().redis_settings();
-        let logging_in = MultiplexedConnection::new_with_config(login, wire, config);
+        let logging_in =
+            MultiplexedConnection::new_with_config(login, Bounded::new(wire, MAX_REPLY_BYTES), config);
         let (connection, run_driver) = logging_in.await?;
         let driver = tokio::spawn(async move {
             run_driver.await;
@@ -215,7 +224,13 @@ impl Connector {
     pub(crate) async fn subscribe(&self, channel: &str) -> Result<(PubSubSink, PubSubStream)> {
         let subscribing = async {
             let mut pubsub = match self.open_stream().await? {
-                Some(wire) => PubSub::new(self.client.get_connection_info().redis_settings(), wire).await?,
+                Some(wire) => {
+                    PubSub::new(
+                        self.client.get_connection_info().redis_settings(),
+                        Bounded::new(wire, MAX_MESSAGE_BYTES),
+                    )
+                    .await?
+                }
                 None => self.client.get_async_pubsub().await?,
             };
             pubsub.subscribe(channel).await?;

@@ -3,6 +3,7 @@
 
 mod connection;
 mod handshake;
+mod key_rule;
 
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -28,7 +29,7 @@ use crate::conn::dial::Dialer;
 use crate::conn::quorum::Quorum;
 use crate::conn::sentinel::{SentinelClient, Target};
 use crate::error::{Failure, Result};
-use crate::schema::script::Script;
+use crate::schema::script::{Script, first_key};
 
 /// The delay before querying the sentinels again after they name a server that is not a master.
 const SENTINEL_RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -46,6 +47,7 @@ pub(crate) struct Link {
     quorum: Option<Quorum>,
     clock: Clock,
     loss_signals: Arc<LossSignals>,
+    is_cluster_node: bool,
     state: Arc<Mutex<State>>,
     attempts: AtomicU64,
     /// The tasks that listen to the sentinels, started on the first connection attempt.
@@ -95,15 +97,16 @@ impl Link {
             quorum,
             clock,
             loss_signals: Arc::default(),
+            is_cluster_node: false,
             state: Arc::default(),
             attempts: AtomicU64::new(0),
             listeners: std::sync::Mutex::default(),
         })
     }
 
-    /// Makes this link report suspected data loss through `loss_signals`, which all nodes of a cluster share.
-    pub(crate) fn with_loss_signals(mut self, loss_signals: &Arc<LossSignals>) -> Self {
-        self.loss_signals = loss_signals.clone();
+    /// Makes this the link to a cluster node. All nodes report suspected data loss through `loss_signals`.
+    pub(crate) fn in_cluster(mut self, loss_signals: &Arc<LossSignals>) -> Self {
+        (self.loss_signals, self.is_cluster_node) = (loss_signals.clone(), true);
         self
     }
 
@@ -120,11 +123,20 @@ impl Link {
 
     /// Runs a script by its hash, and resends it with its source if the server has not cached it.
     pub(crate) async fn run_on(&self, conn: &Connection, script: &Script, call: &Cmd) -> Result<Value> {
-        match self.call_on(conn, call).await {
+        let reply = match self.call_on(conn, call).await {
             Err(failure) if failure.is("NOSCRIPT") => {
                 Box::pin(self.call_on(conn, &script.with_source(call))).await
             }
             reply => reply,
+        };
+        match reply {
+            Ok(value) => Ok(value),
+            // The database may have been sharded since the handshake, which the next connection finds out.
+            Err(failure) if failure.is("CROSSSLOT") => {
+                conn.mark_dead();
+                Err(failure)
+            }
+            Err(failure) => Err(Box::pin(self.explain(conn, &first_key(call), failure)).await),
         }
     }
 

@@ -1,11 +1,9 @@
 //! Routes requests to a store's single server, or to the cluster master that owns the key's slot.
 
-use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use leasehold_core::{Clock, SuspectedLoss};
+use leasehold_core::{Clock, StoreErrorKind, SuspectedLoss};
 use redis::{Cmd, Value};
 
 use crate::config::{Settings, Topology};
@@ -16,8 +14,11 @@ use crate::conn::dial::Dialer;
 use crate::conn::link::{Connection, Link};
 use crate::conn::quorum::Quorum;
 use crate::error::{Failure, Result};
-use crate::schema::keys::{Keys, slot};
-use crate::schema::script::Script;
+use crate::schema::keys::{KeyRule, slot};
+use crate::schema::script::{Script, with_requested_keys};
+
+/// How often a script may ask for more keys. Once is enough, unless the lock changes between the calls.
+const MAX_KEY_REQUESTS: usize = 8;
 
 /// A server that the client uses.
 #[derive(Debug)]
@@ -29,7 +30,8 @@ pub(crate) struct Node {
     pub(crate) address: Option<Address>,
     /// Held while a subscription is being set up.
     pub(crate) subscribing: tokio::sync::Mutex<()>,
-    /// Whether to use the broadcast channel, because shard channels are unsupported or not permitted.
+    /// Whether to use the broadcast channel, because shard channels are unsupported or not permitted, or because the
+    /// endpoint hides its shards.
     pub(crate) uses_broadcast: AtomicBool,
 }
 
@@ -67,6 +69,34 @@ pub(crate) struct Attempt {
 impl Attempt {
     /// Runs a script, given its [call](Script::call).
     pub(crate) async fn run(&self, script: &Script, call: &Cmd) -> Result<Value> {
+        let reply = self.run_once(script, call).await?;
+        match with_requested_keys(call, &reply) {
+            None => Ok(reply),
+            Some(call) => Box::pin(self.run_with_more_keys(script, call)).await,
+        }
+    }
+
+    async fn run_with_more_keys(&self, script: &Script, mut call: Cmd) -> Result<Value> {
+        for _ in 0..MAX_KEY_REQUESTS {
+            let reply = self.run_once(script, &call).await?;
+            let Some(next) = with_requested_keys(&call, &reply) else { return Ok(reply) };
+            call = next;
+        }
+        let message = "the holders of this lock change faster than the client can name their keys";
+        Err(Failure::new(StoreErrorKind::Unavailable, message).help("try again"))
+    }
+
+    /// Returns which keys a script may use on this server.
+    pub(crate) async fn key_rule(&self) -> Result<KeyRule> {
+        let rule = self.node.link.key_rule(&self.conn).await?;
+        if rule == KeyRule::SameTag {
+            // A script cannot tell whether a subscriber is listening on another shard.
+            self.node.uses_broadcast.store(true, Ordering::SeqCst);
+        }
+        Ok(rule)
+    }
+
+    async fn run_once(&self, script: &Script, call: &Cmd) -> Result<Value> {
         if self.asking {
             return Box::pin(self.node.link.call_asking(&self.conn, &script.with_source(call))).await;
         }
@@ -202,19 +232,12 @@ impl Router {
         self.is_cluster().then(|| slot(key))
     }
 
-    /// Groups keys by slot, so that one script can use each group. Outside a cluster, all keys form one
-    /// group.
-    pub(crate) fn by_slot(&self, keys: Vec<String>) -> Vec<Vec<String>> {
-        let mut groups: BTreeMap<Option<u16>, Vec<String>> = BTreeMap::new();
-        for key in keys {
-            groups.entry(self.slot(&key)).or_default().push(key);
+    /// Returns the rule by which to group keys for scripts. See [`Connection::safe_key_rule`].
+    pub(crate) async fn safe_key_rule(&self) -> Result<KeyRule> {
+        match self {
+            Self::Single(node) => Ok(node.link.connection().await?.safe_key_rule()),
+            Self::Cluster(_) => Ok(KeyRule::SameSlot),
         }
-        groups.into_values().collect()
-    }
-
-    /// Returns the key of the token counter for a lock.
-    pub(crate) fn token_counter(&self, keys: &Keys) -> Cow<'static, str> {
-        keys.token_counter(self.slot(keys.plain()))
     }
 
     /// Waits until leases granted by any of the servers may have been lost.

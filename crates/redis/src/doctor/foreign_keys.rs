@@ -84,7 +84,7 @@ impl Context {
                 cursor = next;
                 let is_internal = |key: &String| key.starts_with("lh:{") || key.starts_with("leasehold:");
                 let names: Vec<_> = names.into_iter().filter(|key| !is_internal(key)).collect();
-                for names in self.router.by_slot(names) {
+                for names in self.router.safe_key_rule().await?.split(names, String::clone) {
                     report.add(&names, self.router.run(&PROBE_KEYS, &names, &[]).await?)?;
                 }
                 if cursor == "0" {

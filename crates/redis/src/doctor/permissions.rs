@@ -186,7 +186,10 @@ impl Context {
         for (key, rules) in [
             (keys.plain().to_owned(), vec![format!("~{prefix}*")]),
             (keys.index(), queue),
-            (self.router.token_counter(keys).into_owned(), vec!["~leasehold:*".to_owned()]),
+            (
+                keys.token_counter(self.router.safe_key_rule().await?).into_owned(),
+                vec!["~leasehold:*".to_owned()],
+            ),
             (LAST_RECORD_ID.to_owned(), vec!["~leasehold:*".to_owned()]),
         ] {
             // The server checks a script's declared keys before running it, so an empty script tests read and write

@@ -17,7 +17,10 @@ use crate::error::{Failure, Result};
 use crate::ops::Context;
 use crate::schema::keys::LAST_RECORD_ID;
 use crate::schema::reply::{Reply, number, text};
-use crate::schema::script::RECORD;
+use crate::schema::script::{READ_RECORDS, RECORD};
+
+/// The number of records that one request reads.
+const PAGE_SIZE: usize = 1000;
 
 /// The keys that hold the records of one prefix.
 struct RecordKeys {
@@ -120,18 +123,23 @@ impl Context {
     ) -> Result<Vec<Stored>> {
         let RecordKeys { ids, all, by_name } = RecordKeys::of(prefix);
         let index = name.map_or(ids, |name| format!("{by_name}{name}"));
-        let mut range = redis::cmd("ZREVRANGEBYSCORE");
-        range.arg(index).arg("+inf").arg(format!("({}", after.0)).arg("LIMIT").arg(0).arg(limit);
-        let ids = Reply::new(self.router.call(LAST_RECORD_ID, &range).await?)?.rest();
-        let ids = ids.map(|id| record_id(&id)).collect::<Result<Vec<_>>>()?;
-        if ids.is_empty() {
-            return Ok(Vec::new());
+        let (keys, mut found) = ([index, all], Vec::new());
+        let (mut newest, mut left) = ("+inf".to_owned(), limit);
+        while left > 0 {
+            let count = left.min(PAGE_SIZE);
+            let args = [newest, format!("({}", after.0), count.to_string()].map(String::into_bytes);
+            let mut reply = Reply::new(self.router.run(&READ_RECORDS, &keys, &args).await?)?;
+            let ids =
+                Reply::new(reply.next()?)?.rest().map(|id| record_id(&id)).collect::<Result<Vec<_>>>()?;
+            for (id, value) in ids.iter().zip(Reply::new(reply.next()?)?.rest()) {
+                if value != Value::Nil {
+                    found.push(Stored { id: *id, value: text(value)? });
+                }
+            }
+            let Some(oldest) = ids.get(count - 1) else { break };
+            (newest, left) = (format!("({}", oldest.0), left - count);
         }
-        let mut get = redis::cmd("HMGET");
-        get.arg(all).arg(ids.iter().map(|id| id.0).collect::<Vec<_>>());
-        let values = Reply::new(self.router.call(LAST_RECORD_ID, &get).await?)?.rest();
-        let present = ids.into_iter().zip(values).filter(|(_, value)| *value != Value::Nil);
-        present.map(|(id, value)| Ok(Stored { id, value: text(value)? })).collect()
+        Ok(found)
     }
 }
 

@@ -8,7 +8,7 @@ use super::Context;
 use crate::conn::router::Attempt;
 use crate::error;
 use crate::schema::claim::{ClaimReply, append_claim};
-use crate::schema::keys::Keys;
+use crate::schema::keys::{KeyRule, Keys};
 use crate::schema::script::CLAIM;
 use crate::watch::handoff::Queued;
 use crate::watch::keyspace::keyspace_channel;
@@ -61,21 +61,19 @@ impl Context {
         attempt: &Attempt,
         claim: &Claim,
         keys: &Keys,
+        rule: KeyRule,
         inbox: Option<&Inbox>,
     ) -> error::Result<Result<ClaimReply, Rejection>> {
-        let extra_keys = self.extra_keys(keys, claim.succeeds.as_slice());
-        let mut call = CLAIM.call(4 + extra_keys.len(), 5 * keys.base.len() + 560);
+        let mut call = CLAIM.call(7 + claim.succeeds.iter().len(), 9 * keys.base.len() + 560);
         keys.append_to(&mut call);
         keys.append_tombstone(claim.id, &mut call);
         // Proposed tokens use a per-lock counter, so that proposals for different locks cannot reject each
         // other.
-        call.arg(
-            claim
-                .proposed
-                .map_or_else(|| self.router.token_counter(keys), |_| keys.proposal_counter().into()),
-        );
-        call.arg(extra_keys);
-        append_claim(claim, inbox.map_or("", |inbox| &inbox.channel), self.allows_fast_paths(), &mut call);
+        call.arg(claim.proposed.map_or_else(|| keys.token_counter(rule), |_| keys.proposal_counter().into()));
+        keys.append_queue(&mut call);
+        claim.succeeds.iter().for_each(|id| keys.append_tombstone(*id, &mut call));
+        let accepts_handoff = self.allows_fast_paths() && rule == KeyRule::Any;
+        append_claim(claim, inbox.map_or("", |inbox| &inbox.channel), accepts_handoff, &mut call);
         ClaimReply::parse(claim, keys, attempt.run(&CLAIM, &call).await?)
     }
 
@@ -96,6 +94,7 @@ impl Context {
             waiters.unregister(claim.id);
             return Ok(Ok(ClaimReply::granted(grant, at).into_status(claim, 0)));
         }
+        let rule = attempt.key_rule().await?;
         let waits = claim.turn != QueuePolicy::Now;
         let slot = router.slot(keys.plain());
         let mut inbox = waiters.inbox(node, slot);
@@ -105,7 +104,7 @@ impl Context {
         let mut sequence =
             if waits && subscribed { waiters.register(claim.id, sent, Some(&inbox)) } else { 0 };
         let mut reply =
-            match self.run_claim_script(attempt, claim, keys, subscribed.then_some(&inbox)).await? {
+            match self.run_claim_script(attempt, claim, keys, rule, subscribed.then_some(&inbox)).await? {
                 Ok(reply) => reply,
                 Err(rejection) => return Ok(Err(rejection)),
             };
@@ -125,10 +124,11 @@ impl Context {
             sent = clock.now();
             sequence = waiters.register(claim.id, sent, Some(&inbox));
             if subscribed {
-                reply = match Box::pin(self.run_claim_script(attempt, claim, keys, Some(&inbox))).await? {
-                    Ok(reply) => reply,
-                    Err(rejection) => return Ok(Err(rejection)),
-                };
+                reply =
+                    match Box::pin(self.run_claim_script(attempt, claim, keys, rule, Some(&inbox))).await? {
+                        Ok(reply) => reply,
+                        Err(rejection) => return Ok(Err(rejection)),
+                    };
             }
         }
         if pending(&reply) {

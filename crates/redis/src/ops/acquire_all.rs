@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use leasehold_core::store_support::check_distinct_names;
 use leasehold_core::{BatchResult, Claim, ClaimId, Op, QueuePolicy, Result, Unsupported};
-use redis::{RedisWrite as _, Value};
+use redis::{Cmd, RedisWrite as _, Value};
 
 use super::Context;
 use crate::error::Failure;
 use crate::schema::claim::{ClaimReply, EncodedClaim};
-use crate::schema::keys::Keys;
+use crate::schema::keys::{KeyRule, Keys};
 use crate::schema::reply::Reply;
 use crate::schema::script::CLAIM_ALL;
 
@@ -19,26 +19,12 @@ impl Context {
         check_distinct_names(claims)?;
         let all_keys = claims.iter().map(|claim| self.keys(&claim.name)).collect::<Result<Vec<_>>>()?;
         let Some(first) = all_keys.first() else { return Ok(BatchResult::All(Vec::new())) };
-        let slot = |keys: &Keys| self.router.slot(keys.plain());
-        if all_keys.iter().any(|keys| slot(keys) != slot(first)) {
-            let tag = "acquiring locks in different cluster slots atomically";
-            let help = "names with the same part in braces share a slot: {orders}:1, {orders}:2";
-            return Err(Unsupported::new(tag).help(help).into());
-        }
-        let extra_keys = |(claim, keys): (&Claim, &Keys)| {
-            let ids: Vec<ClaimId> = claim.succeeds.into_iter().chain([claim.id]).collect();
-            self.extra_keys(keys, &ids)
-        };
-        let extra_keys: Vec<String> = claims.iter().zip(&all_keys).flat_map(extra_keys).collect();
-        let mut call = CLAIM_ALL.call(1 + 2 * claims.len() + extra_keys.len(), 300 * claims.len());
-        call.arg(self.router.token_counter(first));
-        all_keys.iter().for_each(|keys| keys.append_to(&mut call));
-        call.arg(extra_keys);
-        claims.iter().for_each(|claim| call.write_arg_fmt(EncodedClaim { claim, channel: "", run: 0 }));
         let to_error = self.error_for(Op::Claim, None);
         let mut route = self.router.route(first.plain());
         let (attempt, value) = loop {
             let attempt = route.next_attempt().await.map_err(&to_error)?;
+            let call =
+                claim_all_call(claims, &all_keys, first, attempt.key_rule().await.map_err(&to_error)?)?;
             let result = match attempt.node.link.check_restart_delay(&attempt.conn) {
                 Ok(()) => attempt.run(&CLAIM_ALL, &call).await,
                 Err(failure) => Err(failure),
@@ -80,4 +66,25 @@ impl Context {
         let claim_reply = ClaimReply::parse(claim, keys, value).map_err(to_error)?;
         claim_reply.map_err(|rejection| rejection.into_error(&self.settings.label, claim))
     }
+}
+
+/// Builds the script call, or fails if the server does not allow these locks in one script.
+fn claim_all_call(claims: &[Claim], all_keys: &[Keys], first: &Keys, rule: KeyRule) -> Result<Cmd> {
+    let group = rule.group_of(first.plain());
+    if all_keys.iter().any(|keys| rule.group_of(keys.plain()) != group) {
+        let tag = "acquiring locks in different cluster slots atomically";
+        let help = "names with the same part in braces share a slot: {orders}:1, {orders}:2";
+        return Err(Unsupported::new(tag).help(help).into());
+    }
+    let extra_keys = |(claim, keys): (&Claim, &Keys)| {
+        let ids: Vec<ClaimId> = claim.succeeds.into_iter().chain([claim.id]).collect();
+        keys.extra_keys(&ids)
+    };
+    let extra_keys: Vec<String> = claims.iter().zip(all_keys).flat_map(extra_keys).collect();
+    let mut call = CLAIM_ALL.call(1 + 2 * claims.len() + extra_keys.len(), 500 * claims.len());
+    // A proxy routes a script by its first key, so that must belong to a lock.
+    all_keys.iter().for_each(|keys| keys.append_to(&mut call));
+    call.arg(first.token_counter(rule)).arg(extra_keys);
+    claims.iter().for_each(|claim| call.write_arg_fmt(EncodedClaim { claim, channel: "", run: 0 }));
+    Ok(call)
 }

@@ -158,6 +158,9 @@ impl Context {
     async fn run_batch(&self, requests: &Requests) -> Result<Outcome> {
         let Some(call) = requests.call(self.prefix()) else { return Ok(Outcome::default()) };
         let attempt = self.router.route(TOKEN_COUNTER).next_attempt().await?;
+        if attempt.conn.safe_key_rule().is_sharded() {
+            return Ok(Outcome::default());
+        }
         match attempt.run(&BATCH, &call).await {
             Ok(reply) => Outcome::parse(requests, reply).map_err(Failure::unknown),
             Err(failure) if failure.is_unknown() => Err(failure),

@@ -8,7 +8,7 @@ use redis::{RedisWrite as _, Value};
 use super::Context;
 use crate::error::Failure;
 use crate::schema::claim::millis;
-use crate::schema::keys::Hex;
+use crate::schema::keys::{Hex, KeyRule, TOKEN_COUNTER};
 use crate::schema::owner::EncodedOwner;
 use crate::schema::reply::{Reply, number};
 use crate::schema::script::{END_COOLDOWN, RELEASE};
@@ -34,16 +34,17 @@ impl Context {
     async fn release_unbatched(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
         let keys = self.keys(name)?;
         let to_error = self.error_for(Op::Release, Some(name));
-        let extra_keys = self.extra_keys(&keys, &[]);
         let Self { router, waiters, .. } = self;
         let mut route = router.route(keys.plain());
         let value = loop {
             let attempt = route.next_attempt().await.map_err(&to_error)?;
             let Inbox { channel, .. } = waiters.inbox(&attempt.node, router.slot(keys.plain()));
-            let mut call = RELEASE.call(3 + extra_keys.len(), 3 * keys.base.len() + 200);
+            let counter = (attempt.conn.safe_key_rule() == KeyRule::Any).then_some(TOKEN_COUNTER);
+            let mut call = RELEASE.call(6 + counter.iter().len(), 6 * keys.base.len() + 230);
             keys.append_to(&mut call);
             keys.append_tombstone(id, &mut call);
-            call.arg(&extra_keys);
+            keys.append_queue(&mut call);
+            call.arg(counter);
             call.write_arg_fmt(Hex(id));
             call.arg(&*channel);
             if let ReleaseMode::Closed { lasting, note } = &mode {
@@ -73,7 +74,7 @@ impl Context {
     pub(crate) async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
         let keys = self.keys(name)?;
         let mut all = vec![keys.plain().to_owned(), keys.index()];
-        all.extend(self.extra_keys(&keys, &[]));
+        all.extend(keys.extra_keys(&[]));
         let ended = self.router.run(&END_COOLDOWN, &all, &[EncodedOwner(by).to_string().into_bytes()]).await;
         Ok(ended.and_then(|ended| number(&ended)).map_err(self.error_for(Op::Release, Some(name)))? == 1)
     }

@@ -1,7 +1,6 @@
-//! Batched renewals, with one script for plain leases and another for leases stored in the queue. In a
-//! cluster, renewals are grouped by slot and the groups are sent concurrently.
+//! Batched renewals, with one script for plain leases and another for leases stored in the queue. With
+//! shards, renewals are grouped by slot or hash tag, and the groups are sent concurrently.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use crate::conn::link::Connection;
 use crate::conn::router::Attempt;
 use crate::error::{self, Failure};
 use crate::schema::claim::{is_plain, millis};
-use crate::schema::keys::{Hex, Keys, hex};
+use crate::schema::keys::{Hex, KeyRule, Keys, hex};
 use crate::schema::reply::Reply;
 use crate::schema::script::{RENEW, RENEW_QUEUED, RENEW_SINGLE, Script};
 
@@ -53,17 +52,28 @@ struct Group {
 impl Context {
     /// Renews all leases in `batch` and returns one result per lease.
     pub(crate) async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
+        if batch.is_empty() {
+            return Vec::new();
+        }
+        let rule = match self.router.safe_key_rule().await {
+            Ok(rule) => rule,
+            Err(failure) => {
+                let failed =
+                    |renew: &Renew| Err(self.error_for(Op::Renew, Some(&renew.claim.name))(failure.clone()));
+                return batch.iter().map(failed).collect();
+            }
+        };
         let mut results: Vec<Option<Result<Renewal>>> = vec![None; batch.len()];
         let (plain, queued): (Vec<usize>, Vec<usize>) =
             (0..batch.len()).partition(|at| is_plain(&batch[*at].claim));
-        self.renew_groups(batch, &plain, &queued, &mut results).await;
+        self.renew_groups(rule, batch, &plain, &queued, &mut results).await;
         // After an upgrade or downgrade, a lease may not be stored where its claim suggests, so try the other
         // script.
         let unresolved = |indices: Vec<usize>| -> Vec<usize> {
             indices.into_iter().filter(|at| results[*at].is_none()).collect()
         };
         let (plain, queued) = (unresolved(plain), unresolved(queued));
-        self.renew_groups(batch, &queued, &plain, &mut results).await;
+        self.renew_groups(rule, batch, &queued, &plain, &mut results).await;
         results.into_iter().map(|reply| reply.unwrap_or(Ok(Renewal::Lost))).collect()
     }
 
@@ -71,13 +81,14 @@ impl Context {
     /// for a lease that may be stored in the other form.
     async fn renew_groups(
         &self,
+        rule: KeyRule,
         batch: &[Renew],
         plain: &[usize],
         queued: &[usize],
         results: &mut [Option<Result<Renewal>>],
     ) {
-        let mut groups = self.renewal_groups(batch, plain, true);
-        groups.extend(self.renewal_groups(batch, queued, false));
+        let mut groups = self.renewal_groups(rule, batch, plain, true);
+        groups.extend(self.renewal_groups(rule, batch, queued, false));
         let renewing = groups.iter().map(|Group { indices, plain }| {
             let renews: Vec<&Renew> = indices.iter().map(|at| &batch[*at]).collect();
             async move {
@@ -113,19 +124,10 @@ impl Context {
         (self.router.is_cluster() && !fault!("cluster_waits_for_all")).then_some(limit)
     }
 
-    fn renewal_groups(&self, batch: &[Renew], indices: &[usize], plain: bool) -> Vec<Group> {
-        let chunked = |group: &[usize]| -> Vec<Group> {
-            group.chunks(MAX_PER_SCRIPT).map(|chunk| Group { indices: chunk.to_vec(), plain }).collect()
-        };
-        if !self.router.is_cluster() {
-            return chunked(indices);
-        }
-        let mut by_slot: BTreeMap<Option<u16>, Vec<usize>> = BTreeMap::new();
-        for at in indices {
-            let slot = self.router.slot(&self.plain_key(&batch[*at]));
-            by_slot.entry(slot).or_default().push(*at);
-        }
-        by_slot.values().flat_map(|group| chunked(group)).collect()
+    fn renewal_groups(&self, rule: KeyRule, batch: &[Renew], indices: &[usize], plain: bool) -> Vec<Group> {
+        let groups = rule.split(indices.iter().copied(), |at| self.plain_key(&batch[*at]));
+        let chunks = groups.iter().flat_map(|group| group.chunks(MAX_PER_SCRIPT));
+        chunks.map(|chunk| Group { indices: chunk.to_vec(), plain }).collect()
     }
 
     /// Returns the plain key of a lease.
@@ -198,7 +200,7 @@ impl Context {
         for renew in batch {
             let Renew { claim, tenure, .. } = renew;
             let lock_keys = self.keys_of(renew)?;
-            extra_keys.extend(self.extra_keys(&lock_keys, &[claim.id]));
+            extra_keys.extend(lock_keys.extra_keys(&[claim.id]));
             keys.extend([lock_keys.plain().to_owned(), lock_keys.index()]);
             args.push(hex(claim.id).into_bytes());
             args.push(tenure.token.to_string().into_bytes());

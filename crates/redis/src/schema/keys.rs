@@ -1,6 +1,7 @@
 //! Key names. All keys of a lock map to the same cluster slot, even if its name contains braces.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::OnceLock;
@@ -21,6 +22,55 @@ pub(crate) const SLOT_COUNT: usize = 16_384;
 
 /// The checksum that Redis Cluster maps keys to slots with.
 static CRC16: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
+
+/// Which keys one script may use. Only the token counter depends on it: a lock has the same keys under every rule.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum KeyRule {
+    /// Any keys, on a single server.
+    Any,
+    /// Any keys that it declares, on a single server.
+    Declared,
+    /// Keys with the same hash tag, behind one endpoint for several shards. Its hash function may not be a cluster's.
+    SameTag,
+    /// Keys in the same slot of a cluster.
+    SameSlot,
+}
+
+/// A set of keys that one script may use together.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum KeyGroup {
+    All,
+    Tag(String),
+    Slot(u16),
+}
+
+impl KeyRule {
+    pub(crate) fn is_sharded(self) -> bool {
+        matches!(self, Self::SameTag | Self::SameSlot)
+    }
+
+    pub(crate) fn group_of(self, key: &str) -> KeyGroup {
+        match self {
+            Self::Any | Self::Declared => KeyGroup::All,
+            Self::SameTag => KeyGroup::Tag(tag(key).unwrap_or(key).to_owned()),
+            Self::SameSlot => KeyGroup::Slot(slot(key)),
+        }
+    }
+
+    /// Splits items into groups whose keys one script may use.
+    pub(crate) fn split<T>(
+        self,
+        items: impl IntoIterator<Item = T>,
+        key: impl Fn(&T) -> String,
+    ) -> Vec<Vec<T>> {
+        let mut groups: BTreeMap<KeyGroup, Vec<T>> = BTreeMap::new();
+        for item in items {
+            let group = if self.is_sharded() { self.group_of(&key(&item)) } else { KeyGroup::All };
+            groups.entry(group).or_default().push(item);
+        }
+        groups.into_values().collect()
+    }
+}
 
 /// The keys of one lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -88,9 +138,15 @@ impl Keys {
         call.write_arg_fmt(format_args!("{}:x:{}", self.base, Hex(id)));
     }
 
-    /// Returns the other keys that a script may touch for these claims. Scripts derive these names
-    /// themselves, but in a cluster every key must be declared, because a migrating slot's keys may be split
-    /// between nodes.
+    /// Appends the queue's three other keys.
+    pub(crate) fn append_queue(&self, call: &mut Cmd) {
+        for suffix in ['p', 'h', 'u'] {
+            call.write_arg_fmt(format_args!("{}:{suffix}", self.base));
+        }
+    }
+
+    /// Returns the other keys that a script may touch for these claims. Scripts derive these names themselves, but
+    /// must declare them.
     pub(crate) fn extra_keys(&self, ids: &[ClaimId]) -> Vec<String> {
         let [_, waiters, holders, deadlines, _] = self.queue_keys();
         let tombstones = ids.iter().map(|id| self.tombstone(*id));
@@ -114,9 +170,13 @@ impl Keys {
         format!("{}:x:{}", self.base, hex(id))
     }
 
-    /// Returns the key of the token counter: one per server, or one per slot in a cluster.
-    pub(crate) fn token_counter(&self, slot: Option<u16>) -> Cow<'static, str> {
-        slot.map_or(TOKEN_COUNTER.into(), |slot| format!("leasehold:{{{}}}:tokens", tag_for(slot)).into())
+    /// Returns the key of the token counter: one per server, or one per slot if there are shards.
+    pub(crate) fn token_counter(&self, rule: KeyRule) -> Cow<'static, str> {
+        if rule.is_sharded() {
+            format!("leasehold:{{{}}}:tokens", tag_for(slot(self.plain()))).into()
+        } else {
+            TOKEN_COUNTER.into()
+        }
     }
 
     /// Returns the key of the counter that proposed tokens are checked against.

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use leasehold_core::fault;
-use redis::{Arg, Cmd};
+use redis::{Arg, Cmd, Value};
 
 /// A Lua script. Once the server has cached it, it is called by its hash.
 #[derive(Debug)]
@@ -25,11 +25,13 @@ macro_rules! scripts {
 
 scripts! {
     /// Submits a claim.
-    CLAIM = ["constants", "claim_fast", "claim_fast_queue", "claim_header", "queue", "admission", "claim"];
+    CLAIM = [
+        "constants", "claim_fast", "claim_fast_queue", "claim_header", "declared", "counter", "queue", "admission", "claim"
+    ];
     /// Submits several claims atomically.
-    CLAIM_ALL = ["constants", "claim_all_header", "queue", "admission", "claim_all"];
+    CLAIM_ALL = ["constants", "claim_all_header", "declared", "counter", "queue", "admission", "claim_all"];
     /// Releases a lease or withdraws a waiter.
-    RELEASE = ["constants", "token_counter", "handoff", "release_fast", "queue", "release"];
+    RELEASE = ["constants", "token_counter", "handoff", "release_fast", "declared", "queue", "release"];
     /// Releases and grants uncontended plain leases in one batch.
     BATCH = ["batch"];
     /// Renews plain leases.
@@ -37,21 +39,25 @@ scripts! {
     /// Renews one plain lease without its tombstone, which may be on another node during a slot migration.
     RENEW_SINGLE = ["constants", "renew_plain", "renew_single"];
     /// Renews leases that are stored in the queue.
-    RENEW_QUEUED = ["constants", "queue", "renew_queued"];
+    RENEW_QUEUED = ["constants", "declared", "queue", "renew_queued"];
     /// Ends a cooldown early.
-    END_COOLDOWN = ["constants", "queue", "end_cooldown"];
+    END_COOLDOWN = ["constants", "declared", "queue", "end_cooldown"];
     /// Reads the state of a lock.
-    INSPECT = ["inspect"];
+    INSPECT = ["bounded", "inspect"];
     /// Sets a marker.
-    SET_MARKER = ["marker_format", "set_marker"];
+    SET_MARKER = ["bounded", "marker_format", "set_marker"];
+    /// Reads the markers of one name and kind.
+    READ_MARKERS = ["bounded", "read_markers"];
     /// Removes a marker.
     REMOVE_MARKER = ["marker_format", "remove_marker"];
     /// Appends a history record.
-    RECORD = ["record"];
+    RECORD = ["bounded", "declared", "counter", "record"];
+    /// Reads one page of history records.
+    READ_RECORDS = ["bounded", "read_records"];
     /// Does nothing. Used to test access to keys.
     NOOP = ["noop"];
     /// Records the client's list of quorum nodes.
-    QUORUM_MEMBERS = ["quorum_members"];
+    QUORUM_MEMBERS = ["bounded", "quorum_members"];
     /// Returns the start of the value, the type and the TTL of each key.
     PROBE_KEYS = ["probe_keys"];
 }
@@ -81,13 +87,36 @@ impl Script {
     pub(crate) fn with_source(&self, call: &Cmd) -> Cmd {
         let mut with_source = redis::cmd("EVAL");
         with_source.arg(&*self.source);
-        for arg in call.args_iter().skip(2) {
-            if let Arg::Simple(arg) = arg {
-                with_source.arg(arg);
-            }
+        for arg in words(call).skip(2) {
+            with_source.arg(arg);
         }
         with_source
     }
+}
+
+fn words(call: &Cmd) -> impl Iterator<Item = &[u8]> {
+    call.args_iter().filter_map(|arg| if let Arg::Simple(word) = arg { Some(word) } else { None })
+}
+
+/// Returns the first key of a script call.
+pub(crate) fn first_key(call: &Cmd) -> Cow<'_, str> {
+    String::from_utf8_lossy(words(call).nth(3).unwrap_or_default())
+}
+
+/// If a script replied that it needs more keys (see declared.lua), returns the same call with them.
+pub(crate) fn with_requested_keys(call: &Cmd, reply: &Value) -> Option<Cmd> {
+    let Value::Array(parts) = reply else { return None };
+    let mut requested = parts.iter().map_while(|part| match part {
+        Value::BulkString(bytes) => Some(bytes.as_slice()),
+        _ => None,
+    });
+    requested.next().filter(|tag| *tag == b"undeclared")?;
+    let (requested, words): (Vec<_>, Vec<_>) = (requested.collect(), words(call).collect());
+    let [name, script, count, rest @ ..] = &words[..] else { return None };
+    let (keys, args) = rest.split_at_checked(std::str::from_utf8(count).ok()?.parse().ok()?)?;
+    let mut call = Cmd::new();
+    call.arg(name).arg(script).arg(keys.len() + requested.len()).arg(keys).arg(requested).arg(args);
+    Some(call)
 }
 
 /// Returns the source unchanged, unless a [mutant](mod@leasehold_core::fault) that modifies it is enabled.

@@ -126,10 +126,8 @@ impl Waiters {
     /// channels, notifications are broadcast to all nodes and scripts cannot tell whether they were received.
     pub(crate) fn inbox(&self, node: &Node, slot: Option<u16>) -> Inbox {
         let channel = match slot {
+            _ if node.uses_broadcast.load(Ordering::SeqCst) => format!("lh:wake:~{}", self.client_id).into(),
             None => self.channel.clone(),
-            Some(_) if node.uses_broadcast.load(Ordering::SeqCst) => {
-                format!("lh:wake:~{}", self.client_id).into()
-            }
             Some(slot) => format!("lh:wake:{{{}}}:{}", tag_for(slot), self.client_id).into(),
         };
         Inbox { node: node.id, channel }

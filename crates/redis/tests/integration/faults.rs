@@ -27,6 +27,7 @@ mod data_loss;
 mod expiry;
 mod foreign_keys;
 mod handoff;
+mod key_rules;
 mod ledger;
 mod lost_leases;
 mod maxmemory;
@@ -34,6 +35,7 @@ mod permissions;
 mod replicas;
 mod restricted;
 mod server_errors;
+mod size_limits;
 
 use crate::support::server::{Server, skip_reason};
 

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock, SuspectedLoss};
 use redis::aio::MultiplexedConnection;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OnceCell};
 use tokio::task::AbortHandle;
 
 use crate::config::ServerAddr;
 use crate::conn::sentinel::Target;
+use crate::schema::keys::KeyRule;
 
 /// A connection is considered dead after this many consecutive unanswered requests. The client library does
 /// not detect a silent connection.
@@ -58,6 +59,9 @@ pub(crate) struct Connection {
     pub(super) no_grants_until: Option<BootTime>,
     /// Whether the server said in the handshake that it is a master. Some servers do not tell their role.
     pub(crate) is_known_master: bool,
+    /// Whether it said so in reply to `ROLE`.
+    pub(super) answers_role: bool,
+    pub(super) key_rule: OnceCell<KeyRule>,
 }
 
 impl Drop for Connection {
@@ -94,7 +98,18 @@ impl Connection {
         driver: Option<AbortHandle>,
     ) -> Self {
         let (misses, last_used) = (AtomicU32::new(0), AtomicU64::new(0));
-        Self { inner, target, misses, last_used, dead, driver, no_grants_until: None, is_known_master: false }
+        Self {
+            inner,
+            target,
+            misses,
+            last_used,
+            dead,
+            driver,
+            no_grants_until: None,
+            is_known_master: false,
+            answers_role: false,
+            key_rule: OnceCell::new(),
+        }
     }
 
     /// Records a reply to a request that was sent at this time.
@@ -116,6 +131,12 @@ impl Connection {
     /// Marks the connection as dead, so that the next request reconnects.
     pub(crate) fn mark_dead(&self) {
         self.dead.store(true, Ordering::SeqCst);
+    }
+
+    /// Returns the server's rule for keys, or the strictest one if the server could not be asked. That is enough to
+    /// renew and release, but a grant needs the real rule, which decides on the token counter.
+    pub(crate) fn safe_key_rule(&self) -> KeyRule {
+        self.key_rule.get().copied().unwrap_or(KeyRule::SameTag)
     }
 
     /// Returns the server's address.

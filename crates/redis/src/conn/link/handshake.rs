@@ -8,6 +8,7 @@ use redis::{Cmd, Value};
 use super::Link;
 use super::connection::Connection;
 use crate::error::{Failure, Result};
+use crate::schema::keys::KeyRule;
 use crate::schema::reply::{info_field, text};
 use crate::schema::role::Role;
 use crate::schema::script::QUORUM_MEMBERS;
@@ -28,7 +29,12 @@ impl Link {
         // A server may reject the client, or disconnect it, only at the first request.
         let setup_error = |failure: Failure| connector.setup_error(failure);
         conn.is_known_master = self.check_role(conn).await.map_err(setup_error)?;
-        let ServerInfo { run_id, uptime } = self.server_info(conn).await.map_err(setup_error)?;
+        if self.is_cluster_node {
+            conn.key_rule = KeyRule::SameSlot.into();
+        }
+        // If the rule stays unknown, a claim asks again and reports why.
+        let (info, _) = tokio::join!(self.server_info(conn), self.key_rule(conn));
+        let ServerInfo { run_id, uptime } = info.map_err(setup_error)?;
         if let Some((quorum, run_id)) = self.quorum.as_ref().zip(run_id.as_ref()) {
             quorum.register_node(&self.label, run_id).map_err(Failure::not_executed)?;
         }
@@ -50,7 +56,7 @@ impl Link {
 
     /// Rejects a server that is not a master: a writable replica would grant locks that its master knows nothing of.
     /// Returns whether the server told its role. If not, only a read-only replica is detected, by the first write.
-    async fn check_role(&self, conn: &Connection) -> Result<bool> {
+    async fn check_role(&self, conn: &mut Connection) -> Result<bool> {
         let what = match self.role(conn).await? {
             None => return Ok(false),
             Some(Role::Master) => return Ok(true),
@@ -70,8 +76,9 @@ impl Link {
     }
 
     /// Asks for the server's role with each command that reports it, until one is answered.
-    async fn role(&self, conn: &Connection) -> Result<Option<Role>> {
+    async fn role(&self, conn: &mut Connection) -> Result<Option<Role>> {
         if let Some(role) = self.probe(conn, &redis::cmd("ROLE")).await?.and_then(Role::from_role) {
+            conn.answers_role = true;
             return Ok(Some(role));
         }
         if let Some(role) = Role::from_info(&self.info(conn, "replication").await?) {

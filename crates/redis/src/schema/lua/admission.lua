@@ -5,7 +5,7 @@ local TOKEN_LIMIT = 9007199254740992
 -- Allocates tokens from max(last + 1, server time in microseconds, highest seen + 1). Allocates more than one only
 -- if the counter is not ahead of the clock.
 local function take_tokens(claim)
-  local last = tonumber(redis.call('GET', TOKENS) or 0)
+  local last = read_counter(TOKENS)
   local floor = math.max(last + 1, claim.seen <= now + 86400000000 and claim.seen + 1 or 0)
   local run = floor > now and 1 or math.max(claim.tokens, 1)
   local first = math.max(floor, now)
@@ -28,7 +28,7 @@ local function excludes_own_kind(entry) return 2 * take_of(entry) > limit_of(ent
 -- Returns a rejection if the claim's proposed token cannot be accepted.
 local function check_proposal(claim)
   if not claim.proposed then return nil end
-  local last = tonumber(redis.call('GET', TOKENS) or 0)
+  local last = read_counter(TOKENS)
   if not accepts(claim.proposed, last) then return {'r', last > 0 and last or claim.proposed} end
 end
 
@@ -54,7 +54,7 @@ local function decide_for_holder(claim, holder_at)
   if claim.proposed then
     local token = plain and plain.token
       or tonumber(string.match(redis.call('HGET', INDEX, 'g' .. claim.id), '^%d+|%d+|%d+|(%d+)|'))
-    local last = tonumber(redis.call('GET', TOKENS) or 0)
+    local last = read_counter(TOKENS)
     local raised = claim.proposed > token and accepts(claim.proposed, last)
     if not raised and claim.proposed ~= token then return {'r', last > 0 and last or token, holder_at = holder_at} end
     return {'raise', holder_at, raised}
@@ -229,7 +229,7 @@ local function withdraw(waiter_at)
 end
 local function cooldown_reply(what)
   local owner, note = string.match(cooldown.rest, '^([^|]*)|(.*)$')
-  return {what, now, cooldown.expires - now, owner, note}
+  return {what, now, cooldown.expires - now, string.sub(owner, 1, 65536), string.sub(note, 1, 65536)}
 end
 
 local ACTIONS = {}

@@ -1,19 +1,20 @@
 local count = #ARGV
 local function load_claim(at)
-  local claim = parse_claim(ARGV[at], KEYS[2 * at + 1])
+  local claim = parse_claim(ARGV[at], KEYS[2 * at])
   claim.policy = 'N'
-  return claim, load_lock(KEYS[2 * at], KEYS[2 * at + 1])
+  return claim, load_lock(KEYS[2 * at - 1], KEYS[2 * at])
 end
 local GRANTS = {grant = true, raise = true, repeat_or_downgrade = true, upgrade = true, transfer = true}
 for at = 1, count do
   local claim, failure = load_claim(at)
   local verdict = not failure and decide(claim)
   if freed and not failure then wake() end
-  if failure then return {'N', now, at - 1, failure} end
-  if not GRANTS[verdict[1]] then
-    return {'N', now, at - 1, rejection_reply(claim, verdict)}
+  -- Once a key is missing, the remaining locks are only loaded, to ask for all keys at once.
+  if not undeclared[2] and (failure or not GRANTS[verdict[1]]) then
+    return {'N', now, at - 1, failure or rejection_reply(claim, verdict)}
   end
 end
+if undeclared[2] then return undeclared end
 local replies = {}
 for at = 1, count do
   local claim = load_claim(at)

@@ -1,3 +1,3 @@
--- Submits several claims atomically. KEYS: the token counter; per claim its plain key and index key; in a cluster also
--- the other queue keys. ARGV: the claims.
-local TOKENS = KEYS[1]
+-- Submits several claims atomically. KEYS: per claim its plain key and index key; the token counter; the other queue
+-- keys and the tombstones. ARGV: the claims.
+local TOKENS = KEYS[2 * #ARGV + 1]

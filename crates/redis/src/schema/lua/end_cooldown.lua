@@ -1,6 +1,7 @@
--- Ends a cooldown if the given owner started it. KEYS: plain key and index key; in a cluster also the other queue keys.
+-- Ends a cooldown if the given owner started it. KEYS: plain key and index key; the other queue keys.
 -- ARGV: the owner. Returns 1 if a cooldown ended.
 local failure = load_lock(KEYS[1], KEYS[2])
+if failure == undeclared then return undeclared end
 -- A key of another type has no cooldown.
 if failure then return failure.err and failure or 0 end
 

@@ -1,6 +1,9 @@
 -- Hands a released lock to the first waiter, if it is exclusive. A waiter that accepts a direct handoff is granted the
 -- lock here and receives the grant in its notification; any other is only notified. Returns whether the notification
 -- was delivered, or nil, with nothing changed, if this fast path does not apply.
+--
+-- The releasing client cannot know the waiter's tombstone, so this is the one key that is not declared. The client
+-- allows a direct handoff, by passing the token counter, only if the server accepts that.
 local function hand_off(key, index)
   local base = string.sub(index, 1, -2)
   local waiters_key, deadlines_key = base .. 'p', base .. 'u'
@@ -11,7 +14,7 @@ local function hand_off(key, index)
   local fields = redis.call('HMGET', index, id, 'c' .. id)
   if not fields[2] or tonumber(redis.call('ZSCORE', deadlines_key, id) or 0) <= now_micros then return nil end
   -- The number of tokens for a direct handoff, or 0 if the waiter must resubmit its claim.
-  local run = tonumber(string.sub(first, 58, 65), 16)
+  local run = KEYS[7] == TOKENS and tonumber(string.sub(first, 58, 65), 16) or 0
   if run == 0 then
     local kind = string.sub(fields[2], 9, 9)
     -- A broadcast channel cannot tell whether the waiter received the message.
@@ -25,6 +28,10 @@ local function hand_off(key, index)
   -- A full server must not reject a release.
   if type(last) == 'table' then return nil end
   if last and (#last > 16 or #last == 16 and last >= now) then
+    if #last > 32 or not tonumber(last) then
+      redis.call('SET', TOKENS, last)
+      return nil
+    end
     token, run = string.format('%.0f', last + 1), 1
     redis.call('SET', TOKENS, token)
   end
@@ -34,9 +41,9 @@ local function hand_off(key, index)
   local conversion, owner = string.sub(first, 90, 97), string.find(fields[1], '|', 1, true)
   conversion = conversion == '00000000' and '0' or tonumber(conversion, 16)
   -- Store the whole grant before notifying the waiter.
+  redis.call('SET', base .. 'x:' .. id, '1', 'PX', string.format('%d', duration + ttl + 9999))
   redis.call('SET', key, id .. '|1|' .. token .. '|' .. run .. '|' .. ttl .. '|' .. now .. '|' .. conversion .. '|'
     .. string.sub(fields[1], 1, owner) .. token .. '|1' .. string.sub(fields[1], owner), 'PX', left)
-  redis.call('SET', base .. 'x:' .. id, '1', 'PX', string.format('%d', duration + ttl + 9999))
   redis.call('ZREM', waiters_key, first)
   redis.call('ZREM', deadlines_key, id)
   redis.call('HDEL', index, id, 'c' .. id)

@@ -9,6 +9,8 @@ if type(current) == 'table' then
 end
 -- A third-party value can be huge, and only its start is used. No lease comes near the larger limit.
 if current then current = string.sub(current, 1, string.sub(current, 33, 33) == '|' and 65536 or 256) end
-return {'l', time[1] * 1000000 + time[2], current or '', current and redis.call('PTTL', KEYS[1]) or -2,
+-- This many entries would exceed the limit, so do not load them.
+if redis.call('ZCARD', KEYS[4]) > 50000 then return TOO_LARGE end
+return bounded({'l', time[1] * 1000000 + time[2], current or '', current and redis.call('PTTL', KEYS[1]) or -2,
   redis.call('ZRANGE', KEYS[2], 0, -1, 'WITHSCORES'), redis.call('ZRANGE', KEYS[3], 0, -1, 'WITHSCORES'),
-  redis.call('ZRANGE', KEYS[4], 0, -1, 'WITHSCORES'), redis.call('HGETALL', KEYS[5])}
+  redis.call('ZRANGE', KEYS[4], 0, -1, 'WITHSCORES'), redis.call('HGETALL', KEYS[5])})

@@ -144,18 +144,31 @@ local function drop_waiter(at)
   return entry
 end
 
--- Shortens leases that a backward clock step has made longer than their TTL.
+local function tombstone_of(id) return BASE .. ':x:' .. id end
+-- Asks for the tombstones of all holders, so that one more call is enough even if others expire in the meantime.
+local function ask_for_tombstones()
+  for _, entry in ipairs(holders) do
+    local key = tombstone_of(id_of(entry))
+    if not is_declared(key) then table.insert(undeclared, key) end
+  end
+  return undeclared
+end
+
+-- Shortens leases that a backward clock step has made longer than their TTL. May return `undeclared`.
 local function clamp_deadlines()
   local top = redis.call('ZREVRANGE', DEADLINES, 0, 0, 'WITHSCORES')
   if #top == 0 or tonumber(top[2]) <= now + WAITER_TTL then return end
   local longest = WAITER_TTL
   for _, entry in ipairs(holders) do longest = math.max(longest, ttl_of(entry)) end
   if tonumber(top[2]) <= now + longest then return end
+  for _, entry in ipairs(holders) do
+    if not is_declared(tombstone_of(id_of(entry))) then return ask_for_tombstones() end
+  end
   local expires = read_deadlines()
   for _, entry in ipairs(holders) do
     if (expires[id_of(entry)] or 0) > now + ttl_of(entry) then
       redis.call('ZADD', DEADLINES, num(now + ttl_of(entry)), id_of(entry))
-      redis.call('PEXPIRE', BASE .. ':x:' .. id_of(entry), ms(2 * ttl_of(entry) + TOMBSTONE_TTL))
+      redis.call('PEXPIRE', tombstone_of(id_of(entry)), ms(2 * ttl_of(entry) + TOMBSTONE_TTL))
     end
   end
   for _, entry in ipairs(waiters) do
@@ -166,14 +179,19 @@ local function clamp_deadlines()
   update_placeholder()
 end
 
+-- May return `undeclared`.
 local function remove_expired()
   local expired = redis.call('ZRANGEBYSCORE', DEADLINES, '-inf', num(now), 'WITHSCORES')
   local cooldowns, order = {}, {}
   for at, entry in ipairs(holders) do order[id_of(entry)] = at end
-  -- Read all tombstones before any change: while a cluster slot migrates, a missing key aborts the script.
+  -- Read all tombstones before any change, because one may be undeclared.
   local tombstone_ttls = {}
   for at = 1, #expired, 2 do
-    if order[expired[at]] then tombstone_ttls[expired[at]] = key_ttl(BASE .. ':x:' .. expired[at]) end
+    local id = expired[at]
+    if order[id] then
+      if not is_declared(tombstone_of(id)) then return ask_for_tombstones() end
+      tombstone_ttls[id] = key_ttl(tombstone_of(id))
+    end
   end
   for at = 1, #expired, 2 do
     local id, expires = expired[at], tonumber(expired[at + 1])
@@ -218,7 +236,8 @@ end
 
 -- Returns the common prefix of a queue's keys, given its index key.
 local function base_of(index) return string.sub(index, 1, -3) end
--- Reads a lock and removes expired entries. Returns an error reply if the plain key cannot be used.
+-- Reads a lock and removes expired entries. Returns an error reply if the plain key cannot be used, and
+-- `undeclared` if more keys are needed.
 local function load_lock(key, index)
   PLAIN_KEY, INDEX, BASE = key, index, base_of(index)
   WAITERS, HOLDERS, DEADLINES = BASE .. ':p', BASE .. ':h', BASE .. ':u'
@@ -243,8 +262,7 @@ local function load_lock(key, index)
   read_cooldown()
   if current ~= OCCUPIED then drop_orphans() end
   if #waiters + #holders > 0 then
-    clamp_deadlines()
-    remove_expired()
+    if clamp_deadlines() or remove_expired() then return undeclared end
   elseif cooldown and cooldown.expires <= now then
     remove_expired()
   end

@@ -17,9 +17,9 @@ for i = 1, #all, 2 do
     end
   end
 end
-if top > epoch then return {string.format('%.0f', top), top_list} end
+if top > epoch then return bounded({string.format('%.0f', top), top_list}) end
 for _, list in ipairs(old) do redis.call('HDEL', KEYS[1], list) end
 redis.call('HSET', KEYS[1], own_list, string.format('%.0f %.0f', epoch, now))
 table.insert(others, 1, own_list)
 table.insert(others, 1, string.format('%.0f', top))
-return others
+return bounded(others)

@@ -1,8 +1,19 @@
 -- Appends a history record. KEYS: last id, all ids, all records, this name's ids. ARGV: kind, name, author, text, and
 -- the key prefix of the per-name ids. Ids increase across all names, even after data loss.
+local MAX_RECORDS = 200000
+local function ids_of_name(id)
+  return ARGV[5] .. (string.match(redis.call('HGET', KEYS[3], id) or '', '^[^\31]*\31[^\31]*\31([^\31]*)\31') or '')
+end
+-- Limit the total too, so that records of unused names do not accumulate. Ask only once, and for several keys, because
+-- other clients may remove the oldest records in the meantime.
+local oldest = redis.call('ZCARD', KEYS[2]) >= MAX_RECORDS and redis.call('ZRANGE', KEYS[2], 0, 15) or {}
+if oldest[1] and #KEYS == 4 and not is_declared(ids_of_name(oldest[1])) then
+  for _, old in ipairs(oldest) do table.insert(undeclared, ids_of_name(old)) end
+  return bounded(undeclared)
+end
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
-local id = string.format('%.0f', math.max(tonumber(redis.call('GET', KEYS[1]) or 0) + 1, now))
+local id = string.format('%.0f', math.max(read_counter(KEYS[1]) + 1, now))
 redis.call('SET', KEYS[1], id)
 -- The leading zero says that the record belongs to the prefix of these keys alone; see ledger/records.rs.
 redis.call('HSET', KEYS[3], id, table.concat({string.format('0%.0f', now), ARGV[1], ARGV[2], ARGV[3], ARGV[4]}, '\31'))
@@ -16,10 +27,9 @@ end
 if redis.call('ZCARD', KEYS[4]) > 1000 then
   forget(redis.call('ZRANGE', KEYS[4], 0, 0)[1], KEYS[4])
 end
--- Limit the total too, so that records of unused names do not accumulate.
-if redis.call('ZCARD', KEYS[2]) > 200000 then
-  local old = redis.call('ZRANGE', KEYS[2], 0, 0)[1]
-  local name = string.match(redis.call('HGET', KEYS[3], old) or '', '^[^\31]*\31[^\31]*\31([^\31]*)\31')
-  forget(old, ARGV[5] .. (name or ''))
+for _, old in ipairs(oldest) do
+  local ids = ids_of_name(old)
+  if redis.call('ZCARD', KEYS[2]) <= MAX_RECORDS or not is_declared(ids) then break end
+  forget(old, ids)
 end
 return id

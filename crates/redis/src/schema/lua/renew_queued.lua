@@ -1,5 +1,5 @@
--- Renews leases that are stored in the queue. KEYS: per lease its plain key and index key; in a cluster also the other
--- queue keys. ARGV: per lease its id, token, tenure count and note. Returns the same as renew.lua.
+-- Renews leases that are stored in the queue. KEYS: per lease its plain key and index key; the other queue keys and
+-- the tombstones. ARGV: per lease its id, token, tenure count and note. Returns the same as renew.lua.
 local results = {}
 for at = 1, #ARGV / 4 do
   local id, held, count, note = unpack(ARGV, 4 * at - 3, 4 * at)
@@ -10,7 +10,7 @@ for at = 1, #ARGV / 4 do
     local entry = holders[holder_at]
     local ttl = ttl_of(entry)
     -- The tombstone's TTL records the renewal even if a full server rejects the ZADD.
-    redis.call('PEXPIRE', BASE .. ':x:' .. id, ms(2 * ttl + TOMBSTONE_TTL))
+    redis.call('PEXPIRE', tombstone_of(id), ms(2 * ttl + TOMBSTONE_TTL))
     redis.pcall('ZADD', DEADLINES, num(now + ttl), id)
     local ttl_left = blocked_until(entry, now + ttl) - now
     if ttl_left > left * 1000 then redis.call('PEXPIRE', PLAIN_KEY, ms(ttl_left)) end
@@ -37,4 +37,5 @@ for at = 1, #ARGV / 4 do
   end
   if freed then wake() end
 end
+if undeclared[2] then return undeclared end
 return {now, table.concat(results)}

@@ -23,4 +23,4 @@ if not existing then
 end
 -- Also for an existing marker: WAIT covers it only after a write on this connection.
 redis.call('PEXPIREAT', KEYS[1], string.format('%.0f', math.ceil(last / 1000)))
-return {now, existing}
+return bounded({now, existing})

@@ -3,7 +3,9 @@
 use std::io;
 use std::sync::LazyLock;
 
+use leasehold_harness::servers::cluster::ClusterConfig;
 use leasehold_harness::servers::redis::{self as servers, Redis};
+use leasehold_harness::servers::redis_proxy::Rule;
 
 use super::host::Host;
 use super::server::{Server, with_test_clock};
@@ -27,6 +29,14 @@ pub(crate) enum Setup {
     OneSlot,
     /// Sentinel discovery, with replicas.
     Sentinel,
+    /// A server without the commands that hosted services disable.
+    Restricted,
+    /// A proxy that refuses undeclared keys in scripts.
+    DeclaredKeys,
+    /// A cluster of one node, addressed as a single server. The second client addresses it as a cluster.
+    Endpoint,
+    /// A proxy that requires all keys of a script to be in one slot.
+    TairProxy,
 }
 
 impl Setup {
@@ -40,7 +50,15 @@ impl Setup {
             Self::Tls => Redis { tls: true, ..Redis::default() },
             Self::MinPermissions => Redis::default().line(format!("user {}", *MIN_PERMISSIONS)),
             Self::RealTime => return Server::start(&[]).map(Host::Server),
-            Self::Cluster | Self::OneSlot => return Host::cluster(),
+            Self::Cluster | Self::OneSlot => return Host::cluster(ClusterConfig::default()),
+            Self::Endpoint => {
+                return Host::cluster(ClusterConfig { masters: 1, replicas: 0, ..ClusterConfig::default() });
+            }
+            Self::Restricted => ["ROLE", "INFO", "CONFIG", "CLIENT", "HELLO"]
+                .iter()
+                .fold(Redis::default(), |redis, name| redis.line(format!("rename-command {name} \"\""))),
+            Self::DeclaredKeys => return Host::proxied(Rule::DeclaredKeys),
+            Self::TairProxy => return Host::proxied(Rule::OneSlot),
         };
         Ok(Host::Server(Server::with_config(with_test_clock(redis)?)?))
     }
@@ -49,13 +67,24 @@ impl Setup {
     pub(crate) fn url(self, server: &Server) -> String {
         let running = server.running();
         match self {
-            Self::Plain => servers::url(running),
+            Self::Plain | Self::Restricted => servers::url(running),
             Self::Socket | Self::RealTime => server.url(),
             Self::Tls => servers::tls_url(running).replace('?', "/5?prefix=app:&"),
             Self::MinPermissions => format!("redis://locks:password@{}/3", running.address()),
             Self::Sentinel => server.sentinel_url().to_owned(),
-            Self::Cluster | Self::OneSlot => unreachable!("a cluster is not a single server"),
+            Self::Cluster | Self::OneSlot | Self::Endpoint | Self::DeclaredKeys | Self::TairProxy => {
+                unreachable!("{self:?} is not a single server")
+            }
         }
+    }
+
+    /// Returns whether the suite's locks are in different slots, so that they cannot be claimed atomically.
+    pub(crate) fn spreads_locks(self) -> bool {
+        matches!(self, Self::Cluster | Self::Endpoint | Self::TairProxy)
+    }
+
+    pub(crate) fn has_direct_handoff(self) -> bool {
+        !self.spreads_locks() && !matches!(self, Self::OneSlot | Self::DeclaredKeys)
     }
 }
 

@@ -13,5 +13,5 @@ use super::setup::Setup;
 pub(crate) fn synced(host: &Arc<Host>, setup: Setup, clock: &Clock) -> Synced {
     let store = RedisStore::open_with(&host.url(setup).parse().unwrap(), clock.clone()).unwrap();
     let synced = Synced::new(Arc::new(store), host.clocks().unwrap(), clock, host.clone());
-    if setup == Setup::Cluster { synced.without_batches() } else { synced }
+    if setup.spreads_locks() { synced.without_batches() } else { synced }
 }
