@@ -29,6 +29,8 @@ pub(crate) enum Requirement {
     Push,
     /// Markers and records.
     Ledger,
+    /// One copy of the data, so that concurrent writes have one order.
+    OneCopy,
     /// A second client.
     Second,
     /// A clock that the suite can move.
@@ -87,6 +89,7 @@ impl Requirement {
             Self::PerClaim => (*expiry == Expiry::PerClaim, "the store has no expiry per claim"),
             Self::Push => (*wake == Wake::Push, "the store's waiters poll"),
             Self::Ledger => (features.ledger, "the store has no ledger"),
+            Self::OneCopy => (!features.quorum, "the nodes of a quorum order concurrent writes differently"),
             Self::Second => (features.second, "the fixture has no second client"),
             Self::Movable => (features.clock.is_some(), "the store's clock cannot be advanced"),
             Self::Frozen => {

@@ -1,6 +1,7 @@
 //! The error type, and the details of busy locks and lost leases.
 
 mod busy;
+mod detail;
 mod lost;
 
 use std::error::Error as StdError;
@@ -8,9 +9,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{Code, LockName, NameError, UrlError};
+use crate::{Code, LockName, Marker, NameError, UrlError};
 
 pub use busy::{Busy, Holder};
+pub use detail::ErrorDetail;
 pub use lost::{Lost, LostReason};
 
 /// A `Result` whose error defaults to `Error`.
@@ -85,6 +87,12 @@ impl Error {
             Self::Store(error) => error.is_retryable(),
             Self::Unsupported(_) | Self::Name(_) | Self::Config(_) => false,
         }
+    }
+
+    /// Returns the structured information about a store failure, if there is any.
+    #[must_use]
+    pub fn detail(&self) -> Option<&ErrorDetail> {
+        if let Self::Store(error) = self { error.detail.as_ref() } else { None }
     }
 
     /// Returns whether the operation may have been executed despite the error.
@@ -194,6 +202,8 @@ pub struct StoreError {
     pub code: Code,
     /// Advice on fixing the error.
     pub help: Option<String>,
+    /// Structured information, for some kinds of failure.
+    pub detail: Option<ErrorDetail>,
     /// The underlying error.
     pub source: Option<Arc<dyn StdError + Send + Sync>>,
 }
@@ -210,8 +220,8 @@ impl StoreError {
             StoreErrorKind::Unexpected => Code::BUG,
         };
         let store = store.to_string();
-        let message = String::new();
-        Self { kind, op, store, name: None, effect: Effect::None, message, code, help: None, source: None }
+        let (message, effect) = (String::new(), Effect::None);
+        Self { kind, op, store, name: None, effect, message, code, help: None, detail: None, source: None }
     }
 
     /// Sets the lock's name.
@@ -249,6 +259,13 @@ impl StoreError {
         self
     }
 
+    /// Sets the structured information.
+    #[must_use]
+    pub fn detail(mut self, detail: ErrorDetail) -> Self {
+        self.detail = Some(detail);
+        self
+    }
+
     /// Sets the underlying error.
     #[must_use]
     pub fn because(mut self, source: impl StdError + Send + Sync + 'static) -> Self {
@@ -265,11 +282,14 @@ impl StoreError {
 
 impl fmt::Display for StoreError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "cannot {}", self.op)?;
+        let Self { op, store, .. } = self;
         match &self.name {
-            Some(name) => write!(f, " {name} in {}", self.store)?,
-            None if matches!(self.op, Op::List | Op::Ledger) => write!(f, " {}", self.store)?,
-            None => write!(f, " the store {}", self.store)?,
+            Some(name) if *op == Op::Ledger && Marker::holds_pauses(name) => {
+                write!(f, "cannot access the list of pauses in {store}")?;
+            }
+            Some(name) => write!(f, "cannot {op} {name} in {store}")?,
+            None if matches!(op, Op::List | Op::Ledger) => write!(f, "cannot {op} {store}")?,
+            None => write!(f, "cannot {op} the store {store}")?,
         }
         if !self.message.is_empty() {
             write!(f, ": {}", self.message)?;
@@ -388,6 +408,15 @@ impl From<UrlError> for ConfigError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn internal_name_of_pauses_is_not_shown() {
+        let pauses = LockName::parse(Marker::PAUSES).unwrap();
+        for name in [pauses.within("app").unwrap(), pauses] {
+            let error = StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, "s").about(&name);
+            assert_eq!(error.to_string(), "cannot access the list of pauses in s");
+        }
+    }
 
     #[test]
     fn store_error_names_store_lock_operation_and_outcome() {

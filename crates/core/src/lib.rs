@@ -51,8 +51,8 @@ pub use code::Code;
 pub use cooldown::Cooldown;
 pub use counter::{Counter, Counters};
 pub use error::{
-    Busy, ConfigError, Effect, Error, Holder, Lost, LostReason, Op, Result, StoreError, StoreErrorKind,
-    Unsupported,
+    Busy, ConfigError, Effect, Error, ErrorDetail, Holder, Lost, LostReason, Op, Result, StoreError,
+    StoreErrorKind, Unsupported,
 };
 pub use fork::Process;
 pub use handoff::{Cohort, MAX_HANDOFF_TIME};

@@ -7,6 +7,7 @@ mod claims;
 mod failure;
 mod foreign;
 mod names;
+pub mod shell;
 mod tls;
 
 pub use crate::define_failure;

@@ -1,15 +1,14 @@
 //! Store health checks (`leasehold doctor`): generic checks, followed by the store's own.
 
+mod features;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use leasehold_core::{
-    Check, ClaimId, Clock, Code, Error, Health, LockName, Op, Reach, Record, RecordKind, Result, ServerTime,
-    Store,
-};
+use leasehold_core::{Check, Clock, Code, Error, LockName, Op, Reach, Result, ServerTime, Store};
 
 use crate::client::Leasehold;
 use crate::config::exact;
@@ -25,15 +24,13 @@ const MIN_TTL: Duration = Duration::from_secs(5);
 /// Maximum clock skew. Beyond it, the host and the store disagree on schedules such as "02:00" or "once a
 /// day".
 const MAX_SKEW: Duration = Duration::from_millis(500);
-/// TTL of the trial lock.
-const TRIAL_TTL: Duration = Duration::from_secs(10);
 
 impl Leasehold {
     /// Runs health checks on the store for locks with the given TTL.
     ///
-    /// Checks reachability, latency, clock skew and locking, and adds the store's own checks. It acquires and
-    /// releases a lock with a random name. It also writes one record, and adds the warning `records` if that
-    /// fails. A failed check is part of the result, not an error.
+    /// Checks reachability, latency and clock skew, tries each feature once, and adds the store's own checks. It
+    /// acquires, renews, waits for and shares a lock with a random name, writes and removes a marker, and writes one
+    /// history record, which stays. A failed check is part of the result, not an error.
     ///
     /// # Errors
     ///
@@ -41,7 +38,7 @@ impl Leasehold {
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future releases the trial lock.
+    /// The trial lock and marker are removed in the background.
     ///
     /// ```
     /// # leasehold::doc_test(async {
@@ -65,12 +62,7 @@ impl Leasehold {
             }
             Err(error) => checks.push(Check::untold("round_trip", &error)),
         }
-        let trial = self.try_lock().await;
-        let locks_work = trial.health == Health::Ok;
-        checks.push(trial);
-        if locks_work {
-            checks.extend(self.try_record().await);
-        }
+        checks.extend(self.try_features().await?);
         let own = |store: Arc<dyn Store>| {
             async move {
                 match store.doctor() {
@@ -174,48 +166,6 @@ impl Leasehold {
             }
         }
         Ok(samples)
-    }
-
-    /// Checks that a lock can be acquired and released.
-    async fn try_lock(&self) -> Check {
-        const NAME: &str = "trial";
-        let started = self.clock().now();
-        let tried = async {
-            let name =
-                format!("leasehold-doctor:{:08x}", u128::from_be_bytes(ClaimId::random()?.to_bytes()) >> 96);
-            let lease = self.lock(name).ttl(TRIAL_TTL).note("leasehold doctor test").try_acquire().await?;
-            if let Some(lease) = lease {
-                lease.release().await?;
-            }
-            Ok::<_, Error>(())
-        };
-        match tried.await {
-            Ok(()) => {
-                let took = self.clock().now().since(started);
-                Check::ok(NAME, format!("acquired and released a lock in {}", millis(took)))
-            }
-            Err(error) => Check::failed_by(NAME, &error),
-        }
-    }
-
-    /// Writes one record, and returns a warning if the store keeps records but refuses it.
-    async fn try_record(&self) -> Option<Check> {
-        let name = LockName::parse(PROBE_NAME).and_then(|name| name.within(&self.namespace)).ok()?;
-        let (by, text) = (self.owner().id(), r#"{"event":"doctor"}"#.to_owned());
-        let record = Record { kind: RecordKind::Event, name, by, text, age: Duration::ZERO };
-        let write = move |store: Arc<dyn Store>| {
-            async move {
-                match store.ledger() {
-                    Some(ledger) => ledger.record(&record).await.map(drop),
-                    None => Ok(()),
-                }
-            }
-            .boxed()
-        };
-        let error = self.client.request(Op::Ledger, None, write).await.err()?;
-        let says = format!("cannot write a record, so history and --overdue will miss runs: {error}");
-        let fix = error.help().unwrap_or_else(|| format!("leasehold explain {}", error.code()));
-        Some(Check::warning("records", error.code(), says, fix))
     }
 }
 
@@ -377,6 +327,8 @@ fn millis(duration: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
+    use leasehold_core::Health;
+
     use super::*;
 
     fn sample(millis: u64, ahead_millis: Option<i128>) -> Sample {

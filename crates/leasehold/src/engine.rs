@@ -22,6 +22,7 @@ pub(crate) mod retry;
 mod shutdown;
 pub(crate) mod state;
 mod tasks;
+pub(crate) mod trial;
 pub(crate) mod wait_queue;
 mod wake_batch;
 

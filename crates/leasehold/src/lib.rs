@@ -119,12 +119,14 @@ pub use lease::Lease;
 pub use lease::set::LeaseSet;
 pub use lease::ticket::LeaseTicket;
 pub use lease::transfer::HandOver;
+#[doc(hidden)]
+pub use leasehold_core::store_support::shell;
 pub use leasehold_core::{
     Backoff, BootTime, Busy, Capabilities, Check, Clock, Code, ConfigError, Cooldown, Doctor, Effect, Entry,
-    Error, Expiry, Fencing, Health, Holder, Ledger, LockMode, LockModeSupport, LockName, Lost, LostReason,
-    Marker, MarkerKind, MarkerOutcome, MemoryStore, NameError, Note, NoteError, Op, Owner, Queueing, Reach,
-    Record, RecordId, RecordKind, Result, Scheme, Secret, Snapshot, StopDeadlines, Store, StoreError,
-    StoreErrorKind, StoreUrl, Token, TokenSource, Unsupported, UrlError, Wake, fault,
+    Error, ErrorDetail, Expiry, Fencing, Health, Holder, Ledger, LockMode, LockModeSupport, LockName, Lost,
+    LostReason, Marker, MarkerKind, MarkerOutcome, MemoryStore, NameError, Note, NoteError, Op, Owner,
+    Queueing, Reach, Record, RecordId, RecordKind, Result, Scheme, Secret, Snapshot, StopDeadlines, Store,
+    StoreError, StoreErrorKind, StoreUrl, Token, TokenSource, Unsupported, UrlError, Wake, fault,
 };
 pub use primitives::election::leader_watch::LeaderWatch;
 pub use primitives::election::term::Term;

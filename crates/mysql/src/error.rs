@@ -27,6 +27,7 @@ pub(crate) fn classify(error: Error) -> Failure {
         // A failed certificate verification is reported as invalid data.
         Error::Io(cause) if cause.kind() == io::ErrorKind::InvalidData => tls_failure(&error),
         Error::Io(_) => Failure::disconnected(format!("the connection failed: {}", root_cause(&error)))
+            .detail(leasehold_core::ErrorDetail::Connection { reason: root_cause(&error).to_string() })
             .help("check host and port, and that the server is up"),
         Error::Tls(_) => tls_failure(&error),
         Error::Configuration(cause) if cause.to_string().contains("RSA") => Failure::new(

@@ -5,8 +5,8 @@ mod tls;
 use std::time::Duration;
 use std::{fmt, io};
 
-use leasehold_core::StoreErrorKind;
 use leasehold_core::store_support::define_failure;
+use leasehold_core::{ErrorDetail, StoreErrorKind};
 use redis::{ErrorKind, RedisError};
 
 define_failure! {
@@ -237,6 +237,7 @@ impl Failure {
             .help("use a lower number in the URL; `redis-cli CONFIG GET databases` shows how many there are"),
             None if error.is_io_error() || error.is_connection_dropped() || error.is_timeout() => {
                 Self::new(StoreErrorKind::Unavailable, format!("the connection failed: {description}"))
+                    .detail(ErrorDetail::Connection { reason: description.clone() })
                     .unknown()
             }
             None if description.contains("max number of clients") => {
@@ -283,6 +284,9 @@ impl Failure {
     /// Adds the server's address to the message, for stores whose label does not identify one server.
     pub(crate) fn at(mut self, server: &impl std::fmt::Display) -> Self {
         self.message = format!("{} (at {server})", self.message);
+        if let Some(ErrorDetail::Connection { reason }) = self.detail.as_deref_mut() {
+            *reason = format!("{reason} (at {server})");
+        }
         self
     }
 

@@ -16,6 +16,7 @@ use leasehold_core::{
 use crate::config::Settings;
 use crate::conn::dial::{Dial, Dialer};
 use crate::conn::quorum::Quorum;
+use crate::conn::router::Router;
 use crate::ops::Context;
 
 /// A lock store backed by Redis, Valkey or Tair. Clones share one connection.
@@ -125,6 +126,13 @@ impl Store for RedisStore {
 
     async fn anchor(&self) -> Result<Option<OwnedFd>> {
         Ok(None)
+    }
+
+    fn extra_time(&self) -> Duration {
+        match &self.0.router {
+            Router::Single(node) if self.0.quorum.is_some() => node.link.extra_time.get(),
+            Router::Single(_) | Router::Cluster(_) => Duration::ZERO,
+        }
     }
 
     fn ledger(&self) -> Option<&dyn Ledger> {

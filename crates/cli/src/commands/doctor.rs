@@ -26,7 +26,7 @@ pub(crate) const DOCTOR_HELP: &str = "\
 Exit code: 0 no check failed · 1 a check failed · 69 store unreachable · 77 access denied
 With -q it prints nothing.
 
-It acquires and releases one test lock, leasehold-doctor:..
+It tries each feature on a test lock, leasehold-doctor:.., and leaves only one history record.
 
 Examples:
   leasehold doctor

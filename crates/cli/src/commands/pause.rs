@@ -138,8 +138,12 @@ async fn write_pause(
     {
         return Ok(());
     }
-    let deleted = client.with_ledger(delete).await;
-    deleted.map_err(|error| write_failure(&error, "the earlier pause may have ended; run this again"))?;
+    // A majority of a quorum's nodes is enough to store the new pause.
+    if let Err(error) = client.with_ledger(delete).await
+        && error.detail() != Some(&leasehold::ErrorDetail::MissedNodes)
+    {
+        return Err(write_failure(&error, "the earlier pause may have ended; run this again"));
+    }
     let effect = "the earlier pause has ended, and the new one may be missing; run this again";
     client
         .with_ledger(WriteMarker(marker))

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::config::{Config, Pattern, Scope, StoreChoice, exact};
-use leasehold::{Builder, Clock, Code, Error, Leasehold, Reach, Result, Scheme, StoreErrorKind};
+use leasehold::{
+    Builder, Clock, Code, Error, ErrorDetail, Leasehold, Reach, Result, Scheme, StoreError, StoreErrorKind,
+};
 
 use crate::context::observer::ClientObserver;
 use crate::context::{missing_file, patterns, settings, store_activity};
@@ -125,22 +127,25 @@ pub(crate) async fn close(client: Leasehold, timeout: Duration, printer: Printer
 
 /// Whether an error of [`Leasehold::close`] reports an unacknowledged release.
 pub(crate) fn may_leave_lock(error: &Error) -> bool {
-    matches!(error, Error::Store(error) if error.message.contains("may remain"))
+    error.detail() == Some(&ErrorDetail::Unreleased)
 }
 
 /// Converts a library error to a [`Failure`], adding its effect and hints.
 pub(crate) fn failure(error: &Error, effect: &str, during_run: bool) -> Failure {
     let mut failure = Failure::from(error);
-    // Show one line per node for a quorum error.
-    if let Some((all, each)) = failure.message.split_once(" are needed: ") {
-        (failure.message, failure.rows) =
-            (format!("{all} are needed"), vec![("nodes", format_node_errors(each))]);
-    }
-    if let Error::Store(error) = error
-        && during_run
-        && failure.code == Code::UNREACHABLE
-    {
-        failure.message = format!("cannot reach the store {} ({})", error.store, reason(&error.message));
+    if let Error::Store(error) = error {
+        let reason = match &error.detail {
+            Some(ErrorDetail::Connection { reason }) => reason,
+            Some(ErrorDetail::NoMajority { summary, nodes }) => {
+                failure.message = StoreError::clone(error).saying(summary).to_string();
+                failure = failure.row("nodes", format_node_errors(nodes));
+                summary
+            }
+            _ => &error.message,
+        };
+        if during_run && failure.code == Code::UNREACHABLE {
+            failure.message = format!("cannot reach the store {} ({})", error.store, without_errno(reason));
+        }
     }
     if matches!(error, Error::Lost(_)) {
         failure.hint = None;
@@ -161,17 +166,15 @@ pub(crate) fn failure(error: &Error, effect: &str, during_run: bool) -> Failure 
 }
 
 /// Formats one line per node error.
-fn format_node_errors(errors: &str) -> String {
-    let mut each: Vec<_> =
-        errors.split("; ").map(|node| node.split(" (os error ").next().unwrap_or(node)).collect();
+fn format_node_errors(nodes: &[String]) -> String {
+    let mut each: Vec<_> = nodes.iter().map(|node| without_errno(node)).collect();
     // The nodes respond in no particular order.
     each.sort_unstable();
     each.join("\n")
 }
 
-/// Strips the redundant prefix and the OS error number from a connection error.
-fn reason(message: &str) -> &str {
-    let message = message.strip_prefix("the connection failed: ").unwrap_or(message);
+/// Strips the number that the standard library appends to the text of an OS error.
+fn without_errno(message: &str) -> &str {
     message.split_once(" (os error ").map_or(message, |(reason, _)| reason)
 }
 

@@ -7,8 +7,6 @@ use serde::Serialize;
 use crate::output::format::sanitize;
 use crate::output::json::ErrorCode;
 
-/// Starts the finding of a check that had nothing to test. Such a check is shown as skipped.
-pub(crate) const NOT_TESTED: &str = "not tested";
 /// Minimum width of the column of labels.
 const LABEL_WIDTH: usize = 20;
 
@@ -35,7 +33,7 @@ pub(crate) fn format_checks(checks: &[Check]) -> String {
     for check in checks {
         let Check { health, says, fix, .. } = check;
         let word = match health {
-            Health::Ok if says.starts_with(NOT_TESTED) => "skip",
+            Health::Ok if check.skipped => "skip",
             Health::Ok => "ok",
             Health::Warning => "warn",
             Health::Failed => "FAIL",

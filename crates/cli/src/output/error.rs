@@ -12,8 +12,6 @@ use crate::output::json::{self, ErrorCode, Time, V1, Version};
 
 /// The column where the text of a row starts, unless a label is longer.
 const COLUMN: usize = 9;
-/// All pauses are stored under this name, so one read finds every matching pause.
-pub(crate) const PAUSES: &str = "lh:pauses";
 
 /// An error that ends the subcommand.
 #[derive(Debug, Clone)]
@@ -143,22 +141,12 @@ impl From<&Error> for Failure {
         };
         Self {
             code: error.code(),
-            message: describe(error),
+            message: error.to_string(),
             rows: Vec::new(),
             hint: error.help(),
             retryable: error.is_retryable(),
             exit,
         }
-    }
-}
-
-/// Describes an error without the internal name under which pauses are stored.
-fn describe(error: &Error) -> String {
-    let text = error.to_string();
-    let Error::Store(store) = error else { return text };
-    match store.name.as_ref().filter(|name| name.as_str().ends_with(PAUSES)) {
-        Some(name) => text.replace(&format!("the records of {name}"), "the list of pauses"),
-        None => text,
     }
 }
 
@@ -192,13 +180,6 @@ fn config_exit_code(error: &ConfigError) -> u8 {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn internal_name_of_pauses_is_not_shown() {
-        let mut error = leasehold::StoreError::new(StoreErrorKind::Unavailable, leasehold::Op::Ledger, "s");
-        error.name = leasehold::LockName::parse(PAUSES).ok();
-        assert_eq!(Failure::from(Error::from(error)).message, "cannot access the list of pauses in s");
-    }
 
     #[test]
     fn rows_are_aligned() {

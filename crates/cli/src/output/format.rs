@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use leasehold::config::redact;
+use leasehold::shell;
 
 /// Formats a measured duration: `0.4s`, `12s`, `3m12s`, `29h05m`, `5d03h`.
 pub(crate) fn humanize(duration: Duration) -> String {
@@ -80,19 +81,7 @@ pub(crate) fn store(url: &str) -> String {
 
 /// Shell-quotes a word if necessary.
 pub(crate) fn quoted(word: &OsStr) -> String {
-    let text = word.to_string_lossy();
-    let plain = |c: char| c.is_ascii_alphanumeric() || "_-./:=@%+,^".contains(c);
-    if !text.is_empty() && text.chars().all(plain) {
-        return text.into_owned();
-    }
-    single_quoted(&text)
-}
-
-/// Single-quotes text so that a shell expands nothing in it.
-pub(crate) fn single_quoted(text: &str) -> String {
-    // `quote` leaves some words bare that bash would expand, such as `{a,b}`.
-    let quoted = shell_words::quote(text);
-    if quoted == text { format!("'{text}'") } else { quoted.into_owned() }
+    shell::quoted(&word.to_string_lossy())
 }
 
 /// Formats a command line. Redacts URL passwords, because the text ends up in mails and logs.
@@ -161,6 +150,6 @@ mod tests {
     #[test]
     fn quotes_words_for_a_shell() {
         assert_eq!(command_line(["a b", "", "it's", "--x=1"].map(OsStr::new)), r"'a b' '' 'it'\''s' --x=1");
-        assert_eq!(["plain", "{a,b}", "!"].map(single_quoted), ["'plain'", "'{a,b}'", "'!'"]);
+        assert_eq!(["plain", "{a,b}", "!"].map(shell::single_quoted), ["'plain'", "'{a,b}'", "'!'"]);
     }
 }

@@ -12,7 +12,6 @@ use leasehold::{
 };
 use serde_json::Value;
 
-use crate::output::error::PAUSES;
 use crate::query::summary::{History, WINDOW};
 use crate::query::view;
 
@@ -28,7 +27,7 @@ pub(crate) fn full_name(client: &Leasehold, name: &LockName) -> Result<LockName,
 
 /// Returns the name under which this namespace's pauses are stored.
 pub(crate) fn pauses_name(client: &Leasehold) -> Result<LockName, NameError> {
-    LockName::parse(PAUSES)?.within(client.namespace())
+    LockName::parse(Marker::PAUSES)?.within(client.namespace())
 }
 
 /// The pause, markers and history of one lock.

@@ -1,5 +1,5 @@
-//! Tests that run on the store that `LEASEHOLD_TEST_STORE` names. Redlock has no queue, shared locks, markers or
-//! history, so `.config/tests.toml` selects only some of them for it.
+//! Tests that run on the store that `LEASEHOLD_TEST_STORE` names. Redlock has no queue or shared locks,
+//! so `.config/tests.toml` selects only some of them for it.
 
 mod also;
 mod at_least;
@@ -9,6 +9,7 @@ mod clean_env;
 mod clock_skew;
 mod config;
 mod descendants;
+mod doctor;
 mod execution;
 pub(crate) mod guard;
 mod history;

@@ -44,8 +44,6 @@ pub(crate) struct Capabilities {
     /// False for a file, which locks on one host, can be read while it is blocked, and keeps a lease for as long as a
     /// process of the command lives.
     pub(crate) is_server: bool,
-    /// Whether it keeps markers, pauses and history.
-    pub(crate) has_ledger: bool,
     /// The unit in which it reports ages and remaining times.
     pub(crate) resolution: Duration,
     /// Whether `status` shows the remaining time of a lease, as opposed to its whole TTL.

@@ -65,9 +65,9 @@ fn cases(backend: &Backend) -> Vec<Case> {
 }
 
 fn start_run(sandbox: &Sandbox, wait: Duration) -> Running<'_> {
-    let once = if sandbox.store == Store::Redlock { "" } else { "--once key" };
     let [wait, ttl, timeout] = [wait, TTL, TIMEOUT].map(|duration| duration.as_secs());
-    sandbox.spawn(&format!("run NAME {once} --wait {wait}s --ttl {ttl}s --timeout {timeout}s -- sh job run"))
+    sandbox
+        .spawn(&format!("run NAME --once key --wait {wait}s --ttl {ttl}s --timeout {timeout}s -- sh job run"))
 }
 
 /// Returns whether the run has found the lock busy. Redlock has no queue, so this counts its retries instead.
@@ -188,9 +188,6 @@ fn check(sandbox: &Sandbox, finished: &Finished, fatal: bool) {
         "stderr wrongly says that the command was not run"
     );
     check_leftovers(sandbox, finished, fatal);
-    if sandbox.store == Store::Redlock {
-        return;
-    }
     let done = sandbox.json("run NAME --once key --dry-run -- true").remove(0)["done"] == true;
     let warned = finished.stderr.contains("may run again");
     assert!(!done || ends == 1, "a job that did not finish is marked as done");

@@ -90,9 +90,8 @@ const LASTING: [(&str, &str); 5] = [
     ("--for MAX", ""),
 ];
 
-/// What Redlock may refuse: it has no markers, history, queue, cooldown or shared locks.
-const NOT_ON_REDLOCK: [&str; 8] =
-    ["--once", "--overdue", "pause", "history", "--fair", "--at-least", "--slots", "--shared"];
+/// What Redlock may refuse: it has no queue or shared locks, and limits cooldowns.
+const NOT_ON_REDLOCK: [&str; 4] = ["--fair", "--at-least", "--slots", "--shared"];
 
 fn cases(backend: &Backend) -> Vec<Case> {
     Sandbox::new(backend, "setup").spawn("run NAME -- true").exits(0);

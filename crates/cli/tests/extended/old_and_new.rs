@@ -57,6 +57,7 @@ fn cases(backend: &Backend) -> Vec<Case> {
         };
         add("holder", holder);
         add("script lease", script_lease);
+        // The old version has no ledger on Redlock.
         if backend.store == Store::Redlock {
             continue;
         }

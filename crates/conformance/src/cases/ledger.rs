@@ -12,7 +12,7 @@ super::cases! {
     ledger_marks_differ_by_kind_name_and_key [Ledger],
     ledger_a_mark_ends_by_itself [Ledger],
     ledger_a_mark_can_be_taken_away [Ledger],
-    ledger_no_mark_is_taken_away_unheard [Ledger],
+    ledger_no_mark_is_taken_away_unheard [Ledger, OneCopy],
     ledger_marks_are_read_newest_first [Ledger],
     ledger_marks_are_no_locks [Ledger],
     ledger_records_are_read_in_their_order [Ledger],

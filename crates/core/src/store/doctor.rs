@@ -53,13 +53,21 @@ pub struct Check {
     pub fix: Option<String>,
     /// The error code, for use with `leasehold explain`.
     pub code: Option<Code>,
+    /// Whether there was nothing to test, such as a feature that the store lacks. The result is then [`Health::Ok`].
+    pub skipped: bool,
 }
 
 impl Check {
     /// Creates a check that passed.
     #[must_use]
     pub fn ok(name: &'static str, message: impl Into<String>) -> Self {
-        Self { name, health: Health::Ok, says: message.into(), fix: None, code: None }
+        Self { name, health: Health::Ok, says: message.into(), fix: None, code: None, skipped: false }
+    }
+
+    /// Creates a check that had nothing to test.
+    #[must_use]
+    pub fn skipped(name: &'static str, message: impl Into<String>) -> Self {
+        Self { skipped: true, ..Self::ok(name, message) }
     }
 
     /// Creates a check for which the store gave no information. `fix` says how to find out.

@@ -53,6 +53,17 @@ pub struct Marker {
     pub age: Duration,
 }
 
+impl Marker {
+    /// The name under which a namespace keeps all its pauses, so that one read finds every matching pause.
+    pub const PAUSES: &str = "lh:pauses";
+
+    /// Returns whether `name` is [`PAUSES`](Self::PAUSES) in some namespace.
+    pub(crate) fn holds_pauses(name: &LockName) -> bool {
+        let namespace = name.as_str().strip_suffix(Self::PAUSES);
+        namespace.is_some_and(|namespace| namespace.is_empty() || namespace.ends_with(':'))
+    }
+}
+
 /// The result of creating a marker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MarkerOutcome {
@@ -143,7 +154,8 @@ pub trait Ledger: Send + Sync {
     ///
     /// # Errors
     ///
-    /// Fails if the store cannot be queried.
+    /// Fails if the store cannot be queried. A quorum also fails if it misses any node, with
+    /// [`ErrorDetail::MissedNodes`](crate::ErrorDetail::MissedNodes) if it reached a majority.
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool>;
 
     /// Appends a history record. A store keeps the last [1,000](Record::MAX_PER_LOCK) records of a lock for at least

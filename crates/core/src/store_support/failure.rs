@@ -20,6 +20,7 @@ macro_rules! define_failure {
             message: String,
             help: Option<String>,
             effect: $crate::Effect,
+            detail: Option<Box<$crate::ErrorDetail>>,
             source: Option<std::sync::Arc<dyn std::error::Error + Send + Sync>>,
             $($(#[$field_doc])* $field_vis $field: $type,)*
         }
@@ -29,7 +30,7 @@ macro_rules! define_failure {
             #[must_use]
             $vis fn new(kind: $crate::StoreErrorKind, message: impl Into<String>) -> Self {
                 let (message, effect) = (message.into(), $crate::Effect::None);
-                Self { kind, code: None, message, help: None, effect, source: None, $($field: $initial,)* }
+                Self { kind, code: None, message, help: None, effect, detail: None, source: None, $($field: $initial,)* }
             }
 
             /// Creates the error for an unreadable marker. Ignoring the marker would run a job that is done
@@ -88,6 +89,12 @@ macro_rules! define_failure {
                 Self { help: Some(help.into()), ..self }
             }
 
+            /// Sets the structured information.
+            #[must_use]
+            $vis fn detail(self, detail: $crate::ErrorDetail) -> Self {
+                Self { detail: Some(Box::new(detail)), ..self }
+            }
+
             /// Sets the source error.
             #[must_use]
             $vis fn because(self, source: impl std::error::Error + Send + Sync + 'static) -> Self {
@@ -128,6 +135,7 @@ macro_rules! define_failure {
                 error.name = name.cloned();
                 error.effect = self.effect;
                 error.help = self.help;
+                error.detail = self.detail.map(|detail| *detail);
                 error.source = self.source;
                 error.into()
             }

@@ -1,7 +1,7 @@
 //! Writing and removing markers, with retries.
 
 use futures_util::future::BoxFuture;
-use leasehold_core::{Error, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Result};
+use leasehold_core::{Error, ErrorDetail, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Result};
 
 use super::slot::{PeriodSlot, SlotMarker, is_alias, is_old};
 use crate::client::Leasehold;
@@ -61,7 +61,7 @@ async fn put(
                 return Ok(Some(existing));
             }
             MarkerOutcome::Already(_) => {
-                persist(client, Remove(marker.name.clone(), marker.key.clone()), retry).await?;
+                persist(client, MakeRoom(marker.name.clone(), marker.key.clone()), retry).await?;
                 replaced = true;
             }
         }
@@ -113,6 +113,10 @@ pub async fn forget(client: &Leasehold, name: &LockName, slot: &PeriodSlot) -> R
             changed |= removed;
             was_done |= removed && counts;
         }
+    }
+    // A quorum node that the read missed may have the marker. Removing it fails until that node is back.
+    if !changed && !markers.iter().any(|marker| marker.key == slot.key()) {
+        was_done = client.with_ledger(Remove(name.clone(), slot.key().to_owned())).await?;
     }
     Ok(was_done)
 }
@@ -171,6 +175,21 @@ struct Remove(LockName, String);
 impl AsyncLedger<bool> for Remove {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<bool>> {
         Box::pin(async move { ledger.unmark(MarkerKind::Once, &self.0, &self.1).await })
+    }
+}
+
+/// Removes a marker in order to replace it. A majority of a quorum's nodes is enough for that.
+#[derive(Clone)]
+struct MakeRoom(LockName, String);
+
+impl AsyncLedger<()> for MakeRoom {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            match ledger.unmark(MarkerKind::Once, &self.0, &self.1).await {
+                Err(error) if error.detail() != Some(&ErrorDetail::MissedNodes) => Err(error),
+                _ => Ok(()),
+            }
+        })
     }
 }
 

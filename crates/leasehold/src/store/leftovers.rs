@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use leasehold_core::{Error, LockName, Op, StoreError, StoreErrorKind};
+use leasehold_core::{Error, ErrorDetail, LockName, Op, StoreError, StoreErrorKind};
 
 /// An error names at most this many locks.
 const MAX_NAMED: usize = 10;
@@ -11,8 +11,7 @@ const MAX_NAMED: usize = 10;
 /// Returns the error that names the locks that a closed client may leave behind.
 pub(crate) fn may_remain(store: &str, locks: &BTreeMap<LockName, Duration>) -> Error {
     let describe = |(name, remaining): (&LockName, &Duration)| {
-        let seconds = remaining.as_secs() + u64::from(remaining.subsec_nanos() > 0);
-        format!("{name} may remain locked for up to {}", minutes_and_seconds(seconds))
+        format!("{name} may remain locked for up to {}", minutes_and_seconds(*remaining))
     };
     let mut parts: Vec<String> = locks.iter().take(MAX_NAMED).map(describe).collect();
     if locks.len() > MAX_NAMED {
@@ -21,10 +20,13 @@ pub(crate) fn may_remain(store: &str, locks: &BTreeMap<LockName, Duration>) -> E
     StoreError::new(StoreErrorKind::Unavailable, Op::Close, store)
         .saying(format!("a release was not acknowledged: {}", parts.join("; ")))
         .help("the lock expires by itself; once the store responds, `leasehold break NAME` frees it sooner")
+        .detail(ErrorDetail::Unreleased)
         .into()
 }
 
-fn minutes_and_seconds(seconds: u64) -> String {
+/// Formats a duration, rounded up to whole seconds.
+pub(super) fn minutes_and_seconds(duration: Duration) -> String {
+    let seconds = duration.as_secs() + u64::from(duration.subsec_nanos() > 0);
     match (seconds / 60, seconds % 60) {
         (0, seconds) => format!("{seconds}s"),
         (minutes, 0) => format!("{minutes}m"),

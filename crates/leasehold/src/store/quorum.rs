@@ -6,7 +6,9 @@ mod broadcast;
 mod claim;
 mod doctor;
 mod inspect;
+mod ledger;
 mod node;
+mod records;
 mod renew;
 mod spent;
 mod split_vote;
@@ -39,6 +41,8 @@ use super::leftovers::may_remain;
 const NODE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The node timeout is capped at the TTL divided by this, so that most of the lease remains.
 const TTL_DIVISOR: u32 = 10;
+/// The time allowed for a call that makes several requests to a node, in node timeouts.
+const SEVERAL_REQUESTS: u32 = 8;
 /// Default maximum TTL. A node whose clock jumped is excluded from votes for this long.
 const LONGEST_TTL: Duration = Duration::from_secs(10 * 60);
 /// How long `close` waits for releases on slow nodes.
@@ -104,7 +108,7 @@ impl QuorumBuilder {
     }
 
     /// Sets the timeout for a request to one node. Defaults to 500 ms, and is capped at a tenth of the
-    /// lease's TTL.
+    /// lease's TTL. A node's [`extra_time`](Store::extra_time) is added, so connecting does not count.
     pub fn node_timeout(self, node_timeout: Duration) -> Self {
         Self { node_timeout, ..self }
     }
@@ -221,6 +225,11 @@ impl Quorum {
     /// Returns the node timeout for a lease with this TTL.
     fn timeout_for(&self, ttl: Duration) -> Duration {
         self.0.node_timeout.min(ttl / TTL_DIVISOR).max(Duration::from_millis(5))
+    }
+
+    /// Returns the timeout for a call that makes several requests to a node.
+    fn long_timeout(&self) -> Duration {
+        self.0.node_timeout.saturating_mul(SEVERAL_REQUESTS)
     }
 
     fn cache(&self) -> MutexGuard<'_, HashMap<LockName, LockCache>> {
@@ -345,7 +354,7 @@ impl Store for Quorum {
     }
 
     fn ledger(&self) -> Option<&dyn Ledger> {
-        None
+        self.0.nodes.iter().all(|node| node.store.ledger().is_some()).then_some(self as &dyn Ledger)
     }
 
     async fn doubt(&self) -> SuspectedLoss {

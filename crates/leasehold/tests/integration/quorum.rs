@@ -433,3 +433,11 @@ async fn close_reports_nothing_for_a_dead_minority() {
     host.token("x").await;
     host.client.close_within(Duration::from_secs(5)).await.unwrap();
 }
+
+#[tokio::test]
+async fn listing_may_take_longer_than_the_node_timeout() {
+    let host = Nodes::new().host();
+    let _lease = host.client.lock("x").acquire().await.unwrap();
+    host.wires.iter().for_each(|wire| wire.always(Op::List, Mishap::Late(NODE_TIMEOUT * 2)));
+    assert_eq!(host.quorum.list("", None).await.unwrap(), [LockName::parse("x").unwrap()]);
+}

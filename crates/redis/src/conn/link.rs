@@ -26,7 +26,7 @@ pub(crate) use self::connection::{Connection, LossSignals};
 use crate::config::{Settings, Topology};
 use crate::conn::connector::{ConnectOptions, Connector, login};
 use crate::conn::dial::Dialer;
-use crate::conn::quorum::Quorum;
+use crate::conn::quorum::{CONNECT_ROUND_TRIPS, ExtraTime, OPEN_ROUND_TRIPS, Quorum};
 use crate::conn::sentinel::{SentinelClient, Target};
 use crate::error::{Failure, Result};
 use crate::schema::script::{Script, first_key};
@@ -45,6 +45,7 @@ pub(crate) struct Link {
     restart_delay: Duration,
     label: String,
     quorum: Option<Quorum>,
+    pub(crate) extra_time: ExtraTime,
     clock: Clock,
     loss_signals: Arc<LossSignals>,
     is_cluster_node: bool,
@@ -78,7 +79,9 @@ impl Link {
     ) -> Result<Self> {
         let Settings { user, password, database, timeout: request_timeout, .. } = settings;
         let login = login(user.as_deref(), password.as_ref(), *database);
-        let options = ConnectOptions { login, request_timeout: *request_timeout, dialer: dialer.clone() };
+        let trips = if quorum.is_some() && settings.topology.is_encrypted() { OPEN_ROUND_TRIPS } else { 1 };
+        let options =
+            ConnectOptions { login, request_timeout: trips * *request_timeout, dialer: dialer.clone() };
         let discovery = match &settings.topology {
             Topology::Fixed(addr) => Discovery::Fixed(Arc::new(Connector::new(addr, &options)?)),
             // `Cluster` creates a separate link for each node.
@@ -95,6 +98,7 @@ impl Link {
             restart_delay: settings.restart_delay,
             label: settings.label.clone(),
             quorum,
+            extra_time: ExtraTime::default(),
             clock,
             loss_signals: Arc::default(),
             is_cluster_node: false,
@@ -252,13 +256,17 @@ impl Link {
         {
             return Err(failed);
         }
-        let connected = match timeout(2 * self.request_timeout, Box::pin(self.connect())).await {
+        let limit = self.request_timeout * if self.quorum.is_some() { CONNECT_ROUND_TRIPS } else { 2 };
+        let started = self.clock.now();
+        self.extra_time.connecting(limit);
+        let connected = match timeout(limit, Box::pin(self.connect())).await {
             Ok(connected) => connected,
             Err(_) => Err(self.timeout_error()),
         };
         self.attempts.fetch_add(1, Ordering::SeqCst);
         match connected {
             Ok((conn, run_id)) => {
+                self.extra_time.connected(self.clock.now().since(started));
                 let (failovers, conn) = (conn.target.failovers(), Arc::new(conn));
                 if let Some(run_id) = run_id {
                     // Check only for a new process at the same address. A failover was reported when it was

@@ -1,8 +1,9 @@
 //! Checks the nodes of a Redlock quorum when they connect: each is a distinct server, and all clients use the
-//! same node list. Each node stores the lists that clients connect with.
+//! same node list. Each node stores the lists that clients connect with. Also measures the time that connecting takes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use leasehold_core::{Check, Code, Endpoint, StoreErrorKind, fault};
 use redis::Value;
@@ -12,6 +13,10 @@ use crate::error::{Failure, Result};
 use crate::schema::reply::Reply;
 
 const NAME: &str = "members";
+/// The round trips of TCP, TLS and the login. `node_timeout` limits one round trip, so connecting gets a multiple of it.
+pub(crate) const OPEN_ROUND_TRIPS: u32 = 4;
+/// The round trips of a whole connection attempt, including the handshake.
+pub(crate) const CONNECT_ROUND_TRIPS: u32 = 2 * OPEN_ROUND_TRIPS;
 
 /// One client's node list, and the conflicting lists that its nodes report.
 #[derive(Debug, Clone)]
@@ -93,6 +98,31 @@ impl Quorum {
         );
         let fix = "give all clients an identical node list, and raise epoch= whenever it changes (docs/stores/redlock.md)";
         Check::warning(NAME, Code::QUORUM, says, fix)
+    }
+}
+
+/// The time that a call to a node gets in addition to `node_timeout`.
+#[derive(Debug, Default)]
+pub(crate) struct ExtraTime(Mutex<Duration>);
+
+impl ExtraTime {
+    pub(crate) fn get(&self) -> Duration {
+        *self.lock()
+    }
+
+    /// Allows for a connection attempt of up to `limit`, and for the call that waits for it.
+    pub(crate) fn connecting(&self, limit: Duration) {
+        *self.lock() = 2 * limit;
+    }
+
+    /// Allows for calls of several round trips, such as one that must load its script. Connecting took several too, so
+    /// this is negligible on a fast link.
+    pub(crate) fn connected(&self, took: Duration) {
+        *self.lock() = 2 * took;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Duration> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

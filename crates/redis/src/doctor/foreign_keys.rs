@@ -1,8 +1,8 @@
 //! Finds third-party keys under the lock prefix, including leaked locks without a TTL.
 
-use std::borrow::Cow;
 use std::time::Duration;
 
+use leasehold_core::store_support::shell::quoted;
 use leasehold_core::{Check, Clock, Code, Op};
 use redis::Value;
 
@@ -130,17 +130,6 @@ impl ForeignKey {
         let key: String = key.chars().map(|c| if c.is_control() { '?' } else { c }).take(80).collect();
         let left = left.map_or_else(|| "no TTL".to_owned(), |left| format!("{}s left", left.as_secs()));
         format!("{key} ({kind}, {left})")
-    }
-}
-
-/// Quotes a key for use as a shell argument.
-fn quoted(key: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "_-./:=@%+,^".contains(c);
-    match shell_words::quote(key) {
-        _ if key.chars().all(plain) => key.to_owned(),
-        // `shell_words` leaves braces and `!` bare, but bash would expand `lock:{a,b}` to two other keys.
-        Cow::Borrowed(bare) => format!("'{bare}'"),
-        Cow::Owned(quoted) => quoted,
     }
 }
 

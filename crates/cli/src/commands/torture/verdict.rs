@@ -10,7 +10,7 @@ use leasehold_witness::latency::takeovers;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::output::checks::{CheckResult, NOT_TESTED, format_checks};
+use crate::output::checks::{CheckResult, format_checks};
 use crate::output::format::{self, humanize, millis};
 use crate::output::json::{self, V1, Version};
 
@@ -134,7 +134,7 @@ fn checks(
     };
     let ordering = match others {
         0 if report.turns_compared == 0 => {
-            Check::ok("line", format!("{NOT_TESTED}: no two waiters could be compared in this run"))
+            Check::skipped("line", "not tested: no two waiters could be compared in this run")
         }
         0 => Check::ok("line", format!("waiters were served in order, {} compared", report.turns_compared)),
         times => {

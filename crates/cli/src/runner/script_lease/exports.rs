@@ -4,13 +4,13 @@
 //! lease they described moves to `LEASE_OUTER`, so that it is still found.
 
 use leasehold::config::{Config, Origin, StoreChoice};
+use leasehold::shell::single_quoted;
 use leasehold::{LockName, Scheme, Token};
 use serde_json::{Value, json};
 
 use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::Failure;
-use crate::output::format::single_quoted;
 use crate::runner::nested;
 
 const STORE: &str = "LEASE_STORE";

@@ -53,15 +53,8 @@ fn check_13_break_stops_the_command_at_its_next_renewal() {
     let rest = text
         .strip_prefix(&format!("ended the lease on demo; the next token is {} or higher", broken + 1))
         .unwrap();
-    if env.capabilities.has_ledger {
-        assert!(output.stderr.is_empty(), "{output:?}");
-        assert!(
-            rest.starts_with("; recorded as broken by ") && rest.ends_with(" (\"hung on NFS\")\n"),
-            "{text}"
-        );
-    } else {
-        assert!(rest == "\n" && stderr(&output).contains("cannot record that in the history"), "{output:?}");
-    }
+    assert!(output.stderr.is_empty(), "{output:?}");
+    assert!(rest.starts_with("; recorded as broken by ") && rest.ends_with(" (\"hung on NFS\")\n"), "{text}");
     let ((), took) = timed(|| wait_until("TERM arrives", || env.path("received").exists()));
     // The next renewal is due within a third of the ttl. Another third allows for a loaded machine.
     assert!(took < Duration::from_secs(8), "{took:?}");
@@ -69,9 +62,6 @@ fn check_13_break_stops_the_command_at_its_next_renewal() {
     assert_eq!(code(output.status), 79, "{output:?}");
     assert!(stderr(&output).contains("error[LH0031]: lost demo (token "), "{output:?}");
 
-    if !env.capabilities.has_ledger {
-        return;
-    }
     let records = env.store.records("demo");
     let (_, text) = records.iter().find(|(kind, _)| kind == "event").unwrap();
     let text: serde_json::Value = serde_json::from_str(text).unwrap();

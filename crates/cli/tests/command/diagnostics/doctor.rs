@@ -71,8 +71,8 @@ fn healthy_server_passes_and_is_left_clean_on_redis() {
         report.json
     );
     let names = report.json["checks"].as_array().unwrap().iter().map(|check| check["name"].as_str().unwrap());
-    let expected = "reachable round_trip ttl clock trial rights eviction persistence failover cleartext events \
-                    foreign_keys names scope";
+    let expected = "reachable round_trip ttl clock trial renewal waiting shared markers records rights eviction \
+                    persistence failover cleartext events foreign_keys names scope";
     assert_eq!(names.collect::<Vec<_>>().join(" "), expected);
     assert!(report.message("reachable").contains("primary"), "{}", report.json);
     assert!(report.message("events").starts_with("off"), "{}", report.json);
@@ -86,9 +86,32 @@ fn healthy_server_passes_and_is_left_clean_on_redis() {
     let text = stdout(&output);
     assert!(text.starts_with("store      redis+unix://") && text.contains(" (from --store)\n"), "{text}");
     assert!(text.contains("\nok    round trip           p50 "), "{text}");
-    assert!(text.ends_with("all 14 checks are ok\n"), "{text}");
+    assert!(text.ends_with("all 19 checks are ok\n"), "{text}");
     let quiet = env.leasehold(["doctor", "-q", "--store", &url(&server)]).output().unwrap();
     assert_eq!((code(quiet.status), quiet.stdout.len(), quiet.stderr.len()), (0, 0, 0));
+}
+
+#[test]
+fn features_that_the_user_may_not_use_fail_on_redis() {
+    let Some(server) = start(HEALTHY) else { return };
+    let env = TestEnv::uninitialized_sqlite();
+    let url = format!("redis://locks:password@{}", server.address());
+    for (revoked, failing) in [("-zadd", &["waiting", "shared", "records"][..]), ("-pexpireat", &["markers"])]
+    {
+        redis_command(
+            &server,
+            &format!("ACL SETUSER locks on >password allkeys allchannels +@all {revoked}"),
+        );
+        let args = ["doctor", "--json", "--store", &url];
+        let output = env.leasehold(args).output().unwrap();
+        let report =
+            Report { code: code(output.status), json: serde_json::from_slice(&output.stdout).unwrap() };
+        assert_eq!(report.code, 1);
+        report.assert_check("trial", "ok", None);
+        for name in failing {
+            report.assert_check(name, "failed", Some("LH0103"));
+        }
+    }
 }
 
 #[test]

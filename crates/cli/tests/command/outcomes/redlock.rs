@@ -1,6 +1,11 @@
 //! Outcomes that are specific to Redlock.
 
-use leasehold_harness::servers::nodes::Nodes;
+mod ledger;
+
+use std::time::Duration;
+
+use leasehold_harness::faults::proxy::{Mode, Proxy};
+use leasehold_harness::servers::nodes::{self, Nodes};
 use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::redis::{Redis, query};
 
@@ -38,5 +43,50 @@ fn nodes_that_refuse_the_login_are_not_an_outage() {
     for policy in ["skip", "run"] {
         let finished = home.run(&["-s", &url, "run", "job", "--store-down", policy, "--", "echo", "ran"]);
         assert_eq!((finished.code, finished.stdout.as_str()), (Some(77), ""), "{finished:?}");
+    }
+}
+
+#[test]
+fn new_nodes_give_one_message_that_names_the_restart_delay() {
+    // Durable settings prove nothing: an empty replacement has the same ones.
+    let durable = Redis::default().line("appendonly yes").line("appendfsync always");
+    let Some(nodes) = or_skip(Nodes::start(3, &durable)) else { return };
+    let url = nodes.url("?node_timeout=2s");
+    let run = Fixture::sqlite().run(&["-s", &url, "run", "job", "--timeout", "2s", "--", "echo", "ran"]);
+    assert_eq!((run.code, run.stdout.as_str()), (Some(69), ""), "{run:?}");
+    for once in
+        ["3 of 3 nodes started recently", "started recently", "restart_delay=0s", "appendfsync always"]
+    {
+        assert_eq!(run.stderr.matches(once).count(), 1, "{once}: {run:?}");
+    }
+    assert!(!run.stderr.contains("cannot reach"), "{run:?}");
+}
+
+/// Puts each node 300 ms away. The URL has the default `node_timeout`, which is less than two round trips.
+fn far_away(nodes: &Nodes) -> (Vec<Proxy>, String) {
+    let proxies: Vec<_> =
+        nodes.servers.iter().map(|server| Proxy::start(server.address(), 0).unwrap()).collect();
+    proxies.iter().for_each(|proxy| proxy.set(Mode::Delay(Duration::from_millis(150))));
+    let url = nodes::url(proxies.iter().map(|proxy| proxy.address().to_string()), "?restart_delay=0s");
+    (proxies, url)
+}
+
+#[tokio::test]
+async fn connecting_does_not_use_up_the_node_timeout() {
+    let Some((nodes, _)) = three_nodes() else { return };
+    let (_proxies, url) = far_away(&nodes);
+    let client =
+        leasehold::Leasehold::builder().timeout(Duration::from_secs(30)).connect(&url).await.unwrap();
+    client.lock("job").attempt().await.unwrap().release().await.unwrap();
+}
+
+#[test]
+fn a_job_runs_once_over_a_slow_link() {
+    let Some((nodes, direct)) = three_nodes() else { return };
+    let ((_proxies, url), home) = (far_away(&nodes), Fixture::sqlite());
+    for (url, output) in [(&url, "ran\n"), (&url, ""), (&direct, "")] {
+        let run =
+            home.run(&["-s", url, "run", "job", "--once", "key", "--timeout", "30s", "--", "echo", "ran"]);
+        assert_eq!((run.code, run.stdout.as_str()), (Some(0), output), "{run:?}");
     }
 }

@@ -13,7 +13,6 @@ pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     start: |_| Ok(Box::new(Store(Redis::default().start()?))),
     display_prefix: "redis://127.0.0.1:",
     is_server: true,
-    has_ledger: true,
     resolution: Duration::ZERO,
     reports_remaining: true,
     pushes_loss: false,
@@ -60,17 +59,22 @@ impl Driver for Store {
     }
 
     fn records(&self, name: &str) -> Vec<(String, String)> {
-        let all =
-            self.query(&["EVAL", "return table.concat(redis.call('HVALS', KEYS[1]), '\\n')", "1", RECORDS]);
-        // Fields: time, kind, name, author, text.
-        let parts = all.lines().map(|line| line.split('\u{1f}').collect::<Vec<_>>());
-        let of_name = parts.filter(|parts| parts.get(2) == Some(&name));
-        of_name.map(|parts| (parts[1].to_owned(), parts[4].to_owned())).collect()
+        records(&self.0, name)
     }
 
     fn is_held_by(&self, pid: u32) -> bool {
         self.query(&["GET", "lock:demo"]).contains(&format!("/{pid}/"))
     }
+}
+
+/// The kind and text of each record of a lock.
+pub(super) fn records(server: &Server, name: &str) -> Vec<(String, String)> {
+    let script = "return table.concat(redis.call('HVALS', KEYS[1]), '\\n')";
+    let all = query(server, &["EVAL", script, "1", RECORDS]).unwrap();
+    // Fields: time, kind, name, author, text.
+    let parts = all.lines().map(|line| line.split('\u{1f}').collect::<Vec<_>>());
+    let of_name = parts.filter(|parts| parts.get(2) == Some(&name));
+    of_name.map(|parts| (parts[1].to_owned(), parts[4].to_owned())).collect()
 }
 
 /// Deletes the key of every lease, and returns whether there was one.

@@ -1,4 +1,4 @@
-//! A Redlock quorum of three Redis servers. It has no queue, shared locks, markers or history.
+//! A Redlock quorum of three Redis servers. It has no queue or shared locks.
 
 use std::net::SocketAddr;
 
@@ -12,7 +12,6 @@ pub(super) const CAPABILITIES: Capabilities = Capabilities {
     name: "redlock",
     start: |_| Ok(Box::new(Store(Nodes::start(3, &Redis::default())?))),
     display_prefix: "redlock+redis://127.0.0.1:",
-    has_ledger: false,
     ..redis::CAPABILITIES
 };
 
@@ -55,8 +54,8 @@ impl Driver for Store {
         self.values().find_map(|value| redis::id_in(&value)).unwrap()
     }
 
-    fn records(&self, _name: &str) -> Vec<(String, String)> {
-        panic!("Redlock keeps no records, so this test must not be selected for it")
+    fn records(&self, name: &str) -> Vec<(String, String)> {
+        self.servers().iter().map(|server| redis::records(server, name)).max_by_key(Vec::len).unwrap()
     }
 
     fn is_held_by(&self, pid: u32) -> bool {

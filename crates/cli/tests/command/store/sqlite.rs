@@ -14,7 +14,6 @@ pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     start: |directory| Ok(Box::new(Store { file: directory.join("locks.db") })),
     display_prefix: "~/locks.db",
     is_server: false,
-    has_ledger: true,
     resolution: Duration::ZERO,
     reports_remaining: true,
     pushes_loss: false,

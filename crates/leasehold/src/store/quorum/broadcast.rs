@@ -5,11 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use leasehold_core::{BootTime, Code, Error, LockName, Op, Result, Store, StoreError, StoreErrorKind};
+use leasehold_core::{
+    BootTime, Code, Error, ErrorDetail, LockName, Op, Result, Store, StoreError, StoreErrorKind,
+};
 use tokio::sync::mpsc;
 
 use super::Quorum;
 use super::node::Node;
+use crate::store::leftovers::minutes_and_seconds;
 
 /// One node's response.
 pub(super) struct Response<T> {
@@ -66,11 +69,52 @@ impl Quorum {
         Responses(receiver)
     }
 
+    /// Returns the successful responses if they are a majority. Once it has a majority, it waits for the other nodes
+    /// for as long as `grace` returns, except for those that are known to be down.
+    pub(super) async fn gather<T>(
+        &self,
+        op: Op,
+        name: Option<&LockName>,
+        mut responses: Responses<T>,
+        grace: impl Fn() -> Duration,
+    ) -> Result<Vec<T>> {
+        let (mut results, mut report, mut deadline) = (Vec::new(), Report::default(), None);
+        let mut pending: Vec<&Arc<Node>> = self.0.nodes.iter().collect();
+        let clock = &self.0.clock;
+        loop {
+            let response = if results.len() < self.majority_size() {
+                responses.next().await
+            } else if pending.iter().all(|node| node.is_down()) {
+                None
+            } else {
+                let deadline = deadline.get_or_insert_with(|| clock.now().after(grace()));
+                clock.within(deadline.since(clock.now()), responses.next()).await.flatten()
+            };
+            let Some(Response { node, result, .. }) = response else { break };
+            pending.retain(|other| !Arc::ptr_eq(other, &node));
+            match result {
+                Ok(result) => {
+                    report.ok(&node);
+                    results.push(result);
+                }
+                Err(error) => report.failed(&node, &error),
+            }
+        }
+        if results.len() < self.majority_size() {
+            return Err(self.no_majority(op, name, &report));
+        }
+        Ok(results)
+    }
+
     /// Builds the error for a request that did not reach a majority.
     pub(super) fn no_majority(&self, op: Op, name: Option<&LockName>, report: &Report) -> Error {
-        let Report { result, ok, failures, helps, unknown } = report;
+        let Report { result, ok, failures, helps, unknown, restart_delays: _ } = report;
         let (nodes, needed) = (self.0.nodes.len(), self.majority_size());
-        let message = format!("{ok} of {nodes} nodes answered, {needed} are needed: {}", result.join("; "));
+        if let Some(error) = self.started_recently(op, report) {
+            return name.map_or(error.clone(), |name| error.about(name)).into();
+        }
+        let summary = format!("{ok} of {nodes} nodes answered, {needed} are needed");
+        let message = format!("{summary}: {}", result.join("; "));
         let is_read = matches!(op, Op::Inspect | Op::List | Op::Check);
         // If all nodes fail in the same way, such as a wrong password or a late request, keep that error's
         // kind and code. Mixed results are a quorum error.
@@ -96,9 +140,32 @@ impl Quorum {
             [help, rest @ ..] if rest.iter().all(|other| other == help) => help,
             _ => "run leasehold doctor to see what is wrong with each node",
         };
-        let error = error.help(help);
+        let error = error.help(help).detail(ErrorDetail::NoMajority { summary, nodes: result.clone() });
         let error = if *unknown && !is_read { error.unknown() } else { error };
         name.map_or(error.clone(), |name| error.about(name)).into()
+    }
+
+    /// Builds the error for a vote that the nodes in their restart delay would have completed. Returns `None` if it
+    /// failed for another reason too.
+    fn started_recently(&self, op: Op, report: &Report) -> Option<StoreError> {
+        // A node that refuses the client must be reported: that error is not an outage.
+        if report.failures.iter().any(|(kind, _)| *kind != StoreErrorKind::Unavailable) {
+            return None;
+        }
+        let mut delays = report.restart_delays.clone();
+        delays.sort_unstable();
+        let left = *delays.get(self.majority_size().checked_sub(report.ok + 1)?)?;
+        let message = format!(
+            "{} of {} nodes started recently and may have lost held locks, so nothing is granted for another {}",
+            delays.len(),
+            self.0.nodes.len(),
+            minutes_and_seconds(left),
+        );
+        let help = "restart_delay=0s in the URL skips this wait, which is safe only if every node syncs each write \
+                    to disk (appendfsync always), or for a first trial on a quorum that has never granted a lock";
+        let error = StoreError::new(StoreErrorKind::Unavailable, op, self).saying(message).code(Code::QUORUM);
+        let error = error.help(help).detail(ErrorDetail::RestartDelay { left });
+        Some(if report.unknown { error.unknown() } else { error })
     }
 }
 
@@ -112,6 +179,8 @@ pub(super) struct Report {
     helps: Vec<String>,
     /// Whether a failed request may still have taken effect.
     unknown: bool,
+    /// The time left for each node that is in its restart delay.
+    restart_delays: Vec<Duration>,
 }
 
 impl Report {
@@ -128,6 +197,9 @@ impl Report {
     pub(super) fn failed(&mut self, node: &Node, error: &Error) {
         self.unknown |= error.outcome_unknown();
         self.helps.extend(error.help());
+        if let Some(ErrorDetail::RestartDelay { left }) = error.detail() {
+            self.restart_delays.push(*left);
+        }
         let (kind, text) = match error {
             Error::Store(error) if !error.message.is_empty() => (error.kind, error.message.clone()),
             Error::Store(error) => (error.kind, error.to_string()),

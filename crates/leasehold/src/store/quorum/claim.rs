@@ -189,7 +189,8 @@ impl Quorum {
         ClaimStatus { state, cursor: inspect::pack(&cursors), server_time: None }
     }
 
-    fn proposal(&self, above: Option<Token>) -> Option<Token> {
+    /// Returns the nodes' median time in microseconds, or a higher number if that does not exceed `above`.
+    pub(super) fn proposal(&self, above: Option<Token>) -> Option<Token> {
         let mut clocks: Vec<ServerTime> = self.0.nodes.iter().filter_map(|node| node.time()).collect();
         let own = ServerTime::from_micros(self.0.clock.wall_micros());
         proposal(&mut clocks, own, above)

@@ -9,7 +9,7 @@ use super::broadcast::{Report, node_request};
 #[async_trait]
 impl Doctor for Quorum {
     async fn greet(&self) -> Result<String> {
-        let mut responses = self.request(Op::Check, None, self.0.node_timeout, |node| {
+        let mut responses = self.request(Op::Check, None, self.long_timeout(), |node| {
             node_request(node, async move |store| match store.doctor() {
                 Some(doctor) => doctor.greet().await,
                 None => Ok(store.to_string()),

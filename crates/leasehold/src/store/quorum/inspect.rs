@@ -11,6 +11,8 @@ use super::broadcast::{Report, node_request};
 
 /// Poll interval when no node can report changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The limit for listing one page on one node. A node may scan millions of keys for it, with a timeout on each request.
+const LIST_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// The page size of a store's `list`.
 const PAGE: usize = 1000;
 
@@ -142,15 +144,16 @@ impl Quorum {
         prefix: &str,
         after: Option<&LockName>,
     ) -> Result<(Vec<LockName>, Option<LockName>)> {
-        let mut responses = self.request(Op::List, None, self.0.node_timeout, |node| {
+        let started = self.0.clock.now();
+        let responses = self.request(Op::List, None, LIST_TIMEOUT, |node| {
             let (prefix, after) = (prefix.to_owned(), after.cloned());
             node_request(node, async move |store| store.list(&prefix, after.as_ref()).await)
         });
-        let (mut counts, mut answered, mut report) =
-            (BTreeMap::<LockName, usize>::new(), 0, Report::default());
+        // The remaining nodes probably have as many keys to scan as the majority had.
+        let grace = || self.0.clock.now().since(started).saturating_add(self.0.node_timeout);
+        let mut counts = BTreeMap::<LockName, usize>::new();
         let mut horizon: Option<LockName> = None;
-        while let Some((_, names)) = responses.next_ok(&mut report).await {
-            answered += 1;
+        for names in self.gather(Op::List, None, responses, grace).await? {
             if let Some(last) = names.last().filter(|_| names.len() >= PAGE) {
                 horizon = Some(horizon.map_or_else(|| last.clone(), |cache| cache.min(last.clone())));
             }
@@ -159,9 +162,6 @@ impl Quorum {
             }
         }
         let needed = self.majority_size();
-        if answered < needed {
-            return Err(self.no_majority(Op::List, None, &report));
-        }
         let within = |name: &LockName| horizon.as_ref().is_none_or(|horizon| name <= horizon);
         let names = counts.into_iter().filter(|(name, count)| *count >= needed && within(name));
         Ok((names.map(|(name, _)| name).collect(), horizon))

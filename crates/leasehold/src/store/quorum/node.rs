@@ -1,12 +1,13 @@
 //! One node of a quorum: its store, request timeout and clock-jump detection.
 
 use std::fmt;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use leasehold_core::{
-    BootTime, ClaimId, Clock, LockName, Op, Result, ServerTime, Store, StoreError, StoreErrorKind, Token,
-    fault,
+    BootTime, ClaimId, Clock, Error, ErrorDetail, LockName, Op, Result, ServerTime, Store, StoreError,
+    StoreErrorKind, Token, fault,
 };
 
 /// Tolerance for clock resolution, added to the usual one percent for drift.
@@ -28,6 +29,8 @@ struct State {
     offset: Option<ClockOffset>,
     /// The end of the node's exclusion from votes, and the reason for it.
     excluded: Option<(BootTime, &'static str)>,
+    /// Whether the last request found the node unreachable.
+    down: bool,
 }
 
 /// Bounds on how far the node's clock is ahead of the local boot clock, in microseconds. They differ by the
@@ -49,7 +52,7 @@ impl Node {
         Self { store, name, clock, exclusion, state: Mutex::default() }
     }
 
-    /// Runs a request with a timeout. A timeout is an error with an unknown outcome.
+    /// Runs a request with a timeout, which the store extends while it connects or if its link is slow. A timeout is an error with an unknown outcome.
     pub(super) async fn request<T>(
         &self,
         op: Op,
@@ -57,13 +60,26 @@ impl Node {
         timeout: Duration,
         call: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        if let Some(response) = self.clock.within(timeout, call).await {
-            return response;
+        let mut call = pin!(call);
+        let mut response = self.clock.within(timeout, call.as_mut()).await;
+        if response.is_none() && !self.store.extra_time().is_zero() {
+            response = self.clock.within(self.store.extra_time(), call).await;
         }
-        let error = StoreError::new(StoreErrorKind::Unavailable, op, &self.name)
-            .saying(format!("no response in {timeout:.1?}"))
-            .unknown();
-        Err(name.map_or(error.clone(), |name| error.about(name)).into())
+        let response = response.unwrap_or_else(|| {
+            let error = StoreError::new(StoreErrorKind::Unavailable, op, &self.name)
+                .saying(format!("no response in {timeout:.1?}"))
+                .unknown();
+            Err(name.map_or(error.clone(), |name| error.about(name)).into())
+        });
+        self.state().down = matches!(&response, Err(Error::Store(error))
+            if error.kind == StoreErrorKind::Unavailable
+                && !matches!(error.detail, Some(ErrorDetail::RestartDelay { .. })));
+        response
+    }
+
+    /// Returns whether the last request found the node unreachable.
+    pub(super) fn is_down(&self) -> bool {
+        self.state().down
     }
 
     /// Records the server time from the response to a request sent at `sent`. Excludes the node if its clock

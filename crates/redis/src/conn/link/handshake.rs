@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{StoreErrorKind, fault};
+use leasehold_core::{ErrorDetail, StoreErrorKind, fault};
 use redis::{Cmd, Value};
 
 use super::Link;
@@ -137,9 +137,11 @@ impl Link {
              {left:.1?} (restart_delay={:?})",
             self.restart_delay,
         );
-        Err(Failure::new(StoreErrorKind::Unavailable, message).help(
-            "wait for earlier leases to expire; use restart_delay=0s only if the server syncs every \
+        Err(Failure::new(StoreErrorKind::Unavailable, message)
+            .detail(ErrorDetail::RestartDelay { left })
+            .help(
+                "wait for earlier leases to expire; use restart_delay=0s only if the server syncs every \
                  write to disk (appendfsync always)",
-        ))
+            ))
     }
 }

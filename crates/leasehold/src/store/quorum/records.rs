@@ -1,0 +1,71 @@
+//! History records on a quorum. Each node numbers its records by itself, so the writer appends an id of its own to the
+//! author. Readers merge the nodes' records by that id.
+
+use std::collections::BTreeMap;
+
+use leasehold_core::{LockName, Record, RecordId, Result, Token};
+
+use super::Quorum;
+use super::broadcast::Responses;
+
+/// Separates the author of a stored record from its id.
+const ID_SEPARATOR: &str = " #";
+/// An id gets a random offset of up to this many microseconds, so that concurrent writers rarely choose the same one.
+const ID_SPREAD: u64 = 1000;
+/// The size of the first read for a caller that wants only new records. There are usually few.
+const FIRST_PAGE: usize = 16;
+
+type Page = Vec<(RecordId, Record)>;
+
+impl Quorum {
+    /// Writes a record under an id that is based on the time, and above the newest id on a majority.
+    pub(super) async fn write_record(&self, record: &Record) -> Result<RecordId> {
+        let pages = self.first_majority(&record.name, self.newest(None, FIRST_PAGE)).await?;
+        let newest = pages.iter().flatten().map(|(id, _)| id.0).max().unwrap_or_default();
+        let id = self.proposal(Token::new(newest)).map_or(newest, Token::get);
+        let id = RecordId(id.saturating_add(fastrand::u64(..ID_SPREAD)));
+        let stored = Record { by: format!("{}{ID_SEPARATOR}{}", record.by, id.0), ..record.clone() };
+        let responses = self.on_ledgers(Some(&record.name), stored, |ledger, record| ledger.record(record));
+        self.gather_ledgers(Some(&record.name), responses).await?;
+        Ok(id)
+    }
+
+    /// Returns the newest `limit` records after `after` that any node has, oldest first.
+    pub(super) async fn read_records(
+        &self,
+        name: Option<&LockName>,
+        after: RecordId,
+        limit: usize,
+    ) -> Result<Page> {
+        let size = if after == RecordId::default() { limit } else { limit.min(FIRST_PAGE) };
+        let mut pages = self.gather_ledgers(name, self.newest(name, size)).await?;
+        let may_have_more = |page: &Page| page.len() >= size && page.iter().all(|(id, _)| *id > after);
+        if size < limit && pages.iter().any(may_have_more) {
+            pages = self.gather_ledgers(name, self.newest(name, limit)).await?;
+        }
+        let new = pages.into_iter().flatten().filter(|(id, _)| *id > after);
+        let merged: BTreeMap<_, _> = new.map(|(id, record)| ((id, record.by.clone()), record)).collect();
+        let older = merged.len().saturating_sub(limit);
+        Ok(merged.into_iter().skip(older).map(|((id, _), record)| (id, record)).collect())
+    }
+
+    /// Asks each node for its newest records, under their writers' ids.
+    fn newest(&self, name: Option<&LockName>, limit: usize) -> Responses<Page> {
+        self.on_ledgers(name, (name.cloned(), limit), |ledger, (name, limit)| {
+            Box::pin(async move {
+                let page = ledger.records(name.as_ref(), RecordId::default(), *limit).await?;
+                Ok(page.into_iter().map(with_writers_id).collect())
+            })
+        })
+    }
+}
+
+/// Splits the id from the author. A record that was written to the node directly keeps the node's id.
+fn with_writers_id((node_id, record): (RecordId, Record)) -> (RecordId, Record) {
+    let split =
+        record.by.rsplit_once(ID_SEPARATOR).and_then(|(by, id)| Some((by.to_owned(), id.parse().ok()?)));
+    match split {
+        Some((by, id)) => (RecordId(id), Record { by, ..record }),
+        None => (node_id, record),
+    }
+}
