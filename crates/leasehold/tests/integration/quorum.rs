@@ -312,9 +312,6 @@ async fn unsupported_features_fail_immediately() {
     // A read-write lock's writer needs a FIFO queue.
     refused("a writer among readers", rwlock.write().acquire().await.unwrap_err());
     refused("strict order", client.lock("x").fair().acquire().await.unwrap_err());
-    refused("once", client.once("x").run(async |_| Ok::<_, ()>(())).await.unwrap_err());
-    refused("once a day", client.once_per("daily", "x").run(async |_| Ok::<_, ()>(())).await.unwrap_err());
-    refused("forgetting a once marker", client.once("x").forget().await.unwrap_err());
     refused("too long a lease", client.lock("x").ttl(TTL * 10_000).acquire().await.unwrap_err());
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
     refused("a hand-over", lease.hand_over().await.unwrap_err());

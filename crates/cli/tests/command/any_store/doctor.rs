@@ -6,7 +6,7 @@ use crate::test_env::{TestEnv, stdout};
 
 #[test]
 fn every_feature_is_tried_and_cleaned_up() {
-    let Some(env) = TestEnv::new() else { return };
+    let env = TestEnv::new();
     let json = |args: &[&str]| stdout(&env.leasehold(args).arg("--json").output().unwrap());
     let report: Value = serde_json::from_str(&json(&["doctor"])).unwrap();
     for name in ["trial", "renewal", "waiting", "shared", "markers", "records"] {

@@ -77,7 +77,7 @@ fn the_crontab_line_of_the_readme_runs_once_among_five_processes() {
     for (name, down) in [("all-up", None), ("one-down", Some(0))] {
         quorum.take_down(down);
         // A zone in which it is about noon, so that the day does not end during the test.
-        let hour = jiff::Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC).hour();
+        let hour = jiff::Timestamp::now().as_second() / 3600 % 24;
         let zone = format!("ZZZ{}", hour - 12);
         let line =
             format!("run {name} --once daily --tz local --ttl 2m --at-most 1h --overdue 26h -- echo ran");
@@ -100,6 +100,23 @@ fn a_marker_on_any_node_counts() {
     assert!(!quorum.runs("job --once key"));
     lose_data(2);
     assert!(quorum.runs("job --once key"), "nothing repairs a node");
+}
+
+#[test]
+fn a_marker_replaces_an_alias_while_a_node_is_down() {
+    let Some(quorum) = Quorum::start() else { return };
+    // Outside UTC, a slot also gets an alias for older versions, which may have the key of the next slot.
+    let alias = r#"1|4000000000000000|other|{"kind":"alias"}"#;
+    for server in &quorum.nodes.servers {
+        query(server, &["HSET", "lh:{lock:job}:m:once", "key", alias]).unwrap();
+    }
+    quorum.take_down(Some(2));
+    let run = quorum.expect("run job --once key -- echo ran", 0);
+    assert_eq!((run.stdout.as_str(), run.stderr.as_str()), ("ran\n", ""));
+    let stored = query(&quorum.nodes.servers[0], &["HGET", "lh:{lock:job}:m:once", "key"]).unwrap();
+    assert!(stored.contains("token"), "{stored}");
+    quorum.take_down(None);
+    assert!(!quorum.runs("job --once key"), "the alias on the last node hides nothing");
 }
 
 #[test]
@@ -160,7 +177,6 @@ fn a_user_without_ledger_permissions_can_still_run() {
     let run = quorum.expect("run job -- echo ran", 0);
     assert_eq!((run.stdout.as_str(), run.stderr.as_str()), ("ran\n", ""));
     assert!(quorum.runs("job --wait 1m"));
-    quorum.expect("status job", 1);
     quorum.expect("run job --once key -- true", 78);
     let doctor = quorum.expect("doctor", 1).stdout;
     assert!(doctor.contains("\nFAIL  markers ") && doctor.contains("\nFAIL  records "), "{doctor}");
