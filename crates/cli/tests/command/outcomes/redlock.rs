@@ -75,8 +75,28 @@ fn far_away(nodes: &Nodes) -> (Vec<Proxy>, String) {
 async fn connecting_does_not_use_up_the_node_timeout() {
     let Some((nodes, _)) = three_nodes() else { return };
     let (_proxies, url) = far_away(&nodes);
-    let client =
-        leasehold::Leasehold::builder().timeout(Duration::from_secs(30)).connect(&url).await.unwrap();
+    acquire_and_release(&url).await;
+}
+
+#[tokio::test]
+async fn connecting_with_tls_and_a_password_does_not_use_up_the_node_timeout() {
+    let home = Fixture::sqlite();
+    let redis = Redis { tls: true, certificates: Some(home.path("")), ..Redis::default() };
+    // The nodes share one certificate, so they must not start in parallel.
+    let Some(servers) = or_skip((0..3).map(|_| redis.clone().start()).collect::<Result<Vec<_>, _>>()) else {
+        return;
+    };
+    for server in &servers {
+        query(server, &["ACL", "SETUSER", "locks", "on", ">password", "~*", "+@all"]).unwrap();
+    }
+    let nodes = Nodes { servers };
+    let (_proxies, url) = far_away(&nodes);
+    let url = url.replace("redis://", "rediss://locks:password@").replace("127.0.0.1", "localhost");
+    acquire_and_release(&format!("{url}&ca={}", home.path("ca.pem").display())).await;
+}
+
+async fn acquire_and_release(url: &str) {
+    let client = leasehold::Leasehold::builder().timeout(Duration::from_secs(30)).connect(url).await.unwrap();
     client.lock("job").attempt().await.unwrap().release().await.unwrap();
 }
 
