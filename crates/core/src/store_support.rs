@@ -6,6 +6,7 @@
 mod claims;
 mod failure;
 mod foreign;
+mod listings;
 mod names;
 pub mod shell;
 mod tls;
@@ -17,6 +18,7 @@ pub use claims::{
     batch_result, check_distinct_names, claim_status, encode_cooldown, mode_conflict, queue_claim_status,
 };
 pub use foreign::{foreign_entry, foreign_owner};
+pub use listings::Listings;
 pub use names::{PAGE_SIZE, escape, hex_id, is_listed, unescape_name};
 #[cfg(feature = "tls")]
 pub use tls::{Loaded, TlsClient, explain_tls};

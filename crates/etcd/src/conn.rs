@@ -30,8 +30,6 @@ use crate::error::{Category, Failure, Result};
 const PING_INTERVAL: Duration = Duration::from_secs(6);
 /// Idle time before a TCP keepalive, well below the 60 s after which common load balancers drop a connection.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(15);
-/// The maximum response size, larger than any practical queue. etcd itself limits requests to 1.5 MB.
-pub(crate) const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 type ResponseFuture<T> = Pin<Box<dyn Future<Output = Result<Response<T>, Status>> + Send>>;
 

@@ -4,7 +4,10 @@ use std::error::Error as StdError;
 
 use leasehold_core::store_support::define_failure;
 use leasehold_core::{Effect, StoreErrorKind};
-use tonic::Status;
+use tonic::{Code, Status};
+
+/// The maximum response size. etcd itself limits one value to 1.5 MiB by default.
+pub(crate) const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 define_failure! {
     /// A store error without the operation, lock name and store label, which the caller adds.
@@ -32,6 +35,8 @@ pub(crate) enum Category {
     LeaseExists,
     /// The requested revision has been compacted.
     Compacted,
+    /// The stored data exceeds a limit on what this client reads.
+    TooLarge,
 }
 
 /// The classification of server errors whose message contains `pattern`.
@@ -207,6 +212,14 @@ impl Failure {
             .unknown()
     }
 
+    /// Creates the error for stored data that exceeds a limit.
+    pub(crate) fn too_large(message: String) -> Self {
+        Self { category: Category::TooLarge, ..Self::new(StoreErrorKind::Protocol, message) }
+            .help("if another program writes below this prefix, use another one: etcd://host/PREFIX")
+            // The read may be part of a transaction that also writes.
+            .unknown()
+    }
+
     /// Classifies a gRPC status from a member or from the transport.
     pub(crate) fn from_status(status: &Status, address: &str) -> Self {
         let text = status.message();
@@ -217,6 +230,11 @@ impl Failure {
         }
         if text.starts_with("etcdserver:") {
             return Self::new(StoreErrorKind::Unexpected, text).because(status.clone()).unknown();
+        }
+        // This is how tonic rejects a message by its announced length.
+        if status.code() == Code::OutOfRange {
+            let limit = MAX_RESPONSE_BYTES >> 20;
+            return Self::too_large(format!("the keys and values to read exceed the limit of {limit} MiB"));
         }
         let failure = Self::new(StoreErrorKind::Unavailable, format!("{address}: {}", innermost(status)))
             .because(status.clone())
@@ -269,7 +287,6 @@ fn innermost(status: &Status) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tonic::Code;
 
     #[test]
     fn known_errors_have_a_kind_and_help() {

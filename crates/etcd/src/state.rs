@@ -5,9 +5,11 @@ pub(crate) mod queue;
 pub(crate) mod tombstones;
 pub(crate) mod waiters;
 
+use std::collections::btree_set;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
+use leasehold_core::store_support::Listings;
 use leasehold_core::{Clock, Error, LockName, Op, Result as StoreResult};
 
 use crate::config::Settings;
@@ -27,6 +29,7 @@ pub(crate) struct Context {
     pub(crate) tombstones: TombstoneLeases,
     /// The number of consecutive claims that found an empty queue.
     pub(crate) empty_streak: AtomicUsize,
+    pub(crate) listings: Listings<btree_set::IntoIter<LockName>>,
     pub(crate) clock: Clock,
 }
 
@@ -35,7 +38,8 @@ impl Context {
         let conn = Arc::new(Connection::new(&settings)?);
         let waiters = Arc::new(Waiters::new(&settings.prefix));
         let (claims, tombstones) = (LocalClaims::default(), TombstoneLeases::default());
-        Ok(Self { settings, conn, waiters, claims, tombstones, empty_streak: AtomicUsize::new(0), clock })
+        let (empty_streak, listings) = (AtomicUsize::new(0), Listings::default());
+        Ok(Self { settings, conn, waiters, claims, tombstones, empty_streak, listings, clock })
     }
 
     pub(crate) fn keys(&self, name: &LockName) -> LockKeys {

@@ -1,5 +1,5 @@
-//! Runs the conformance suite against one etcd server and a three-member cluster. It runs in real time
-//! because tests cannot set etcd's clock.
+//! Runs the conformance suite against one etcd server, a three-member cluster and a gRPC proxy. It runs in
+//! real time because tests cannot set etcd's clock.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::process::ExitCode;
@@ -9,26 +9,32 @@ use std::sync::{Mutex, PoisonError};
 
 use leasehold_conformance::{Check, Fixture, Suite};
 use leasehold_etcd::EtcdStore;
-use leasehold_harness::servers::etcd::{Etcd, Members, url};
+use leasehold_harness::servers::etcd::{Etcd, Members, start_proxy, url};
 use leasehold_harness::servers::{Server, StartError, require};
 
 /// The cluster that a suite's cases share. Each case uses its own key prefix.
 struct Cluster {
     url: String,
-    _server: Option<Server>,
+    _servers: Vec<Server>,
     _members: Option<Members>,
 }
 
 impl Cluster {
     fn one(etcd: Etcd) -> Result<Self, StartError> {
         let server = etcd.start()?;
-        Ok(Self { url: url(&server), _server: Some(server), _members: None })
+        Ok(Self { url: url(&server), _servers: vec![server], _members: None })
+    }
+
+    fn proxied() -> Result<Self, StartError> {
+        let server = Etcd::default().start()?;
+        let proxy = start_proxy(&server)?;
+        Ok(Self { url: url(&proxy), _servers: vec![proxy, server], _members: None })
     }
 
     fn three() -> Result<Self, StartError> {
         let members = Members::start(3, &Etcd::default())?;
         members.wait_until_stable()?;
-        Ok(Self { url: members.url(""), _server: None, _members: Some(members) })
+        Ok(Self { url: members.url(""), _servers: Vec::new(), _members: Some(members) })
     }
 }
 
@@ -36,10 +42,11 @@ impl Cluster {
 type SharedCluster = Arc<Mutex<Option<Cluster>>>;
 
 fn main() -> ExitCode {
-    let all: [SharedCluster; 2] = std::array::from_fn(|_| SharedCluster::default());
+    let all: [SharedCluster; 3] = std::array::from_fn(|_| SharedCluster::default());
     let exit_code = Suite::all([
         suite("etcd", &all[0], || Cluster::one(Etcd::default())),
         suite("three members of etcd", &all[1], Cluster::three).called("members").a_tenth(),
+        suite("etcd behind a gRPC proxy", &all[2], Cluster::proxied).called("proxied").a_tenth(),
     ]);
     for shared in all {
         shared.lock().unwrap_or_else(PoisonError::into_inner).take();

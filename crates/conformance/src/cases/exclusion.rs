@@ -1,5 +1,6 @@
 //! Clause 3: conflicting claims are never held together, and no waiter overtakes an earlier one.
 
+use futures_util::future::{try_join, try_join_all};
 use leasehold_core::{Claim, LONG_WAIT, LockMode};
 
 use crate::context::{Context, name};
@@ -142,13 +143,13 @@ async fn c03_the_line_is_served_in_order_of_arrival(ctx: &Context) -> Check {
     let mut before = &holder;
     for at in 0..queue.len() {
         ctx.one.release_held(before).await?;
-        // Later waiters ask first, and must not be granted.
-        for later in queue[at + 1..].iter().rev() {
-            ctx.two.waits(later).await?;
-            // On ZooKeeper only its own client refreshes an entry, which would otherwise expire 2 s into the case.
-            ctx.one.waits(later).await?;
-        }
-        ctx.one.granted(&queue[at]).await?;
+        // Later waiters ask first, and must not be granted. They ask together, so that no entry expires on a store
+        // with slow refreshes.
+        let later = || queue[at + 1..].iter().rev();
+        try_join_all(later().map(|claim| ctx.two.waits(claim))).await?;
+        // On ZooKeeper only its own client refreshes an entry, which would otherwise expire 2 s into the case.
+        try_join(try_join_all(later().map(|claim| ctx.one.waits(claim))), ctx.one.granted(&queue[at]))
+            .await?;
         before = &queue[at];
     }
     Ok(())

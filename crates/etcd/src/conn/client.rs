@@ -3,9 +3,13 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use futures_util::StreamExt;
+use futures_util::{FutureExt, Stream, StreamExt};
 use leasehold_core::StoreErrorKind;
+use tokio::sync::oneshot;
+use tonic::codegen::http::uri::PathAndQuery;
+use tonic::transport::Channel;
 
+use crate::conn::Connection;
 use crate::conn::proto::cluster_client::ClusterClient;
 use crate::conn::proto::kv_client::KvClient;
 use crate::conn::proto::lease_client::LeaseClient;
@@ -15,8 +19,7 @@ use crate::conn::proto::{
     KeyValue, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, Member,
     MemberListRequest, RangeRequest, RangeResponse, ResponseOp, StatusRequest, StatusResponse, TxnRequest,
 };
-use crate::conn::{Connection, MAX_RESPONSE_BYTES};
-use crate::error::{Category, Failure, Result};
+use crate::error::{Category, Failure, MAX_RESPONSE_BYTES, Result};
 
 /// The maximum number of concurrent lease TTL requests.
 const MAX_CONCURRENT: usize = 32;
@@ -121,7 +124,7 @@ impl Connection {
             Box::pin(async move {
                 let (mut metadata, extensions, id) = request.into_parts();
                 metadata.insert("hasleader", tonic::metadata::MetadataValue::from_static("true"));
-                let message = futures_util::stream::iter([LeaseKeepAliveRequest { id }]);
+                let (message, _open) = single_request(LeaseKeepAliveRequest { id });
                 let request = tonic::Request::from_parts(metadata, extensions, message);
                 let mut stream = LeaseClient::new(channel).lease_keep_alive(request).await?.into_inner();
                 let response = stream.next().await;
@@ -219,7 +222,30 @@ impl Connection {
     }
 }
 
-fn kv(channel: tonic::transport::Channel) -> KvClient<tonic::transport::Channel> {
+/// Returns a stream of one request, which stays open until the sender is dropped. A gRPC proxy ends a call as
+/// soon as its requests end.
+pub(crate) fn single_request<M>(message: M) -> (impl Stream<Item = M>, oneshot::Sender<()>) {
+    let (open, closed) = oneshot::channel();
+    let end = closed.into_stream().filter_map(|_| std::future::ready(None));
+    (futures_util::stream::iter([message]).chain(end), open)
+}
+
+/// Returns whether anything answers on this channel. An error from the server is an answer too.
+///
+/// Unlike a watch's progress request, which a gRPC proxy ignores, a health check always gets a response. It
+/// needs no login.
+pub(crate) async fn responds(channel: Channel) -> bool {
+    let mut client = tonic::client::Grpc::new(channel);
+    if client.ready().await.is_err() {
+        return false;
+    }
+    let path = PathAndQuery::from_static("/grpc.health.v1.Health/Check");
+    let codec = tonic_prost::ProstCodec::<(), ()>::default();
+    let response = client.unary(tonic::Request::new(()), path, codec).await;
+    response.err().is_none_or(|status| std::error::Error::source(&status).is_none())
+}
+
+fn kv(channel: Channel) -> KvClient<Channel> {
     KvClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES)
 }
 

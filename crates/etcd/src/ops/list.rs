@@ -10,17 +10,31 @@ use crate::error::Result;
 use crate::schema::keys::{lock_name, queues_with_prefix};
 use crate::state::Context;
 
-/// The number of keys per range request.
-const KEYS_PER_REQUEST: i64 = 10_000;
+/// The number of keys per range request. With the longest names, they take half of the response limit.
+const KEYS_PER_REQUEST: i64 = 5000;
 
 pub(crate) async fn list_names(
     cx: &Context,
     prefix: &str,
     after: Option<&LockName>,
 ) -> Result<Vec<LockName>> {
+    let resumed = cx.listings.resume(prefix, after, cx.clock.now());
+    let continues = resumed.is_some();
+    let mut rest = match resumed {
+        Some(rest) => rest,
+        None => scan(cx, prefix, after).await?.into_iter(),
+    };
+    let page: Vec<LockName> = rest.by_ref().take(PAGE_SIZE).collect();
+    if continues || page.len() == PAGE_SIZE {
+        cx.listings.pause(prefix, &page, rest, cx.clock.now());
+    }
+    Ok(page)
+}
+
+/// Reads all matching names, because escaping changes their order.
+async fn scan(cx: &Context, prefix: &str, after: Option<&LockName>) -> Result<BTreeSet<LockName>> {
     let key_prefix = &cx.settings.prefix;
     let mut names = BTreeSet::new();
-    // Escaping changes the sort order, so read all keys before paginating.
     let (mut first, end) = queues_with_prefix(key_prefix, prefix);
     loop {
         let range = RangeRequest {
@@ -31,9 +45,10 @@ pub(crate) async fn list_names(
             ..RangeRequest::default()
         };
         let found = cx.conn.range(range).await?;
-        names.extend(found.kvs.iter().filter_map(|kv| lock_name(key_prefix, &kv.key)));
+        let found_names = found.kvs.iter().filter_map(|kv| lock_name(key_prefix, &kv.key));
+        names.extend(found_names.filter(|name| is_listed(name, prefix, after)));
         let Some(last) = found.kvs.last().filter(|_| found.more) else { break };
         first = [&last.key[..], &[0]].concat();
     }
-    Ok(names.into_iter().filter(|name| is_listed(name, prefix, after)).take(PAGE_SIZE).collect())
+    Ok(names)
 }

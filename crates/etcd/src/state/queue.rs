@@ -1,5 +1,6 @@
 //! A lock's queue at one revision.
 
+use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
@@ -10,11 +11,14 @@ use leasehold_core::{
 
 use crate::conn::Connection;
 use crate::conn::client::{LeaseTtl, TxnResult, lease_ttls};
-use crate::conn::proto::{Compare, KeyValue, RequestOp, TxnRequest};
+use crate::conn::proto::{Compare, KeyValue, RangeRequest, RequestOp, TxnRequest};
 use crate::conn::txn::{created_at, get, key_range, single_key};
 use crate::error::{Failure, Result};
 use crate::schema::keys::{ClaimKeys, LockKeys, classify_cooldown_key};
 use crate::schema::value::ClaimValue;
+
+/// The maximum number of keys under one lock's prefix.
+const MAX_KEYS: u16 = 20_000;
 
 /// One claim key in the queue.
 #[derive(Debug, Clone)]
@@ -58,18 +62,24 @@ pub(crate) struct QueueView {
 
 /// Returns the transaction operations that read a `QueueView`.
 pub(crate) fn read_queue_ops(keys: &LockKeys, tombstone: &[u8]) -> Vec<RequestOp> {
-    vec![get(key_range(&keys.queue, &keys.end)), get(single_key(tombstone))]
+    let queue = RangeRequest { limit: i64::from(MAX_KEYS) + 1, ..key_range(&keys.queue, &keys.end) };
+    vec![get(queue), get(single_key(tombstone))]
 }
 
 impl QueueView {
     /// Parses the results of the operations from [`read_queue_ops`].
     pub(crate) fn parse(keys: &LockKeys, result: &mut TxnResult) -> Result<Self> {
         let queue = result.read()?;
+        if queue.len() > MAX_KEYS.into() {
+            let prefix = String::from_utf8_lossy(&keys.queue);
+            return Err(Failure::too_large(format!("{prefix} has more than the limit of {MAX_KEYS} keys")));
+        }
         let has_tombstone = !result.read()?.is_empty();
         let all_cooldowns = queue
             .iter()
             .filter_map(|kv| Some(CooldownEntry::parse(kv, classify_cooldown_key(&keys.queue, &kv.key)?)));
-        let exists = |key: &Vec<u8>| queue.iter().any(|kv| kv.key == *key);
+        let existing: HashSet<&Vec<u8>> = queue.iter().map(|kv| &kv.key).collect();
+        let exists = |key: &Vec<u8>| existing.contains(key);
         let (deferred, cooldowns) =
             all_cooldowns.partition(|cooldown| cooldown.deferred_until.as_ref().is_some_and(exists));
         let mut entries: Vec<_> =

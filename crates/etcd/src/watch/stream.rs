@@ -4,23 +4,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{Backoff, SuspectedLoss};
-use tokio::sync::mpsc;
 use tonic::metadata::MetadataValue;
 
+use crate::conn::Connection;
+use crate::conn::client::{responds, single_request};
 use crate::conn::proto::event::EventType;
 use crate::conn::proto::watch_client::WatchClient;
 use crate::conn::proto::watch_create_request::FilterType;
 use crate::conn::proto::watch_request::RequestUnion;
-use crate::conn::proto::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
+use crate::conn::proto::{WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::conn::version::{Version, known_bugs};
-use crate::conn::{Connection, MAX_RESPONSE_BYTES};
-use crate::error::{Category, Failure, Result};
+use crate::error::{Category, Failure, MAX_RESPONSE_BYTES, Result};
 use crate::schema::keys::all_queues;
 use crate::state::Context;
 use crate::state::waiters::{KeyEvent, Waiters};
 
-/// After this long without a message, the client requests a progress notification.
+/// After this long without a message, the client checks the connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Events are dropped for keys that exceed the prefix by more than this. No queue has such a key.
+const MAX_KEY_BYTES: usize = 2048;
 const RECONNECT: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
 /// Starts the watch task, unless it is already running.
@@ -50,8 +52,8 @@ async fn reconnect_forever(conn: &Connection, waiters: &Waiters) {
             ended = run_stream(conn, waiters, filter, &mut next) => ended,
             _ = include_puts.changed() => continue,
         };
-        // Resume from the last revision, unless it has been compacted.
-        if failure.category() == Category::Compacted {
+        // Resume from the last revision, unless its events cannot be read.
+        if has_unreadable_events(&failure) {
             next = None;
         }
         retries = if next == started_at { retries.saturating_add(1) } else { 0 };
@@ -79,6 +81,10 @@ async fn warn_about_known_bugs(conn: &Connection) {
     }
 }
 
+fn has_unreadable_events(failure: &Failure) -> bool {
+    matches!(failure.category(), Category::Compacted | Category::TooLarge)
+}
+
 enum Never {}
 
 async fn run_stream(
@@ -95,20 +101,15 @@ async fn run_stream(
         progress_notify: true,
         filters: filter.into_iter().map(Into::into).collect(),
     };
-    let (sender, receiver) = mpsc::channel(4);
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    let _ = sender.try_send(create);
-    let requests = futures_util::stream::unfold(receiver, async |mut receiver| {
-        let request: WatchRequest = receiver.recv().await?;
-        Some((request, receiver))
-    });
+    let (requests, _open) = single_request(create);
     let (channel, mut request, member) = conn.prepare_stream(requests).await?;
     // With this header, a member that loses its leader closes the stream instead of going silent.
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
-    let mut client = WatchClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
+    let mut client = WatchClient::new(channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
     let close_with = |status: Option<&tonic::Status>| {
         let failure = conn.stream_error(member, status);
-        if failure.category() != Category::Compacted {
+        if !has_unreadable_events(&failure) {
             conn.fail_over(member);
         }
         failure
@@ -119,24 +120,23 @@ async fn run_stream(
         Ok(Err(status)) => return Err(close_with(Some(&status))),
         Err(_) => return Err(close_with(None)),
     };
-    let mut awaiting_progress = false;
     loop {
-        let timeout = if awaiting_progress { conn.timeout() } else { IDLE_TIMEOUT };
-        let message = match tokio::time::timeout(timeout, stream.message()).await {
-            Ok(Ok(Some(message))) => message,
-            Ok(Ok(None)) => return Err(close_with(None)),
-            Ok(Err(status)) => return Err(close_with(Some(&status))),
-            Err(_) if awaiting_progress => return Err(close_with(None)),
-            Err(_) => {
-                awaiting_progress = true;
-                let progress = WatchProgressRequest {};
-                let progress = RequestUnion::ProgressRequest(progress);
-                let _ = sender.try_send(WatchRequest { request_union: Some(progress) });
-                continue;
+        let silent = async {
+            loop {
+                tokio::time::sleep(IDLE_TIMEOUT).await;
+                if tokio::time::timeout(conn.timeout(), responds(channel.clone())).await != Ok(true) {
+                    break;
+                }
             }
         };
-        awaiting_progress = false;
-        handle_response(conn, waiters, next, message)?;
+        tokio::select! {
+            message = stream.message() => match message {
+                Ok(Some(message)) => handle_response(conn, waiters, next, message)?,
+                Ok(None) => return Err(close_with(None)),
+                Err(status) => return Err(close_with(Some(&status))),
+            },
+            () = silent => return Err(close_with(None)),
+        }
     }
 }
 
@@ -186,7 +186,9 @@ fn handle_response(
         let deleted = event.r#type() == EventType::Delete;
         let Some(kv) = event.kv else { continue };
         *next = Some(kv.mod_revision + 1);
-        waiters.dispatch(conn, KeyEvent { key: kv.key, revision: kv.mod_revision, deleted });
+        if kv.key.len() <= waiters.prefix.len() + MAX_KEY_BYTES {
+            waiters.dispatch(conn, KeyEvent { key: kv.key, revision: kv.mod_revision, deleted });
+        }
     }
     Ok(())
 }

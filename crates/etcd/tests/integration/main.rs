@@ -2,6 +2,8 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod faults;
+mod limits;
 mod mock;
+mod proxy;
 mod round_trips;
 mod tls;

@@ -1,6 +1,7 @@
 //! An etcd for tests: one server, or the members of a cluster.
 
 use std::io;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -11,6 +12,8 @@ use super::{Port, Recipe, Server, StartError, raw_client};
 
 /// The store keeps tombstones under leases of at least this many seconds.
 const MIN_TOMBSTONE_TTL: u64 = 16;
+/// The default of `--max-txn-ops`.
+const MAX_TXN_OPS: usize = 128;
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /// The configuration of a test etcd.
@@ -104,6 +107,21 @@ pub fn keys_from(server: &Server, prefix: &str) -> io::Result<Vec<String>> {
     Ok(all.filter(|key| key.starts_with(prefix)).collect())
 }
 
+/// Writes keys with the same value and no lease.
+///
+/// # Errors
+///
+/// Fails if the server does not respond.
+pub fn put_all(server: &Server, keys: &[String], value: &str) -> io::Result<()> {
+    let value = encode_base64(value);
+    let put =
+        |key: &String| format!(r#"{{"request_put":{{"key":"{}","value":"{value}"}}}}"#, encode_base64(key));
+    keys.chunks(MAX_TXN_OPS).try_for_each(|keys| {
+        let puts = keys.iter().map(put).collect::<Vec<_>>().join(",");
+        query(server, "/v3/kv/txn", &format!(r#"{{"success":[{puts}]}}"#)).map(drop)
+    })
+}
+
 /// Deletes a key.
 ///
 /// # Errors
@@ -147,6 +165,38 @@ impl Recipe for Etcd {
 
     fn host(&self) -> Option<&Host> {
         self.host.as_ref()
+    }
+}
+
+/// Starts an `etcd grpc-proxy` in front of `server`. Its [`url`] has the usual format.
+///
+/// # Errors
+///
+/// Fails if it does not start.
+pub fn start_proxy(server: &Server) -> Result<Server, StartError> {
+    Server::start(Proxy { backend: server.address() })
+}
+
+struct Proxy {
+    backend: SocketAddr,
+}
+
+impl Recipe for Proxy {
+    fn tool(&self) -> &'static str {
+        "etcd"
+    }
+
+    fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
+        let at = format!("{}:{port}", self.ip());
+        let mut command = Command::new(program);
+        command.args(["grpc-proxy", "start"]).arg(format!("--endpoints={}", self.backend));
+        command.arg(format!("--listen-addr={at}")).arg(format!("--advertise-client-url={at}"));
+        command.current_dir(folder);
+        Ok(command)
+    }
+
+    fn is_ready(&self, _folder: &Path, port: u16) -> bool {
+        raw_client::http(None, (self.ip(), port).into(), "/health", None).is_ok()
     }
 }
 
