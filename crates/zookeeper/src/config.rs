@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use leasehold_core::store_support::{TlsClient, TlsOptions};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 
 /// ZooKeeper's default `tickTime`.
@@ -17,12 +18,13 @@ const LOGIN_FORMAT: &str = "the user, a colon and the password";
 /// The servers' addresses and the connection options.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
-    /// The `host:port` of each server.
-    pub(crate) addresses: Vec<String>,
+    pub(crate) servers: Vec<Endpoint>,
     /// The path under which all nodes are stored.
     pub(crate) root: String,
-    /// The `user:password` for `digest` authentication.
-    pub(crate) login: Option<Secret>,
+    pub(crate) login: Option<Login>,
+    pub(crate) tls: Option<TlsClient>,
+    /// Whether new nodes get the ACL of the root.
+    pub(crate) inherits_acl: bool,
     /// Whether each claim has its own session.
     pub(crate) dedicated: bool,
     /// The timeout for one request.
@@ -33,41 +35,37 @@ pub(crate) struct Settings {
     pub(crate) label: String,
 }
 
+/// How the client identifies itself.
+#[derive(Debug, Clone)]
+pub(crate) enum Login {
+    /// The `user:password` for the `digest` scheme. It is read once, because another password is another
+    /// identity, with no access to this one's nodes.
+    Digest(Secret),
+    /// SASL with DIGEST-MD5.
+    Sasl { user: String, password: Secret },
+}
+
 impl Settings {
-    /// Parses the URL and reads its `auth_file`.
+    /// Parses the URL and reads the files that it names.
     pub(crate) fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
         // Destructured in full, so that a new URL field causes a compile error here.
-        let StoreUrl { scheme, user, password, hosts: _, path, options } = url;
-        match scheme {
-            Scheme::Zookeeper => {}
-            Scheme::Zookeepers => {
-                return Err(UrlError::new(
-                    "cannot use zookeepers://: this build does not support TLS for ZooKeeper",
-                    "use zookeeper:// through a local TLS tunnel, such as stunnel",
-                ));
-            }
-            _ => {
-                return Err(UrlError::new(
-                    format!("{url} is not a ZooKeeper URL"),
-                    "zookeeper://host1,host2,host3",
-                ));
-            }
-        }
-        if user.is_some() || password.is_some() {
+        let StoreUrl { scheme, user: _, password: _, hosts: _, path, options } = url;
+        if !matches!(scheme, Scheme::Zookeeper | Scheme::Zookeepers) {
             return Err(UrlError::new(
-                "a zookeeper:// URL cannot contain a user or password",
-                "put user:password in a file and add auth_file=/path",
+                format!("{url} is not a ZooKeeper URL"),
+                "zookeeper://host1,host2,host3",
             ));
         }
-        let login = url.secret("auth_file", LOGIN_FORMAT)?;
-        if let Some((login, path)) = login.as_ref().zip(options.get("auth_file"))
-            && login.expose().split_once(':').is_none_or(|(user, _)| user.is_empty())
-        {
-            return Err(UrlError::new(
-                format!("invalid auth_file={path}: expected one line with user:password"),
-                format!("put {LOGIN_FORMAT} in it, and nothing else"),
-            ));
-        }
+        let login = login(url)?;
+        let tls =
+            TlsOptions::from_url(url, *scheme == Scheme::Zookeepers)?.map(TlsClient::new).transpose()?;
+        let inherits_acl = match options.get("acl").map(String::as_str) {
+            None | Some("creator") => false,
+            Some("root") => true,
+            Some(other) => {
+                return Err(UrlError::new(format!("invalid acl={other:?}"), "acl=creator or acl=root"));
+            }
+        };
         let dedicated = match options.get("session").map(String::as_str) {
             None | Some("shared") => false,
             Some("own") => true,
@@ -80,12 +78,40 @@ impl Settings {
         };
         let timeout = url.timeout()?;
         let tick = url.span("tick", DEFAULT_TICK, TICK_RANGE, "10ms to 60s, such as tick=2s")?;
-        let addresses = url.each_once(DEFAULT_PORT, "server", "list each server once")?;
-        let addresses: Vec<String> = addresses.iter().map(Endpoint::to_string).collect();
+        let servers = url.each_once(DEFAULT_PORT, "server", "list each server once")?;
+        let addresses: Vec<String> = servers.iter().map(Endpoint::to_string).collect();
         let root = root(path)?;
         let suffix = if root == format!("/{DEFAULT_ROOT}") { String::new() } else { root.clone() };
         let label = format!("{}://{}{suffix}", scheme.as_str(), addresses.join(","));
-        Ok(Self { addresses, root, login, dedicated, timeout, tick, label })
+        Ok(Self { servers, root, login, tls, inherits_acl, dedicated, timeout, tick, label })
+    }
+}
+
+fn login(url: &StoreUrl) -> Result<Option<Login>, UrlError> {
+    const SASL_HELP: &str = "for SASL, write zookeeper://user@host?password_file=/path";
+    let mechanism = url.options.get("sasl");
+    if let Some(other) = mechanism.filter(|name| !name.eq_ignore_ascii_case("digest-md5")) {
+        let help = "write sasl=digest-md5; Kerberos is not supported";
+        return Err(UrlError::new(format!("unsupported sasl={other:?}"), help));
+    }
+    match (url.user.clone(), url.password_or_file()?, url.secret("auth_file", LOGIN_FORMAT)?) {
+        (Some(user), Some(password), None) => Ok(Some(Login::Sasl { user, password })),
+        (None, None, None) if mechanism.is_none() => Ok(None),
+        (None, None, Some(login)) if mechanism.is_none() => {
+            if login.expose().split_once(':').is_none_or(|(user, _)| user.is_empty()) {
+                let path = url.options.get("auth_file").map_or("", String::as_str);
+                return Err(UrlError::new(
+                    format!("invalid auth_file={path}: expected one line with user:password"),
+                    format!("put {LOGIN_FORMAT} in it, and nothing else"),
+                ));
+            }
+            Ok(Some(Login::Digest(login)))
+        }
+        (_, _, Some(_)) => Err(UrlError::new(
+            "auth_file= cannot be combined with a SASL user or password",
+            format!("keep only auth_file= for the digest scheme; {SASL_HELP}"),
+        )),
+        (_, _, None) => Err(UrlError::new("SASL needs both a user and a password", SASL_HELP)),
     }
 }
 
@@ -112,7 +138,10 @@ mod tests {
     #[test]
     fn servers_root_and_label() {
         let settings = parse("zookeeper://z1,z2:2182,[::1]/app/locks?timeout=2s&tick=500ms").unwrap();
-        assert_eq!(settings.addresses, ["z1:2181", "z2:2182", "[::1]:2181"]);
+        assert_eq!(
+            settings.servers.iter().map(Endpoint::to_string).collect::<Vec<_>>(),
+            ["z1:2181", "z2:2182", "[::1]:2181"]
+        );
         assert_eq!(settings.root, "/app/locks");
         assert_eq!((settings.timeout, settings.tick), (Duration::from_secs(2), Duration::from_millis(500)));
         assert_eq!(settings.label, "zookeeper://z1:2181,z2:2182,[::1]:2181/app/locks");
@@ -124,8 +153,14 @@ mod tests {
     fn invalid_urls_are_rejected_with_help() {
         for bad in [
             "zookeeper://z1,Z1",
-            "zookeeper://me:hunter2@z1",
-            "zookeepers://z1",
+            "zookeeper://me@z1",
+            "zookeeper://:hunter2@z1",
+            "zookeeper://me:hunter2@z1?sasl=gssapi",
+            "zookeeper://me:hunter2@z1?auth_file=/etc/hostname",
+            "zookeeper://z1?sasl=digest-md5",
+            "zookeeper://z1?acl=open",
+            "zookeeper://z1?server_name=z",
+            "zookeepers://z1?ca=/no/such/file",
             "zookeeper://z1?timeout=1h",
             "zookeeper://z1?session=mine",
             "zookeeper://z1/zookeeper/app",

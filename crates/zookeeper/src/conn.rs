@@ -1,9 +1,12 @@
 //! Connections to the ensemble. A [`Session`] sends requests and knows how long it is certain to live.
 
-mod client;
+mod acl;
+pub(crate) mod client;
+pub(crate) mod connector;
 mod heartbeat;
 pub(crate) mod pool;
 mod purpose;
+pub(crate) mod relay;
 
 use std::fmt;
 use std::future::Future;
@@ -13,7 +16,7 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, Claim, Clock, RoundTrip};
 use tokio::sync::watch;
-use zookeeper_client::{Acls, Client, Error, Stat};
+use zookeeper_client::{Acl, Client, Error, Stat};
 
 use crate::conn::heartbeat::Heartbeats;
 use crate::error::{Failure, Result};
@@ -35,7 +38,8 @@ pub(crate) struct Session {
     ended: AtomicBool,
     /// Set to true when the session ends.
     end: watch::Sender<bool>,
-    acls: Acls<'static>,
+    root: String,
+    acls: Vec<Acl>,
 }
 
 impl Session {
@@ -58,10 +62,6 @@ impl Session {
     /// Returns the client. It sends requests in call order, regardless of when their futures are awaited.
     pub(crate) fn client(&self) -> &Client {
         &self.client
-    }
-
-    pub(crate) fn acls(&self) -> Acls<'static> {
-        self.acls
     }
 
     /// Returns the session id.

@@ -3,11 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use leasehold_core::{Check, ClaimId, Code, LockMode, LockName, Op, Result, ServerTime, StoreErrorKind};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use leasehold_core::store_support::TlsClient;
+use leasehold_core::{
+    Check, ClaimId, Code, Endpoint, LockMode, LockName, Op, Result, ServerTime, StoreErrorKind,
+};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use zookeeper_client::CreateMode;
 
+use crate::config::Login;
+use crate::conn::relay::connect_tls;
 use crate::error::Failure;
 use crate::schema::node::node_prefix;
 use crate::state::Context;
@@ -45,12 +50,18 @@ pub(crate) async fn greet(cx: &Context) -> Result<String> {
         .iter()
         .find_map(|(_, info)| info.as_ref())
         .map_or_else(|| "of unknown version".to_owned(), |info| info.version.clone());
-    let user = if cx.sessions.has_login() { "with a login" } else { "no login" };
+    let connector = &cx.sessions.connector;
+    let tls = if connector.tls.is_some() { "TLS on" } else { "TLS off" };
+    let user = match &connector.login {
+        Some(Login::Sasl { user, password: _ }) => format!("as SASL user {user:?}"),
+        Some(Login::Digest(_)) => "with a login".to_owned(),
+        None => "no login".to_owned(),
+    };
     let in_url = match servers.len() {
         1 => "one server in the URL".to_owned(),
         in_url => format!("{in_url} servers in the URL"),
     };
-    Ok(format!("ZooKeeper {version}, {in_url}, TLS off, {user}"))
+    Ok(format!("ZooKeeper {version}, {in_url}, {tls}, {user}"))
 }
 
 /// Makes one round trip.
@@ -94,12 +105,10 @@ pub(crate) async fn baseline(cx: &Context, name: &LockName) -> Result<Option<&'s
 
 /// Sends `srvr` to each server in the URL and returns the responses.
 async fn query_servers(cx: &Context) -> Vec<(String, Option<ServerInfo>)> {
-    let queries = cx.sessions.addresses().map(|address| async move {
-        let response = cx.clock.within(cx.sessions.timeout(), send_srvr(address)).await;
-        (
-            address.to_owned(),
-            response.and_then(std::result::Result::ok).and_then(|response| ServerInfo::parse(&response)),
-        )
+    let connector = &cx.sessions.connector;
+    let queries = connector.servers.iter().map(|server| async move {
+        let response = cx.clock.within(connector.timeout, send_srvr(server, connector.tls.as_ref())).await;
+        (server.to_string(), response.flatten().and_then(|response| ServerInfo::parse(&response)))
     });
     futures_util::future::join_all(queries).await
 }
@@ -111,7 +120,7 @@ async fn check_sessions(cx: &Context) -> Check {
         let long = cx.sessions.probe_timeout(LONG).await?;
         // The client gives the handshake only as long as the session it asks for, which a busy server can
         // miss.
-        let end = cx.clock.now().after(cx.sessions.timeout());
+        let end = cx.clock.now().after(cx.sessions.connector.timeout);
         let short = loop {
             match cx.sessions.probe_timeout(SHORT).await {
                 Err(_) if cx.clock.now() < end => tokio::time::sleep(SHORT).await,
@@ -134,15 +143,14 @@ async fn check_sessions(cx: &Context) -> Check {
 
 fn check_cleartext(cx: &Context) -> Check {
     const NAME: &str = "cleartext";
-    if cx.sessions.has_login() {
-        return Check::warning(
-            NAME,
-            Code::CLEARTEXT,
-            "the credentials in auth_file= are sent unencrypted",
-            "connect through a local TLS tunnel, such as stunnel",
-        );
-    }
-    Check::ok(NAME, "no TLS, but no password is sent")
+    let connector = &cx.sessions.connector;
+    let exposure = match (&connector.tls, &connector.login) {
+        (Some(_), _) => return Check::ok(NAME, "connections use TLS"),
+        (None, None) => return Check::ok(NAME, "no TLS, but no password is sent"),
+        (None, Some(Login::Digest(_))) => "the credentials in auth_file= are sent unencrypted",
+        (None, Some(Login::Sasl { .. })) => "without TLS, an eavesdropper can test guesses of the password",
+    };
+    Check::warning(NAME, Code::CLEARTEXT, exposure, "use zookeepers:// with the servers' secureClientPort")
 }
 
 fn check_servers(servers: &[(String, Option<ServerInfo>)]) -> Check {
@@ -220,12 +228,20 @@ fn check_versions(servers: &[(String, Option<ServerInfo>)]) -> Check {
 }
 
 /// Sends `srvr` to one server and returns the response.
-async fn send_srvr(address: &str) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect(address).await?;
-    stream.write_all(b"srvr").await?;
+async fn send_srvr(server: &Endpoint, tls: Option<&TlsClient>) -> Option<String> {
+    match tls {
+        Some(tls) => exchange_srvr(connect_tls(server, tls).await.ok()?).await,
+        None => exchange_srvr(TcpStream::connect(server.to_string()).await.ok()?).await,
+    }
+}
+
+async fn exchange_srvr(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Option<String> {
+    stream.write_all(b"srvr").await.ok()?;
+    stream.flush().await.ok()?;
     let mut response = Vec::new();
-    stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut response).await?;
-    Ok(String::from_utf8_lossy(&response).into_owned())
+    // A server may close without ending TLS first, which is an error after a complete response.
+    drop(stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut response).await);
+    Some(String::from_utf8_lossy(&response).into_owned())
 }
 
 #[cfg(test)]

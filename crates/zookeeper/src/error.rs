@@ -19,6 +19,12 @@ impl Failure {
             .help("check whether another program or a newer Leasehold writes below the same node")
     }
 
+    /// Creates the error for a node that exceeds a limit on what this client reads.
+    pub(crate) fn too_large(message: String) -> Self {
+        Self::new(StoreErrorKind::Protocol, message)
+            .help("if another program writes below the same root, use another one: zookeeper://host/ROOT")
+    }
+
     /// Creates the error for a response that came too late to prove that the session is alive.
     pub(crate) fn session_may_have_expired() -> Self {
         Self::new(StoreErrorKind::Unavailable, "the session may have expired during the request")
@@ -44,15 +50,17 @@ impl From<zookeeper_client::Error> for Failure {
     fn from(error: zookeeper_client::Error) -> Self {
         use zookeeper_client::Error as E;
         let failure = match &error {
-            E::NoAuth | E::InvalidAcl => Self::new(
-                StoreErrorKind::Denied,
-                "permission denied for this login",
-            )
-            .help(
-                "set auth_file= to a login with access, or grant the permissions cdrwa below the root node",
+            E::NoAuth | E::InvalidAcl => {
+                Self::new(StoreErrorKind::Denied, "permission denied: a node's ACL does not allow this login")
+                    .help(
+                        "set a user or auth_file= with access; for several logins, grant each cdrwa on the root \
+                         and below (`setAcl -R` in zkCli.sh), and add acl=root to their URLs",
+                    )
+            }
+            E::AuthFailed => Self::new(StoreErrorKind::Denied, "the login was refused, or one is required").help(
+                "check the user and password; SASL takes zookeeper://user@host?password_file=/path, and the \
+                 digest scheme auth_file=",
             ),
-            E::AuthFailed => Self::new(StoreErrorKind::Denied, "the login was refused")
-                .help("check the user and password in auth_file="),
             E::NotReadOnly => {
                 Self::new(StoreErrorKind::Unavailable, "this server is read-only: it has no leader")
                     .help(UNREACHABLE_HELP)

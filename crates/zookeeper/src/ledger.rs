@@ -4,11 +4,12 @@
 use std::time::Duration;
 
 use leasehold_core::{LockName, Marker, MarkerKind, MarkerOutcome, Record, RecordId, StoreErrorKind};
-use zookeeper_client::{CreateMode, Error, Stat};
+use zookeeper_client::{CreateMode, Error, Permission, Stat};
 
 use crate::conn::Session;
+use crate::conn::client::{MAX_CHILDREN, check_children, check_data};
 use crate::error::{Failure, Result};
-use crate::schema::paths::lock_name;
+use crate::schema::paths::{lock_name, parent};
 use crate::state::Context;
 use crate::state::cooldown::server_time;
 
@@ -17,6 +18,8 @@ const MAX_ATTEMPTS: usize = 8;
 const PRUNE_EVERY: i64 = 100;
 /// The maximum number of concurrent reads.
 const MAX_CONCURRENT: usize = 64;
+/// The maximum number of locks whose history is read concurrently.
+const MAX_CONCURRENT_LOCKS: usize = 16;
 
 /// A node's name, data and stat.
 type NodeData = (String, Vec<u8>, Stat);
@@ -27,7 +30,8 @@ pub(crate) async fn create_marker(cx: &Context, marker: &Marker) -> Result<Marke
     let path = cx.paths.marker(*kind, name, key);
     let data = marker.to_words();
     for _ in 0..MAX_ATTEMPTS {
-        match session.try_create(&path, &data).await? {
+        let directory = session.ensure_container(parent(&path), Permission::NONE);
+        match session.try_create(&path, &data, CreateMode::Persistent, directory).await? {
             Ok(_) => return Ok(MarkerOutcome::Made),
             Err(Error::NodeExists) => {}
             // The parent directory was removed concurrently.
@@ -35,6 +39,7 @@ pub(crate) async fn create_marker(cx: &Context, marker: &Marker) -> Result<Marke
             Err(error) => return Err(error.into()),
         }
         let Some((data, stat)) = session.read(&path).await? else { continue };
+        check_data(&path, &stat)?;
         let now = server_time(cx, &session).await?;
         if let Some(existing) = parse_marker(*kind, name, &data, &stat, now)? {
             return Ok(MarkerOutcome::Already(Box::new(existing)));
@@ -48,7 +53,7 @@ pub(crate) async fn create_marker(cx: &Context, marker: &Marker) -> Result<Marke
 pub(crate) async fn read_markers(cx: &Context, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
     let session = cx.sessions.any().await?;
     let all = cx.paths.markers(kind, name);
-    let nodes = session.children(&all).await?;
+    let nodes = list_or_remove(&session, &all).await?;
     if nodes.is_empty() {
         return Ok(Vec::new());
     }
@@ -58,6 +63,8 @@ pub(crate) async fn read_markers(cx: &Context, kind: MarkerKind, name: &LockName
     found.sort_by_key(|(_, _, stat)| std::cmp::Reverse(stat.czxid));
     let mut markers = Vec::new();
     for (order, (node, data, stat)) in found.into_iter().enumerate() {
+        let path = format!("{all}/{node}");
+        check_data(&path, &stat)?;
         match parse_marker(kind, name, &data, &stat, now)? {
             // Server times are whole milliseconds, so break ties to keep newer markers younger.
             Some(marker) => {
@@ -65,7 +72,7 @@ pub(crate) async fn read_markers(cx: &Context, kind: MarkerKind, name: &LockName
                 markers.push(Marker { age: marker.age + tie_break, ..marker });
             }
             None => {
-                let delete = session.client().delete(&format!("{all}/{node}"), Some(stat.version));
+                let delete = session.client().delete(&path, Some(stat.version));
                 drop(session.try_call(delete).await?);
             }
         }
@@ -93,18 +100,19 @@ pub(crate) async fn append_record(cx: &Context, record: &Record) -> Result<Recor
     let directory = cx.paths.records(&record.name);
     let path = format!("{directory}/r-");
     let data = record.to_words();
-    let sequential = CreateMode::PersistentSequential.with_acls(session.acls());
-    let create = || session.try_call(session.client().create(&path, &data, &sequential));
-    let created = match create().await? {
-        Err(Error::NoNode) => {
-            session.ensure(&directory, b"").await?;
-            create().await?
+    let mut created = Err(Error::NoNode);
+    for _ in 0..MAX_ATTEMPTS {
+        // Whoever may lock any name under an open root may also start its history.
+        let make = session.ensure_container(&directory, Permission::CREATE | Permission::READ);
+        created = session.try_create(&path, &data, CreateMode::PersistentSequential, make).await?;
+        // The directory may have been removed again because it was empty.
+        if !matches!(created, Err(Error::NoNode)) {
+            break;
         }
-        created => created,
-    };
+    }
     let (stat, number) = created?;
     if number.into_i64() % PRUNE_EVERY == PRUNE_EVERY - 1 {
-        let mut nodes = session.children(&directory).await?;
+        let mut nodes = session.directory(&directory).await?;
         nodes.sort_unstable();
         let excess = nodes.len().saturating_sub(Record::MAX_PER_LOCK.into());
         for old in &nodes[..excess] {
@@ -125,7 +133,7 @@ pub(crate) async fn read_records(
         Some(name) => vec![cx.paths.records(name)],
         None => {
             let all = cx.paths.all_records();
-            let nodes = session.children(&all).await?;
+            let nodes = session.directory(&all).await?;
             nodes
                 .iter()
                 .filter(|node| lock_name(node).is_some())
@@ -134,13 +142,12 @@ pub(crate) async fn read_records(
         }
     };
     let mut found = Vec::new();
-    for directory in directories {
-        let mut nodes = session.children(&directory).await?;
-        nodes.sort_unstable();
-        let nodes = nodes.split_off(nodes.len().saturating_sub(max));
-        found.extend(read_all(&session, &directory, nodes).await?);
+    for batch in directories.chunks(MAX_CONCURRENT_LOCKS) {
+        let reads = batch.iter().map(|directory| read_newest(&session, directory, max));
+        found.extend(futures_util::future::try_join_all(reads).await?.into_iter().flatten());
+        found.sort_by_key(|(_, _, stat)| stat.czxid);
+        found.drain(..found.len().saturating_sub(max));
     }
-    found.sort_by_key(|(_, _, stat)| stat.czxid);
     if found.is_empty() {
         return Ok(Vec::new());
     }
@@ -154,7 +161,27 @@ pub(crate) async fn read_records(
             records.push((id, record));
         }
     }
-    Ok(records.split_off(records.len().saturating_sub(max)))
+    Ok(records)
+}
+
+/// Lists one lock's markers or records, and removes the directory if it is empty. Version 0.1.0 did not create
+/// these directories as containers.
+async fn list_or_remove(session: &Session, directory: &str) -> Result<Vec<String>> {
+    let Some(stat) = session.stat(directory).await? else { return Ok(Vec::new()) };
+    check_children(directory, &stat, MAX_CHILDREN)?;
+    if stat.num_children == 0 {
+        // The server refuses if a child has been added since, or if this login may only read.
+        drop(session.try_call(session.client().delete(directory, None)).await?);
+    }
+    session.children(directory).await
+}
+
+/// Reads the newest `max` records in a directory.
+async fn read_newest(session: &Session, directory: &str, max: usize) -> Result<Vec<NodeData>> {
+    let mut nodes = list_or_remove(session, directory).await?;
+    nodes.sort_unstable();
+    let nodes = nodes.split_off(nodes.len().saturating_sub(max));
+    read_all(session, directory, nodes).await
 }
 
 /// Reads the given children of a directory, skipping any that have been deleted.

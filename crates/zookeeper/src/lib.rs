@@ -30,7 +30,7 @@
 //!   whichever is longer, plus up to one tick.
 //! - Cooldowns and lock delays block only Leasehold clients.
 //! - Leases cannot be upgraded, downgraded or transferred, and several locks cannot be claimed atomically.
-//! - TLS is not supported.
+//! - SASL is limited to DIGEST-MD5; Kerberos is not supported.
 #![forbid(unsafe_code)]
 
 mod config;

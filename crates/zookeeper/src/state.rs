@@ -2,12 +2,15 @@
 
 pub(crate) mod claims;
 pub(crate) mod cooldown;
+pub(crate) mod listing;
 pub(crate) mod queue;
 pub(crate) mod relocate;
+pub(crate) mod size;
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
+use leasehold_core::store_support::Listings;
 use leasehold_core::{Clock, Error, LockName, Op};
 use tokio::task::AbortHandle;
 
@@ -16,6 +19,8 @@ use crate::conn::pool::SessionPool;
 use crate::error::Failure;
 use crate::schema::paths::Paths;
 use crate::state::claims::LocalClaims;
+use crate::state::listing::Candidates;
+use crate::state::size::CheckedSizes;
 
 /// What the operations of one store share.
 pub(crate) struct Context {
@@ -23,6 +28,8 @@ pub(crate) struct Context {
     pub(crate) paths: Paths,
     pub(crate) sessions: SessionPool,
     pub(crate) claims: LocalClaims,
+    pub(crate) listings: Listings<Candidates>,
+    pub(crate) checked: CheckedSizes,
     pub(crate) clock: Clock,
     /// The number of consecutive claims that had to wait.
     pub(crate) wait_streak: AtomicUsize,
@@ -41,6 +48,8 @@ impl Context {
             paths,
             sessions,
             claims: LocalClaims::default(),
+            listings: Listings::default(),
+            checked: CheckedSizes::default(),
             clock,
             wait_streak: AtomicUsize::new(0),
             slow_link: AtomicBool::new(false),

@@ -31,12 +31,12 @@ use crate::watch::{wait_for_change, wait_for_end, wait_for_turn};
 pub struct ZooKeeperStore(Arc<Context>);
 
 impl ZooKeeperStore {
-    /// Creates a store from a URL. Reads the `auth_file` that the URL names, but does not connect until the
-    /// first request.
+    /// Creates a store from a URL. Reads the files that the URL names, but does not connect until the first
+    /// request.
     ///
     /// # Errors
     ///
-    /// Returns an error if the URL is invalid or the file cannot be read.
+    /// Returns an error if the URL is invalid or a file cannot be read.
     pub fn open(url: &StoreUrl) -> Result<Self> {
         Self::open_with(url, Clock::system())
     }
@@ -123,7 +123,7 @@ impl Store for ZooKeeperStore {
     }
 
     fn extra_time(&self) -> Duration {
-        self.0.sessions.round_trip.extra_time()
+        self.0.sessions.connector.round_trip.extra_time()
     }
 
     fn ledger(&self) -> Option<&dyn Ledger> {

@@ -13,6 +13,7 @@ use crate::state::Context;
 use crate::state::claims::LocalClaim;
 use crate::state::queue::{QueueView, active_cooldown, read_queue, read_queue_synced};
 use crate::state::relocate::move_to_waiter_session;
+use crate::state::size::check_size;
 
 /// The poll interval, as a fallback for watches.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -118,6 +119,7 @@ pub(crate) async fn wait_for_change(cx: &Context, name: &LockName, version: u64)
     let session = cx.sessions.any().await?;
     let (queue, cooldown) = (cx.paths.queue(name), cx.paths.cooldown(name));
     while !session.has_ended() {
+        check_size(cx, &session, name).await?;
         // Set the watches before reading, so that no change is missed.
         let children = session.client().list_and_watch_children(&queue);
         let stat = session.client().check_and_watch_stat(&queue);

@@ -69,6 +69,8 @@ const ZOOKEEPER_JARS: &[&str] = &[
     "netty-transport",
     "netty-codec",
     "netty-handler",
+    "netty-transport-native-unix-common",
+    "netty-transport-native-epoll",
     "zookeeper-jute",
     "zookeeper",
 ];

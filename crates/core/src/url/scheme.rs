@@ -61,8 +61,8 @@ const REDLOCK_OPTIONS: [&str; 11] = [
 ];
 
 #[rustfmt::skip]
-const ZOOKEEPER_OPTIONS: [&str; 11] = [
-    "auth_file", "session", "timeout", "tick", "sasl", "password_file",
+const ZOOKEEPER_OPTIONS: [&str; 12] = [
+    "auth_file", "session", "timeout", "tick", "acl", "sasl", "password_file",
     "ca", "cert", "key", "server_name", "tls_verify"
 ];
 

@@ -1,19 +1,58 @@
 //! Requests for single nodes, with the usual handling of missing and existing nodes.
 
-use zookeeper_client::{CreateMode, Error, MultiWriteError, Stat};
+use zookeeper_client::{CreateMode, CreateSequence, Error, MultiWriteError, Stat};
 
 use crate::conn::Session;
-use crate::error::Result;
-use crate::schema::paths::parent;
+use crate::error::{Failure, Result};
+
+/// The maximum size of the data that is read from a node.
+const MAX_DATA_BYTES: i32 = 256 << 10;
+/// The maximum number of children that are read from a directory other than a queue.
+pub(crate) const MAX_CHILDREN: usize = 250_000;
+
+/// Fails if a node's data is too large to read.
+pub(crate) fn check_data(path: &str, stat: &Stat) -> Result<()> {
+    if stat.data_length <= MAX_DATA_BYTES {
+        return Ok(());
+    }
+    let (size, limit) = (stat.data_length, MAX_DATA_BYTES >> 10);
+    Err(Failure::too_large(format!("{path} has {size} bytes of data, and the limit is {limit} KiB")))
+}
+
+/// Fails if a node has more than `max` children.
+pub(crate) fn check_children(path: &str, stat: &Stat, max: usize) -> Result<()> {
+    let count = stat.num_children;
+    if usize::try_from(count).is_ok_and(|count| count > max) {
+        return Err(Failure::too_large(format!("{path} has {count} children, and the limit is {max}")));
+    }
+    Ok(())
+}
 
 impl Session {
-    /// Returns a node's data and stat, or `None` if it does not exist.
+    /// Returns a node's stat, or `None` if it does not exist.
+    pub(crate) async fn stat(&self, path: &str) -> Result<Option<Stat>> {
+        self.call(self.client.check_stat(path)).await
+    }
+
+    /// Returns a node's data and stat, or `None` if it does not exist. Data that fails [`check_data`] is not
+    /// Leasehold's, and is returned as empty.
     pub(crate) async fn read(&self, path: &str) -> Result<Option<(Vec<u8>, Stat)>> {
+        let Some(stat) = self.stat(path).await? else { return Ok(None) };
+        if stat.data_length == 0 || check_data(path, &stat).is_err() {
+            return Ok(Some((Vec::new(), stat)));
+        }
         match self.try_call(self.client.get_data(path)).await? {
             Ok(found) => Ok(Some(found)),
             Err(Error::NoNode) => Ok(None),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Like `children`, but first checks their number.
+    pub(crate) async fn directory(&self, path: &str) -> Result<Vec<String>> {
+        let Some(stat) = self.stat(path).await? else { return Ok(Vec::new()) };
+        check_children(path, &stat, MAX_CHILDREN)?;
+        self.children(path).await
     }
 
     /// Lists a node's children. Returns an empty list if the node does not exist.
@@ -39,26 +78,22 @@ impl Session {
         }
     }
 
-    /// Creates a persistent node and its parents, unless it exists.
-    pub(crate) async fn ensure(&self, path: &str, data: &[u8]) -> Result<()> {
-        match self.try_create(path, data).await? {
-            Ok(_) | Err(Error::NodeExists) => Ok(()),
-            Err(error) => Err(error.into()),
+    /// Creates a node, and returns ZooKeeper's result. If its directory is missing, awaits `make_directory` and
+    /// tries again.
+    pub(crate) async fn try_create(
+        &self,
+        path: &str,
+        data: &[u8],
+        mode: CreateMode,
+        make_directory: impl Future<Output = Result<()>>,
+    ) -> Result<Result<(Stat, CreateSequence), Error>> {
+        let options = mode.with_acls(self.acls());
+        let create = || self.try_call(self.client().create(path, data, &options));
+        match create().await? {
+            Err(Error::NoNode) => make_directory.await?,
+            created => return Ok(created),
         }
-    }
-
-    /// Like `ensure`, but returns ZooKeeper's result, so that the caller can tell whether the node existed.
-    pub(crate) async fn try_create(&self, path: &str, data: &[u8]) -> Result<Result<Stat, Error>> {
-        let persistent = CreateMode::Persistent.with_acls(self.acls());
-        let create = || self.try_call(self.client().create(path, data, &persistent));
-        let created = match create().await? {
-            Err(Error::NoNode) => {
-                self.call(self.client().mkdir(parent(path), &persistent)).await?;
-                create().await?
-            }
-            created => created,
-        };
-        Ok(created.map(|(stat, _)| stat))
+        create().await
     }
 
     /// Replaces a node's data. Returns `false` if the node does not exist.

@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{BootTime, ClaimId, Clock, RoundTrip, SuspectedLoss};
+use leasehold_core::{BootTime, ClaimId, Clock, SuspectedLoss};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
-use zookeeper_client::{Acls, Client, Connector, Error, SessionState};
+use zookeeper_client::{Acls, Client, SessionState};
 
 use crate::config::Settings;
 use crate::conn::Session;
+use crate::conn::connector::Connector;
 use crate::conn::heartbeat::{HEARTBEATS_PER_TIMEOUT, Heartbeats};
 use crate::conn::purpose::Purpose;
 use crate::error::{Failure, Result};
@@ -38,11 +39,9 @@ type Slot = Arc<tokio::sync::Mutex<Option<PooledSession>>>;
 
 /// The session pool of one store.
 pub(crate) struct SessionPool {
-    addresses: String,
-    login: Option<leasehold_core::Secret>,
+    pub(crate) connector: Connector,
     dedicated: bool,
-    timeout: Duration,
-    pub(crate) round_trip: Arc<RoundTrip>,
+    inherits_acl: bool,
     tick: Duration,
     root: String,
     clock: Clock,
@@ -68,14 +67,11 @@ impl LossSignal {
 
 impl SessionPool {
     pub(crate) fn new(settings: &Settings, paths: &Paths, clock: &Clock) -> Self {
-        let Settings { addresses, root: _, login, dedicated, timeout, tick, label: _ } = settings;
         Self {
-            addresses: addresses.join(","),
-            login: login.clone(),
-            dedicated: *dedicated,
-            timeout: *timeout,
-            round_trip: Arc::default(),
-            tick: *tick,
+            connector: Connector::new(settings, clock),
+            dedicated: settings.dedicated,
+            inherits_acl: settings.inherits_acl,
+            tick: settings.tick,
             root: paths.root().to_owned(),
             clock: clock.clone(),
             slots: Mutex::default(),
@@ -197,53 +193,11 @@ impl SessionPool {
 
     /// Opens a temporary session to find the timeout that the server grants when asked for `lifetime`.
     pub(crate) async fn probe_timeout(&self, lifetime: Duration) -> Result<Duration> {
-        Ok(self.connect_client(Client::connector(), lifetime).await?.session_timeout())
-    }
-
-    /// Returns the address of each server in the URL.
-    pub(crate) fn addresses(&self) -> impl Iterator<Item = &str> {
-        self.addresses.split(',')
-    }
-
-    pub(crate) fn timeout(&self) -> Duration {
-        self.timeout
-    }
-
-    pub(crate) fn has_login(&self) -> bool {
-        self.login.is_some()
-    }
-
-    async fn connect_client(&self, connector: Connector, lifetime: Duration) -> Result<Client> {
-        let mut connector = connector.with_session_timeout(lifetime).with_fail_eagerly();
-        if let Some(login) = &self.login {
-            connector = connector.with_auth("digest", login.expose().as_bytes());
-        }
-        let connector = &connector;
-        let attempt = || async move {
-            let started = self.clock.now();
-            let client = connector.clone().connect(&self.addresses).await?;
-            // The handshake is followed by a ping.
-            self.round_trip.record(self.clock.now().since(started) / 2);
-            Ok::<_, Error>(client)
-        };
-        let mut first = std::pin::pin!(attempt());
-        let mut connected = self.clock.within(self.timeout, first.as_mut()).await;
-        if connected.is_none() {
-            // The server may be silent, or the link slow: try again, and keep the first attempt going
-            // meanwhile.
-            let either = async {
-                tokio::select! {
-                    connected = first => connected,
-                    connected = attempt() => connected,
-                }
-            };
-            connected = self.clock.within(self.timeout, either).await;
-        }
-        // Without a connection, no request was sent.
-        match connected {
-            None => Err(Failure::timed_out().not_executed()),
-            Some(connected) => connected.map_err(|error| Failure::from(error).not_executed()),
-        }
+        Ok(self
+            .connector
+            .connect(Client::connector().with_session_timeout(lifetime))
+            .await?
+            .session_timeout())
     }
 
     async fn connect(&self, purpose: Purpose) -> Result<Session> {
@@ -252,29 +206,36 @@ impl SessionPool {
         // freed.
         let max_lag = self.tick / 2 + PING_MARGIN;
         let wanted = purpose.lifetime(max_lag);
-        let client = self.connect_client(Client::connector().with_detached(), wanted).await?;
+        let client =
+            self.connector.connect(Client::connector().with_detached().with_session_timeout(wanted)).await?;
         let lifetime = client.session_timeout();
         let lag = (lifetime / 4).min(max_lag);
-        Ok(Session {
+        let acls = if self.connector.login.is_some() { Acls::creator_all() } else { Acls::anyone_all() };
+        let mut session = Session {
             client,
             lifetime,
             max_lease_ttl: purpose.max_lease_ttl(wanted, lifetime),
             waiters_only: purpose == Purpose::Waiting,
-            timeout: self.timeout,
-            round_trip: self.round_trip.clone(),
+            timeout: self.connector.timeout,
+            round_trip: self.connector.round_trip.clone(),
             clock: self.clock.clone(),
             heartbeats: Mutex::new(Heartbeats::new(started, lag)),
             ended: AtomicBool::new(false),
             end: watch::Sender::new(false),
-            acls: if self.login.is_some() { Acls::creator_all() } else { Acls::anyone_all() },
-        })
+            root: self.root.clone(),
+            acls: acls.to_vec(),
+        };
+        if self.inherits_acl {
+            session.inherit_root_acl().await.map_err(Failure::not_executed)?;
+        }
+        Ok(session)
     }
 }
 
 impl fmt::Debug for SessionPool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SessionPool")
-            .field("addresses", &self.addresses)
+            .field("servers", &self.connector.servers)
             .field("dedicated", &self.dedicated)
             .finish_non_exhaustive()
     }

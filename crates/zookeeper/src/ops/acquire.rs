@@ -28,6 +28,7 @@ use crate::state::queue::{
     QueueView, active_cooldown, build_view, read_queue, read_queue_after_write, token_from_zxid, token_of,
 };
 use crate::state::relocate::{move_claim, move_to_waiter_session};
+use crate::state::size::check_size;
 
 /// How many times a claim is retried after its directory or its queue entry disappeared.
 const MAX_ATTEMPTS: usize = MAX_SEQUENCE_RACES + 8;
@@ -105,6 +106,7 @@ fn mark_spent(cx: &Context, claim: &Claim) {
 /// Submits a claim that has no known node.
 async fn submit_new(cx: &Context, claim: &Claim, attempt: usize, started: BootTime) -> Result<Step> {
     let session = initial_session(cx, claim).await?;
+    check_size(cx, &session, &claim.name).await?;
     let mut number = None;
     if claim.turn == QueuePolicy::Now {
         // Check first, so that a non-waiting claim that cannot succeed never appears in the queue.

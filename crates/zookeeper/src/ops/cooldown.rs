@@ -5,7 +5,7 @@
 //! atomically.
 
 use leasehold_core::{Claim, LockDelay, Note, fault};
-use zookeeper_client::{CreateMode, Error, MultiWriteError};
+use zookeeper_client::{CreateMode, Error, MultiWriteError, Permission};
 
 use crate::conn::Session;
 use crate::error::Result;
@@ -30,11 +30,10 @@ pub(crate) async fn write_deferred_cooldown(cx: &Context, session: &Session, cla
     let data = CooldownEntry::encode_deferred(at_least, delay, session.lifetime, &claim.owner, &Note::NONE);
     let client = session.client();
     let persistent = CreateMode::Persistent.with_acls(session.acls());
-    let container = CreateMode::Container.with_acls(session.acls());
     loop {
         match session.try_call(client.create(&path, &data, &persistent)).await? {
             Ok(_) => return Ok(()),
-            Err(Error::NoNode) => session.call(client.mkdir(parent(&path), &container)).await?,
+            Err(Error::NoNode) => session.ensure_container(parent(&path), Permission::NONE).await?,
             // A renewal moves the start of the lock delay, while `at_least` still counts from the grant.
             Err(Error::NodeExists) if delay.is_zero() => return Ok(()),
             Err(Error::NodeExists) => match session.try_call(client.set_data(&path, &data, None)).await? {

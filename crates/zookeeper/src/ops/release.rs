@@ -7,7 +7,7 @@ use leasehold_core::{
     ClaimId, LockName, Note, Owner, Release, ReleaseMode, StoreErrorKind, TOMBSTONE_TTL, Verdict, admit,
     fault,
 };
-use zookeeper_client::{CreateMode, Error, MultiWriteError};
+use zookeeper_client::{CreateMode, Error, MultiWriteError, Permission};
 
 use crate::conn::Session;
 use crate::error::{Failure, Result};
@@ -158,13 +158,20 @@ async fn release_with_cooldown(
             Err(MultiWriteError::OperationFailed { index: 0, source: Error::NoNode })
                 if view.cooldown.is_none() =>
             {
-                session.call(session.client().mkdir(&cx.paths.cooldowns(), &persistent)).await?;
+                session.ensure_common(&cx.paths.cooldowns(), Permission::NONE).await?;
             }
             // The deferred cooldown node does not exist.
             Err(MultiWriteError::OperationFailed { index: 2, source: Error::NoNode }) => deferred = None,
             // Another client changed the cooldown or deleted the lease, so retry.
-            Err(MultiWriteError::OperationFailed { .. }) => {}
-            Err(MultiWriteError::RequestFailed { source }) => return Err(source.into()),
+            Err(MultiWriteError::OperationFailed {
+                source: Error::NoNode | Error::NodeExists | Error::BadVersion,
+                ..
+            }) => {}
+            Err(
+                MultiWriteError::OperationFailed { source, .. } | MultiWriteError::RequestFailed { source },
+            ) => {
+                return Err(source.into());
+            }
         }
     }
     Err(Failure::new(StoreErrorKind::Unavailable, "the cooldown changed on every attempt to set it"))
@@ -201,13 +208,15 @@ pub(crate) async fn end_cooldowns(cx: &Context, name: &LockName, by: &Owner) -> 
 
 /// Writes a tombstone for `id` and deletes some old ones.
 async fn write_tombstone(cx: &Context, session: &Session, id: ClaimId) -> Result<()> {
-    let now = match session.try_create(&cx.paths.tombstone(id), b"").await? {
-        Ok(stat) => stat.ctime,
-        Err(Error::NodeExists) => return Ok(()),
-        Err(error) => return Err(error.into()),
-    };
     let all = cx.paths.tombstones();
-    let tombstones = session.call(session.client().list_children(&all)).await?;
+    let directory = session.ensure_common(&all, Permission::NONE);
+    let now =
+        match session.try_create(&cx.paths.tombstone(id), b"", CreateMode::Persistent, directory).await? {
+            Ok((stat, _)) => stat.ctime,
+            Err(Error::NodeExists) => return Ok(()),
+            Err(error) => return Err(error.into()),
+        };
+    let tombstones = session.directory(&all).await?;
     let from = fastrand::usize(..tombstones.len().max(1));
     for tombstone in tombstones.iter().cycle().skip(from).take(SWEEP_SIZE.min(tombstones.len())) {
         let path = format!("{all}/{tombstone}");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_core::store_support::encode_cooldown;
 use leasehold_core::{Cooldown, Note, Owner, encoding};
-use zookeeper_client::{Error, Stat};
+use zookeeper_client::{Error, Permission, Stat};
 
 use crate::conn::Session;
 use crate::error::{Failure, Result};
@@ -90,7 +90,7 @@ pub(crate) async fn server_time(cx: &Context, session: &Session) -> Result<i64> 
     for _ in 0..2 {
         match session.try_call(session.client().set_data(&clock, b"", None)).await? {
             Ok(stat) => return Ok(stat.mtime),
-            Err(Error::NoNode) => session.ensure(&clock, b"").await?,
+            Err(Error::NoNode) => session.ensure_common(&clock, Permission::WRITE).await?,
             Err(error) => return Err(error.into()),
         }
     }

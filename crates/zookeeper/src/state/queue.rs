@@ -13,6 +13,7 @@ use crate::schema::paths::parse_guid;
 use crate::schema::value::ClaimValue;
 use crate::state::Context;
 use crate::state::cooldown::{CooldownEntry, server_time};
+use crate::state::size::check_size;
 
 /// The state of a lock, as read from one server.
 #[derive(Debug, Clone)]
@@ -90,6 +91,7 @@ impl QueueView {
 /// Reads a lock's state from the session's server. The result may lag behind the leader, but never behind
 /// earlier responses on this session.
 pub(crate) async fn read_queue(cx: &Context, session: &Session, name: &LockName) -> Result<QueueView> {
+    check_size(cx, session, name).await?;
     let (queue, cooldown) = (cx.paths.queue(name), cx.paths.cooldown(name));
     // Send in this order, so that a lock released into a cooldown is never seen as free.
     let deferred = cx.paths.deferred_cooldowns(name);

@@ -1,5 +1,6 @@
-//! Server health checks, and the access that a login denies to other clients.
+//! Server health checks, URL spellings, and the access that a login denies to other clients.
 
+use leasehold_conformance::direct::{claim, granted};
 use leasehold_core::{Doctor as _, Health, LockName, Store as _};
 use leasehold_harness::servers::zookeeper::{Ensemble, ZooKeeper, url};
 use leasehold_harness::servers::{Server, or_skip};
@@ -66,4 +67,13 @@ async fn nodes_created_with_a_login_are_denied_without_it() {
     let cleartext = ours.checkup().await.into_iter().find(|check| check.name == "cleartext").unwrap();
     assert_eq!(cleartext.health, Health::Warning);
     assert!(!format!("{ours} {ours:?} {cleartext:?} {:?}", ours.greet().await).contains("hunter2"));
+}
+
+#[tokio::test]
+async fn zk_spelling_reaches_the_same_locks() {
+    let Some(server) = start() else { return };
+    let held = claim("job");
+    granted(&open(&format!("zk://{}/app?timeout=20s", server.address())), &held).await;
+    let store = open(&format!("{}/app?timeout=20s", url(&server)));
+    assert_eq!(store.inspect(&held.name).await.unwrap().holders[0].id, held.id);
 }

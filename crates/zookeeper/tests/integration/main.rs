@@ -3,4 +3,8 @@
 
 mod doctor;
 mod faults;
+mod limits;
+mod logins;
 mod round_trips;
+mod support;
+mod tls;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use zookeeper_client::{Client, Error};
 
+use super::certificates::Certificates;
 use super::members::{Kind, ip_of};
 use super::net::Host;
 use super::{Port, Recipe, Server, StartError, raw_client};
@@ -15,6 +16,7 @@ use super::{Port, Recipe, Server, StartError, raw_client};
 pub const TICK: u64 = 500;
 /// The launcher that runs `java` with ZooKeeper on the class path.
 pub const TOOL: &str = "zookeeper-java";
+const AUTH: &str = "org.apache.zookeeper.server.auth";
 const MAIN: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 
 /// The configuration of a test ZooKeeper.
@@ -26,6 +28,10 @@ pub struct ZooKeeper {
     pub properties: Vec<String>,
     /// The host of a test network to run on, instead of this machine.
     pub host: Option<Host>,
+    /// A second client port, for TLS.
+    secure_port: Option<u16>,
+    /// The SASL users and their passwords.
+    sasl_users: Vec<(String, String)>,
     /// The server ID in an ensemble, or `None` if standalone.
     member: Option<usize>,
     /// Keeps the ensemble's quorum and election ports reserved.
@@ -46,6 +52,20 @@ impl ZooKeeper {
     #[must_use]
     pub fn line(mut self, line: impl Into<String>) -> Self {
         self.lines.push(line.into());
+        self
+    }
+
+    /// Also listens on `port` with TLS and the server's [`Certificates`], and demands a client certificate
+    /// there.
+    #[must_use]
+    pub fn tls(self, port: u16) -> Self {
+        Self { secure_port: Some(port), ..self }
+    }
+
+    /// Adds a user for SASL with DIGEST-MD5.
+    #[must_use]
+    pub fn sasl_user(mut self, user: &str, password: &str) -> Self {
+        self.sasl_users.push((user.to_owned(), password.to_owned()));
         self
     }
 
@@ -139,7 +159,7 @@ impl Recipe for ZooKeeper {
     }
 
     fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
-        let Self { lines, properties, host, member, peer_ports: _ } = self;
+        let Self { lines, properties, host, secure_port, sasl_users, member, peer_ports: _ } = self;
         let data = folder.join("data");
         std::fs::create_dir_all(&data)?;
         if let Some(member) = member {
@@ -154,6 +174,22 @@ impl Recipe for ZooKeeper {
             "maxClientCnxns=0".to_owned(),
             "4lw.commands.whitelist=*".to_owned(),
         ];
+        let mut properties = properties.clone();
+        if let Some(port) = secure_port {
+            all.extend([
+                format!("secureClientPort={port}"),
+                format!("secureClientPortAddress={}", self.ip()),
+            ]);
+            all.extend(tls_lines(folder)?);
+        }
+        if !sasl_users.is_empty() {
+            let users: Vec<_> =
+                sasl_users.iter().map(|(user, word)| format!("user_{user}={word:?}")).collect();
+            let (file, users) = (folder.join("jaas.conf"), users.join(" "));
+            std::fs::write(&file, format!("Server {{ {AUTH}.DigestLoginModule required {users}; }};"))?;
+            properties.push(format!("java.security.auth.login.config={}", file.display()));
+            all.push(format!("authProvider.sasl={AUTH}.SASLAuthenticationProvider"));
+        }
         all.extend(lines.iter().cloned());
         let file = folder.join("zookeeper.cfg");
         std::fs::write(&file, all.join("\n") + "\n")?;
@@ -172,6 +208,18 @@ impl Recipe for ZooKeeper {
     fn host(&self) -> Option<&Host> {
         self.host.as_ref()
     }
+}
+
+/// Writes the key store, and returns the configuration lines for TLS.
+fn tls_lines(folder: &Path) -> io::Result<[String; 3]> {
+    let (files, store) = (Certificates::of(folder), folder.join("keystore.pem"));
+    files.make()?;
+    std::fs::write(&store, [std::fs::read(&files.key)?, std::fs::read(&files.certificate)?].concat())?;
+    Ok([
+        "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory".to_owned(),
+        format!("ssl.keyStore.location={}", store.display()),
+        format!("ssl.trustStore.location={}", files.ca.display()),
+    ])
 }
 
 /// What a server is at the moment.

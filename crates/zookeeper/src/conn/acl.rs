@@ -1,0 +1,68 @@
+//! The ACLs of new nodes, and the directories that all logins under one root have in common.
+
+use leasehold_core::StoreErrorKind;
+use zookeeper_client::{Acl, Acls, AuthId, CreateMode, Error, Permission};
+
+use crate::conn::Session;
+use crate::error::{Failure, Result};
+use crate::schema::paths::parent;
+
+impl Session {
+    /// Returns the ACL of this session's nodes.
+    pub(crate) fn acls(&self) -> Acls<'_> {
+        Acls::new(&self.acls)
+    }
+
+    /// Gives this session's nodes the ACL of the root, if it exists.
+    pub(super) async fn inherit_root_acl(&mut self) -> Result<()> {
+        let root = self.root_acl().await?;
+        if root.iter().any(is_masked) {
+            let message = format!("acl=root needs the admin permission on {}, to read its ACL", self.root);
+            return Err(Failure::new(StoreErrorKind::Denied, message).help("grant this login cdrwa there"));
+        }
+        if !root.is_empty() {
+            self.acls = root;
+        }
+        Ok(())
+    }
+
+    /// Creates a node that is not specific to one lock, and its parents, unless they exist.
+    ///
+    /// Its creator must not shut out the other logins, so it gets the ACL of the root. If the root is open to
+    /// anyone, the node is too, but only for the operations in `anyone`.
+    pub(crate) async fn ensure_common(&self, path: &str, anyone: Permission) -> Result<()> {
+        let (open, named): (Vec<_>, Vec<_>) =
+            self.root_acl().await?.into_iter().partition(|acl| *acl.auth_id() == AuthId::anyone());
+        let mut acls = self.acls.clone();
+        acls.extend(named.into_iter().filter(|acl| !is_masked(acl)));
+        self.call(self.client.mkdir(parent(path), &CreateMode::Persistent.with_acls(Acls::new(&acls))))
+            .await?;
+        let allowed = open.iter().map(|acl| acl.permission() & anyone).filter(|may| *may != Permission::NONE);
+        acls.extend(allowed.map(|may| Acl::new(may, AuthId::anyone())));
+        self.call(self.client.mkdir(path, &CreateMode::Persistent.with_acls(Acls::new(&acls)))).await
+    }
+
+    /// Creates one lock's directory within a [common](Self::ensure_common) one. The servers delete it once its
+    /// last child is gone.
+    pub(crate) async fn ensure_container(&self, path: &str, anyone: Permission) -> Result<()> {
+        let container = CreateMode::Container.with_acls(self.acls());
+        if self.call(self.client.check_stat(parent(path))).await?.is_none() {
+            self.ensure_common(parent(path), anyone).await?;
+        }
+        self.call(self.client.mkdir(path, &container)).await
+    }
+
+    /// Returns no entries if the root does not exist or its ACL may not be read.
+    async fn root_acl(&self) -> Result<Vec<Acl>> {
+        match self.try_call(self.client.get_acl(&self.root)).await? {
+            Ok((acls, _)) => Ok(acls),
+            Err(Error::NoNode | Error::NoAuth) => Ok(Vec::new()),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+/// A server hides password hashes from a client without the admin permission.
+fn is_masked(acl: &Acl) -> bool {
+    acl.scheme() == "digest" && acl.id().ends_with(":x")
+}

@@ -1,0 +1,95 @@
+//! Connects a client: the choice of server, TLS and the login.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use leasehold_core::store_support::TlsClient;
+use leasehold_core::{Clock, Endpoint, RoundTrip, Secret, StoreErrorKind};
+use zookeeper_client::{Client, SaslOptions};
+
+use crate::config::{Login, Settings};
+use crate::conn::relay::Relay;
+use crate::error::{Failure, Result};
+
+/// What is needed to reach the servers.
+pub(crate) struct Connector {
+    pub(crate) servers: Vec<Endpoint>,
+    pub(crate) login: Option<Login>,
+    pub(crate) tls: Option<TlsClient>,
+    pub(crate) timeout: Duration,
+    pub(crate) round_trip: Arc<RoundTrip>,
+    clock: Clock,
+}
+
+impl Connector {
+    pub(crate) fn new(settings: &Settings, clock: &Clock) -> Self {
+        Self {
+            servers: settings.servers.clone(),
+            login: settings.login.clone(),
+            tls: settings.tls.clone(),
+            timeout: settings.timeout,
+            round_trip: Arc::default(),
+            clock: clock.clone(),
+        }
+    }
+
+    /// Opens a session with the current password. If that fails, no request was sent.
+    pub(crate) async fn connect(&self, options: zookeeper_client::Connector) -> Result<Client> {
+        let options = options.with_fail_eagerly();
+        let connected = match &self.login {
+            None => self.connect_in_time(options).await,
+            Some(Login::Digest(login)) => {
+                self.connect_in_time(options.with_auth("digest", login.expose().as_bytes())).await
+            }
+            Some(Login::Sasl { user, password }) => {
+                let attempt = |password: Option<Secret>| {
+                    let password = password.as_ref().map_or("", Secret::expose).to_owned();
+                    self.connect_in_time(options.with_sasl(SaslOptions::digest_md5(user.clone(), password)))
+                };
+                Failure::log_in(Some(password), self.timeout, attempt).await
+            }
+        };
+        connected.map_err(Failure::not_executed)
+    }
+
+    async fn connect_in_time(&self, options: zookeeper_client::Connector) -> Result<Client> {
+        let mut first = std::pin::pin!(self.attempt(options.clone()));
+        let mut connected = self.clock.within(self.timeout, first.as_mut()).await;
+        if connected.is_none() {
+            // The server may be silent, or the link slow: try again, and keep the first attempt going
+            // meanwhile.
+            let either = async {
+                tokio::select! {
+                    connected = first => connected,
+                    connected = self.attempt(options) => connected,
+                }
+            };
+            connected = self.clock.within(self.timeout, either).await;
+        }
+        connected.unwrap_or_else(|| Err(Failure::timed_out()))
+    }
+
+    async fn attempt(&self, options: zookeeper_client::Connector) -> Result<Client> {
+        let relay = self.tls.as_ref().map(|tls| Relay::start(&self.servers, tls)).transpose()?;
+        let addresses: Vec<String> = match &relay {
+            Some(relay) => relay.addresses().iter().map(ToString::to_string).collect(),
+            None => self.servers.iter().map(ToString::to_string).collect(),
+        };
+        let started = self.clock.now();
+        match options.connect(&addresses.join(",")).await {
+            Ok(client) => {
+                // The handshake is followed by a ping.
+                self.round_trip.record(self.clock.now().since(started) / 2);
+                if let Some(relay) = relay {
+                    relay.serve(&client);
+                }
+                Ok(client)
+            }
+            Err(error) => {
+                let failure = Failure::from(error);
+                let relay = relay.filter(|_| failure.kind() == StoreErrorKind::Unavailable);
+                Err(relay.and_then(|relay| relay.failure()).unwrap_or(failure))
+            }
+        }
+    }
+}
