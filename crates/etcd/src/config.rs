@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::store_support::client_identity;
+use leasehold_core::store_support::{TlsClient, TlsOptions};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 
 /// The default key prefix.
@@ -14,7 +14,7 @@ const DEFAULT_PORT: u16 = 2379;
 pub(crate) struct Settings {
     /// The `host:port` of each member.
     pub(crate) addresses: Vec<String>,
-    pub(crate) tls: Option<Tls>,
+    pub(crate) tls: Option<TlsClient>,
     /// The user and password, if the cluster requires authentication.
     pub(crate) login: Option<(String, Secret)>,
     /// The prefix of all keys. It ends with a slash.
@@ -23,15 +23,6 @@ pub(crate) struct Settings {
     pub(crate) timeout: Duration,
     /// The name of the store in error messages.
     pub(crate) label: String,
-}
-
-/// TLS settings.
-#[derive(Debug, Clone)]
-pub(crate) struct Tls {
-    /// The CA certificates to use instead of the system's trust store.
-    pub(crate) ca: Option<Vec<u8>>,
-    /// The client certificate and its private key.
-    pub(crate) identity: Option<(Vec<u8>, Secret)>,
 }
 
 impl Settings {
@@ -46,17 +37,7 @@ impl Settings {
                 return Err(UrlError::new(format!("{url} is not an etcd URL"), "etcd://host1,host2,host3"));
             }
         };
-        let (ca, cert, key) = (url.file("ca")?, url.file("cert")?, url.file("key")?);
-        if !encrypted && (ca.is_some() || cert.is_some() || key.is_some()) {
-            return Err(UrlError::new(
-                "cannot use ca=, cert= or key= with etcd://, which is not encrypted",
-                "write etcds:// to use TLS",
-            ));
-        }
-        let identity = match client_identity(cert, key)? {
-            Some((cert, key)) => Some((cert, secret("key", key)?)),
-            None => None,
-        };
+        let tls = TlsOptions::from_url(url, encrypted)?.map(TlsClient::new).transpose()?;
         let login = match (user.clone(), url.password_or_file()?) {
             (Some(user), Some(password)) => Some((user, password)),
             (None, None) => None,
@@ -76,7 +57,6 @@ impl Settings {
         let prefix = prefix(path)?;
         let suffix = if prefix == DEFAULT_PREFIX { String::new() } else { format!("/{path}") };
         let label = format!("{}://{}{suffix}", scheme.as_str(), addresses.join(","));
-        let tls = encrypted.then_some(Tls { ca, identity });
         Ok(Self { addresses, tls, login, prefix, timeout, label })
     }
 }
@@ -93,13 +73,6 @@ fn prefix(path: &str) -> Result<String, UrlError> {
         ));
     }
     Ok(format!("{}/", path.strip_suffix('/').unwrap_or(path)))
-}
-
-fn secret(option: &str, bytes: Vec<u8>) -> Result<Secret, UrlError> {
-    let text = String::from_utf8(bytes);
-    let text =
-        text.map_err(|_| UrlError::new(format!("invalid {option}= file: expected text"), "use a PEM file"))?;
-    Ok(Secret::new(text))
 }
 
 #[cfg(test)]

@@ -13,13 +13,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{Op, Result as StoreResult, SuspectedLoss};
+use leasehold_core::{Op, Result as StoreResult, Secret, SuspectedLoss};
 use tokio::sync::Notify;
 use tonic::metadata::{Ascii, MetadataValue};
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Request, Response, Status};
 
-use crate::config::{Settings, Tls};
+use crate::config::Settings;
 use crate::conn::proto::auth_client::AuthClient;
 use crate::conn::proto::{AuthenticateRequest, ResponseHeader};
 use crate::conn::tls_probe::diagnose_tls;
@@ -48,7 +48,6 @@ pub(crate) struct Connection {
 
 struct Host {
     address: String,
-    endpoint: Endpoint,
     channel: Mutex<Option<Channel>>,
 }
 
@@ -64,9 +63,9 @@ struct Seen {
 impl Connection {
     pub(crate) fn new(settings: &Settings) -> StoreResult<Self> {
         let hosts = settings.addresses.iter().map(|address| {
-            let endpoint = endpoint(address, settings)
+            endpoint(address, settings)
                 .map_err(|failure| failure.into_error(Op::Open, None, &settings.label))?;
-            Ok(Host { address: address.clone(), endpoint, channel: Mutex::new(None) })
+            Ok(Host { address: address.clone(), channel: Mutex::new(None) })
         });
         let hosts = hosts.collect::<StoreResult<Vec<_>>>()?;
         // Start at a random member to spread the load.
@@ -167,7 +166,7 @@ impl Connection {
             return Err(Failure::malformed("the URL has no member"));
         };
         let response = async {
-            let channel = host.channel();
+            let channel = host.channel(&self.settings)?;
             let request = self.authenticated(&channel, &host.address, message).await?;
             send(channel, request).await.map_err(|status| Failure::from_status(&status, &host.address))
         };
@@ -188,7 +187,7 @@ impl Connection {
         let Some(host) = self.hosts.get(index) else {
             return Err(Failure::malformed("the URL has no member"));
         };
-        let channel = host.channel();
+        let channel = host.channel(&self.settings)?;
         let prepared =
             tokio::time::timeout(self.settings.timeout, self.authenticated(&channel, &host.address, message));
         match prepared.await {
@@ -232,10 +231,14 @@ impl Connection {
             let token = match known {
                 Some(token) => token,
                 None => {
-                    let login =
-                        AuthenticateRequest { name: user.clone(), password: password.expose().to_owned() };
-                    let response = AuthClient::new(channel.clone()).authenticate(login).await;
-                    let response = response.map_err(|status| Failure::from_status(&status, address))?;
+                    let authenticate = |password: Option<Secret>| async move {
+                        let password = password.as_ref().map_or("", Secret::expose).to_owned();
+                        let login = AuthenticateRequest { name: user.clone(), password };
+                        let response = AuthClient::new(channel.clone()).authenticate(login).await;
+                        response.map_err(|status| Failure::from_status(&status, address))
+                    };
+                    let response =
+                        Box::pin(Failure::log_in(Some(password), self.timeout(), authenticate)).await?;
                     let mut token: MetadataValue<Ascii> = response
                         .into_inner()
                         .token
@@ -303,9 +306,13 @@ impl Connection {
 }
 
 impl Host {
-    /// Returns the channel, creating it on first use or after a disconnect.
-    fn channel(&self) -> Channel {
-        lock(&self.channel).get_or_insert_with(|| self.endpoint.connect_lazy()).clone()
+    /// Returns the channel, creating it with the current certificates on first use or after a disconnect.
+    fn channel(&self, settings: &Settings) -> Result<Channel> {
+        let mut channel = lock(&self.channel);
+        match &*channel {
+            Some(channel) => Ok(channel.clone()),
+            None => Ok(channel.insert(endpoint(&self.address, settings)?.connect_lazy()).clone()),
+        }
     }
 
     fn disconnect(&self) {
@@ -333,15 +340,19 @@ fn endpoint(address: &str, settings: &Settings) -> Result<Endpoint> {
         .keep_alive_timeout(settings.timeout)
         .tcp_keepalive(Some(TCP_KEEPALIVE))
         .tcp_nodelay(true);
-    let Some(Tls { ca, identity }) = &settings.tls else { return Ok(endpoint) };
-    let mut tls = match ca {
-        Some(ca) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca)),
-        None => ClientTlsConfig::new().with_native_roots(),
-    };
-    if let Some((cert, key)) = identity {
-        tls = tls.identity(Identity::from_pem(cert, key.expose()));
+    let Some(tls) = &settings.tls else { return Ok(endpoint) };
+    let (loaded, mut config) = (tls.current(), ClientTlsConfig::new());
+    if let Some((cert, key)) = &loaded.identity {
+        config = config.identity(Identity::from_pem(cert, key));
     }
-    endpoint.tls_config(tls).map_err(|error| invalid(&error))
+    let name = tls.server_name(host_of(address)).map_err(|error| invalid(&error))?;
+    let config = config.domain_name(name.to_str());
+    endpoint.tls_config_with_verifier(config, loaded.verifier.clone()).map_err(|error| invalid(&error))
+}
+
+/// Returns the host of `host:port`, without IPv6 brackets.
+fn host_of(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -2,12 +2,14 @@
 
 mod tls;
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Endpoint, Scheme, StoreUrl, UrlError};
+use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 use leasehold_sql::{Result, aliased, connect_timeout, shares_shedlock};
 use sqlx::ConnectOptions;
-use sqlx::mysql::MySqlConnectOptions;
+
+use self::tls::DriverOptions;
 
 const DEFAULT_PORT: u16 = 3306;
 const EXAMPLE: &str = "mysql://user@host/database";
@@ -33,11 +35,12 @@ pub(crate) struct Settings {
 #[derive(Clone)]
 pub(crate) struct Server {
     pub(crate) name: String,
-    pub(crate) options: MySqlConnectOptions,
+    pub(crate) options: Arc<DriverOptions>,
+    pub(crate) password: Option<Secret>,
 }
 
 impl std::fmt::Debug for Server {
-    /// Omits the options, which would print the password.
+    /// Omits the options, which would print the key.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Place").field("name", &self.name).finish_non_exhaustive()
     }
@@ -59,7 +62,8 @@ impl Settings {
             return Err(UrlError::new("the URL has no database", help));
         }
         let password = url.password_or_file()?;
-        let mut common = tls::configure(url, MySqlConnectOptions::new())?
+        let (tls, common) = tls::configure(url)?;
+        let common = common
             .username(&user)
             .database(path)
             // Turn off the driver's session setup. `MySqlLink::open` configures the session in one batch.
@@ -69,16 +73,21 @@ impl Settings {
             .set_names(false)
             .statement_cache_capacity(0)
             .disable_statement_logging();
-        if let Some(password) = &password {
-            common = common.password(password.expose());
-        }
+        let server = |name, options| Server {
+            name,
+            options: DriverOptions::new(&tls, options),
+            password: password.clone(),
+        };
+        let at = |host: &Endpoint| {
+            server(host.to_string(), common.clone().host(&host.host).port(host.port.unwrap_or(DEFAULT_PORT)))
+        };
         let hosts = url.each_once(DEFAULT_PORT, "server", "list each server once")?;
         let servers: Vec<Server> = match aliased(url, &["socket", "unix_socket", "socketPath"])? {
             Some(_) if hosts.len() > 1 => {
                 return Err(UrlError::new("cannot use socket= with several hosts in the URL", EXAMPLE));
             }
-            Some((_, socket)) => vec![Server { name: socket.to_owned(), options: common.socket(socket) }],
-            None => hosts.iter().map(|host| server_at(&common, host)).collect(),
+            Some((_, socket)) => vec![server(socket.to_owned(), common.clone().socket(socket))],
+            None => hosts.iter().map(at).collect(),
         };
         let names: Vec<_> = servers.iter().map(|server| server.name.as_str()).collect();
         let label = format!("{}://{}/{path}", scheme.as_str(), names.join(","));
@@ -92,11 +101,6 @@ impl Settings {
             |name: &str| name.starts_with('/') || name.starts_with("127.") || name.starts_with("[::1]");
         self.servers.iter().all(|server| is_local(&server.name) || server.name.starts_with("localhost:"))
     }
-}
-
-fn server_at(common: &MySqlConnectOptions, host: &Endpoint) -> Server {
-    let options = common.clone().host(&host.host).port(host.port.unwrap_or(DEFAULT_PORT));
-    Server { name: host.to_string(), options }
 }
 
 #[cfg(test)]
@@ -125,6 +129,7 @@ mod tests {
             "mysql://me@db1/a/b",
             "mysql://me@db1,DB1/app",
             "mysql://me@db1/app?ssl-mode=on",
+            "mysql://me@db1/app?enable_cleartext_plugin=true",
             "mysql://me@db1/app?cert=/etc/hosts",
             "mysql://me@db1/app?ca=/etc/hosts&ssl-mode=required",
             "mysql://me@db1,db2/app?socket=/s",

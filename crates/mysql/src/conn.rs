@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::TryStreamExt;
-use leasehold_core::StoreErrorKind;
+use leasehold_core::{Secret, StoreErrorKind};
 use leasehold_sql::{Cell, Connection, Failure, Result, Row, Statement};
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use sqlx::{AssertSqlSafe, Column, ConnectOptions, Either, Error, Row as _, TypeInfo};
@@ -65,7 +65,14 @@ pub(crate) async fn connect(settings: &Settings) -> Result<MySqlLink> {
 
 impl MySqlLink {
     async fn open(server: &Server, timeout: Duration) -> Result<Self> {
-        let conn = server.options.connect().await.map_err(classify)?;
+        let attempt = |password: Option<Secret>| async move {
+            let mut options = server.options.current();
+            if let Some(password) = password {
+                options = options.password(password.expose());
+            }
+            options.connect().await.map_err(classify)
+        };
+        let conn = Failure::log_in(server.password.as_ref(), timeout, attempt).await?;
         let mut open = Self { conn, server: String::new(), database: String::new() };
         let batch = [
             SET_SQL_MODE.into(),

@@ -105,7 +105,7 @@ fn server_error(number: u16, cause: &str) -> Failure {
 
 fn tls_failure(error: &Error) -> Failure {
     Failure::new(StoreErrorKind::Denied, format!("TLS failed: {}", root_cause(error)))
-        .help("check ssl-mode= and ca= in the URL, and the server's certificate")
+        .help("check ssl-mode=, ca=, cert= and server_name= in the URL, and the server's certificate")
 }
 
 fn root_cause(error: &Error) -> String {

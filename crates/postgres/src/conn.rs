@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::{FutureExt, poll_immediate};
-use leasehold_core::UrlError;
+use leasehold_core::store_support::TlsClient;
+use leasehold_core::{Secret, UrlError};
 use leasehold_sql::{Cell, Connection, Failure, Recovery, Result, Row, Statement, Value};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::JoinHandle;
@@ -25,7 +26,7 @@ use self::direct::is_served_by;
 use self::hosts::first_success;
 use self::prepared::Prepared;
 use self::probe::{Probes, ServerInfo};
-use self::tls::TlsConfig;
+use self::tls::MakeTls;
 use crate::config::Settings;
 use crate::config::tls::TlsMode;
 use crate::error::{classify, server_error};
@@ -62,7 +63,7 @@ impl Drop for PostgresLink {
 /// Opens connections to the primary.
 #[derive(Debug)]
 pub(crate) struct Connector {
-    tls: TlsConfig,
+    tls: TlsClient,
     probes: Probes,
     /// The index of the host that was the primary last time. It is tried first.
     primary: AtomicUsize,
@@ -71,7 +72,7 @@ pub(crate) struct Connector {
 impl Connector {
     pub(crate) fn new(settings: &Settings) -> Result<Self, UrlError> {
         Ok(Self {
-            tls: TlsConfig::new(&settings.tls)?,
+            tls: TlsClient::new(settings.tls.options.clone())?,
             probes: Probes::default(),
             primary: AtomicUsize::new(0),
         })
@@ -105,8 +106,13 @@ impl Connector {
         notifications: Option<UnboundedSender<String>>,
     ) -> Result<PostgresLink> {
         let (host, port) = &settings.hosts[index];
-        let opened = driver_config(settings, host, *port).connect(self.tls.connector()).await;
-        let (client, connection) = opened.map_err(|error| classify(&error, &format!("{host}:{port}")))?;
+        let attempt = |password| async move {
+            let opened = driver_config(settings, host, *port, password).connect(MakeTls(&self.tls)).await;
+            opened.map_err(|error| classify(&error, &format!("{host}:{port}")))
+        };
+        let password = settings.password_for(host, *port);
+        let (client, connection) =
+            Box::pin(Failure::log_in(password.as_ref(), settings.timeout, attempt)).await?;
         let task = tokio::spawn(drive(connection, notifications));
         let mut conn = PostgresLink { client, task, server: String::new(), prepared: None };
         let ServerInfo { identity, is_standby, is_read_only, encoding, process } =
@@ -151,11 +157,11 @@ async fn drive(
     }
 }
 
-fn driver_config(settings: &Settings, host: &str, port: u16) -> Config {
+fn driver_config(settings: &Settings, host: &str, port: u16, password: Option<Secret>) -> Config {
     let Settings { user, database, tls, program, options, timeout, .. } = settings;
     let mut config = Config::new();
     config.host(host).port(port).user(user).dbname(database).application_name(program);
-    if let Some(password) = settings.password_for(host, port) {
+    if let Some(password) = password {
         config.password(password.expose());
     }
     if let Some(options) = options {

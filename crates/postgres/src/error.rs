@@ -144,7 +144,9 @@ fn misconfiguration(error: &Error) -> Option<&'static str> {
             // rustls reports its verdicts as invalid data. Any other I/O error is a broken connection.
             let io = error.source().and_then(|source| source.downcast_ref::<io::Error>());
             let rejected = io.is_none_or(|io| io.kind() == io::ErrorKind::InvalidData);
-            rejected.then_some("check sslmode= and sslrootcert= in the URL, and the server's certificate")
+            rejected.then_some(
+                "check sslmode=, sslrootcert= and server_name= in the URL, and the server's certificate",
+            )
         }
         _ => None,
     }

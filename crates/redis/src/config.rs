@@ -4,10 +4,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use leasehold_core::store_support::{TlsClient, TlsOptions};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
-use rustls::RootCertStore;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 
 /// The maximum TTL of a lease.
 pub(crate) const MAX_TTL: Duration = Duration::from_secs(24 * 60 * 60);
@@ -59,9 +57,8 @@ pub(crate) struct Sentinels {
     pub(crate) password: Option<Secret>,
 }
 
-/// TLS settings: `None` for plaintext, `Some(None)` for the system's trust store, `Some(Some(pem))` for a
-/// custom CA.
-pub(crate) type Tls = Option<Option<Vec<u8>>>;
+/// TLS settings, or `None` for plaintext.
+pub(crate) type Tls = Option<TlsClient>;
 
 /// The address of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -126,21 +123,7 @@ impl Settings {
                 ));
             }
         };
-        let ca = url.file("ca")?;
-        if ca.is_some() && !tls {
-            let (plain, more) = scheme.as_str().split_once('+').unwrap_or((scheme.as_str(), ""));
-            let help =
-                format!("write {plain}s{}{more}:// to use TLS", if more.is_empty() { "" } else { "+" });
-            return Err(UrlError::new(
-                format!("{}: is not encrypted, so it cannot use ca=", scheme.as_str()),
-                help,
-            ));
-        }
-        if let Some((path, reason)) = options.get("ca").zip(ca.as_deref().and_then(ca_error)) {
-            let help = "use a file of certificates in PEM format, such as ca=/etc/ssl/our-ca.pem";
-            return Err(UrlError::new(format!("invalid CA file ca={path}: {reason}"), help));
-        }
-        let tls = tls.then_some(ca);
+        let tls = TlsOptions::from_url(url, tls)?.map(TlsClient::new).transpose()?;
         let (topology, database) = match scheme {
             Scheme::RedisUnix if path.is_empty() => {
                 return Err(UrlError::new(
@@ -272,19 +255,11 @@ fn database(path: &str, example: &str) -> Result<i64, UrlError> {
     })
 }
 
-/// Returns the reason why a CA file is unusable, if it is. Without this check, a file with no certificates
-/// would go unnoticed until a server was rejected.
-fn ca_error(ca: &[u8]) -> Option<String> {
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(ca) {
-        let added = certificate.map_err(|error| error.to_string());
-        if let Err(reason) =
-            added.and_then(|certificate| roots.add(certificate).map_err(|error| error.to_string()))
-        {
-            return Some(reason);
-        }
-    }
-    roots.is_empty().then(|| "the file contains no certificate".to_owned())
+/// Returns the settings of a plain `rediss:` URL.
+#[cfg(test)]
+pub(crate) fn default_tls() -> Tls {
+    let options = TlsOptions::from_url(&"rediss://h".parse().unwrap(), true).unwrap();
+    options.map(|options| TlsClient::new(options).unwrap())
 }
 
 #[cfg(test)]
@@ -314,7 +289,7 @@ mod tests {
         let settings =
             parse("valkeys://me:pw@[::1]:7000/3?prefix=app:&timeout=2s&min_replicas=1&restart_delay=2m")
                 .unwrap();
-        let addr = ServerAddr::Tcp { host: "::1".to_owned(), port: 7000, tls: Some(None) };
+        let addr = ServerAddr::Tcp { host: "::1".to_owned(), port: 7000, tls: default_tls() };
         assert_eq!(settings.topology, Topology::Fixed(addr));
         assert_eq!((settings.user.as_deref(), settings.database), (Some("me"), 3));
         assert_eq!((settings.prefix.as_str(), settings.min_replicas), ("app:", 1));
@@ -357,7 +332,7 @@ mod tests {
     fn parses_cluster_urls() {
         let settings =
             parse("rediss+cluster://me:pw@a,[::1]:7000,c?prefix=app:&restart_delay=2m&timeout=2s").unwrap();
-        let tcp = |host: &str, port| ServerAddr::Tcp { host: host.to_owned(), port, tls: Some(None) };
+        let tcp = |host: &str, port| ServerAddr::Tcp { host: host.to_owned(), port, tls: default_tls() };
         assert_eq!(
             settings.topology,
             Topology::Cluster(vec![tcp("a", 6379), tcp("::1", 7000), tcp("c", 6379)])

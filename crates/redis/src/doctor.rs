@@ -380,7 +380,7 @@ mod tests {
             (at("cache-1", None), true, Health::Warning),
             (at("10.0.0.7", None), true, Health::Warning),
             (at("cache-1", None), false, Health::Ok),
-            (at("cache-1", Some(None)), true, Health::Ok),
+            (at("cache-1", crate::config::default_tls()), true, Health::Ok),
             (at("localhost", None), true, Health::Ok),
             (at("::1", None), true, Health::Ok),
             (ServerAddr::Unix("/run/redis.sock".into()), true, Health::Ok),

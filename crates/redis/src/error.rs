@@ -5,7 +5,7 @@ mod tls;
 use std::time::Duration;
 use std::{fmt, io};
 
-use leasehold_core::store_support::define_failure;
+use leasehold_core::store_support::{define_failure, explain_tls};
 use leasehold_core::{ErrorDetail, StoreErrorKind};
 use redis::{ErrorKind, RedisError};
 
@@ -206,9 +206,9 @@ impl Failure {
             .iter()
             .find(by_code)
             .or_else(|| KNOWN_ERRORS.iter().find(|known| embedded(known) || by_text(known)));
-        if let Some(tls::TlsFailure { kind, message, help }) = tls::describe(error) {
+        if let Some((kind, reason)) = tls::tls_cause(error).map(explain_tls) {
             // A TLS error can surface after a request was written, so the outcome is reported as unknown.
-            return Self::new(kind, message).help(help).because(error.clone()).unknown();
+            return Self::explained(kind, &reason).because(error.clone()).unknown();
         }
         let io_error = tls::cause(error).and_then(|cause| cause.downcast_ref::<io::Error>());
         if let Some(oversized) = io_error.and_then(|error| error.get_ref()?.downcast_ref::<Oversized>()) {
@@ -363,6 +363,12 @@ impl Failure {
 impl From<RedisError> for Failure {
     fn from(error: RedisError) -> Self {
         Self::from_redis(&error)
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        RedisError::from(error).into()
     }
 }
 

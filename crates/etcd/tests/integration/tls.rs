@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use leasehold_core::{Check, Clock, Code, Doctor, Error, Health, LockName, Store};
 use leasehold_etcd::EtcdStore;
-use leasehold_harness::servers::certificates::{HOST, authority};
+use leasehold_harness::servers::certificates::{CertificateKind, Certificates, HOST, authority};
 use leasehold_harness::servers::etcd::{Etcd, query};
 use leasehold_harness::servers::{Port, or_skip, require};
-use rcgen::{CertificateParams, KeyPair};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -37,20 +36,11 @@ struct TlsServer {
 }
 
 impl TlsServer {
-    fn start(program: &Path) -> Self {
+    fn start(program: &Path, kind: CertificateKind) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let authority = authority().unwrap();
         let at = |name: &str| folder.path().join(name);
-        std::fs::write(at("ca.pem"), authority.pem()).unwrap();
-        std::fs::write(at("other.pem"), leasehold_harness::servers::certificates::authority().unwrap().pem())
-            .unwrap();
-        for role in ["server", "client"] {
-            let key = KeyPair::generate().unwrap();
-            let params = CertificateParams::new([HOST.to_owned()]).unwrap();
-            std::fs::write(at(&format!("{role}.pem")), params.signed_by(&key, &authority).unwrap().pem())
-                .unwrap();
-            std::fs::write(at(&format!("{role}.key")), key.serialize_pem()).unwrap();
-        }
+        kind.make(&Certificates::of(folder.path())).unwrap();
+        std::fs::write(at("other.pem"), authority().unwrap().pem()).unwrap();
         let ports = [Port::reserve().unwrap(), Port::reserve().unwrap()];
         let (port, peers) = (ports[0].number(), ports[1].number());
         let peers = format!("http://127.0.0.1:{peers}");
@@ -77,7 +67,7 @@ impl TlsServer {
 
     fn url(&self, ca: &str, more: &str) -> String {
         let file = |name: &str| self.folder.path().join(name).display().to_string();
-        let more = more.replace("CERT", &file("client.pem")).replace("KEY", &file("client.key"));
+        let more = more.replace("CERT", &file("server.pem")).replace("KEY", &file("server.key"));
         format!("etcds://{HOST}:{}?timeout=10s&ca={}{more}", self.ports[0].number(), file(ca))
     }
 }
@@ -89,16 +79,43 @@ impl Drop for TlsServer {
     }
 }
 
-#[tokio::test]
-async fn only_the_configured_ca_is_trusted() {
-    let Some(program) = or_skip(require("etcd")) else { return };
-    let mut server = TlsServer::start(&program);
-    let (url, clock) = (server.url("ca.pem", "&cert=CERT&key=KEY"), Clock::system());
+async fn wait_until_usable(url: &str) {
+    let clock = Clock::system();
     let limit = clock.now().after(TIMEOUT);
-    while let Err(error) = inspect_lock(&url).await {
+    while let Err(error) = inspect_lock(url).await {
         assert!(clock.now() < limit, "{error}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+}
+
+#[tokio::test]
+async fn self_signed_certificate_server_name_and_rotation() {
+    let Some(program) = or_skip(require("etcd")) else { return };
+    let server = TlsServer::start(&program, CertificateKind::SelfSigned);
+    let (files, own) =
+        (Certificates::of(server.folder.path()), Certificates::stranger(server.folder.path()).unwrap());
+    let url = |files: &Certificates, more: &str| {
+        format!("etcds://127.0.0.1:{}?timeout=10s&{}&{more}", server.ports[0].number(), files.identity())
+    };
+    let ca = format!("ca={}", files.ca.display());
+    wait_until_usable(&url(&files, "tls_verify=none")).await;
+    inspect_lock(&url(&files, &format!("{ca}&tls_verify=ca"))).await.unwrap();
+    refused(&url(&files, &format!("{ca}&server_name=other.invalid"))).await;
+    refused(&url(&files, "tls_verify=ca")).await;
+
+    let url = url(&own, &format!("ca={}&server_name={HOST}", own.ca.display()));
+    let store = EtcdStore::open(&url.parse().unwrap()).unwrap();
+    assert_eq!(store.greet().await.unwrap_err().code(), Code::DENIED);
+    own.rotate_to(&files).unwrap();
+    store.greet().await.unwrap();
+}
+
+#[tokio::test]
+async fn only_the_configured_ca_is_trusted() {
+    let Some(program) = or_skip(require("etcd")) else { return };
+    let mut server = TlsServer::start(&program, CertificateKind::Issued);
+    let url = server.url("ca.pem", "&cert=CERT&key=KEY");
+    wait_until_usable(&url).await;
     let error = refused(&server.url("other.pem", "&cert=CERT&key=KEY")).await;
     assert!(error.to_string().contains("certificate"), "{error}");
     let error = refused(&url.replace("localhost", "127.0.0.1")).await;

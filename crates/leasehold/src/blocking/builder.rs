@@ -1,5 +1,6 @@
 //! The blocking client builder.
 
+use std::error::Error as StdError;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +24,9 @@ impl Builder {
         option program(program: impl Into<String>);
         option observer(observer: Arc<dyn Observer>);
         option clock(clock: Clock);
+        option password_callback(
+            callback: impl Fn() -> Result<String, Box<dyn StdError + Send + Sync>> + Send + Sync + 'static
+        );
         option detached();
     }
 

@@ -1,13 +1,16 @@
 //! The client builder.
 
+use std::error::Error as StdError;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Clock, MemoryStore, Owner, Result, Store, StoreUrl};
+use leasehold_core::store_support::{fetched_secret, load_secret};
+use leasehold_core::{Clock, ConfigError, MemoryStore, Owner, Result, Scheme, Store, StoreUrl, UrlError};
 
 use crate::client::identity;
 use crate::client::{Client, Leasehold};
-use crate::config::DEFAULT_TIMEOUT;
+use crate::config::{DEFAULT_TIMEOUT, MIN_PASSWORD_TIMEOUT};
 use crate::engine::idle::IdleCounter;
 use crate::engine::release;
 use crate::engine::{self, Settings};
@@ -27,6 +30,35 @@ pub struct Builder {
     detached: bool,
     on_local_set: bool,
     idle: Option<IdleCounter>,
+    password: Option<PasswordCallback>,
+}
+
+struct PasswordCallback(Box<dyn Fn() -> Result<String, Box<dyn StdError + Send + Sync>> + Send + Sync>);
+
+impl PasswordCallback {
+    /// Makes this the password of `url`.
+    fn attach(self, url: &mut StoreUrl, timeout: Duration) -> Result<(), ConfigError> {
+        if url.password.is_some() || url.options.contains_key("password_file") {
+            let message = "the password is given twice: in the URL and by a callback";
+            return Err(ConfigError::new(message).help("give it once"));
+        }
+        if matches!(url.scheme, Scheme::Sqlite | Scheme::Memory) {
+            let message = format!("{}: takes no password", url.scheme.as_str());
+            return Err(ConfigError::new(message).help("remove the password callback"));
+        }
+        let failed =
+            |error| UrlError::new(format!("the password callback failed: {error}"), "check its source");
+        let fetch = move || self.0().map(String::into_bytes).map_err(failed);
+        url.password =
+            Some(fetched_secret("the password callback", timeout.max(MIN_PASSWORD_TIMEOUT), fetch));
+        Ok(())
+    }
+}
+
+impl fmt::Debug for PasswordCallback {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PasswordCallback")
+    }
 }
 
 impl Builder {
@@ -63,6 +95,30 @@ impl Builder {
     /// Sets the clock used for lease expiry. Defaults to the machine's boot clock.
     pub fn clock(mut self, clock: Clock) -> Self {
         self.clock = Some(clock);
+        self
+    }
+
+    /// Gets the password from `callback`, for passwords that expire, such as a cloud provider's tokens. The URL
+    /// must have none.
+    ///
+    /// The callback runs when the client opens, and again for a new connection unless its last result is under
+    /// 5 s old. It has its own thread, so it may block, for example in Tokio's `Handle::block_on`. It is abandoned
+    /// after 10 s, or after the [timeout](Self::timeout) if that is longer. If its first call fails, opening
+    /// fails. After a later failure, the previous password is tried. Its error is printed, so it must not
+    /// contain a secret.
+    ///
+    /// ```no_run
+    /// # async fn example() -> leasehold::Result<()> {
+    /// # fn new_token() -> std::io::Result<String> { Ok(String::new()) }
+    /// let builder = leasehold::Leasehold::builder().password_callback(|| Ok(new_token()?));
+    /// let client = builder.connect("postgres://locks@db-1/app?tls_verify=full").await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn password_callback(
+        mut self,
+        callback: impl Fn() -> Result<String, Box<dyn StdError + Send + Sync>> + Send + Sync + 'static,
+    ) -> Self {
+        self.password = Some(PasswordCallback(Box::new(callback)));
         self
     }
 
@@ -132,7 +188,15 @@ impl Builder {
     /// # Cancel safety
     ///
     /// Dropping the future closes the store.
-    pub async fn open(self, url: StoreUrl) -> Result<Leasehold> {
+    pub async fn open(mut self, mut url: StoreUrl) -> Result<Leasehold> {
+        if let Some(callback) = self.password.take() {
+            callback.attach(&mut url, self.timeout.unwrap_or(DEFAULT_TIMEOUT))?;
+        }
+        if let Some(password) = &url.password {
+            // Wait here, where the store's much shorter request timeout does not apply.
+            let loaded = load_secret(password).await;
+            loaded.map_err(|error| ConfigError::new(error.to_string()).help(error.help()))?;
+        }
         let detached = self.detached;
         let (namespace, settings) = self.settings();
         let (created_sender, created_receiver) = std::sync::mpsc::channel();
@@ -163,8 +227,18 @@ impl Builder {
     }
 
     fn settings(self) -> (Arc<str>, Settings) {
-        let Self { namespace, timeout, owner, program, observers, clock, detached: _, on_local_set, idle } =
-            self;
+        let Self {
+            namespace,
+            timeout,
+            owner,
+            program,
+            observers,
+            clock,
+            detached: _,
+            on_local_set,
+            idle,
+            password: _,
+        } = self;
         let mut owner = owner.unwrap_or_else(identity::this_process);
         if let Some(program) = program {
             owner.program = program;

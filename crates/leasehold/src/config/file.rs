@@ -44,13 +44,14 @@ pub(super) struct StoreTable {
     pub(super) url: String,
     pub(super) password_file: Option<PathBuf>,
     pub(super) password_env: Option<String>,
+    pub(super) password_command: Option<String>,
     pub(super) timeout: Option<DurationValue>,
 }
 
 impl std::fmt::Debug for StoreTable {
-    /// Omits the URL, which may contain a password.
+    /// Omits the URL and the command, which may contain a password.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { url: _, password_file, password_env, timeout } = self;
+        let Self { url: _, password_file, password_env, password_command: _, timeout } = self;
         f.debug_struct("StoreTable")
             .field("password_file", password_file)
             .field("password_env", password_env)
@@ -125,6 +126,8 @@ impl<'de> Deserialize<'de> for Pattern {
 pub(super) struct File {
     pub(super) path: PathBuf,
     pub(super) contents: Contents,
+    /// Whether only this user and root can have written it, so that it may name a command.
+    pub(super) is_trusted: bool,
 }
 
 impl File {
@@ -157,7 +160,8 @@ impl File {
         };
         // Check the open file instead of the path, so that it cannot be replaced between the check and the
         // read.
-        let mode = rustix::fs::fstat(&file).map_err(|error| unreadable(error.into()))?.st_mode;
+        let stat = rustix::fs::fstat(&file).map_err(|error| unreadable(error.into()))?;
+        let is_trusted = is_trusted(stat.st_uid, stat.st_mode, rustix::process::geteuid().as_raw());
         let mut bytes = Vec::new();
         file.take(MAX_BYTES + 1).read_to_end(&mut bytes).map_err(unreadable)?;
         if bytes.len() as u64 > MAX_BYTES {
@@ -170,9 +174,13 @@ impl File {
             let help = error.help.as_deref().unwrap_or("leasehold explain config   lists all keys");
             ConfigError::new(format!("{shown}{place}: {}", error.message)).help(help)
         })?;
-        contents.check(path, mode & 0o004 != 0)?;
-        Ok(Some(Self { path: path.to_owned(), contents }))
+        contents.check(path, stat.st_mode & 0o004 != 0)?;
+        Ok(Some(Self { path: path.to_owned(), contents, is_trusted }))
     }
+}
+
+fn is_trusted(owner: u32, mode: u32, user: u32) -> bool {
+    (owner == user || owner == 0) && mode & 0o022 == 0
 }
 
 /// A parse error in a configuration file.
@@ -224,8 +232,12 @@ impl Contents {
                     .code(Code::READABLE_SECRET)
                     .help(format!("chmod o-r {shown}   or move the password to a password_file")));
             }
-            let passwords =
-                [url.password.is_some(), table.password_file.is_some(), table.password_env.is_some()];
+            let passwords = [
+                url.password.is_some(),
+                table.password_file.is_some(),
+                table.password_env.is_some(),
+                table.password_command.is_some(),
+            ];
             if passwords.into_iter().filter(|given| *given).count() > 1 {
                 return Err(invalid("the password is given twice".to_owned()).help("give it once"));
             }
@@ -319,6 +331,13 @@ mod tests {
     }
 
     #[test]
+    fn only_a_file_of_this_user_or_root_is_trusted() {
+        assert!(is_trusted(7, 0o644, 7) && is_trusted(0, 0o644, 7));
+        assert!(!is_trusted(8, 0o600, 7) && !is_trusted(7, 0o600, 0));
+        assert!(!is_trusted(7, 0o664, 7) && !is_trusted(0, 0o646, 7));
+    }
+
+    #[test]
     fn world_readable_password_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("config.toml");
@@ -338,7 +357,9 @@ mod tests {
             "[stores.a]\nurl = 'sqlite:locks.db'\n",
             "[stores.a]\nurl = 'redis://h'\npassword_file = 'secret'\n",
             "[stores.a]\nurl = 'redis://u:p@h'\npassword_env = 'P'\n",
+            "[stores.a]\nurl = 'redis://h'\npassword_env = 'P'\npassword_command = 'true'\n",
             "store = 'redis://h?colour=red'\n",
+            "store = 'redis://h?password_command=true'\n",
         ] {
             write(bad, 0o600);
             assert!(File::read(&path).is_err(), "{bad}");

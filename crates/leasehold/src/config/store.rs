@@ -8,6 +8,7 @@ use leasehold_core::{Code, ConfigError, Scheme, Secret, StoreUrl};
 
 use super::error::{invalid, with_source};
 use super::file::{File, StoreTable};
+use super::password_command::password_from;
 use super::{Config, Origin, Setting};
 
 /// The default time to wait for a store to respond.
@@ -148,8 +149,8 @@ impl Config {
         let mut url: StoreUrl = table.url.trim().parse().map_err(ConfigError::from)?;
         let timeout = self.timeout(Some((name, file, table)))?;
         let shown = file.path.display();
-        let password =
-            password(table).map_err(|error| with_source(&format_args!("{shown} [stores.{name}]"), error))?;
+        let password = password(file, table, timeout.value)
+            .map_err(|error| with_source(&format_args!("{shown} [stores.{name}]"), error))?;
         if password.is_some() {
             if url.hosts.is_empty() && url.scheme != Scheme::RedisUnix {
                 let message = format!("{shown} [stores.{name}]: {}: takes no password", url.scheme.as_str());
@@ -179,8 +180,18 @@ impl Config {
     }
 }
 
-/// Reads a store's password from its `password_file` or `password_env`.
-fn password(table: &StoreTable) -> Result<Option<Secret>, ConfigError> {
+/// Reads a store's password from its `password_file` or `password_env`, or prepares its `password_command`.
+fn password(file: &File, table: &StoreTable, timeout: Duration) -> Result<Option<Secret>, ConfigError> {
+    if let Some(command) = &table.password_command {
+        if !file.is_trusted {
+            let message = "password_command is not allowed in a file that another user may change";
+            return Err(invalid(
+                message,
+                "make this user or root the file's owner, and run chmod go-w on it",
+            ));
+        }
+        return Ok(Some(password_from(command, timeout)));
+    }
     if let Some(path) = &table.password_file {
         let password = read_secret("password_file", path, "the password");
         return password.map(Some).map_err(|error| ConfigError::new(error.to_string()).help(error.help()));

@@ -1,6 +1,8 @@
 //! The TLS options of the `mysql` client, and their spellings in other drivers.
 
-use leasehold_core::store_support::client_identity;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use leasehold_core::store_support::{Loaded, RotatedFile, TlsClient, TlsOptions, Verify, client_identity};
 use leasehold_core::{StoreUrl, UrlError};
 use leasehold_sql::{aliased, invalid_option};
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
@@ -28,11 +30,40 @@ const SWITCHES: [(&str, Option<Mode>, Option<Mode>); 9] = [
     ("ssl_check_hostname", Some(Mode::VerifyIdentity), Some(Mode::Preferred)),
 ];
 
-/// Applies the URL's TLS options, and reads the files that they name.
-pub(super) fn configure(
-    url: &StoreUrl,
-    options: MySqlConnectOptions,
-) -> Result<MySqlConnectOptions, UrlError> {
+/// The driver's options for one server, which follow the certificate files.
+pub(crate) struct DriverOptions {
+    tls: TlsClient,
+    /// The options without certificates.
+    base: MySqlConnectOptions,
+    /// The options for the latest certificates. The driver caches its TLS configuration in them.
+    latest: Mutex<Option<(Arc<Loaded>, MySqlConnectOptions)>>,
+}
+
+impl DriverOptions {
+    pub(super) fn new(tls: &TlsClient, base: MySqlConnectOptions) -> Arc<Self> {
+        Arc::new(Self { tls: tls.clone(), base, latest: Mutex::default() })
+    }
+
+    /// Returns the options for a new connection.
+    pub(crate) fn current(&self) -> MySqlConnectOptions {
+        let loaded = self.tls.current();
+        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, options)) = latest.as_ref().filter(|(before, _)| Arc::ptr_eq(before, &loaded)) {
+            return options.clone();
+        }
+        let mut options = self.base.clone();
+        if let Some(ca) = &loaded.ca {
+            options = options.ssl_ca_from_pem(ca.clone());
+        }
+        if let Some((cert, key)) = &loaded.identity {
+            options = options.ssl_client_cert_from_pem(cert).ssl_client_key_from_pem(key);
+        }
+        latest.insert((loaded, options)).1.clone()
+    }
+}
+
+/// Reads the certificate files that the URL names, and returns them with the driver's other TLS options.
+pub(super) fn configure(url: &StoreUrl) -> Result<(TlsClient, MySqlConnectOptions), UrlError> {
     let name = |names: &[&'static str]| aliased(url, names).map(|found| found.map(|(name, _)| name));
     let mut ca = name(&["ca", "ssl-ca", "ssl_ca", "sslca"])?;
     let mut cert = name(&["cert", "ssl-cert", "ssl_cert", "sslcert"])?;
@@ -41,26 +72,51 @@ pub(super) fn configure(
     if cert == Some("sslcert") && key.is_none() && ca.is_none() {
         ca = cert.take();
     }
-    let mut options = options.ssl_mode(match mode(url, ca)? {
+    let mode = mode(url, ca)?;
+    let mut options = MySqlConnectOptions::new().ssl_mode(match mode {
         Mode::Disabled => MySqlSslMode::Disabled,
         Mode::Preferred => MySqlSslMode::Preferred,
         Mode::Required => MySqlSslMode::Required,
         Mode::VerifyCa => MySqlSslMode::VerifyCa,
         Mode::VerifyIdentity => MySqlSslMode::VerifyIdentity,
     });
-    let read = |name: Option<&str>| name.map_or(Ok(None), |name| url.file(name));
-    if let Some(ca) = read(ca)? {
-        options = options.ssl_ca_from_pem(ca);
+    if let Some(name) = url.options.get("server_name") {
+        options = options.tls_sni_servername(name);
     }
-    if let Some((cert, key)) = client_identity(read(cert)?, read(key)?)? {
-        options = options.ssl_client_cert_from_pem(cert).ssl_client_key_from_pem(key);
+    let open = |name: Option<&str>| {
+        let file = name.and_then(|name| url.options.get_key_value(name));
+        file.map(|(name, path)| RotatedFile::open(name, path.as_ref())).transpose()
+    };
+    // The driver does its own verification, so `Verify` has no effect here.
+    let files = TlsOptions::new(url, Verify::Full, open(ca)?, client_identity(open(cert)?, open(key)?)?)?;
+    Ok((TlsClient::new(files)?, options.enable_cleartext_plugin(sends_cleartext(url, mode)?)))
+}
+
+/// Returns whether the server may ask for the password itself, as it does to check a cloud provider's token.
+fn sends_cleartext(url: &StoreUrl, mode: Mode) -> Result<bool, UrlError> {
+    let given = aliased(url, &["enable_cleartext_plugin", "allowCleartextPasswords"])?;
+    let Some((name, value)) = given else { return Ok(false) };
+    match &*value.to_ascii_lowercase() {
+        "false" | "0" => Ok(false),
+        "true" | "1" if mode >= Mode::Required => Ok(true),
+        "true" | "1" => Err(UrlError::new(format!("{name}= needs TLS"), "add tls_verify=full, or ca=")),
+        _ => Err(invalid_option(name, value, "write true or false")),
     }
-    Ok(options)
 }
 
 /// Returns the strictest mode that the URL asks for. `ca` is the option that names a CA file.
 fn mode(url: &StoreUrl, ca: Option<&str>) -> Result<Mode, UrlError> {
-    let mut asked = None;
+    let verify = Verify::from_url(url)?;
+    let mut asked = match verify {
+        None => None,
+        Some(Verify::Nothing) => Some(Mode::Required),
+        Some(Verify::Full) => Some(Mode::VerifyIdentity),
+        Some(Verify::Issuer) => {
+            let message = "cannot use tls_verify=ca: the MySQL driver always trusts the system's CAs too";
+            let help = "set server_name= to the name in the certificate, or accept those CAs with ssl-mode=verify_ca";
+            return Err(UrlError::new(message, help));
+        }
+    };
     for name in ["ssl-mode", "ssl_mode", "sslmode", "sslMode", "sslaccept"] {
         asked = asked.max(url.options.get(name).map(|value| parse_mode(name, value)).transpose()?);
     }
@@ -75,8 +131,8 @@ fn mode(url: &StoreUrl, ca: Option<&str>) -> Result<Mode, UrlError> {
     let is_explicit =
         url.options.get("ssl-mode").is_some_and(|value| value.eq_ignore_ascii_case("verify_ca"));
     match (asked, ca) {
-        (None, None) => Ok(Mode::Preferred),
-        (None, Some(_)) => Ok(Mode::VerifyIdentity),
+        (None, None) if !url.options.contains_key("server_name") => Ok(Mode::Preferred),
+        (None, _) => Ok(Mode::VerifyIdentity),
         // Anyone can get a certificate from a public CA, so only its host name identifies the server.
         (Some(Mode::VerifyCa), None) if !is_explicit => Ok(Mode::VerifyIdentity),
         (Some(mode), None) | (Some(mode @ (Mode::VerifyCa | Mode::VerifyIdentity)), Some(_)) => Ok(mode),
@@ -131,6 +187,10 @@ mod tests {
             ("useSSL=false", Some("ssl-ca"), None),
             ("ssl-mode=required", Some("ca"), None),
             ("tls=custom", None, None),
+            ("server_name=db", None, Some(Mode::VerifyIdentity)),
+            ("tls_verify=none", None, Some(Mode::Required)),
+            ("tls_verify=full&ssl-mode=required", None, Some(Mode::VerifyIdentity)),
+            ("tls_verify=ca", Some("ca"), None),
         ] {
             let url = format!("mysql://me@db/app?{query}").parse().unwrap();
             assert_eq!(mode(&url, ca).ok(), expected, "{query} {ca:?}");

@@ -3,7 +3,7 @@
 use leasehold_conformance::direct::{claim, granted};
 use leasehold_core::{Doctor as _, Health, Store as _};
 use leasehold_harness::servers::certificates::{Certificates, HOST};
-use leasehold_harness::servers::mysql::{Flavor, Mysqld};
+use leasehold_harness::servers::mysql::{Flavor, Mysqld, query};
 use leasehold_harness::servers::or_skip;
 use leasehold_mysql::MySqlStore;
 
@@ -17,6 +17,7 @@ async fn certificate_issuer_and_host_name_are_verified(flavor: Flavor) {
     for (host, more) in [
         (HOST, ca.clone()),
         ("127.0.0.1", format!("{ca}&ssl-mode=verify_ca")),
+        ("127.0.0.1", format!("{ca}&server_name={HOST}&enable_cleartext_plugin=true")),
         // Encrypted, without certificate verification.
         ("127.0.0.1", String::new()),
         ("127.0.0.1", "&ssl-mode=required".to_owned()),
@@ -29,6 +30,7 @@ async fn certificate_issuer_and_host_name_are_verified(flavor: Flavor) {
     }
     for (host, more) in [
         // The certificate names another host, or its CA is not trusted by this machine.
+        (HOST, format!("{ca}&server_name=other.invalid")),
         ("127.0.0.1", ca),
         (HOST, "&ssl-mode=verify_identity".to_owned()),
     ] {
@@ -38,4 +40,18 @@ async fn certificate_issuer_and_host_name_are_verified(flavor: Flavor) {
     assert!(open(HOST, "&ssl-mode=disabled").claim(&claim("job")).await.is_err(), "the server requires TLS");
 }
 
-on_both_servers!(certificate_issuer_and_host_name_are_verified,);
+async fn client_certificate_is_presented_and_rotated(flavor: Flavor) {
+    let Some(server) = or_skip(Mysqld { tls: true, ..Mysqld::new(flavor) }.start()) else { return };
+    query(&server, "ALTER USER locks@'localhost', locks@'127.0.0.1', locks@'%' REQUIRE X509").unwrap();
+    let own = Certificates::stranger(server.folder()).unwrap();
+    let url =
+        format!("mysql://locks@{HOST}:{}/locks?timeout=10s&ca={}", server.address().port(), own.ca.display());
+    let open = |url: &str| MySqlStore::open(&url.parse().unwrap()).unwrap();
+    let store = open(&format!("{url}&{}", own.identity()));
+    assert!(!store.greet().await.unwrap_err().is_retryable());
+    own.rotate_to(&Certificates::of(server.folder())).unwrap();
+    store.greet().await.unwrap();
+    assert!(!open(&url).greet().await.unwrap_err().is_retryable());
+}
+
+on_both_servers!(certificate_issuer_and_host_name_are_verified, client_certificate_is_presented_and_rotated);

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use leasehold_core::store_support::{client_identity, read_file};
-use leasehold_core::{Secret, StoreUrl, UrlError};
+use leasehold_core::store_support::{RotatedFile, TlsOptions, Verify, client_identity};
+use leasehold_core::{StoreUrl, UrlError};
 use leasehold_sql::{aliased, invalid_option};
 use tokio_postgres::config::ChannelBinding;
 
@@ -27,14 +27,21 @@ pub(crate) enum TlsMode {
     Verified,
 }
 
+impl From<Verify> for TlsMode {
+    fn from(verify: Verify) -> Self {
+        match verify {
+            Verify::Nothing => Self::Always,
+            Verify::Issuer => Self::VerifiedIssuer,
+            Verify::Full => Self::Verified,
+        }
+    }
+}
+
 /// How connections are secured.
 #[derive(Debug, Clone)]
 pub(crate) struct TlsSettings {
     pub(crate) mode: TlsMode,
-    /// The CA certificates to trust instead of the system's.
-    pub(crate) ca: Option<Vec<u8>>,
-    /// The client's certificate chain and key, as PEM.
-    pub(crate) identity: Option<(Vec<u8>, Secret)>,
+    pub(crate) options: TlsOptions,
     pub(crate) channel_binding: ChannelBinding,
 }
 
@@ -50,10 +57,11 @@ impl TlsSettings {
         if url.options.contains_key("sslaccept") && key.is_none() && ca.is_none() {
             ca = cert.take();
         }
-        let in_url = mode_in_url(url)?;
+        let verify = Verify::from_url(url)?;
+        let in_url = mode_in_url(url)?.max(verify.map(TlsMode::from));
         let mode = match (in_url, env("PGSSLMODE")) {
             (Some(mode), _) => mode,
-            (None, _) if ca.is_some() => TlsMode::Verified,
+            (None, _) if ca.is_some() || url.options.contains_key("server_name") => TlsMode::Verified,
             (None, Some(value)) => parse_mode("PGSSLMODE", &value)?.max(TlsMode::IfOffered),
             (None, None) => TlsMode::IfOffered,
         };
@@ -74,28 +82,35 @@ impl TlsSettings {
         // A CA makes `require` verify. One from the environment adds no host name check, which psql would
         // not make either.
         let mode = match (mode, &ca, &in_env) {
-            (TlsMode::Always, Some(_), _) => TlsMode::Verified,
+            (TlsMode::Always, Some((_, path)), _) if verify.is_none() || *path == SYSTEM_ROOTS => {
+                TlsMode::Verified
+            }
             (TlsMode::Always, None, Some(_)) => TlsMode::VerifiedIssuer,
             _ => mode,
         };
         let ca = ca.map(owned).or(in_env);
         let ca = ca.filter(|(_, path)| path != SYSTEM_ROOTS).map(read).transpose()?;
-        // Anyone can get a certificate from a public CA, so only its host name identifies the server.
-        let mode = if mode == TlsMode::VerifiedIssuer && ca.is_none() { TlsMode::Verified } else { mode };
         let files = client_identity(cert.map(owned), key.map(owned)).map_err(|_| {
             let help = "set both options; to name the server's CA, write sslrootcert=";
             UrlError::new("sslcert= and sslkey= must be used together", help)
         })?;
         let identity = match files.or_else(|| env_file("PGSSLCERT").zip(env_file("PGSSLKEY"))) {
-            Some((cert, key)) => Some((read(cert)?, Secret::new(String::from_utf8_lossy(&read(key)?)))),
+            Some((cert, key)) => Some((read(cert)?, read(key)?)),
             None => None,
         };
-        Ok(Self { mode, ca, identity, channel_binding: channel_binding(url, env)? })
+        let verify = match mode {
+            TlsMode::Never | TlsMode::IfOffered | TlsMode::Always => Verify::Nothing,
+            TlsMode::VerifiedIssuer => Verify::Issuer,
+            TlsMode::Verified => Verify::Full,
+        };
+        let options = TlsOptions::new(url, verify, ca, identity)?;
+        let mode = if mode >= TlsMode::Always { options.verify().into() } else { mode };
+        Ok(Self { mode, options, channel_binding: channel_binding(url, env)? })
     }
 }
 
-fn read((name, path): (&str, String)) -> Result<Vec<u8>, UrlError> {
-    read_file(name, path.as_ref())
+fn read((name, path): (&str, String)) -> Result<RotatedFile, UrlError> {
+    RotatedFile::open(name, path.as_ref())
 }
 
 /// Returns the strictest mode that the URL asks for.
@@ -112,7 +127,9 @@ fn mode_in_url(url: &StoreUrl) -> Result<Option<TlsMode>, UrlError> {
     let ssl = match get("ssl") {
         None => None,
         // Clients disagree on whether `ssl=true` verifies, so it does unless the URL says otherwise.
-        Some("true" | "1" | "") if unverified || sslmode.is_some() => Some(TlsMode::Always),
+        Some("true" | "1" | "") if unverified || sslmode.is_some() || get("tls_verify").is_some() => {
+            Some(TlsMode::Always)
+        }
         Some("true" | "1" | "") => Some(TlsMode::Verified),
         Some("false" | "0") => Some(TlsMode::Never),
         Some(value) => Some(parse_mode("ssl", value)?),
@@ -181,6 +198,11 @@ mod tests {
             ("sslmode=require&sslrootcert=system", Verified, false),
             ("sslrootcert=system", Verified, false),
             ("ca=FILE", Verified, true),
+            ("server_name=db", Verified, false),
+            ("tls_verify=ca&ca=FILE", VerifiedIssuer, true),
+            ("tls_verify=ca", Verified, false),
+            ("tls_verify=none", Always, false),
+            ("tls_verify=none&sslmode=verify-full", Verified, false),
             ("sslmode=no-verify", Always, false),
             ("ssl=true", Verified, false),
             ("ssl=true&sslmode=require", Always, false),
@@ -190,7 +212,7 @@ mod tests {
             ("sslmode=require&sslaccept=strict&sslcert=FILE", Verified, true),
         ] {
             let settings = parse(query, &[]).unwrap();
-            assert_eq!((settings.mode, settings.ca.is_some()), (mode, has_ca), "{query}");
+            assert_eq!((settings.mode, settings.options.ca.is_some()), (mode, has_ca), "{query}");
         }
     }
 
@@ -206,7 +228,7 @@ mod tests {
             ("sslmode=disable", "require", Never, false),
         ] {
             let settings = parse(query, &[("PGSSLMODE", sslmode), ("PGSSLROOTCERT", "FILE")]).unwrap();
-            assert_eq!((settings.mode, settings.ca.is_some()), (mode, has_ca), "{query} {sslmode}");
+            assert_eq!((settings.mode, settings.options.ca.is_some()), (mode, has_ca), "{query} {sslmode}");
         }
         assert!(parse("", &[("PGSSLMODE", "verify_full")]).is_err());
         let binding = |value| parse("", &[("PGCHANNELBINDING", value)]).unwrap().channel_binding;
@@ -223,6 +245,7 @@ mod tests {
             "channel_binding=yes",
             "sslcert=FILE",
             "sslcrl=FILE",
+            "tls_verify=none&ca=FILE",
             "require_auth=scram-sha-256",
             "sslfactory=com.example.Factory",
             "sslmode=disable&sslrootcert=system",

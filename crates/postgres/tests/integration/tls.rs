@@ -1,14 +1,14 @@
 //! Certificate verification, client certificates and channel binding.
 
 use leasehold_core::Doctor as _;
-use leasehold_harness::servers::certificates::{Certificates, HOST};
-use leasehold_harness::servers::postgres::{Postgres, PostgresCertificate, password_url};
+use leasehold_harness::servers::certificates::{CertificateKind, Certificates, HOST};
+use leasehold_harness::servers::postgres::{Postgres, password_url};
 use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::PostgresStore;
 
 const IP: &str = "127.0.0.1";
 
-fn start(certificate: PostgresCertificate, needs_client_certificate: bool) -> Option<Server> {
+fn start(certificate: CertificateKind, needs_client_certificate: bool) -> Option<Server> {
     let mut config = Postgres::default();
     (config.tls, config.password) = (true, true);
     (config.certificate, config.needs_client_certificate) = (certificate, needs_client_certificate);
@@ -24,7 +24,7 @@ async fn connects(server: &Server, host: &str, options: &str) -> bool {
 
 #[tokio::test]
 async fn verify_ca_with_a_file_skips_only_the_host_name() {
-    let Some(server) = start(PostgresCertificate::Issued, false) else { return };
+    let Some(server) = start(CertificateKind::Issued, false) else { return };
     let ca = Certificates::of(server.folder()).ca.display().to_string();
     let stranger = server.folder().join("stranger.pem");
     std::fs::write(&stranger, leasehold_harness::servers::certificates::authority().unwrap().pem()).unwrap();
@@ -34,6 +34,10 @@ async fn verify_ca_with_a_file_skips_only_the_host_name() {
         (IP, format!("sslmode=verify-full&sslrootcert={ca}"), false),
         (IP, format!("sslmode=require&sslrootcert={ca}"), false),
         (HOST, format!("sslmode=verify-ca&sslrootcert={}", stranger.display()), false),
+        (IP, format!("ca={ca}&server_name={HOST}"), true),
+        (HOST, format!("ca={ca}&server_name=other.invalid"), false),
+        (IP, format!("ca={ca}&tls_verify=ca"), true),
+        (IP, "tls_verify=none".to_owned(), true),
         (HOST, "sslmode=verify-ca".to_owned(), false),
         (HOST, "sslrootcert=system".to_owned(), false),
         (IP, "sslmode=require&channel_binding=require".to_owned(), true),
@@ -54,7 +58,7 @@ async fn required_channel_binding_refuses_a_plain_connection() {
 
 #[tokio::test]
 async fn client_certificate_is_presented() {
-    let Some(server) = start(PostgresCertificate::Issued, true) else { return };
+    let Some(server) = start(CertificateKind::Issued, true) else { return };
     // The server accepts any certificate of its CA, including its own.
     let files = Certificates::of(server.folder());
     let identity = format!("sslcert={}&sslkey={}", files.certificate.display(), files.key.display());
@@ -64,9 +68,7 @@ async fn client_certificate_is_presented() {
 
 #[tokio::test]
 async fn self_signed_certificate_is_its_own_authority_until_it_expires() {
-    for (certificate, is_valid) in
-        [(PostgresCertificate::SelfSigned, true), (PostgresCertificate::Expired, false)]
-    {
+    for (certificate, is_valid) in [(CertificateKind::SelfSigned, true), (CertificateKind::Expired, false)] {
         let Some(server) = start(certificate, false) else { return };
         let own = format!("sslrootcert={}", Certificates::of(server.folder()).certificate.display());
         let stranger = server.folder().join("stranger.pem");
@@ -81,7 +83,19 @@ async fn self_signed_certificate_is_its_own_authority_until_it_expires() {
 
 #[tokio::test]
 async fn version_1_certificate_works_where_nothing_is_verified() {
-    let Some(server) = start(PostgresCertificate::Version1, false) else { return };
+    let Some(server) = start(CertificateKind::Version1, false) else { return };
     assert!(connects(&server, HOST, "sslmode=require").await);
     assert!(!connects(&server, HOST, "sslmode=verify-full").await);
+}
+
+#[tokio::test]
+async fn rotated_certificates_are_used_by_the_next_connection() {
+    let Some(server) = start(CertificateKind::Issued, true) else { return };
+    let own = Certificates::stranger(server.folder()).unwrap();
+    let options = format!("timeout=20s&ca={}&{}", own.ca.display(), own.identity());
+    let url = format!("{}?{options}", password_url(&server).replace(IP, HOST));
+    let store = PostgresStore::open(&url.parse().unwrap()).unwrap();
+    assert!(!store.greet().await.unwrap_err().is_retryable());
+    own.rotate_to(&Certificates::of(server.folder())).unwrap();
+    store.greet().await.unwrap();
 }

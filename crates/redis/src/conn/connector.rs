@@ -1,25 +1,26 @@
 //! Opens connections to one server over TCP, TLS or a Unix socket.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use leasehold_core::{Secret, StoreErrorKind};
 use redis::aio::{MultiplexedConnection, PubSub, PubSubSink, PubSubStream};
-use redis::io::tcp::TcpSettings;
-use redis::{
-    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, ProtocolVersion,
-    PushInfo, RedisConnectionInfo, RedisResult, TlsCertificates, Value,
-};
+use redis::{AsyncConnectionConfig, Cmd, ProtocolVersion, PushInfo, RedisConnectionInfo, Value};
+use rustls::ClientConfig;
+use rustls::client::Resumption;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 
 use crate::config::ServerAddr;
 use crate::conn::bounded::{Bounded, MAX_MESSAGE_BYTES, MAX_REPLY_BYTES};
-use crate::conn::dial::{Dialer, Wire, keepalive};
+use crate::conn::dial::{Dialer, Wire};
 use crate::conn::proxy::detect_command_filter;
 use crate::error::{Failure, Result};
 
@@ -27,22 +28,27 @@ use crate::error::{Failure, Result};
 /// can produce in one scheduler turn, and each request beyond it would cost an extra wake-up.
 const SEND_BUFFER: usize = 256;
 
-/// Builds the login settings: user, password and database.
-pub(crate) fn login(user: Option<&str>, password: Option<&Secret>, database: i64) -> RedisConnectionInfo {
-    let mut login = RedisConnectionInfo::default().set_db(database).set_skip_set_lib_name();
+/// The user, password and database of a connection.
+#[derive(Debug, Clone)]
+pub(crate) struct Login {
+    /// Everything but the password, which may change between connections.
+    info: RedisConnectionInfo,
+    password: Option<Secret>,
+}
+
+/// Builds the login settings.
+pub(crate) fn login(user: Option<&str>, password: Option<&Secret>, database: i64) -> Login {
+    let mut info = RedisConnectionInfo::default().set_db(database).set_skip_set_lib_name();
     if let Some(user) = user {
-        login = login.set_username(user);
+        info = info.set_username(user);
     }
-    if let Some(password) = password {
-        login = login.set_password(password.expose());
-    }
-    login
+    Login { info, password: password.cloned() }
 }
 
 /// The options for connecting to a server.
 #[derive(Debug, Clone)]
 pub(crate) struct ConnectOptions {
-    pub(crate) login: RedisConnectionInfo,
+    pub(crate) login: Login,
     /// The timeout for one request.
     pub(crate) request_timeout: Duration,
     pub(crate) dialer: Dialer,
@@ -50,7 +56,7 @@ pub(crate) struct ConnectOptions {
 
 /// A connection factory for one server.
 pub(crate) struct Connector {
-    client: Client,
+    login: Login,
     addr: ServerAddr,
     request_timeout: Duration,
     dialer: Dialer,
@@ -59,30 +65,11 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    pub(crate) fn new(addr: &ServerAddr, options: &ConnectOptions) -> Result<Self> {
+    pub(crate) fn new(addr: &ServerAddr, options: &ConnectOptions) -> Self {
         let ConnectOptions { login, request_timeout, dialer } = options.clone();
-        let (target, ca) = match addr {
-            ServerAddr::Unix(path) => (ConnectionAddr::Unix(path.clone()), None),
-            ServerAddr::Tcp { host, port, tls: None } => (ConnectionAddr::Tcp(host.clone(), *port), None),
-            ServerAddr::Tcp { host, port, tls: Some(ca) } => {
-                // The library panics without a crypto provider. Keep the application's provider if it has
-                // installed one.
-                if rustls::crypto::CryptoProvider::get_default().is_none() {
-                    drop(rustls::crypto::ring::default_provider().install_default());
-                }
-                let (host, port) = (host.clone(), *port);
-                (ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None }, Some(ca.clone()))
-            }
-        };
-        let tcp = TcpSettings::default().set_nodelay(true).set_keepalive(keepalive());
-        let info: ConnectionInfo =
-            target.into_connection_info()?.set_redis_settings(login).set_tcp_settings(tcp);
-        let client = match ca {
-            None => Client::open(info),
-            Some(root_cert) => Client::build_with_tls(info, TlsCertificates { client_tls: None, root_cert }),
-        };
-        let client = client.map_err(|error| with_connect_help(error.into(), addr))?;
-        Ok(Self { client, addr: addr.clone(), request_timeout, dialer, reached: AtomicBool::new(false) })
+        let is_encrypted = matches!(addr, ServerAddr::Tcp { tls: Some(_), .. });
+        let dialer = if is_encrypted { Dialer::default() } else { dialer };
+        Self { login, addr: addr.clone(), request_timeout, dialer, reached: AtomicBool::new(false) }
     }
 
     /// Returns the server's address.
@@ -112,7 +99,7 @@ impl Connector {
 
     async fn misconfiguration(&self, failure: &Failure) -> Option<Failure> {
         if failure.is_disconnect() && !self.reached.load(Ordering::Relaxed) {
-            let probe = detect_command_filter(|| async { self.open_stream().await.ok().flatten() });
+            let probe = detect_command_filter(|| async { self.open_stream(&self.dialer).await.ok() });
             if let Ok(Some(proxy)) = timeout(self.request_timeout / 2, probe).await {
                 return Some(proxy);
             }
@@ -130,8 +117,13 @@ impl Connector {
         if self.reached.load(Ordering::Relaxed) || (tls.is_none() && !failure.is_disconnect()) {
             return None;
         }
-        let dialer = if tls.is_some() { Dialer::default() } else { self.dialer.clone() };
-        let probe = async { speaks_tls(dialer.0.dial(host, *port).await.ok()?).await };
+        if tls.is_some()
+            && failure.is_disconnect()
+            && let Ok(Some(rejection)) = timeout(self.request_timeout / 4, self.rejection()).await
+        {
+            return Some(rejection);
+        }
+        let probe = async { speaks_tls(self.dialer.0.dial(host, *port).await.ok()?).await };
         // A connection attempt may take twice the timeout, and the failure may already have used half of
         // that.
         match (tls.is_some(), timeout(self.request_timeout * 3 / 4, probe).await.ok()??) {
@@ -144,6 +136,13 @@ impl Connector {
         }
     }
 
+    /// Waits for the server to reject a new connection. Under TLS 1.3 it rejects a client certificate after the
+    /// handshake, and a client that is writing by then may see only a reset.
+    async fn rejection(&self) -> Option<Failure> {
+        let failure = Failure::from(self.open_stream(&self.dialer).await.ok()?.read_u8().await.err()?);
+        (!failure.is_unavailable()).then(|| failure.not_executed())
+    }
+
     /// Returns the error for a connection timeout.
     pub(crate) fn timeout_error(&self) -> Failure {
         let message = format!("no connection within {:?}", self.request_timeout);
@@ -151,39 +150,55 @@ impl Connector {
     }
 
     /// Opens a connection and calls `on_close` as soon as it closes, so that holders find out before their next
-    /// renewal. `on_close` is never called for TLS connections, which the library opens and drives itself.
+    /// renewal.
     pub(crate) async fn open(
         &self,
         on_close: impl FnOnce() + Send + 'static,
-    ) -> RedisResult<(MultiplexedConnection, Option<AbortHandle>)> {
+    ) -> Result<(MultiplexedConnection, AbortHandle)> {
         // `Link` enforces timeouts, so disable the library's, which cost a timer per request.
         let config =
             AsyncConnectionConfig::new().set_response_timeout(None).set_pipeline_buffer_size(SEND_BUFFER);
-        let Some(wire) = self.open_stream().await? else {
-            let config = config.set_connection_timeout(Some(self.request_timeout));
-            let opened = self.client.get_multiplexed_async_connection_with_config(&config).await;
-            return opened.map(|connection| (connection, None));
-        };
-        let login = self.client.get_connection_info().redis_settings();
-        let logging_in =
-            MultiplexedConnection::new_with_config(login, Bounded::new(wire, MAX_REPLY_BYTES), config);
-        let (connection, run_driver) = logging_in.await?;
+        let start = |login, wire| multiplex(login, wire, config);
+        let (connection, run_driver) = self.log_in(&self.dialer, start).await?;
         let driver = tokio::spawn(async move {
             run_driver.await;
             on_close();
         });
-        Ok((connection, Some(driver.abort_handle())))
+        Ok((connection, driver.abort_handle()))
     }
 
-    /// Opens the byte stream for a connection. Returns `None` for TLS, which the library handles.
-    async fn open_stream(&self) -> io::Result<Option<Box<dyn Wire>>> {
-        match &self.addr {
-            ServerAddr::Tcp { host, port, tls: None } => {
-                let dialled = timeout(self.request_timeout, self.dialer.0.dial(host, *port)).await;
-                Ok(Some(dialled.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??))
+    /// Opens a byte stream, and lets `start` log in on it with the current password.
+    async fn log_in<T, F: Future<Output = redis::RedisResult<T>>>(
+        &self,
+        dialer: &Dialer,
+        start: impl FnOnce(RedisConnectionInfo, Box<dyn Wire>) -> F,
+    ) -> Result<T> {
+        let attempt = |password: Option<Secret>| async move {
+            let mut info = self.login.info.clone();
+            if let Some(password) = password {
+                info = info.set_password(password.expose());
             }
-            ServerAddr::Unix(path) => Ok(Some(Box::new(UnixStream::connect(path).await?))),
-            ServerAddr::Tcp { tls: Some(_), .. } => Ok(None),
+            let opened = timeout(self.request_timeout, self.open_stream(dialer)).await;
+            let wire = opened.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+            Ok(start(info, wire).await?)
+        };
+        Box::pin(Failure::log_in(self.login.password.as_ref(), self.request_timeout, attempt)).await
+    }
+
+    /// Opens the byte stream for a connection.
+    async fn open_stream(&self, dialer: &Dialer) -> Result<Box<dyn Wire>> {
+        match &self.addr {
+            ServerAddr::Unix(path) => Ok(Box::new(UnixStream::connect(path).await?)),
+            ServerAddr::Tcp { host, port, tls: None } => Ok(dialer.0.dial(host, *port).await?),
+            ServerAddr::Tcp { host, port, tls: Some(tls) } => {
+                let name =
+                    tls.server_name(host).map_err(|why| Failure::explained(StoreErrorKind::Denied, &why))?;
+                let wire = dialer.0.dial(host, *port).await?;
+                let mut config = ClientConfig::clone(&tls.current().config);
+                // With `tls-session-caching no`, Redis issues tickets but aborts a handshake that uses one.
+                config.resumption = Resumption::disabled();
+                Ok(Box::new(Box::pin(TlsConnector::from(Arc::new(config)).connect(name, wire)).await?))
+            }
         }
     }
 
@@ -191,11 +206,11 @@ impl Connector {
     pub(crate) async fn call_once(&self, command: &Cmd) -> Result<Value> {
         let request = async {
             let (mut connection, driver) = self.open(|| ()).await?;
-            let _driver = driver.map(AbortOnDrop);
-            connection.send_packed_command(command).await?.extract_error()
+            let _driver = AbortOnDrop(driver);
+            Ok(connection.send_packed_command(command).await?.extract_error()?)
         };
         let result = match timeout(self.request_timeout, request).await {
-            Ok(result) => result.map_err(|error| self.setup_error(error.into())),
+            Ok(result) => result.map_err(|failure| self.setup_error(failure)),
             Err(_) => Err(self.timeout_error()),
         };
         self.diagnose(result).await
@@ -205,42 +220,43 @@ impl Connector {
     /// subscription themselves, which the library does not report over RESP2.
     pub(crate) async fn open_push(&self) -> Result<(MultiplexedConnection, UnboundedReceiver<PushInfo>)> {
         let (pushes, receiver) = unbounded_channel();
-        let config = AsyncConnectionConfig::new()
-            .set_response_timeout(None)
-            .set_connection_timeout(Some(self.request_timeout))
-            .set_push_sender(pushes);
-        let info = self.client.get_connection_info().clone();
-        let login = info.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
-        let client = Client::open(info.set_redis_settings(login))?;
-        match timeout(self.request_timeout, client.get_multiplexed_async_connection_with_config(&config))
-            .await
-        {
-            Ok(opened) => Ok((opened?, receiver)),
-            Err(_) => Err(self.timeout_error()),
-        }
+        let config = AsyncConnectionConfig::new().set_response_timeout(None).set_push_sender(pushes.clone());
+        let start = |login: RedisConnectionInfo, wire| {
+            multiplex(login.set_protocol(ProtocolVersion::RESP3), wire, config)
+        };
+        let opened = timeout(self.request_timeout, self.log_in(&Dialer::default(), start)).await;
+        let (connection, run_driver) = opened.map_err(|_| self.timeout_error())??;
+        tokio::spawn(async move {
+            tokio::select! {
+                () = run_driver => {}
+                () = pushes.closed() => {}
+            }
+        });
+        Ok((connection, receiver))
     }
 
     /// Opens a dedicated connection subscribed to `channel`.
     pub(crate) async fn subscribe(&self, channel: &str) -> Result<(PubSubSink, PubSubStream)> {
         let subscribing = async {
-            let mut pubsub = match self.open_stream().await? {
-                Some(wire) => {
-                    PubSub::new(
-                        self.client.get_connection_info().redis_settings(),
-                        Bounded::new(wire, MAX_MESSAGE_BYTES),
-                    )
-                    .await?
-                }
-                None => self.client.get_async_pubsub().await?,
-            };
+            let start =
+                |login, wire| async move { PubSub::new(&login, Bounded::new(wire, MAX_MESSAGE_BYTES)).await };
+            let mut pubsub = self.log_in(&self.dialer, start).await?;
             pubsub.subscribe(channel).await?;
-            Ok::<_, redis::RedisError>(pubsub.split())
+            Ok(pubsub.split())
         };
-        match timeout(self.request_timeout, subscribing).await {
-            Ok(subscribed) => Ok(subscribed?),
-            Err(_) => Err(self.timeout_error()),
-        }
+        timeout(self.request_timeout, subscribing).await.map_err(|_| self.timeout_error())?
     }
+}
+
+/// Logs in on `wire`. Returns the connection, and the future that performs its I/O.
+async fn multiplex(
+    login: RedisConnectionInfo,
+    wire: Box<dyn Wire>,
+    config: AsyncConnectionConfig,
+) -> redis::RedisResult<(MultiplexedConnection, BoxFuture<'static, ()>)> {
+    let wire = Bounded::new(wire, MAX_REPLY_BYTES);
+    let (connection, driver) = MultiplexedConnection::new_with_config(&login, wire, config).await?;
+    Ok((connection, Box::pin(driver)))
 }
 
 /// Aborts a task when dropped.

@@ -59,7 +59,7 @@ impl Dial for TcpDialer {
 }
 
 /// TCP keepalive for every connection. NAT gateways and load balancers may drop one after as little as 60 s of silence.
-pub(crate) fn keepalive() -> TcpKeepalive {
+fn keepalive() -> TcpKeepalive {
     const PERIOD: Duration = Duration::from_secs(15);
     TcpKeepalive::new().with_time(PERIOD).with_interval(PERIOD)
 }

@@ -83,13 +83,13 @@ impl Link {
         let options =
             ConnectOptions { login, request_timeout: trips * *request_timeout, dialer: dialer.clone() };
         let discovery = match &settings.topology {
-            Topology::Fixed(addr) => Discovery::Fixed(Arc::new(Connector::new(addr, &options)?)),
+            Topology::Fixed(addr) => Discovery::Fixed(Arc::new(Connector::new(addr, &options))),
             // `Cluster` creates a separate link for each node.
             Topology::Cluster(_) => {
                 return Err(Failure::malformed("expected a single server, not a cluster"));
             }
             Topology::Sentinel(sentinels) => {
-                Discovery::Sentinel(Arc::new(SentinelClient::new(sentinels, options)?))
+                Discovery::Sentinel(Arc::new(SentinelClient::new(sentinels, options)))
             }
         };
         Ok(Self {
@@ -353,7 +353,7 @@ impl Link {
         let established = async {
             let opened = connector.open(on_close).await;
             let (connection, driver) =
-                opened.map_err(|error| target.annotate(connector.setup_error(error.into())))?;
+                opened.map_err(|failure| target.annotate(connector.setup_error(failure)))?;
             let mut conn = Connection::new(connection, target, dead, driver);
             let run_id = self.handshake(&mut conn).await?;
             Ok((conn, run_id))

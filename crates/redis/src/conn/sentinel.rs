@@ -148,18 +148,17 @@ impl Target {
 
 impl SentinelClient {
     /// Creates a Sentinel client that connects to the master with `options`.
-    pub(crate) fn new(item: &Sentinels, options: ConnectOptions) -> Result<Self> {
+    pub(crate) fn new(item: &Sentinels, options: ConnectOptions) -> Self {
         let Sentinels { addrs, master, user, password } = item;
         let sentinel_options =
             ConnectOptions { login: login(user.as_deref(), password.as_ref(), 0), ..options.clone() };
-        let sentinels =
-            addrs.iter().map(|addr| Connector::new(addr, &sentinel_options)).collect::<Result<_>>()?;
+        let sentinels = addrs.iter().map(|addr| Connector::new(addr, &sentinel_options)).collect();
         let tls = addrs.iter().find_map(|addr| match addr {
             ServerAddr::Tcp { tls, .. } => tls.clone(),
             ServerAddr::Unix(_) => None,
         });
         let (master, view) = (master.clone(), watch::Sender::default());
-        Ok(Self { sentinels, master, tls, options, view })
+        Self { sentinels, master, tls, options, view }
     }
 
     /// Queries all sentinels and returns the master with the highest epoch among a majority, or among those
@@ -214,7 +213,7 @@ impl SentinelClient {
             };
             (current.failovers, addr)
         };
-        let connector = Arc::new(Connector::new(&addr, &self.options)?);
+        let connector = Arc::new(Connector::new(&addr, &self.options));
         Ok(Target { connector, sentinel_view: Some((view, failovers)) })
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_core::{Code, Error, LockName, Store};
-use leasehold_harness::servers::certificates::authority;
+use leasehold_harness::servers::certificates::{CertificateKind, Certificates, HOST, authority};
 use leasehold_harness::servers::redis::{self as servers, Redis};
 use leasehold_redis::RedisStore;
 
@@ -87,7 +87,71 @@ async fn empty_ca_file_fails_on_open() {
 async fn required_client_certificate_is_explained() {
     let Some(server) = server(Some("tls-auth-clients yes")) else { return };
     let (text, help) = rejection(&servers::tls_url(server.running())).await;
-    assert!(help.contains("tls-auth-clients"), "{text}: {help}");
+    assert!(help.contains("cert="), "{text}: {help}");
+}
+
+#[tokio::test]
+async fn client_certificate_is_presented_and_rotated() {
+    let Some(server) = server(Some("tls-auth-clients yes\ntls-session-caching no")) else { return };
+    let (server, name) = (server.running(), LockName::parse("job").unwrap());
+    let own = Certificates::stranger(server.folder()).unwrap();
+    let [ca, cert, key] = [&own.ca, &own.certificate, &own.key].map(|path| path.display());
+    let options = format!("timeout=20s&ssl_ca_certs={ca}&ssl_certfile={cert}&ssl_keyfile={key}");
+    let url = format!("rediss://{HOST}:{}?{options}", server.address().port());
+    let (_, help) = rejection(&format!("{}&timeout=20s&{}", servers::tls_url(server), own.identity())).await;
+    assert!(help.contains("cert="), "{help}");
+    let store = RedisStore::open(&url.parse().unwrap()).unwrap();
+    assert!(!store.inspect(&name).await.unwrap_err().is_retryable());
+    own.rotate_to(&Certificates::of(server.folder())).unwrap();
+    store.inspect(&name).await.unwrap();
+
+    // A holder learns at once that its connection has closed, and a half-written rotation does no harm.
+    std::fs::write(&own.key, "").unwrap();
+    servers::query(server, &["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
+    tokio::time::timeout(Duration::from_secs(60), store.suspected_loss()).await.unwrap();
+    store.inspect(&name).await.unwrap();
+    assert!(inspect(&url).await.unwrap_err().to_string().contains("no usable key"));
+}
+
+#[tokio::test]
+async fn each_kind_of_certificate_is_verified_as_far_as_asked() {
+    use CertificateKind::{Expired, Issued, SelfSigned, Version1};
+
+    if let Some(reason) = skip_reason() {
+        return eprintln!("skipped: {reason}");
+    }
+    let queries = ["ca=CA&server_name=localhost", "ca=CA&ssl_check_hostname=false", "ssl_cert_reqs=none"];
+    let never =
+        ["ca=CA", "ca=CA&server_name=other.invalid", "ssl_check_hostname=false", "ca=OTHER&tls_verify=ca"];
+    for (kind, protocol, expected) in [
+        (Issued, "TLSv1.3", [true, true, true]),
+        (SelfSigned, "TLSv1.3", [true, true, true]),
+        (Expired, "TLSv1.3", [false, false, true]),
+        (Version1, "TLSv1.3", [false, false, true]),
+        (Version1, "TLSv1.2", [false, false, true]),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        let (files, other) =
+            (Certificates::of(folder.path()), Certificates::stranger(folder.path()).unwrap());
+        kind.make(&files).unwrap();
+        let redis = Redis { tls: true, certificates: Some(folder.path().to_owned()), ..Redis::default() };
+        let clients = if kind == Expired { "no" } else { "yes" };
+        let redis =
+            redis.line(format!("tls-protocols {protocol}")).line(format!("tls-auth-clients {clients}"));
+        let server = Server::with_config(redis).unwrap();
+        for (query, expected) in queries.into_iter().zip(expected).chain(never.map(|query| (query, false))) {
+            let file = if query.contains("OTHER") { &other.ca } else { &files.ca };
+            let query = query.replace("OTHER", "CA").replace("CA", file.to_str().unwrap());
+            let url =
+                format!("rediss://{}?timeout=20s&{}&{query}", server.running().address(), files.identity());
+            let result = inspect(&url).await.map_err(|error| error.code());
+            assert_eq!(
+                result,
+                if expected { Ok(()) } else { Err(Code::DENIED) },
+                "{kind:?} {protocol} {query}"
+            );
+        }
+    }
 }
 
 /// The time until the next keepalive probe, in hundredths of a second, of each connection to this local port that has one.

@@ -1,9 +1,13 @@
 //! TLS certificates for a test server, signed by a throwaway CA.
 
+mod kind;
+
 use std::io;
 use std::path::{Path, PathBuf};
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, KeyUsagePurpose};
+
+pub use self::kind::CertificateKind;
 
 /// The only name in a test server's certificate. Its IP address is not covered.
 pub const HOST: &str = "localhost";
@@ -25,6 +29,34 @@ impl Certificates {
     pub fn of(folder: &Path) -> Self {
         let [ca, certificate, key] = ["ca.pem", "server.pem", "server.key"].map(|name| folder.join(name));
         Self { ca, certificate, key }
+    }
+
+    /// Creates the files of an unrelated CA in a new directory inside `folder`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if they cannot be written.
+    pub fn stranger(folder: &Path) -> io::Result<Self> {
+        std::fs::create_dir(folder.join("stranger"))?;
+        let files = Self::of(&folder.join("stranger"));
+        files.make().map(|()| files)
+    }
+
+    /// Returns the URL options that present this certificate. A server accepts its own from a client.
+    #[must_use]
+    pub fn identity(&self) -> String {
+        format!("cert={}&key={}", self.certificate.display(), self.key.display())
+    }
+
+    /// Overwrites the files with those of `newer`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if they cannot be copied.
+    pub fn rotate_to(&self, newer: &Self) -> io::Result<()> {
+        std::fs::copy(&newer.ca, &self.ca)?;
+        std::fs::copy(&newer.certificate, &self.certificate)?;
+        std::fs::copy(&newer.key, &self.key).map(drop)
     }
 
     /// Creates the files unless they exist.

@@ -182,8 +182,8 @@ impl Recipe for Mysqld {
         if *tls {
             let made = Certificates::of(folder);
             made.make()?;
-            let Certificates { ca: _, certificate, key } = made;
-            let files = [("ssl-cert", certificate), ("ssl-key", key)];
+            let Certificates { ca, certificate, key } = made;
+            let files = [("ssl-ca", ca), ("ssl-cert", certificate), ("ssl-key", key)];
             all.extend(files.map(|(name, file)| format!("{name} = {}", file.display())));
             all.push("require-secure-transport = on".to_owned());
         }

@@ -1,7 +1,5 @@
 //! A test PostgreSQL with an unprivileged role that owns one database.
 
-mod certificate;
-
 use std::fs::Permissions;
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
@@ -11,8 +9,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
-pub use self::certificate::PostgresCertificate;
-use super::certificates::Certificates;
+use super::certificates::{CertificateKind, Certificates};
 use super::locate::beside;
 use super::net::Host;
 use super::raw_client::stdout_of;
@@ -41,7 +38,7 @@ pub struct Postgres {
     /// TCP connections must use TLS. See [`Certificates::of`] for the CA.
     pub tls: bool,
     /// The certificate to present with [`tls`](Self::tls).
-    pub certificate: PostgresCertificate,
+    pub certificate: CertificateKind,
     /// With [`tls`](Self::tls), clients must present a certificate of the server's CA.
     pub needs_client_certificate: bool,
     /// The fake clock library: see [`clock::library`].

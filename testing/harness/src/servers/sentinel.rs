@@ -100,6 +100,8 @@ impl Recipe for Sentinel {
                 Some(certificates) => {
                     lines.push("port 0".to_owned());
                     lines.extend(tls_lines(port, certificates)?);
+                    // As by default, clients need a certificate.
+                    lines.push("tls-auth-clients yes".to_owned());
                     // Use host names to match the certificates. `resolve-hostnames` must precede any host
                     // name.
                     lines.push("tls-replication yes".to_owned());
@@ -157,7 +159,10 @@ impl SentinelDeployment {
         let shared = certificates.as_ref().map(|folder| folder.path().to_owned());
         if tls {
             redis.certificates.clone_from(&shared);
-            redis = redis.line("tls-replication yes").line(format!("replica-announce-ip {HOST}"));
+            redis = redis
+                .line("tls-replication yes")
+                .line("tls-auth-clients yes")
+                .line(format!("replica-announce-ip {HOST}"));
         }
         let place = |number: usize| Redis { host: hosts.get(number).cloned(), ..redis.clone() };
         let master = place(0).start()?;
@@ -179,7 +184,8 @@ impl SentinelDeployment {
         Ok(deployment)
     }
 
-    /// Returns the store URL with `more` appended, such as `?min_replicas=1`. With TLS it includes the CA.
+    /// Returns the store URL with `more` appended, such as `?min_replicas=1`. With TLS it includes the CA and a
+    /// client certificate.
     #[must_use]
     pub fn url(&self, more: &str) -> String {
         let tls = self.certificates.is_some();
@@ -188,9 +194,13 @@ impl SentinelDeployment {
         match &self.certificates {
             None => format!("redis+sentinel://{addresses}/{NAME}{more}"),
             Some(folder) => {
-                let ca = Certificates::of(folder.path()).ca;
+                let files = Certificates::of(folder.path());
                 let more = more.replacen('?', "&", 1);
-                format!("rediss+sentinel://{addresses}/{NAME}?ca={}{more}", ca.display())
+                format!(
+                    "rediss+sentinel://{addresses}/{NAME}?ca={}&{}{more}",
+                    files.ca.display(),
+                    files.identity()
+                )
             }
         }
     }

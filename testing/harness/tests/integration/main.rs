@@ -13,6 +13,7 @@ mod host_faults;
 mod interop;
 mod net;
 mod partitions;
+mod passwords;
 mod primitives;
 mod redis;
 mod redlock;

@@ -1,8 +1,10 @@
 //! The store's password never leaks into process arguments, messages, files or stored data.
 
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use leasehold_harness::servers::redis::Redis;
+use rustix::process::Signal;
 
 use crate::any_store::guard::guard_of;
 use crate::any_store::kill_points::{KillOnDrop, test_processes};
@@ -160,4 +162,51 @@ fn password_file_stays_out_of_the_environment() {
     }
     env.write("done", "");
     assert_eq!(code(running.output().status), 0);
+}
+
+/// Writes a configuration file whose store gets its password from `command`.
+fn configure_command(env: &TestEnv, command: &str, mode: u32) {
+    let address = env.redis_store().server().address();
+    let text = format!(
+        "store = 'main'\n[stores.main]\nurl = 'redis://locks@{address}?timeout=20s'\ntimeout = '20s'\n\
+         password_command = '{command}'\n"
+    );
+    let file = env.write(".config/leasehold/config.toml", &text);
+    std::fs::set_permissions(file, std::fs::Permissions::from_mode(mode)).unwrap();
+}
+
+#[test]
+fn guard_gets_a_rotated_password_from_the_command() {
+    let Some(env) = start_server() else { return };
+    let _cleanup = KillOnDrop(&env);
+    let file = env.write("password", &format!("{SECRET}\n"));
+    configure_command(&env, &format!("cat {}", file.display()), 0o644);
+    let script = "env > facts; echo up > up; until [ -e done ]; do sleep 0.02; done";
+    let mut run = env.leasehold(["run", "demo", "--ttl", "10m", "--", "sh", "-c", script]);
+    run.env_remove("LEASEHOLD_STORE");
+    let running = Running::spawn(run);
+    wait_until("the command has started", || env.read("up") == "up\n");
+    assert_no_secret_in_arguments(&env);
+    assert!(!env.read("facts").contains(SECRET));
+    env.redis_store().query(&["ACL", "SETUSER", "locks", "resetpass", ">rotated"]);
+    env.write("password", "rotated\n");
+    let is_held = || env.redis_store().query(&["EXISTS", "lock:demo"]).contains('1');
+    assert!(is_held());
+    running.signal(Signal::KILL);
+    wait_until("the guard has released the lease", || !is_held());
+}
+
+#[test]
+fn unusable_password_command_is_not_an_outage() {
+    let Some(env) = start_server() else { return };
+    let marker = env.write("ran", "");
+    let failing = format!("echo ran > {}; echo {SECRET}; echo {SECRET} >&2; exit 3", marker.display());
+    for (mode, message, ran) in [(0o664, "another user may change", ""), (0o644, "exit status: 3", "ran\n")] {
+        configure_command(&env, &failing, mode);
+        let mut run = env.leasehold(["run", "demo", "-vv", "--store-down", "run", "--", "true"]);
+        let output = run.env_remove("LEASEHOLD_STORE").output().unwrap();
+        let printed = format!("{output:?}");
+        assert!(printed.contains(message) && !printed.contains(SECRET), "{printed}");
+        assert_eq!((code(output.status), &*env.read("ran")), (78, ran));
+    }
 }

@@ -53,8 +53,8 @@ pub(crate) struct Connection {
     /// Whether the connection is dead. Shared with the driver task, which does not report a deliberate close
     /// as a disconnect.
     pub(super) dead: Arc<AtomicBool>,
-    /// The driver task, unless the client library owns it.
-    driver: Option<AbortHandle>,
+    /// The task that performs the connection's I/O.
+    driver: AbortHandle,
     /// The end of `restart_delay`. Until then, leases that the server lost in a restart may still be in use.
     pub(super) no_grants_until: Option<BootTime>,
     /// Whether the server said in the handshake that it is a master. Some servers do not tell their role.
@@ -66,9 +66,7 @@ pub(crate) struct Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        if let Some(driver) = &self.driver {
-            driver.abort();
-        }
+        self.driver.abort();
     }
 }
 
@@ -95,7 +93,7 @@ impl Connection {
         inner: MultiplexedConnection,
         target: Target,
         dead: Arc<AtomicBool>,
-        driver: Option<AbortHandle>,
+        driver: AbortHandle,
     ) -> Self {
         let (misses, last_used) = (AtomicU32::new(0), AtomicU64::new(0));
         Self {

@@ -1,5 +1,6 @@
 //! Nodes that hang, crash or are replaced.
 
+use leasehold_harness::servers::certificates::{Certificates, HOST};
 use leasehold_harness::servers::redis::{Redis, tls_url};
 
 use crate::cluster::*;
@@ -222,18 +223,32 @@ async fn claim_all_needs_a_single_slot() {
 
 #[tokio::test]
 async fn tls_uses_the_announced_hostname() {
+    waiter_is_notified_over_tls(
+        &["cluster-announce-hostname localhost", "cluster-preferred-endpoint-type hostname"],
+        "",
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn tls_uses_the_server_name_for_an_announced_address() {
+    waiter_is_notified_over_tls(&["cluster-announce-ip 127.0.0.1"], &format!("&server_name={HOST}")).await;
+}
+
+async fn waiter_is_notified_over_tls(lines: &[&str], more: &str) {
     if let Some(reason) = crate::support::server::skip_reason() {
         return eprintln!("skipped: {reason}");
     }
     // Use a single node, because test nodes have no common CA to trust each other by.
     let mut redis = Redis { tls: true, ..Redis::default() }.clustered().line("tls-cluster yes");
-    for line in ["cluster-announce-hostname localhost", "cluster-preferred-endpoint-type hostname"] {
-        redis = redis.line(line);
+    for line in lines.iter().chain(&["tls-auth-clients yes"]) {
+        redis = redis.line(*line);
     }
     let server = crate::support::server::Server::with_config(redis).unwrap();
     query(server.running(), &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).unwrap();
     // The certificate does not name 127.0.0.1.
     let url = tls_url(server.running()).replace("rediss:", "rediss+cluster:");
+    let url = format!("{url}&{}{more}", Certificates::of(server.running().folder()).identity());
     let (one, two) = (RedisStore::open(&url.parse().unwrap()).unwrap(), non_polling_store(&url));
     let (holder, waiter) = (claim("tls"), claim("tls"));
     wait_until("the cluster is up", async || one.claim(&holder).await.is_ok()).await;

@@ -1,14 +1,14 @@
-//! The kinds of certificate that a test PostgreSQL can present.
+//! The kinds of certificate that a test server can present.
 
 use std::io;
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, SigningKey as _, date_time_ymd};
 
-use crate::servers::certificates::{Certificates, HOST};
+use super::{Certificates, HOST};
 
 /// The kind of a server's certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum PostgresCertificate {
+pub enum CertificateKind {
     /// Signed by a separate CA.
     #[default]
     Issued,
@@ -20,9 +20,13 @@ pub enum PostgresCertificate {
     Version1,
 }
 
-impl PostgresCertificate {
+impl CertificateKind {
     /// Creates the files unless they exist.
-    pub(super) fn make(self, files: &Certificates) -> io::Result<()> {
+    ///
+    /// # Errors
+    ///
+    /// Fails if they cannot be written.
+    pub fn make(self, files: &Certificates) -> io::Result<()> {
         if self == Self::Issued || files.key.exists() {
             return files.make();
         }
@@ -36,6 +40,7 @@ impl PostgresCertificate {
             Self::Version1 => version_1(&key)?,
             _ => params.self_signed(&key).map_err(io::Error::other)?.pem(),
         };
+        std::fs::write(&files.ca, &pem)?;
         std::fs::write(&files.certificate, pem)?;
         std::fs::write(&files.key, key.serialize_pem())
     }
