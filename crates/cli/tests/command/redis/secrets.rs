@@ -4,7 +4,6 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use leasehold_harness::servers::redis::Redis;
-use rustix::process::Signal;
 
 use crate::any_store::guard::guard_of;
 use crate::any_store::kill_points::{KillOnDrop, test_processes};
@@ -192,7 +191,7 @@ fn guard_gets_a_rotated_password_from_the_command() {
     env.write("password", "rotated\n");
     let is_held = || env.redis_store().query(&["EXISTS", "lock:demo"]).contains('1');
     assert!(is_held());
-    running.signal(Signal::KILL);
+    running.signal("KILL");
     wait_until("the guard has released the lease", || !is_held());
 }
 
