@@ -26,7 +26,7 @@
 //! - **It is not safe with multiple writers**, as in Galera or multi-primary group replication. All clients
 //!   must write to one node.
 //! - The only supported authentication plugins are `mysql_native_password` and, over TLS only,
-//!   `caching_sha2_password`.
+//!   `caching_sha2_password` and `mysql_clear_password`.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 

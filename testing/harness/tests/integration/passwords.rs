@@ -49,7 +49,7 @@ async fn survives_rotation(url: &str, rotate: impl Fn(&str)) {
     std::fs::write(&file, "hunter2\n").unwrap();
     for (client, lease) in [(&by_file, first), (&by_callback, second)] {
         until(client, |error| error.is_none()).await;
-        lease.check().unwrap();
+        assert!(lease.check().is_ok());
         lease.release().await.unwrap();
     }
 }
