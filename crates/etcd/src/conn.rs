@@ -148,7 +148,7 @@ impl Connection {
 
     /// Checks whether connections fail because of the URL's TLS settings. Certificates can expire at any
     /// time, but a cluster that has answered in plain text does not need TLS.
-    async fn misconfiguration(&self, failure: &Failure) -> Option<Failure> {
+    pub(crate) async fn misconfiguration(&self, failure: &Failure) -> Option<Failure> {
         if !failure.is_transport() || (self.settings.tls.is_none() && self.has_answered()) {
             return None;
         }

@@ -35,7 +35,8 @@ pub(crate) async fn greet(cx: &Context) -> Result<String> {
             Err(failure) => last = Some(failure),
         }
     }
-    Err(to_error(last.unwrap_or_else(|| Failure::malformed("the URL has no member"))))
+    let failure = last.unwrap_or_else(|| Failure::malformed("the URL has no member"));
+    Err(to_error(cx.conn.misconfiguration(&failure).await.unwrap_or(failure)))
 }
 
 /// Makes one round trip.

@@ -185,10 +185,8 @@ fn password(file: &File, table: &StoreTable, timeout: Duration) -> Result<Option
     if let Some(command) = &table.password_command {
         if !file.is_trusted {
             let message = "password_command is not allowed in a file that another user may change";
-            return Err(invalid(
-                message,
-                "make this user or root the file's owner, and run chmod go-w on it",
-            ));
+            return Err(ConfigError::new(message)
+                .help("make this user or root the file's owner, and run chmod go-w on it"));
         }
         return Ok(Some(password_from(command, timeout)));
     }

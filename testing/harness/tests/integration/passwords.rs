@@ -2,19 +2,20 @@
 
 use std::time::Duration;
 
-use leasehold::{Code, Error, Leasehold, LockName};
+use leasehold::{Code, Error, Leasehold};
 use leasehold_harness::servers::{etcd, mysql, or_skip, postgres, redis};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const TTL: Duration = Duration::from_secs(600);
 
-/// Inspects a lock until the result is as `expected`. Requests on connections that were just closed may fail first.
-async fn until(client: &Leasehold, expected: impl Fn(Option<&Error>) -> bool) {
-    let (name, limit) = (LockName::parse("job").unwrap(), client.clock().now().after(TIMEOUT * 3));
+/// Waits for the `expected` error. Requests on connections that were just closed may fail first.
+async fn fails(client: &Leasehold, expected: impl Fn(&Error) -> bool) {
+    let limit = client.clock().now().after(TIMEOUT * 3);
     loop {
-        let error = client.inspect(&name).await.err();
-        assert!(!format!("{error:?}").contains("hunter"), "{error:?}");
-        if expected(error.as_ref()) {
+        // Unlike other requests, a checkup does not retry until the timeout.
+        let error = client.checkup(TTL).await.unwrap_err();
+        assert!(!format!("{error} {error:?}").contains("hunter"), "{error:?}");
+        if expected(&error) {
             return;
         }
         assert!(client.clock().now() < limit, "{error:?}");
@@ -39,16 +40,17 @@ async fn survives_rotation(url: &str, rotate: impl Fn(&str)) {
     std::fs::remove_file(&file).unwrap();
     rotate("hunter2");
     for (client, source) in [(&by_file, "password_file="), (&by_callback, "password callback")] {
-        until(client, |error| {
-            error.is_some_and(|error| error.is_retryable() && error.to_string().contains(source))
-        })
-        .await;
+        fails(client, |error| error.is_retryable() && error.to_string().contains(source)).await;
     }
     std::fs::write(&file, "hunter-wrong\n").unwrap();
-    until(&by_file, |error| error.is_some_and(|error| error.code() == Code::DENIED)).await;
+    fails(&by_file, |error| error.code() == Code::DENIED).await;
     std::fs::write(&file, "hunter2\n").unwrap();
+    let limit = by_file.clock().now().after(TIMEOUT * 3);
     for (client, lease) in [(&by_file, first), (&by_callback, second)] {
-        until(client, |error| error.is_none()).await;
+        // A connection attempt that began before the file was written may still be refused.
+        while let Err(error) = client.inspect("job").await {
+            assert!(error.code() == Code::DENIED && client.clock().now() < limit, "{error:?}");
+        }
         assert!(lease.check().is_ok());
         lease.release().await.unwrap();
     }

@@ -41,6 +41,10 @@ pub fn explain_tls(error: &rustls::Error) -> (StoreErrorKind, UrlError) {
             format!("the server rejected the TLS handshake: {error}"),
             "set cert= and key= to a client certificate that the server trusts",
         ),
+        rustls::Error::General(reason) => denied(
+            format!("cannot set up TLS: {reason}"),
+            "check this machine's CA certificates (SSL_CERT_FILE, SSL_CERT_DIR), or add ca=/path/ca.pem",
+        ),
         // Corruption in transit or a server fault: a new connection may work.
         rustls::Error::DecryptError
         | rustls::Error::AlertReceived(

@@ -42,6 +42,10 @@ fn system_roots() -> Option<&'static RootCertStore> {
     })
 }
 
+fn no_roots() -> rustls::Error {
+    rustls::Error::General("this machine has no readable CA certificates".to_owned())
+}
+
 /// Verifies as much of the server's certificate as the options ask for.
 #[derive(Debug)]
 pub(super) struct Verifier {
@@ -83,7 +87,7 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, rustls::Error> {
         let (roots, listed) = match (self.verify, &self.trust) {
             (Verify::Nothing, _) => return Ok(ServerCertVerified::assertion()),
-            (_, Trust::System) => (system_roots().ok_or(CertificateError::UnknownIssuer)?, &[][..]),
+            (_, Trust::System) => (system_roots().ok_or_else(no_roots)?, &[][..]),
             (_, Trust::Listed(roots, listed)) => (roots, &listed[..]),
         };
         let parsed = ParsedCertificate::try_from(certificate)?;

@@ -101,7 +101,7 @@ pub(super) fn remove(scheme: Scheme, parts: &mut Parts) {
     };
     let is_listed =
         |name: &str| lists.iter().copied().flatten().any(|known| known.eq_ignore_ascii_case(name));
-    parts.options.retain(|(name, value)| !is_listed(name) && !(scheme.is_sql() && is_harmless(name, value)));
+    parts.options.retain(|(name, value)| !(is_listed(name) || scheme.is_sql() && is_harmless(name, value)));
 }
 
 /// Returns whether a SQL option has no effect with this value, though it would with another.
