@@ -171,6 +171,11 @@ impl Connection {
             send(channel, request).await.map_err(|status| Failure::from_status(&status, &host.address))
         };
         match tokio::time::timeout(self.settings.timeout, response).await {
+            // The channel would reconnect by itself, but with the old certificates.
+            Ok(Err(failure)) if failure.is_transport() => {
+                host.disconnect();
+                Err(failure)
+            }
             Ok(response) => response.map(Response::into_inner),
             Err(_) => {
                 // A silent connection would time out again, so close it.

@@ -13,9 +13,9 @@ async fn fails(client: &Leasehold, expected: impl Fn(&Error) -> bool) {
     let limit = client.clock().now().after(TIMEOUT * 3);
     loop {
         // Unlike other requests, a checkup does not retry until the timeout.
-        let error = client.checkup(TTL).await.unwrap_err();
-        assert!(!format!("{error} {error:?}").contains("hunter"), "{error:?}");
-        if expected(&error) {
+        let error = client.checkup(TTL).await.err();
+        assert!(!format!("{error:?}").contains("hunter"), "{error:?}");
+        if error.as_ref().is_some_and(&expected) {
             return;
         }
         assert!(client.clock().now() < limit, "{error:?}");
