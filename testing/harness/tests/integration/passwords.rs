@@ -12,8 +12,8 @@ const TTL: Duration = Duration::from_secs(600);
 async fn fails(client: &Leasehold, expected: impl Fn(&Error) -> bool) {
     let limit = client.clock().now().after(TIMEOUT * 3);
     loop {
-        // Unlike other requests, a checkup does not retry until the timeout.
-        let error = client.checkup(TTL).await.err();
+        // Unlike `inspect`, this request is not retried until the timeout.
+        let error = client.end_cooldown("job", client.owner()).await.err();
         assert!(!format!("{error:?}").contains("hunter"), "{error:?}");
         if error.as_ref().is_some_and(&expected) {
             return;
