@@ -14,6 +14,8 @@ use crate::workspace::Workspace;
 /// Dependencies whose types may appear: boxed futures and streams, serde's traits, `tokio::sync` and
 /// `CancellationToken`. All of them work on every executor.
 const ALLOWED: &[&str] = &["futures-util", "serde", "tokio", "tokio-util"];
+/// This module hands rustls types to the stores. It is internal, and public only because they are separate crates.
+const SHARED_TLS: &str = "crates/core/src/store_support/tls/";
 
 pub(super) fn check(workspace: &Workspace, libraries: &[&Package], files: &Files) -> Result<Vec<String>> {
     let mut problems = Vec::new();
@@ -35,7 +37,7 @@ fn check_crate(files: &Files, directory: &str, hidden: &BTreeSet<String>) -> Res
     let public: BTreeSet<String> =
         parsed.iter().flat_map(|(_, items)| items).filter_map(public_type).collect();
     let mut problems = Vec::new();
-    for (path, items) in &parsed {
+    for (path, items) in parsed.iter().filter(|(path, _)| !path.starts_with(SHARED_TLS)) {
         let mut names = hidden.clone();
         for item in items {
             if let Item::Use(import) = item
