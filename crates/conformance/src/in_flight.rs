@@ -110,6 +110,11 @@ impl Store for TrackedStore {
         self.inner.list(prefix, after).await
     }
 
+    async fn scan(&self, prefix: &str, from: Option<&Cursor>) -> Result<(Vec<LockName>, Option<Cursor>)> {
+        let _open = self.calls.enter(format!("scan({prefix:?}, {from:?})"));
+        self.inner.scan(prefix, from).await
+    }
+
     async fn anchor(&self) -> Result<Option<OwnedFd>> {
         self.inner.anchor().await
     }

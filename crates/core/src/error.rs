@@ -100,7 +100,18 @@ impl Error {
     pub fn outcome_unknown(&self) -> bool {
         matches!(self, Self::Store(error) if error.effect == Effect::Unknown)
     }
+
+    /// Returns whether the server is up, but refused a connection because it has too many.
+    #[must_use]
+    pub fn is_server_full(&self) -> bool {
+        matches!(self, Self::Store(error) if error.source.as_ref().is_some_and(|source| source.is::<ServerFull>()))
+    }
 }
+
+/// The source of an error for which [`Error::is_server_full`] holds.
+#[derive(Debug, thiserror::Error)]
+#[error("the server has too many connections")]
+pub struct ServerFull;
 
 impl From<StoreError> for Error {
     fn from(error: StoreError) -> Self {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use crate::store_support::{cursor_at, name_at};
 use crate::{
     BatchResult, Claim, ClaimId, ClaimStatus, Cursor, LockName, Owner, Release, ReleaseMode, Renew, Renewal,
     Result, Snapshot, Unsupported,
@@ -202,6 +203,19 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     ///
     /// Fails if the store cannot be queried.
     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>>;
+
+    /// Performs one step of a listing, short enough for one timeout. Returns some of the names that
+    /// [`list`](Self::list) would, and the cursor for the next step, or `None` after the last. Names come in any order
+    /// and may repeat, and a step may find none. The default returns a page of `list`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the store cannot be queried. The step can be repeated.
+    async fn scan(&self, prefix: &str, from: Option<&Cursor>) -> Result<(Vec<LockName>, Option<Cursor>)> {
+        let page = self.list(prefix, from.and_then(name_at).as_ref()).await?;
+        let next = page.last().map(cursor_at);
+        Ok((page, next))
+    }
 
     /// Duplicates the liveness file descriptor, through which the kernel shows other clients that this one is
     /// alive. Returns `None` if the store has none.

@@ -9,9 +9,11 @@ mod foreign;
 mod listings;
 mod names;
 pub mod shell;
+pub mod row_limits;
 mod tls;
 
 pub use crate::define_failure;
+pub use crate::error::ServerFull;
 pub use crate::url::files::{RotatedFile, read_file};
 pub use crate::url::secret::{Login, MAX_SECRET_BYTES, fetched_secret, load_secret, read_secret};
 pub use claims::{
@@ -19,7 +21,7 @@ pub use claims::{
 };
 pub use foreign::{foreign_entry, foreign_owner};
 pub use listings::Listings;
-pub use names::{PAGE_SIZE, escape, hex_id, is_listed, unescape_name};
+pub use names::{PAGE_SIZE, cursor_at, escape, hex_id, is_listed, name_at, unescape_name};
 #[cfg(feature = "tls")]
 pub use tls::{Loaded, TlsClient, explain_tls};
 pub use tls::{TlsOptions, Verify, client_identity};

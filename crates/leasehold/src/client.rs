@@ -2,6 +2,7 @@
 
 pub(crate) mod builder;
 mod identity;
+mod inspect;
 pub(crate) mod ledger;
 
 use std::fmt;
@@ -14,8 +15,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use leasehold_core::{
-    Capabilities, Clock, Code, ConfigError, LockName, Op, Owner, Process, Reach, ReleaseMode, Result,
-    Snapshot, Store,
+    Capabilities, Clock, Code, ConfigError, LockName, Op, Owner, Process, Reach, ReleaseMode, Result, Store,
 };
 use tokio::sync::oneshot;
 
@@ -337,56 +337,6 @@ impl Leasehold {
     /// Returns a builder for a client with custom settings.
     pub fn builder() -> Builder {
         Builder::default()
-    }
-
-    /// Returns the state of one lock, including its holders and waiters.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the name is invalid or the store request fails.
-    ///
-    /// # Cancel safety
-    ///
-    /// Dropping the future has no effect.
-    pub async fn inspect(&self, name: impl AsRef<str>) -> Result<Snapshot> {
-        let name = LockName::parse(name.as_ref())?.within(&self.namespace)?;
-        let target = name.clone();
-        let request = move |store: Arc<dyn Store>| {
-            let target = target.clone();
-            async move { store.inspect(&target).await }.boxed()
-        };
-        self.client.request_with_retry(Op::Inspect, Some(name), request).await
-    }
-
-    /// Lists the locks in this client's namespace that start with `prefix` and are held, have waiters or are
-    /// in cooldown. The names include the namespace and are sorted in byte order.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the store request fails.
-    ///
-    /// # Cancel safety
-    ///
-    /// Dropping the future has no effect.
-    pub async fn list(&self, prefix: &str) -> Result<Vec<LockName>> {
-        let namespace =
-            if self.namespace.is_empty() { String::new() } else { format!("{}:", self.namespace) };
-        let prefix = format!("{namespace}{prefix}");
-        let request = move |store: Arc<dyn Store>| {
-            let prefix = prefix.clone();
-            async move {
-                let mut names: Vec<LockName> = Vec::new();
-                loop {
-                    let page = store.list(&prefix, names.last()).await?;
-                    if page.is_empty() {
-                        return Ok(names);
-                    }
-                    names.extend(page);
-                }
-            }
-            .boxed()
-        };
-        self.client.request_with_retry(Op::List, None, request).await
     }
 
     /// Returns the features that the store supports.

@@ -14,7 +14,7 @@ use sqlx::{AssertSqlSafe, Column, ConnectOptions, Either, Error, Row as _, TypeI
 use self::encode::encode_batch;
 use crate::config::{Server, Settings};
 use crate::dialect::WAKE_PREFIX;
-use crate::error::classify;
+use crate::error::{classify, is_outage, number};
 
 /// Sets `sql_mode` first, so that statements behave the same under any server default.
 const SET_SQL_MODE: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION'";
@@ -29,7 +29,9 @@ const SET_LOCK_TIMEOUTS: &str = "SET SESSION innodb_lock_wait_timeout = ?, lock_
 /// The isolation level for statements outside an explicit transaction.
 const SET_ISOLATION: &str = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";
 /// Identifies the server. After a failover, the host name, port or replication id differs.
-const IDENTIFY: &str = "SELECT CONCAT_WS('/', @@hostname, @@port, @@server_id /*!50700 , @@server_uuid */), DATABASE(), @@read_only";
+const IDENTIFY: &str = "SELECT CONCAT_WS('/', @@hostname, @@port, @@server_id /*!50700 , @@server_uuid */)";
+/// What is asked of each new connection. A proxy or a compatible server may refuse any of it.
+const PROBES: [&str; 3] = [IDENTIFY, "SELECT DATABASE()", "SELECT @@read_only"];
 
 /// A connection to a writable server.
 #[derive(Debug)]
@@ -74,18 +76,24 @@ impl MySqlLink {
         };
         let conn = Failure::log_in(server.password.as_ref(), timeout, attempt).await?;
         let mut open = Self { conn, server: String::new(), database: String::new() };
-        let batch = [
+        let mut batch = vec![
             SET_SQL_MODE.into(),
             SET_DEFAULTS.into(),
             lock_wait_timeout(timeout + Duration::from_secs(1)),
             SET_ISOLATION.into(),
-            IDENTIFY.into(),
         ];
-        let mut row =
-            open.run(&batch).await?.pop().and_then(|mut rows| rows.pop()).ok_or_else(unexpected_response)?;
-        open.server = row.text()?;
-        open.database = row.text()?;
-        if !is_off(&mut row)? {
+        let first_probe = batch.len();
+        batch.extend(PROBES.map(Statement::from));
+        // An outage is no refusal: a missing identity would look like a failover.
+        let is_refused = |index, number| index >= first_probe && !is_outage(number);
+        let results = open.run_tolerating(&batch, is_refused).await?;
+        let mut answers = results.into_iter().skip(first_probe).map(|mut rows| rows.pop());
+        let mut text = || answers.next().flatten().and_then(|mut row| row.text().ok());
+        open.server = text().unwrap_or_else(|| server.name.clone());
+        open.database =
+            text().or_else(|| server.options.current().get_database().map(str::to_owned)).unwrap_or_default();
+        // If the server does not say, its first refused write does.
+        if answers.next().flatten().is_some_and(is_on) {
             return Err(Failure::new(StoreErrorKind::Unavailable, format!("{} is read-only", server.name))
                 .help("put the primary in the URL, or list several servers: mysql://host1,host2/database"));
         }
@@ -99,17 +107,12 @@ pub(crate) fn lock_wait_timeout(limit: Duration) -> Statement {
     Statement { text: SET_LOCK_TIMEOUTS.into(), values: vec![seconds.into(); 2] }
 }
 
-/// Returns whether a setting is off. Depending on the server, it is a number or a word.
-fn is_off(row: &mut Row) -> Result<bool> {
-    let mut other = row.clone();
-    match row.maybe_int() {
-        Ok(number) => Ok(number == Some(0)),
-        Err(_) => Ok(other.text()?.eq_ignore_ascii_case("OFF")),
+/// Returns whether a setting is on. Depending on the server, it is a number or a word.
+fn is_on(mut row: Row) -> bool {
+    match row.clone().maybe_int() {
+        Ok(number) => number.is_some_and(|number| number != 0),
+        Err(_) => row.text().is_ok_and(|word| !word.eq_ignore_ascii_case("OFF") && word != "0"),
     }
-}
-
-fn unexpected_response() -> Failure {
-    Failure::new(StoreErrorKind::Protocol, "unexpected response from the server")
 }
 
 impl MySqlLink {
@@ -135,26 +138,35 @@ impl MySqlLink {
         }
         Err(Error::Protocol(format!("expected {expected} results, got {}", results.len())))
     }
-}
 
-#[async_trait]
-impl Connection for MySqlLink {
-    async fn run(&mut self, batch: &[Statement]) -> Result<Vec<Vec<Row>>> {
+    /// Runs a batch. A statement returns no rows if it fails and `may_fail` accepts its index and error number. An
+    /// error aborts the rest of the batch, which is then sent again.
+    async fn run_tolerating(
+        &mut self,
+        batch: &[Statement],
+        may_fail: impl Fn(usize, u16) -> bool,
+    ) -> Result<Vec<Vec<Row>>> {
         let mut results = Vec::with_capacity(batch.len());
         while let Some(rest) = batch.get(results.len()..).filter(|rest| !rest.is_empty()) {
             match self.execute(rest, &mut results).await {
                 Ok(()) => {}
-                // The connection to kill is gone or belongs to another user. The error only aborts the rest
-                // of the batch: the earlier statements are committed, and the later ones are sent again.
-                Err(Error::Database(_))
-                    if batch.get(results.len()).is_some_and(|it| it.text.starts_with(WAKE_PREFIX)) =>
-                {
+                Err(error) if number(&error).is_some_and(|number| may_fail(results.len(), number)) => {
                     results.push(Vec::new());
                 }
                 Err(error) => return Err(classify(error)),
             }
         }
         Ok(results)
+    }
+}
+
+#[async_trait]
+impl Connection for MySqlLink {
+    async fn run(&mut self, batch: &[Statement]) -> Result<Vec<Vec<Row>>> {
+        // The connection to kill may be gone or belong to another user. The earlier statements are committed by then.
+        let is_wake_up =
+            |index: usize, _| batch.get(index).is_some_and(|it| it.text.starts_with(WAKE_PREFIX));
+        self.run_tolerating(batch, is_wake_up).await
     }
 
     fn server(&self) -> &str {

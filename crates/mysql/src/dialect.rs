@@ -45,8 +45,8 @@ pub(crate) const DIALECT: Dialect = Dialect {
         take: &["INSERT INTO {shedlock} (name, lock_until, locked_at, locked_by)
                  VALUES (?, '2000-01-01', '2000-01-01', '') ON DUPLICATE KEY UPDATE locked_by = locked_by"],
         look: "SELECT CAST(name AS BINARY), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', lock_until),
-                      TIMESTAMPDIFF(MICROSECOND, '1970-01-01', locked_at), CAST(locked_by AS BINARY)
-               FROM {shedlock} WHERE name = ?",
+                      TIMESTAMPDIFF(MICROSECOND, '1970-01-01', locked_at), CAST(LEFT(locked_by, 1024) AS BINARY)
+               FROM {shedlock} WHERE name = ? LIMIT 1",
         write:
             "UPDATE {shedlock} SET name = ?, lock_until = TIMESTAMP('1970-01-01') + INTERVAL ? MICROSECOND,
                        locked_at = TIMESTAMP('1970-01-01') + INTERVAL ? MICROSECOND, locked_by = ?

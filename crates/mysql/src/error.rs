@@ -9,6 +9,8 @@ use sqlx::mysql::MySqlDatabaseError;
 
 /// `ER_QUERY_INTERRUPTED`: the statement was killed, for example by a wake-up.
 pub(crate) const INTERRUPTED: u16 = 1317;
+/// The server or the user has reached a limit on connections.
+const TOO_MANY_CONNECTIONS: [u16; 3] = [1040, 1203, 1226];
 
 const READ_ONLY_HELP: &str = "this server is read-only: put the primary in the URL, or list several servers: \
                          mysql://host1,host2/database";
@@ -45,7 +47,15 @@ pub(crate) fn classify(error: Error) -> Failure {
         // After any other driver error the protocol state is unknown, so discard the connection.
         _ => Failure::disconnected(root_cause(&error)),
     };
+    if number(&error).is_some_and(|number| TOO_MANY_CONNECTIONS.contains(&number)) {
+        return failure.server_full();
+    }
     failure.because(error)
+}
+
+/// Returns whether a server's error means that it cannot serve requests just now.
+pub(crate) fn is_outage(number: u16) -> bool {
+    matches!(server_error(number, "").recovery(), Recovery::Away | Recovery::Again)
 }
 
 fn server_error(number: u16, cause: &str) -> Failure {
@@ -66,7 +76,7 @@ fn server_error(number: u16, cause: &str) -> Failure {
         4031 => classified(Unavailable, Recovery::Again, "raise wait_timeout of the server"),
         // The server is shutting down or cut off from its cluster, or an administrator killed the session.
         1047 | 1053 | 1927 | 3169 => classified(Unavailable, Recovery::Away, "check the server's log"),
-        1040 | 1203 | 1226 => {
+        _ if TOO_MANY_CONNECTIONS.contains(&number) => {
             classified(Unavailable, Recovery::Final, "raise max_connections of the server, or of the user")
         }
         1290 | 1792 | 1836 => classified(Unavailable, Recovery::Away, READ_ONLY_HELP),

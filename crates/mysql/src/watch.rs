@@ -97,7 +97,7 @@ impl Mailbox {
     /// Passes unread messages to `callback`. Returns whether one of them was a probe.
     async fn read(&mut self, callback: ListenCallback<'_>) -> Result<bool> {
         let text = format!(
-            "SELECT id, word FROM {{t}}mail WHERE ear = ?{} ORDER BY id",
+            "SELECT id, word FROM {{t}}mail WHERE ear = ?{} ORDER BY id LIMIT 10000",
             self.read_ids_condition("NOT IN")
         );
         let mut probed = false;

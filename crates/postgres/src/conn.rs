@@ -16,7 +16,7 @@ use futures_util::future::{FutureExt, poll_immediate};
 use leasehold_core::store_support::TlsClient;
 use leasehold_core::{Secret, UrlError};
 use leasehold_sql::{Cell, Connection, Failure, Recovery, Result, Row, Statement, Value};
-use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinHandle;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::types::{ToSql, Type};
@@ -29,6 +29,7 @@ use self::probe::{Probes, ServerInfo};
 use self::tls::MakeTls;
 use crate::config::Settings;
 use crate::config::tls::TlsMode;
+use crate::dialect::CHANNEL;
 use crate::error::{classify, server_error};
 
 /// The TCP keepalive idle time and user timeout. Probes repeat at a fifth of this.
@@ -44,6 +45,8 @@ pub struct PostgresLink {
     /// The prepared statement cache. `None` behind a pooler, which may send the next statement to another
     /// backend.
     prepared: Option<Prepared>,
+    /// The payloads of notifications, until a listener takes them.
+    payloads: Option<UnboundedReceiver<String>>,
 }
 
 impl PostgresLink {
@@ -113,8 +116,10 @@ impl Connector {
         let password = settings.password_for(host, *port);
         let (client, connection) =
             Box::pin(Failure::log_in(password.as_ref(), settings.timeout, attempt)).await?;
-        let task = tokio::spawn(drive(connection, notifications));
-        let mut conn = PostgresLink { client, task, server: String::new(), prepared: None };
+        let (sender, payloads) = unbounded_channel();
+        let task = tokio::spawn(drive(connection, notifications.unwrap_or(sender)));
+        let mut conn =
+            PostgresLink { client, task, server: String::new(), prepared: None, payloads: Some(payloads) };
         let ServerInfo { identity, is_standby, is_read_only, encoding, process } =
             self.probes.run(&conn.client).await?;
         if is_standby {
@@ -141,15 +146,15 @@ impl Connector {
 /// Performs a connection's I/O until it closes.
 async fn drive(
     mut connection: tokio_postgres::Connection<Socket, tls::Stream>,
-    notifications: Option<UnboundedSender<String>>,
+    notifications: UnboundedSender<String>,
 ) {
     while let Some(message) = poll_fn(|cx| connection.poll_message(cx)).await {
-        match (message, &notifications) {
-            (Ok(AsyncMessage::Notification(notification)), Some(sender)) => {
-                drop(sender.send(notification.payload().to_owned()));
+        match message {
+            Ok(AsyncMessage::Notification(notification)) => {
+                drop(notifications.send(notification.payload().to_owned()));
             }
-            (Ok(_), _) => {}
-            (Err(error), _) => {
+            Ok(_) => {}
+            Err(error) => {
                 tracing::debug!(target: "leasehold_postgres::link", %error, "database connection closed");
                 return;
             }
@@ -212,6 +217,19 @@ impl Connection for PostgresLink {
             rows.push(result.iter().map(decode_row).collect::<Result<_>>()?);
         }
         Ok(rows)
+    }
+
+    async fn listen(&mut self, listener_id: &str) -> Result<Option<UnboundedReceiver<String>>> {
+        // Behind a pooler, the backend that listens goes on to serve other clients.
+        if self.prepared.is_none() {
+            return Ok(None);
+        }
+        self.run(&[format!("LISTEN \"{CHANNEL}{listener_id}\"").as_str().into()]).await?;
+        // The listener that took the payloads has stopped, and the next one needs a new connection.
+        self.payloads
+            .take()
+            .map(Some)
+            .ok_or_else(|| Failure::disconnected("the connection has had a listener"))
     }
 
     fn server(&self) -> &str {

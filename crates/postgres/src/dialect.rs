@@ -52,8 +52,8 @@ pub(crate) const DIALECT: Dialect = Dialect {
             "SELECT 1 FROM {shedlock} WHERE name = ? FOR UPDATE",
         ],
         look: "SELECT name::text, (extract(epoch FROM lock_until) * 1000000)::bigint,
-                      (extract(epoch FROM locked_at) * 1000000)::bigint, locked_by::text
-               FROM {shedlock} WHERE name = ?",
+                      (extract(epoch FROM locked_at) * 1000000)::bigint, substr(locked_by::text, 1, 1024)
+               FROM {shedlock} WHERE name = ? LIMIT 1",
         write: "UPDATE {shedlock} SET name = ?, lock_until = timestamp '1970-01-01' + ? * interval '1 microsecond',
                        locked_at = timestamp '1970-01-01' + ? * interval '1 microsecond', locked_by = ?
                 WHERE name = ?",

@@ -15,6 +15,8 @@ struct ErrorClass {
     help: &'static str,
 }
 
+const TOO_MANY_CONNECTIONS: &str = "53300";
+
 const LOGIN_HELP: &str =
     "check user and password: postgres://user@host/database?password_file=/path; and pg_hba.conf";
 
@@ -80,7 +82,7 @@ const ERROR_CLASSES: &[ErrorClass] = &[
         help: "put the primary in the URL, or list all servers: postgres://user@db1,db2/database",
     },
     ErrorClass {
-        state: "53300",
+        state: TOO_MANY_CONNECTIONS,
         kind: StoreErrorKind::Unavailable,
         recovery: Recovery::Final,
         help: "the server is out of connections: use a pooler, or raise max_connections",
@@ -163,7 +165,8 @@ pub(crate) fn server_error(state: &str, message: &str) -> Failure {
     let Some(ErrorClass { state: _, kind, recovery, help }) = found else {
         return Failure::new(StoreErrorKind::Unexpected, format!("{message} (SQLSTATE {state})"));
     };
-    Failure::new(*kind, message).with_recovery(*recovery).help(*help)
+    let failure = Failure::new(*kind, message).with_recovery(*recovery).help(*help);
+    if state == TOO_MANY_CONNECTIONS { failure.server_full() } else { failure }
 }
 
 #[cfg(test)]

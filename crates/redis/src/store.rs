@@ -124,6 +124,10 @@ impl Store for RedisStore {
         self.0.list(prefix, after).await.map_err(self.0.error_for(Op::List, None))
     }
 
+    async fn scan(&self, prefix: &str, from: Option<&Cursor>) -> Result<(Vec<LockName>, Option<Cursor>)> {
+        self.0.scan(prefix, from).await.map_err(self.0.error_for(Op::List, None))
+    }
+
     async fn anchor(&self) -> Result<Option<OwnedFd>> {
         Ok(None)
     }

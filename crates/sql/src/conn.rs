@@ -3,6 +3,7 @@
 pub(crate) mod database;
 mod migrate;
 pub(crate) mod pool;
+mod read;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use leasehold_core::{BootTime, Clock, LockName};
 use tokio::sync::OnceCell;
 
 use self::database::Database;
-use self::pool::{Pool, PooledConnection, Priority};
+use self::pool::{Pool, PooledConnection};
+use self::read::PendingReads;
 use crate::error::{Failure, Recovery, Result};
 use crate::schema::queries::Queries;
 use crate::schema::shedlock::Shedlock;
@@ -30,6 +32,7 @@ pub(crate) struct Client<D: Database> {
     pub(crate) clock: Clock,
     /// Set once the tables are known to exist.
     migrated: OnceCell<()>,
+    pending_reads: PendingReads,
 }
 
 impl<D: Database> Client<D> {
@@ -40,6 +43,7 @@ impl<D: Database> Client<D> {
             pool: Pool::new(Arc::new(database), clock.clone()),
             clock,
             migrated: OnceCell::new(),
+            pending_reads: PendingReads::default(),
         }
     }
 
@@ -66,21 +70,6 @@ impl<D: Database> Client<D> {
                 Err(failure) => failure,
             };
             deadline.sleep_or_fail(failure).await?;
-        }
-    }
-
-    /// Runs a read-only query, with retries, and returns its rows.
-    pub(crate) async fn read(&self, query: Statement) -> Result<Vec<Row>> {
-        let mut deadline = self.retry_deadline().await?;
-        loop {
-            let mut conn = self.pool.checkout(Priority::Normal).await?;
-            match conn.run(std::slice::from_ref(&query)).await {
-                Ok(results) => {
-                    conn.recycle();
-                    return Ok(results.into_iter().flatten().collect());
-                }
-                Err(failure) => deadline.sleep_or_fail(failure).await?,
-            }
         }
     }
 

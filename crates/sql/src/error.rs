@@ -1,7 +1,7 @@
 //! Database errors, before the caller's context is added.
 
 use leasehold_core::StoreErrorKind;
-use leasehold_core::store_support::define_failure;
+use leasehold_core::store_support::{ServerFull, define_failure, row_limits};
 
 define_failure! {
     /// An error without its operation, lock name and store, which the caller adds.
@@ -41,6 +41,24 @@ impl Failure {
         )
     }
 
+    /// Fails if `size` exceeds one of the [`row_limits`].
+    pub(crate) fn check_limit(size: usize, limit: usize, unit: &str) -> Result<()> {
+        row_limits::check(size, limit, unit).map_err(|message| {
+            Self::new(StoreErrorKind::Protocol, message)
+                .help("stay within the limit; if another program wrote the rows, inspect and delete them")
+        })
+    }
+
+    /// Marks a refusal by a server that has too many connections.
+    #[must_use]
+    pub fn server_full(self) -> Self {
+        self.because(ServerFull)
+    }
+
+    pub(crate) fn is_server_full(&self) -> bool {
+        self.source.as_ref().is_some_and(|source| source.is::<ServerFull>())
+    }
+
     /// Sets how the caller can recover.
     #[must_use]
     pub fn with_recovery(mut self, recovery: Recovery) -> Self {
@@ -59,7 +77,7 @@ impl Failure {
     #[must_use]
     pub fn or_later(self, later: Self) -> Self {
         let is_outage = |failure: &Self| failure.kind == StoreErrorKind::Unavailable;
-        if is_outage(&later) && !is_outage(&self) { self } else { later }
+        if is_outage(&later) && (!is_outage(&self) || self.is_server_full()) { self } else { later }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold_core::store_support::row_limits::{MAX_MARKER_BYTES, MAX_MARKERS, MAX_RECORD_BYTES};
 use leasehold_core::{LockName, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind};
 
 use crate::conn::Client;
@@ -30,6 +31,7 @@ async fn lock_marker<D: Database>(
 
 pub(crate) async fn put_marker<D: Database>(client: &Client<D>, marker: &Marker) -> Result<MarkerOutcome> {
     let Marker { kind, name, key, by, text, lasting, age: _ } = marker;
+    Failure::check_limit(text.len(), MAX_MARKER_BYTES, "bytes in a marker")?;
     let mut conn = client.pool.checkout(Priority::Normal).await?;
     let existing = lock_marker(client, &mut conn, *kind, name, key).await?;
     let values =
@@ -56,6 +58,7 @@ pub(crate) async fn remove_marker<D: Database>(
 
 pub(crate) async fn append_record<D: Database>(client: &Client<D>, record: &Record) -> Result<RecordId> {
     let Record { kind, name, by, text, age: _ } = record;
+    Failure::check_limit(text.len(), MAX_RECORD_BYTES, "bytes in a record")?;
     let mut conn = client.pool.checkout(Priority::Normal).await?;
     // The pool retries a first batch that fails on a reused connection, which must not happen to one that inserts.
     if conn.is_reused() {
@@ -85,6 +88,7 @@ pub(crate) async fn markers<D: Database>(
 ) -> Result<Vec<Marker>> {
     let values = vec![kind.word().into(), name.as_str().into()];
     let rows = client.read(Statement::new(&client.queries.list_markers, values)).await?;
+    Failure::check_limit(rows.len(), MAX_MARKERS, "markers of one lock")?;
     rows.into_iter().map(|row| decode_marker(row, kind, name)).collect()
 }
 
@@ -105,8 +109,14 @@ pub(crate) async fn records<D: Database>(
 }
 
 fn decode_marker(mut row: Row, kind: MarkerKind, name: &LockName) -> Result<Marker> {
-    let (_, _) = (row.text()?, row.text()?);
-    let (key, by, text) = (row.text()?, row.text()?, row.text()?);
+    let (key, by, text) = (row.text()?, row.text()?, row.maybe_text()?);
+    // The query leaves out a text that is too long.
+    Failure::check_limit(
+        text.as_ref().map_or(usize::MAX, String::len),
+        MAX_MARKER_BYTES,
+        "bytes in a marker",
+    )?;
+    let text = text.unwrap_or_default();
     let (made, until, now): (u64, u64, u64) = (row.count()?, row.count()?, row.count()?);
     let (lasting, age) = (until.saturating_sub(now), now.saturating_sub(made));
     let (lasting, age) = (Duration::from_micros(lasting), Duration::from_micros(age));

@@ -52,6 +52,14 @@ impl<D: Database> SqlStore<D> {
         Ok(Self(Arc::new(Inner { context })))
     }
 
+    /// Keeps one connection instead of a pool and a listener, and gives it up while waiting if the server has none
+    /// to spare. This suits a process that waits for one lock. It affects all clones.
+    #[must_use]
+    pub fn few_connections(self) -> Self {
+        self.client().pool.use_few_connections();
+        self
+    }
+
     /// Returns the SQL that an administrator runs to prepare the database: the statements that create the
     /// tables, and the grants for the URL's user. Does not connect.
     ///

@@ -1,19 +1,21 @@
 //! Waits for a queue to change: by notification where that works, and otherwise by polling.
 
 pub(crate) mod filter;
+mod headroom;
 pub(crate) mod listener;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use leasehold_core::{Claim, LockName, Queue, QueuePolicy, WaiterRegistry, WaiterTag, Watch};
+use leasehold_core::{BootTime, Claim, LockName, Queue, QueuePolicy, WaiterRegistry, WaiterTag, Watch};
 use tokio::task::JoinHandle;
 
+use self::headroom::Headroom;
 use self::listener::listen;
 use crate::conn::Client;
 use crate::conn::database::Database;
 use crate::conn::pool::lock;
-use crate::error::Result;
+use crate::error::{Failure, Result};
 use crate::schema::rows::Loaded;
 use crate::state::read::read_queue;
 use crate::state::status::{FALLBACK_POLL, valid_for};
@@ -23,6 +25,8 @@ use crate::state::waiters::{EarlySubscription, Waiters};
 const MIN_POLL: Duration = Duration::from_millis(25);
 /// The longest poll interval without notifications.
 const MAX_POLL: Duration = Duration::from_millis(500);
+/// A client with few connections polls less often as its wait goes on: this many times per time waited.
+const POLLS_PER_WAIT: u32 = 20;
 
 /// A client's waiters, and the listener that wakes them.
 #[derive(Debug)]
@@ -36,6 +40,7 @@ pub(crate) struct Watcher<D: Database> {
     delivering: tokio::sync::watch::Sender<bool>,
     /// The listener task. It runs on the runtime of the first wait.
     task: Mutex<Option<JoinHandle<()>>>,
+    headroom: Headroom,
 }
 
 impl<D: Database> Watcher<D> {
@@ -47,6 +52,7 @@ impl<D: Database> Watcher<D> {
             waiters: Waiters::default(),
             delivering: tokio::sync::watch::Sender::new(false),
             task: Mutex::default(),
+            headroom: Headroom::default(),
         }
     }
 
@@ -84,6 +90,41 @@ impl<D: Database> Watcher<D> {
 
     /// Waits until the caller should send its claim again, or until an observed queue has changed.
     pub(crate) async fn wait(self: &Arc<Self>, name: &LockName, watch: Watch) -> Result<()> {
+        let pool = &self.client.pool;
+        if !pool.has_few_connections() || matches!(watch, Watch::Hold(_)) {
+            return self.wait_connected(name, watch).await;
+        }
+        pool.keep_connection(true);
+        tokio::select! {
+            biased;
+            () = self.headroom.exhausted(&self.client) => {}
+            result = self.wait_connected(name, watch) => return result,
+        }
+        self.stop_listener();
+        self.delivering.send_replace(false);
+        pool.keep_connection(false);
+        self.client.clock.sleep_until(self.client.clock.now().after(MAX_POLL)).await;
+        Ok(())
+    }
+
+    /// Reads a queue. Cancelling a query closes its connection, so a client with only one lets it finish.
+    async fn poll(&self, name: &LockName) -> Result<(Loaded, bool)> {
+        if !self.client.pool.has_few_connections() {
+            return read_queue(&self.client, name).await;
+        }
+        let (client, name) = (self.client.clone(), name.clone());
+        let read = tokio::spawn(async move { read_queue(&client, &name).await });
+        read.await.map_err(|_| Failure::disconnected("the store's runtime has shut down"))?
+    }
+
+    /// Returns the shortest poll interval. Clients with few connections may be many, and may all poll.
+    fn min_poll(&self, queue: &Queue, watch: Watch, now: BootTime) -> Duration {
+        let own = queue.members.iter().find(|entry| watch == Watch::Turn(entry.id));
+        let own = own.filter(|_| self.client.pool.has_few_connections());
+        own.map_or(Duration::ZERO, |entry| (now.since(entry.since) / POLLS_PER_WAIT).min(MAX_POLL / 2))
+    }
+
+    async fn wait_connected(self: &Arc<Self>, name: &LockName, watch: Watch) -> Result<()> {
         let (mut subscription, mut early) = match watch {
             Watch::Turn(id) | Watch::Hold(id) => match self.waiters.take_subscription(id) {
                 Some(EarlySubscription { subscription, counts, valid_until }) => {
@@ -103,11 +144,11 @@ impl<D: Database> Watcher<D> {
                 Some((counts, valid_until)) => (Some(counts), valid_until),
                 None => {
                     let counts = subscription.as_ref().map(leasehold_core::Subscription::mark);
-                    let (Loaded { queue, at, .. }, unnotified) = read_queue(&self.client, name).await?;
+                    let (Loaded { queue, at, .. }, unnotified) = self.poll(name).await?;
                     let Some(validity) = valid_for(&queue, watch, at) else { return Ok(()) };
                     let notified = subscription.is_some() && self.is_delivering() && !unnotified;
-                    let delay =
-                        validity.min(if notified { FALLBACK_POLL } else { poll_interval(&queue, watch) });
+                    let interval = poll_interval(&queue, watch).max(self.min_poll(&queue, watch, at.boot));
+                    let delay = validity.min(if notified { FALLBACK_POLL } else { interval });
                     (counts, self.client.clock.now().after(delay.max(Duration::from_millis(1))))
                 }
             };

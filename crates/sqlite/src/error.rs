@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use leasehold_core::store_support::define_failure;
+use leasehold_core::store_support::{define_failure, row_limits};
 use leasehold_core::{Code, StoreErrorKind};
 use rusqlite::ffi;
 
@@ -33,6 +33,16 @@ impl Failure {
             "nothing was changed; if a backup was restored over the file, delete the old -wal and -shm files; \
              otherwise restore or remove it while no process is using it",
         )
+    }
+
+    /// Fails if `size` exceeds one of the [`row_limits`].
+    pub(crate) fn check_limit(size: usize, limit: usize, unit: &str) -> Result<()> {
+        row_limits::check(size, limit, unit).map_err(Self::too_large)
+    }
+
+    fn too_large(message: impl Into<String>) -> Self {
+        Self::new(StoreErrorKind::Protocol, message)
+            .help("stay within the limit; if another program wrote the rows, inspect and delete them")
     }
 
     pub(crate) fn io(context: impl fmt::Display, error: rustix::io::Errno) -> Self {
@@ -80,6 +90,7 @@ impl From<rusqlite::Error> for Failure {
                 Self::new(StoreErrorKind::Denied, "cannot open the file, its -wal or its -shm")
                     .help("the file, its -wal and -shm and their directory must be writable by this user")
             }
+            Some(ErrorCode::TooBig) => Self::too_large("the limit of 2 MiB for a value is exceeded"),
             Some(ErrorCode::DatabaseCorrupt) => Self::damaged("the file is damaged"),
             Some(ErrorCode::NotADatabase) => Self::foreign("this is not a SQLite file"),
             Some(ErrorCode::SystemIoFailure) if is_no_space(&error) => {

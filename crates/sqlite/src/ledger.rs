@@ -1,9 +1,12 @@
 //! The ledger: markers and records, stored alongside claims.
 
+use leasehold_core::store_support::row_limits::{
+    MAX_MARKER_BYTES, MAX_MARKERS, MAX_RECORD_BYTES, MAX_TEXT_CHARS,
+};
 use leasehold_core::{LockName, Marker, MarkerKind, MarkerOutcome, Op, Record, RecordId, RecordKind, Result};
 use rusqlite::{Connection, OptionalExtension, Row, params};
 
-use crate::error;
+use crate::error::{self, Failure};
 use crate::schema::rows::{parse_name, wall_after};
 use crate::schema::time::{duration, nanos, to_sql};
 use crate::state::Client;
@@ -14,6 +17,7 @@ pub(crate) async fn put_marker(client: &Client, marker: &Marker) -> Result<Marke
     client
         .run(Op::Ledger, Some(&marker.name), move |db, cancelled| {
             let Marker { kind, name, key, by, text, lasting, age: _ } = &request;
+            Failure::check_limit(text.len(), MAX_MARKER_BYTES, "bytes in a marker")?;
             db.write(WriteOptions::DURABLE, cancelled, |tx| {
                 let now = to_sql(tx.at.boot.as_nanos());
                 if let Some(existing) = find_marker(tx.connection, *kind, name, key, now)? {
@@ -55,7 +59,9 @@ pub(crate) async fn markers(client: &Client, kind: MarkerKind, name: &LockName) 
                 let rows = query.query_map(params![kind.word(), request.as_str(), now], |row| {
                     decode_marker(row, kind, &request, now)
                 })?;
-                Ok(rows.collect::<rusqlite::Result<Vec<_>>>()?)
+                let markers = rows.take(MAX_MARKERS + 1).collect::<rusqlite::Result<Vec<_>>>()?;
+                Failure::check_limit(markers.len(), MAX_MARKERS, "markers of one lock")?;
+                Ok(markers)
             })
         })
         .await
@@ -87,6 +93,7 @@ pub(crate) async fn append_record(client: &Client, record: &Record) -> Result<Re
     let request = record.clone();
     client.run(Op::Ledger, Some(&record.name), move |db, cancelled| {
             let Record { kind, name, by, text, age: _ } = &request;
+            Failure::check_limit(text.len(), MAX_RECORD_BYTES, "bytes in a record")?;
             db.write(WriteOptions::LEASE, cancelled, |tx| {
                 let mut insert = tx.connection.prepare_cached(
                     "INSERT INTO record (kind, name, made_by, text, made, made_wall) VALUES (?, ?, ?, ?, ?, ?)",
@@ -118,7 +125,10 @@ pub(crate) async fn records(
                 let after = to_sql(after.0);
                 let limit = i64::try_from(limit).unwrap_or(i64::MAX);
                 let now = to_sql(at.boot.as_nanos());
-                let columns = "SELECT id, kind, name, made_by, text, made FROM record WHERE id > ?";
+                let columns = format!(
+                    "SELECT id, kind, name, substr(made_by, 1, {MAX_TEXT_CHARS}), text, made FROM record
+                     WHERE octet_length(text) <= {MAX_RECORD_BYTES} AND id > ?"
+                );
                 let mut found = Vec::new();
                 let mut collect = |mut rows: rusqlite::Rows<'_>| -> error::Result<()> {
                     while let Some(row) = rows.next()? {

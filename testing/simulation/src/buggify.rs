@@ -221,6 +221,10 @@ impl Store for Buggified {
         self.store.list(prefix, after).await
     }
 
+    async fn scan(&self, prefix: &str, from: Option<&Cursor>) -> Result<(Vec<LockName>, Option<Cursor>)> {
+        self.store.scan(prefix, from).await
+    }
+
     async fn anchor(&self) -> Result<Option<OwnedFd>> {
         self.store.anchor().await
     }

@@ -2,7 +2,7 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 
-use crate::{ClaimId, LockName};
+use crate::{ClaimId, Cursor, LockName};
 
 /// The maximum number of names that one call of `Store::list` returns.
 pub const PAGE_SIZE: usize = 1000;
@@ -29,4 +29,14 @@ pub fn hex_id(id: ClaimId) -> String {
 /// Returns whether a name matches the arguments of `Store::list`.
 pub fn is_listed(name: &LockName, prefix: &str, after: Option<&LockName>) -> bool {
     name.as_str().starts_with(prefix) && after.is_none_or(|after| name > after)
+}
+
+/// Returns the cursor of a `Store::scan` that continues after `name`.
+pub fn cursor_at(name: &LockName) -> Cursor {
+    Cursor::new(name.as_str().as_bytes())
+}
+
+/// Reverses [`cursor_at`].
+pub fn name_at(cursor: &Cursor) -> Option<LockName> {
+    LockName::parse(std::str::from_utf8(cursor.as_bytes()).ok()?).ok()
 }

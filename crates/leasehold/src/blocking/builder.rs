@@ -28,6 +28,7 @@ impl Builder {
             callback: impl Fn() -> Result<String, Box<dyn StdError + Send + Sync>> + Send + Sync + 'static
         );
         option detached();
+        option few_connections();
     }
 
     /// Opens the store at `url`.

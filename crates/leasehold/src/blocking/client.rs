@@ -68,6 +68,7 @@ impl Leasehold {
         lease resume(ticket: LeaseTicket) -> Lease;
         lease take_over(ticket: LeaseTicket) -> Lease;
         wait inspect(name: impl AsRef<str>) -> Result<Snapshot>;
+        wait inspect_many(names: &[impl AsRef<str>]) -> Result<Vec<Result<Snapshot>>>;
         wait list(prefix: &str) -> Result<Vec<LockName>>;
         wait checkup(ttl: Duration) -> Result<Vec<Check>>;
         wait baseline(prefix: &str, concurrency: usize, duration: Duration) -> Result<Option<Baseline>>;

@@ -28,6 +28,7 @@ pub struct Builder {
     observers: Vec<Arc<dyn Observer>>,
     clock: Option<Clock>,
     detached: bool,
+    few_connections: bool,
     on_local_set: bool,
     idle: Option<IdleCounter>,
     password: Option<PasswordCallback>,
@@ -131,6 +132,16 @@ impl Builder {
         self
     }
 
+    /// Keeps one connection to a SQL server instead of a pool and a listener, and gives it up while waiting if the
+    /// server has none to spare. Other stores ignore this.
+    ///
+    /// Use this in a process that waits for one lock, if many such processes may run at once. Requests then run one at
+    /// a time, except renewals and releases, and a waiter on MySQL polls.
+    pub fn few_connections(mut self) -> Self {
+        self.few_connections = true;
+        self
+    }
+
     /// Runs the client on the caller's [`LocalSet`](tokio::task::LocalSet) instead of a background thread.
     ///
     /// This is for deterministic simulations, in which everything follows from one seed and one
@@ -197,12 +208,12 @@ impl Builder {
             let loaded = load_secret(password).await;
             loaded.map_err(|error| ConfigError::new(error.to_string()).help(error.help()))?;
         }
-        let detached = self.detached;
+        let (detached, few_connections) = (self.detached, self.few_connections);
         let (namespace, settings) = self.settings();
         let (created_sender, created_receiver) = std::sync::mpsc::channel();
         let clock = settings.clock.clone();
         let opener = move || {
-            let Opened { store, created } = open::open(&url, clock, detached)?;
+            let Opened { store, created } = open::open(&url, clock, detached, few_connections)?;
             // Received below, after the store has opened.
             drop(created_sender.send(created));
             Ok(store)
@@ -235,6 +246,7 @@ impl Builder {
             observers,
             clock,
             detached: _,
+            few_connections: _,
             on_local_set,
             idle,
             password: _,

@@ -21,10 +21,13 @@ pub(crate) struct Opened {
 /// Opens the store at `url`. Unless `detached` is set, its leases end when this process exits, if the store
 /// supports that. May block on file I/O.
 #[cfg_attr(
-    not(feature = "sqlite"),
-    expect(unused_variables, reason = "only SQLite ties leases to the life of the process")
+    not(all(feature = "sqlite", any(feature = "mysql", feature = "postgres"))),
+    expect(
+        unused_variables,
+        reason = "`detached` concerns only SQLite, and `few_connections` only SQL servers"
+    )
 )]
-pub(crate) fn open(url: &StoreUrl, clock: Clock, detached: bool) -> Result<Opened> {
+pub(crate) fn open(url: &StoreUrl, clock: Clock, detached: bool, few_connections: bool) -> Result<Opened> {
     match url.scheme {
         Scheme::Memory => Ok(Opened { store: Arc::new(MemoryStore::with_clock(clock)), created: None }),
         #[cfg(feature = "sqlite")]
@@ -65,6 +68,7 @@ pub(crate) fn open(url: &StoreUrl, clock: Clock, detached: bool) -> Result<Opene
         #[cfg(feature = "mysql")]
         Scheme::Mysql | Scheme::Mariadb => {
             let store = leasehold_mysql::MySqlStore::open_with(url, clock)?;
+            let store = if few_connections { store.few_connections() } else { store };
             Ok(Opened { store: Arc::new(store), created: None })
         }
         #[cfg(feature = "zookeeper")]
@@ -75,6 +79,7 @@ pub(crate) fn open(url: &StoreUrl, clock: Clock, detached: bool) -> Result<Opene
         #[cfg(feature = "postgres")]
         Scheme::Postgres => {
             let store = leasehold_postgres::PostgresStore::open_with(url, clock)?;
+            let store = if few_connections { store.few_connections() } else { store };
             Ok(Opened { store: Arc::new(store), created: None })
         }
         other => Err(ConfigError::new(format!("this build does not support {}: URLs", other.as_str()))

@@ -127,6 +127,7 @@ fn futures_are_send() {
     drop(send(Builder::default().connect("memory:")));
     drop(send(Builder::default().open("memory:".parse().unwrap())));
     drop(send(client.inspect("x")));
+    drop(send(client.inspect_many(&["a"])));
     drop(send(client.list("")));
     drop(send(client.checkup(Duration::from_secs(30))));
     drop(send(client.baseline("x", 1, Duration::ZERO)));

@@ -20,6 +20,7 @@ macro_rules! on_both_servers {
 mod deployments;
 mod faults;
 mod latency;
+mod probes;
 mod shedlock;
 mod tls;
 mod transaction;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use leasehold_core::store_support::{PAGE_SIZE, is_listed};
-use leasehold_core::{BootTime, LockName};
+use leasehold_core::{BootTime, Cursor, LockName};
 
 use super::Context;
 use crate::conn::commands::scan;
@@ -15,13 +15,33 @@ use crate::schema::keys::{escape_glob, plain_key_of};
 
 /// The `COUNT` hint for `SCAN`. It trades round trips against the time for which one call occupies the server.
 const SCAN_COUNT: usize = 5000;
-/// The maximum number of locks that are inspected in one round trip.
-const PIPELINE_DEPTH: usize = 250;
+/// One step of a scan sends no further `SCAN` after this long.
+const STEP_TIME: Duration = Duration::from_millis(50);
 /// How soon the next page must be requested to count as part of the same listing.
 const CONTINUE_WITHIN: Duration = Duration::from_secs(1);
 
 /// The names that a scan found, and whether each had its plain key. The others had only a queue, which may be empty.
 type Found = BTreeMap<LockName, bool>;
+
+/// How far a scan has got. Nodes are scanned in the order of their ids, so one that joins meanwhile is included.
+#[derive(Default)]
+struct Position {
+    /// The lowest id of a node that is not finished.
+    node: u64,
+    /// That node's `SCAN` cursor, if it has been started.
+    cursor: Option<String>,
+}
+
+impl Position {
+    fn encode(&self) -> Cursor {
+        Cursor::new(format!("{} {}", self.node, self.cursor.as_deref().unwrap_or("0")).into_bytes())
+    }
+
+    fn parse(cursor: &Cursor) -> Option<Self> {
+        let (node, cursor) = std::str::from_utf8(cursor.as_bytes()).ok()?.split_once(' ')?;
+        Some(Self { node: node.parse().ok()?, cursor: Some(cursor.to_owned()) })
+    }
+}
 
 /// What the latest scan found beyond the page that was returned, so that a listing needs only one scan.
 #[derive(Default)]
@@ -69,18 +89,19 @@ impl Context {
         let (number, found) = self.latest_scan.resume(prefix, after, self.clock.now());
         let mut found = match found {
             Some(found) => found,
-            None => self.find_names(prefix, after).await?,
+            None => {
+                let (mut found, mut next) = (Found::new(), Some(Position::default()));
+                while let Some(position) = next {
+                    next = self.scan_once(prefix, position, &mut found).await?;
+                }
+                found.retain(|name, _| is_listed(name, prefix, after));
+                found
+            }
         };
         let mut page = Vec::new();
         while page.len() < PAGE_SIZE && !found.is_empty() {
-            let mut checks = Vec::new();
-            for _ in 0..PIPELINE_DEPTH.min(PAGE_SIZE - page.len()) {
-                let Some((name, held)) = found.pop_first() else { break };
-                checks
-                    .push(async move { Result::Ok((held || self.is_in_use(&name).await?).then_some(name)) });
-            }
-            let in_use: Result<Vec<_>> = try_join_all(checks).await;
-            page.extend(in_use?.into_iter().flatten());
+            let batch = std::iter::from_fn(|| found.pop_first()).take(PAGE_SIZE - page.len()).collect();
+            page.extend(self.in_use(batch).await?);
         }
         if let Some(after) = page.last().cloned() {
             let until = self.deadline_after(CONTINUE_WITHIN);
@@ -89,15 +110,38 @@ impl Context {
         Ok(page)
     }
 
-    async fn find_names(&self, prefix: &str, after: Option<&LockName>) -> Result<Found> {
-        let wanted = |plain: &str| {
-            let name = LockName::parse(plain.strip_prefix(self.prefix())?).ok()?;
-            is_listed(&name, prefix, after).then_some(name)
+    /// Continues a scan until it has found a page of names, or for `STEP_TIME`.
+    pub(crate) async fn scan(
+        &self,
+        prefix: &str,
+        from: Option<&Cursor>,
+    ) -> Result<(Vec<LockName>, Option<Cursor>)> {
+        let until = self.deadline_after(STEP_TIME);
+        let (mut found, mut position) = (Found::new(), from.and_then(Position::parse).unwrap_or_default());
+        let next = loop {
+            match self.scan_once(prefix, position, &mut found).await? {
+                Some(next) if found.len() < PAGE_SIZE && self.clock.now() < until => position = next,
+                next => break next,
+            }
         };
-        let mut found = Found::new();
+        Ok((self.in_use(found).await?, next.map(|next| next.encode())))
+    }
+
+    /// Sends one `SCAN` and adds the names in its reply to `found`. Returns `None` after the last node's last reply.
+    async fn scan_once(&self, prefix: &str, from: Position, found: &mut Found) -> Result<Option<Position>> {
+        let nodes = self.router.all().await?;
+        let Some(node) = nodes.iter().filter(|node| node.id >= from.node).min_by_key(|node| node.id) else {
+            return Ok(None);
+        };
+        let cursor = from.cursor.filter(|_| node.id == from.node);
         // One pass finds both held and waited-for locks, because a queue's index key contains the plain key.
         let pattern = format!("*{}{}*", escape_glob(self.prefix()), escape_glob(prefix));
-        self.scan_all(&pattern, |key| {
+        let (next, keys) = scan(node, cursor.as_deref().unwrap_or("0"), &pattern, SCAN_COUNT).await?;
+        let wanted = |plain: &str| {
+            let name = plain.strip_prefix(self.prefix()).filter(|name| name.starts_with(prefix))?;
+            LockName::parse(name).ok()
+        };
+        for key in &keys {
             if key.starts_with("lh:{") {
                 // A lock without a holder may still have waiters.
                 if let Some(name) = plain_key_of(key).and_then(wanted) {
@@ -106,29 +150,31 @@ impl Context {
             } else if !key.starts_with("leasehold:") {
                 found.extend(wanted(key).map(|name| (name, true)));
             }
-        })
-        .await?;
-        Ok(found)
+        }
+        if next != "0" {
+            return Ok(Some(Position { node: node.id, cursor: Some(next) }));
+        }
+        Ok(nodes.iter().any(|other| other.id > node.id).then(|| Position { node: node.id + 1, cursor: None }))
+    }
+
+    /// Drops the names whose queue is empty, with a page of them per round trip.
+    async fn in_use(&self, found: Found) -> Result<Vec<LockName>> {
+        let (mut names, mut unknown) = (Vec::new(), Vec::new());
+        for (name, held) in found {
+            if held { names.push(name) } else { unknown.push(name) }
+        }
+        for batch in unknown.chunks(PAGE_SIZE) {
+            let in_use = try_join_all(batch.iter().map(|name| self.is_in_use(name))).await?;
+            names
+                .extend(batch.iter().zip(in_use).filter(|(_, in_use)| *in_use).map(|(name, _)| name.clone()));
+        }
+        names.sort_unstable();
+        Ok(names)
     }
 
     async fn is_in_use(&self, name: &LockName) -> Result<bool> {
         let Ok(keys) = self.keys(name) else { return Ok(false) };
         let snapshot = self.read_state(name, &keys).await?.snapshot(name);
         Ok(!snapshot.holders.is_empty() || !snapshot.waiters.is_empty() || snapshot.closed.is_some())
-    }
-
-    async fn scan_all(&self, pattern: &str, mut each: impl FnMut(&str)) -> Result<()> {
-        for node in self.router.all().await? {
-            let mut cursor = "0".to_owned();
-            loop {
-                let (next, keys) = scan(&node, &cursor, pattern, SCAN_COUNT).await?;
-                keys.iter().for_each(|key| each(key));
-                if next == "0" {
-                    break;
-                }
-                cursor = next;
-            }
-        }
-        Ok(())
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{Check, StoreUrl, UrlError};
+use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::error::{Failure, Result};
 use crate::schema::dialect::Dialect;
@@ -110,6 +111,17 @@ pub trait Connection: fmt::Debug + Send + 'static {
     async fn query_row(&mut self, query: Statement) -> Result<Row> {
         let row = self.run(&[query]).await?.into_iter().flatten().next();
         row.ok_or_else(|| Failure::invalid_data("the query returned no rows"))
+    }
+
+    /// Starts to listen for notifications to `listener_id` on this connection, which stays usable. The payloads end
+    /// when it closes. Returns `None` if listening needs a dedicated connection, as it does by default.
+    ///
+    /// # Errors
+    ///
+    /// As [`run`](Self::run).
+    async fn listen(&mut self, listener_id: &str) -> Result<Option<UnboundedReceiver<String>>> {
+        let _ = listener_id;
+        Ok(None)
     }
 
     /// Returns the server's identity, which is used to detect a failover.

@@ -3,7 +3,7 @@
 //! Transactions are not pipelined on one connection, because the database would sync each commit separately.
 //! Commits on separate connections can share a sync.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -37,6 +37,10 @@ pub(crate) struct Pool<D: Database> {
     pub(crate) database: Arc<D>,
     /// Each connection with the time of its last use.
     idle: Mutex<Vec<(D::Connection, BootTime)>>,
+    /// How many connections are kept idle.
+    max_kept: AtomicUsize,
+    /// Whether the client was asked to use few connections.
+    few_connections: AtomicBool,
     clock: Clock,
     normal: Semaphore,
     urgent: Semaphore,
@@ -56,6 +60,8 @@ impl<D: Database> Pool<D> {
         Self {
             database,
             idle: Mutex::default(),
+            max_kept: AtomicUsize::new(usize::MAX),
+            few_connections: AtomicBool::new(false),
             clock,
             normal: Semaphore::new(MAX_CONNECTIONS),
             urgent: Semaphore::new(MAX_URGENT_CONNECTIONS),
@@ -66,6 +72,35 @@ impl<D: Database> Pool<D> {
             loss: Mutex::default(),
             loss_signal: Notify::new(),
         }
+    }
+
+    /// Keeps one connection from now on. A renewal or release still opens another while that one is in use.
+    pub(crate) fn use_few_connections(&self) {
+        if !self.few_connections.swap(true, Ordering::Relaxed) {
+            self.normal.forget_permits(MAX_CONNECTIONS - 1);
+            self.keep_connection(true);
+        }
+    }
+
+    pub(crate) fn has_few_connections(&self) -> bool {
+        self.few_connections.load(Ordering::Relaxed)
+    }
+
+    /// Sets whether a pool with few connections keeps one between requests. Other pools always do.
+    pub(crate) fn keep_connection(&self, keep: bool) {
+        if self.has_few_connections() {
+            self.max_kept.store(keep.into(), Ordering::Relaxed);
+            lock(&self.idle).truncate(keep.into());
+        }
+    }
+
+    /// Returns whether the server refuses a connection besides the pool's own because it has too many.
+    pub(crate) async fn is_server_full(&self) -> bool {
+        let spare = async {
+            self.checkout(Priority::Normal).await?.recycle();
+            within(self.database.connect_timeout(), "no response", self.database.connect()).await?
+        };
+        spare.await.is_err_and(|failure| failure.is_server_full())
     }
 
     /// Returns whether the link is slow enough to need a longer idle timeout in transactions.
@@ -82,30 +117,28 @@ impl<D: Database> Pool<D> {
         let timeout = self.database.timeout();
         let permit = within(timeout, "no pooled connection became free", permit.acquire()).await?;
         let permit = permit.map_err(|_| closed())?;
-        if let Some(max_idle) = self.database.max_idle() {
-            let now = self.clock.now();
-            lock(&self.idle).retain(|(_, used)| now.since(*used) < max_idle);
+        if priority == Priority::Urgent {
+            // This client may hold a lease, and must not have to compete for a connection.
+            self.keep_connection(true);
         }
-        while let Some((connection, _)) = lock(&self.idle).pop() {
-            if !connection.is_closed() {
-                return Ok(PooledConnection {
-                    pool: self,
-                    connection: Some(connection),
-                    reused: true,
-                    timeout,
-                    _permit: permit,
-                });
+        let mut stale = None;
+        let (connection, reused) = loop {
+            let Some((connection, used)) = lock(&self.idle).pop() else {
+                break match (self.connect().await, stale) {
+                    // A connection that may be dead is better than none.
+                    (Err(failure), Some(stale)) if failure.is_server_full() => (stale, true),
+                    (connection, _) => (connection?, false),
+                };
+            };
+            if connection.is_closed() {
+                self.suspect_loss(SuspectedLoss::Cut);
+            } else if self.database.max_idle().is_some_and(|max| self.clock.now().since(used) >= max) {
+                stale.get_or_insert(connection);
+            } else {
+                break (connection, true);
             }
-            self.suspect_loss(SuspectedLoss::Cut);
-        }
-        let connection = self.connect().await?;
-        Ok(PooledConnection {
-            pool: self,
-            connection: Some(connection),
-            reused: false,
-            timeout,
-            _permit: permit,
-        })
+        };
+        Ok(PooledConnection { pool: self, connection: Some(connection), reused, timeout, _permit: permit })
     }
 
     async fn connect(&self) -> Result<D::Connection> {
@@ -227,7 +260,10 @@ impl<D: Database> PooledConnection<'_, D> {
     /// Returns the connection to the pool. It must have no open transaction.
     pub(crate) fn recycle(mut self) {
         if let Some(connection) = self.connection.take().filter(|_| !self.pool.normal.is_closed()) {
-            lock(&self.pool.idle).push((connection, self.pool.clock.now()));
+            let mut idle = lock(&self.pool.idle);
+            if idle.len() < self.pool.max_kept.load(Ordering::Relaxed) {
+                idle.push((connection, self.pool.clock.now()));
+            }
         }
     }
 }

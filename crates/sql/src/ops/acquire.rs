@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::store_support::batch_result;
-use leasehold_core::{BatchResult, BatchState, Claim, ClaimId, ClaimStatus, Queue};
+use leasehold_core::{BatchResult, BatchState, Claim, ClaimId, ClaimStatus, Queue, QueuePolicy, State};
 
 use crate::conn::database::Database;
 use crate::conn::pool::Priority;
@@ -20,6 +20,7 @@ impl<D: Database> Context<D> {
         claim: &Claim,
         allowance: Duration,
     ) -> Result<leasehold_core::Result<ClaimStatus>> {
+        self.client.pool.keep_connection(true);
         let early = self.watcher.subscribe_early(claim);
         let result = match self.refresh_waiter(claim, allowance).await? {
             Some(timed) => Ok(timed),
@@ -33,6 +34,11 @@ impl<D: Database> Context<D> {
                 result
             }
         };
+        let is_granted = result.as_ref().is_ok_and(|timed| matches!(timed.status.state, State::Granted(_)));
+        if claim.turn == QueuePolicy::Now && !is_granted {
+            // The caller may go on to wait through another process.
+            self.client.pool.keep_connection(false);
+        }
         self.watcher.waiters.update(claim, result.as_ref().ok(), early);
         let label = self.client.label();
         Ok(result.map(|timed| timed.status).map_err(|rejection| rejection.into_error(label, claim)))
@@ -41,6 +47,7 @@ impl<D: Database> Context<D> {
     /// Claims all locks or none. The inner error is a rejection by the queue state machine.
     pub(crate) async fn claim_all(&self, claims: &[Claim]) -> Result<leasehold_core::Result<BatchResult>> {
         let label = self.client.label();
+        self.client.pool.keep_connection(true);
         let targets: Vec<Target> = claims.iter().map(|claim| (claim.name.clone(), Some(claim.id))).collect();
         let result = self.transact(Priority::Normal, &targets, |queues, at, counter| {
             let mut pairs: Vec<(Queue, &Claim)> = queues.iter().cloned().zip(claims).collect();
@@ -56,7 +63,9 @@ impl<D: Database> Context<D> {
             }
             result
         });
-        Ok(result.await?.map_err(|(index, rejection)| rejection.into_error(label, &claims[index])))
+        let result = result.await?;
+        self.client.pool.keep_connection(matches!(result, Ok(BatchResult::All(_))));
+        Ok(result.map_err(|(index, rejection)| rejection.into_error(label, &claims[index])))
     }
 }
 

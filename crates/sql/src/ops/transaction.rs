@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use leasehold_core::store_support::row_limits::MAX_QUEUE_ENTRIES;
 use leasehold_core::{ClaimId, Counter, LockName, Moment, Notification, Queue, WaiterTag};
 
 use crate::conn::database::Database;
@@ -115,6 +116,7 @@ impl<D: Database> Context<D> {
             if let (Some(table), Some(row)) = (&self.client.shedlock, &before.shedlock_row) {
                 statements.extend(table.sync_row(name, row, &mut queue, before.at));
             }
+            rows::check_length(&queue)?;
             writes.diff(name, &before, &queue, last);
         }
         let (local, others): (Vec<_>, Vec<_>) =
@@ -153,6 +155,11 @@ impl<D: Database> Context<D> {
         names.sort_unstable();
         let queries = &self.client.queries;
         let each = || names.iter().map(|name| name.as_str().into());
+        // If the limit cuts the rows short, some queue is too long and is refused.
+        let limited = |mut statement: Statement| {
+            statement.values.push(rows::number((names.len() * MAX_QUEUE_ENTRIES + 1) as u64));
+            statement
+        };
         let ids = targets.iter().filter_map(|(_, id)| Some(id.as_ref()?.to_bytes().into()));
         // Lock all rows before reading any queue, because data read before waiting for a lock would be stale.
         let (insert, lock_rows) = match on_locked {
@@ -167,7 +174,7 @@ impl<D: Database> Context<D> {
         batch.extend(shedlock.flat_map(|table| names.iter().flat_map(|name| table.take(name))));
         let first_result = batch.len();
         batch.extend(lock_rows.of_each(each()));
-        batch.extend(queries.claims.of_each(each()));
+        batch.extend(queries.claims.of_each(each()).map(limited));
         if leasehold_core::fault!("sql_reads_too_early") {
             let claims_query = batch.remove(first_result + 1);
             batch.insert(after_begin, claims_query);
@@ -177,7 +184,7 @@ impl<D: Database> Context<D> {
         batch.extend(tombstones);
         match on_locked {
             OnLocked::Wait => {}
-            OnLocked::Skip => batch.extend(queries.lock_free_claims.of_each(each())),
+            OnLocked::Skip => batch.extend(queries.lock_free_claims.of_each(each()).map(limited)),
         }
         batch.extend(
             self.client.shedlock.iter().flat_map(|table| targets.iter().map(|(name, _)| table.look(name))),

@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use leasehold_core::store_support::row_limits::{
+    MAX_MARKER_BYTES, MAX_MARKERS, MAX_QUEUE_ENTRIES, MAX_RECORD_BYTES, select_list,
+};
+
 use crate::schema::dialect::Dialect;
 use crate::schema::template::Template;
 
@@ -11,6 +15,9 @@ const CLAIM_COLUMNS: &str = "ear, host, login, pid, program, tag, take, whole, w
 const COOLDOWN_COLUMNS: &str =
     "shut_made, shut_until, shut_host, shut_login, shut_pid, shut_program, shut_tag, shut_note";
 const MARKER_COLUMNS: &str = "kind, name, mark_key, made_by, body, made, until_at";
+/// The columns of which only the start is read.
+const TEXT_COLUMNS: &str = "id ear host login program tag turn note shut_host shut_login shut_program shut_tag shut_note \
+                            made_by";
 
 #[derive(Debug)]
 pub(crate) struct Queries {
@@ -58,20 +65,26 @@ impl Queries {
         let expand = |text: &str| -> Arc<str> { dialect.expand(text, tables).into() };
         let template = |text: &str| Template::new(&expand(text));
         let all = |queries: &[&str]| queries.iter().map(|text| expand(text)).collect();
-        let columns = |from: &str| {
-            CLAIM_COLUMNS.split(", ").map(|name| format!("{from}.{name}")).collect::<Vec<_>>().join(", ")
-        };
+        let texts: Vec<_> = TEXT_COLUMNS.split_whitespace().collect();
+        let claim = select_list("c.", &format!("place, id, {CLAIM_COLUMNS}"), &texts);
         let values = |columns: &str| vec!["?"; columns.split(", ").count()].join(", ");
         let set = |columns: &str| {
             columns.split(", ").map(|name| format!("{name} = ?")).collect::<Vec<_>>().join(", ")
         };
-        let cooldown =
-            COOLDOWN_COLUMNS.split(", ").map(|name| format!("n.{name}")).collect::<Vec<_>>().join(", ");
+        let cooldown = select_list("n.", COOLDOWN_COLUMNS, &texts);
+        let made_by = select_list("", "made_by", &texts);
+        let marker = format!(
+            "SELECT mark_key, {made_by}, CASE WHEN octet_length(body) <= {MAX_MARKER_BYTES} THEN body END,
+                    made, until_at, {{now}} FROM {{t}}mark WHERE kind = ? AND name = ? AND until_at > {{now}}"
+        );
         let lock_rows = format!(
             "SELECT n.name, n.version, n.last_token, n.used, {cooldown} FROM {{t}}name n
              WHERE n.name IN ([[?|, ]]) ORDER BY n.name FOR UPDATE"
         );
-        let record = "SELECT id, kind, name, made_by, body, made, {now} FROM {t}record";
+        let record = format!(
+            "SELECT id, substr(kind, 1, 16), name, {made_by}, body, made, {{now}} FROM {{t}}record
+             WHERE octet_length(body) <= {MAX_RECORD_BYTES}"
+        );
         Self {
             begin: all(dialect.begin),
             begin_slow: all(&[dialect.begin, slow_link].concat()),
@@ -83,12 +96,11 @@ impl Queries {
             // Read the clock here, after the rows are locked. A time from before that wait would make expired
             // leases look valid.
             claims: template(&format!(
-                "SELECT {{now}}, c.name, c.place, c.id, {} FROM (SELECT 1 AS one) o
-                 LEFT JOIN {{t}}claim c ON c.name IN ([[?|, ]])",
-                columns("c")
+                "SELECT {{now}}, c.name, {claim} FROM (SELECT 1 AS one) o
+                 LEFT JOIN {{t}}claim c ON c.name IN ([[?|, ]]) LIMIT ?"
             )),
             lock_free_claims: template(&format!(
-                "SELECT name FROM {{t}}claim WHERE name IN ([[?|, ]]) FOR UPDATE {}",
+                "SELECT name FROM {{t}}claim WHERE name IN ([[?|, ]]) LIMIT ? FOR UPDATE {}",
                 dialect.free
             )),
             tombstones: template("SELECT name, id, until_at FROM {t}ended WHERE id IN ([[?|, ]])"),
@@ -100,9 +112,9 @@ impl Queries {
             commit: all(dialect.commit),
             // A single statement, so that it reads a consistent snapshot.
             read_queue: expand(&format!(
-                "SELECT {{now}}, n.version, n.last_token, n.used, {cooldown}, c.place, c.id, {} FROM (SELECT 1 AS one) o
-                 LEFT JOIN {{t}}name n ON n.name = ? LEFT JOIN {{t}}claim c ON c.name = ?",
-                columns("c")
+                "SELECT {{now}}, n.version, n.last_token, n.used, {cooldown}, {claim} FROM (SELECT 1 AS one) o
+                 LEFT JOIN {{t}}name n ON n.name = ? LEFT JOIN {{t}}claim c ON c.name = ? LIMIT {}",
+                MAX_QUEUE_ENTRIES + 1
             )),
             delete_claims: template("DELETE FROM {t}claim WHERE [[name = ? AND place = ?| OR ]]"),
             insert_claims: template(&format!(
@@ -136,13 +148,8 @@ impl Queries {
                    UNION ALL SELECT name FROM {t}name WHERE name > ? AND name >= ? AND shut_until > ?
                  ) taken ORDER BY name LIMIT ?",
             ),
-            get_marker: expand(&format!(
-                "SELECT {MARKER_COLUMNS}, {{now}} FROM {{t}}mark WHERE kind = ? AND name = ? AND mark_key = ? AND until_at > {{now}}"
-            )),
-            list_markers: expand(&format!(
-                "SELECT {MARKER_COLUMNS}, {{now}} FROM {{t}}mark WHERE kind = ? AND name = ? AND until_at > {{now}}
-                 ORDER BY made DESC, mark_key"
-            )),
+            get_marker: expand(&format!("{marker} AND mark_key = ?")),
+            list_markers: expand(&format!("{marker} ORDER BY made DESC, mark_key LIMIT {}", MAX_MARKERS + 1)),
             put_marker: expand(&format!(
                 "INSERT INTO {{t}}mark ({MARKER_COLUMNS}) VALUES (?, ?, ?, ?, ?, {{now}}, {{now}} + ?) {}",
                 dialect.anew
@@ -155,8 +162,8 @@ impl Queries {
                 "INSERT INTO {t}record (kind, name, made_by, body, made) VALUES (?, ?, ?, ?, {now})",
             ),
             last_record_id: expand(dialect.number),
-            records: expand(&format!("{record} WHERE id > ? ORDER BY id DESC LIMIT ?")),
-            records_by_name: expand(&format!("{record} WHERE id > ? AND name = ? ORDER BY id DESC LIMIT ?")),
+            records: expand(&format!("{record} AND id > ? ORDER BY id DESC LIMIT ?")),
+            records_by_name: expand(&format!("{record} AND id > ? AND name = ? ORDER BY id DESC LIMIT ?")),
             trim_records: expand(
                 "DELETE FROM {t}record WHERE name = ? AND id <= (SELECT id FROM (
                    SELECT id FROM {t}record WHERE name = ? ORDER BY id DESC LIMIT 1 OFFSET ?) old)",
@@ -177,7 +184,7 @@ impl Queries {
                 "DELETE FROM {t}record WHERE made <= {now} - 86400000000
                    AND id <= (SELECT most FROM (SELECT max(id) - 100000 AS most FROM {t}record) newest)",
             ]),
-            schema_version: expand("SELECT version, compatible FROM {t}layout"),
+            schema_version: expand("SELECT version, compatible FROM {t}layout LIMIT 1"),
         }
     }
 }

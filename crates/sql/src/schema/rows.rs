@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use leasehold_core::store_support::row_limits::MAX_QUEUE_ENTRIES;
 use leasehold_core::{
     BootTime, ClaimId, Held, LockDelay, LockMode, LockName, Moment, Note, Owner, Queue, QueueEntry,
     QueuePolicy, ServerTime, StoredCooldown, Token,
@@ -69,6 +70,7 @@ pub(crate) fn load(rows: Vec<Row>) -> Result<Loaded> {
         }
     }
     let mut loaded = loaded.ok_or_else(|| Failure::invalid_data("the query returned no rows"))?;
+    check_length(&loaded.queue)?;
     loaded.sort_entries();
     Ok(loaded)
 }
@@ -106,7 +108,10 @@ pub(crate) fn load_locked(
             loaded.queue.tombstones.bury(ClaimId::from_bytes(row.id()?), decode_time(&mut row)?);
         }
     }
-    queues.iter_mut().flatten().for_each(Loaded::sort_entries);
+    for loaded in queues.iter_mut().flatten() {
+        check_length(&loaded.queue)?;
+        loaded.sort_entries();
+    }
     Ok(queues)
 }
 
@@ -129,6 +134,11 @@ pub(crate) fn drop_contended(
         }
     }
     Ok(())
+}
+
+/// Refuses a queue that is too long to be read whole.
+pub(crate) fn check_length(queue: &Queue) -> Result<()> {
+    Failure::check_limit(queue.members.len(), MAX_QUEUE_ENTRIES, "holders and waiters of one lock")
 }
 
 fn decode_now(row: &mut Row) -> Result<Moment> {

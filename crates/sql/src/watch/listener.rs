@@ -7,9 +7,9 @@ use std::time::Duration;
 use leasehold_core::{Backoff, Notification, WaiterRegistry, WaiterTag};
 use tokio::sync::Notify;
 
-use crate::conn::database::Database;
+use crate::conn::database::{Connection as _, Database, ListenCallback};
 use crate::conn::pool::Priority;
-use crate::error::Result;
+use crate::error::{Failure, Result};
 use crate::schema::statement::Statement;
 use crate::watch::Watcher;
 
@@ -58,7 +58,7 @@ pub(crate) async fn listen<D: Database>(watcher: Arc<Watcher<D>>) {
             Some(payload) => dispatch(&watcher.registry, payload),
         };
         tokio::select! {
-            ended = watcher.client.pool.database.hear(&watcher.listener_id, &callback) => {
+            ended = watcher.hear(&callback) => {
                 if let Err(failure) = ended {
                     tracing::debug!(
                         target: LOG_TARGET,
@@ -108,6 +108,26 @@ async fn probe<D: Database>(watcher: &Watcher<D>, listening: &Notify) {
 }
 
 impl<D: Database> Watcher<D> {
+    /// Listens until the connection ends. A client with few connections listens on its pooled one, if it can.
+    async fn hear(&self, callback: ListenCallback<'_>) -> Result<()> {
+        let pool = &self.client.pool;
+        if !pool.has_few_connections() {
+            return pool.database.hear(&self.listener_id, callback).await;
+        }
+        let mut conn = pool.checkout(Priority::Normal).await?;
+        let listening =
+            tokio::time::timeout(pool.database.timeout(), conn.connection()?.listen(&self.listener_id));
+        let payloads =
+            listening.await.map_err(|_| Failure::disconnected("the server does not respond"))??;
+        conn.recycle();
+        let Some(mut payloads) = payloads else { return std::future::pending().await };
+        callback(None);
+        while let Some(payload) = payloads.recv().await {
+            callback(Some(&payload));
+        }
+        Err(Failure::disconnected("the connection ended"))
+    }
+
     async fn send_probe(&self) -> Result<()> {
         let mut conn = self.client.pool.checkout(Priority::Normal).await?;
         let values = vec![(&*self.listener_id).into(), PROBE.into()];

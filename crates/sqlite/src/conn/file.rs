@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use leasehold_core::{Code, StoreErrorKind};
 use rusqlite::config::DbConfig;
+use rusqlite::limits::Limit;
 use rusqlite::{Connection, OpenFlags};
 use rustix::fs::{AtFlags, CWD, FileType, Gid, Mode, OFlags, Stat};
 use rustix::io::Errno;
@@ -61,6 +62,9 @@ impl From<&Stat> for FileId {
 /// rewrites and syncs most of their pages. At SQLite's default of 1000, a busy client spends most of its time
 /// on that.
 const WAL_CHECKPOINT_PAGES: i64 = 4000;
+
+/// SQLite refuses to load a longer value. It leaves room for the row of the longest marker.
+const MAX_VALUE_BYTES: i32 = 2 << 20;
 
 /// An open, validated database.
 #[derive(Debug)]
@@ -254,6 +258,7 @@ fn connect(path: &Path) -> Result<Connection> {
         | OpenFlags::SQLITE_OPEN_EXRESCODE;
     let connection = Connection::open_with_flags(path, flags)?;
     connection.busy_timeout(std::time::Duration::ZERO)?;
+    connection.set_limit(Limit::SQLITE_LIMIT_LENGTH, MAX_VALUE_BYTES)?;
     connection.set_prepared_statement_cache_capacity(64);
     connection.pragma_update(None, "wal_autocheckpoint", WAL_CHECKPOINT_PAGES)?;
     // Skip the checkpoint on close, which would cost every short `run` two fsyncs.

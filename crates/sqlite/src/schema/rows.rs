@@ -1,5 +1,8 @@
 //! Loads a queue from its rows, and writes back only what changed.
 
+use std::sync::LazyLock;
+
+use leasehold_core::store_support::row_limits::{MAX_QUEUE_ENTRIES, select_list};
 use leasehold_core::{
     BootTime, ClaimId, Held, LockDelay, LockMode, LockName, Note, Owner, Queue, QueueEntry, QueuePolicy,
     StoredCooldown, Token,
@@ -9,24 +12,37 @@ use rusqlite::{Connection, Row, params};
 use crate::error::{Failure, Result};
 use crate::schema::time::{HostTime, duration, from_sql, nanos, to_sql};
 
+/// The columns of which only the start is read.
+const TEXT_COLUMNS: [&str; 6] = ["life", "host", "user", "program", "tag", "note"];
+
+static SELECT_MEMBERS: LazyLock<String> = LazyLock::new(|| {
+    let columns = "place, version, id, life, host, user, pid, program, tag, take, limits, turn, ttl, note,
+                   since, until, renewed, token, first, run, held_since, renewals, tenure, anchored, wants, delay,
+                   at_least, reshape";
+    format!("SELECT {} FROM member WHERE name = ? ORDER BY place", select_list("", columns, &TEXT_COLUMNS))
+});
+static SELECT_COOLDOWN: LazyLock<String> = LazyLock::new(|| {
+    let columns = "version, until, host, user, pid, program, tag, note";
+    format!("SELECT {} FROM closure WHERE name = ?", select_list("", columns, &TEXT_COLUMNS))
+});
+
+/// Refuses a queue that is too long to be read whole.
+fn check_length(queue: &Queue) -> Result<()> {
+    Failure::check_limit(queue.members.len(), MAX_QUEUE_ENTRIES, "holders and waiters of one lock")
+}
+
 /// Loads a lock's queue. Of its tombstones, which may number 100,000, loads only the one for `id`.
 pub(crate) fn load(connection: &Connection, name: &LockName, id: Option<ClaimId>) -> Result<Queue> {
     let mut queue = Queue::default();
-    let mut query = connection.prepare_cached(
-        "SELECT place, version, id, life, host, user, pid, program, tag, take, limits, turn, ttl, note,
-                since, until, renewed, token, first, run, held_since, renewals, tenure, anchored, wants, delay,
-                at_least, reshape
-         FROM member WHERE name = ? ORDER BY place",
-    )?;
+    let mut query = connection.prepare_cached(&SELECT_MEMBERS)?;
     let mut rows = query.query([name.as_str()])?;
     while let Some(row) = rows.next()? {
         let version: i64 = row.get(1)?;
         queue.version = queue.version.max(unsigned(version));
         queue.members.push(decode_entry(row)?);
+        check_length(&queue)?;
     }
-    let mut query = connection.prepare_cached(
-        "SELECT version, until, host, user, pid, program, tag, note FROM closure WHERE name = ?",
-    )?;
+    let mut query = connection.prepare_cached(&SELECT_COOLDOWN)?;
     let mut rows = query.query([name.as_str()])?;
     if let Some(row) = rows.next()? {
         queue.version = queue.version.max(unsigned(row.get(0)?));
@@ -124,6 +140,7 @@ pub(crate) fn save(
     after: &Queue,
     time: &HostTime,
 ) -> Result<()> {
+    check_length(after)?;
     let Queue { members, shut, tombstones, version } = after;
     let version = to_sql(*version);
     // At least one row must store the queue's new version.

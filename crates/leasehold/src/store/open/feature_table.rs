@@ -69,7 +69,7 @@ fn table() -> String {
         ("MySQL, MariaDB", format!("mysql://locks@{a}/locks")),
         ("memory", "memory:".to_owned()),
     ];
-    let open = |url: &str| super::open(&url.parse().unwrap(), Clock::system(), false).unwrap().store;
+    let open = |url: &str| super::open(&url.parse().unwrap(), Clock::system(), false, false).unwrap().store;
     let columns = stores.each_ref().map(|(_, url)| features(&*open(url)));
     let titles = stores.map(|(title, _)| title);
     let mut lines = vec![

@@ -257,6 +257,10 @@ impl Store for FaultyStore {
         self.call(Op::List, self.inner.list(prefix, after)).await
     }
 
+    async fn scan(&self, prefix: &str, from: Option<&Cursor>) -> Result<(Vec<LockName>, Option<Cursor>)> {
+        self.call(Op::List, self.inner.scan(prefix, from)).await
+    }
+
     async fn anchor(&self) -> Result<Option<OwnedFd>> {
         self.inner.anchor().await
     }
