@@ -42,11 +42,7 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     let mut test = cargo(root);
     tools.add_to_path(&mut test)?;
     if parts.contains(&"old-and-new") {
-        let binary = match std::env::var_os(RELEASED_BINARY) {
-            Some(path) => std::path::absolute(path)?,
-            None => build_release(root, target)?,
-        };
-        test.env(RELEASED_BINARY, binary);
+        test.env(RELEASED_BINARY, released_binary(root, target, "dev")?);
     }
     test.envs(args.case.iter().map(|text| ("LEASEHOLD_TEST_CASE", text)));
     // One store at a time: each test runs its own cases concurrently.
@@ -72,8 +68,11 @@ fn cargo(directory: &Path) -> Command {
     command
 }
 
-/// Builds the released command under `target`, and returns its path.
-fn build_release(root: &Path, target: &Path) -> Result<PathBuf> {
+/// Returns the path of the released command. Builds it under `target`, unless the caller has named a binary.
+pub(crate) fn released_binary(root: &Path, target: &Path, profile: &str) -> Result<PathBuf> {
+    if let Some(path) = std::env::var_os(RELEASED_BINARY) {
+        return Ok(std::path::absolute(path)?);
+    }
     let source = target.join(format!("release-{RELEASE}"));
     let archive = source.join("source.tar");
     std::fs::create_dir_all(&source)?;
@@ -81,8 +80,9 @@ fn build_release(root: &Path, target: &Path) -> Result<PathBuf> {
         .map_err(|error| format!("{error}; fetch the full git history, or set {RELEASED_BINARY}"))?;
     // Files get the time of the commit, so extracting them again causes no rebuild.
     run_checked(Command::new("tar").current_dir(&source).arg("-xf").arg(&archive))?;
-    run_checked(cargo(&source).args(["build", "--locked", "--bin", "leasehold", "--target-dir", "target"]))?;
-    Ok(source.join("target/debug/leasehold"))
+    let build = ["build", "--locked", "--bin", "leasehold", "--target-dir", "target", "--profile", profile];
+    run_checked(cargo(&source).args(build))?;
+    Ok(source.join("target").join(if profile == "dev" { "debug" } else { profile }).join("leasehold"))
 }
 
 fn run_checked(command: &mut Command) -> Result<()> {

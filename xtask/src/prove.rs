@@ -10,6 +10,7 @@ mod fuzz;
 mod harness;
 mod idle;
 mod known_bugs;
+mod list;
 mod machine;
 mod overhead;
 mod samples;
@@ -61,6 +62,8 @@ const PARTS: &[Part] = &[
     Part { name: "foreign", run: foreign::run, about: "Third-party clients and ours contend for one lock" },
     Part { name: "overhead", run: overhead::run,
         about: "The time, memory and wake-ups that `leasehold run` adds" },
+    Part { name: "list", run: list::run,
+        about: "`leasehold list` of 10,000 locks beside version 0.1.0, and among 5 million other keys" },
     Part { name: "points", run: command::points, about: "`run` and its guard are killed at many points" },
     Part { name: "day", run: day::run, about: "`leasehold history` matches a simulated day of five hosts" },
     Part { name: "features", run: features::run,

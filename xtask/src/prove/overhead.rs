@@ -49,9 +49,9 @@ fn sqlite_url(dir: &Path, file: &str) -> String {
 /// The binary, directory and store under measurement.
 pub(super) struct Bench {
     pub(super) program: PathBuf,
-    dir: PathBuf,
+    pub(super) dir: PathBuf,
     /// The URL of the store.
-    store: String,
+    pub(super) store: String,
 }
 
 impl Bench {
@@ -107,10 +107,21 @@ fn time_command(mut command: Command) -> Result<Duration> {
 
 /// Measures the overhead with a local Redis, where each request costs a round trip.
 fn measure_on_redis(job: &mut Job, bench: &Bench) -> Result<bool> {
+    let Some(mut server) = start_redis(job, &bench.dir)? else { return Ok(false) };
+    let latency = ping_latency(server.port(), RUNS)?;
+    job.log(&format!("on Redis, where a round trip takes {} ms", format_millis(latency.median())))?;
+    let bench = bench.with_store(format!("redis://127.0.0.1:{}", server.port()));
+    let redis_passed = measure(job, &bench, MAX_OVERHEAD + latency.median() * ROUND_TRIPS)?;
+    server.stop()?;
+    Ok(redis_passed)
+}
+
+/// Starts a Redis that keeps nothing on disk. Logs a skip and returns `None` if it is not available.
+pub(super) fn start_redis(job: &mut Job, dir: &Path) -> Result<Option<Server>> {
     let tools = Tools::provide_only(&[REDIS], &job.workspace.target_directory);
     if let Some(missing) = tools.missing().first() {
         job.log(&format!("skipped    Redis: {missing}"))?;
-        return Ok(false);
+        return Ok(None);
     }
     let mut redis = Command::new(REDIS.tool);
     tools.add_to_path(&mut redis)?;
@@ -120,13 +131,7 @@ fn measure_on_redis(job: &mut Job, bench: &Bench) -> Result<bool> {
         redis
     };
     let is_ready = |server: &Server| ping_latency(server.port(), 1).is_ok();
-    let mut server = Server::start("redis", &bench.dir, command, is_ready, STARTUP_TIMEOUT)?;
-    let latency = ping_latency(server.port(), RUNS)?;
-    job.log(&format!("on Redis, where a round trip takes {} ms", format_millis(latency.median())))?;
-    let bench = bench.with_store(format!("redis://127.0.0.1:{}", server.port()));
-    let redis_passed = measure(job, &bench, MAX_OVERHEAD + latency.median() * ROUND_TRIPS)?;
-    server.stop()?;
-    Ok(redis_passed)
+    Ok(Some(Server::start("redis", dir, command, is_ready, STARTUP_TIMEOUT)?))
 }
 
 /// Measures `PING` latency on an established connection.
