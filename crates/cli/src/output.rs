@@ -7,4 +7,5 @@ pub(crate) mod format;
 pub(crate) mod json;
 pub(crate) mod log;
 pub(crate) mod printer;
+pub(crate) mod progress;
 pub(crate) mod table;

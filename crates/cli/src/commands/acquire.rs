@@ -177,6 +177,7 @@ impl Acquisition {
         let owner = owner(watched);
         let open = connect::open_with(config, &plan.store, &observer, printer, |builder| {
             let builder = builder.detached();
+            let builder = if plan.wait.is_some() { builder.few_connections() } else { builder };
             match owner {
                 Some(owner) => builder.owner(owner),
                 None => builder,

@@ -5,6 +5,7 @@ pub(crate) mod shell_words;
 
 use std::ffi::OsString;
 use std::path::Path;
+use std::sync::Arc;
 
 use clap::Args;
 use leasehold::config::{Config, Origin};
@@ -13,6 +14,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::context::global::Global;
+use crate::context::observer::ClientObserver;
 use crate::context::{connect, missing_file, settings};
 use crate::output::checks::{CheckResult, format_checks};
 use crate::output::error::Failure;
@@ -63,8 +65,23 @@ pub(crate) async fn doctor(
     let config = settings::config(global)?;
     let rules = name.map_or_else(|| config.defaults(), |name| config.lock(name));
     let ttl = rules.ttl.map_or(plan::DEFAULTS.0, |ttl| ttl.value);
-    missing_file::check_owner(&config.store(name)?)?;
-    let (client, choice) = connect::connect(&config, name, "nothing was checked", printer).await?;
+    let choice = config.store(name)?;
+    let failed = |error| connect::failure(&error, "nothing was checked", false);
+    let missing = missing_file::path(&choice);
+    let scratch =
+        missing.as_ref().map(|path| missing_file::scratch_copy(&choice, path)).transpose().map_err(failed)?;
+    let checked = scratch.as_ref().map_or(&choice, |(choice, _)| choice);
+    // A scratch file is not worth the notice that it was created.
+    let opening =
+        if scratch.is_some() { Printer { level: printer.level.min(-1), ..printer } } else { printer };
+    let observer = Arc::new(ClientObserver::new(printer));
+    let client = connect::open(&config, checked, None, &observer, opening).await.map_err(failed)?;
+    let store =
+        missing.map_or_else(|| client.store().to_owned(), |path| format!("sqlite:{}", path.display()));
+    if scratch.is_some() {
+        settings::warn_about_fallback(&config, &choice, printer);
+        printer.info(format_args!("{} does not exist yet; checking a temporary file", format::store(&store)));
+    }
     let (mut checks, code) = match client.checkup(ttl).await {
         Ok(checks) => {
             let failed = checks.iter().any(|check| check.health == Health::Failed);
@@ -75,11 +92,7 @@ pub(crate) async fn doctor(
     checks.extend(check_crontabs(&client, &choice.origin, &config, parser));
     if printer.level >= 0 {
         let origin = choice.origin.to_string();
-        print(&if printer.json {
-            to_json(client.store(), &origin, &checks)
-        } else {
-            text(client.store(), &origin, &checks)
-        });
+        print(&if printer.json { to_json(&store, &origin, &checks) } else { text(&store, &origin, &checks) });
     }
     connect::close(client, choice.timeout.value, printer).await;
     Ok(code)

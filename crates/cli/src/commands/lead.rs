@@ -68,7 +68,7 @@ pub(crate) async fn lead(
         let opened = tokio::select! {
             biased;
             signal = signals.next_termination() => return Ok(exit::signalled(signal)),
-            opened = connect::open(&config, &plan.store, program.as_deref(), &observer, printer) => opened,
+            opened = connect::open_to_lock(&config, &plan.store, (program.as_deref(), true), &observer, printer) => opened,
         };
         match opened {
             Ok(client) => break client,

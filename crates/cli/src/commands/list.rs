@@ -1,5 +1,6 @@
 //! `leasehold list`: prints one line per lock.
 
+use std::cell::Cell;
 use std::str::FromStr;
 
 use clap::Args;
@@ -13,8 +14,8 @@ use crate::context::value_parsers::invalid_choice;
 use crate::output::error::Failure;
 use crate::output::printer::{Printer, print};
 use crate::output::table::columns;
-use crate::output::{exit, format, json};
-use crate::query::listing::{ListedLock, SortOrder, inspect_all, is_stale, names, row, sort};
+use crate::output::{exit, format, json, progress};
+use crate::query::listing::{ListedLock, Listing, Request, SortOrder, is_stale, row, sort};
 use crate::query::lock_status::LockStatus;
 use crate::query::view;
 
@@ -74,7 +75,21 @@ pub(crate) async fn list(args: ListArgs, global: &Global, printer: Printer) -> R
     let config = settings::config(global)?;
     let (client, source) =
         open_read_only(&config, select_store(&config, &patterns, printer)?, printer).await?;
-    let mut locks = inspect_all(&client, &config, &patterns, args.all, printer).await?;
+    let has_footer = printer.info_enabled() && !printer.json && args.output.is_none();
+    let request = Request {
+        patterns: &patterns,
+        with_free: args.all,
+        with_markers: printer.json,
+        with_total: has_footer,
+    };
+    let counts = Cell::new(None);
+    let describe = || match counts.get() {
+        None => "searching the store for locks".to_owned(),
+        Some((read, all)) => format!("reading locks: {read} of {all}"),
+    };
+    let read = Listing::read(&client, &config, &request, |read, all| counts.set(Some((read, all))));
+    let Listing { mut locks, total, unreadable } = progress::show(printer, describe, read).await?;
+    unreadable.iter().for_each(|error| printer.warn(error));
     locks.retain(|lock| is_selected(lock, &args, client.owner()));
     sort(&mut locks, args.sort.unwrap_or_default());
     if printer.json {
@@ -93,8 +108,8 @@ pub(crate) async fn list(args: ListArgs, global: &Global, printer: Printer) -> R
         print(&names.map(|name| format!("{name}\n")).collect::<String>());
     } else {
         print(&table(&client, &locks));
-        if printer.info_enabled() {
-            let all = names(&client, &[], args.all).await.map_or(0, |names| names.len()).max(locks.len());
+        if has_footer {
+            let all = total.max(locks.len());
             let count =
                 if all == locks.len() { all.to_string() } else { format!("{} of {all}", locks.len()) };
             let noun = if all == 1 { "lock" } else { "locks" };

@@ -172,9 +172,9 @@ async fn held_locks(client: &Leasehold, pattern: &Pattern) -> leasehold::Result<
         let listed = client.list(pattern.prefix()).await?;
         listed.iter().map(|full| view::short_name(client, full.as_str()).to_owned()).collect()
     };
-    for name in names.iter().filter(|name| pattern.matches(name)) {
-        let snapshot = client.inspect(name.as_str()).await?;
-        if let Some(holder) = snapshot.holders.first().and_then(|entry| view::holder(client, entry)) {
+    let names: Vec<_> = names.iter().filter(|name| pattern.matches(name)).collect();
+    for (name, snapshot) in names.iter().copied().zip(client.inspect_many(&names).await?) {
+        if let Some(holder) = snapshot?.holders.first().and_then(|entry| view::holder(client, entry)) {
             let line = format!("{name} is held by {} ({})", holder.host, hms(holder.held));
             held.push((name.to_owned(), line));
         }

@@ -9,7 +9,7 @@ use leasehold::config::exact;
 
 use crate::context::global::Global;
 use crate::context::observer::ClientObserver;
-use crate::context::{connect, missing_file, settings};
+use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::log::Log;
@@ -50,15 +50,25 @@ pub(crate) async fn run(
         return result;
     }
     if plan.options.dry_run {
-        missing_file::check_owner(&plan.store)?;
+        let shown = tokio::select! {
+            biased;
+            signal = signals.next_termination() => return Ok(exit::signalled(signal)),
+            shown = dry_run::run(&config, &plan, printer) => shown,
+        };
+        return shown.map(|()| exit::OK).map_err(|error| connect::failure(&error, NOT_RUN, false));
     }
     // Spawn the guard first, so that its startup overlaps with the store request.
-    let defer_guard = plan.options.only_errors || plan.options.dry_run;
-    let guard = if defer_guard { None } else { Some(start_guard(&plan)?) };
+    let guard = if plan.options.only_errors { None } else { Some(start_guard(&plan)?) };
     let run = Run::new(&plan, argv, global, &observer, printer, guard);
     let opened = {
         let program = plan::program(&plan);
-        let open = connect::open(&config, &plan.store, program.as_deref(), &observer, printer);
+        let open = connect::open_to_lock(
+            &config,
+            &plan.store,
+            (program.as_deref(), plan.wait.is_some()),
+            &observer,
+            printer,
+        );
         let open = store_timeout::within_wait(&plan, run.start, plan.wait, open);
         tokio::select! {
             biased;
@@ -67,16 +77,10 @@ pub(crate) async fn run(
         }
     };
     let (client, result) = match opened {
-        Ok(client) if plan.options.dry_run => {
-            let printed = dry_run::show(&client, &plan, &run.clock, printer).await;
-            connect::close(client, plan.store.timeout.value, printer).await;
-            return printed.map(|()| exit::OK).map_err(|error| connect::failure(&error, NOT_RUN, false));
-        }
         Ok(client) => {
             let result = run.execute(&client, &mut signals).await;
             (Some(client), result)
         }
-        Err(Err(error)) if plan.options.dry_run => return Err(connect::failure(&error, NOT_RUN, false)),
         Err(Err(error)) => (None, Box::pin(run.traced(run.on_store_error(&error, &mut signals))).await),
         Err(Ok(signalled)) => (None, Ok(signalled)),
     };

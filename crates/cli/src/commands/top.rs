@@ -13,15 +13,15 @@ use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyModifiers};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use self::screen::{Row, Screen};
-use crate::context::connect::{self, open_matching};
+use crate::context::followed::FollowedStore;
 use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::Failure;
 use crate::output::printer::Printer;
 use crate::output::{exit, format};
-use crate::query::events::EventKind;
-use crate::query::listing::{self, ListedLock};
-use crate::query::view::State;
+use crate::query::events::{self, EventKind};
+use crate::query::listing::{self, ListedLock, Listing, Request};
+use crate::query::view::{self, State};
 use crate::query::watcher::{WatchState, Watcher};
 use crate::sys::signals;
 
@@ -57,16 +57,10 @@ pub(crate) async fn top(args: TopArgs, global: &Global, printer: Printer) -> Res
     let patterns: Result<Vec<_>, _> = patterns.iter().map(|text| Pattern::parse(text)).collect();
     let patterns = patterns?;
     let config = settings::config(global)?;
-    let (client, close_timeout) = open_matching(&config, &patterns, printer).await?;
+    let store = FollowedStore::open(&config, &patterns, printer).await?;
     let ascii = !is_utf8_locale(|name| std::env::var(name).ok());
-    let mut screen = Screen::new(format::store(client.store()), printer.color, ascii);
-    // Suppress warnings, which would corrupt the screen.
-    let refresh = RefreshLoop {
-        client: &client,
-        config: &config,
-        patterns: &patterns,
-        printer: Printer { level: -2, ..printer },
-    };
+    let mut screen = Screen::new(format::store(&store.source.store), printer.color, ascii);
+    let refresh = RefreshLoop { store: &store, config: &config, patterns: &patterns };
     // Catch signals before entering raw mode, or a signal would leave the terminal in it.
     let interrupted = signals::interruption();
     let locks = match ratatui::try_init() {
@@ -75,7 +69,7 @@ pub(crate) async fn top(args: TopArgs, global: &Global, printer: Printer) -> Res
         }
         Err(error) => Err(error),
     };
-    connect::close(client, close_timeout, printer).await;
+    store.close().await;
     locks.map_err(|error| Failure::usage(Code::VALUE, format!("cannot use this terminal: {error}")))?;
     Ok(exit::OK)
 }
@@ -88,13 +82,30 @@ fn is_utf8_locale(variable: impl Fn(&str) -> Option<String>) -> bool {
 }
 
 struct RefreshLoop<'a> {
-    client: &'a Leasehold,
+    store: &'a FollowedStore<'a>,
     config: &'a Config,
     patterns: &'a [Pattern],
-    printer: Printer,
 }
 
 impl RefreshLoop<'_> {
+    /// Reads the locks once, and derives the events from the same reading.
+    async fn poll(
+        &self,
+        state: &mut WatchState,
+    ) -> Result<(&Leasehold, Vec<ListedLock>, Vec<events::Event>), Failure> {
+        let client = self.store.client().await?;
+        let watcher = Watcher::new(client, self.patterns);
+        // A history that cannot be read is reported by the listing.
+        drop(state.prepare(&watcher).await);
+        let request =
+            Request { patterns: self.patterns, with_free: false, with_markers: false, with_total: false };
+        let Listing { locks, .. } = Listing::read(client, self.config, &request, |_, _| ()).await?;
+        let snapshots = locks.iter().map(|lock| lock.snapshot.clone());
+        let snapshots = snapshots.map(|lock| (view::short_name(client, lock.name.as_str()).to_owned(), lock));
+        let events = state.events_of(&watcher, snapshots.collect()).await;
+        Ok((client, locks, events.unwrap_or_default()))
+    }
+
     async fn show(
         &self,
         terminal: &mut DefaultTerminal,
@@ -104,7 +115,6 @@ impl RefreshLoop<'_> {
         let clock = Clock::system();
         let mut input = spawn_input_reader();
         tokio::pin!(interrupted);
-        let watcher = Watcher::new(self.client, self.config, self.patterns);
         let mut state = WatchState::default();
         let mut interval = Duration::ZERO;
         loop {
@@ -112,13 +122,10 @@ impl RefreshLoop<'_> {
             let work = async {
                 due.await;
                 let poll_start = clock.now();
-                let locks =
-                    listing::inspect_all(self.client, self.config, self.patterns, false, self.printer).await;
-                let events = state.poll(&watcher).await;
-                (locks, events, clock.now().since(poll_start))
+                (self.poll(&mut state).await, clock.now().since(poll_start))
             };
             tokio::pin!(work);
-            let (locks, events, took) = loop {
+            let (polled, took) = loop {
                 screen.now = clock.wall_micros();
                 terminal.draw(|frame| screen.draw(frame))?;
                 tokio::select! {
@@ -137,16 +144,17 @@ impl RefreshLoop<'_> {
             };
             interval = MIN_INTERVAL.max(took * POLL_DURATION_FACTOR);
             screen.error = None;
-            match locks {
-                Ok(mut locks) => {
+            match polled {
+                Ok((client, mut locks, events)) => {
                     listing::sort(&mut locks, screen.order);
-                    screen.locks = locks.iter().map(|lock| row(self.client, lock)).collect();
+                    screen.locks = locks.iter().map(|lock| row(client, lock)).collect();
+                    // Existing holders are already in the table.
+                    screen.push_events(
+                        events.into_iter().filter(|event| event.kind != EventKind::Held).collect(),
+                    );
                 }
                 Err(failure) => screen.error = Some(failure.message),
             }
-            // Existing holders are already in the table.
-            let events = events.unwrap_or_default().into_iter().filter(|event| event.kind != EventKind::Held);
-            screen.push_events(events.collect());
         }
     }
 }

@@ -6,12 +6,13 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::config::{Pattern, exact, parse_duration};
-use leasehold::{BootTime, Code, ConfigError, Error, LockName, Period, Snapshot};
+use leasehold::config::{Config, Pattern, exact, parse_duration};
+use leasehold::{BootTime, Clock, Code, ConfigError, Error, LockName, Period, Snapshot};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::context::connect::{self, NOTHING_SHOWN, in_one_store, open_matching};
+use crate::context::connect::{self, NOTHING_SHOWN, in_one_store};
+use crate::context::followed::FollowedStore;
 use crate::context::global::Global;
 use crate::context::patterns::is_name;
 use crate::context::settings;
@@ -134,15 +135,15 @@ pub(crate) async fn watch(args: WatchArgs, global: &Global, printer: Printer) ->
         );
         return Err(failure.hint("run one watch for each store"));
     }
-    let (client, close_timeout) = open_matching(&config, &patterns, printer).await?;
-    let watcher = Watcher::new(&client, &config, &patterns);
-    let end = timeout.map(|timeout| watcher.clock.now().after(timeout));
-    let poller = Poller { watcher, end, printer };
+    let store = FollowedStore::open(&config, &patterns, printer).await?;
+    let clock = Clock::system();
+    let end = timeout.map(|timeout| clock.now().after(timeout));
+    let poller = Poller { store: &store, config: &config, patterns: &patterns, clock, end, printer };
     let done = match &until {
         Some(until) => poller.wait(until, timeout.unwrap_or_default(), global).await,
         None => poller.print_events().await,
     };
-    connect::close(client, close_timeout, printer).await;
+    store.close().await;
     done.map(|()| exit::OK)
 }
 
@@ -188,23 +189,30 @@ impl Outage {
 
 /// Polls a watch until its timeout.
 struct Poller<'a> {
-    watcher: Watcher<'a>,
+    store: &'a FollowedStore<'a>,
+    config: &'a Config,
+    patterns: &'a [Pattern],
+    clock: Clock,
     end: Option<BootTime>,
     printer: Printer,
 }
 
 impl Poller<'_> {
+    async fn watcher(&self) -> Result<Watcher<'_>, Failure> {
+        Ok(Watcher::new(self.store.client().await?, self.patterns))
+    }
+
     /// Waits until the condition holds.
     async fn wait(&self, until: &Until, timeout: Duration, global: &Global) -> Result<(), Failure> {
-        let started = self.watcher.clock.now();
-        let label: Vec<_> = self.watcher.patterns.iter().map(Pattern::as_str).collect();
+        let started = self.clock.now();
+        let label: Vec<_> = self.patterns.iter().map(Pattern::as_str).collect();
         let label = label.join(" ");
         let mut outage = Outage::default();
         loop {
-            let poll_start = self.watcher.clock.now();
+            let poll_start = self.clock.now();
             if outage.check(self.is_met(until).await, self.printer)? == Some(true) {
                 if self.printer.json {
-                    let waited_ms = millis(self.watcher.clock.now().since(started));
+                    let waited_ms = millis(self.clock.now().since(started));
                     print(&json::line(&UntilOutput {
                         v: V1,
                         watched: &label,
@@ -221,7 +229,7 @@ impl Poller<'_> {
                 let mut failure = Failure::new(Code::TIMED_OUT, exit::TEMPFAIL, message);
                 failure.retryable = true;
                 let words: Vec<_> =
-                    ["list"].into_iter().chain(self.watcher.patterns.iter().map(Pattern::as_str)).collect();
+                    ["list"].into_iter().chain(self.patterns.iter().map(Pattern::as_str)).collect();
                 return Err(
                     failure.hint(format!("{}   shows the holders", settings::command(global, &words)))
                 );
@@ -230,23 +238,23 @@ impl Poller<'_> {
     }
 
     async fn is_met(&self, until: &Until) -> Result<bool, Failure> {
+        let watcher = self.watcher().await?;
         if let Until::Done(period) = until {
-            for pattern in self.watcher.patterns {
+            for pattern in self.patterns {
                 let name = LockName::parse(pattern.as_str())?;
-                let Some(once) =
-                    Once::new(Some(period.clone()), None, &self.watcher.config.lock(name.as_str()))?
+                let Some(once) = Once::new(Some(period.clone()), None, &self.config.lock(name.as_str()))?
                 else {
                     return Ok(false);
                 };
-                let slot = once.slot(self.watcher.clock.wall_micros());
-                let ledger_state = ledger::read_state(self.watcher.client, &name, Some(&slot), false).await;
+                let slot = once.slot(self.clock.wall_micros());
+                let ledger_state = ledger::read_state(watcher.client, &name, Some(&slot), false).await;
                 if ledger_state.map_err(|error| failed(&error))?.done.is_none() {
                     return Ok(false);
                 }
             }
             return Ok(true);
         }
-        let locks = self.watcher.inspect_all(&BTreeSet::new()).await.map_err(|error| failed(&error))?;
+        let locks = watcher.inspect_all(&BTreeSet::new()).await.map_err(|error| failed(&error))?;
         let is_held_by =
             |lock: &Snapshot, host: &str| lock.holders.iter().any(|entry| entry.owner.host == host);
         Ok(match until {
@@ -260,7 +268,7 @@ impl Poller<'_> {
 
     /// Sleeps until the next poll. Returns `false` if the watch has timed out.
     async fn sleep(&self, poll_start: BootTime) -> bool {
-        let now = self.watcher.clock.now();
+        let now = self.clock.now();
         let interval = (now.since(poll_start) * POLL_DURATION_FACTOR).clamp(MIN_INTERVAL, MAX_INTERVAL);
         let left = self.end.map_or(interval, |end| end.since(now));
         if left.is_zero() {
@@ -273,12 +281,13 @@ impl Poller<'_> {
     /// Prints events until the timeout or until stdout is closed.
     async fn print_events(&self) -> Result<(), Failure> {
         let mut state = WatchState::default();
-        let mut width = self.watcher.patterns.iter().map(|pattern| pattern.as_str().len()).max().unwrap_or(0);
+        let mut width = self.patterns.iter().map(|pattern| pattern.as_str().len()).max().unwrap_or(0);
         let mut outage = Outage::default();
         loop {
-            let poll_start = self.watcher.clock.now();
+            let poll_start = self.clock.now();
             let mut text = String::new();
-            let events = state.poll(&self.watcher).await.map_err(|error| failed(&error));
+            let events =
+                async { state.poll(&self.watcher().await?).await.map_err(|error| failed(&error)) }.await;
             for event in outage.check(events, self.printer)?.unwrap_or_default() {
                 width = width.max(event.name.len());
                 text.push_str(&if self.printer.json {

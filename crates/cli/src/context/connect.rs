@@ -26,9 +26,24 @@ pub(crate) async fn open(
     observer: &Arc<ClientObserver>,
     printer: Printer,
 ) -> Result<Leasehold> {
-    open_for(config, choice, observer, printer, program.is_some(), |builder| match program {
-        Some(program) => builder.program(program),
-        None => builder,
+    open_to_lock(config, choice, (program, false), observer, printer).await
+}
+
+/// Like [`open`], for a process that requests a lock. If it may wait, it uses few connections, because many such
+/// processes may share a server.
+pub(crate) async fn open_to_lock(
+    config: &Config,
+    choice: &StoreChoice,
+    (program, may_wait): (Option<&str>, bool),
+    observer: &Arc<ClientObserver>,
+    printer: Printer,
+) -> Result<Leasehold> {
+    open_for(config, choice, observer, printer, program.is_some(), |builder| {
+        let builder = if may_wait { builder.few_connections() } else { builder };
+        match program {
+            Some(program) => builder.program(program),
+            None => builder,
+        }
     })
     .await
 }
@@ -200,31 +215,29 @@ pub(crate) async fn open_read_only(
     name: Option<&str>,
     printer: Printer,
 ) -> Result<(Leasehold, Source), Failure> {
-    let choice = config.store(name)?;
+    read_only(config, &config.store(name)?, printer)
+        .await
+        .map_err(|error| failure(&error, NOTHING_SHOWN, false))
+}
+
+/// Like [`open_read_only`], for a store that has been chosen.
+pub(crate) async fn read_only(
+    config: &Config,
+    choice: &StoreChoice,
+    printer: Printer,
+) -> Result<(Leasehold, Source)> {
     let timeout = choice.timeout.value;
-    let Some(path) = missing_file::path(&choice) else {
-        let (client, _) = connect(config, name, NOTHING_SHOWN, printer).await?;
+    let Some(path) = missing_file::path(choice) else {
+        let client = open(config, choice, None, &Arc::new(ClientObserver::new(printer)), printer).await?;
         let source = Source { store: client.store().to_owned(), reach: client.capabilities().reach, timeout };
         return Ok((client, source));
     };
-    settings::warn_about_fallback(config, &choice, printer);
+    settings::warn_about_fallback(config, choice, printer);
     let store = format!("sqlite:{}", path.display());
     check_scope(config.scope().map(|scope| scope.value), Some(Reach::Host), &store)?;
     printer.info(format_args!("{} does not exist yet, so no lock has been used", format::store(&store)));
     let client = Leasehold::builder().namespace(config.namespace().value).memory();
     Ok((client, Source { store, reach: Reach::Host, timeout }))
-}
-
-/// Opens the store of these patterns for repeated readings. Returns the client and the timeout for closing it.
-pub(crate) async fn open_matching(
-    config: &Config,
-    patterns: &[Pattern],
-    printer: Printer,
-) -> Result<(Leasehold, Duration), Failure> {
-    let name = select_store(config, patterns, printer)?;
-    missing_file::check_owner(&config.store(name)?)?;
-    let (client, choice) = connect(config, name, NOTHING_SHOWN, printer).await?;
-    Ok((client, choice.timeout.value))
 }
 
 /// Returns the name that selects the store of these patterns, or `None` for the default store if they differ. Names

@@ -2,13 +2,11 @@
 //! administrator's `status` would lock out the job's user.
 
 use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use leasehold::config::{StoreChoice, default_database};
-use leasehold::{ConfigError, Scheme};
-
-use crate::output::error::Failure;
+use leasehold::{Error, Op, Scheme, StoreError, StoreErrorKind};
+use tempfile::TempDir;
 
 /// Returns the absolute path of the file that opening this store would create.
 pub(crate) fn path(choice: &StoreChoice) -> Option<PathBuf> {
@@ -22,17 +20,20 @@ pub(crate) fn path(choice: &StoreChoice) -> Option<PathBuf> {
     (is_missing && can_create).then_some(path)
 }
 
-/// Refuses to let root create an unshared file in another user's directory. For commands that need a real store.
-pub(crate) fn check_owner(choice: &StoreChoice) -> Result<(), Failure> {
-    let is_private = rustix::process::geteuid().is_root() && !choice.url.options.contains_key("group");
-    let Some(path) = path(choice).filter(|_| is_private) else { return Ok(()) };
-    match path.parent().and_then(|directory| directory.metadata().ok()).map(|directory| directory.uid()) {
-        None | Some(0) => Ok(()),
-        Some(owner) => Err(ConfigError::new(format!(
-            "{} does not exist yet, and creating it as root would lock out the directory's owner (uid {owner})",
-            path.display()
-        ))
-        .help("run `leasehold init` with this store as the user who takes the locks")
-        .into()),
-    }
+/// Returns the same store in a temporary directory, as near to the missing file as possible.
+pub(crate) fn scratch_copy(choice: &StoreChoice, path: &Path) -> Result<(StoreChoice, TempDir), Error> {
+    let parent = path.ancestors().skip(1).find(|ancestor| ancestor.is_dir()).unwrap_or(Path::new("/"));
+    let directory = tempfile::Builder::new().prefix(".leasehold-").tempdir_in(parent).map_err(|error| {
+        let kind = if error.kind() == ErrorKind::StorageFull {
+            StoreErrorKind::Full
+        } else {
+            StoreErrorKind::Denied
+        };
+        StoreError::new(kind, Op::Open, choice)
+            .saying(format!("cannot create a file in {}: {}", parent.display(), error.kind()))
+            .help("the directory must be writable by the user who takes the locks")
+    })?;
+    let mut choice = choice.clone();
+    choice.url.path = directory.path().join(path.file_name().unwrap_or_default()).display().to_string();
+    Ok((choice, directory))
 }

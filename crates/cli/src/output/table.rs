@@ -1,6 +1,6 @@
 //! Table output for the read-only commands.
 
-use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
+use unicode_width::UnicodeWidthStr as _;
 
 use crate::output::format::sanitize;
 
@@ -12,20 +12,35 @@ pub(crate) fn columns<const N: usize>(header: [&str; N], rows: Vec<[String; N]>)
     if rows.is_empty() {
         return String::new();
     }
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
-    table.set_header(header);
+    let rows = rows.into_iter().map(|row| row.map(|cell| sanitize(&cell)));
+    let rows: Vec<_> = [header.map(str::to_owned)].into_iter().chain(rows).collect();
+    let widths: [usize; N] =
+        std::array::from_fn(|at| rows.iter().map(|row| row[at].width()).max().unwrap_or(0));
+    let mut text = String::new();
     for row in rows {
-        table.add_row(row.map(|cell| sanitize(&cell)));
-    }
-    for (at, title) in header.iter().enumerate() {
-        if let Some(column) = table.column_mut(at) {
-            column.set_padding((0, 2));
-            if NUMERIC_COLUMNS.contains(title) {
-                column.set_cell_alignment(CellAlignment::Right);
-            }
+        for ((cell, width), title) in row.iter().zip(widths).zip(header) {
+            let padding = " ".repeat(width - cell.width());
+            let is_numeric = NUMERIC_COLUMNS.contains(&title);
+            text.extend(if is_numeric {
+                [&padding, cell.as_str(), "  "]
+            } else {
+                [cell.as_str(), &padding, "  "]
+            });
         }
+        text.truncate(text.trim_end().len());
+        text.push('\n');
     }
-    let text = table.to_string();
-    text.lines().map(|line| format!("{}\n", line.trim_end())).collect()
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_are_aligned_by_display_width() {
+        let rows = [["日本語", "1", ""], ["a", "12345", "x"]].map(|row| row.map(str::to_owned));
+        let table = columns(["NAME", "WAIT", "NOTE"], rows.into());
+        assert_eq!(table, "NAME     WAIT  NOTE\n日本語      1\na       12345  x\n");
+    }
 }

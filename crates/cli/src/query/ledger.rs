@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::future::{try_join, try_join_all};
 use leasehold::config::Pattern;
 use leasehold::markers::{PeriodSlot, is_alias};
 use leasehold::{
@@ -13,7 +14,6 @@ use leasehold::{
 use serde_json::Value;
 
 use crate::query::summary::{History, WINDOW};
-use crate::query::view;
 
 /// Each host raises the overdue warning at most once in this interval.
 const OVERDUE_INTERVAL: Duration = Duration::from_secs(3600);
@@ -57,23 +57,51 @@ impl AsyncLedger<LedgerState> for ReadState {
     fn run(self, ledger: &dyn Ledger) -> LedgerFuture<'_, LedgerState> {
         Box::pin(async move {
             let Self { name, short_name, pauses, markers, history } = self;
-            let paused = ledger.marks(MarkerKind::Pause, &pauses).await?;
-            let matching = paused.into_iter().filter(|marker| matches(&marker.key, &short_name));
-            let paused = matching.max_by_key(|marker| marker.lasting);
-            let mut markers = if markers { ledger.marks(MarkerKind::Once, &name).await? } else { Vec::new() };
-            markers.retain(|marker| !is_alias(marker));
-            let history = if history {
-                History::of(&ledger.records(Some(&name), RecordId(0), WINDOW).await?)
-            } else {
-                History::default()
-            };
+            let paused =
+                longest_pause(&ledger.marks(MarkerKind::Pause, &pauses).await?, &short_name).cloned();
+            let markers = if markers { once_markers(ledger, &name).await? } else { Vec::new() };
+            let history = if history { read_history(ledger, &name).await? } else { History::default() };
             Ok(LedgerState { paused, done: None, markers, history })
         })
     }
 }
 
-fn matches(pattern: &str, name: &str) -> bool {
-    Pattern::parse(pattern).is_ok_and(|pattern| pattern.matches(name))
+/// Query for the history, and optionally the markers, of many locks at once. It does not read pauses.
+#[derive(Clone)]
+pub(crate) struct ReadStates {
+    pub(crate) names: Arc<[LockName]>,
+    pub(crate) markers: bool,
+}
+
+impl AsyncLedger<Vec<LedgerState>> for ReadStates {
+    fn run(self, ledger: &dyn Ledger) -> LedgerFuture<'_, Vec<LedgerState>> {
+        Box::pin(async move {
+            let with_markers = self.markers;
+            let states = self.names.iter().map(|name| async move {
+                let markers =
+                    async { if with_markers { once_markers(ledger, name).await } else { Ok(Vec::new()) } };
+                let (markers, history) = try_join(markers, read_history(ledger, name)).await?;
+                Ok(LedgerState { paused: None, done: None, markers, history })
+            });
+            try_join_all(states).await
+        })
+    }
+}
+
+async fn once_markers(ledger: &dyn Ledger, name: &LockName) -> Result<Vec<Marker>> {
+    let mut markers = ledger.marks(MarkerKind::Once, name).await?;
+    markers.retain(|marker| !is_alias(marker));
+    Ok(markers)
+}
+
+async fn read_history(ledger: &dyn Ledger, name: &LockName) -> Result<History> {
+    Ok(History::of(&ledger.records(Some(name), RecordId(0), WINDOW).await?))
+}
+
+/// Returns the pause of this lock that ends last.
+pub(crate) fn longest_pause<'a>(pauses: &'a [Marker], name: &str) -> Option<&'a Marker> {
+    let matches = |marker: &&Marker| Pattern::parse(&marker.key).is_ok_and(|pattern| pattern.matches(name));
+    pauses.iter().filter(matches).max_by_key(|marker| marker.lasting)
 }
 
 /// Reads the pause and the marker of `slot`. With `with_history`, also reads all markers and the history.
@@ -97,12 +125,6 @@ pub(crate) async fn read_state(
     };
     state.done = slot.and_then(|slot| slot.find(&state.markers, client.clock().wall_micros())).cloned();
     Ok(state)
-}
-
-/// Like [`read_state`] with `with_history`, for a name that includes the namespace.
-pub(crate) async fn read_state_of(client: &Leasehold, full: &LockName) -> Result<LedgerState> {
-    let short_name = LockName::parse(view::short_name(client, full.as_str()))?;
-    read_state(client, &short_name, None, true).await
 }
 
 /// Maximum number of records that a store retains per lock.

@@ -1,22 +1,20 @@
-//! Finds, inspects and sorts the locks that `list` and `top` show.
+//! Sorts and formats the locks that `list` and `top` show.
+
+mod read;
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 use std::str::FromStr;
 use std::time::Duration;
 
-use leasehold::config::{Config, Pattern};
-use leasehold::{Code, ConfigError, Error, Leasehold, LockName, MarkerKind, RecordId, Snapshot};
+use leasehold::{ConfigError, Leasehold, Snapshot};
 
-use crate::context::connect::{self, NOTHING_SHOWN};
+pub(crate) use self::read::{Listing, Request, names};
 use crate::context::value_parsers::invalid_choice;
-use crate::output::error::Failure;
 use crate::output::format::{self, ago, hms, humanize};
-use crate::output::printer::Printer;
-use crate::query::ledger::{self, LedgerState, ListMarkers, ListRecords};
+use crate::query::ledger::LedgerState;
 use crate::query::once::Once;
+use crate::query::pauses;
 use crate::query::view::{self, State, ledger_rows};
-use crate::query::{pauses, reservation};
 
 /// A lock is stale once it has been held this many times its usual duration, plus `STALE_SLACK`.
 const STALE_FACTOR: u32 = 3;
@@ -54,87 +52,6 @@ pub(crate) struct ListedLock {
     pub(crate) once: Option<Once>,
     /// The lock that its holder still waits for, if this one is only reserved.
     pub(crate) waiting_for: Option<String>,
-}
-
-/// Inspects all matching locks.
-pub(crate) async fn inspect_all(
-    client: &Leasehold,
-    config: &Config,
-    patterns: &[Pattern],
-    all: bool,
-    printer: Printer,
-) -> Result<Vec<ListedLock>, Failure> {
-    let failed = |error: &Error| connect::failure(error, NOTHING_SHOWN, false);
-    let mut locks = Vec::new();
-    let mut names = names(client, patterns, all).await.map_err(|error| failed(&error))?;
-    names.extend(paused(client, patterns).await.map_err(|error| failed(&error))?);
-    for full in names {
-        let name = view::short_name(client, full.as_str());
-        let snapshot = match client.inspect(name).await {
-            Ok(snapshot) => snapshot,
-            // Foreign data under one name must not hide the other locks.
-            Err(error) if error.code() == Code::FOREIGN => {
-                printer.warn(&error);
-                continue;
-            }
-            Err(error) => return Err(failed(&error)),
-        };
-        let ledger_state = ledger::read_state_of(client, &full).await.map_err(|error| failed(&error))?;
-        let once = Once::new(None, None, &config.lock(name))?;
-        let waiting_for = reservation::waiting_for(client, &snapshot).await;
-        locks.push(ListedLock { snapshot, ledger_state, once, waiting_for });
-    }
-    Ok(locks)
-}
-
-/// Returns the full names of the matching locks in use. With `all`, adds locks that appear in the history.
-pub(crate) async fn names(
-    client: &Leasehold,
-    patterns: &[Pattern],
-    all: bool,
-) -> leasehold::Result<BTreeSet<LockName>> {
-    let mut names = BTreeSet::new();
-    let prefixes: BTreeSet<&str> = if patterns.is_empty() {
-        BTreeSet::from([""])
-    } else {
-        patterns.iter().map(Pattern::prefix).collect()
-    };
-    for prefix in prefixes {
-        names.extend(client.list(prefix).await?);
-    }
-    if all {
-        let newest = ListRecords { name: None, after: RecordId(0), limit: ledger::MAX_RECORDS };
-        match client.read_ledger(newest).await {
-            Ok(records) => {
-                // `doctor` writes a record to test that it can; that is no lock.
-                let records =
-                    records.into_iter().filter(|(_, record)| record.text != r#"{"event":"doctor"}"#);
-                names.extend(records.map(|(_, record)| record.name));
-            }
-            // A store with no ledger does not remember free locks.
-            Err(Error::Unsupported(_)) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    names.retain(|full| {
-        view::visible_name(client, full.as_str())
-            .is_some_and(|name| patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(name)))
-    });
-    Ok(names)
-}
-
-/// Returns the matching locks that are paused by exact name. They may never have been used.
-async fn paused(client: &Leasehold, patterns: &[Pattern]) -> leasehold::Result<Vec<LockName>> {
-    let query = ListMarkers { kind: MarkerKind::Pause, name: ledger::pauses_name(client)? };
-    let markers = match client.read_ledger(query).await {
-        Err(Error::Unsupported(_)) => return Ok(Vec::new()),
-        markers => markers?,
-    };
-    let is_name = |key: &str| Pattern::parse(key).is_ok_and(|pattern| pattern.prefix() == key);
-    let is_selected = |key: &str| patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(key));
-    let keys =
-        markers.iter().map(|marker| marker.key.as_str()).filter(|key| is_name(key) && is_selected(key));
-    keys.map(|key| Ok(ledger::full_name(client, &LockName::parse(key)?)?)).collect()
 }
 
 impl ListedLock {

@@ -4,8 +4,10 @@
 //! holder. So while it waits, the run also holds a hidden lease named after its owner id, with the names in
 //! the note. That needs nothing new from a store, and it expires if the run dies.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use leasehold::{Busy, Leasehold, LockMode, LockName, Note, Snapshot};
 
 use crate::context::leases::HIDDEN_PREFIX;
@@ -48,9 +50,34 @@ fn note(names: &[LockName]) -> String {
 
 /// The lock that this lock's holder is still waiting for, if it has only reserved this one.
 pub(crate) async fn waiting_for(client: &Leasehold, snapshot: &Snapshot) -> Option<String> {
+    missing(client, &exclusive_holder(snapshot)?).await
+}
+
+/// Like [`waiting_for`] for each lock, with one lookup per owner. `hidden` has all hidden leases, if they are known.
+pub(crate) async fn waiting_for_each(
+    client: &Leasehold,
+    snapshots: &[&Snapshot],
+    hidden: Option<&BTreeSet<String>>,
+) -> Vec<Option<String>> {
+    let holders: Vec<_> = snapshots.iter().map(|snapshot| exclusive_holder(snapshot)).collect();
+    let owners: BTreeSet<&String> = holders.iter().flatten().collect();
+    let leases = owners.into_iter().map(|owner| (owner, format!("{HIDDEN_PREFIX}{owner}")));
+    let (owners, leases): (Vec<_>, Vec<_>) =
+        leases.filter(|(_, lease)| hidden.is_none_or(|hidden| hidden.contains(lease))).unzip();
+    // A failure only makes the output less precise.
+    let leases = client.inspect_many(&leases).await.unwrap_or_default();
+    let waiting = owners.into_iter().zip(leases);
+    let waiting = waiting.filter(|(_, lease)| lease.as_ref().is_ok_and(|lease| !lease.holders.is_empty()));
+    let lookups = waiting.map(|(owner, _)| async move { (owner, missing(client, owner).await) });
+    let found: BTreeMap<_, _> = join_all(lookups).await.into_iter().collect();
+    holders.iter().map(|holder| found.get(holder.as_ref()?)?.clone()).collect()
+}
+
+/// The owner id of a holder that may have only reserved the lock.
+fn exclusive_holder(snapshot: &Snapshot) -> Option<String> {
     let holder = snapshot.holders.first();
     let holder = holder.filter(|entry| entry.share == LockMode::EXCLUSIVE && !view::is_foreign(entry))?;
-    missing(client, &holder.owner.id()).await
+    Some(holder.owner.id())
 }
 
 /// Describes who has reserved a busy lock, if it is only reserved.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use leasehold::config::{Config, Pattern};
+use leasehold::config::Pattern;
 use leasehold::{Clock, Code, Error, Leasehold, LockName, MarkerKind, Record, RecordId, Snapshot};
 
 use crate::context::patterns::{is_name, may_overlap};
@@ -17,14 +17,13 @@ const RECORDS_PER_POLL: usize = 100;
 /// The locks to watch, and their store.
 pub(crate) struct Watcher<'a> {
     pub(crate) client: &'a Leasehold,
-    pub(crate) config: &'a Config,
     pub(crate) patterns: &'a [Pattern],
     pub(crate) clock: Clock,
 }
 
 impl<'a> Watcher<'a> {
-    pub(crate) fn new(client: &'a Leasehold, config: &'a Config, patterns: &'a [Pattern]) -> Self {
-        Self { client, config, patterns, clock: Clock::system() }
+    pub(crate) fn new(client: &'a Leasehold, patterns: &'a [Pattern]) -> Self {
+        Self { client, patterns, clock: Clock::system() }
     }
 
     /// Inspects the matching locks in use, the locks requested by name, and those in `known`.
@@ -39,9 +38,14 @@ impl<'a> Watcher<'a> {
             let listed = listing::names(self.client, &patterns, false).await?;
             names.extend(listed.iter().map(|full| view::short_name(self.client, full.as_str()).to_owned()));
         }
+        self.inspect(names.into_iter().collect()).await
+    }
+
+    async fn inspect(&self, names: Vec<String>) -> leasehold::Result<BTreeMap<String, Snapshot>> {
+        let snapshots = self.client.inspect_many(&names).await?;
         let mut locks = BTreeMap::new();
-        for name in names {
-            match self.client.inspect(&name).await {
+        for (name, snapshot) in names.into_iter().zip(snapshots) {
+            match snapshot {
                 Ok(snapshot) => drop(locks.insert(name, snapshot)),
                 // Foreign data under one name must not hide the other locks.
                 Err(error) if error.code() == Code::FOREIGN => {}
@@ -64,21 +68,40 @@ pub(crate) struct WatchState {
 impl WatchState {
     /// Returns the events since the last call. The first call reports the current holders and pauses.
     pub(crate) async fn poll(&mut self, watcher: &Watcher<'_>) -> leasehold::Result<Vec<Event>> {
-        // Set the record cursor before the first snapshot, so that every run that ends after it is reported.
+        self.prepare(watcher).await?;
+        let known = self.events.names().map(str::to_owned).collect();
+        let locks = watcher.inspect_all(&known).await?;
+        self.events_of(watcher, locks).await
+    }
+
+    /// Sets the record cursor before the first snapshot, so that every run that ends after it is reported.
+    pub(crate) async fn prepare(&mut self, watcher: &Watcher<'_>) -> leasehold::Result<()> {
         if !self.records.primed {
             self.records.read(watcher).await?;
         }
-        let known = self.events.names().map(str::to_owned).collect();
-        let locks = watcher.inspect_all(&known).await?;
+        Ok(())
+    }
+
+    /// Like [`poll`](Self::poll), for a caller that has read the matching locks after [`prepare`](Self::prepare).
+    pub(crate) async fn events_of(
+        &mut self,
+        watcher: &Watcher<'_>,
+        mut locks: BTreeMap<String, Snapshot>,
+    ) -> leasehold::Result<Vec<Event>> {
+        let gone = self.events.names().filter(|name| !locks.contains_key(*name)).map(str::to_owned).collect();
+        locks.extend(watcher.inspect(gone).await?);
         let now = watcher.clock.wall_micros();
+        let mut unsettled = Vec::new();
         for (name, lock) in &locks {
             let token = lock.holders.first().and_then(|holder| holder.token).map(leasehold::Token::get);
             let token = token.filter(|token| self.events.may_be_reserved(name, *token));
             self.events.observe(name, &lock.holders, now);
-            if let Some(token) = token {
-                let waiting_for = reservation::waiting_for(watcher.client, lock).await;
-                self.events.reservation(name, token, waiting_for.as_deref(), now);
-            }
+            unsettled.extend(token.map(|token| (name, token, lock)));
+        }
+        let snapshots: Vec<_> = unsettled.iter().map(|(_, _, lock)| *lock).collect();
+        let waiting_for = reservation::waiting_for_each(watcher.client, &snapshots, None).await;
+        for ((name, token, _), other) in unsettled.into_iter().zip(waiting_for) {
+            self.events.reservation(name, token, other.as_deref(), now);
         }
         for (id, record) in self.records.read(watcher).await? {
             let name = view::visible_name(watcher.client, record.name.as_str());

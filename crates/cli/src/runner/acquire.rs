@@ -6,7 +6,7 @@ pub(crate) mod request;
 use std::time::Duration;
 
 use leasehold::config::{Origin, StoreDown, Wait};
-use leasehold::{Busy, Entry, Error, Leasehold, Result};
+use leasehold::{BootTime, Busy, Clock, Entry, Error, Leasehold, Result};
 
 use self::request::{LockRequest, PreparedLocks};
 use crate::context::connect::is_down;
@@ -43,6 +43,23 @@ pub(crate) fn remaining(wait: Wait, elapsed: Duration) -> Wait {
     }
 }
 
+/// Repeats a request for the rest of a wait that began at `start`, while the server has no connection for it.
+pub(crate) async fn retry_while_full<T, F: Future<Output = Result<T>>>(
+    start: BootTime,
+    wait: Option<Wait>,
+    request: impl Fn() -> F,
+) -> Result<T> {
+    let has_time = |wait| remaining(wait, Clock::system().now().since(start)) != Wait::For(Duration::ZERO);
+    loop {
+        match request().await {
+            Err(error) if error.is_server_full() && wait.is_some_and(has_time) => {
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+            result => return result,
+        }
+    }
+}
+
 /// Takes the lock if it is free. A refusal caused only by waiters is retried: they either become holders or are dead.
 async fn without_wait(client: &Leasehold, plan: &Plan, locks: &PreparedLocks) -> Result<Leases> {
     let (clock, timeout) = (client.clock(), plan.store.timeout.value);
@@ -76,7 +93,7 @@ async fn with_wait(client: &Leasehold, plan: &Plan, locks: &PreparedLocks, wait:
     let left = || remaining(wait, clock.now().since(start));
     loop {
         match locks.acquire_within(left()).await {
-            Err(error) if is_down(&error) && rides_out_outages(plan) => {
+            Err(error) if error.is_server_full() || (is_down(&error) && rides_out_outages(plan)) => {
                 tokio::time::sleep(RETRY_DELAY).await;
                 if left() == Wait::For(Duration::ZERO) {
                     return Err(error);

@@ -285,12 +285,17 @@ impl<'a> Bookkeeper<'a> {
         timeout: Duration,
     ) {
         let owner = client.owner();
-        let (kind, text, busy) = {
+        let (kind, mut text, busy) = {
             let info = self.info.borrow();
             let Some(kind) = info.kind(result) else { return };
             (kind, info.record(result, &owner.host, self.clock.now()), info.busy.clone())
         };
         let Ok(name) = ledger::full_name(client, &self.plan.name) else { return };
+        if !self.plan.also.is_empty() {
+            // The other locks get no record of their own, so this is how `list --all` finds them.
+            let also = self.plan.also.iter().filter_map(|name| ledger::full_name(client, name).ok());
+            text["also"] = also.map(|name| name.to_string()).collect();
+        }
         let (by, host, limit) = (owner.id(), owner.host.clone(), self.plan.options.overdue);
         let request = RecordOutcome { kind, name, by, host, text, limit, after: Arc::default() };
         // A run's record is retried, because `--overdue` raises a false alarm without it.

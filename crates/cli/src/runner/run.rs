@@ -32,6 +32,7 @@ use crate::process::deadlines::StopDeadlines;
 use crate::process::guard::Guard;
 use crate::process::supervisor::Ended;
 use crate::query::reservation;
+use crate::runner::acquire::retry_while_full;
 use crate::runner::bookkeeping::Bookkeeper;
 use crate::runner::capture::OutputCapture;
 use crate::runner::plan::Plan;
@@ -143,8 +144,8 @@ impl Run<'_> {
         let (plan, printer) = (self.plan, self.printer);
         // Clear the token of an earlier term of `lead`.
         Log::global().set_lease(plan.title(), None, None);
-        let may_acquire =
-            store_timeout::within_wait(plan, self.start, plan.wait, self.bookkeeper.may_acquire(client));
+        let may_acquire = retry_while_full(self.start, plan.wait, || self.bookkeeper.may_acquire(client));
+        let may_acquire = store_timeout::within_wait(plan, self.start, plan.wait, may_acquire);
         let may_run = tokio::select! {
             biased;
             signal = signals.next_termination() => return Ok(exit::signalled(signal)),

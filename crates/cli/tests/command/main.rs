@@ -5,7 +5,7 @@
 //! | `any_store` | the one that `LEASEHOLD_TEST_STORE` names; SQLite by default |
 //! | `any_server` | the server that `LEASEHOLD_TEST_STORE` names; otherwise Redis |
 //! | `sqlite`, `redis` | always that store |
-//! | `diagnostics`, `outcomes` | the one in the test's name |
+//! | `diagnostics`, `outcomes`, `scale` | the one in the test's name |
 //! | `general` | the store plays no part |
 #![expect(clippy::unwrap_used, reason = "test helpers fail the test by panicking")]
 
@@ -20,4 +20,5 @@ mod diagnostics;
 mod general;
 mod outcomes;
 mod redis;
+mod scale;
 mod sqlite;

@@ -2,4 +2,5 @@
 
 mod anchored;
 mod file;
+mod missing_file;
 mod other_users;

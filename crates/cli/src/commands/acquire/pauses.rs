@@ -46,6 +46,7 @@ pub(super) async fn wait_until_resumed(
             Ok(Some(marker)) if left().is_zero() => {
                 return Err(paused_failure(client, plan, &marker, global));
             }
+            Err(error) if error.is_server_full() && !left().is_zero() => {}
             Err(error) if left().is_zero() || !connect::is_down(&error) || !rides_out_outages(plan) => {
                 return Err(connect::failure(&error, NOT_ACQUIRED, false));
             }

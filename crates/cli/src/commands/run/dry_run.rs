@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use leasehold::config::{OnBusy, OnPaused, exact};
+use leasehold::config::{Config, OnBusy, OnPaused, exact};
 use leasehold::{BootTime, Busy, Clock, Leasehold, LockMode, Result, Unsupported};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::context::connect::{self, Source};
 use crate::output::error::format_rows;
 use crate::output::format::{self, host_of, humanize, sanitize};
 use crate::output::json::{self, V1, Version};
@@ -48,7 +49,15 @@ pub(crate) struct DryRunOutput<'a> {
 }
 
 /// Prints the dry run.
-pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, printer: Printer) -> Result<()> {
+pub(crate) async fn run(config: &Config, plan: &Plan, printer: Printer) -> Result<()> {
+    let (client, source) = connect::read_only(config, &plan.store, printer).await?;
+    let shown = show(&client, &source, plan, printer).await;
+    connect::close(client, source.timeout, printer).await;
+    shown
+}
+
+async fn show(client: &Leasehold, source: &Source, plan: &Plan, printer: Printer) -> Result<()> {
+    let clock = &Clock::system();
     let slot = plan.options.once.as_ref().map(|once| once.slot(clock.wall_micros()));
     let snapshot = client.inspect(&plan.name).await?;
     let ledger_state = ledger::read_state(client, &plan.name, slot.as_ref(), false).await?;
@@ -70,7 +79,7 @@ pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, printer
             v: V1,
             name: plan.title(),
             key: snapshot.name.as_str(),
-            store: client.store(),
+            store: &source.store,
             state,
             share: plan.mode.to_string(),
             slot,
@@ -82,8 +91,8 @@ pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, printer
     }
     let mut rows: Vec<(&str, String)> = vec![
         ("store", {
-            let scope = view::scope(client.capabilities().reach);
-            format!("{} · {scope}-wide · from {}", format::store(client.store()), plan.store.origin)
+            let scope = view::scope(source.reach);
+            format!("{} · {scope}-wide · from {}", format::store(&source.store), plan.store.origin)
         }),
         ("lock", snapshot.name.to_string()),
         ("state", state.to_string()),

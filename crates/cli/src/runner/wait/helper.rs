@@ -76,6 +76,7 @@ pub(crate) async fn acquire(
     if !plan.fair {
         match store_timeout::within_wait(plan, start, Some(wait), locks.attempt()).await {
             Err(Error::Busy(_) | Error::Lost(_)) => {}
+            Err(error) if error.is_server_full() => {}
             result => return (result, None),
         }
     }

@@ -11,7 +11,7 @@ use std::process::Command;
 use rustix::process::{Uid, geteuid};
 use rustix::thread::set_thread_res_uid;
 
-use crate::test_env::{BINARY, TestEnv, code, stderr, wait_until};
+use crate::test_env::{BINARY, TestEnv, code, wait_until};
 
 const REQUEST: &[u8] = b"GET /lease HTTP/1.1\r\n\r\n";
 
@@ -128,18 +128,4 @@ fn inaccessible_home_of_another_user_is_skipped() {
     std::os::unix::fs::chown(env.path(""), Some(65534), None).unwrap();
     let output = status();
     assert_eq!(code(output.status), 78, "{output:?}");
-}
-
-#[test]
-fn root_creates_no_file_in_another_users_directory_without_a_lock() {
-    if !is_root() {
-        return;
-    }
-    let env = TestEnv::uninitialized_sqlite();
-    std::os::unix::fs::chown(env.path(""), Some(65534), None).unwrap();
-    for line in ["watch a --until free", "doctor", "run a --dry-run -- true"] {
-        let output = env.leasehold(line.split(' ')).output().unwrap();
-        assert!(code(output.status) == 78 && stderr(&output).contains("leasehold init"), "{output:?}");
-        assert!(!env.path("locks.db").exists(), "{line}");
-    }
 }

@@ -93,7 +93,7 @@ async fn open(message: &Value) -> Option<Leasehold> {
         program: text(&owner["program"])?,
         tag: text(&owner["tag"])?,
     };
-    let builder = Leasehold::builder().namespace(config.namespace().value).owner(owner);
+    let builder = Leasehold::builder().namespace(config.namespace().value).owner(owner).few_connections();
     builder.timeout(choice.timeout.value).open(choice.url).await.ok()
 }
 

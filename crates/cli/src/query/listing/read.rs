@@ -1,0 +1,207 @@
+//! Reads the locks that `list` and `top` show: at most one scan, and then hundreds of locks per round trip.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::try_join;
+use leasehold::config::{Config, Pattern};
+use leasehold::{Code, Error, Leasehold, LockName, Marker, MarkerKind, Record, RecordId, Result, Snapshot};
+use serde_json::Value;
+
+use super::ListedLock;
+use crate::context::connect::{self, NOTHING_SHOWN};
+use crate::context::leases;
+use crate::context::patterns::is_name;
+use crate::output::error::Failure;
+use crate::query::ledger::{self, LedgerState, ListMarkers, ListRecords, ReadStates};
+use crate::query::once::Once;
+use crate::query::{reservation, view};
+
+/// How many locks are read at once. It bounds the memory that their history records take.
+const BATCH_SIZE: usize = 500;
+
+/// What to read.
+pub(crate) struct Request<'a> {
+    /// Names and patterns. None means every lock.
+    pub(crate) patterns: &'a [Pattern],
+    /// Whether to include free locks that appear in the history.
+    pub(crate) with_free: bool,
+    /// Whether to read the `--once` markers.
+    pub(crate) with_markers: bool,
+    /// Whether to count the locks that do not match, if a scan is needed anyway.
+    pub(crate) with_total: bool,
+}
+
+/// The matching locks.
+pub(crate) struct Listing {
+    /// In name order.
+    pub(crate) locks: Vec<ListedLock>,
+    /// The number of locks found, whether or not they match.
+    pub(crate) total: usize,
+    /// The errors of the names that hold foreign data.
+    pub(crate) unreadable: Vec<Error>,
+}
+
+impl Listing {
+    /// Reads the locks. Calls `progress` with the number that were read and the number to read.
+    pub(crate) async fn read(
+        client: &Leasehold,
+        config: &Config,
+        request: &Request<'_>,
+        progress: impl Fn(usize, usize),
+    ) -> Result<Self, Failure> {
+        let Request { patterns, with_free, with_markers, with_total } = *request;
+        let failed = |error: Error| connect::failure(&error, NOTHING_SHOWN, false);
+        let prefix = scan_prefix(patterns).map(|prefix| if with_total { "" } else { prefix });
+        let (mut known, hidden) = find(client, prefix, with_free).await.map_err(failed)?;
+        let total = known.len();
+        // Only a full scan shows which holders have announced a wait.
+        let hidden = Some(&hidden).filter(|_| prefix == Some(""));
+        let pauses = pauses(client).await.map_err(failed)?;
+        // A lock that is paused by its exact name may never have been used.
+        let is_exact = |key: &&str| Pattern::parse(key).is_ok_and(|pattern| is_name(&pattern));
+        let paused = pauses.iter().map(|marker| marker.key.as_str()).filter(is_exact);
+        known.extend(paused.filter_map(|name| full_name(client, name)));
+        known.retain(|full| is_selected(patterns, view::short_name(client, full.as_str())));
+        let exact =
+            patterns.iter().filter(|_| prefix.is_none()).filter_map(|name| full_name(client, name.as_str()));
+        let exact: BTreeSet<_> =
+            exact.filter(|full| view::visible_name(client, full.as_str()).is_some()).collect();
+        let names: Vec<&LockName> = known.union(&exact).collect();
+
+        let mut listing = Self { locks: Vec::with_capacity(names.len()), total, unreadable: Vec::new() };
+        for (index, batch) in names.chunks(BATCH_SIZE).enumerate() {
+            progress(index * BATCH_SIZE, names.len());
+            let short: Vec<_> = batch.iter().map(|full| view::short_name(client, full.as_str())).collect();
+            let query = ReadStates { names: batch.iter().copied().cloned().collect(), markers: with_markers };
+            let (snapshots, states) =
+                try_join(client.inspect_many(&short), read_states(client, query)).await.map_err(failed)?;
+            for (((full, name), snapshot), mut ledger_state) in
+                batch.iter().zip(short).zip(snapshots).zip(states)
+            {
+                let snapshot = match snapshot {
+                    Ok(snapshot) => snapshot,
+                    // Foreign data under one name must not hide the other locks.
+                    Err(error) if error.code() == Code::FOREIGN => {
+                        listing.unreadable.push(error);
+                        continue;
+                    }
+                    Err(error) => return Err(failed(error)),
+                };
+                if known.contains(*full) || is_in_use(&snapshot) {
+                    ledger_state.paused = ledger::longest_pause(&pauses, name).cloned();
+                    let once = Once::new(None, None, &config.lock(name))?;
+                    listing.locks.push(ListedLock { snapshot, ledger_state, once, waiting_for: None });
+                }
+            }
+        }
+        let snapshots: Vec<_> = listing.locks.iter().map(|lock| &lock.snapshot).collect();
+        let waiting_for = reservation::waiting_for_each(client, &snapshots, hidden).await;
+        listing.locks.iter_mut().zip(waiting_for).for_each(|(lock, other)| lock.waiting_for = other);
+        Ok(listing)
+    }
+}
+
+/// Returns the full names of the matching locks in use. With `with_free`, adds locks that appear in the history.
+pub(crate) async fn names(
+    client: &Leasehold,
+    patterns: &[Pattern],
+    with_free: bool,
+) -> Result<BTreeSet<LockName>> {
+    let (mut names, _) = find(client, Some(common_prefix(patterns)), with_free).await?;
+    names.retain(|full| is_selected(patterns, view::short_name(client, full.as_str())));
+    Ok(names)
+}
+
+/// Scans for `prefix`, if there is one. Returns the full names of the visible locks, and the hidden leases.
+async fn find(
+    client: &Leasehold,
+    prefix: Option<&str>,
+    with_free: bool,
+) -> Result<(BTreeSet<LockName>, BTreeSet<String>)> {
+    let mut names = BTreeSet::new();
+    if let Some(prefix) = prefix {
+        names.extend(client.list(prefix).await?);
+    }
+    let short = names.iter().map(|full| view::short_name(client, full.as_str()));
+    let hidden = short.filter(|name| leases::is_hidden(name)).map(str::to_owned).collect();
+    if with_free {
+        let newest = ListRecords { name: None, after: RecordId(0), limit: ledger::MAX_RECORDS };
+        let records = or_empty(client.read_ledger(newest).await)?;
+        names.extend(records.into_iter().flat_map(|(_, record)| names_in(record)));
+    }
+    names.retain(|full| view::visible_name(client, full.as_str()).is_some());
+    Ok((names, hidden))
+}
+
+/// Returns the locks that a record shows to have been used.
+fn names_in(record: Record) -> Vec<LockName> {
+    let text: Value = serde_json::from_str(&record.text).unwrap_or_default();
+    // `doctor` writes a record to test that it can; that is no lock.
+    if text["event"] == "doctor" {
+        return Vec::new();
+    }
+    let also = text["also"].as_array().into_iter().flatten();
+    also.filter_map(|name| LockName::parse(name.as_str()?).ok()).chain([record.name]).collect()
+}
+
+/// Returns the prefix to scan for, or `None` if only exact names are wanted.
+fn scan_prefix(patterns: &[Pattern]) -> Option<&str> {
+    (patterns.is_empty() || !patterns.iter().all(is_name)).then(|| common_prefix(patterns))
+}
+
+/// Returns the longest text with which every matching name starts.
+fn common_prefix(patterns: &[Pattern]) -> &str {
+    let common = patterns.iter().map(Pattern::prefix).reduce(|one, other| {
+        let shared = one.chars().zip(other.chars()).take_while(|(a, b)| a == b);
+        &one[..shared.map(|(char, _)| char.len_utf8()).sum()]
+    });
+    common.unwrap_or_default()
+}
+
+fn is_selected(patterns: &[Pattern], name: &str) -> bool {
+    patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(name))
+}
+
+fn is_in_use(snapshot: &Snapshot) -> bool {
+    !snapshot.holders.is_empty() || !snapshot.waiters.is_empty() || snapshot.closed.is_some()
+}
+
+fn full_name(client: &Leasehold, name: &str) -> Option<LockName> {
+    ledger::full_name(client, &LockName::parse(name).ok()?).ok()
+}
+
+async fn pauses(client: &Leasehold) -> Result<Vec<Marker>> {
+    let query = ListMarkers { kind: MarkerKind::Pause, name: ledger::pauses_name(client)? };
+    or_empty(client.read_ledger(query).await)
+}
+
+async fn read_states(client: &Leasehold, query: ReadStates) -> Result<Vec<LedgerState>> {
+    let count = query.names.len();
+    let mut states = or_empty(client.read_ledger(query).await)?;
+    states.resize_with(count, LedgerState::default);
+    Ok(states)
+}
+
+/// A store with no ledger has no pauses, markers or history.
+fn or_empty<T>(result: Result<Vec<T>>) -> Result<Vec<T>> {
+    match result {
+        Err(Error::Unsupported(_)) => Ok(Vec::new()),
+        result => result,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_scan_covers_all_patterns_and_names_need_none() {
+        let prefix = |texts: &[&str]| {
+            let patterns: Vec<_> = texts.iter().map(|text| Pattern::parse(text).unwrap()).collect();
+            scan_prefix(&patterns).map(str::to_owned)
+        };
+        assert_eq!(prefix(&[]).as_deref(), Some(""));
+        assert_eq!(prefix(&["é:a*", "é:è", "é:é?"]).as_deref(), Some("é:"));
+        assert_eq!(prefix(&["a", "b"]), None);
+    }
+}

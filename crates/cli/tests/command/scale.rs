@@ -1,0 +1,6 @@
+//! Many locks, many waiters and oversized data.
+
+mod connections;
+mod listing;
+mod round_trips;
+mod row_limits;
