@@ -8,8 +8,8 @@ mod failure;
 mod foreign;
 mod listings;
 mod names;
-pub mod shell;
 pub mod row_limits;
+pub mod shell;
 mod tls;
 
 pub use crate::define_failure;

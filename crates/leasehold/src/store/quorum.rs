@@ -10,6 +10,7 @@ mod ledger;
 mod node;
 mod records;
 mod renew;
+mod scan;
 mod spent;
 mod split_vote;
 mod unreleased;
@@ -85,6 +86,7 @@ struct Inner {
     /// The claims granted to this client, and when each entry expires.
     granted: Mutex<HashMap<ClaimId, BootTime>>,
     spent: Spent,
+    pending_pages: scan::PendingPages,
     unreleased: Arc<Unreleased>,
     /// Each background task that still withdraws or releases a claim holds a receiver.
     cleanup: watch::Sender<()>,
@@ -155,6 +157,7 @@ impl QuorumBuilder {
             cache: Mutex::default(),
             granted: Mutex::default(),
             spent: Spent::default(),
+            pending_pages: scan::PendingPages::default(),
             unreleased: Arc::default(),
             cleanup: watch::Sender::new(()),
         })))
@@ -342,6 +345,10 @@ impl Store for Quorum {
 
     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
         self.names(prefix, after).await
+    }
+
+    async fn scan(&self, prefix: &str, from: Option<&Cursor>) -> Result<(Vec<LockName>, Option<Cursor>)> {
+        self.scan_step(prefix, from).await
     }
 
     async fn anchor(&self) -> Result<Option<OwnedFd>> {

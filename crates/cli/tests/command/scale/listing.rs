@@ -6,12 +6,12 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use leasehold::Leasehold;
 use leasehold_harness::faults::proxy::Mode;
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::redis::{self, Redis};
+use leasehold_harness::servers::nodes;
+use leasehold_harness::servers::redis;
 
 use super::round_trips::RoundTrips;
 use crate::fixture::{Finished, Fixture, Kind};
-use crate::test_env::{TestEnv, spawn_in_terminal, stdout};
+use crate::test_env::{BINARY, TestEnv, spawn_in_terminal, stdout};
 
 const LOCKS: usize = 10_000;
 
@@ -100,19 +100,30 @@ fn redis_is_scanned_once_and_not_for_a_name() {
     });
 }
 
-#[test]
-fn a_redis_scan_may_outlast_the_timeout_and_shows_progress() {
-    let Some(server) = or_skip(Redis::default().start()) else { return };
-    redis::query(&server, &["EVAL", "for i = 1, 125000 do redis.call('SET', 'other:' .. i, '') end", "0"])
-        .unwrap();
-    let fixture = Fixture::with_server(Kind::Redis, server);
-    holding(&fixture.direct_url(), 3, || {
-        // At least 25 calls of SCAN, which take longer than the timeout together.
-        fixture.proxy().set(Mode::Delay(Duration::from_millis(50)));
-        let line =
-            format!("{} -s {} --timeout 2s list", crate::test_env::BINARY, with_patience(&fixture.url()));
+/// Lists on a terminal. Each server needs at least 25 calls of SCAN, which together take longer than the timeout.
+fn a_scan_may_outlast_the_timeout(servers: usize, url: impl Fn(Vec<String>) -> String) {
+    let fixtures: Option<Vec<_>> = (0..servers).map(|_| Fixture::start(Kind::Redis)).collect();
+    let Some(fixtures) = fixtures else { return };
+    let populate = ["EVAL", "for i = 1, 125000 do redis.call('SET', 'other:' .. i, '') end", "0"];
+    fixtures.iter().for_each(|fixture| drop(redis::query(fixture.server(), &populate).unwrap()));
+    let url = url(fixtures.iter().map(|fixture| fixture.proxy().address().to_string()).collect());
+    holding(&url, 3, || {
+        fixtures.iter().for_each(|fixture| fixture.proxy().set(Mode::Delay(Duration::from_millis(50))));
+        let line = format!("{BINARY} -s '{url}' --timeout 2s list");
         let shown = stdout(&spawn_in_terminal(&TestEnv::sqlite(), &line).output());
         assert!(shown.contains("searching the store for locks") && shown.contains("3 locks"), "{shown}");
+    });
+}
+
+#[test]
+fn a_long_scan_shows_progress_on_redis() {
+    a_scan_may_outlast_the_timeout(1, |addresses| with_patience(&format!("redis://{}", addresses[0])));
+}
+
+#[test]
+fn a_long_scan_shows_progress_on_redlock() {
+    a_scan_may_outlast_the_timeout(3, |addresses| {
+        nodes::url(addresses.into_iter(), "?restart_delay=0s&node_timeout=10s")
     });
 }
 
