@@ -85,6 +85,8 @@ impl Listing {
                         listing.unreadable.push(error);
                         continue;
                     }
+                    // The store cannot have a lock of this name.
+                    Err(Error::Name(_) | Error::Unsupported(_)) if !known.contains(*full) => continue,
                     Err(error) => return Err(failed(error)),
                 };
                 if known.contains(*full) || is_in_use(&snapshot) {
