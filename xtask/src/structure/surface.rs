@@ -12,8 +12,8 @@ use crate::sources::{self, Files, flatten};
 use crate::workspace::Workspace;
 
 /// Dependencies whose types may appear: boxed futures and streams, serde's traits, `tokio::sync` and
-/// `CancellationToken`. All of them work on every executor.
-const ALLOWED: &[&str] = &["futures-util", "serde", "tokio", "tokio-util"];
+/// `CancellationToken`, and the attribute for implementing `Store`. All of them work on every executor.
+const ALLOWED: &[&str] = &["async-trait", "futures-util", "serde", "tokio", "tokio-util"];
 /// This module hands rustls types to the stores. It is internal, and public only because they are separate crates.
 const SHARED_TLS: &str = "crates/core/src/store_support/tls/";
 
