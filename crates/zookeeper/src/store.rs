@@ -18,7 +18,7 @@ use crate::doctor::{baseline, checkup, greet, ping};
 use crate::ledger::{append_record, create_marker, delete_marker, read_markers, read_records};
 use crate::ops::acquire::submit_claim;
 use crate::ops::inspect::read_snapshot;
-use crate::ops::list::list_names;
+use crate::ops::list::{list_names, scan_names};
 use crate::ops::release::{end_cooldowns, release_claim};
 use crate::ops::renew::renew_lease;
 use crate::state::Context;
@@ -116,6 +116,10 @@ impl Store for ZooKeeperStore {
 
     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
         list_names(&self.0, prefix, after).await.map_err(self.0.error_for(Op::List, None))
+    }
+
+    async fn scan(&self, prefix: &str, from: Option<&Cursor>) -> Result<(Vec<LockName>, Option<Cursor>)> {
+        scan_names(&self.0, prefix, from).await.map_err(self.0.error_for(Op::List, None))
     }
 
     async fn anchor(&self) -> Result<Option<OwnedFd>> {

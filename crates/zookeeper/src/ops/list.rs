@@ -1,8 +1,8 @@
 //! Lists lock names.
 
-use futures_util::future::try_join_all;
-use leasehold_core::LockName;
-use leasehold_core::store_support::PAGE_SIZE;
+use futures_util::future::{try_join, try_join_all};
+use leasehold_core::store_support::{PAGE_SIZE, cursor_at, name_at};
+use leasehold_core::{Cursor, LockName};
 use tokio::sync::OnceCell;
 use zookeeper_client::Error;
 
@@ -34,14 +34,32 @@ pub(crate) async fn list_names(
     let mut page = Vec::new();
     // A batch always fits, so a page may end a little short. That keeps the batches full.
     while page.len() + MAX_CONCURRENT <= PAGE_SIZE && rest.names.len() > 0 {
-        let batch = rest.names.by_ref().take(MAX_CONCURRENT);
-        let reads = batch.map(|(name, in_cooldown)| reader.in_use(name, in_cooldown));
-        page.extend(try_join_all(reads.collect::<Vec<_>>()).await?.into_iter().flatten());
+        page.extend(reader.filter(rest.names.by_ref().take(MAX_CONCURRENT).collect()).await?);
     }
     if continues || rest.names.len() > 0 {
         cx.listings.pause(prefix, &page, rest, cx.clock.now());
     }
     Ok(page)
+}
+
+/// Examines one batch of names. Unlike a page, it takes bounded time however many free locks have a directory.
+pub(crate) async fn scan_names(
+    cx: &Context,
+    prefix: &str,
+    from: Option<&Cursor>,
+) -> Result<(Vec<LockName>, Option<Cursor>)> {
+    let session = cx.sessions.any().await?;
+    let after = from.and_then(name_at);
+    let mut rest = match cx.listings.resume(prefix, after.as_ref(), cx.clock.now()) {
+        Some(rest) => rest,
+        None => Candidates::scan(&session, &cx.paths, prefix, after.as_ref()).await?,
+    };
+    let batch: Vec<_> = rest.names.by_ref().take(MAX_CONCURRENT).collect();
+    let last = batch.last().filter(|_| rest.names.len() > 0).map(|(name, _)| name.clone());
+    let reader = Reader { cx, session: &session, scanned_at: rest.zxid, now: OnceCell::new() };
+    let names = reader.filter(batch).await?;
+    cx.listings.pause(prefix, last.as_slice(), rest, cx.clock.now());
+    Ok((names, last.as_ref().map(cursor_at)))
 }
 
 struct Reader<'a> {
@@ -53,6 +71,13 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// Returns the candidates that are in use.
+    async fn filter(&self, batch: Vec<(LockName, bool)>) -> Result<Vec<LockName>> {
+        let reads: Vec<_> =
+            batch.into_iter().map(|(name, in_cooldown)| self.in_use(name, in_cooldown)).collect();
+        Ok(try_join_all(reads).await?.into_iter().flatten().collect())
+    }
+
     /// Returns the name if its lock has a holder, a waiter or a cooldown.
     async fn in_use(&self, name: LockName, in_cooldown: bool) -> Result<Option<LockName>> {
         let Self { cx, session, scanned_at, now } = self;
@@ -68,6 +93,12 @@ impl Reader<'_> {
             // Only a release after the scan could have started a cooldown.
             Some(stat) if !in_cooldown && stat.pzxid <= *scanned_at => return Ok(None),
             Some(_) | None => {}
+        }
+        if !in_cooldown {
+            let (cooldown, deferred) = (cx.paths.cooldown(&name), cx.paths.deferred_cooldowns(&name));
+            if let (None, None) = try_join(session.stat(&cooldown), session.stat(&deferred)).await? {
+                return Ok(None);
+            }
         }
         let view = read_queue(cx, session, &name).await?;
         let cooldown = view.has_cooldown_node()

@@ -66,6 +66,20 @@ async fn many_names_are_listed_with_one_scan() {
 }
 
 #[tokio::test]
+async fn scan_passes_free_locks_in_short_steps() {
+    let Some((_server, store, client)) = start(server_config()).await else { return };
+    let free = (0..600).map(|number| format!("free-{number}"));
+    create_all(&client, free.chain(["held".to_owned(), "held/lock-0000000000".to_owned()])).await;
+    let (mut steps, mut cursor) = (Vec::new(), None);
+    while steps.is_empty() || cursor.is_some() {
+        let (names, next) = store.scan("", cursor.as_ref()).await.unwrap();
+        steps.push(names);
+        cursor = next;
+    }
+    assert_eq!(steps, [vec![], vec![], vec![name("held")]]);
+}
+
+#[tokio::test]
 async fn oversized_nodes_are_not_read() {
     let Some((server, store, client)) = start(server_config()).await else { return };
     let crowd = (0..16_001).map(|number| format!("crowded/lock-{number:010}"));
