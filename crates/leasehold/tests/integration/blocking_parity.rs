@@ -60,7 +60,7 @@ fn read(text: &str, into: &mut BTreeMap<String, Methods>) {
             _ if line.starts_with("pub async fn ") => (true, &line["pub async fn ".len()..]),
             _ if line.starts_with("pub fn ") => (line.contains("-> impl Future"), &line["pub fn ".len()..]),
             _ => match KINDS.iter().find_map(|kind| line.strip_prefix(kind)) {
-                Some(rest) if line.ends_with(';') => (false, rest),
+                Some(rest) if line.ends_with([';', '(']) => (false, rest),
                 _ => continue,
             },
         };

@@ -64,13 +64,14 @@ impl Context {
         rule: KeyRule,
         inbox: Option<&Inbox>,
     ) -> error::Result<Result<ClaimReply, Rejection>> {
-        let mut call = CLAIM.call(7 + claim.succeeds.iter().len(), 9 * keys.base.len() + 560);
+        let mut call = CLAIM
+            .call(4 + rule.queue_suffixes().len() + claim.succeeds.iter().len(), 9 * keys.base.len() + 560);
         keys.append_to(&mut call);
         keys.append_tombstone(claim.id, &mut call);
         // Proposed tokens use a per-lock counter, so that proposals for different locks cannot reject each
         // other.
         call.arg(claim.proposed.map_or_else(|| keys.token_counter(rule), |_| keys.proposal_counter().into()));
-        keys.append_queue(&mut call);
+        keys.append_queue(rule, &mut call);
         claim.succeeds.iter().for_each(|id| keys.append_tombstone(*id, &mut call));
         let accepts_handoff = self.allows_fast_paths() && rule == KeyRule::Any;
         append_claim(claim, inbox.map_or("", |inbox| &inbox.channel), accepts_handoff, &mut call);

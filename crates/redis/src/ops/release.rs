@@ -8,7 +8,7 @@ use redis::{RedisWrite as _, Value};
 use super::Context;
 use crate::error::Failure;
 use crate::schema::claim::millis;
-use crate::schema::keys::{Hex, KeyRule, TOKEN_COUNTER};
+use crate::schema::keys::Hex;
 use crate::schema::owner::EncodedOwner;
 use crate::schema::reply::{Reply, number};
 use crate::schema::script::{END_COOLDOWN, RELEASE};
@@ -39,12 +39,11 @@ impl Context {
         let value = loop {
             let attempt = route.next_attempt().await.map_err(&to_error)?;
             let Inbox { channel, .. } = waiters.inbox(&attempt.node, router.slot(keys.plain()));
-            let counter = (attempt.conn.safe_key_rule() == KeyRule::Any).then_some(TOKEN_COUNTER);
-            let mut call = RELEASE.call(6 + counter.iter().len(), 6 * keys.base.len() + 230);
+            let rule = attempt.conn.safe_key_rule();
+            let mut call = RELEASE.call(3 + rule.queue_suffixes().len(), 6 * keys.base.len() + 230);
             keys.append_to(&mut call);
             keys.append_tombstone(id, &mut call);
-            keys.append_queue(&mut call);
-            call.arg(counter);
+            keys.append_queue(rule, &mut call);
             call.write_arg_fmt(Hex(id));
             call.arg(&*channel);
             if let ReleaseMode::Closed { lasting, note } = &mode {

@@ -49,6 +49,12 @@ impl KeyRule {
         matches!(self, Self::SameTag | Self::SameSlot)
     }
 
+    /// Returns the suffixes of the queue keys, other than the index, that a claim or release declares. Each argument costs
+    /// the server about as much as a command, so they are left out where that is allowed.
+    pub(crate) fn queue_suffixes(self) -> &'static [char] {
+        if self == Self::Any { &[] } else { &['p', 'h', 'u'] }
+    }
+
     pub(crate) fn group_of(self, key: &str) -> KeyGroup {
         match self {
             Self::Any | Self::Declared => KeyGroup::All,
@@ -138,9 +144,9 @@ impl Keys {
         call.write_arg_fmt(format_args!("{}:x:{}", self.base, Hex(id)));
     }
 
-    /// Appends the queue's three other keys.
-    pub(crate) fn append_queue(&self, call: &mut Cmd) {
-        for suffix in ['p', 'h', 'u'] {
+    /// Appends the queue keys that the rule requires a script to declare.
+    pub(crate) fn append_queue(&self, rule: KeyRule, call: &mut Cmd) {
+        for suffix in rule.queue_suffixes() {
             call.write_arg_fmt(format_args!("{}:{suffix}", self.base));
         }
     }

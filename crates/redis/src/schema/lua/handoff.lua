@@ -2,8 +2,8 @@
 -- lock here and receives the grant in its notification; any other is only notified. Returns whether the notification
 -- was delivered, or nil, with nothing changed, if this fast path does not apply.
 --
--- The releasing client cannot know the waiter's tombstone, so this is the one key that is not declared. The client
--- allows a direct handoff, by passing the token counter, only if the server accepts that.
+-- The releasing client cannot know the waiter's tombstone, so a direct handoff needs a server that accepts undeclared
+-- keys. On any other, the client passes more than three keys.
 local function hand_off(key, index)
   local base = string.sub(index, 1, -2)
   local waiters_key, deadlines_key = base .. 'p', base .. 'u'
@@ -14,7 +14,7 @@ local function hand_off(key, index)
   local fields = redis.call('HMGET', index, id, 'c' .. id)
   if not fields[2] or tonumber(redis.call('ZSCORE', deadlines_key, id) or 0) <= now_micros then return nil end
   -- The number of tokens for a direct handoff, or 0 if the waiter must resubmit its claim.
-  local run = KEYS[7] == TOKENS and tonumber(string.sub(first, 58, 65), 16) or 0
+  local run = not KEYS[4] and tonumber(string.sub(first, 58, 65), 16) or 0
   if run == 0 then
     local kind = string.sub(fields[2], 9, 9)
     -- A broadcast channel cannot tell whether the waiter received the message.

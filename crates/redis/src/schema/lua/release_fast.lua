@@ -1,5 +1,5 @@
 -- The fast path of a release: a plain lease without waiters, or with one that it can be handed to.
--- KEYS: plain key, index key, tombstone; the other queue keys; the token counter if a direct handoff is allowed.
+-- KEYS: plain key, index key, tombstone; the other queue keys, unless the server accepts undeclared keys.
 -- ARGV: claim id, this client's channel; for a cooldown also its length in milliseconds and its note.
 if not ARGV[3] then
   local current = redis.pcall('GET', KEYS[1])
