@@ -26,6 +26,10 @@ impl Database for Postgres {
     const SLOW_LINK: &'static [&'static str] =
         &["SELECT set_config('idle_in_transaction_session_timeout', '3000', true)"];
 
+    const FIND_LAYOUT_TABLE: Option<&'static str> = Some(
+        r#"SELECT 1 FROM pg_catalog.pg_tables WHERE '"' || schemaname || '".' || tablename = '{t}layout'"#,
+    );
+
     fn from_url(url: &StoreUrl) -> Result<Self, UrlError> {
         let settings = Settings::parse(url)?;
         let connector = Connector::new(&settings)?;

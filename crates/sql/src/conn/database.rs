@@ -23,6 +23,10 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     /// Statements that follow [`Dialect::begin`] on a slow link, to raise its idle timeout to three seconds.
     const SLOW_LINK: &'static [&'static str] = &[];
 
+    /// A query that returns a row if the table `{t}layout` exists, and cannot fail if it does not. Without one, creating
+    /// the tables needs a second connection, which a full server may never give.
+    const FIND_LAYOUT_TABLE: Option<&'static str> = None;
+
     /// Parses a store URL and reads the files that it names. Does not connect.
     ///
     /// # Errors

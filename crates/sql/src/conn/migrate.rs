@@ -50,6 +50,26 @@ impl<D: Database> Client<D> {
         Ok(Some(version))
     }
 
+    /// Returns the schema version, or 0 without tables. A failed query on `conn` would close it, and release its lock.
+    async fn version_under_lock(&self, conn: &mut PooledConnection<'_, D>) -> Result<usize> {
+        if let Some(query) = D::FIND_LAYOUT_TABLE {
+            let query = D::DIALECT.expand(query, self.pool.database.tables());
+            if conn.run(&[Statement::from(&*query)]).await?.iter().all(Vec::is_empty) {
+                return Ok(0);
+            }
+            return Ok(self.schema_version(conn).await?.unwrap_or(0));
+        }
+        let mut other = self.pool.checkout(Priority::Normal).await?;
+        match self.schema_version(&mut other).await {
+            Ok(version) => {
+                other.recycle();
+                Ok(version.unwrap_or(0))
+            }
+            Err(failure) if failure.recovery() == Recovery::Missing => Ok(0),
+            Err(failure) => Err(failure),
+        }
+    }
+
     /// Creates or migrates the tables under a lock. If several clients start at once, one does the work and
     /// the rest wait for it.
     async fn migrate(&self) -> Result<()> {
@@ -65,16 +85,7 @@ impl<D: Database> Client<D> {
         let end: Vec<_> = built.iter().map(statement).collect();
         conn.extend_timeout(TIMEOUT_FACTOR);
         conn.run(&begin).await?;
-        // Use another connection, because a failed query would abort this transaction.
-        let mut other = self.pool.checkout(Priority::Normal).await?;
-        let from = match self.schema_version(&mut other).await {
-            Ok(version) => {
-                other.recycle();
-                version.unwrap_or(0)
-            }
-            Err(failure) if failure.recovery() == Recovery::Missing => 0,
-            Err(failure) => return Err(failure),
-        };
+        let from = self.version_under_lock(&mut conn).await?;
         let migrations = schema
             .iter()
             .skip(from)

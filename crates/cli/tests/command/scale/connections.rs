@@ -73,6 +73,23 @@ fn thirty_waiters_create_the_tables_on_postgres() {
 }
 
 #[test]
+fn one_connection_is_enough_to_create_the_tables() {
+    for kind in [Kind::Postgres, Kind::Mysql] {
+        let Some(fixture) = Fixture::start(kind) else { return };
+        if kind == Kind::Postgres {
+            let user = "CREATE USER few CONNECTION LIMIT 1; GRANT ALL ON SCHEMA public TO few";
+            postgres::query(fixture.server(), user).unwrap();
+        } else {
+            let user = "CREATE USER few WITH MAX_USER_CONNECTIONS 1; GRANT ALL ON locks.* TO few";
+            mysql::query(fixture.server(), user).unwrap();
+        }
+        let url = fixture.direct_url().replace("locks@", "few@");
+        let run = fixture.run(&["-s", &url, "run", "c", "--wait", "30s", "--", "echo", "ran"]);
+        assert_eq!(run.stdout, "ran\n", "{run:?}");
+    }
+}
+
+#[test]
 fn a_postgres_waiter_listens_on_its_only_connection() {
     let Some(fixture) = Fixture::start(Kind::Postgres) else { return };
     let holder = fixture.spawn(&["run", "c", "--", "sh", "-c", HOLD]);
