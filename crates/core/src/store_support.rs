@@ -23,5 +23,5 @@ pub use foreign::{foreign_entry, foreign_owner};
 pub use listings::Listings;
 pub use names::{PAGE_SIZE, cursor_at, escape, hex_id, is_listed, name_at, unescape_name};
 #[cfg(feature = "tls")]
-pub use tls::{Loaded, TlsClient, explain_tls};
+pub use tls::{Loaded, TlsClient, explain_tls, speaks_tls};
 pub use tls::{TlsOptions, Verify, client_identity};

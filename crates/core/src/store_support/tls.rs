@@ -5,12 +5,15 @@ mod client;
 #[cfg(feature = "tls")]
 mod explain;
 #[cfg(feature = "tls")]
+mod probe;
+#[cfg(feature = "tls")]
 mod verifier;
 
 #[cfg(feature = "tls")]
 pub use self::{
     client::{Loaded, TlsClient},
     explain::explain_tls,
+    probe::speaks_tls,
 };
 use crate::url::files::RotatedFile;
 use crate::{StoreUrl, UrlError};

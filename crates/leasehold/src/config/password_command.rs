@@ -14,8 +14,7 @@ pub(crate) const MIN_PASSWORD_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The longest secret, with room for line endings.
 const MAX_OUTPUT_BYTES: usize = MAX_SECRET_BYTES + 64;
-const HELP: &str =
-    "run it in a shell to see its messages, which are hidden because they may contain a secret";
+const HELP: &str = "run it in a shell, in the directory /, to see its messages, which are hidden because they may contain a secret";
 
 /// Returns the password that `command` prints. The command does not run until a client connects.
 pub(super) fn password_from(command: &str, timeout: Duration) -> Secret {

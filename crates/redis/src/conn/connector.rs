@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use leasehold_core::store_support::speaks_tls;
 use leasehold_core::{Secret, StoreErrorKind};
 use redis::aio::{MultiplexedConnection, PubSub, PubSubSink, PubSubStream};
 use redis::{AsyncConnectionConfig, Cmd, ProtocolVersion, PushInfo, RedisConnectionInfo, Value};
 use rustls::ClientConfig;
 use rustls::client::Resumption;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixStream;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::AbortHandle;
@@ -275,24 +276,6 @@ fn with_connect_help(failure: Failure, addr: &ServerAddr) -> Failure {
 
 impl std::fmt::Debug for Connector {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Door").field("place", &self.addr.to_string()).finish_non_exhaustive()
-    }
-}
-
-/// Detects whether the peer uses TLS. Returns `None` if the result is inconclusive.
-///
-/// The probe is both a TLS record with an invalid handshake message and an unknown inline command, so a TLS
-/// server replies with an alert and a plaintext Redis with an error. It carries no credentials.
-async fn speaks_tls(mut wire: Box<dyn Wire>) -> Option<bool> {
-    // A handshake record of 257 bytes. Redis stops looking for the end of a line at a zero byte, so there is none.
-    let probe = [&b"\x16\x03\x01\x01\x01"[..], &[b'?'; 255], b"\r\n"].concat();
-    wire.write_all(&probe).await.ok()?;
-    wire.flush().await.ok()?;
-    let mut reply = [0; 2];
-    wire.read_exact(&mut reply).await.ok()?;
-    match reply {
-        [0x15, 0x03] => Some(true),
-        [b'-', b'A'..=b'Z'] => Some(false),
-        _ => None,
+        f.debug_struct("Connector").field("addr", &self.addr.to_string()).finish_non_exhaustive()
     }
 }

@@ -1,10 +1,14 @@
 //! Connects a client: the choice of server, TLS and the login.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use leasehold_core::store_support::TlsClient;
+use futures_util::future::join_all;
+use leasehold_core::store_support::{TlsClient, speaks_tls};
 use leasehold_core::{Clock, Endpoint, RoundTrip, Secret, StoreErrorKind};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use zookeeper_client::{Client, SaslOptions};
 
 use crate::config::{Login, Settings};
@@ -18,6 +22,8 @@ pub(crate) struct Connector {
     pub(crate) tls: Option<TlsClient>,
     pub(crate) timeout: Duration,
     pub(crate) round_trip: Arc<RoundTrip>,
+    /// Whether a session has ever been opened.
+    reached: AtomicBool,
     clock: Clock,
 }
 
@@ -29,6 +35,7 @@ impl Connector {
             tls: settings.tls.clone(),
             timeout: settings.timeout,
             round_trip: Arc::default(),
+            reached: AtomicBool::new(false),
             clock: clock.clone(),
         }
     }
@@ -78,6 +85,7 @@ impl Connector {
         let started = self.clock.now();
         match options.connect(&addresses.join(",")).await {
             Ok(client) => {
+                self.reached.store(true, Ordering::Relaxed);
                 // The handshake is followed by a ping.
                 self.round_trip.record(self.clock.now().since(started) / 2);
                 if let Some(relay) = relay {
@@ -88,8 +96,33 @@ impl Connector {
             Err(error) => {
                 let failure = Failure::from(error);
                 let relay = relay.filter(|_| failure.kind() == StoreErrorKind::Unavailable);
-                Err(relay.and_then(|relay| relay.failure()).unwrap_or(failure))
+                let failure = relay.and_then(|relay| relay.failure()).unwrap_or(failure);
+                if failure.kind() != StoreErrorKind::Unavailable || self.reached.load(Ordering::Relaxed) {
+                    return Err(failure);
+                }
+                let probes = join_all(self.servers.iter().map(|server| self.wrong_scheme(server)));
+                Err(probes.await.into_iter().flatten().next().unwrap_or(failure))
             }
         }
+    }
+
+    /// Returns the failure to report if this server proves the URL's scheme wrong. In both directions, a server just
+    /// closes the connection.
+    async fn wrong_scheme(&self, server: &Endpoint) -> Option<Failure> {
+        let probe = async {
+            let mut stream = TcpStream::connect(server.to_string()).await.ok()?;
+            let denied =
+                |what, help| Failure::new(StoreErrorKind::Denied, format!("{server} {what}")).help(help);
+            if self.tls.is_none() {
+                return speaks_tls(stream)
+                    .await?
+                    .then(|| denied("requires TLS", "write zookeepers:// in the URL"));
+            }
+            // A plaintext server replies with text, even if this command is not allowed.
+            stream.write_all(b"ruok").await.ok()?;
+            let help = "use its secureClientPort, or write zookeeper:// in the URL";
+            stream.read_u8().await.ok()?.is_ascii_lowercase().then(|| denied("does not use TLS", help))
+        };
+        self.clock.within(self.timeout / 2, probe).await?
     }
 }

@@ -148,7 +148,7 @@ impl SessionPool {
 
     async fn get(&self, purpose: Purpose) -> Result<Arc<Session>> {
         let slot = self.lock().entry(purpose).or_default().clone();
-        // LocalClaim the slot's mutex while connecting, so that concurrent callers share the session.
+        // Hold the slot's mutex while connecting, so that concurrent callers share the session.
         let mut guard = slot.lock().await;
         let now = self.clock.now();
         if let Some(pooled) = &mut *guard

@@ -45,6 +45,19 @@ async fn only_a_trusted_server_and_client_connect() {
 }
 
 #[tokio::test]
+async fn wrong_scheme_is_not_an_outage() {
+    let Some(TlsServer { server, port, ca, identity }) = start() else { return };
+    let options = format!("{ca}&{identity}&server_name={HOST}");
+    use_lock(&open(&format!("zookeepers://127.0.0.1:{}", port.number()), &options), "a").await;
+    for (url, options, advice) in [
+        (format!("zookeeper://127.0.0.1:{}", port.number()), "", "zookeepers://"),
+        (format!("zookeepers://{}", server.address()), &options, "secureClientPort"),
+    ] {
+        assert_error(&open(&url, options).inspect(&name("a")).await.unwrap_err(), Denied, advice);
+    }
+}
+
+#[tokio::test]
 async fn session_with_sasl_survives_a_lost_connection() {
     let Some(TlsServer { server, port, ca, identity }) = start() else { return };
     let proxy = Proxy::start((server.address().ip(), port.number()).into(), 1).unwrap();

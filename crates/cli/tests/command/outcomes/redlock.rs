@@ -47,6 +47,19 @@ fn nodes_that_refuse_the_login_are_not_an_outage() {
 }
 
 #[test]
+fn doctor_warns_about_a_dead_node() {
+    let Some((mut nodes, url)) = three_nodes() else { return };
+    let dead = nodes.servers[1].address().to_string();
+    nodes.servers[1].kill();
+    let doctor = Fixture::sqlite().run(&["-s", &url, "doctor"]);
+    let line = doctor.stdout.lines().find(|line| line.starts_with("warn  nodes "));
+    assert!(line.is_some_and(|line| line.contains(&dead)), "{doctor:?}");
+    assert!(!doctor.stdout.contains("CONFIG is disabled"), "{doctor:?}");
+    // `forget` and `resume` need every node.
+    assert!(doctor.code == Some(1) && doctor.stdout.contains("\nFAIL  markers "), "{doctor:?}");
+}
+
+#[test]
 fn new_nodes_give_one_message_that_names_the_restart_delay() {
     // Durable settings prove nothing: an empty replacement has the same ones.
     let durable = Redis::default().line("appendonly yes").line("appendfsync always");

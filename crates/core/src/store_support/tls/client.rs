@@ -153,7 +153,13 @@ fn certificates(file: &RotatedFile) -> Result<Vec<CertificateDer<'static>>, UrlE
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&file.last()).collect();
     let all = all.map_err(|_| invalid(file, "the file is not in PEM format"))?;
     if all.is_empty() {
-        return Err(invalid(file, "the file contains no certificate"));
+        let is_key = PrivateKeyDer::from_pem_slice(&file.last()).is_ok();
+        let reason = if is_key {
+            "this is a private key, which belongs in key="
+        } else {
+            "the file contains no certificate"
+        };
+        return Err(invalid(file, reason));
     }
     Ok(all)
 }

@@ -13,7 +13,7 @@ pub fn explain_tls(error: &rustls::Error) -> (StoreErrorKind, UrlError) {
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         ) => denied(
             "the server's certificate is not signed by a trusted CA".to_owned(),
-            "add its CA certificate to the URL: ca=/path/ca.pem",
+            "name the CA that signed it in the URL: ca=/path/ca.pem",
         ),
         rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },

@@ -1,7 +1,7 @@
 //! Health checks for a quorum. Each check reports the worst result of any node.
 
 use async_trait::async_trait;
-use leasehold_core::{Check, Doctor, LockName, Op, Result, ServerTime};
+use leasehold_core::{Check, Code, Doctor, Error, LockName, Op, Result, ServerTime, StoreErrorKind};
 
 use super::Quorum;
 use super::broadcast::{Report, node_request};
@@ -50,9 +50,13 @@ impl Doctor for Quorum {
         let mut checks: Vec<(String, Check)> = Vec::new();
         for node in &self.0.nodes {
             let own = async {
-                Ok(match node.store.doctor() {
-                    Some(doctor) => doctor.checkup().await,
-                    None => Vec::new(),
+                let Some(doctor) = node.store.doctor() else { return Ok(Vec::new()) };
+                Ok(match doctor.ping().await {
+                    Err(Error::Store(error)) if error.kind == StoreErrorKind::Unavailable => {
+                        let fix = "bring the node back: locks work only while a majority responds";
+                        vec![Check::warning("nodes", Code::QUORUM, error.message, fix)]
+                    }
+                    _ => doctor.checkup().await,
                 })
             };
             // A checkup makes many requests, each with its own timeout.

@@ -75,7 +75,7 @@ impl Ledger for Quorum {
             .about(name)
             .saying(message)
             .code(Code::QUORUM)
-            .help(format!("a {what} on any node counts, so repeat this when every node is back"))
+            .help(format!("the {what} applies again when that node is back, so repeat this then"))
             .detail(ErrorDetail::MissedNodes)
             .unknown()
             .into())
