@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::{Cooldown, LockName, Marker, MarkerKind, Record, StoreUrl, encoding, redact};
+use crate::{Cooldown, LockName, Marker, MarkerKind, Record, Scheme, StoreUrl, encoding, redact};
 
 /// The string that stands for a password in the inputs.
 const SECRET: &str = "hunter2";
@@ -47,8 +47,14 @@ pub fn url(input: &[u8]) {
             assert!(!shown.contains(char::is_control), "{shown:?}");
             let hidden = url.masked();
             assert_eq!(shown.parse().as_ref(), Ok(&hidden), "{shown:?}");
+            // A socket's path starts with a slash, so its password ends at the last `@/`.
+            let is_in_path = url.scheme == Scheme::RedisUnix
+                && text.rsplit_once("@/").is_some_and(|(_, path)| path.contains(SECRET));
             assert!(
-                !is_secret(text) || url.password.is_none() || !format!("{url} {url:?}").contains(SECRET),
+                !is_secret(text)
+                    || is_in_path
+                    || url.password.is_none()
+                    || !format!("{url} {url:?}").contains(SECRET),
                 "{url}"
             );
             if let Ok(timeout) = url.timeout() {
