@@ -118,7 +118,8 @@ fn check_table(budget: &Budget) -> bool {
 
 fn check_queue(budget: &Budget) -> bool {
     let mut passed = budget.search("queue", "three clients, one of which may die", QueueModel::small(None));
-    let required = [queue::SERVED, queue::BARGED, queue::SKIPPED_DEAD_WAITER, queue::TRANSFERRED];
+    let required =
+        [queue::SERVED, queue::BARGED, queue::SKIPPED_DEAD_WAITER, queue::TRANSFERRED, queue::HANDED_OFF];
     passed &= budget.walk("queue", "four clients, at random", QueueModel::large(None), &required);
     passed &=
         budget.walk("queue", "readers and writers, at random", QueueModel::with_readers(), &[queue::SHARED]);

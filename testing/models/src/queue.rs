@@ -23,6 +23,8 @@ pub const BARGED: &str = "a newcomer takes a free lock ahead of a recent waiter"
 pub const SKIPPED_DEAD_WAITER: &str = "a dead waiter is skipped";
 /// Coverage property: a lease is transferred to a successor.
 pub const TRANSFERRED: &str = "a lease is transferred to a successor";
+/// Coverage property: a release grants the lock to a waiter that did not ask for strict order.
+pub const HANDED_OFF: &str = "a release grants the lock to a default waiter";
 /// Coverage property: two readers hold the lock.
 pub const SHARED: &str = "two readers hold the lock";
 
@@ -37,6 +39,8 @@ pub struct Coverage {
     pub skipped_dead_waiter: bool,
     /// A successor was granted the lock.
     pub transferred: bool,
+    /// A release granted the lock to a waiter that did not ask for strict order.
+    pub handed_off: bool,
 }
 
 /// A fault budget.
@@ -105,6 +109,8 @@ pub enum Event {
     Renew(u8),
     /// A client releases or cancels its claim.
     Release(u8),
+    /// A holder releases its lease, and the store grants the lock to the first waiter in the same step.
+    ReleaseAndGrant(u8),
     /// A client transfers its lease to another.
     Transfer(u8, u8),
     /// A client crashes.
@@ -181,6 +187,10 @@ impl QueueModel {
                 world.budget.cancels -= u8::from(waits);
                 self.release(world, client);
             }
+            Event::ReleaseAndGrant(client) => {
+                self.release(world, client);
+                self.grant_to_first_waiter(world);
+            }
             Event::Transfer(client, successor) => {
                 world.budget.transfers -= 1;
                 self.transfer(world, client, successor);
@@ -227,6 +237,9 @@ impl QueueModel {
             }
             Phase::Holding { .. } => {
                 events.push(if due { Event::Renew(number) } else { Event::Release(number) });
+                if !due && world.queue.members.len() > 1 {
+                    events.push(Event::ReleaseAndGrant(number));
+                }
                 let idle = |successor: &u8| {
                     let other = &world.clients[usize::from(*successor)];
                     let free = other.phase == Phase::Idle && other.is_running(world.time);
@@ -313,6 +326,7 @@ impl Model for QueueModel {
             Property::sometimes(BARGED, |_, world: &World| world.coverage.barged),
             Property::sometimes(SKIPPED_DEAD_WAITER, |_, world: &World| world.coverage.skipped_dead_waiter),
             Property::sometimes(TRANSFERRED, |_, world: &World| world.coverage.transferred),
+            Property::sometimes(HANDED_OFF, |_, world: &World| world.coverage.handed_off),
             Property::sometimes(SHARED, |_, world: &World| world.readers() > 1),
         ]
     }

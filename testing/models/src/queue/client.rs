@@ -1,8 +1,8 @@
 //! A queued client: when it polls, how it handles responses, and how long its silence may block others.
 
 use leasehold_core::{
-    BootTime, Claim, Grant, LONG_WAIT, Note, QueueEntry, QueuePolicy, Readiness, ReleaseMode, Renewal,
-    SHORT_GRANT, State, Tenure, Token, Verdict, WAITER_TTL, Watch, admit, valid_until,
+    BootTime, Claim, Grant, LONG_WAIT, LockMode, Note, QueueEntry, QueuePolicy, Readiness, ReleaseMode,
+    Renewal, SHORT_GRANT, State, Tenure, Token, Verdict, WAITER_TTL, Watch, admit, valid_until,
 };
 
 use super::config::{RETRY_DELAY, in_millis};
@@ -281,6 +281,38 @@ impl QueueModel {
             world.queue.release(now, claim_id(id), ReleaseMode::Open);
         }
         client.phase = Phase::Idle;
+    }
+
+    /// Grants a free lock to the first waiter if it is exclusive, even if it is paused or dead. The waiter finds out by
+    /// repeating its claim.
+    pub(super) fn grant_to_first_waiter(&self, world: &mut World) {
+        let members = &world.queue.members;
+        let Some(first) = members.first().filter(|_| members.iter().all(|member| member.held.is_none()))
+        else {
+            return;
+        };
+        let ids = (0..).zip(&world.clients).map(|(number, client)| (number, client.claims));
+        let Some(id @ (number, _)) = ids.into_iter().find(|id| claim_id(*id) == first.id) else { return };
+        let (share, turn) = (self.lock_mode(number), self.policy(number));
+        if share != LockMode::EXCLUSIVE {
+            return;
+        }
+        let claim = Claim { share, turn, ..claims::claim(id, self.ttl) };
+        let Ok(State::Granted(grant)) = world.queue.claim(world.now(), &claim, &mut world.counter, None)
+        else {
+            return;
+        };
+        if self.is(Mutant::HandsOffFullTtl) {
+            let until = at_millis(world.time).after(self.ttl);
+            world.queue.members.iter_mut().take(1).for_each(|member| member.until = until);
+        }
+        let client = &mut world.clients[usize::from(number)];
+        let (since, is_running) = (client.since.take(), client.is_running(world.time));
+        self.record_grant(world, number, grant.token, since, None);
+        world.coverage.handed_off |= turn == QueuePolicy::Any;
+        if !is_running {
+            world.allow_idle(in_millis(SHORT_GRANT));
+        }
     }
 
     /// Transfers the client's lease to `successor`. The client stops treating it as held.

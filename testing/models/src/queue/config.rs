@@ -36,11 +36,13 @@ pub enum Mutant {
     GivesByRelease,
     /// A client keeps using a lease after transferring it.
     GiverBelieves,
+    /// A release grants the full TTL to a waiter, even if it has crashed.
+    HandsOffFullTtl,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::WakesNobody,
         Self::LooksOnlyAtReleases,
         Self::AsksAnew,
@@ -51,6 +53,7 @@ impl Mutant {
         Self::NewcomersFirst,
         Self::GivesByRelease,
         Self::GiverBelieves,
+        Self::HandsOffFullTtl,
     ];
 }
 
@@ -130,7 +133,9 @@ impl QueueModel {
                 Self { faults: FaultBudget { short_steps: 2, ..NO_FAULTS }, horizon: 10_000, ..base }
             }
             Mutant::BelievesInTheWhole => Self { faults: FaultBudget { pauses: 1, ..NO_FAULTS }, ..base },
-            Mutant::PlacesLast => Self { faults: FaultBudget { deaths: 1, ..NO_FAULTS }, ..base },
+            Mutant::PlacesLast | Mutant::HandsOffFullTtl => {
+                Self { faults: FaultBudget { deaths: 1, ..NO_FAULTS }, ..base }
+            }
             Mutant::GrantsWhole => Self { faults: FaultBudget { deaths: 1, losses: 1, ..NO_FAULTS }, ..base },
             Mutant::NewcomersFirst => Self {
                 faults: FaultBudget { short_steps: 2, ..NO_FAULTS },
