@@ -73,7 +73,7 @@ impl Fixture {
     }
 
     /// Declares direct handoff: a release grants the lock to the first waiter, if that is an exclusive FIFO
-    /// claim, so the lock is never free in between.
+    /// claim, so the lock is never free in between. It may do the same for an exclusive claim of another policy.
     #[must_use]
     pub fn passes_on(mut self) -> Self {
         self.direct_handoff = true;

@@ -298,10 +298,11 @@ impl<'a> Pair<'a> {
         let Snapshot { holders, waiters, closed, .. } = self.model.inspect(name).await?;
         let first = waiters.first().filter(|_| holders.is_empty() && closed.is_none());
         if let Some((claim, true)) = first.and_then(|first| self.queued.get(&first.id))
-            && claim.turn == QueuePolicy::Fifo
             && claim.share == LockMode::EXCLUSIVE
             && claim.aftermath == LockDelay::NONE
             && claim.succeeds.is_none()
+            // For any other waiter, the store may choose.
+            && (claim.turn == QueuePolicy::Fifo || !self.ctx.one.inspect(name).await?.holders.is_empty())
         {
             let status = self.model.claim(claim).await?;
             ensure!(matches!(status.state, State::Granted(_)), "{status:?} in the model");

@@ -153,7 +153,7 @@ pub(crate) fn append_claim(claim: &Claim, channel: &str, allows_fast_paths: bool
     } else {
         call.arg(&[""; 4]);
     }
-    let accepts_handoff = is_direct_grant(claim) && allows_fast_paths && claim.turn == QueuePolicy::Fifo;
+    let accepts_handoff = is_direct_grant(claim) && allows_fast_paths && claim.turn != QueuePolicy::Now;
     call.write_arg_fmt(EncodedClaim {
         claim,
         channel,

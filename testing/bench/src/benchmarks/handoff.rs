@@ -67,6 +67,11 @@ fn process_table(all: &Results, limit: Metrics) -> Table {
             Target::max(1.0, ".. pushes per handoff", per_handoff(ours.pushes)),
             Target::max(1.1, ".. unfairness", ours.unfairness),
             Target::max(3.0, ".. wait p99 relative to p50", ours.p99 / ours.p50),
+            Target::min(
+                0.9,
+                "default handoffs relative to `fair()`",
+                of(all, LEASEHOLD).changes / ours.changes,
+            ),
         ],
     }
 }

@@ -1,12 +1,17 @@
 //! A short version of `cargo xtask prove foreign`: third-party clients share a lock with Leasehold, and the
 //! checker detects broken clients.
 
+use std::cell::Cell;
+use std::path::Path;
 use std::time::Duration;
 
-use leasehold::Clock;
-use leasehold_harness::interop::clients::{ClientError, DELETES, EXPIRES, THIRD_PARTY_CLIENTS, ThirdParty};
+use leasehold::{Clock, Leasehold};
+use leasehold_harness::interop::clients::{
+    Action, ClientError, DELETES, EXPIRES, THIRD_PARTY_CLIENTS, ThirdParty,
+};
 use leasehold_harness::interop::contenders::{LIBRARY, RUN};
 use leasehold_harness::interop::deployment::Deployment;
+use leasehold_harness::interop::journal::{JournalWriter, Verdict};
 use leasehold_harness::interop::{RunConfig, RunResult, Testbed};
 use leasehold_harness::servers;
 
@@ -166,4 +171,43 @@ mod etcd {
     async fn etcdctl_shares_the_lock() {
         check_shared_lock("etcdctl-lock", Deployment::Etcd).await;
     }
+}
+
+/// Queues again right after each release, so that the lock always has waiters. Counts its turns until `done` is set.
+async fn never_pause(url: &str, journal: &Path, turns: &Cell<u64>, done: &Cell<bool>) {
+    let client = Leasehold::builder().timeout(TIMEOUT).connect(url).await.unwrap();
+    let (lock, mut writer) = (client.lock("job"), JournalWriter::open(journal, LIBRARY).unwrap());
+    while !done.get() {
+        let lease = lock.acquire().await.unwrap();
+        writer.enter(Some(lease.token())).unwrap();
+        writer.leave().unwrap();
+        lease.release().await.unwrap();
+        turns.update(|turns| turns + 1);
+    }
+}
+
+#[tokio::test]
+async fn redis_py_gets_turns_among_four_clients_that_always_wait() {
+    let Some(server) = servers::or_skip(servers::redis::Redis::default().start()) else { return };
+    let redis_py = THIRD_PARTY_CLIENTS.iter().find(|one| one.name == "redis-py").unwrap();
+    let (url, journal) = (format!("redis://{}", server.address()), tempfile::NamedTempFile::new().unwrap());
+    let (journal, counts, done) = (journal.path(), [const { Cell::new(0) }; 4], Cell::new(false));
+    let third_party = async {
+        while counts.iter().any(|turns| turns.get() == 0) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        let (deadline, mut turns) = (Clock::system().now().after(TIMEOUT), 0);
+        while turns < MIN_GRANTS {
+            assert!(Clock::system().now() < deadline, "redis-py had only {turns} turns");
+            let contend = Action::Contend(ROUND, journal, Duration::from_millis(1));
+            let Some(running) = or_skip(redis_py.start(&url, "lock:job", contend).await) else { break };
+            turns += running.go(ROUND).await.unwrap();
+        }
+        done.set(true);
+    };
+    let ours = |index: usize| never_pause(&url, journal, &counts[index], &done);
+    tokio::join!(third_party, ours(0), ours(1), ours(2), ours(3));
+    let verdict = Verdict::of(&std::fs::read_to_string(journal).unwrap());
+    assert!(verdict.passed(), "{verdict}");
+    println!("{verdict}");
 }

@@ -4,7 +4,11 @@
 --
 -- The releasing client cannot know the waiter's tombstone, so a direct handoff needs a server that accepts undeclared
 -- keys. On any other, the client passes more than three keys.
-local function hand_off(key, index)
+--
+-- Third-party clients do not queue, so they get the lock only while its key is absent. Unless the waiter asked for strict
+-- order, the key is therefore freed whenever the released `lease` lasted into another period of the server's clock.
+local FREE_PERIOD = 10000
+local function hand_off(key, index, lease)
   local base = string.sub(index, 1, -2)
   local waiters_key, deadlines_key = base .. 'p', base .. 'u'
   local first = redis.call('ZRANGE', waiters_key, '0', '0')[1]
@@ -15,6 +19,10 @@ local function hand_off(key, index)
   if not fields[2] or tonumber(redis.call('ZSCORE', deadlines_key, id) or 0) <= now_micros then return nil end
   -- The number of tokens for a direct handoff, or 0 if the waiter must resubmit its claim.
   local run = not KEYS[4] and tonumber(string.sub(first, 58, 65), 16) or 0
+  if string.sub(first, 33, 33) ~= 'F' then
+    local since = lease and tonumber(string.match(lease, '^|%d+|%d+|%d+|%d+|(%d+)|', 33))
+    if not since or since < now_micros - now_micros % FREE_PERIOD then run = 0 end
+  end
   if run == 0 then
     local kind = string.sub(fields[2], 9, 9)
     -- A broadcast channel cannot tell whether the waiter received the message.

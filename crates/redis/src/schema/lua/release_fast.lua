@@ -8,7 +8,7 @@ if not ARGV[3] then
     if released then
       redis.call('DEL', KEYS[1])
     else
-      released = hand_off(KEYS[1], KEYS[2])
+      released = hand_off(KEYS[1], KEYS[2], current)
       -- The handoff was not delivered. Restore the lease, and let release.lua continue.
       if released == false then redis.call('SET', KEYS[1], current, 'PX', '1000') end
     end

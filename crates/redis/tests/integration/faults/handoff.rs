@@ -60,3 +60,31 @@ async fn reconnect_resubmits_the_claim() {
     let Some(left) = ttl_after(Duration::from_millis(50), broken).await else { return };
     assert_eq!(left, SHORT_TTL);
 }
+
+/// Third-party clients can take the key only while it is absent.
+#[tokio::test]
+async fn default_waiter_is_handed_the_lock_unless_a_new_period_has_begun() {
+    if let Some(reason) = skip_reason() {
+        return eprintln!("skipped: {reason}");
+    }
+    let server = Server::with_clock(&[]).unwrap();
+    let store = store(&server, "?timeout=20s");
+    let second = Clock::system().wall_micros() / 1_000_000 * 1_000_000;
+    let cases = [
+        (QueuePolicy::Any, 1_000, 9_999, true),
+        (QueuePolicy::Any, 9_999, 10_000, false),
+        (QueuePolicy::Any, 1_000, 51_000, false),
+        (QueuePolicy::Fifo, 1_000, 51_000, true),
+    ];
+    for (case, (turn, acquired_at, released_at, is_handed_off)) in (1..).zip(cases) {
+        let (holder, waiter) = (claim("job"), Claim { turn, ..claim("job") });
+        server.set_time(second + case * 100_000 + acquired_at);
+        let first = granted(&store, &holder).await;
+        waits(&store, &waiter).await;
+        server.set_time(second + case * 100_000 + released_at);
+        end(&store, &holder).await;
+        assert_eq!(command::<bool>(&server, &["EXISTS", "lock:job"]), is_handed_off, "case {case}");
+        assert!(granted(&store, &waiter).await > first);
+        end(&store, &waiter).await;
+    }
+}
