@@ -27,9 +27,7 @@ impl Database for MySql {
     const DIALECT: Dialect = DIALECT;
     const SLOW_LINK: &'static [&'static str] = &["SET SESSION wait_timeout = 3"];
 
-    const FIND_LAYOUT_TABLE: Option<&'static str> = Some(
-        "SELECT 1 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = '{t}layout'",
-    );
+    const FIND_LAYOUT_TABLE: Option<&'static str> = Some("SHOW TABLES LIKE '{t}layout'");
 
     fn from_url(url: &StoreUrl) -> Result<Self, UrlError> {
         Ok(Self { settings: Settings::parse(url)? })

@@ -104,8 +104,13 @@ fn redis_is_scanned_once_and_not_for_a_name() {
 fn a_scan_may_outlast_the_timeout(servers: usize, url: impl Fn(Vec<String>) -> String) {
     let fixtures: Option<Vec<_>> = (0..servers).map(|_| Fixture::start(Kind::Redis)).collect();
     let Some(fixtures) = fixtures else { return };
-    let populate = ["EVAL", "for i = 1, 125000 do redis.call('SET', 'other:' .. i, '') end", "0"];
-    fixtures.iter().for_each(|fixture| drop(redis::query(fixture.server(), &populate).unwrap()));
+    // In small steps, because a query has a short timeout.
+    for step in 0..125 {
+        let populate = format!("for i = 1, 1000 do redis.call('SET', 'other:{step}:' .. i, '') end");
+        for fixture in &fixtures {
+            redis::query(fixture.server(), &["EVAL", &populate, "0"]).unwrap();
+        }
+    }
     let url = url(fixtures.iter().map(|fixture| fixture.proxy().address().to_string()).collect());
     holding(&url, 3, || {
         fixtures.iter().for_each(|fixture| fixture.proxy().set(Mode::Delay(Duration::from_millis(50))));
