@@ -102,7 +102,7 @@ pub(crate) async fn append_record(cx: &Context, record: &Record) -> Result<Recor
     let data = record.to_words();
     let mut created = Err(Error::NoNode);
     for _ in 0..MAX_ATTEMPTS {
-        // Whoever may lock any name under an open root may also start its history.
+        // Under an open root, any client may lock a name and start its history.
         let make = session.ensure_container(&directory, Permission::CREATE | Permission::READ);
         created = session.try_create(&path, &data, CreateMode::PersistentSequential, make).await?;
         // The directory may have been removed again because it was empty.
