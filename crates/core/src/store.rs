@@ -2,6 +2,7 @@
 
 mod capabilities;
 mod data_loss;
+mod direct;
 mod doctor;
 mod ledger;
 
@@ -10,6 +11,7 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::future::join_all;
 
 use crate::store_support::{cursor_at, name_at};
 use crate::{
@@ -19,8 +21,12 @@ use crate::{
 
 pub use capabilities::{Capabilities, Expiry, Fencing, LockModeSupport, Queueing, Reach, TokenSource, Wake};
 pub use data_loss::SuspectedLoss;
+pub use direct::Direct;
 pub use doctor::{Check, Doctor, Health};
 pub use ledger::{Ledger, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind};
+
+/// Receives one result of a batch, with the index of its request.
+pub type OnResult<'a, T> = &'a (dyn Fn(usize, Result<T>) + Sync);
 
 /// A back end that keeps claims and decides which of them hold a lock.
 ///
@@ -88,6 +94,10 @@ pub use ledger::{Ledger, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, Record
 ///     that expired or whose holder died, never to one that was released or passed to another owner.
 ///     Inspection shows the cooldown, and waits notice its end, even before any new claim for the name
 ///     arrives.
+/// 20. **A store may skip the tombstone of a claim that is sent only once.** The id of a claim from
+///     [`claim_fresh`](Store::claim_fresh) may be granted again once its lease has ended, unless it was passed to
+///     [`persist`](Store::persist) or [`release`](Store::release). After either, clauses 1 and 11 apply to it in
+///     full, even if the first request is still in flight. All other clauses apply throughout.
 ///
 /// # How it is called
 ///
@@ -124,6 +134,39 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
         let _ = allowance;
         self.claim(claim).await
+    }
+
+    /// Submits independent claims whose ids have never been sent to the store. Names may repeat. Calls `on_result`
+    /// once for each claim, as soon as its result is known, so that a slow name delays no other.
+    ///
+    /// Each result is that of [`claim`](Self::claim), except that a grant may be cheaper (clause 20), and its lease
+    /// may outlast its TTL by up to a second until it is renewed or persisted. A claim that is not granted is an
+    /// ordinary claim from then on. The default calls `claim` for all of them concurrently.
+    ///
+    /// # Cancel safety
+    ///
+    /// Each claim without a result may be queued or held. [`release`](Self::release) it, or
+    /// [`persist`](Self::persist) it and repeat it with `claim`. The same applies after an error.
+    async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
+        let each = claims.iter().enumerate();
+        join_all(each.map(|(index, claim)| async move { on_result(index, self.claim(claim).await) })).await;
+    }
+
+    /// Turns a claim from [`claim_fresh`](Self::claim_fresh) into an ordinary one. Call it before the id is sent
+    /// again with `claim` or given to another process. A held lease stays held, with its token and at least its
+    /// remaining TTL. Any other claim may become spent. It may be repeated, and does no harm to an ordinary claim.
+    /// The default does nothing.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the store cannot be reached. The id must not be sent again until a call succeeds.
+    ///
+    /// # Cancel safety
+    ///
+    /// As for an error.
+    async fn persist(&self, claim: &Claim) -> Result<()> {
+        let _ = claim;
+        Ok(())
     }
 
     /// Submits claims for several different names atomically. Either all are granted, or none is and nothing
@@ -173,6 +216,27 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     ///
     /// The claim may or may not have been released; call again.
     async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release>;
+
+    /// Releases leases without a cooldown. Each was granted by [`claim_fresh`](Self::claim_fresh), and its id has
+    /// since been used only for renewals, so no copy of its claim is in flight and it needs no tombstone. Calls
+    /// `on_result` once for each lease, as soon as its result is known. The default calls
+    /// [`release`](Self::release) for all of them concurrently.
+    ///
+    /// # Cancel safety
+    ///
+    /// Each lease without a result may or may not have been released; call `release`. The same applies after an
+    /// error.
+    async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
+        join_all(leases.iter().enumerate().map(|(index, (name, id))| async move {
+            on_result(index, self.release(name, *id, ReleaseMode::Open).await);
+        }))
+        .await;
+    }
+
+    /// Returns the store's connection for blocking callers, if it has one. The default is `None`.
+    fn direct(&self) -> Option<&dyn Direct> {
+        None
+    }
 
     /// Ends the cooldown of a name early and wakes its waiters, if `by` started it (compared by
     /// [`Owner::id`]). Returns whether a cooldown ended. Holders and waiters are not touched.
