@@ -1,6 +1,7 @@
 //! The client: a store connection and the background thread that serves its locks.
 
 pub(crate) mod builder;
+mod direct;
 mod identity;
 mod inspect;
 pub(crate) mod ledger;
@@ -21,10 +22,13 @@ use tokio::sync::oneshot;
 
 use crate::client::builder::Builder;
 use crate::config::{Config, Overrides};
+use crate::engine::acquire::first::LoneWaiter;
+use crate::engine::options::AcquireOptions;
 use crate::engine::panics;
 use crate::engine::release;
 use crate::engine::retry;
 use crate::engine::state::LeaseInner;
+use crate::engine::wait_queue::registry::Joined;
 use crate::engine::wait_queue::{WaitQueue, Waiter};
 use crate::engine::{self, Command, Engine, Handle, Settings};
 use crate::store::open::Opened;
@@ -132,16 +136,34 @@ impl Client {
         }
     }
 
-    /// Adds a waiter to the local queue for its lock.
-    pub(crate) fn join(&self, waiter: Waiter) -> Result<Arc<WaitQueue>> {
+    /// Starts an acquire, or adds it to the local queue for its lock.
+    pub(crate) fn join(&self, waiter: Waiter) -> Result<()> {
         self.check_fork()?;
         let queues = &self.settings.queues;
-        let (queue, notify_engine) = queues.join(waiter).ok_or_else(|| queues.rejection(&self.store_name))?;
-        if notify_engine && let Err(error) = self.send(Command::ServiceQueue(queue.clone())) {
-            self.settings.queues.forget(&queue);
-            return Err(error);
+        match queues.join(waiter).ok_or_else(|| queues.rejection(&self.store_name))? {
+            Joined::Alone(waiter) => {
+                let options = waiter.options.clone();
+                let started = if waiter.caller.task.is_blocking() {
+                    self.acquire_direct(waiter)
+                } else {
+                    self.send(Command::Acquire(LoneWaiter::new(waiter)))
+                };
+                if started.is_err() && options.queues_locally() {
+                    self.vacate(&options.name);
+                }
+                started
+            }
+            Joined::Queued(Some(queue)) => self.send(Command::ServiceQueue(queue)),
+            Joined::Queued(None) => Ok(()),
         }
-        Ok(queue)
+    }
+
+    /// Removes a cancelled acquire from its local queue.
+    pub(crate) fn leave(&self, options: &AcquireOptions, seq: u64) {
+        // In a forked child, the registry may be locked forever.
+        if self.process.is_this() {
+            self.settings.queues.leave(options, seq);
+        }
     }
 
     /// Releases a lease from any thread, by a local handoff if possible and otherwise through the engine. In the
@@ -157,7 +179,7 @@ impl Client {
             |queue: Arc<WaitQueue>| queue.hand_off(shared, clock.now(), |event| self.emit_direct(event));
         if let Some(next) = shared.queue().filter(|_| mode == ReleaseMode::Open).and_then(hand_off) {
             if next.is_limited {
-                self.send(Command::Recheck(vec![shared.renewal_id]))?;
+                self.send(Command::Recheck(vec![shared.clone()]))?;
             }
             return Ok(None);
         }

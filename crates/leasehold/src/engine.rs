@@ -1,23 +1,27 @@
 //! The engine: the client's background thread. It runs all I/O, timers, renewals and releases, so that none
 //! of them depends on which async runtime the user's program has, if any.
 //!
-//! An acquire joins the lock's local [`wait_queue`], whose first waiter drives the [`acquire`] loop. The
-//! granted lease's [`state`] is shared with its holder. The watchdog in [`renew`] keeps it alive until
-//! [`release`].
+//! An acquire makes its [first attempt](acquire::first) in a batch. If the lock is contended, it joins a local
+//! [`wait_queue`], whose first waiter drives the [`acquire`] loop. The granted lease's [`state`] is shared with its
+//! holder. The watchdog in [`renew`] keeps it alive until [`release`].
 
-mod acquire;
+pub(crate) mod acquire;
 pub(crate) mod acquire_all;
+pub(crate) mod claims;
 pub(crate) mod convert;
 pub(crate) mod deadlock;
 mod dispatch;
 mod exit;
 mod expiry;
 pub(crate) mod idle;
+pub(crate) mod inbox;
 mod latency;
 pub(crate) mod options;
+mod outbox;
 pub(crate) mod panics;
 pub(crate) mod release;
 pub(crate) mod renew;
+mod request;
 pub(crate) mod retry;
 mod shutdown;
 pub(crate) mod state;
@@ -26,40 +30,40 @@ pub(crate) mod trial;
 pub(crate) mod wait_queue;
 mod wake_batch;
 
-use std::cell::Cell;
-use std::future::Future;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use leasehold_core::{
-    BootTime, Busy, Clock, ConfigError, Error, LockName, LostReason, Op, Owner, ReleaseMode, Result,
-    ServerTime, Store, StoreError, StoreErrorKind, Token,
+    BootTime, Busy, Clock, ConfigError, Error, LockName, LostReason, Op, Owner, ReleaseMode, Result, Store,
 };
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use self::acquire::first::{self, LoneWaiter};
+use self::claims::ClaimFactory;
 use self::deadlock::DeadlockDetector;
 use self::dispatch::Dispatcher;
 use self::expiry::ExpiryTimer;
 use self::idle::IdleCounter;
+use self::inbox::Inbox;
 use self::latency::Latency;
-use self::release::CleanupTracker;
-use self::release::local;
+use self::outbox::Outbox;
+use self::release::{CleanupTracker, PendingRelease, local};
 use self::renew::Watchdog;
 use self::state::LeaseInner;
 use self::wait_queue::registry::QueueRegistry;
-use self::wait_queue::{Stage, TimedOutWaiter, WaitQueue, Waiter};
+use self::wait_queue::{TimedOutWaiter, WaitQueue, Waiter};
 use self::wake_batch::WakeBatch;
 use crate::telemetry::event::{Event, Observer};
 pub(crate) use tasks::stopped;
 
-/// How long a claim may be in flight, by the store's clock, before the store rejects it.
-pub(crate) const MAX_CLAIM_IN_FLIGHT: Duration = Duration::from_secs(5);
-
 /// A request to the engine from another thread or task.
 pub(crate) enum Command {
+    /// Starts the acquire of a waiter that no other task of this client is ahead of.
+    Acquire(LoneWaiter),
     /// A waiter has joined this local queue and needs the engine.
     ServiceQueue(Arc<WaitQueue>),
     /// Delivers an event to the observers.
@@ -74,13 +78,15 @@ pub(crate) enum Command {
         lease: Arc<LeaseInner>,
     },
     /// Rechecks these leases now, because their state has changed.
-    Recheck(Vec<u64>),
+    Recheck(Vec<Arc<LeaseInner>>),
     /// Renews a lease now, and replies with the result.
     Ensure {
         lease: Arc<LeaseInner>,
         reply: oneshot::Sender<Result<()>>,
     },
-    /// Runs any other work on the engine's thread.
+    /// Calls a function on the engine's thread, in order with the other commands.
+    Call(Call),
+    /// Runs any other work as a task on the engine's thread.
     Run(Box<dyn FnOnce(Rc<Engine>) -> LocalBoxFuture<'static, ()> + Send>),
     /// Finishes pending work, closes the store and shuts down.
     Close {
@@ -89,6 +95,8 @@ pub(crate) enum Command {
         reply: oneshot::Sender<Result<()>>,
     },
 }
+
+pub(crate) type Call = Box<dyn FnOnce(&Rc<Engine>) + Send>;
 
 /// The channel for sending commands to the engine.
 pub(crate) type Handle = mpsc::UnboundedSender<Command>;
@@ -100,6 +108,8 @@ pub(crate) struct Settings {
     pub(crate) owner: Arc<Owner>,
     pub(crate) timeout: Duration,
     pub(crate) observers: Vec<Arc<dyn Observer>>,
+    pub(crate) claims: Arc<ClaimFactory>,
+    pub(crate) inbox: Arc<Inbox>,
     /// The local wait queues.
     pub(crate) queues: Arc<QueueRegistry>,
     pub(crate) expiry: Arc<ExpiryTimer>,
@@ -107,6 +117,14 @@ pub(crate) struct Settings {
     pub(crate) on_local_set: bool,
     /// Notified when the thread goes idle, which a simulation waits for.
     pub(crate) idle: Option<IdleCounter>,
+}
+
+impl Settings {
+    /// Returns whether an observer or trace-level subscriber wants high-volume events.
+    pub(crate) fn is_observed(&self) -> bool {
+        !self.observers.is_empty()
+            || panics::contain(|| tracing::enabled!(tracing::Level::TRACE)).unwrap_or(false)
+    }
 }
 
 /// Opens the store. Runs on the engine's thread, because opening may block.
@@ -167,9 +185,13 @@ async fn run(
     mut at_exit: Option<exit::Registration>,
 ) {
     let engine = Rc::new_cyclic(|this| Engine::new(settings, store, this.clone()));
-    let renewer = engine.spawn(renew::run(engine.clone()));
-    let loss_watcher = engine.spawn(renew::watch_data_loss(engine.clone()));
-    let deadlocks = engine.spawn(deadlock::run(engine.clone()));
+    let tasks = [
+        engine.spawn(engine.first_attempts.clone().run(engine.clone(), first::send)),
+        engine.spawn(engine.settled_releases.clone().run(engine.clone(), release::send_settled)),
+        engine.spawn(renew::run(engine.clone())),
+        engine.spawn(renew::watch_data_loss(engine.clone())),
+        engine.spawn(deadlock::run(engine.clone())),
+    ];
     let (mut closing, mut timeout) = (None, engine.settings.timeout);
     while let Some(command) = commands.recv().await {
         if let Command::Close { within, reply } = command {
@@ -178,17 +200,15 @@ async fn run(
             drop(at_exit.take());
             break;
         }
-        engine.clone().handle(command);
+        engine.handle(command);
     }
     // Later commands fail with "the client was closed" when their reply senders are dropped.
     commands.close();
     while let Ok(command) = commands.try_recv() {
-        engine.clone().handle(command);
+        engine.handle(command);
     }
     let closed = shutdown::close(&engine, timeout).await;
-    renewer.abort();
-    loss_watcher.abort();
-    deadlocks.abort();
+    tasks.iter().for_each(JoinHandle::abort);
     engine.dispatcher.flush();
     drop(at_exit);
     if let Some(reply) = closing {
@@ -207,6 +227,9 @@ pub(crate) struct Engine {
     pub(crate) store_name: String,
     pub(crate) clock: Clock,
     pub(crate) settings: Settings,
+    pub(crate) claims: Arc<ClaimFactory>,
+    first_attempts: Rc<Outbox<LoneWaiter>>,
+    settled_releases: Rc<Outbox<PendingRelease>>,
     pub(crate) watchdog: Watchdog,
     pub(crate) cleanup: CleanupTracker,
     pub(crate) wakeups: Rc<WakeBatch>,
@@ -215,11 +238,6 @@ pub(crate) struct Engine {
     pub(crate) deadlocks: DeadlockDetector,
     pub(crate) latency: Latency,
     dispatcher: Dispatcher,
-    /// The highest token seen. Sent with claims, so that tokens keep increasing after the store loses its
-    /// data.
-    pub(crate) highest_token: Cell<Option<Token>>,
-    /// The store's time in its last response, and when that response arrived.
-    server_time: Cell<Option<(ServerTime, BootTime)>>,
 }
 
 impl Engine {
@@ -229,6 +247,9 @@ impl Engine {
             store_name: store.to_string(),
             store,
             clock: settings.clock.clone(),
+            claims: settings.claims.clone(),
+            first_attempts: Outbox::new(),
+            settled_releases: Outbox::new(),
             watchdog: Watchdog::new(settings.clock.clone()),
             cleanup: CleanupTracker::default(),
             wakeups: WakeBatch::new(),
@@ -239,33 +260,36 @@ impl Engine {
                 &settings.observers,
                 settings.on_local_set || settings.idle.is_some(),
             ),
-            highest_token: Cell::default(),
-            server_time: Cell::default(),
             settings,
         }
     }
 
-    fn handle(self: Rc<Self>, command: Command) {
-        if panics::contain(|| self.clone().execute(command)).is_none() {
+    fn handle(self: &Rc<Self>, command: Command) {
+        if panics::contain(|| self.execute(command)).is_none() {
             self.stop();
         }
     }
 
-    fn execute(self: Rc<Self>, command: Command) {
+    fn execute(self: &Rc<Self>, command: Command) {
+        // The command may concern a lease that is still in the inbox.
+        if !matches!(command, Command::Acquire(_) | Command::ServiceQueue(_)) {
+            self.empty_inbox();
+        }
         match command {
+            Command::Acquire(waiter) => first::start(self, waiter),
             Command::ServiceQueue(queue) => self.service_queue(&queue),
             Command::Emit(event) => self.emit(&event),
-            Command::Release { lease, mode, reply } => local::release(&self, &lease, mode, reply),
-            Command::Keep { lease } => local::keep(&self, &lease),
+            Command::Release { lease, mode, reply } => local::release(self, lease, mode, reply),
+            Command::Keep { lease } => local::keep(self, &lease),
             Command::Recheck(leases) => self.watchdog.recheck(&leases),
             Command::Ensure { lease, reply } => self.watchdog.ensure(&lease, reply),
-            Command::Run(work) => drop(tokio::task::spawn_local(work(self))),
+            Command::Call(call) => call(self),
+            Command::Run(work) => drop(tokio::task::spawn_local(work(self.clone()))),
             Command::Close { reply, .. } => drop(reply.send(Ok(()))),
         }
     }
 
-    /// Starts the background work that a local queue needs: deadlock detection, timeouts and the acquire
-    /// loop.
+    /// Starts the background work that a local queue needs: deadlock detection and timeouts.
     pub(crate) fn service_queue(self: &Rc<Self>, queue: &Arc<WaitQueue>) {
         self.settings.queues.set_detector_running(true);
         self.deadlocks.wake();
@@ -274,9 +298,6 @@ impl Engine {
             let next = queue.next_deadline(self.first_attempt());
             let timeout_task = self.spawn(time_out_waiters(self.clone(), queue.clone(), next));
             queue.set_timeout_task(timeout_task.abort_handle());
-        }
-        if queue.stage() == Stage::Idle {
-            self.resume_queue(queue);
         }
     }
 
@@ -288,7 +309,14 @@ impl Engine {
     /// Starts the acquire loop if the local queue still has waiters, and otherwise removes the queue.
     pub(crate) fn resume_queue(self: &Rc<Self>, queue: &Arc<WaitQueue>) {
         if self.settings.queues.resume(queue) {
-            self.spawn(acquire::run(self.clone(), queue.clone()));
+            self.spawn(acquire::run(self.clone(), queue.clone(), None));
+        }
+    }
+
+    /// Lets the next local waiter for a lock proceed, if there is one.
+    pub(crate) fn vacate(self: &Rc<Self>, name: &LockName) {
+        if let Some(queue) = self.settings.queues.vacate(name) {
+            self.resume_queue(&queue);
         }
     }
 
@@ -305,7 +333,12 @@ impl Engine {
     }
 
     /// Fails a waiter that has timed out and left its queue, naming the holder if possible.
-    async fn time_out(&self, timed_out: TimedOutWaiter) {
+    fn time_out(self: &Rc<Self>, timed_out: TimedOutWaiter) {
+        let engine = self.clone();
+        self.spawn(async move { engine.cleanup.track(engine.report_timeout(timed_out)).await });
+    }
+
+    async fn report_timeout(&self, timed_out: TimedOutWaiter) {
         let error = tokio::select! {
             biased;
             error = self.timeout_error(&timed_out) => error,
@@ -362,75 +395,8 @@ impl Engine {
         Ok(Busy::from_snapshot(&snapshot, ahead, &self.settings.owner))
     }
 
-    /// Awaits a store request for at most `deadline`, plus the store's extra time on a slow link. A request
-    /// that times out has an unknown outcome.
-    pub(crate) async fn call<T>(
-        &self,
-        op: Op,
-        name: Option<&LockName>,
-        deadline: Duration,
-        request: impl Future<Output = Result<T>>,
-    ) -> Result<T> {
-        let sent = self.clock.now();
-        let mut request = std::pin::pin!(self.guarded(op, name, request));
-        let mut response = self.clock.within(deadline, request.as_mut()).await;
-        if response.is_none() && !self.store.extra_time().is_zero() {
-            response = self.clock.within(self.store.extra_time(), request).await;
-        }
-        let response = response.unwrap_or_else(|| Err(self.no_response(op, name, deadline)));
-        if response.is_ok() {
-            self.latency.record(sent, self.clock.now());
-        }
-        self.report_request(op, name, sent, response.as_ref().err());
-        response
-    }
-
-    pub(crate) fn no_response(&self, op: Op, name: Option<&LockName>, deadline: Duration) -> Error {
-        let error = StoreError::new(StoreErrorKind::Unavailable, op, &self.store_name)
-            .saying(format!("no response in {deadline:.1?}"))
-            .unknown();
-        name.map_or(error.clone(), |name| error.about(name)).into()
-    }
-
-    /// Returns whether an observer or trace-level subscriber wants high-volume events.
-    pub(crate) fn is_observed(&self) -> bool {
-        !self.settings.observers.is_empty()
-            || panics::contain(|| tracing::enabled!(tracing::Level::TRACE)).unwrap_or(false)
-    }
-
-    pub(crate) fn report_request(
-        &self,
-        op: Op,
-        name: Option<&LockName>,
-        sent: BootTime,
-        error: Option<&Error>,
-    ) {
-        if !self.is_observed() {
-            return;
-        }
-        let took = self.clock.now().since(sent);
-        self.emit(&Event::Asked { op, name: name.cloned(), took, error: error.cloned() });
-    }
-
     pub(crate) fn emit(&self, event: &Event) {
         self.dispatcher.emit(event);
-    }
-
-    /// Updates the highest token seen.
-    pub(crate) fn record_token(&self, token: Token) {
-        self.highest_token.set(self.highest_token.get().max(Some(token)));
-    }
-
-    /// Records the store's time. `None` clears it, after an error that may mean that the store's clock
-    /// stepped.
-    pub(crate) fn record_server_time(&self, server_time: Option<ServerTime>) {
-        self.server_time.set(server_time.map(|server_time| (server_time, self.clock.now())));
-    }
-
-    /// Returns the deadline, by the store's clock, for executing a claim that is sent now.
-    pub(crate) fn not_after(&self) -> Option<ServerTime> {
-        let (server_time, then) = self.server_time.get()?;
-        Some(server_time.after(self.clock.now().since(then)).after(MAX_CLAIM_IN_FLIGHT))
     }
 }
 
@@ -440,6 +406,7 @@ impl Drop for Engine {
         for queue in self.settings.queues.close() {
             queue.fail(&release::client_closed());
         }
+        self.close_inbox();
         // No task is left to renew these leases or to report their expiry.
         for lease in self.watchdog.unfinished() {
             lease.end(LostReason::Expired);
@@ -457,8 +424,7 @@ async fn time_out_waiters(engine: Rc<Engine>, queue: Arc<WaitQueue>, mut next: O
         }
         let first_attempt = engine.first_attempt();
         for timed_out in queue.take_timed_out(engine.clock.now(), first_attempt) {
-            let shared = engine.clone();
-            engine.spawn(async move { shared.cleanup.track(shared.time_out(timed_out)).await });
+            engine.time_out(timed_out);
         }
         next = queue.next_deadline(first_attempt);
     }
@@ -476,6 +442,8 @@ mod tests {
     async fn idle_queues_are_removed() {
         let client = Leasehold::memory();
         for lock in [client.lock("x"), client.rwlock("x").read(), client.semaphore("y", 2)] {
+            // An anchored acquire always has a queue.
+            lock.clone().anchored().acquire().await.unwrap().release().await.unwrap();
             lock.acquire().await.unwrap().release().await.unwrap();
             lock.try_acquire().await.unwrap().expect("it is free").release().await.unwrap();
         }

@@ -10,8 +10,10 @@ pub(crate) mod transfer;
 mod upgrade;
 
 use std::fmt;
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -21,11 +23,12 @@ use tokio_util::sync::CancellationToken;
 use tracing::Span;
 
 use crate::client::Client;
+use crate::engine::deadlock::nesting::TaskId;
 use crate::engine::options::parse_note;
 use crate::engine::release;
 use crate::engine::state::LeaseInner;
 use crate::engine::state::status::LeaseState;
-use crate::engine::{Command, Engine};
+use crate::engine::{Command, Engine, renew};
 use crate::lease::refcount::{End, ScopeRef};
 use crate::lease::ticket::LeaseTicket;
 
@@ -60,22 +63,33 @@ pub struct Lease {
     shared: Arc<LeaseInner>,
     client: Arc<Client>,
     released: bool,
-    /// Set if this lease is reference-counted by a scope.
+    extras: Option<Box<Extras>>,
+}
+
+/// The parts that most leases do not have.
+struct Extras {
+    /// The lease's share of a reentrant scope's reference count.
     scope_ref: Option<ScopeRef>,
-    /// Open while the lease is held.
     span: Span,
 }
 
 impl Lease {
     pub(crate) fn new(shared: Arc<LeaseInner>, client: Arc<Client>) -> Self {
         let span = span::lease_span(&shared);
-        Self { shared, client, released: false, scope_ref: None, span }
+        let extras = (!span.is_disabled()).then(|| Box::new(Extras { scope_ref: None, span }));
+        Self { shared, client, released: false, extras }
     }
 
     /// Attaches this lease to a scope's reference count.
     pub(crate) fn with_scope_ref(mut self, scope_ref: ScopeRef) -> Self {
-        self.scope_ref = Some(scope_ref);
+        let extras =
+            self.extras.get_or_insert_with(|| Box::new(Extras { scope_ref: None, span: Span::none() }));
+        extras.scope_ref = Some(scope_ref);
         self
+    }
+
+    fn take_scope_ref(&mut self) -> Option<ScopeRef> {
+        self.extras.as_mut()?.scope_ref.take()
     }
 
     pub(crate) fn shared(&self) -> &Arc<LeaseInner> {
@@ -95,14 +109,12 @@ impl Lease {
 
     /// Returns a non-owning view of this lease. Dropping the view releases nothing.
     pub(crate) fn view(&self) -> Self {
-        let Self { shared, client, released: _, scope_ref: _, span: _ } = self;
-        let (shared, client) = (shared.clone(), client.clone());
-        Self { shared, client, released: true, scope_ref: None, span: Span::none() }
+        Self { shared: self.shared.clone(), client: self.client.clone(), released: true, extras: None }
     }
 
     /// Decrements the scope's reference count. Returns how to end the lock if this was its last lease.
     fn leave(&mut self, end: End) -> Option<End> {
-        match self.scope_ref.take() {
+        match self.take_scope_ref() {
             Some(scope_ref) => scope_ref.leave(&self.shared, end),
             None => Some(end),
         }
@@ -112,7 +124,7 @@ impl Lease {
     /// re-enter it.
     pub(crate) fn forget(mut self) {
         self.released = true;
-        if let Some(scope_ref) = self.scope_ref.take() {
+        if let Some(scope_ref) = self.take_scope_ref() {
             scope_ref.forget(&self.shared);
         }
     }
@@ -135,13 +147,13 @@ impl Lease {
     /// Returns the holder's public ID: `host/pid/tag`.
     #[must_use]
     pub fn owner_id(&self) -> &str {
-        self.shared.owner_id()
+        self.shared.terms.owner_id()
     }
 
     /// Returns the requested TTL.
     #[must_use]
     pub fn ttl(&self) -> Duration {
-        self.shared.ttl
+        self.shared.ttl()
     }
 
     /// Returns the time until expiry if no further renewal succeeds, or zero if the lease is lost. Uses the
@@ -198,7 +210,7 @@ impl Lease {
         // The store may grant less than the requested TTL.
         let message = format!(
             "cannot ensure {min_validity:?} of validity: with a TTL of {:?}, a renewal gave {remaining:.1?}",
-            self.shared.ttl
+            self.shared.ttl()
         );
         Err(ConfigError::new(message).help("acquire the lock with a longer TTL").into())
     }
@@ -301,7 +313,14 @@ impl Lease {
             }
             None => return validity.map(drop).map_err(Into::into),
         };
-        let Some(response) = self.client.release_lease(&self.shared, mode, true)? else { return Ok(()) };
+        let blocking = poll_fn(|context| Poll::Ready(TaskId::of(context.waker()).is_blocking())).await;
+        let direct =
+            (blocking && mode == ReleaseMode::Open).then(|| self.client.release_direct(&self.shared));
+        let response = match direct.flatten() {
+            None => self.client.release_lease(&self.shared, mode, true)?,
+            response => response,
+        };
+        let Some(response) = response else { return Ok(()) };
         let response = response.await.map_err(|_| release::client_closed())?;
         validity?;
         response
@@ -320,8 +339,13 @@ impl Lease {
     pub async fn ticket(&self) -> Result<LeaseTicket> {
         self.check()?;
         let shared = self.shared.clone();
-        let read =
-            move |engine: Rc<Engine>| async move { engine.watchdog.credentials(&shared) }.boxed_local();
+        let read = move |engine: Rc<Engine>| {
+            async move {
+                drop(renew::persist(&engine, &shared).await);
+                engine.watchdog.credentials(&shared)
+            }
+            .boxed_local()
+        };
         let (claim, tenure) = self.client.on_engine(read).await?.ok_or(Lost::new(LostReason::Released))?;
         Ok(LeaseTicket { claim, tenure, transferring: false })
     }
@@ -345,7 +369,9 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        span::record_end(&self.span, &self.shared, self.released);
+        if let Some(extras) = &self.extras {
+            span::record_end(&extras.span, &self.shared, self.released);
+        }
         if self.released || self.shared.is_forked() || fault!("no_release_on_drop") {
             return;
         }

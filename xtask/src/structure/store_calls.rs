@@ -7,6 +7,8 @@ const LIBRARY: &str = "crates/leasehold/src/";
 /// Each store method, and the files that may call it. Primitives go through the engine instead.
 const CALLERS: &[(&str, &[&str])] = &[
     ("claim", &["engine/acquire.rs", "engine/convert.rs", "engine/trial.rs"]),
+    ("claim_fresh", &["engine/acquire.rs", "engine/acquire/first.rs"]),
+    ("release_settled", &["engine/release.rs"]),
     ("claim_all", &["engine/acquire_all.rs"]),
     ("changed", &["engine/retry.rs", "engine/trial.rs"]),
     ("renew", &["engine/renew/task.rs", "engine/renew/transfer.rs", "engine/acquire.rs", "engine/trial.rs"]),

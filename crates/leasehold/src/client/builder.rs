@@ -11,6 +11,7 @@ use leasehold_core::{Clock, ConfigError, MemoryStore, Owner, Result, Scheme, Sto
 use crate::client::identity;
 use crate::client::{Client, Leasehold};
 use crate::config::{DEFAULT_TIMEOUT, MIN_PASSWORD_TIMEOUT};
+use crate::engine::claims::ClaimFactory;
 use crate::engine::idle::IdleCounter;
 use crate::engine::release;
 use crate::engine::{self, Settings};
@@ -256,11 +257,14 @@ impl Builder {
             owner.program = program;
         }
         let (clock, timeout) = (clock.unwrap_or_default(), timeout.unwrap_or(DEFAULT_TIMEOUT));
+        let owner = Arc::new(owner);
         (
             namespace.into(),
             Settings {
+                claims: Arc::new(ClaimFactory::new(owner.clone(), clock.clone())),
+                inbox: Arc::default(),
                 clock,
-                owner: owner.into(),
+                owner,
                 timeout,
                 observers,
                 queues: Arc::default(),

@@ -1,9 +1,11 @@
 //! The acquire loop: submits a claim, waits for its turn, and repeats until the claim is granted.
 
 mod allowance;
+pub(crate) mod first;
+pub(crate) mod grant;
 
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use leasehold_core::{
@@ -13,14 +15,14 @@ use leasehold_core::{
 use tokio::sync::oneshot;
 
 use self::allowance::ClaimLatency;
+use self::first::SentClaim;
+use self::grant::Granted;
 use crate::engine::Engine;
-use crate::engine::options::{self, AcquireOptions};
-use crate::engine::release::local;
+use crate::engine::options;
 use crate::engine::release::{self, ReleaseOutcome};
-use crate::engine::renew::RenewalState;
+use crate::engine::renew::Record;
 use crate::engine::retry::Retry;
 use crate::engine::wait_queue::{Stage, WaitQueue, Waiter};
-use crate::engine::wake_batch::Wakeup;
 use crate::telemetry::event::Event;
 
 /// The interval for refreshing a queue entry: three times per waiter TTL, so that the entry survives one lost
@@ -44,12 +46,15 @@ enum Ended {
     Failed(Error),
 }
 
-/// Acquires the lock for the first waiter in a local queue. Runs until a waiter has the lease or none is
-/// left.
-pub(crate) async fn run(engine: Rc<Engine>, queue: Arc<WaitQueue>) {
+/// Acquires the lock for the first waiter in a local queue. Runs until a waiter has the lease or none is left. It
+/// starts with the claim of a waiter's [`first`] attempt, if that was sent.
+pub(crate) async fn run(engine: Rc<Engine>, queue: Arc<WaitQueue>, first: Option<(Waiter, SentClaim)>) {
     let (mut retry, mut latency) = (Retry::default(), ClaimLatency::default());
-    while let Some(head) = queue.head() {
-        match acquire_for(&engine, &queue, &head, std::mem::take(&mut retry), &mut latency).await {
+    let (mut first, mut sent) = first.unzip();
+    while let Some(head) = first.take().or_else(|| queue.head()) {
+        match acquire_for(&engine, &queue, (&head, sent.take()), std::mem::take(&mut retry), &mut latency)
+            .await
+        {
             Ended::Delivered => {
                 // A single-waiter queue has no other waiter to serve.
                 if queue.single.is_some() {
@@ -69,32 +74,25 @@ pub(crate) async fn run(engine: Rc<Engine>, queue: Arc<WaitQueue>) {
 async fn acquire_for(
     engine: &Rc<Engine>,
     queue: &Arc<WaitQueue>,
-    head: &Waiter,
+    (head, sent): (&Waiter, Option<SentClaim>),
     retry: Retry,
     latency: &mut ClaimLatency,
 ) -> Ended {
-    let mut claim = match new_claim(engine, &head.options, queue.tokens_to_reserve()) {
-        Ok(claim) => claim,
-        Err(error) => return Ended::Failed(error),
+    let submitted = sent.is_some();
+    let (claim, response) = match sent {
+        Some(SentClaim { claim, response }) => (claim, response),
+        None => match new_claim(engine, queue, head) {
+            Ok(claim) => (claim, None),
+            Err(error) => return Ended::Failed(error),
+        },
     };
-    let capabilities = engine.store.capabilities();
-    // After local handoffs, this process claims again before other processes hear of the release, and would
-    // starve them. Go to the back of the store's queue.
-    if claim.tokens > 1
-        && queue.had_handoffs()
-        && capabilities.queueing == Queueing::OnRequest
-        && !fault!("party_barges")
-    {
-        claim.turn = QueuePolicy::Fifo;
-    }
-    if let Err(error) = capabilities.check(&claim) {
-        return Ended::Failed(error);
-    }
+    let record = submitted.then_some(Record::Fresh);
     let mut attempt =
-        Attempt { engine, queue, head, claim, submitted: false, retry, latency, reported_waiting: false };
+        Attempt { engine, queue, head, claim, submitted, record, retry, latency, reported_waiting: false };
     let ended = tokio::select! {
-        ended = attempt.run() => ended,
+        biased;
         () = queue.no_longer_wants(&head.options) => Ended::Restart,
+        ended = attempt.run(response) => ended,
     };
     if matches!(ended, Ended::Delivered) {
         return ended;
@@ -108,25 +106,21 @@ async fn acquire_for(
     ended
 }
 
-/// Creates a claim with a new id.
-pub(crate) fn new_claim(engine: &Engine, options: &AcquireOptions, tokens: u32) -> Result<Claim> {
-    Ok(Claim {
-        name: options.name.clone(),
-        id: ClaimId::random()?,
-        owner: engine.settings.owner.clone(),
-        share: options.mode,
-        reshape: 0,
-        turn: options.policy,
-        ttl: options.ttl,
-        note: options.note.clone(),
-        anchored: options.anchored,
-        aftermath: options.lock_delay,
-        succeeds: options.predecessor,
-        tokens,
-        seen: engine.highest_token.get(),
-        proposed: None,
-        not_after: None,
-    })
+/// Creates the claim for the waiters of a local queue.
+fn new_claim(engine: &Engine, queue: &WaitQueue, head: &Waiter) -> Result<Claim> {
+    let mut claim = engine.claims.claim(&head.options, queue.tokens_to_reserve())?;
+    let capabilities = engine.store.capabilities();
+    // After local handoffs, this process claims again before other processes hear of the release, and would
+    // starve them. Go to the back of the store's queue.
+    if claim.tokens > 1
+        && queue.had_handoffs()
+        && capabilities.queueing == Queueing::OnRequest
+        && !fault!("party_barges")
+    {
+        claim.turn = QueuePolicy::Fifo;
+    }
+    capabilities.check(&claim)?;
+    Ok(claim)
 }
 
 /// The acquire loop's state for one claim.
@@ -137,24 +131,27 @@ struct Attempt<'a> {
     claim: Claim,
     /// Whether the store may have the claim: it was sent, and the store has not reported it gone.
     submitted: bool,
+    /// Whether the store remembers the claim's id. `None` until the claim is sent.
+    record: Option<Record>,
     retry: Retry,
     latency: &'a mut ClaimLatency,
     reported_waiting: bool,
 }
 
 impl Attempt<'_> {
-    async fn run(&mut self) -> Ended {
+    /// Sends the claim until it is granted or fails. Starts with the response to an earlier request, if there is one.
+    async fn run(&mut self, mut first: Option<(BootTime, Result<ClaimStatus>)>) -> Ended {
         self.queue.set_responded(false);
         loop {
-            let sent = self.engine.clock.now();
-            self.claim.not_after = self.engine.not_after();
-            let was_submitted = std::mem::replace(&mut self.submitted, true);
-            let request = match self.latency.allowance().filter(|_| self.claim.turn != QueuePolicy::Now) {
-                Some(allowance) => self.engine.store.claim_with_allowance(&self.claim, allowance),
-                None => self.engine.store.claim(&self.claim),
+            let was_submitted = std::mem::replace(&mut self.submitted, true) && first.is_none();
+            let (sent, response) = match first.take() {
+                Some(answered) => answered,
+                None => (self.engine.clock.now(), self.send().await),
             };
-            let deadline = self.engine.settings.timeout;
-            match self.engine.call(Op::Claim, Some(&self.claim.name), deadline, request).await {
+            if response.as_ref().is_ok_and(|status| !matches!(status.state, State::Granted(_))) {
+                self.record = Some(Record::Kept);
+            }
+            match response {
                 // A store without a queue has no position to lose, so retry with a new id. This leaves the
                 // backoff unchanged.
                 Ok(ClaimStatus { state: State::Spent, .. }) if self.store_has_no_queue() => {
@@ -165,7 +162,7 @@ impl Attempt<'_> {
                     }
                 }
                 Ok(ClaimStatus { state, cursor, server_time }) => {
-                    self.engine.record_server_time(server_time);
+                    self.engine.claims.record_server_time(server_time);
                     self.latency.record(self.engine.clock.now().since(sent));
                     if state != State::Spent {
                         self.retry.reset();
@@ -192,6 +189,7 @@ impl Attempt<'_> {
                     // A request that was certainly not executed left nothing to release.
                     if !error.outcome_unknown() {
                         self.submitted = was_submitted;
+                        self.record = self.record.filter(|_| was_submitted);
                     }
                     if let Some(ended) = Box::pin(self.failed(error)).await {
                         return ended;
@@ -199,6 +197,35 @@ impl Attempt<'_> {
                 }
             }
         }
+    }
+
+    /// Sends the claim once.
+    async fn send(&mut self) -> Result<ClaimStatus> {
+        self.claim.not_after = self.engine.claims.not_after();
+        let Self { engine, head, claim, record, .. } = self;
+        let (store, claim) = (&engine.store, &*claim);
+        let allowance = self.latency.allowance().filter(|_| claim.turn != QueuePolicy::Now);
+        let request = async {
+            match record {
+                None if allowance.is_none() && head.options.allows_fresh_claim() => {
+                    *record = Some(Record::Fresh);
+                    let result = OnceLock::new();
+                    store
+                        .claim_fresh(std::slice::from_ref(claim), &|_, status| drop(result.set(status)))
+                        .await;
+                    let missing = || Err(engine.no_response(Op::Claim, Some(&claim.name), Duration::ZERO));
+                    return result.into_inner().unwrap_or_else(missing);
+                }
+                Some(Record::Fresh | Record::Missing) => store.persist(claim).await?,
+                None | Some(Record::Kept) => {}
+            }
+            *record = Some(Record::Kept);
+            match allowance {
+                Some(allowance) => store.claim_with_allowance(claim, allowance).await,
+                None => store.claim(claim).await,
+            }
+        };
+        engine.call(Op::Claim, Some(&claim.name), engine.settings.timeout, request).await
     }
 
     /// Returns whether a grant can go straight to its waiter: it has the full TTL, or ample time for its
@@ -220,7 +247,7 @@ impl Attempt<'_> {
         };
         match engine.call(Op::Renew, Some(name), deadline, renew).await {
             Ok(Renewal::Kept { ttl, server_time }) => {
-                engine.record_server_time(server_time);
+                engine.claims.record_server_time(server_time);
                 Some(self.granted(sent, Grant { ttl, ..grant }, 1))
             }
             // It expired first: queue again under a new id.
@@ -321,37 +348,19 @@ impl Attempt<'_> {
     }
 
     fn granted(&mut self, sent: BootTime, grant: Grant, renewals: u32) -> Ended {
-        let Grant { token, tokens, ttl } = grant;
-        let engine = self.engine;
-        engine.record_token(token.after(tokens.saturating_sub(1)).unwrap_or(token));
-        let until = options::valid_until(sent, ttl);
-        if engine.clock.now() >= until {
+        let Self { engine, queue, claim, .. } = &*self;
+        let granted = Granted { claim, grant, sent, renewals, record: self.record.unwrap_or(Record::Kept) };
+        if !granted.is_valid(&engine.claims, &engine.clock) {
             // The grant expired before its response arrived. Release it and retry with a new id.
             return Ended::Unwanted;
         }
-        self.queue.set_responded(true);
-        let claim = Arc::new(self.claim.clone());
-        while let Some(waiter) = self.queue.first_compatible(&self.head.options) {
-            let queue = self.queue.single.is_none().then(|| self.queue.clone());
-            let limits = waiter.options.limits();
-            let mut renewal =
-                RenewalState { queue, renewals, ..RenewalState::begun(claim.clone(), limits, grant, sent) };
-            renewal.tenure.note = waiter.options.note.clone();
-            let lease = renewal.create_lease(engine);
-            self.queue.leave(waiter.seq);
-            engine.watchdog.add_for(lease.clone(), renewal, &waiter.options);
-            self.queue.set_stage(Stage::Held);
-            if let Some(waker) = waiter.reply.offer(|| lease.clone()) {
-                waker.into_iter().for_each(|waker| engine.wakeups.push(Wakeup::Granted(waker)));
-                let (name, remaining) = (lease.name.clone(), lease.remaining());
-                let waited = engine.clock.now().since(waiter.requested_at);
-                engine.emit(&Event::Acquired { name, token, waited, remaining });
-                if tokens > 1 && self.queue.start_handoff_watch() {
-                    tokio::task::spawn_local(local::watch_handoffs(engine.clone(), self.queue.clone()));
-                }
+        queue.set_responded(true);
+        while let Some(waiter) = queue.first_compatible(&self.head.options) {
+            queue.leave(waiter.seq);
+            queue.set_stage(Stage::Held);
+            if grant::deliver(engine, &waiter, &granted, queue.single.is_none().then_some(queue)) {
                 return Ended::Delivered;
             }
-            engine.watchdog.remove(&lease);
         }
         self.queue.set_stage(Stage::Acquiring);
         Ended::Unwanted

@@ -12,11 +12,11 @@ use leasehold_core::{
 use tokio::sync::oneshot;
 
 use crate::engine::Engine;
-use crate::engine::acquire::new_claim;
+use crate::engine::acquire::grant::Granted;
 use crate::engine::options::{self, AcquireOptions};
 use crate::engine::release;
 use crate::engine::release::local;
-use crate::engine::renew::RenewalState;
+use crate::engine::renew::{Record, RenewalState};
 use crate::engine::retry::Retry;
 use crate::engine::state::LeaseInner;
 use crate::telemetry::event::Event;
@@ -139,7 +139,7 @@ async fn acquire_tracked(
         };
     if !all_received && !fault!("no_release_on_drop") {
         for lease in leases {
-            local::release(engine, &lease, ReleaseMode::Open, None);
+            local::release(engine, lease, ReleaseMode::Open, None);
         }
         return;
     }
@@ -178,7 +178,7 @@ impl Attempt<'_> {
         }
         loop {
             let sent = engine.clock.now();
-            let not_after = engine.not_after();
+            let not_after = engine.claims.not_after();
             for claim in &mut self.claims {
                 claim.not_after = not_after;
             }
@@ -222,9 +222,9 @@ impl Attempt<'_> {
             BatchResult::All(statuses) => {
                 let mut grants = Vec::with_capacity(statuses.len());
                 for status in statuses {
-                    engine.record_server_time(status.server_time);
+                    engine.claims.record_server_time(status.server_time);
                     let State::Granted(grant) = status.state else { return None };
-                    engine.record_token(grant.token);
+                    engine.claims.record_token(grant.token);
                     grants.push(grant);
                 }
                 let now = engine.clock.now();
@@ -233,7 +233,7 @@ impl Attempt<'_> {
                 all.then_some(Ended::All(sent, grants))
             }
             BatchResult::None { index, standing: status } => {
-                engine.record_server_time(status.server_time);
+                engine.claims.record_server_time(status.server_time);
                 let index = index.min(self.claims.len().saturating_sub(1));
                 match status.state {
                     State::Waiting { ahead, .. } => Some(Ended::Blocked { index, ahead, closed: None }),
@@ -247,7 +247,7 @@ impl Attempt<'_> {
     }
 
     fn new_claims(&mut self) -> Result<()> {
-        let claims = self.batch.options.iter().map(|options| new_claim(self.engine, options, 1));
+        let claims = self.batch.options.iter().map(|options| self.engine.claims.claim(options, 1));
         self.claims = claims.collect::<Result<_>>()?;
         self.submitted = false;
         Ok(())
@@ -257,9 +257,10 @@ impl Attempt<'_> {
     fn register(&self, sent: BootTime, grants: &[Grant]) -> Vec<Arc<LeaseInner>> {
         let all = self.claims.iter().zip(&self.batch.options).zip(grants);
         let leases = all.map(|((claim, options), grant)| {
-            let renewal = RenewalState::begun(Arc::new(claim.clone()), options.limits(), *grant, sent);
-            let lease = renewal.create_lease(self.engine);
-            self.engine.watchdog.add(lease.clone(), renewal);
+            let granted = Granted { claim, grant: *grant, sent, renewals: 0, record: Record::Kept };
+            let (lease, renewal) = granted.lease(&self.engine.claims, options, None);
+            // An atomic acquire bypasses the local queues.
+            self.engine.watchdog.add(lease.clone(), RenewalState { occupies_name: false, ..renewal });
             lease
         });
         leases.collect()

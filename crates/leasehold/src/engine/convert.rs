@@ -98,25 +98,22 @@ pub(crate) async fn downgrade_lease(
     let work = async {
         let conversion = Conversion::new(&engine, &lease);
         conversion.begin().await;
-        match lease.mode_state.downgraded() {
+        match lease.mode_state().downgraded() {
             // The lease must not be a reader locally while it remains the writer in the store.
-            Some(downgraded)
-                if downgraded != lease.mode_state.mode() && !engine.store.capabilities().reshaping =>
-            {
+            Some(downgraded) if downgraded != lease.mode() && !engine.store.capabilities().reshaping => {
                 let unsupported =
                     Unsupported::new("downgrades: release the lock, then acquire it for reading");
                 drop(reply.send(Err(unsupported.into())));
             }
             Some(downgraded) => {
-                if downgraded != lease.mode_state.mode() {
-                    lease.mode_state.unsettled.store(true, Ordering::SeqCst);
+                if downgraded != lease.mode() {
+                    lease.mode_state().unsettled.store(true, Ordering::SeqCst);
                     conversion.apply_mode(downgraded, None);
                 }
                 conversion.settle(Some(reply)).await;
             }
             None => {
-                let message =
-                    format!("{}: {} is neither a reader nor a writer", lease.name, lease.mode_state.mode());
+                let message = format!("{}: {} is neither a reader nor a writer", lease.name, lease.mode());
                 let error = ConfigError::new(message).help("release the lease, then acquire fewer permits");
                 drop(reply.send(Err(error.into())));
             }
@@ -175,9 +172,9 @@ impl<'a> Conversion<'a> {
         if self.guard.borrow().is_some() {
             return;
         }
-        let mode_state = &self.lease.mode_state;
-        let _waiting = WaitGuard::new(&mode_state.conversions().waiting);
-        let guard = mode_state.conversions().guard.clone().lock_owned().await;
+        let mode_state = self.lease.mode_state();
+        let _waiting = WaitGuard::new(&mode_state.waiting);
+        let guard = mode_state.guard.clone().lock_owned().await;
         self.guard.replace(Some(guard));
     }
 
@@ -187,23 +184,24 @@ impl<'a> Conversion<'a> {
         // The claim succeeds itself, so a store that has lost the lease reports that. An ordinary claim would
         // be granted again or queued, and a lost lease would seem to have been held throughout.
         let predecessor = Some(claim.id);
-        Some(Claim { succeeds: predecessor, tokens: 1, seen: self.engine.highest_token.get(), ..claim })
+        Some(Claim { succeeds: predecessor, tokens: 1, seen: self.engine.claims.highest_token(), ..claim })
     }
 
     async fn send_claim(&self, claim: &mut Claim) -> Result<ClaimStatus> {
         let engine = self.engine;
-        claim.not_after = engine.not_after();
+        renew::persist(engine, self.lease).await?;
+        claim.not_after = engine.claims.not_after();
         let request = engine.store.claim(claim);
         let response = engine.call(Op::Claim, Some(&self.lease.name), engine.settings.timeout, request).await;
         if let Ok(status) = &response {
-            engine.record_server_time(status.server_time);
+            engine.claims.record_server_time(status.server_time);
         }
         response
     }
 
     /// Requests the exclusive mode until it is granted, the request fails or `stop` is cancelled.
     async fn request_upgrade(&self, wait: Wait) -> Result<Token> {
-        let (engine, mode_state) = (self.engine, &self.lease.mode_state);
+        let (engine, mode_state) = (self.engine, self.lease.mode_state());
         tokio::select! {
             () = self.begin() => {}
             () = self.stop.cancelled() => return Err(stopped()),
@@ -267,27 +265,27 @@ impl<'a> Conversion<'a> {
 
     /// Marks the lease as lost because the store no longer has it.
     fn mark_forgotten(&self) -> Lost {
-        renew::lose(self.engine, self.lease.renewal_id, LostReason::StoreForgot);
+        renew::lose(self.engine, self.lease, LostReason::StoreForgot);
         Lost::new(self.lease.reason().unwrap_or(LostReason::StoreForgot))
     }
 
     /// Records the lease's new mode locally.
     fn apply_mode(&self, mode: LockMode, token: Option<Token>) {
-        let queue = self.engine.watchdog.set_mode(self.lease, mode, token);
+        let occupied = self.engine.watchdog.set_mode(self.lease, mode, token);
         if let Some(token) = token {
-            self.engine.record_token(token);
+            self.engine.claims.record_token(token);
         }
         let (name, token) = (self.lease.name.clone(), self.lease.token());
         self.engine.emit(&Event::Reshaped { name, token, share: mode });
         // Local waiters move to the store's queue, where they keep new claims from overtaking them.
-        if let Some(queue) = queue {
-            self.engine.resume_queue(&queue);
+        if occupied {
+            self.engine.vacate(&self.lease.name);
         }
     }
 
     /// Returns the upgraded lease to the caller, or undoes the upgrade if the caller has gone.
     async fn deliver(&self, token: Token, reply: oneshot::Sender<Result<Upgraded>>) {
-        let mode_state = &self.lease.mode_state;
+        let mode_state = self.lease.mode_state();
         let before = mode_state.mode();
         if before != LockMode::EXCLUSIVE {
             self.apply_mode(LockMode::EXCLUSIVE, Some(token));
@@ -329,9 +327,9 @@ impl<'a> Conversion<'a> {
 
     /// Restores the previous mode. The store may have `granted` the upgrade in the meantime.
     async fn undo(&self, granted: Option<Token>) {
-        if let Some(token) = granted.filter(|_| self.lease.mode_state.mode() != LockMode::EXCLUSIVE) {
+        if let Some(token) = granted.filter(|_| self.lease.mode() != LockMode::EXCLUSIVE) {
             // Keep the new token that the store issued.
-            self.apply_mode(self.lease.mode_state.mode(), Some(token));
+            self.apply_mode(self.lease.mode(), Some(token));
         }
         self.settle(None).await;
     }
@@ -339,7 +337,7 @@ impl<'a> Conversion<'a> {
     /// Resends the held mode until the store acknowledges it or the lease ends. An abandoned pending upgrade
     /// would otherwise block new claims for the rest of the lease.
     async fn settle(&self, mut reply: Option<oneshot::Sender<Result<()>>>) {
-        let (engine, mode_state) = (self.engine, &self.lease.mode_state);
+        let (engine, mode_state) = (self.engine, self.lease.mode_state());
         let mut retry = Retry::default();
         let mut send_reply = |result| {
             if let Some(reply) = reply.take() {
@@ -380,7 +378,7 @@ impl<'a> Conversion<'a> {
                 }
             };
             // Yield to a waiting conversion, which sends its own mode and settles it.
-            let mut waiting = mode_state.conversions().waiting.subscribe();
+            let mut waiting = mode_state.waiting.subscribe();
             tokio::select! {
                 () = engine.clock.sleep_until(retry_at) => {}
                 _ = waiting.wait_for(|waiting| *waiting > 0) => return,
@@ -391,7 +389,7 @@ impl<'a> Conversion<'a> {
     }
 
     async fn begin_if_unsettled(&self) {
-        if self.lease.mode_state.unsettled.load(Ordering::SeqCst) {
+        if self.lease.mode_state().unsettled.load(Ordering::SeqCst) {
             self.begin().await;
         }
     }

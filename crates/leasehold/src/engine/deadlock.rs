@@ -15,7 +15,7 @@ use leasehold_core::{LockMode, LockName, fault};
 use tokio::sync::Notify;
 
 use crate::engine::Engine;
-use crate::engine::deadlock::nesting::{Caller, Nesting};
+use crate::engine::deadlock::nesting::Nesting;
 use crate::engine::state::LeaseInner;
 use crate::engine::wait_queue::Waiter;
 use crate::telemetry::event::{DeadlockedWaiter, Event};
@@ -129,7 +129,7 @@ fn own_lease<'a>(
 ) -> Option<&'a Arc<LeaseInner>> {
     let Nesting { perhaps_within, within, .. } = waiter.caller.nesting();
     let acquired_here = |lease: &&Arc<LeaseInner>| {
-        let same_task = lease.caller().is_some_and(|caller| caller.task == waiter.caller.task);
+        let same_task = lease.was_acquired_by(waiter.caller.task);
         same_task || perhaps_within.contains(&lease.id) || within.contains(&lease.id)
     };
     blockers(waiter, leases).find(acquired_here).filter(|_| waiter.wait.is_none())
@@ -139,11 +139,11 @@ fn own_lease<'a>(
 /// the wait.
 fn depends_on(waiter: &Waiter, lease: &LeaseInner) -> bool {
     let Nesting { scope, within, .. } = waiter.caller.nesting();
-    let same = |caller: &Caller| match (&caller.nesting().scope, scope) {
+    let same = |nesting: &Nesting| match (&nesting.scope, scope) {
         (Some(theirs), Some(ours)) => theirs.id == ours.id,
         _ => false,
     };
-    within.contains(&lease.id) || lease.caller().is_some_and(same)
+    within.contains(&lease.id) || lease.nesting().is_some_and(same)
 }
 
 /// Returns the shortest cycle of waiters through `start`, found by breadth-first search. Each waiter is

@@ -36,7 +36,7 @@ impl ExpiryTimer {
 
     /// Marks this lease as lost when it expires.
     pub(crate) fn watch(self: &Arc<Self>, lease: &Arc<LeaseInner>) {
-        if lease.is_forked() || !lease.clock.is_the_machines() || !lease.first_listener() {
+        if lease.is_forked() || !lease.clock().is_the_machines() || !lease.first_listener() {
             return;
         }
         let mut state = self.state();
@@ -48,7 +48,7 @@ impl ExpiryTimer {
         }
         state.leases.push(Arc::downgrade(lease));
         if !state.started {
-            let (timer, clock) = (self.clone(), lease.clock.clone());
+            let (timer, clock) = (self.clone(), lease.clock().clone());
             let thread = std::thread::Builder::new().name("leasehold-timer".to_owned());
             state.started = thread.spawn(move || timer.run(&clock)).is_ok();
         }

@@ -32,7 +32,7 @@ pub(crate) struct AcquireOptions {
 }
 
 /// The time limits that a holder sets for its own tenure.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Limits {
     pub(crate) grace: Duration,
     pub(crate) max_hold: Option<Duration>,
@@ -41,6 +41,18 @@ pub(crate) struct Limits {
 impl AcquireOptions {
     pub(crate) fn limits(&self) -> Limits {
         Limits { grace: self.grace, max_hold: self.max_hold }
+    }
+
+    /// Returns whether the tasks of one client that want this lock share one claim. Tries, readers and semaphore users
+    /// each send their own.
+    pub(crate) fn queues_locally(&self) -> bool {
+        self.mode == LockMode::EXCLUSIVE && self.policy != QueuePolicy::Now
+    }
+
+    /// Returns whether the first attempt may be a [fresh claim](leasehold_core::Store::claim_fresh). An anchored lease
+    /// is shared with other processes from the start, so it would have to be persisted at once.
+    pub(crate) fn allows_fresh_claim(&self) -> bool {
+        !self.anchored && self.predecessor.is_none()
     }
 
     /// Returns whether a lease acquired with these options can be handed off to a waiter with the `other`

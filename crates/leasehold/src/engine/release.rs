@@ -12,7 +12,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use leasehold_core::{
-    Backoff, BootTime, Claim, ClaimId, Error, Expiry, LockName, Op, Release, ReleaseMode, Result, fault,
+    Backoff, BootTime, Claim, ClaimId, Error, Expiry, LockName, OnResult, Op, Release, ReleaseMode, Result,
+    fault,
 };
 use tokio::sync::{Notify, oneshot};
 
@@ -114,7 +115,7 @@ impl CleanupTracker {
     }
 }
 
-/// Releases a claim. The receiver gets the result, as described for [`start_with`].
+/// Releases a claim in the background. The receiver gets the result.
 pub(crate) fn start(
     engine: &Rc<Engine>,
     claim: &Claim,
@@ -123,74 +124,123 @@ pub(crate) fn start(
 ) -> oneshot::Receiver<Result<ReleaseOutcome>> {
     let (reply, receiver) = oneshot::channel();
     // The receiver may be gone: a dropped lease is released anyway.
-    start_with(engine, claim, mode, expires, |outcome| drop(reply.send(outcome)));
+    let pending = PendingRelease::new(engine, (&claim.name, claim.id, claim.ttl), expires, |_, outcome| {
+        drop(reply.send(outcome));
+    });
+    engine.spawn(pending.send(engine.clone(), mode));
     receiver
 }
 
-/// Releases a claim in the background. Calls `on_result` with the result, or with an error if the store keeps
-/// failing until the timeout.
+/// Receives the result of a release, or an error if the store keeps failing until the timeout.
+type OnOutcome = Box<dyn FnOnce(&Rc<Engine>, Result<ReleaseOutcome>)>;
+
+/// A release that the store has not acknowledged yet.
 ///
-/// Retries continue until `expires`, when the store has dropped the claim itself. If claims end only with
-/// their session, retries continue indefinitely, because the session may carry other claims and last for
-/// days. A permanent error stops the retries.
-pub(crate) fn start_with(
-    engine: &Rc<Engine>,
-    claim: &Claim,
-    mode: ReleaseMode,
+/// It is retried until `expires`, when the store has dropped the claim itself. If claims end only with their session,
+/// retries continue indefinitely, because the session may carry other claims and last for days. A permanent error stops
+/// the retries.
+pub(crate) struct PendingRelease {
+    name: LockName,
+    id: ClaimId,
     expires: BootTime,
-    on_result: impl FnOnce(Result<ReleaseOutcome>) + 'static,
-) {
-    let (engine, name, id) = (engine.clone(), claim.name.clone(), claim.id);
-    engine.cleanup.in_progress.set(engine.cleanup.in_progress.get() + 1);
-    engine.cleanup.releases.update(|count| count + 1);
-    let expires_itself =
-        engine.store.capabilities().expiry == Expiry::PerClaim || fault!("session_claim_left_to_itself");
-    let pending =
-        Unacknowledged { name: name.clone(), ttl: claim.ttl, expires: expires_itself.then_some(expires) };
-    engine.cleanup.unacknowledged.borrow_mut().insert(id, pending);
-    engine.clone().spawn(async move {
-        let report_by = engine.clock.now().after(engine.settings.timeout);
-        let mut on_result = Some(on_result);
-        let mut tries = 0_u32;
-        loop {
-            let timeout = engine.settings.timeout;
-            let request = engine.store.release(&name, id, mode.clone());
-            match engine.call(Op::Release, Some(&name), timeout, request).await {
-                Ok(release) => {
-                    engine.cleanup.acknowledged(id);
-                    let outcome = ReleaseOutcome { release, repeated: tries > 0 };
-                    if let Some(on_result) = on_result.take() {
-                        on_result(Ok(outcome));
-                    }
-                    break;
-                }
-                Err(error) => {
-                    if tries == 0 {
-                        engine.emit(&Event::ReleaseFailed { name: name.clone(), error: error.clone() });
-                    }
-                    let now = engine.clock.now();
-                    let permanent = !error.is_retryable() && !error.outcome_unknown();
-                    // The TTL may be shorter than the timeout. In that case, report the store's error at
-                    // expiry.
-                    if (now >= report_by || now >= expires || permanent)
-                        && let Some(on_result) = on_result.take()
-                    {
-                        on_result(Err(error));
-                    }
-                    if permanent || (expires_itself && now >= expires) {
-                        engine.cleanup.gave_up(id, now);
-                        break;
-                    }
-                }
-            }
-            let delay = BACKOFF.delay(tries);
-            tries += 1;
-            Box::pin(engine.clock.sleep_until(engine.clock.now().after(delay))).await;
+    expires_itself: bool,
+    /// When to report an error if the release is still failing.
+    report_by: BootTime,
+    failures: u32,
+    on_outcome: Option<OnOutcome>,
+}
+
+impl PendingRelease {
+    /// Starts to track the release of the claim with this name, id and TTL.
+    fn new(
+        engine: &Engine,
+        (name, id, ttl): (&LockName, ClaimId, Duration),
+        expires: BootTime,
+        on_outcome: impl FnOnce(&Rc<Engine>, Result<ReleaseOutcome>) + 'static,
+    ) -> Self {
+        engine.cleanup.in_progress.update(|count| count + 1);
+        engine.cleanup.releases.update(|count| count + 1);
+        let expires_itself =
+            engine.store.capabilities().expiry == Expiry::PerClaim || fault!("session_claim_left_to_itself");
+        let pending = Unacknowledged { name: name.clone(), ttl, expires: expires_itself.then_some(expires) };
+        engine.cleanup.unacknowledged.borrow_mut().insert(id, pending);
+        let (name, report_by) = (name.clone(), engine.clock.now().after(engine.settings.timeout));
+        Self {
+            name,
+            id,
+            expires,
+            expires_itself,
+            report_by,
+            failures: 0,
+            on_outcome: Some(Box::new(on_outcome)),
         }
-        engine.cleanup.in_progress.set(engine.cleanup.in_progress.get() - 1);
+    }
+
+    /// Sends the release by itself, and retries it.
+    async fn send(mut self, engine: Rc<Engine>, mode: ReleaseMode) {
+        loop {
+            if let Some(retries) = self.failures.checked_sub(1) {
+                Box::pin(engine.clock.sleep_until(engine.clock.now().after(BACKOFF.delay(retries)))).await;
+            }
+            let request = engine.store.release(&self.name, self.id, mode.clone());
+            let response = engine.call(Op::Release, Some(&self.name), engine.settings.timeout, request).await;
+            if self.finish(&engine, response) {
+                return;
+            }
+        }
+    }
+
+    /// Handles the response to one attempt. Returns `false` if another is needed.
+    fn finish(&mut self, engine: &Rc<Engine>, response: Result<Release>) -> bool {
+        match response {
+            Ok(release) => {
+                engine.cleanup.acknowledged(self.id);
+                self.report(engine, Ok(ReleaseOutcome { release, repeated: self.failures > 0 }));
+            }
+            Err(error) => {
+                if self.failures == 0 {
+                    engine.emit(&Event::ReleaseFailed { name: self.name.clone(), error: error.clone() });
+                }
+                self.failures = self.failures.saturating_add(1);
+                let now = engine.clock.now();
+                let permanent = !error.is_retryable() && !error.outcome_unknown();
+                // The TTL may be shorter than the timeout. In that case, report the store's error at expiry.
+                if now >= self.report_by || now >= self.expires || permanent {
+                    self.report(engine, Err(error));
+                }
+                if !(permanent || self.expires_itself && now >= self.expires) {
+                    return false;
+                }
+                engine.cleanup.gave_up(self.id, now);
+            }
+        }
+        engine.cleanup.in_progress.update(|count| count - 1);
         engine.cleanup.releases.update(|count| count - 1);
         engine.cleanup.done.notify_waiters();
-    });
+        true
+    }
+
+    fn report(&mut self, engine: &Rc<Engine>, outcome: Result<ReleaseOutcome>) {
+        if let Some(on_outcome) = self.on_outcome.take() {
+            on_outcome(engine, outcome);
+        }
+    }
+}
+
+/// Sends one batch of releases that need no tombstone. Each one that fails is retried by itself.
+pub(super) async fn send_settled(engine: Rc<Engine>, batch: Vec<PendingRelease>) {
+    let leases: Vec<_> = batch.iter().map(|pending| (pending.name.clone(), pending.id)).collect();
+    let mut batch: Vec<_> = batch.into_iter().map(Some).collect();
+    let on_result = |index: usize, response| {
+        if let Some(mut pending) = batch[index].take()
+            && !pending.finish(&engine, response)
+        {
+            engine.spawn(pending.send(engine.clone(), ReleaseMode::Open));
+        }
+    };
+    let call =
+        async |on_result: OnResult<'_, Release>| engine.store.release_settled(&leases, on_result).await;
+    engine.call_batch(Op::Release, (&leases, |(name, _)| name), call, on_result).await;
 }
 
 /// Returns the error for a request that got no reply because the engine has shut down.

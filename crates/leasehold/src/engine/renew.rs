@@ -7,99 +7,81 @@ mod transfer;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Claim, Clock, Cohort, Error, Grant, LockMode, Result, Tenure, Token, fault};
+use leasehold_core::{BootTime, Claim, ClaimId, Clock, Error, LockMode, Result, Tenure, Token, fault};
+use slab::Slab;
 use tokio::sync::{Notify, oneshot};
 
-use crate::engine::Engine;
-use crate::engine::options::{self, AcquireOptions, Limits};
-use crate::engine::panics;
 use crate::engine::state::{Extended, LeaseInner};
-use crate::engine::wait_queue::{Handoff, WaitQueue};
+use crate::engine::{options, panics};
 
 pub(crate) use data_loss::watch_data_loss;
 pub(crate) use task::{lose, run};
-pub(crate) use transfer::{adopt, begin_transfer};
+pub(crate) use transfer::{adopt, begin_transfer, persist};
 
 /// Renewals due within this window are batched into one wake-up and one round trip.
 const BATCH_WINDOW: Duration = Duration::from_millis(10);
 /// The number of leases to scan before yielding to other tasks.
 const SCAN_CHUNK: usize = 1024;
 
-/// The renewal state of a lease: its claim, its grant and its current tenure.
-#[derive(Debug, Clone)]
+/// Whether the store remembers a claim's id, and so would not grant it again (clause 20 of the store contract).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Record {
+    /// It may not. The claim was sent only once, so a grant can be released without a tombstone.
+    Fresh,
+    /// It may not, and the id may be in use elsewhere.
+    Missing,
+    /// It does.
+    Kept,
+}
+
+/// The state of a claim that all of its tenures share.
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct RenewalState {
-    pub(crate) claim: Arc<Claim>,
-    pub(crate) limits: Limits,
-    /// The first token of the reserved range.
-    pub(crate) first: Token,
-    /// The number of tokens in the range.
-    pub(crate) reserved: u32,
-    pub(crate) tenure: Tenure,
+    pub(crate) claim_id: ClaimId,
+    /// The sequence number of the claim's mode.
+    pub(crate) reshape: u32,
+    pub(crate) record: Record,
     /// When the granted claim was sent.
     pub(crate) since: BootTime,
     /// The TTL of the last grant or renewal.
     pub(crate) granted: Duration,
     /// When the last successful request was sent.
     pub(crate) sent: BootTime,
-    pub(crate) until: BootTime,
     /// The number of successful renewals.
     pub(crate) renewals: u32,
     /// The number of consecutive failed renewals.
     pub(crate) failures: u32,
-    /// The local wait queue behind this lease.
-    pub(crate) queue: Option<Arc<WaitQueue>>,
+    /// Whether other tasks of this client queue behind the lease until it vacates its name.
+    pub(crate) occupies_name: bool,
     /// Whether the lease is being handed over, so that another owner may take it at any time.
     pub(crate) transferring: bool,
 }
 
 impl RenewalState {
-    /// Creates the state for a claim that was sent at `sent`, with no local wait queue.
-    pub(crate) fn begun(claim: Arc<Claim>, limits: Limits, grant: Grant, sent: BootTime) -> Self {
-        let Grant { token, tokens, ttl } = grant;
+    /// Creates the state for a claim that was sent at `sent` and granted for `ttl`.
+    pub(crate) fn begun(claim: &Claim, ttl: Duration, sent: BootTime) -> Self {
         Self {
-            first: token,
-            reserved: tokens,
-            tenure: Tenure { count: 1, token, note: claim.note.clone() },
-            claim,
-            limits,
+            claim_id: claim.id,
+            reshape: claim.reshape,
+            record: Record::Kept,
             since: sent,
             granted: ttl,
             sent,
-            until: options::valid_until(sent, ttl),
             renewals: 0,
             failures: 0,
-            queue: None,
+            occupies_name: false,
             transferring: false,
         }
     }
 
-    /// Creates the `LeaseInner` for the current tenure.
-    pub(crate) fn create_lease(&self, engine: &Engine) -> Arc<LeaseInner> {
-        let Self { claim, tenure, until, queue, .. } = self;
-        let queue = queue.as_ref().map_or_else(Weak::new, Arc::downgrade);
-        Arc::new(LeaseInner::first(claim, tenure.token, (engine.clock.now(), *until), &engine.clock, queue))
-    }
-
-    /// Returns the local queue if handoffs are possible, which takes more than one token.
-    fn handoff_queue(&self) -> Option<&Arc<WaitQueue>> {
-        self.queue.as_ref().filter(|_| self.reserved > 1)
-    }
-
-    /// Creates the handoff state that the tasks of the local queue share.
-    fn handoff(&self, lease: &Arc<LeaseInner>, options: &Arc<AcquireOptions>) -> Handoff {
-        let Self { first, reserved, tenure, since, granted, failures, .. } = self;
-        Handoff {
-            lease: lease.clone(),
-            tenure: tenure.clone(),
-            options: options.clone(),
-            cohort: Cohort { first: *first, run: *reserved, since: *since, tenures: tenure.count },
-            granted: *granted,
-            failing: *failures > 0,
-            handed: None,
-        }
+    /// Rebuilds the claim of a lease.
+    pub(crate) fn claim(&self, lease: &LeaseInner) -> Claim {
+        let (name, share) = (lease.name.clone(), lease.mode());
+        Claim { name, id: self.claim_id, share, reshape: self.reshape, ..lease.terms.claim.clone() }
     }
 }
 
@@ -110,15 +92,26 @@ struct Entry {
     renewal: RenewalState,
     /// When the next renewal is due.
     renew_at: BootTime,
-    /// When to check the lease next.
-    check_at: Option<BootTime>,
+    /// The time under which the lease was last put in the schedule.
+    check_at: BootTime,
     /// Whether the lease is lost but its holder has not released it yet.
     lost: bool,
     in_flight: bool,
     /// Whether data loss was suspected after the last renewal was sent, so that its response may be stale.
     loss_suspected: bool,
-    /// The callers waiting for the result of the next renewal.
-    ensuring: Vec<oneshot::Sender<Result<()>>>,
+}
+
+/// Identifies an entry. Slots are reused, so the id keeps a late response from extending the slot's next lease.
+#[derive(Debug, Clone, Copy)]
+struct Key {
+    slot: u32,
+    renewal_id: u64,
+}
+
+impl Key {
+    fn of(lease: &LeaseInner) -> Self {
+        Self { slot: lease.slot.load(Ordering::SeqCst), renewal_id: lease.renewal_id }
+    }
 }
 
 /// Replies to a caller that requested a renewal and may have stopped waiting.
@@ -138,23 +131,24 @@ pub(crate) struct Watchdog {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// Entries are boxed because B-tree nodes are about half empty.
-    entries: BTreeMap<u64, Box<Entry>>,
+    entries: Slab<Entry>,
     schedule: Schedule,
+    /// The callers that wait for the result of a lease's next renewal, by renewal id.
+    ensuring: BTreeMap<u64, Vec<oneshot::Sender<Result<()>>>>,
 }
 
-/// The schedule of lease checks, ordered by time.
+/// The slots of the leases to check, ordered by time.
 #[derive(Debug, Default)]
-struct Schedule(BTreeSet<(BootTime, u64)>);
+struct Schedule(BTreeSet<(BootTime, u32)>);
 
 impl Schedule {
-    fn plan(&mut self, id: u64, entry: &mut Entry, at: Option<BootTime>) {
-        if let Some(old) = entry.check_at {
-            self.0.remove(&(old, id));
-        }
-        entry.check_at = at;
+    /// Moves a lease's next check to `at`, or cancels it.
+    fn plan(&mut self, entry: &mut Entry, at: Option<BootTime>) {
+        let slot = Key::of(&entry.lease).slot;
+        self.0.remove(&(entry.check_at, slot));
         if let Some(at) = at {
-            self.0.insert((at, id));
+            entry.check_at = at;
+            self.0.insert((at, slot));
         }
     }
 }
@@ -162,63 +156,52 @@ impl Schedule {
 impl Entry {
     /// Updates the entry to the current holder. Local handoffs happen without notifying the watchdog.
     fn catch_up(&mut self) {
-        let Self { lease, renewal, .. } = self;
-        let other = |handoff: &mut Handoff| {
-            (handoff.lease.id != lease.id)
-                .then(|| (handoff.lease.clone(), handoff.tenure.clone(), handoff.options.limits()))
-        };
-        if let Some(now) =
-            renewal.handoff_queue().and_then(|queue| queue.with_handoff(lease.renewal_id, other)?)
-        {
-            (*lease, renewal.tenure, renewal.limits) = now;
+        let Some(queue) = self.lease.queue() else { return };
+        if let Some(current) = queue.with_handoff(self.lease.renewal_id, |handoff| handoff.lease.clone()) {
+            self.lease = current;
         }
     }
 
-    /// Stops local handoffs, so that the entry's holder is final. Returns the local queue.
-    fn stop_handoffs(&mut self) -> Option<Arc<WaitQueue>> {
-        let queue = self.renewal.queue.take()?;
-        if let Some(handoff) = queue.disable_handoffs(self.lease.renewal_id) {
-            let limits = handoff.options.limits();
-            (self.lease, self.renewal.tenure, self.renewal.limits) = (handoff.lease, handoff.tenure, limits);
+    /// Stops local handoffs, so that the entry's holder is final.
+    fn stop_handoffs(&mut self) {
+        if let Some(handoff) =
+            self.lease.queue().and_then(|queue| queue.disable_handoffs(self.lease.renewal_id))
+        {
+            self.lease = handoff.lease;
         }
-        Some(queue)
     }
 
     /// Extends the current holder's lease.
-    fn extend(&mut self, until: BootTime, granted: Duration) -> Extended {
-        let Self { lease, renewal, .. } = self;
-        let extended = renewal.handoff_queue().and_then(|queue| {
-            queue.with_handoff(lease.renewal_id, |handoff| {
+    fn extend(&self, until: BootTime, granted: Duration) -> Extended {
+        let extended = self.lease.queue().and_then(|queue| {
+            queue.with_handoff(self.lease.renewal_id, |handoff| {
                 (handoff.granted, handoff.failing) = (granted, false);
                 handoff.lease.extend(until)
             })
         });
-        extended.unwrap_or_else(|| lease.extend(until))
+        extended.unwrap_or_else(|| self.lease.extend(until))
+    }
+
+    /// Returns the time of the next renewal, or the end of the maximum hold time if that is earlier.
+    fn next_check(&self) -> BootTime {
+        self.lease.max_hold_end().map_or(self.renew_at, |end| end.min(self.renew_at))
     }
 }
 
 impl Inner {
-    /// Returns a lease's entry, updated to the current holder.
-    fn entry(&mut self, renewal_id: u64) -> Option<&mut Entry> {
-        Some(self.entry_and_schedule(renewal_id)?.0)
-    }
-
-    /// Like `entry`, but also returns the schedule.
-    fn entry_and_schedule(&mut self, renewal_id: u64) -> Option<(&mut Entry, &mut Schedule)> {
-        let entry = self.entries.get_mut(&renewal_id)?;
+    /// Returns a claim's entry, updated to the current holder, and the schedule.
+    fn entry(&mut self, key: Key) -> Option<(&mut Entry, &mut Schedule)> {
+        let entry = self
+            .entries
+            .get_mut(key.slot as usize)
+            .filter(|entry| entry.lease.renewal_id == key.renewal_id)?;
         entry.catch_up();
         Some((entry, &mut self.schedule))
     }
 
     /// Returns the entry only if `lease` is still its current tenure, that is, has not been handed off.
-    fn entry_of(&mut self, lease: &LeaseInner) -> Option<&mut Entry> {
-        self.entry(lease.renewal_id).filter(|entry| entry.lease.id == lease.id)
-    }
-
-    fn schedule(&mut self, id: u64, at: Option<BootTime>) {
-        if let Some(entry) = self.entries.get_mut(&id) {
-            self.schedule.plan(id, entry, at);
-        }
+    fn entry_of(&mut self, lease: &LeaseInner) -> Option<(&mut Entry, &mut Schedule)> {
+        self.entry(Key::of(lease)).filter(|(entry, _)| entry.lease.id == lease.id)
     }
 }
 
@@ -227,104 +210,73 @@ impl Watchdog {
         Self { clock, inner: RefCell::default(), alarm: Cell::default(), changed: Notify::new() }
     }
 
-    /// Registers a lease, and enables local handoffs if it has spare tokens.
-    pub(crate) fn add_for(
-        &self,
-        lease: Arc<LeaseInner>,
-        renewal: RenewalState,
-        options: &Arc<AcquireOptions>,
-    ) {
-        if let Some(queue) = renewal.handoff_queue() {
-            queue.enable_handoffs(renewal.handoff(&lease, options));
-        }
-        self.add(lease, renewal);
-    }
-
     /// Registers a lease for renewal.
     pub(crate) fn add(&self, lease: Arc<LeaseInner>, renewal: RenewalState) {
-        let id = lease.renewal_id;
-        let renew_at = renewal.sent.after(options::renew_after(renewal.granted)).max(self.clock.now());
-        let check_at = task::max_hold_end(&lease, &renewal).map_or(renew_at, |end| renew_at.min(end));
-        let mut entry = Box::new(Entry {
-            lease,
-            renewal,
-            renew_at,
-            check_at: None,
-            lost: false,
-            in_flight: false,
-            loss_suspected: false,
-            ensuring: Vec::new(),
-        });
-        let mut inner = self.inner.borrow_mut();
-        inner.schedule.plan(id, &mut entry, Some(check_at));
-        inner.entries.insert(id, entry);
-        drop(inner);
-        self.wake_if_due_earlier();
+        let renew_at = renewal.sent.after(options::renew_after(renewal.granted)).max(lease.since);
+        let (lost, in_flight, loss_suspected) = (false, false, false);
+        let mut entry =
+            Entry { lease, renewal, renew_at, check_at: renew_at, lost, in_flight, loss_suspected };
+        entry.check_at = entry.next_check();
+        let Inner { entries, schedule, .. } = &mut *self.inner.borrow_mut();
+        // Memory runs out long before the slots do.
+        let slot = u32::try_from(entries.vacant_key()).unwrap_or(u32::MAX);
+        entry.lease.slot.store(slot, Ordering::SeqCst);
+        schedule.0.insert((entry.check_at, slot));
+        self.wake_for(entry.check_at);
+        entries.insert(entry);
     }
 
-    /// Wakes the watchdog if its timer would fire too late. A timer that fires too early is left alone: it is
+    /// Wakes the watchdog if its timer would fire after `check`. A timer that fires too early is left alone: it is
     /// harmless, and resetting it costs a system call.
-    fn wake_if_due_earlier(&self) {
-        if self.next_check().is_some_and(|next| self.alarm.get().is_none_or(|alarm| next < alarm)) {
+    fn wake_for(&self, check: BootTime) {
+        if self.alarm.get().is_none_or(|alarm| check < alarm) {
             self.changed.notify_one();
         }
     }
 
-    /// Schedules an immediate check of these leases, because their state has changed.
-    pub(crate) fn recheck(&self, ids: &[u64]) {
-        let now = self.clock.now();
-        let mut inner = self.inner.borrow_mut();
-        for id in ids {
-            if inner.entries.get(id).is_some_and(|entry| !entry.lost) {
-                inner.schedule(*id, Some(now));
+    /// Schedules an immediate check of these leases or their successors, because their state has changed.
+    pub(crate) fn recheck(&self, leases: &[Arc<LeaseInner>]) {
+        let (now, mut inner) = (self.clock.now(), self.inner.borrow_mut());
+        for lease in leases {
+            if let Some((entry, schedule)) = inner.entry(Key::of(lease)).filter(|(entry, _)| !entry.lost) {
+                schedule.plan(entry, Some(now));
             }
         }
         self.changed.notify_one();
     }
 
+    /// Runs `work` on the state of a lease, unless it has been released or handed off.
+    fn update<T>(&self, lease: &LeaseInner, work: impl FnOnce(&mut RenewalState) -> T) -> Option<T> {
+        self.inner.borrow_mut().entry_of(lease).map(|(entry, _)| work(&mut entry.renewal))
+    }
+
     /// Returns the current claim of a lease.
-    pub(crate) fn claim(&self, lease: &LeaseInner) -> Option<Arc<Claim>> {
-        self.inner.borrow_mut().entry_of(lease).map(|entry| entry.renewal.claim.clone())
+    pub(crate) fn claim(&self, lease: &LeaseInner) -> Option<Claim> {
+        self.update(lease, |renewal| renewal.claim(lease))
     }
 
     /// Returns the lease's claim with the next sequence number. Among requests that change the mode, the
     /// highest number wins, whichever arrives first.
     pub(crate) fn next_claim(&self, lease: &LeaseInner) -> Option<Claim> {
-        let mut inner = self.inner.borrow_mut();
-        let renewal = &mut inner.entry_of(lease)?.renewal;
-        let mut claim = Claim::clone(&renewal.claim);
-        if !fault!("shrinks_late") {
-            claim.reshape += 1;
-        }
-        renewal.claim = Arc::new(claim.clone());
-        Some(claim)
+        self.update(lease, |renewal| {
+            renewal.reshape += u32::from(!fault!("shrinks_late"));
+            renewal.claim(lease)
+        })
     }
 
-    /// Records a lease's new mode and, for an upgrade, its new token. Detaches and returns the local queue,
-    /// whose waiters want the old mode.
-    pub(crate) fn set_mode(
-        &self,
-        lease: &LeaseInner,
-        mode: LockMode,
-        token: Option<Token>,
-    ) -> Option<Arc<WaitQueue>> {
+    /// Records a lease's new mode and, for an upgrade, its new token. Returns whether the caller must vacate the
+    /// lease's name, whose local waiters want the old mode.
+    pub(crate) fn set_mode(&self, lease: &LeaseInner, mode: LockMode, token: Option<Token>) -> bool {
         let mut inner = self.inner.borrow_mut();
-        let entry = inner.entry_of(lease)?;
-        let queue = entry.stop_handoffs();
-        let renewal = &mut entry.renewal;
-        renewal.claim = Arc::new(Claim { share: mode, ..Claim::clone(&renewal.claim) });
-        if let Some(token) = token {
-            (renewal.tenure.token, renewal.first, renewal.reserved) = (token, token, 1);
-        }
-        entry.lease.mode_state.set(mode, token);
-        queue
+        let Some((entry, _)) = inner.entry_of(lease) else { return false };
+        entry.stop_handoffs();
+        entry.lease.set_mode(mode, token);
+        std::mem::take(&mut entry.renewal.occupies_name)
     }
 
     /// Returns the claim and tenure that another process needs to continue the lease.
     pub(crate) fn credentials(&self, lease: &LeaseInner) -> Option<(Claim, Tenure)> {
-        let mut inner = self.inner.borrow_mut();
-        let renewal = &inner.entry_of(lease)?.renewal;
-        Some((Claim::clone(&renewal.claim), renewal.tenure.clone()))
+        Some((self.claim(lease)?, lease.tenure()))
     }
 
     /// Returns the live leases for which `wanted` is true, with their modes. Yields during a long scan so
@@ -333,10 +285,17 @@ impl Watchdog {
         &self,
         wanted: impl Fn(&LeaseInner) -> bool,
     ) -> Vec<(Arc<LeaseInner>, LockMode)> {
-        let (mut found, mut from) = (Vec::new(), 0);
-        while let Some(next) = self.scan_chunk(from, &wanted, &mut found) {
-            from = next;
-            tokio::task::yield_now().await;
+        let (mut found, slots) = (Vec::new(), self.inner.borrow().entries.capacity());
+        for slot in 0..slots {
+            if let Some(entry) =
+                self.inner.borrow_mut().entries.get_mut(slot).filter(|entry| wanted(&entry.lease))
+            {
+                entry.catch_up();
+                found.push((entry.lease.clone(), entry.lease.mode()));
+            }
+            if slot % SCAN_CHUNK == SCAN_CHUNK - 1 {
+                tokio::task::yield_now().await;
+            }
         }
         found.retain(|(lease, _)| lease.reason().is_none());
         found
@@ -345,52 +304,44 @@ impl Watchdog {
     /// Returns every lease that has not been reported lost.
     pub(crate) fn unfinished(&self) -> Vec<Arc<LeaseInner>> {
         let mut inner = self.inner.borrow_mut();
-        let entries = inner.entries.values_mut().filter(|entry| !entry.lost);
-        let leases = entries.map(|entry| {
+        let leases = inner.entries.iter_mut().filter(|(_, entry)| !entry.lost).map(|(_, entry)| {
             entry.catch_up();
             entry.lease.clone()
         });
         leases.collect()
     }
 
-    /// Scans one chunk of leases, starting at id `from`. Returns the id to continue from.
-    fn scan_chunk(
-        &self,
-        from: u64,
-        wanted: impl Fn(&LeaseInner) -> bool,
-        found: &mut Vec<(Arc<LeaseInner>, LockMode)>,
-    ) -> Option<u64> {
-        let mut inner = self.inner.borrow_mut();
-        let mut entries = inner.entries.range_mut(from..);
-        for (_, entry) in entries.by_ref().take(SCAN_CHUNK).filter(|(_, entry)| wanted(&entry.lease)) {
-            entry.catch_up();
-            found.push((entry.lease.clone(), entry.renewal.claim.share));
-        }
-        entries.next().map(|(next, _)| *next)
-    }
-
     /// Unregisters a lease. The result of any renewal in flight is ignored.
     pub(crate) fn remove(&self, lease: &LeaseInner) -> Option<RenewalState> {
         let mut inner = self.inner.borrow_mut();
-        let queue = inner.entry_of(lease)?.stop_handoffs();
-        inner.schedule(lease.renewal_id, None);
-        let entry = inner.entries.remove(&lease.renewal_id)?;
-        let until = entry.lease.until();
-        Some(RenewalState { until, queue, ..entry.renewal })
+        let (entry, schedule) = inner.entry_of(lease)?;
+        entry.stop_handoffs();
+        schedule.plan(entry, None);
+        inner.ensuring.remove(&lease.renewal_id);
+        let entry = inner.entries.try_remove(Key::of(lease).slot as usize)?;
+        if inner.entries.is_empty() && inner.entries.capacity() > SCAN_CHUNK {
+            inner.entries = Slab::new();
+        }
+        Some(entry.renewal)
     }
 
     /// Renews a lease now, and sends the result to `reply`.
     pub(crate) fn ensure(&self, lease: &LeaseInner, reply: oneshot::Sender<Result<()>>) {
-        let now = self.clock.now();
-        let mut inner = self.inner.borrow_mut();
-        let Some(entry) = inner.entry_of(lease).filter(|entry| !entry.lost) else {
+        let (now, mut inner) = (self.clock.now(), self.inner.borrow_mut());
+        let Some((entry, schedule)) = inner.entry_of(lease).filter(|(entry, _)| !entry.lost) else {
             send_reply(reply, lease.check().map(drop).map_err(Error::from));
             return;
         };
-        entry.ensuring.push(reply);
         entry.renew_at = now;
-        inner.schedule(lease.renewal_id, Some(now));
+        schedule.plan(entry, Some(now));
+        inner.ensuring.entry(lease.renewal_id).or_default().push(reply);
         self.changed.notify_one();
+    }
+
+    /// Sends a result to the callers that wait for a lease's renewal.
+    fn reply_to_ensure(&self, key: Key, result: &Result<()>) {
+        let replies = self.inner.borrow_mut().ensuring.remove(&key.renewal_id);
+        replies.into_iter().flatten().for_each(|reply| send_reply(reply, result.clone()));
     }
 
     fn next_check(&self) -> Option<BootTime> {
@@ -398,13 +349,25 @@ impl Watchdog {
     }
 
     /// Removes and returns the checks that are due now, or soon enough to join the same batch.
-    fn due(&self, now: BootTime) -> Vec<u64> {
+    fn due(&self, now: BootTime) -> Vec<Key> {
         let (soon, mut due) = (now.after(BATCH_WINDOW), Vec::new());
-        let Schedule(schedule) = &mut self.inner.borrow_mut().schedule;
-        while let Some((_, id)) = schedule.first().filter(|(at, _)| *at <= soon) {
-            due.push(*id);
+        let Inner { entries, schedule: Schedule(schedule), .. } = &mut *self.inner.borrow_mut();
+        while let Some((_, slot)) = schedule.first().filter(|(at, _)| *at <= soon) {
+            due.extend(entries.get(*slot as usize).map(|entry| Key::of(&entry.lease)));
             schedule.pop_first();
         }
         due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// With the name and the two indexes, these make up the memory of a held lease.
+    #[test]
+    fn leases_are_small() {
+        let sizes = [size_of::<Entry>(), size_of::<LeaseInner>(), size_of::<crate::Lease>()];
+        assert!(sizes.iter().zip([96, 136, 32]).all(|(size, limit)| *size <= limit), "{sizes:?}");
     }
 }

@@ -38,7 +38,7 @@ impl Retry {
     pub(crate) fn should_give_up(&mut self, engine: &Engine, error: &Error) -> bool {
         if !error.outcome_unknown() {
             // The store's clock may have stepped, which makes claims look late. Discard the estimate.
-            engine.record_server_time(None);
+            engine.claims.record_server_time(None);
         }
         let now = engine.clock.now();
         let since = *self.failing_since.get_or_insert(now);

@@ -22,7 +22,11 @@ pub(crate) async fn close(engine: &Engine, timeout: Duration) -> Result<()> {
     let (clock, timeout) = (&engine.clock, timeout.max(MIN_CLEANUP));
     let deadline = clock.now().after(timeout);
     engine.closing.cancel();
+    engine.close_inbox();
     let drain = async {
+        // First attempts now move to local queues, and are failed and withdrawn there.
+        engine.settings.queues.close();
+        engine.first_attempts.idle().await;
         engine.fail_all_waiters().await;
         // Tasks that were just spawned have yet to register with the cleanup tracker.
         tokio::task::yield_now().await;
@@ -62,7 +66,7 @@ pub(crate) async fn expire_remaining(engine: &Rc<Engine>) {
             // A renewal that was in flight has extended it.
             ends.insert((lease.until(), id), lease);
         } else if lease.reason().is_none() {
-            renew::lose(engine, lease.renewal_id, LostReason::Expired);
+            renew::lose(engine, &lease, LostReason::Expired);
         }
     }
 }

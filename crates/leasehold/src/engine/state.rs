@@ -3,131 +3,158 @@
 pub(crate) mod heartbeat;
 mod mode;
 pub(crate) mod status;
+pub(crate) mod terms;
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Claim, Clock, LockName, Lost, LostReason, Owner, Process, Token, fault};
+use leasehold_core::{BootTime, Clock, LockMode, LockName, Lost, LostReason, Tenure, Token, fault};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::deadlock::nesting::Caller;
+use crate::engine::deadlock::nesting::{Caller, Nesting, TaskId};
+use crate::engine::options::AcquireOptions;
 use crate::engine::state::heartbeat::Heartbeat;
 use crate::engine::state::mode::ModeState;
 use crate::engine::state::status::{LeaseState, PendingNotification, Status, StatusCell};
+use crate::engine::state::terms::Terms;
 use crate::engine::wait_queue::WaitQueue;
 
 /// The id of the next tenure.
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
-/// The shared state of one tenure of a lease.
+/// The shared state of one tenure of a lease. A client may hold a million, so it is kept small.
 #[derive(Debug)]
 pub(crate) struct LeaseInner {
     /// The tenure's unique id.
     pub(crate) id: u64,
-    /// The watchdog's id for the claim, which is the id of its first tenure.
+    /// The id of the claim's first tenure.
     pub(crate) renewal_id: u64,
+    /// The claim's slot in the watchdog's table.
+    pub(super) slot: AtomicU32,
     pub(crate) name: LockName,
-    /// The current mode and token.
-    pub(crate) mode_state: ModeState,
-    pub(crate) ttl: Duration,
-    owner: Arc<Owner>,
-    owner_id: OnceLock<String>,
+    pub(crate) terms: Arc<Terms>,
+    /// The number of this tenure within its claim, from 1.
+    pub(crate) count: u32,
+    token: AtomicU64,
     pub(crate) since: BootTime,
-    pub(crate) clock: Clock,
-    /// The process that was granted the lease. A forked child does not inherit it.
-    process: Process,
     /// The expiry, in nanoseconds on the boot clock. Permanently 0 once the lease has ended.
     until: AtomicU64,
     /// Set once the acquire has returned the lease. Until then it is not renewed.
     received: AtomicBool,
     /// Set once a task listens for the loss of the lease.
     listened_to: AtomicBool,
-    /// The liveness of the future that holds this lease while it waits for other locks, if there is one.
-    heartbeat: Mutex<Option<Arc<Heartbeat>>>,
-    /// When the holder could start work. Time spent waiting for the other locks of a set does not count.
-    begun: AtomicU64,
     /// Set if the holder marked the lease as unused, so that releasing it skips the `at_least` cooldown.
     unused: AtomicBool,
-    /// The caller, if the lease came from an acquire.
-    caller: OnceLock<Caller>,
+    /// The fingerprint of the task that acquired the lease, or 0.
+    task: AtomicU64,
     status_cell: StatusCell,
-    /// The local queue that the lease can be handed off to.
-    queue: Weak<WaitQueue>,
+    extras: OnceLock<Box<Extras>>,
+}
+
+/// The state that most leases never need.
+#[derive(Debug, Default)]
+struct Extras {
+    gathering: Mutex<Option<Gathering>>,
+    /// The scope and runs that enclosed the acquire.
+    nesting: OnceLock<Arc<Nesting>>,
+    mode_state: OnceLock<ModeState>,
+}
+
+/// The progress of an acquire of several locks, which this lease is part of.
+#[derive(Debug, Clone)]
+enum Gathering {
+    /// The future that holds this lease still waits for other locks.
+    Waiting(Arc<Heartbeat>),
+    /// All locks have been held since this time.
+    Complete(BootTime),
 }
 
 impl LeaseInner {
-    /// Creates the first tenure of a claim.
+    /// Creates the first tenure of a claim in this client, from the number of the tenure and its token.
     pub(crate) fn first(
-        claim: &Claim,
-        token: Token,
-        (since, until): (BootTime, BootTime),
-        clock: &Clock,
-        queue: Weak<WaitQueue>,
-    ) -> Self {
-        let Claim { name, ttl, owner, share: mode, .. } = claim;
-        let owned = (name.clone(), owner.clone(), clock.clone());
-        Self::new(None, owned, *ttl, Process::this(), ModeState::new(*mode, token), (since, until), queue)
+        name: LockName,
+        terms: Arc<Terms>,
+        tenure: (u32, Token),
+        until: BootTime,
+    ) -> Arc<Self> {
+        let since = terms.clock.now();
+        Arc::new(Self::new(name, terms, tenure, (since, until)))
     }
 
-    /// Creates the next tenure of the same claim, with the same expiry.
-    pub(crate) fn next(&self, token: Token, since: BootTime) -> Self {
-        let owned = (self.name.clone(), self.owner.clone(), self.clock.clone());
-        let mode_state = ModeState::new(self.mode_state.mode(), token);
-        let queue = self.queue.clone();
-        Self::new(
-            Some(self.renewal_id),
-            owned,
-            self.ttl,
-            self.process,
-            mode_state,
-            (since, self.until()),
-            queue,
-        )
+    /// Creates the next tenure of the same claim, with the same expiry, for a holder with these options.
+    pub(crate) fn next(&self, options: &AcquireOptions, token: Token, since: BootTime) -> Arc<Self> {
+        let (terms, tenure) = (self.terms.for_holder(options), (self.count + 1, token));
+        let next = Self::new(self.name.clone(), terms, tenure, (since, self.until()));
+        Arc::new(Self { renewal_id: self.renewal_id, slot: self.slot.load(Ordering::SeqCst).into(), ..next })
     }
 
     fn new(
-        renewal_id: Option<u64>,
-        (name, owner, clock): (LockName, Arc<Owner>, Clock),
-        ttl: Duration,
-        process: Process,
-        mode_state: ModeState,
+        name: LockName,
+        terms: Arc<Terms>,
+        (count, token): (u32, Token),
         (since, until): (BootTime, BootTime),
-        queue: Weak<WaitQueue>,
     ) -> Self {
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
         Self {
             id,
-            renewal_id: renewal_id.unwrap_or(id),
+            renewal_id: id,
+            slot: AtomicU32::new(u32::MAX),
             name,
-            mode_state,
-            ttl,
-            owner,
-            owner_id: OnceLock::new(),
+            terms,
+            count,
+            token: AtomicU64::new(token.get()),
             since,
-            clock,
-            process,
             until: AtomicU64::new(until.as_nanos()),
             received: AtomicBool::new(false),
             listened_to: AtomicBool::new(false),
-            heartbeat: Mutex::default(),
-            begun: AtomicU64::new(since.as_nanos()),
             unused: AtomicBool::new(false),
-            caller: OnceLock::new(),
+            task: AtomicU64::new(0),
             status_cell: StatusCell::new(),
-            queue,
+            extras: OnceLock::new(),
         }
+    }
+
+    fn extras(&self) -> &Extras {
+        self.extras.get_or_init(Box::default)
     }
 
     /// Returns the local queue that the lease can be handed off to, if there is one.
     pub(crate) fn queue(&self) -> Option<Arc<WaitQueue>> {
-        self.queue.upgrade()
+        self.terms.queue.upgrade()
     }
 
-    /// Returns the owner's public id, `host/pid/tag`.
-    pub(crate) fn owner_id(&self) -> &str {
-        self.owner_id.get_or_init(|| self.owner.id())
+    pub(crate) fn clock(&self) -> &Clock {
+        &self.terms.clock
+    }
+
+    /// Returns the requested TTL.
+    pub(crate) fn ttl(&self) -> Duration {
+        self.terms.claim.ttl
+    }
+
+    pub(crate) fn tenure(&self) -> Tenure {
+        Tenure { count: self.count, token: self.token(), note: self.terms.note.clone() }
+    }
+
+    /// Returns the current mode.
+    pub(crate) fn mode(&self) -> LockMode {
+        let converted = self.extras.get().and_then(|extras| extras.mode_state.get());
+        converted.map_or(self.terms.claim.share, ModeState::mode)
+    }
+
+    /// Returns the state of the lease's conversions.
+    pub(crate) fn mode_state(&self) -> &ModeState {
+        self.extras().mode_state.get_or_init(|| ModeState::new(self.terms.claim.share))
+    }
+
+    /// Sets the mode and, for an upgrade, the new token.
+    pub(crate) fn set_mode(&self, mode: LockMode, token: Option<Token>) {
+        self.mode_state().set(mode);
+        if let Some(token) = token.filter(|_| !fault!("upgrade_keeps_token")) {
+            self.token.store(token.get(), Ordering::SeqCst);
+        }
     }
 
     /// Returns the expiry, or time zero once the lease has ended.
@@ -136,11 +163,11 @@ impl LeaseInner {
     }
 
     pub(crate) fn remaining(&self) -> Duration {
-        if self.is_forked() { Duration::ZERO } else { self.until().since(self.clock.now()) }
+        if self.is_forked() { Duration::ZERO } else { self.until().since(self.clock().now()) }
     }
 
     pub(crate) fn is_forked(&self) -> bool {
-        !self.process.is_this()
+        !self.terms.process.is_this()
     }
 
     /// Returns the token if the lease is valid now. A failure is permanent, because the caller may have acted
@@ -149,7 +176,7 @@ impl LeaseInner {
         if self.is_forked() {
             return Err(Lost::new(LostReason::Forked));
         }
-        if self.clock.now() >= self.until() {
+        if self.clock().now() >= self.until() {
             // If the lease already ended for another reason, that reason is kept.
             return Err(self.end(LostReason::Expired));
         }
@@ -158,13 +185,14 @@ impl LeaseInner {
 
     /// Returns the current token. It increases on an upgrade.
     pub(crate) fn token(&self) -> Token {
-        self.mode_state.token()
+        // Only valid tokens are stored, so the fallback is never used.
+        Token::new(self.token.load(Ordering::SeqCst)).unwrap_or(const { Token::new(1).unwrap() })
     }
 
     /// Extends the lease unless it has ended or expired. A lost lease is never revived, even if the store
     /// kept it a little longer.
     pub(crate) fn extend(&self, until: BootTime) -> Extended {
-        let now = self.clock.now().as_nanos();
+        let now = self.clock().now().as_nanos();
         let extended = self.until.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |end| {
             let alive = end != 0 && now < end;
             (alive || fault!("lost_comes_back")).then(|| end.max(until.as_nanos()))
@@ -256,14 +284,21 @@ impl LeaseInner {
     }
 
     /// Records the caller that acquired the lease.
-    pub(crate) fn set_caller(&self, caller: Caller) {
-        // A lease is acquired only once.
-        drop(self.caller.set(caller));
+    pub(crate) fn set_caller(&self, caller: &Caller) {
+        self.task.store(caller.task.fingerprint(), Ordering::SeqCst);
+        if let Some(nesting) = &caller.nesting {
+            // A lease is acquired only once.
+            drop(self.extras().nesting.set(nesting.clone()));
+        }
     }
 
-    /// Returns the caller, if the lease came from an acquire.
-    pub(crate) fn caller(&self) -> Option<&Caller> {
-        self.caller.get()
+    pub(crate) fn was_acquired_by(&self, task: TaskId) -> bool {
+        self.task.load(Ordering::SeqCst) == task.fingerprint()
+    }
+
+    /// Returns the scope and runs that enclosed the acquire, if there were any.
+    pub(crate) fn nesting(&self) -> Option<&Nesting> {
+        self.extras.get()?.nesting.get().map(Arc::as_ref)
     }
 
     pub(crate) fn mark_received(&self) {
@@ -285,26 +320,41 @@ impl LeaseInner {
     /// Ties the lease to a future that is still waiting for other locks. It is renewed only while that future
     /// is polled.
     pub(crate) fn tie_to(&self, heartbeat: &Arc<Heartbeat>) {
-        self.begun.store(u64::MAX, Ordering::SeqCst);
-        *self.heartbeat.lock().unwrap_or_else(PoisonError::into_inner) = Some(heartbeat.clone());
+        self.set_gathering(Gathering::Waiting(heartbeat.clone()));
     }
 
     /// Unties the lease from that future once all locks are held, and starts its hold time.
     pub(crate) fn begin(&self) {
-        self.begun.store(self.clock.now().as_nanos(), Ordering::SeqCst);
-        *self.heartbeat.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        self.set_gathering(Gathering::Complete(self.clock().now()));
     }
 
-    /// Returns the start of the hold time, or `None` while other locks are still being acquired.
-    pub(crate) fn begun(&self) -> Option<BootTime> {
-        Some(self.begun.load(Ordering::SeqCst)).filter(|begun| *begun != u64::MAX).map(BootTime::from_nanos)
+    fn set_gathering(&self, gathering: Gathering) {
+        *self.extras().gathering.lock().unwrap_or_else(PoisonError::into_inner) = Some(gathering);
+    }
+
+    fn gathering(&self) -> Option<Gathering> {
+        self.extras.get()?.gathering.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns when the lease reaches its maximum hold time, if it has one. Time spent waiting for the other locks of
+    /// a set does not count.
+    pub(crate) fn max_hold_end(&self) -> Option<BootTime> {
+        let max_hold = self.terms.limits.max_hold?;
+        match self.gathering() {
+            None => Some(self.since.after(max_hold)),
+            Some(Gathering::Waiting(_)) => None,
+            Some(Gathering::Complete(since)) => Some(since.after(max_hold)),
+        }
     }
 
     /// Returns whether the lease should be renewed: it was received, and any future that it is tied to was
     /// polled in the last `within`.
     pub(crate) fn should_renew(&self, within: Duration) -> bool {
-        let heartbeat = self.heartbeat.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        self.is_received() && heartbeat.is_none_or(|heartbeat| heartbeat.is_polled(within))
+        self.is_received()
+            && match self.gathering() {
+                Some(Gathering::Waiting(heartbeat)) => heartbeat.is_polled(within),
+                Some(Gathering::Complete(_)) | None => true,
+            }
     }
 }
 

@@ -27,11 +27,12 @@ impl Engine {
         panics::contain(|| tracing::error!(%error, "all leases of this client are lost"));
         self.settings.queues.mark_stopped();
         self.closing.cancel();
+        self.close_inbox();
         for queue in self.settings.queues.close() {
             self.fail(&queue, &error);
         }
         for lease in self.watchdog.unfinished() {
-            renew::lose(self, lease.renewal_id, LostReason::Expired);
+            renew::lose(self, &lease, LostReason::Expired);
         }
     }
 

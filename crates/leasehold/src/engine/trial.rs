@@ -9,7 +9,7 @@ use leasehold_core::{
 };
 
 use crate::engine::Engine;
-use crate::engine::acquire::{REFRESH, new_claim};
+use crate::engine::acquire::REFRESH;
 use crate::engine::options::AcquireOptions;
 use crate::engine::retry::{self, Retry};
 
@@ -92,7 +92,7 @@ impl<'a> Trial<'a> {
     }
 
     fn new_claim(&self, mode: LockMode) -> Result<Claim> {
-        new_claim(self.engine, &AcquireOptions { mode, ..self.options.clone() }, 1)
+        self.engine.claims.claim(&AcquireOptions { mode, ..self.options.clone() }, 1)
     }
 
     /// Sends a claim until it is granted, for at most the client's timeout.

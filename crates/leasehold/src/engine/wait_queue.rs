@@ -1,7 +1,7 @@
 //! The local wait queue: the tasks of this process that want the same lock share one claim in the store.
 //!
-//! Tasks join and leave the queue directly, from any thread. The engine runs the acquire loop for whichever
-//! waiter is first at the time.
+//! A queue exists only while a lock is contended. Tasks join and leave it directly, from any thread. The engine runs
+//! the acquire loop for whichever waiter is first at the time.
 
 mod handoff;
 pub(crate) mod registry;
@@ -37,8 +37,9 @@ pub(crate) struct Waiter {
 }
 
 impl Waiter {
-    fn deadline(&self) -> Option<BootTime> {
-        Some(self.requested_at.after(self.wait?))
+    /// Returns when the wait ends, if it is to last at least `min_wait`.
+    pub(crate) fn deadline(&self, min_wait: Duration) -> Option<BootTime> {
+        Some(self.requested_at.after(self.wait?.max(min_wait)))
     }
 }
 
@@ -56,12 +57,19 @@ pub(crate) struct TimedOutWaiter {
     pub(crate) held_here: bool,
 }
 
+impl TimedOutWaiter {
+    /// Describes a waiter whose first attempt has had no response.
+    pub(crate) fn unanswered(waiter: Waiter) -> Self {
+        Self { waiter, ahead: None, last_error: None, store_silent: true, held_here: false }
+    }
+}
+
 /// The state of a local queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// No claim is in progress.
+    /// The queue has been removed.
     Idle,
-    /// The acquire loop is running for the first waiter.
+    /// A claim is in progress for the first waiter.
     Acquiring,
     /// A local task holds the lease.
     Held,
@@ -106,10 +114,10 @@ struct State {
 }
 
 impl WaitQueue {
-    pub(crate) fn new(name: LockName, single: Option<u64>) -> Self {
+    fn new(name: LockName, single: Option<u64>, stage: Stage) -> Arc<Self> {
         let state = State {
-            stage: Stage::Idle,
-            waiters: VecDeque::with_capacity(1),
+            stage,
+            waiters: VecDeque::new(),
             handoff: None,
             reserve: handoff::INITIAL_RESERVE,
             had_handoffs: false,
@@ -117,11 +125,11 @@ impl WaitQueue {
             timeout_task: None,
             handoffs_watched: false,
             last_error: None,
-            responded: false,
+            responded: stage == Stage::Held,
             ahead: None,
         };
         let (stage_changed, changed, deadline_moved) = (Notify::new(), Notify::new(), Notify::new());
-        Self { name, single, state: Mutex::new(state), stage_changed, changed, deadline_moved }
+        Arc::new(Self { name, single, state: Mutex::new(state), stage_changed, changed, deadline_moved })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -144,20 +152,25 @@ impl WaitQueue {
         }
     }
 
-    /// Appends a waiter. Returns whether the engine must be notified.
-    pub(crate) fn join(&self, waiter: Waiter) -> bool {
+    /// Appends a waiter. Returns whether the engine must start the timeout task.
+    fn join(&self, waiter: Waiter) -> bool {
         let mut state = self.lock();
-        let deadline = waiter.deadline();
+        let deadline = waiter.deadline(Duration::ZERO);
         if state.stage == Stage::Acquiring && state.head().is_none() {
             // The last response was for waiters that have left.
             state.responded = false;
         }
         state.waiters.push_back(waiter);
-        let needs_timer = deadline.is_some() && state.alarm.is_none();
         if deadline.zip(state.alarm).is_some_and(|(deadline, alarm)| deadline < alarm) {
             self.deadline_moved.notify_one();
         }
-        needs_timer || state.stage == Stage::Idle
+        deadline.is_some() && state.alarm.is_none()
+    }
+
+    /// Adds the waiter that arrived before the queue existed.
+    pub(crate) fn push_front(&self, waiter: Waiter) {
+        self.lock().waiters.push_front(waiter);
+        self.deadline_moved.notify_one();
     }
 
     /// Returns the first task that is still waiting.
@@ -192,19 +205,20 @@ impl WaitQueue {
         if let Some(index) = state.waiters.iter().position(|waiter| waiter.seq == seq) {
             state.waiters.remove(index);
         }
-        if state.waiters.is_empty() {
-            // Free the buffer: most leases are held for a long time without waiters.
-            state.waiters = VecDeque::new();
-        }
         drop(state);
         self.changed.notify_one();
     }
 
-    /// Returns whether the queue will stay empty until a task joins. That requires handoffs to be off,
-    /// because a task that does not claim its handoff is queued again.
-    pub(crate) fn is_dormant(&self) -> bool {
-        let state = self.lock();
-        state.waiters.is_empty() && state.handoff.is_none()
+    /// If a local task holds the lock and the queue will stay empty until a task joins, ends its timeout task and
+    /// returns the stage that a new queue would start in. That requires handoffs to be off, because a task that does
+    /// not claim its handoff is queued again.
+    fn retire(&self) -> Option<Stage> {
+        let mut state = self.lock();
+        if state.stage != Stage::Held || !state.waiters.is_empty() || state.handoff.is_some() {
+            return None;
+        }
+        state.timeout_task.take().iter().for_each(AbortHandle::abort);
+        Some(if state.responded { Stage::Held } else { Stage::Acquiring })
     }
 
     /// Returns the tasks that are still waiting.
@@ -311,8 +325,7 @@ impl State {
 
     /// Returns when a wait ends. Until the first attempt is complete, it lasts at least `first_attempt`.
     fn deadline(&self, waiter: &Waiter, first_attempt: Duration) -> Option<BootTime> {
-        let min_wait = if self.attempt_pending() { first_attempt } else { Duration::ZERO };
-        Some(waiter.deadline()?.max(waiter.requested_at.after(min_wait)))
+        waiter.deadline(if self.attempt_pending() { first_attempt } else { Duration::ZERO })
     }
 
     fn head(&mut self) -> Option<&Waiter> {

@@ -12,8 +12,8 @@ use crate::client::Client;
 use crate::engine::deadlock::nesting::{Caller, ScopeId};
 use crate::engine::options::AcquireOptions;
 use crate::engine::state::LeaseInner;
+use crate::engine::wait_queue::Waiter;
 use crate::engine::wait_queue::reply::ReplySlot;
-use crate::engine::wait_queue::{WaitQueue, Waiter};
 use crate::lease::Lease;
 use crate::lease::span;
 
@@ -28,8 +28,8 @@ pub(crate) struct Acquire {
     wait: Option<Duration>,
     identify_holder: bool,
     scope: Option<ScopeId>,
-    /// The caller's identity and the local queue it joined. Set on the first poll.
-    joined: Option<(Caller, Arc<WaitQueue>)>,
+    /// The caller's identity. Set on the first poll.
+    caller: Option<Caller>,
     span: Span,
 }
 
@@ -51,8 +51,8 @@ impl Acquire {
         let seq = client.next_seq();
         let reply = ReplySlot::new();
         let span = span::acquire_span(&client, &options, wait);
-        let (scope, joined) = (None, None);
-        Self { client, stage: Stage::New, reply, seq, options, wait, identify_holder, scope, joined, span }
+        let (scope, caller) = (None, None);
+        Self { client, stage: Stage::New, reply, seq, options, wait, identify_holder, scope, caller, span }
     }
 
     /// Attributes the acquire to a reentrant scope.
@@ -71,22 +71,21 @@ impl Acquire {
             self.options = Arc::new(AcquireOptions { policy: QueuePolicy::Now, ..(*self.options).clone() });
             (self.wait, self.identify_holder) = (None, true);
         }
-        let queue = self.client.join(Waiter {
+        self.caller = Some(caller.clone());
+        self.client.join(Waiter {
             seq: self.seq,
             reply: self.reply.clone(),
             options: self.options.clone(),
             requested_at: self.client.clock().now(),
             wait: self.wait,
             identify_holder: self.identify_holder,
-            caller: caller.clone(),
-        })?;
-        self.joined = Some((caller, queue));
-        Ok(())
+            caller,
+        })
     }
 
     fn finish(&mut self, response: Result<Arc<LeaseInner>>) -> Poll<Result<Lease>> {
         self.stage = Stage::Done;
-        if let (Ok(shared), Some((caller, _))) = (&response, self.joined.take()) {
+        if let (Ok(shared), Some(caller)) = (&response, &self.caller) {
             shared.set_caller(caller);
         }
         span::record_acquire(&self.span, &response);
@@ -123,8 +122,8 @@ impl Drop for Acquire {
             shared.mark_unused();
             drop(self.client.release_lease(&shared, ReleaseMode::Open, false));
         }
-        if let Some((_, queue)) = self.joined.take().filter(|_| was_queued) {
-            queue.leave(self.seq);
+        if was_queued {
+            self.client.leave(&self.options, self.seq);
         }
     }
 }

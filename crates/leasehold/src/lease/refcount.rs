@@ -156,7 +156,7 @@ impl<'a> ScopedAcquire<'a> {
         let held = entries.get_mut(&self.key).and_then(|entry| entry.held.as_mut());
         let Some(held) = held.filter(|held| held.shared.id == shared.id) else { return Ok(None) };
         // Use the current mode, since the lease may have been upgraded or downgraded.
-        let mode = shared.mode_state.mode();
+        let mode = shared.mode();
         if !covers(mode, options.mode) {
             return Err(cannot_widen(&self.key.1, mode, options.mode).into());
         }

@@ -80,6 +80,7 @@ impl Lease {
             let client = client.clone();
             move |engine: Rc<Engine>| {
                 async move {
+                    drop(renew::persist(&engine, &shared).await);
                     let (shared, claim, tenure) = renew::begin_transfer(&engine, &shared)?;
                     let ticket = LeaseTicket { claim, tenure, transferring: true };
                     // Create the `Lease` now, so that it is released if the caller was cancelled.
@@ -149,7 +150,7 @@ impl HandOver {
 
 /// Polls for the takeover by renewing early: the renewal is rejected once the successor holds the lock.
 async fn poll_until_taken(engine: &Rc<Engine>, shared: &Arc<LeaseInner>) {
-    let interval = (shared.ttl / 20).max(MIN_POLL_INTERVAL);
+    let interval = (shared.ttl() / 20).max(MIN_POLL_INTERVAL);
     while shared.reason().is_none() {
         let (reply, response) = oneshot::channel();
         engine.watchdog.ensure(shared, reply);

@@ -16,7 +16,7 @@ impl Lease {
     /// [`upgrade`](Self::upgrade) and [`downgrade`](Self::downgrade) change it.
     #[must_use]
     pub fn share(&self) -> LockMode {
-        self.shared().mode_state.mode()
+        self.shared().mode()
     }
 
     /// Upgrades an [upgradeable](crate::RwLock::upgradeable) read lease to a write lease and returns its new

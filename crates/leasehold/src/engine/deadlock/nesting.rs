@@ -6,6 +6,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Waker;
@@ -38,7 +39,7 @@ struct Frame {
 ///
 /// Only the address is stored. Keeping the waker would keep its task alive, and the task may own the lease
 /// that keeps the waker.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum TaskId {
     Waker(WakerId),
     /// A thread in a blocking call. Each call creates a new waker, whose address another thread may have just
@@ -61,10 +62,20 @@ impl TaskId {
         Self::Thread(thread::current().id())
     }
 
+    /// Returns a hash that is never 0. It is smaller than the id, and exact enough for a warning.
+    pub(crate) fn fingerprint(self) -> u64 {
+        BuildHasherDefault::<DefaultHasher>::default().hash_one(self) | 1
+    }
+
+    /// Returns whether this is a thread in a blocking call.
+    pub(crate) fn is_blocking(self) -> bool {
+        matches!(self, Self::Thread(_))
+    }
+
     /// Returns whether this task is certainly part of the work that `work` is polling. A blocked thread does
     /// nothing else until its call returns, so it is part of every run on its stack.
     fn is_part_of(self, work: Self) -> bool {
-        matches!(self, Self::Thread(_)) || self == work
+        self.is_blocking() || self == work
     }
 }
 
@@ -83,10 +94,8 @@ pub(crate) struct ScopeId {
 #[derive(Debug, Clone)]
 pub(crate) struct Caller {
     pub(crate) task: TaskId,
-    /// The requested mode.
-    pub(crate) mode: LockMode,
     /// `None` in the common case of no enclosing scope or run.
-    nesting: Option<Arc<Nesting>>,
+    pub(crate) nesting: Option<Arc<Nesting>>,
 }
 
 /// The scope and runs that enclose an acquire.
@@ -121,8 +130,7 @@ impl Caller {
                 continue;
             }
             if task.is_part_of(polled) {
-                let held = lease.caller().map_or(LockMode::EXCLUSIVE, |caller| caller.mode);
-                self_deadlock |= lease.name == *name && held.excludes(mode);
+                self_deadlock |= lease.name == *name && lease.mode().excludes(mode);
                 within.push(lease.id);
             } else {
                 perhaps_within.push(lease.id);
@@ -130,7 +138,7 @@ impl Caller {
         }
         let nested = scope.is_some() || !within.is_empty() || !perhaps_within.is_empty();
         (
-            Self { task, mode, nesting: nested.then(|| Arc::new(Nesting { scope, within, perhaps_within })) },
+            Self { task, nesting: nested.then(|| Arc::new(Nesting { scope, within, perhaps_within })) },
             self_deadlock,
         )
     }

@@ -4,72 +4,106 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use leasehold_core::{Error, Lost, LostReason, Release, ReleaseMode, Result};
+use leasehold_core::{BootTime, Error, Lost, LostReason, Release, ReleaseMode, Result};
 use tokio::sync::oneshot;
 
 use crate::engine::Engine;
-use crate::engine::release::{self, ReleaseOutcome};
-use crate::engine::renew::RenewalState;
+use crate::engine::release::{PendingRelease, ReleaseOutcome};
+use crate::engine::renew::{Record, RenewalState};
 use crate::engine::state::LeaseInner;
-use crate::engine::wait_queue::{Stage, WaitQueue};
+use crate::engine::wait_queue::WaitQueue;
+use crate::engine::wait_queue::registry::QueueRegistry;
 use crate::engine::wake_batch::Wakeup;
 use crate::telemetry::event::Event;
 
 /// Releases a lease in the store.
 pub(crate) fn release(
     engine: &Rc<Engine>,
-    lease: &Arc<LeaseInner>,
+    lease: Arc<LeaseInner>,
     mode: ReleaseMode,
     reply: Option<oneshot::Sender<Result<()>>>,
 ) {
-    let Some(renewal) = engine.watchdog.remove(lease) else {
-        send_reply(engine, reply, Err(Lost::new(LostReason::Released).into()));
-        return;
-    };
-    let lost = lease.reason();
-    let held = engine.clock.now().since(lease.since);
-    lease.end(LostReason::Released);
-    let mode = if lease.is_unused() { mode } else { with_min_cooldown(engine, &renewal, mode) };
-    // The holder may have noticed a loss before the watchdog, which no longer tracks this lease. Resume the
-    // local queue here.
-    let mut queue = renewal.queue;
-    if let Some(queue) = &queue {
-        // The lock is about to be free, so a short wait must not end as "busy".
-        queue.set_responded(false);
+    match engine.watchdog.remove(&lease) {
+        Some(renewal) => Ending::new(lease, renewal, &engine.settings.queues).release(engine, mode, reply),
+        None => send_reply(engine, reply, Err(Lost::new(LostReason::Released).into())),
     }
-    if let Some(queue) = queue.take_if(|_| lost.is_some()) {
-        engine.resume_queue(&queue);
-    }
-    let expires = engine.clock.now().after(renewal.claim.ttl);
-    let (owned_engine, lease) = (engine.clone(), lease.clone());
-    release::start_with(engine, &renewal.claim, mode, expires, move |outcome| {
-        let engine = owned_engine;
-        if lost.is_none() && outcome.is_ok() {
-            engine.emit(&Event::Released {
-                name: lease.name.clone(),
-                token: lease.token(),
-                held,
-                handed_on: false,
-            });
-        }
-        send_reply(&engine, reply, release_result(lost, outcome));
-        if let Some(queue) = queue {
-            engine.resume_queue(&queue);
-        }
-    });
 }
 
-/// Extends the release's cooldown to cover the rest of the lease's `with_min_cooldown` time.
-fn with_min_cooldown(engine: &Engine, renewal: &RenewalState, mode: ReleaseMode) -> ReleaseMode {
-    let left = renewal.since.after(renewal.claim.aftermath.at_least).since(engine.clock.now());
-    match mode {
-        ReleaseMode::Open if !left.is_zero() => {
-            ReleaseMode::Closed { lasting: left, note: renewal.tenure.note.clone() }
+/// A lease that has ended for its holder, and has yet to be released in the store.
+#[derive(Debug)]
+pub(crate) struct Ending {
+    lease: Arc<LeaseInner>,
+    pub(crate) renewal: RenewalState,
+    /// Why the lease had already ended, if it had.
+    lost: Option<LostReason>,
+    ended_at: BootTime,
+    /// Whether an earlier attempt may have released it.
+    pub(crate) repeated: bool,
+}
+
+impl Ending {
+    /// Ends a lease that is no longer renewed.
+    pub(crate) fn new(lease: Arc<LeaseInner>, renewal: RenewalState, queues: &QueueRegistry) -> Self {
+        let (lost, ended_at) = (lease.reason(), lease.clock().now());
+        lease.end(LostReason::Released);
+        if renewal.occupies_name {
+            queues.mark_releasing(&lease.name);
         }
-        ReleaseMode::Closed { lasting: duration, note } => {
-            ReleaseMode::Closed { lasting: duration.max(left), note }
+        Self { lease, renewal, lost, ended_at, repeated: false }
+    }
+
+    /// Releases the lease in the store, and then lets the next local waiter proceed.
+    pub(crate) fn release(
+        mut self,
+        engine: &Rc<Engine>,
+        mode: ReleaseMode,
+        reply: Option<oneshot::Sender<Result<()>>>,
+    ) {
+        let (lease, mode) = (self.lease.clone(), self.with_min_cooldown(mode));
+        // The holder may have noticed a loss before the watchdog. Local waiters need not wait for this release.
+        if self.lost.is_some() && std::mem::take(&mut self.renewal.occupies_name) {
+            engine.vacate(&lease.name);
         }
-        ReleaseMode::Open => ReleaseMode::Open,
+        let settled = self.renewal.record == Record::Fresh && mode == ReleaseMode::Open;
+        let (claim, expires) =
+            ((&lease.name, self.renewal.claim_id, lease.ttl()), self.ended_at.after(lease.ttl()));
+        let pending = PendingRelease::new(engine, claim, expires, move |engine, outcome| {
+            send_reply(engine, reply, self.result(outcome, |event| engine.emit(event)));
+            if self.renewal.occupies_name {
+                engine.vacate(&self.lease.name);
+            }
+        });
+        if settled {
+            engine.settled_releases.push(pending);
+        } else {
+            engine.spawn(pending.send(engine.clone(), mode));
+        }
+    }
+
+    /// Extends the release's cooldown to cover the rest of the lease's `at_least` time.
+    fn with_min_cooldown(&self, mode: ReleaseMode) -> ReleaseMode {
+        let terms = &self.lease.terms;
+        let left = self.renewal.since.after(terms.claim.aftermath.at_least).since(self.ended_at);
+        match mode {
+            mode if left.is_zero() || self.lease.is_unused() => mode,
+            ReleaseMode::Open => ReleaseMode::Closed { lasting: left, note: terms.note.clone() },
+            ReleaseMode::Closed { lasting, note } => ReleaseMode::Closed { lasting: lasting.max(left), note },
+        }
+    }
+
+    /// Converts the store's result into the result of the holder's release, and emits its event.
+    pub(crate) fn result(&self, outcome: Result<ReleaseOutcome>, emit: impl FnOnce(&Event)) -> Result<()> {
+        if let Some(reason) = self.lost {
+            return Err(Lost::new(reason).into());
+        }
+        let (ReleaseOutcome { release, repeated }, lease) = (outcome?, &self.lease);
+        let held = self.ended_at.since(lease.since);
+        emit(&Event::Released { name: lease.name.clone(), token: lease.token(), held, handed_on: false });
+        // The lease was valid a moment ago. If no earlier attempt can have released it, something else ended it.
+        if release == Release::NotHeld && !repeated && !self.repeated {
+            return Err(Lost::new(LostReason::StoreForgot).into());
+        }
+        Ok(())
     }
 }
 
@@ -78,22 +112,12 @@ fn with_min_cooldown(engine: &Engine, renewal: &RenewalState, mode: ReleaseMode)
 pub(crate) fn keep(engine: &Rc<Engine>, lease: &LeaseInner) {
     let Some(renewal) = engine.watchdog.remove(lease) else { return };
     lease.end(LostReason::Released);
-    if let Some(queue) = renewal.queue {
-        engine.resume_queue(&queue);
+    if renewal.record != Record::Kept {
+        let (owned, claim) = (engine.clone(), renewal.claim(lease));
+        engine.spawn(async move { drop(owned.cleanup.track(owned.persist(&claim)).await) });
     }
-}
-
-/// Converts the store's result into the result of the holder's release.
-fn release_result(lost: Option<LostReason>, outcome: Result<ReleaseOutcome>) -> Result<()> {
-    match (lost, outcome) {
-        (Some(reason), _) => Err(Lost::new(reason).into()),
-        (None, Err(error)) => Err(error),
-        // The lease was valid a moment ago and no earlier attempt can have released it, so something else
-        // ended it.
-        (None, Ok(ReleaseOutcome { release: Release::NotHeld, repeated: false })) => {
-            Err(Lost::new(LostReason::StoreForgot).into())
-        }
-        (None, Ok(_)) => Ok(()),
+    if renewal.occupies_name {
+        engine.vacate(&lease.name);
     }
 }
 
@@ -111,17 +135,10 @@ pub(crate) async fn watch_handoffs(engine: Rc<Engine>, queue: Arc<WaitQueue>) {
         let now = engine.clock.now();
         let Some(lease) = queue.reclaim_handoff(now) else { continue };
         match queue.hand_off(&lease, now, |event| engine.emit(event)) {
-            Some(_) => engine.watchdog.recheck(&[lease.renewal_id]),
-            None => release(&engine, &lease, ReleaseMode::Open, None),
+            Some(_) => engine.watchdog.recheck(&[lease]),
+            None => release(&engine, lease, ReleaseMode::Open, None),
         }
         // The skipped waiter may have timed out, which was not checked while it had the handoff.
         engine.service_queue(&queue);
-    }
-}
-
-/// Restarts the acquire loop for the local waiters behind a lost lease.
-pub(crate) fn lost(engine: &Rc<Engine>, queue: &Arc<WaitQueue>) {
-    if queue.stage() == Stage::Held {
-        engine.resume_queue(queue);
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use leasehold_core::{BootTime, Op, SuspectedLoss, fault};
 
-use super::Watchdog;
+use super::{Inner, Watchdog};
 use crate::engine::Engine;
 use crate::engine::state::LeaseInner;
 use crate::telemetry::event::Event;
@@ -20,6 +20,7 @@ pub(crate) async fn watch_data_loss(engine: Rc<Engine>) {
         if fault!("doubts_nothing") {
             continue;
         }
+        engine.empty_inbox();
         let now = engine.clock.now();
         let warned = engine.watchdog.renew_all_now(now, suspicion == SuspectedLoss::Replaced);
         for lease in warned {
@@ -36,10 +37,9 @@ impl Watchdog {
     /// Leases whose renewals are already failing keep their backoff, because each failed retry may raise a
     /// new suspicion.
     fn renew_all_now(&self, now: BootTime, warn: bool) -> Vec<Arc<LeaseInner>> {
-        let mut inner = self.inner.borrow_mut();
+        let Inner { entries, schedule, .. } = &mut *self.inner.borrow_mut();
         let mut warned = Vec::new();
-        let mut due = Vec::new();
-        for (id, entry) in inner.entries.iter_mut().filter(|(_, entry)| !entry.lost) {
+        for (_, entry) in entries.iter_mut().filter(|(_, entry)| !entry.lost) {
             entry.catch_up();
             if warn && entry.lease.endanger() {
                 warned.push(entry.lease.clone());
@@ -47,11 +47,8 @@ impl Watchdog {
             entry.loss_suspected = true;
             if entry.renewal.failures == 0 {
                 entry.renew_at = now;
-                due.push(*id);
+                schedule.plan(entry, Some(now));
             }
-        }
-        for id in due {
-            inner.schedule(id, Some(now));
         }
         self.changed.notify_one();
         warned

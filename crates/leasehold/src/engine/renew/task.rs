@@ -2,14 +2,14 @@
 //! endangered or lost.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{BootTime, Error, LostReason, Op, Renew, Renewal, fault};
 
-use super::{BATCH_WINDOW, RenewalState};
+use super::{BATCH_WINDOW, Key};
 use crate::engine::Engine;
 use crate::engine::options;
-use crate::engine::release::local;
 use crate::engine::renew::timer::Timer;
 use crate::engine::state::LeaseInner;
 use crate::telemetry::event::Event;
@@ -20,16 +20,16 @@ const MAX_BATCH: usize = 100;
 /// The leases that one request renews.
 #[derive(Default)]
 struct Batch {
-    ids: Vec<u64>,
+    keys: Vec<Key>,
     renews: Vec<Renew>,
     /// The shortest granted TTL in the batch.
     shortest: Duration,
 }
 
 impl Batch {
-    fn add(&mut self, id: u64, renew: Renew, granted: Duration) {
-        self.shortest = if self.ids.is_empty() { granted } else { self.shortest.min(granted) };
-        self.ids.push(id);
+    fn add(&mut self, key: Key, renew: Renew, granted: Duration) {
+        self.shortest = if self.keys.is_empty() { granted } else { self.shortest.min(granted) };
+        self.keys.push(key);
         self.renews.push(renew);
     }
 }
@@ -54,11 +54,11 @@ pub(crate) async fn run(engine: Rc<Engine>) {
         }
         let mut now = engine.clock.now();
         let mut batch = Batch::default();
-        for id in engine.watchdog.due(now) {
-            match check_lease(&engine, id, now) {
+        for key in engine.watchdog.due(now) {
+            match check_lease(&engine, key, now) {
                 Due::Renew(renewal, granted) => {
-                    batch.add(id, renewal, granted);
-                    if batch.ids.len() == MAX_BATCH {
+                    batch.add(key, renewal, granted);
+                    if batch.keys.len() == MAX_BATCH {
                         engine.spawn(renew(engine.clone(), std::mem::take(&mut batch)));
                         // Thousands may be due after a pause. Let the store start on this batch before
                         // building the next.
@@ -66,39 +66,34 @@ pub(crate) async fn run(engine: Rc<Engine>) {
                         now = engine.clock.now();
                     }
                 }
-                Due::Lost => lose(&engine, id, LostReason::Expired),
+                Due::Lost => lose_entry(&engine, key, LostReason::Expired),
                 Due::Nothing => {}
             }
         }
-        if !batch.ids.is_empty() {
+        if !batch.keys.is_empty() {
             engine.spawn(renew(engine.clone(), batch));
         }
     }
 }
 
-/// Returns when the lease reaches its maximum hold time, if it has one.
-pub(super) fn max_hold_end(lease: &LeaseInner, state: &RenewalState) -> Option<BootTime> {
-    Some(lease.begun()?.after(state.limits.max_hold?))
-}
-
 /// Checks one lease and schedules its next check.
-fn check_lease(engine: &Engine, id: u64, now: BootTime) -> Due {
+fn check_lease(engine: &Engine, key: Key, now: BootTime) -> Due {
     let mut inner = engine.watchdog.inner.borrow_mut();
-    let Some((entry, schedule)) = inner.entry_and_schedule(id).filter(|(entry, _)| !entry.lost) else {
+    let Some((entry, schedule)) = inner.entry(key).filter(|(entry, _)| !entry.lost) else {
         return Due::Nothing;
     };
     let until = entry.lease.until();
     if now >= until {
         return Due::Lost;
     }
-    let max_hold_end = max_hold_end(&entry.lease, &entry.renewal);
+    let max_hold_end = entry.lease.max_hold_end();
     if max_hold_end.is_some_and(|end| now >= end) {
         drop(inner);
-        lose(engine, id, LostReason::HeldTooLong);
+        lose_entry(engine, key, LostReason::HeldTooLong);
         return Due::Nothing;
     }
     let granted = entry.renewal.granted;
-    let warn_at = until.before(entry.renewal.limits.grace.min(granted / 2));
+    let warn_at = until.before(entry.lease.terms.limits.grace.min(granted / 2));
     let failing = entry.renewal.failures > 0;
     if failing && now >= warn_at && entry.lease.endanger() {
         let lease = &entry.lease;
@@ -112,9 +107,9 @@ fn check_lease(engine: &Engine, id: u64, now: BootTime) -> Due {
     if !entry.in_flight && entry.renew_at <= now.after(BATCH_WINDOW) && !fault!("renew_on_user_thread") {
         if entry.lease.should_renew(granted / 2) {
             (entry.in_flight, entry.loss_suspected) = (true, false);
-            let RenewalState { claim, tenure, renewals, .. } = &entry.renewal;
-            let renew = Renew { claim: claim.clone(), tenure: tenure.clone(), renewals: *renewals };
-            due = Due::Renew(renew, if fault!("short_grant_forgotten") { claim.ttl } else { granted });
+            let (claim, renewals) = (Arc::new(entry.renewal.claim(&entry.lease)), entry.renewal.renewals);
+            let granted = if fault!("short_grant_forgotten") { claim.ttl } else { granted };
+            due = Due::Renew(Renew { claim, tenure: entry.lease.tenure(), renewals }, granted);
         } else {
             // The lease has not been received yet, or its future is not being polled. Do not renew it: a
             // future that is never polled again must not hold the lock forever.
@@ -126,34 +121,35 @@ fn check_lease(engine: &Engine, id: u64, now: BootTime) -> Due {
     let next = renew_at.min(warn_at).min(max_hold_end.unwrap_or(until));
     // Schedule a check even while a renewal is in flight: the request's timeout stops during suspend, but
     // this timer does not.
-    schedule.plan(id, entry, Some(next));
+    schedule.plan(entry, Some(next));
     due
 }
 
 /// Ends a lease for this reason, and notifies its holder, the observers and its local queue.
-pub(crate) fn lose(engine: &Engine, id: u64, reason: LostReason) {
-    let (lease, queue, ensuring) = {
+pub(crate) fn lose(engine: &Engine, lease: &LeaseInner, reason: LostReason) {
+    lose_entry(engine, Key::of(lease), reason);
+}
+
+fn lose_entry(engine: &Engine, key: Key, reason: LostReason) {
+    let (lease, occupied) = {
         let mut inner = engine.watchdog.inner.borrow_mut();
-        inner.schedule(id, None);
-        let Some(entry) = inner.entries.get_mut(&id) else { return };
+        let Some((entry, schedule)) = inner.entry(key) else { return };
+        schedule.plan(entry, None);
         entry.lost = true;
-        // Detach the local queue and resume it below, so that a later release does not resume it again.
-        let queue = entry.stop_handoffs();
-        (entry.lease.clone(), queue, std::mem::take(&mut entry.ensuring))
+        entry.stop_handoffs();
+        (entry.lease.clone(), std::mem::take(&mut entry.renewal.occupies_name))
     };
     let lost = lease.end(reason);
     // Reply only after `end`, so that a caller that gets this error cannot still find the lease valid.
-    for reply in ensuring {
-        super::send_reply(reply, Err(leasehold_core::Lost::new(reason).into()));
-    }
+    engine.watchdog.reply_to_ensure(key, &Err(leasehold_core::Lost::new(reason).into()));
     engine.emit(&Event::Lost { name: lease.name.clone(), token: lease.token(), reason: lost.reason });
-    if let Some((engine, queue)) = engine.this.upgrade().zip(queue) {
-        local::lost(&engine, &queue);
+    if let Some(engine) = engine.this.upgrade().filter(|_| occupied) {
+        engine.vacate(&lease.name);
     }
 }
 
 async fn renew(engine: Rc<Engine>, batch: Batch) {
-    let Batch { ids, renews, shortest } = batch;
+    let Batch { keys, renews, shortest } = batch;
     let sent = engine.clock.now();
     // Use the granted TTL: a grant after waiting is much shorter than the requested one.
     let timeout = options::renewal_timeout(shortest, engine.settings.timeout);
@@ -165,7 +161,7 @@ async fn renew(engine: Rc<Engine>, batch: Batch) {
     let sent = if fault!("validity_from_reply") { engine.clock.now() } else { sent };
     let mut responses = responses.unwrap_or_default().into_iter();
     let mut last_server_time = None;
-    for (id, renew) in ids.into_iter().zip(&renews) {
+    for (key, renew) in keys.into_iter().zip(&renews) {
         let name = &renew.claim.name;
         let response =
             responses.next().unwrap_or_else(|| Err(engine.no_response(Op::Renew, Some(name), timeout)));
@@ -173,48 +169,44 @@ async fn renew(engine: Rc<Engine>, batch: Batch) {
         match response {
             Ok(Renewal::Kept { ttl, server_time }) => {
                 if last_server_time.replace(server_time) != Some(server_time) {
-                    engine.record_server_time(server_time);
+                    engine.claims.record_server_time(server_time);
                 }
-                on_renewed(&engine, id, sent, ttl);
+                on_renewed(&engine, key, sent, ttl);
             }
-            Ok(Renewal::Lost) => on_lost(&engine, id),
-            Err(error) => on_failed(&engine, id, error),
+            Ok(Renewal::Lost) => on_lost(&engine, key),
+            Err(error) => on_failed(&engine, key, error),
         }
     }
-    engine.watchdog.wake_if_due_earlier();
+    engine.watchdog.next_check().inspect(|check| engine.watchdog.wake_for(*check));
 }
 
 /// Handles a renewal that reports that the store no longer has the lease.
-fn on_lost(engine: &Engine, id: u64) {
+fn on_lost(engine: &Engine, key: Key) {
     let transferring =
-        engine.watchdog.inner.borrow().entries.get(&id).is_some_and(|entry| entry.renewal.transferring);
-    lose(engine, id, if transferring { LostReason::Superseded } else { LostReason::StoreForgot });
+        engine.watchdog.inner.borrow_mut().entry(key).is_some_and(|(entry, _)| entry.renewal.transferring);
+    lose_entry(engine, key, if transferring { LostReason::Superseded } else { LostReason::StoreForgot });
 }
 
-fn on_renewed(engine: &Engine, id: u64, sent: BootTime, ttl: Duration) {
+fn on_renewed(engine: &Engine, key: Key, sent: BootTime, ttl: Duration) {
     let mut inner = engine.watchdog.inner.borrow_mut();
-    let Some((entry, schedule)) = inner.entry_and_schedule(id) else { return };
+    let Some((entry, schedule)) = inner.entry(key) else { return };
     entry.in_flight = false;
     let until = options::valid_until(sent, ttl);
-    let observed = engine.is_observed().then(|| (entry.lease.clone(), entry.lease.remaining()));
+    let observed = engine.settings.is_observed().then(|| (entry.lease.clone(), entry.lease.remaining()));
     let extended = entry.extend(until, ttl);
     if !extended.valid {
         // The lease expired before the response arrived, and the holder may have acted on that.
         drop(inner);
-        return lose(engine, id, LostReason::Expired);
+        return lose_entry(engine, key, LostReason::Expired);
     }
     let state = &mut entry.renewal;
-    (state.failures, state.granted, state.sent, state.until) = (0, ttl, sent, until);
+    (state.failures, state.granted, state.sent) = (0, ttl, sent);
     state.renewals = state.renewals.wrapping_add(1);
     entry.renew_at =
         if entry.loss_suspected { engine.clock.now() } else { sent.after(options::renew_after(ttl)) };
-    for reply in entry.ensuring.drain(..) {
-        super::send_reply(reply, Ok(()));
-    }
-    let next =
-        max_hold_end(&entry.lease, &entry.renewal).map_or(entry.renew_at, |end| end.min(entry.renew_at));
-    schedule.plan(id, entry, Some(next));
+    schedule.plan(entry, Some(entry.next_check()));
     drop(inner);
+    engine.watchdog.reply_to_ensure(key, &Ok(()));
     extended.send();
     if let Some((lease, left)) = observed {
         let remaining = lease.remaining();
@@ -222,24 +214,22 @@ fn on_renewed(engine: &Engine, id: u64, sent: BootTime, ttl: Duration) {
     }
 }
 
-fn on_failed(engine: &Engine, id: u64, error: Error) {
+fn on_failed(engine: &Engine, key: Key, error: Error) {
     let now = engine.clock.now();
     let mut inner = engine.watchdog.inner.borrow_mut();
-    let Some((entry, schedule)) = inner.entry_and_schedule(id) else { return };
+    let Some((entry, schedule)) = inner.entry(key) else { return };
     entry.in_flight = false;
     let state = &mut entry.renewal;
-    if let Some(queue) = state.handoff_queue() {
-        queue.with_handoff(id, |handoff| handoff.failing = true);
+    if let Some(queue) = entry.lease.queue() {
+        queue.with_handoff(key.renewal_id, |handoff| handoff.failing = true);
     }
     entry.renew_at = now.after(options::retry_after(state.granted, state.failures));
     state.failures = state.failures.saturating_add(1);
-    for reply in entry.ensuring.drain(..) {
-        super::send_reply(reply, Err(error.clone()));
-    }
     let (lease, silent) = (entry.lease.clone(), now.since(state.sent));
     // Check again immediately: the lease may already be endangered.
-    schedule.plan(id, entry, Some(now));
+    schedule.plan(entry, Some(now));
     drop(inner);
+    engine.watchdog.reply_to_ensure(key, &Err(error.clone()));
     let remaining = lease.remaining();
     let (name, token) = (lease.name.clone(), lease.token());
     engine.emit(&Event::RenewalFailed { name, token, error, silent, remaining });

@@ -3,9 +3,9 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use leasehold_core::{Claim, Error, Grant, Lost, LostReason, Op, Renew, Renewal, Result, Tenure, fault};
+use leasehold_core::{Claim, Error, Lost, LostReason, Op, Renew, Renewal, Result, Tenure, fault};
 
-use super::RenewalState;
+use super::{Record, RenewalState};
 use crate::engine::Engine;
 use crate::engine::options::{self, Limits};
 use crate::engine::retry;
@@ -28,12 +28,13 @@ pub(crate) async fn adopt(engine: &Rc<Engine>, claim: Claim, tenure: Tenure) -> 
     if engine.closing.is_cancelled() {
         return Err(engine.settings.queues.rejection(&engine.store_name));
     }
-    engine.record_server_time(server_time);
-    engine.record_token(tenure.token);
+    engine.claims.record_server_time(server_time);
+    engine.claims.record_token(tenure.token);
     let limits = Limits { grace: options::default_grace(ttl), max_hold: None };
-    let grant = Grant { token: tenure.token, tokens: 1, ttl };
-    let renewal = RenewalState { tenure, ..RenewalState::begun(renew.claim, limits, grant, sent) };
-    let lease = renewal.create_lease(engine);
+    let (claim, until) = (&renew.claim, options::valid_until(sent, ttl));
+    let terms = engine.claims.terms(claim, limits, &tenure.note);
+    let lease = LeaseInner::first(claim.name.clone(), terms, (tenure.count, tenure.token), until);
+    let renewal = RenewalState { record: Record::Missing, ..RenewalState::begun(claim, ttl, sent) };
     lease.mark_received();
     engine.watchdog.add(lease.clone(), renewal);
     Ok(lease)
@@ -48,14 +49,33 @@ pub(crate) fn begin_transfer(
     lease.check()?;
     let released = || Error::from(Lost::new(LostReason::Released));
     let renewal = engine.watchdog.remove(lease).ok_or_else(released)?;
-    // Another owner may hold it from now on, so disable local handoffs.
-    let renewal = RenewalState { reserved: renewal.tenure.count, transferring: true, ..renewal };
-    let (claim, tenure) = (Claim::clone(&renewal.claim), renewal.tenure.clone());
+    let renewal = RenewalState { transferring: true, ..renewal };
+    let (claim, tenure, until) = (renewal.claim(lease), lease.tenure(), lease.until());
     if !fault!("giver_believes_on") {
         lease.end(LostReason::Superseded);
     }
-    let pending = renewal.create_lease(engine);
+    // Another owner may hold it from now on, so these terms allow no local handoffs.
+    let terms = engine.claims.terms(&claim, lease.terms.limits, &tenure.note);
+    let pending = LeaseInner::first(claim.name.clone(), terms, (tenure.count, tenure.token), until);
     pending.mark_received();
     engine.watchdog.add(pending.clone(), renewal);
     Ok((pending, claim, tenure))
+}
+
+/// Makes the store remember a lease's id, before that is sent again or given to another process.
+///
+/// Where the id is only given away, a failure can be ignored: its receiver never sends it in a claim that could create
+/// a lease.
+pub(crate) async fn persist(engine: &Engine, lease: &LeaseInner) -> Result<()> {
+    let claim = engine.watchdog.update(lease, |renewal| {
+        (renewal.record != Record::Kept).then(|| {
+            renewal.record = Record::Missing;
+            renewal.claim(lease)
+        })
+    });
+    if let Some(claim) = claim.flatten() {
+        engine.persist(&claim).await?;
+        engine.watchdog.update(lease, |renewal| renewal.record = Record::Kept);
+    }
+    Ok(())
 }

@@ -36,7 +36,12 @@ pub(crate) struct StatusCell(Mutex<Inner>);
 #[derive(Debug)]
 struct Inner {
     status: Status,
-    listeners: Option<watch::Sender<Status>>,
+    listeners: Option<Box<Listeners>>,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Listeners {
+    changes: Option<watch::Sender<Status>>,
     cancelled: Option<CancellationToken>,
 }
 
@@ -44,20 +49,19 @@ struct Inner {
 #[must_use = "listeners are not notified until this is sent"]
 pub(crate) struct PendingNotification {
     status: Status,
-    listeners: Option<watch::Sender<Status>>,
-    cancelled: Option<CancellationToken>,
+    listeners: Listeners,
 }
 
 impl StatusCell {
     /// Creates the status of a lost lease.
     pub(crate) fn lost(reason: LostReason) -> Self {
         let status = Status { state: LeaseState::Lost, reason: Some(reason), sequence: 0 };
-        Self(Mutex::new(Inner { status, listeners: None, cancelled: None }))
+        Self(Mutex::new(Inner { status, listeners: None }))
     }
 
     pub(crate) fn new() -> Self {
         let status = Status { state: LeaseState::Held, reason: None, sequence: 0 };
-        Self(Mutex::new(Inner { status, listeners: None, cancelled: None }))
+        Self(Mutex::new(Inner { status, listeners: None }))
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -78,21 +82,28 @@ impl StatusCell {
         }
         status.sequence += 1;
         inner.status = status;
-        let cancelled = inner.cancelled.clone().filter(|_| status.reason.is_some());
-        Some(PendingNotification { status, listeners: inner.listeners.clone(), cancelled })
+        Some(PendingNotification {
+            status,
+            listeners: inner.listeners.as_deref().cloned().unwrap_or_default(),
+        })
     }
 
     pub(crate) fn listen(&self) -> watch::Receiver<Status> {
         let mut inner = self.lock();
         let status = inner.status;
-        inner.listeners.get_or_insert_with(|| watch::Sender::new(status)).subscribe()
+        inner
+            .listeners
+            .get_or_insert_default()
+            .changes
+            .get_or_insert_with(|| watch::Sender::new(status))
+            .subscribe()
     }
 
     /// Returns a token that is cancelled when the lease is lost.
     pub(crate) fn cancelled(&self) -> CancellationToken {
         let mut inner = self.lock();
         let ended = inner.status.reason.is_some();
-        let token = inner.cancelled.get_or_insert_default().clone();
+        let token = inner.listeners.get_or_insert_default().cancelled.get_or_insert_default().clone();
         drop(inner);
         if ended {
             token.cancel();
@@ -103,8 +114,8 @@ impl StatusCell {
 
 impl PendingNotification {
     pub(crate) fn send(self) {
-        let Self { status, listeners, cancelled } = self;
-        if let Some(listeners) = listeners {
+        let Self { status, listeners: Listeners { changes, cancelled } } = self;
+        if let Some(changes) = changes {
             let update = |seen: &mut Status| {
                 // Concurrent writers may send their notifications out of order.
                 let newer = status.sequence > seen.sequence;
@@ -113,9 +124,9 @@ impl PendingNotification {
                 }
                 newer
             };
-            panics::contain(|| listeners.send_if_modified(update));
+            panics::contain(|| changes.send_if_modified(update));
         }
-        if let Some(token) = cancelled {
+        if let Some(token) = cancelled.filter(|_| status.reason.is_some()) {
             panics::contain(|| token.cancel());
         }
     }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Cohort, LostReason, MAX_HANDOFF_TIME, Tenure};
+use leasehold_core::{BootTime, Cohort, Grant, LostReason, MAX_HANDOFF_TIME};
 
 use super::{State, WaitQueue, Waiter};
 use crate::engine::options::AcquireOptions;
@@ -25,9 +25,8 @@ const HANDOFF_TIMEOUT: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct Handoff {
     pub(crate) lease: Arc<LeaseInner>,
-    pub(crate) tenure: Tenure,
     pub(crate) options: Arc<AcquireOptions>,
-    /// The grant. Its `tenures` field is stale: `tenure.count` is the current number.
+    /// The grant. Its `tenures` field is stale: `lease.count` is the current number.
     pub(crate) cohort: Cohort,
     /// The TTL of the last grant or renewal.
     pub(crate) granted: Duration,
@@ -35,6 +34,26 @@ pub(crate) struct Handoff {
     pub(crate) failing: bool,
     /// The waiter that got the last handoff, and when.
     pub(crate) handed: Option<(Waiter, BootTime)>,
+}
+
+impl Handoff {
+    /// Creates the state for the first holder of a grant that was requested at `sent`.
+    pub(crate) fn new(
+        lease: &Arc<LeaseInner>,
+        options: &Arc<AcquireOptions>,
+        grant: Grant,
+        sent: BootTime,
+    ) -> Self {
+        let cohort = Cohort { first: grant.token, run: grant.tokens, since: sent, tenures: 1 };
+        Self {
+            lease: lease.clone(),
+            options: options.clone(),
+            cohort,
+            granted: grant.ttl,
+            failing: false,
+            handed: None,
+        }
+    }
 }
 
 /// A successful handoff.
@@ -67,7 +86,7 @@ impl WaitQueue {
         let mut state = self.lock();
         let handoff = state.handoff.take_if(|handoff| handoff.lease.renewal_id == renewal_id)?;
         // Adapt the reservation to actual use: unused tokens would push the counter ahead of the clock.
-        let (used, run) = (handoff.tenure.count, handoff.cohort.run);
+        let (used, run) = (handoff.lease.count, handoff.cohort.run);
         state.had_handoffs = true;
         if run > 1 && used >= run {
             state.reserve = run.saturating_mul(4).min(MAX_RESERVE);
@@ -138,7 +157,7 @@ impl State {
     ) -> Option<(Option<std::task::Waker>, Option<PendingNotification>)> {
         let handoff =
             self.handoff.as_deref().filter(|handoff| handoff.lease.id == from.id && !handoff.failing)?;
-        let Handoff { tenure, options, cohort, granted, .. } = handoff;
+        let Handoff { options, cohort, granted, .. } = handoff;
         // A lease that is still within its `at_least` time goes back to the store, which applies the
         // cooldown.
         if from.reason().is_some()
@@ -146,13 +165,11 @@ impl State {
         {
             return None;
         }
-        let tenures = tenure.count;
-        let token = Cohort { tenures, ..*cohort }.next(now, from.until(), *granted)?;
+        let token = Cohort { tenures: from.count, ..*cohort }.next(now, from.until(), *granted)?;
         let options = options.clone();
-        let next = Arc::new(from.next(token, now));
         loop {
             let waiter = self.first_compatible(&options).and_then(|index| self.waiters.remove(index))?;
-            let mut notification = None;
+            let (next, mut notification) = (from.next(&waiter.options, token, now), None);
             let offered = waiter.reply.offer(|| {
                 // End the old tenure first, so that two tasks never both believe that they hold the lock.
                 (_, notification) = from.end_deferred(LostReason::Released);
@@ -164,9 +181,8 @@ impl State {
             });
             // The waiter's future may have been dropped in the meantime.
             let Some(woken) = offered else { continue };
-            let tenure = Tenure { count: tenures + 1, token, note: waiter.options.note.clone() };
             let handoff = self.handoff.as_mut()?;
-            (handoff.lease, handoff.tenure, handoff.options) = (next, tenure, waiter.options.clone());
+            (handoff.lease, handoff.options) = (next, waiter.options.clone());
             handoff.handed = Some((waiter, now));
             return Some((woken, notification));
         }

@@ -1,18 +1,28 @@
-//! The registry of a client's local wait queues.
+//! The registry of the locks that a client's tasks hold or wait for.
+//!
+//! The first task that wants an exclusive lock occupies its name. Later tasks wait in a local queue, which is resumed
+//! when the name is [vacated](QueueRegistry::vacate).
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use leasehold_core::{Error, LockMode, LockName, QueuePolicy, fault};
+use leasehold_core::{Error, LockName, fault};
 
 use crate::engine;
+use crate::engine::options::AcquireOptions;
 use crate::engine::release;
-use crate::engine::wait_queue::{WaitQueue, Waiter};
+use crate::engine::wait_queue::{Stage, WaitQueue, Waiter};
 
-/// Queues without waiters move to `dormant` after `open` has grown by about this many. Small batches matter
-/// because the move blocks joins and renewals.
-const SCAN_CHUNK: usize = 1024;
+/// Where a new waiter has gone.
+#[derive(Debug)]
+pub(crate) enum Joined {
+    /// No other task is ahead of it, so it makes its own first attempt.
+    Alone(Waiter),
+    /// It waits in a local queue. The engine must be told about the queue, if one is given.
+    Queued(Option<Arc<WaitQueue>>),
+}
 
 /// All local wait queues of a client.
 #[derive(Debug, Default)]
@@ -26,13 +36,11 @@ pub(crate) struct QueueRegistry {
 
 #[derive(Debug, Default)]
 struct Queues {
+    /// The occupied names that have no queue, each with the stage that its queue would start in. This is a B-tree
+    /// because rehashing a million entries would delay renewals by a third of a second or more.
+    uncontended: BTreeMap<LockName, Stage>,
     /// The queues that tasks can join.
     open: HashMap<LockName, Arc<WaitQueue>>,
-    /// Joinable queues that had no waiters at the last scan. They are kept apart, in a B-tree, because
-    /// scanning or rehashing a million entries would delay renewals by a third of a second or more.
-    dormant: BTreeMap<LockName, Arc<WaitQueue>>,
-    /// The size of `open` after the last scan.
-    open_after_scan: usize,
     /// The single-waiter queues, by the sequence number of their acquire.
     single: HashMap<u64, Arc<WaitQueue>>,
     /// Whether the client is closed, so that no task can join.
@@ -44,37 +52,76 @@ impl QueueRegistry {
         self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a waiter to the local queue for its lock. Returns the queue and whether the engine must be
-    /// notified, or `None` if the client is closed.
-    pub(crate) fn join(&self, waiter: Waiter) -> Option<(Arc<WaitQueue>, bool)> {
-        let options = &waiter.options;
-        let joins = options.mode == LockMode::EXCLUSIVE && options.policy != QueuePolicy::Now;
-        let mut queues = self.lock();
+    /// Registers a new waiter. Returns `None` if the client is closed.
+    pub(crate) fn join(&self, waiter: Waiter) -> Option<Joined> {
+        let (mut queues, name) = (self.lock(), &waiter.options.name);
         if queues.closed {
             return None;
         }
-        let queue = if joins {
-            match queues.open.get(&options.name) {
-                Some(queue) => queue.clone(),
-                None => {
-                    if queues.open.len() >= 2 * queues.open_after_scan + SCAN_CHUNK {
-                        queues.move_dormant();
-                    }
-                    let revived = queues.dormant.remove(&options.name);
-                    let queue =
-                        revived.unwrap_or_else(|| Arc::new(WaitQueue::new(options.name.clone(), None)));
-                    queues.open.insert(options.name.clone(), queue.clone());
-                    queue
-                }
-            }
-        } else {
-            let queue = Arc::new(WaitQueue::new(options.name.clone(), Some(waiter.seq)));
-            queues.single.insert(waiter.seq, queue.clone());
-            queue
-        };
-        let notify_engine = queue.join(waiter);
+        if !waiter.options.queues_locally() {
+            return Some(Joined::Alone(waiter));
+        }
+        if !queues.open.contains_key(name)
+            && let Entry::Vacant(vacant) = queues.uncontended.entry(name.clone())
+        {
+            vacant.insert(Stage::Acquiring);
+            return Some(Joined::Alone(waiter));
+        }
+        let queue = queues.open_queue(name);
+        let needs_timer = queue.join(waiter);
         drop(queues);
-        Some((queue, notify_engine || !self.detector_running.load(Ordering::SeqCst)))
+        Some(Joined::Queued((needs_timer || !self.detector_running.load(Ordering::SeqCst)).then_some(queue)))
+    }
+
+    /// Returns the queue for a waiter that was alone, and whose claim the acquire loop takes over.
+    pub(crate) fn queue_of(&self, waiter: &Waiter) -> Arc<WaitQueue> {
+        let (mut queues, name) = (self.lock(), &waiter.options.name);
+        if waiter.options.queues_locally() {
+            let queue = queues.open_queue(name);
+            queue.set_stage(Stage::Acquiring);
+            return queue;
+        }
+        let queue = WaitQueue::new(name.clone(), Some(waiter.seq), Stage::Acquiring);
+        queues.single.insert(waiter.seq, queue.clone());
+        queue
+    }
+
+    /// Returns whether other tasks have queued behind a waiter that was alone.
+    pub(crate) fn has_queue(&self, options: &AcquireOptions) -> bool {
+        options.queues_locally() && self.lock().open.contains_key(&options.name)
+    }
+
+    /// Removes a waiter from its queue, if it is in one.
+    pub(crate) fn leave(&self, options: &AcquireOptions, seq: u64) {
+        let queues = self.lock();
+        let queue =
+            if options.queues_locally() { queues.open.get(&options.name) } else { queues.single.get(&seq) };
+        queue.inspect(|queue| queue.leave(seq));
+    }
+
+    /// Records that a waiter that was alone holds its lock.
+    pub(crate) fn mark_held(&self, options: &AcquireOptions) {
+        if options.queues_locally()
+            && let Some(queue) = self.lock().mark(&options.name, Stage::Held)
+        {
+            queue.set_responded(true);
+            queue.set_stage(Stage::Held);
+        }
+    }
+
+    /// Records that the occupant of a name is releasing the lock, so that a short wait does not end as "busy".
+    pub(crate) fn mark_releasing(&self, name: &LockName) {
+        self.lock().mark(name, Stage::Acquiring).inspect(|queue| queue.set_responded(false));
+    }
+
+    /// Ends the occupation of a name. Returns the queue that must be resumed, if there is one.
+    pub(crate) fn vacate(&self, name: &LockName) -> Option<Arc<WaitQueue>> {
+        let mut queues = self.lock();
+        if queues.uncontended.remove(name).is_some() {
+            return None;
+        }
+        // The new stage keeps the queue from being retired before it is resumed.
+        queues.open.get(name).inspect(|queue| queue.set_stage(Stage::Acquiring)).cloned()
     }
 
     /// Returns whether the queue has waiters and so needs an acquire loop. Removes it otherwise.
@@ -95,15 +142,16 @@ impl QueueRegistry {
 
     /// Returns all queues.
     pub(crate) fn all(&self) -> Vec<Arc<WaitQueue>> {
-        let Queues { open, dormant, single, .. } = &*self.lock();
-        open.values().chain(dormant.values()).chain(single.values()).cloned().collect()
+        let Queues { open, single, .. } = &*self.lock();
+        open.values().chain(single.values()).cloned().collect()
     }
 
-    /// Returns the waiters of all queues.
+    /// Returns the waiters of all queues, and removes the queues that are no longer needed.
     pub(crate) fn waiting(&self) -> Vec<Waiter> {
-        let mut queues = self.lock();
-        queues.move_dormant();
-        let Queues { open, single, .. } = &mut *queues;
+        let Queues { uncontended, open, single, .. } = &mut *self.lock();
+        open.retain(|name, queue| {
+            queue.retire().map(|stage| uncontended.insert(name.clone(), stage)).is_none()
+        });
         open.shrink_to_fit();
         open.values().chain(single.values()).flat_map(|queue| queue.waiting()).collect()
     }
@@ -130,24 +178,29 @@ impl QueueRegistry {
 }
 
 impl Queues {
-    fn move_dormant(&mut self) {
-        self.dormant.extend(self.open.extract_if(|_, queue| queue.is_dormant()));
-        self.open_after_scan = self.open.len();
+    /// Returns the queue of an occupied name, and creates it if necessary.
+    fn open_queue(&mut self, name: &LockName) -> Arc<WaitQueue> {
+        if let Some(queue) = self.open.get(name) {
+            return queue.clone();
+        }
+        let queue =
+            WaitQueue::new(name.clone(), None, self.uncontended.remove(name).unwrap_or(Stage::Acquiring));
+        self.open.insert(name.clone(), queue.clone());
+        queue
+    }
+
+    /// Sets the stage of an occupied name that has no queue, and otherwise returns the queue.
+    fn mark(&mut self, name: &LockName, stage: Stage) -> Option<&Arc<WaitQueue>> {
+        let Some(current) = self.uncontended.get_mut(name) else { return self.open.get(name) };
+        *current = stage;
+        None
     }
 
     fn forget(&mut self, queue: &Arc<WaitQueue>) {
         match queue.single {
             Some(_) if fault!("single_stays") => {}
             Some(seq) => drop(self.single.remove(&seq)),
-            None => {
-                // A newer queue may have replaced this one.
-                let is_same = |other: &Arc<WaitQueue>| Arc::ptr_eq(other, queue);
-                if self.open.get(&queue.name).is_some_and(is_same) {
-                    self.open.remove(&queue.name);
-                } else if self.dormant.get(&queue.name).is_some_and(is_same) {
-                    self.dormant.remove(&queue.name);
-                }
-            }
+            None => drop(self.open.remove(&queue.name)),
         }
     }
 }
@@ -161,42 +214,29 @@ mod tests {
     use crate::Leasehold;
     use crate::engine::Engine;
 
-    /// Returns the number of waiters, of queues that are scanned for them, and of all queues.
+    /// Returns the number of waiters, of queues, and of occupied names without a queue.
     async fn counts(client: &Leasehold) -> [usize; 3] {
         let count = |engine: Rc<Engine>| {
             let queues = &engine.settings.queues;
             let (waiting, all) = (queues.waiting().len(), queues.all().len());
-            std::future::ready([waiting, queues.lock().open.len(), all]).boxed_local()
+            std::future::ready([waiting, all, queues.lock().uncontended.len()]).boxed_local()
         };
         client.client.on_engine(count).await.unwrap()
     }
 
     #[tokio::test]
-    async fn queues_without_waiters_are_not_scanned() {
+    async fn a_queue_exists_only_while_a_task_waits() {
         let client = Leasehold::memory();
         let lock = client.lock("x");
         let first = lock.acquire().await.unwrap();
         assert_eq!(counts(&client).await, [0, 0, 1]);
         let mut second = std::pin::pin!(lock.acquire());
         assert!(second.as_mut().now_or_never().is_none());
-        assert_eq!(counts(&client).await, [1, 1, 1]);
+        assert_eq!(counts(&client).await, [1, 1, 0]);
         first.release().await.unwrap();
         let second = second.await.unwrap();
         assert_eq!(counts(&client).await, [0, 0, 1]);
         second.release().await.unwrap();
         assert_eq!(counts(&client).await, [0, 0, 0]);
-    }
-
-    #[tokio::test]
-    async fn burst_of_queues_goes_dormant_in_small_batches() {
-        let client = Leasehold::memory();
-        let queues = |engine: Rc<Engine>| std::future::ready(engine.settings.queues.clone()).boxed_local();
-        let (queues, mut held) = (client.client.on_engine(queues).await.unwrap(), Vec::new());
-        for number in 0..2 * super::SCAN_CHUNK {
-            held.push(client.lock(number.to_string()).acquire().await.unwrap());
-            // One may have had a waiter at the last scan.
-            assert!(queues.lock().open.len() <= super::SCAN_CHUNK + 2);
-        }
-        assert_eq!(queues.all().len(), held.len());
     }
 }

@@ -21,6 +21,8 @@ struct Inner {
     waker: Option<Waker>,
     /// Whether the future was polled since the engine last checked.
     polled: bool,
+    /// The engine's task to wake if the future is dropped.
+    on_abandon: Option<Waker>,
 }
 
 #[derive(Debug)]
@@ -33,7 +35,8 @@ enum Phase {
 
 impl ReplySlot {
     pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self { inner: Mutex::new(Inner { phase: Phase::Waiting, waker: None, polled: true }) })
+        let inner = Inner { phase: Phase::Waiting, waker: None, polled: true, on_abandon: None };
+        Arc::new(Self { inner: Mutex::new(inner) })
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -62,11 +65,22 @@ impl ReplySlot {
     /// lease that was delivered but not received.
     pub(crate) fn abandon(&self) -> (bool, Option<Arc<LeaseInner>>) {
         let mut inner = self.lock();
-        match std::mem::replace(&mut inner.phase, Phase::Abandoned) {
+        let (phase, on_abandon) =
+            (std::mem::replace(&mut inner.phase, Phase::Abandoned), inner.on_abandon.take());
+        drop(inner);
+        on_abandon.into_iter().for_each(Waker::wake);
+        match phase {
             Phase::Waiting => (true, None),
             Phase::Ready(Ok(lease)) => (true, Some(lease)),
             Phase::Ready(Err(_)) | Phase::Taken | Phase::Abandoned => (false, None),
         }
+    }
+
+    /// Has `task` woken if the future is dropped. Returns whether it is still waiting. Called by the engine.
+    pub(crate) fn wake_on_abandon(&self, task: &Waker) -> bool {
+        let mut inner = self.lock();
+        inner.on_abandon = Some(task.clone());
+        matches!(inner.phase, Phase::Waiting)
     }
 
     /// Stores an error and wakes the future. Returns whether it was still waiting. Called by the engine.

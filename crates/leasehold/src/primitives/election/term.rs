@@ -78,7 +78,7 @@ impl Term {
     /// Returns the leader's public ID: `host/pid/tag`.
     #[must_use]
     pub fn owner_id(&self) -> &str {
-        self.shared.owner_id()
+        self.shared.terms.owner_id()
     }
 
     /// Returns the time until the term ends if no further renewal succeeds, or zero if it has ended.
@@ -161,7 +161,7 @@ fn left(shared: &LeaseInner) -> Duration {
     if fault!("term_outlives_lease") {
         return Duration::MAX;
     }
-    shared.remaining().saturating_sub(options::margin(shared.ttl))
+    shared.remaining().saturating_sub(options::margin(shared.ttl()))
 }
 
 /// Drives a term's cancellation tokens. Cancels `warned` when the lease becomes endangered, and `ended` one

@@ -113,16 +113,16 @@ impl MultiAcquire<'_> {
     /// starts counting.
     fn begin(&self, leases: &[Lease]) -> Result<()> {
         let shared_leases = leases.iter().map(|lease| lease.shared());
-        let ids: Vec<u64> = shared_leases
+        let begun: Vec<_> = shared_leases
             .map(|shared| {
                 shared.begin();
-                shared.renewal_id
+                shared.clone()
             })
             .collect();
         if self.options.iter().all(|options| options.max_hold.is_none()) {
             return Ok(());
         }
-        self.client.send(Command::Recheck(ids))
+        self.client.send(Command::Recheck(begun))
     }
 
     async fn acquire_all(&self, held: &mut Vec<Lease>) -> Result<(), Stopped> {

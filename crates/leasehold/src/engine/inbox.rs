@@ -1,0 +1,86 @@
+//! The leases that blocking callers have acquired on their own threads, until the watchdog takes them over.
+//!
+//! The engine empties the inbox before each command and at a short interval. A lease that is released before then
+//! never wakes the engine's thread.
+
+use std::rc::Rc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use crate::engine::Engine;
+use crate::engine::renew::RenewalState;
+use crate::engine::state::LeaseInner;
+
+/// How long a lease stays in the inbox at most.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// The shortest TTL of a lease in the inbox, which puts its first renewal well after it has left.
+pub(crate) const MIN_TTL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(crate) struct Inbox(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    leases: Vec<(Arc<LeaseInner>, RenewalState)>,
+    /// Whether a task empties the inbox at intervals.
+    polled: bool,
+    /// Whether a lease was added in the current interval.
+    used: bool,
+    closed: bool,
+}
+
+impl Inbox {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds a lease. Returns whether the caller must have the engine start [`poll`], or `None` if it has shut down.
+    pub(crate) fn add(&self, lease: Arc<LeaseInner>, renewal: RenewalState) -> Option<bool> {
+        let mut state = self.lock();
+        if state.closed {
+            return None;
+        }
+        state.leases.push((lease, renewal));
+        state.used = true;
+        Some(!std::mem::replace(&mut state.polled, true))
+    }
+
+    /// Removes a lease, unless the watchdog has taken it over.
+    pub(crate) fn remove(&self, lease: &LeaseInner) -> Option<RenewalState> {
+        let leases = &mut self.lock().leases;
+        let index = leases.iter().rposition(|(other, _)| other.id == lease.id)?;
+        Some(leases.swap_remove(index).1)
+    }
+}
+
+impl Engine {
+    /// Moves the leases of the inbox to the watchdog.
+    pub(super) fn empty_inbox(&self) {
+        let leases = std::mem::take(&mut self.settings.inbox.lock().leases);
+        for (lease, renewal) in leases {
+            self.watchdog.add(lease, renewal);
+        }
+    }
+
+    /// Empties the inbox for the last time.
+    pub(super) fn close_inbox(&self) {
+        self.settings.inbox.lock().closed = true;
+        self.empty_inbox();
+    }
+}
+
+/// Empties the inbox at intervals, for as long as it is in use.
+pub(crate) async fn poll(engine: Rc<Engine>) {
+    loop {
+        engine.clock.sleep_until(engine.clock.now().after(INTERVAL)).await;
+        let used = {
+            let mut state = engine.settings.inbox.lock();
+            state.polled = std::mem::take(&mut state.used);
+            state.polled
+        };
+        engine.empty_inbox();
+        if !used {
+            return;
+        }
+    }
+}

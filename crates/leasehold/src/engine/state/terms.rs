@@ -1,0 +1,68 @@
+//! The part of a lease's state that is the same for many leases, and so is stored once.
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use leasehold_core::{Claim, Clock, Note, Process};
+
+use crate::engine::options::{AcquireOptions, Limits};
+use crate::engine::wait_queue::WaitQueue;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Terms {
+    /// A template for the lease's claim. Its name, id and sequence number are those of some other lease.
+    pub(crate) claim: Claim,
+    pub(crate) limits: Limits,
+    /// The holder's note, which after a local handoff is not the claim's.
+    pub(crate) note: Note,
+    pub(super) clock: Clock,
+    /// The process that was granted the lease. A forked child does not inherit it.
+    pub(super) process: Process,
+    /// The local queue that the lease can be handed off to.
+    pub(super) queue: Weak<WaitQueue>,
+    owner_id: OnceLock<String>,
+}
+
+impl Terms {
+    pub(crate) fn new(claim: &Claim, limits: Limits, note: &Note, clock: &Clock) -> Self {
+        Self {
+            claim: Claim { seen: None, not_after: None, ..claim.clone() },
+            limits,
+            note: note.clone(),
+            clock: clock.clone(),
+            process: Process::this(),
+            queue: Weak::new(),
+            owner_id: OnceLock::new(),
+        }
+    }
+
+    /// Returns whether these terms can be used for a lease with this claim, these limits and this note.
+    pub(crate) fn describe(&self, claim: &Claim, limits: Limits, note: &Note) -> bool {
+        let Claim {
+            owner, share, turn, ttl, note: claim_note, anchored, aftermath, succeeds, tokens, ..
+        } = claim;
+        let ours = &self.claim;
+        (share, turn, ttl, anchored, tokens)
+            == (&ours.share, &ours.turn, &ours.ttl, &ours.anchored, &ours.tokens)
+            && (aftermath, succeeds, claim_note) == (&ours.aftermath, &ours.succeeds, &ours.note)
+            && (limits, note) == (self.limits, &self.note)
+            && Arc::ptr_eq(owner, &ours.owner)
+    }
+
+    /// Returns a copy for a lease that can be handed off to the waiters of `queue`.
+    pub(crate) fn with_queue(&self, queue: &Arc<WaitQueue>) -> Arc<Self> {
+        Arc::new(Self { queue: Arc::downgrade(queue), ..self.clone() })
+    }
+
+    /// Returns the terms for the next local holder.
+    pub(super) fn for_holder(self: &Arc<Self>, options: &AcquireOptions) -> Arc<Self> {
+        if (options.limits(), &options.note) == (self.limits, &self.note) {
+            return self.clone();
+        }
+        Arc::new(Self { limits: options.limits(), note: options.note.clone(), ..Self::clone(self) })
+    }
+
+    /// Returns the owner's public id, `host/pid/tag`.
+    pub(crate) fn owner_id(&self) -> &str {
+        self.owner_id.get_or_init(|| self.claim.owner.id())
+    }
+}
