@@ -12,6 +12,7 @@ mod clocks;
 mod conversion;
 mod cooldown;
 mod exclusion;
+mod fresh;
 mod idempotence;
 mod inspect;
 mod ledger;
@@ -80,6 +81,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Case> {
         conversion::CASES,
         transfer::CASES,
         lock_delay::CASES,
+        fresh::CASES,
         ledger::CASES,
         model::CASES,
         workload::CASES,

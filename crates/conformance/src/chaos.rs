@@ -7,10 +7,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::FutureExt as _;
 use leasehold_core::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Ledger, LockName, Marker,
-    MarkerKind, MarkerOutcome, Op, Owner, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result,
-    Snapshot, Store, StoreError, StoreErrorKind, SuspectedLoss, Unsupported,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Grant, Ledger,
+    LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner, Record, RecordId, Release, ReleaseMode,
+    Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreError, StoreErrorKind, SuspectedLoss,
+    Unsupported,
 };
 
 /// A fault injected into one call.
@@ -54,6 +56,20 @@ struct Plan {
     cut_off: bool,
 }
 
+impl Plan {
+    fn has_scheduled(&self, op: Op) -> bool {
+        self.scheduled.get(&op).is_some_and(|scheduled| !scheduled.is_empty())
+    }
+
+    /// Returns the fault of a partition, or a random one.
+    fn unscheduled(&mut self) -> Option<InjectedFault> {
+        let fault =
+            if self.cut_off { Some(InjectedFault::LosesRequest) } else { self.rates.roll(&mut self.rng) };
+        self.injected += u64::from(fault.is_some());
+        fault
+    }
+}
+
 impl Chaos {
     /// Creates a wrapper that injects no faults until they are [scheduled](Self::order).
     #[must_use]
@@ -79,7 +95,8 @@ impl Chaos {
         self.plan().rates = rates;
     }
 
-    /// Schedules a fault for the next call of type `op` that does not have one yet.
+    /// Schedules a fault for the next call of type `op` that does not have one yet. A batch is one call, and
+    /// [`persist`](Store::persist) gets only random faults.
     pub fn order(&self, op: Op, fault: InjectedFault) {
         self.plan().scheduled.entry(op).or_default().push(fault);
     }
@@ -96,15 +113,11 @@ impl Chaos {
 
     fn next(&self, op: Op) -> Option<InjectedFault> {
         let mut plan = self.plan();
-        let plan = &mut *plan;
-        let scheduled = plan.scheduled.get_mut(&op).filter(|scheduled| !scheduled.is_empty());
-        let fault = match scheduled {
-            _ if plan.cut_off => Some(InjectedFault::LosesRequest),
-            Some(scheduled) => Some(scheduled.remove(0)),
-            None => plan.rates.roll(&mut plan.rng),
-        };
-        plan.injected += u64::from(fault.is_some());
-        fault
+        if plan.cut_off || !plan.has_scheduled(op) {
+            return plan.unscheduled();
+        }
+        plan.injected += 1;
+        plan.scheduled.get_mut(&op).map(|scheduled| scheduled.remove(0))
     }
 
     /// Returns the inner store's ledger. Called only if it has one.
@@ -116,13 +129,56 @@ impl Chaos {
         self.error(op, "the request was lost").unknown().into()
     }
 
+    fn lost_reply(&self, op: Op) -> leasehold_core::Error {
+        self.error(op, "the reply was lost").unknown().into()
+    }
+
     fn error(&self, op: Op, what: &str) -> StoreError {
         StoreError::new(StoreErrorKind::Unavailable, op, &self.inner).saying(what)
     }
 
     /// Runs one call with its injected fault, if any.
     async fn call<T>(&self, op: Op, call: impl Future<Output = Result<T>> + Send) -> Result<T> {
-        match self.next(op) {
+        self.inject(op, self.next(op), call).await
+    }
+
+    /// Runs a batch call of `len` requests. A fault fails all of them.
+    async fn call_batch<T>(
+        &self,
+        op: Op,
+        fault: Option<InjectedFault>,
+        len: usize,
+        on_result: OnResult<'_, T>,
+        call: impl Future<Output = ()> + Send,
+    ) {
+        if let Err(error) = self.inject(op, fault, call.map(Ok)).await {
+            (0..len).for_each(|index| on_result(index, Err(error.clone())));
+        }
+    }
+
+    /// Runs a direct call. One that has a scheduled fault or a delay is declined, and so goes through the engine.
+    fn call_direct<T>(
+        &self,
+        op: Op,
+        call: impl FnOnce(&dyn Direct) -> Option<Result<T>>,
+    ) -> Option<Result<T>> {
+        let direct = self.inner.direct().filter(|_| !self.plan().has_scheduled(op))?;
+        let fault = self.plan().unscheduled();
+        match fault {
+            None => call(direct),
+            Some(InjectedFault::Late(_) | InjectedFault::Refused) => None,
+            Some(InjectedFault::LosesReply) => call(direct).map(|_| Err(self.lost_reply(op))),
+            Some(InjectedFault::LosesRequest) => Some(Err(self.lost_request(op))),
+        }
+    }
+
+    async fn inject<T>(
+        &self,
+        op: Op,
+        fault: Option<InjectedFault>,
+        call: impl Future<Output = Result<T>> + Send,
+    ) -> Result<T> {
+        match fault {
             None => call.await,
             Some(InjectedFault::Late(by)) => {
                 self.clock.sleep_until(self.clock.now().after(by)).await;
@@ -133,12 +189,17 @@ impl Chaos {
             }
             Some(InjectedFault::LosesReply) => {
                 drop(call.await);
-                Err(self.error(op, "the reply was lost").unknown().into())
+                Err(self.lost_reply(op))
             }
             Some(InjectedFault::LosesRequest) => Err(self.lost_request(op)),
             Some(InjectedFault::Refused) => Err(self.error(op, "the request was refused").into()),
         }
     }
+}
+
+/// Returns the receiver for the results of a batch, which discards them if the reply is to be lost.
+fn unless_lost<T>(fault: Option<InjectedFault>, on_result: OnResult<'_, T>) -> OnResult<'_, T> {
+    if fault == Some(InjectedFault::LosesReply) { &|_, _| {} } else { on_result }
 }
 
 impl FaultRates {
@@ -174,6 +235,17 @@ impl Store for Chaos {
         self.call(Op::Claim, self.inner.claim_with_allowance(claim, allowance)).await
     }
 
+    async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
+        let fault = self.next(Op::Claim);
+        let call = self.inner.claim_fresh(claims, unless_lost(fault, on_result));
+        self.call_batch(Op::Claim, fault, claims.len(), on_result, call).await;
+    }
+
+    async fn persist(&self, claim: &Claim) -> Result<()> {
+        let fault = self.plan().unscheduled();
+        self.inject(Op::Claim, fault, self.inner.persist(claim)).await
+    }
+
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         self.call(Op::Claim, self.inner.claim_all(claims)).await
     }
@@ -189,6 +261,16 @@ impl Store for Chaos {
 
     async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
         self.call(Op::Release, self.inner.release(name, id, mode)).await
+    }
+
+    async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
+        let fault = self.next(Op::Release);
+        let call = self.inner.release_settled(leases, unless_lost(fault, on_result));
+        self.call_batch(Op::Release, fault, leases.len(), on_result, call).await;
+    }
+
+    fn direct(&self) -> Option<&dyn Direct> {
+        self.inner.direct().map(|_| self as &dyn Direct)
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
@@ -229,6 +311,16 @@ impl Store for Chaos {
 
     async fn close(&self) -> Result<()> {
         self.inner.close().await
+    }
+}
+
+impl Direct for Chaos {
+    fn claim(&self, claim: &Claim, timeout: Duration) -> Option<Result<(Grant, ServerTime)>> {
+        self.call_direct(Op::Claim, |direct| direct.claim(claim, timeout))
+    }
+
+    fn release(&self, name: &LockName, id: ClaimId, timeout: Duration) -> Option<Result<Release>> {
+        self.call_direct(Op::Release, |direct| direct.release(name, id, timeout))
     }
 }
 
@@ -295,13 +387,27 @@ mod tests {
         list().await.unwrap();
         chaos.order(Op::List, InjectedFault::Late(Duration::from_secs(1)));
         let mut in_flight = Box::pin(list());
-        assert!(futures_util::FutureExt::now_or_never(&mut in_flight).is_none());
+        assert!((&mut in_flight).now_or_never().is_none());
         chaos.cut_off(true);
         assert!(list().await.unwrap_err().outcome_unknown());
         clock.advance(Duration::from_secs(1));
         assert!(in_flight.await.unwrap_err().outcome_unknown());
         chaos.cut_off(false);
         list().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn fault_fails_each_request_of_a_batch_once() {
+        let chaos = Arc::new(Chaos::calm(Arc::new(leasehold_core::MemoryStore::new()), Clock::frozen()));
+        let client = crate::client::Client(chaos.clone());
+        for (fault, executed) in [(InjectedFault::LosesRequest, 0), (InjectedFault::LosesReply, 2)] {
+            let claims = ["a", "b"].map(crate::direct::claim);
+            chaos.order(Op::Claim, fault);
+            client.persist(&claims[0]).await.unwrap();
+            let results = client.fresh(&claims).await.unwrap();
+            assert!(results.iter().all(|result| result.as_ref().unwrap_err().outcome_unknown()));
+            assert_eq!(client.list("", None).await.unwrap().len(), executed);
+        }
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! A client of the store under test, with assertion helpers that describe what they expected.
 
 use std::ops::Deref;
-use std::sync::Arc;
+use std::slice;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use leasehold_core::{
@@ -30,12 +31,47 @@ impl Client {
     }
 
     pub(crate) async fn granted(&self, claim: &Claim) -> Check<Grant> {
-        match self.claim(claim).await?.state {
-            State::Granted(grant) => Ok(grant),
-            other => {
-                Err(Failure::new(format!("{} should be granted to {}: {other:?}", claim.name, label(claim))))
-            }
-        }
+        grant_of(claim, &self.claim(claim).await?)
+    }
+
+    /// Sends new claims in one call, and returns the result of each.
+    pub(crate) async fn fresh(&self, claims: &[Claim]) -> Check<Vec<Result<ClaimStatus, Error>>> {
+        let results = Results::new();
+        self.claim_fresh(claims, &|index, result| results.push(index, result)).await;
+        results.complete(claims.len())
+    }
+
+    pub(crate) async fn one_fresh(&self, claim: &Claim) -> Check<ClaimStatus> {
+        Ok(self.fresh(slice::from_ref(claim)).await?.swap_remove(0)?)
+    }
+
+    pub(crate) async fn granted_fresh(&self, claim: &Claim) -> Check<Grant> {
+        grant_of(claim, &self.one_fresh(claim).await?)
+    }
+
+    /// Sends new claims in one call. All must be granted.
+    pub(crate) async fn all_fresh(&self, claims: &[Claim]) -> Check<Vec<Grant>> {
+        let results = self.fresh(claims).await?;
+        claims.iter().zip(results).map(|(claim, result)| grant_of(claim, &result?)).collect()
+    }
+
+    /// Releases fresh leases in one call, and returns the result of each.
+    pub(crate) async fn settle(&self, claims: &[Claim]) -> Check<Vec<Release>> {
+        let leases: Vec<_> = claims.iter().map(|claim| (claim.name.clone(), claim.id)).collect();
+        let results = Results::new();
+        self.release_settled(&leases, &|index, result| results.push(index, result)).await;
+        results.complete(claims.len())?.into_iter().map(|result| Ok(result?)).collect()
+    }
+
+    /// Releases a fresh lease that must be held.
+    pub(crate) async fn release_fresh(&self, claim: &Claim) -> Check {
+        let ended = self.settle(slice::from_ref(claim)).await?;
+        ensure!(
+            ended == [Release::Released],
+            "{} should have held until it was released: {ended:?}",
+            label(claim)
+        );
+        Ok(())
     }
 
     /// Sends a claim that must wait, and returns its cursor.
@@ -157,6 +193,46 @@ impl Client {
             "{name} should have no holders or waiters: {snapshot:?}"
         );
         Ok(snapshot)
+    }
+}
+
+/// The results that a batch call has delivered, with their indexes.
+pub(crate) struct Results<T>(Mutex<Vec<(usize, T)>>);
+
+impl<T> Results<T> {
+    pub(crate) fn new() -> Self {
+        Self(Mutex::default())
+    }
+
+    pub(crate) fn push(&self, index: usize, result: T) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push((index, result));
+    }
+
+    /// Returns the result of each request, if it has one. Fails if one has several.
+    pub(crate) fn so_far(self, requests: usize) -> Check<Vec<Option<T>>> {
+        let mut ordered: Vec<Option<T>> = (0..requests).map(|_| None).collect();
+        for (index, result) in self.0.into_inner().unwrap_or_else(PoisonError::into_inner) {
+            ensure!(index < requests, "a batch of {requests} got a result with index {index}");
+            ensure!(ordered[index].replace(result).is_none(), "request {index} of a batch got two results");
+        }
+        Ok(ordered)
+    }
+
+    /// Returns the result of each request. Fails unless each has exactly one.
+    fn complete(self, requests: usize) -> Check<Vec<T>> {
+        let missing = |index| Failure::new(format!("request {index} of a batch got no result"));
+        let results = self.so_far(requests)?.into_iter().enumerate();
+        results.map(|(index, result)| result.ok_or_else(|| missing(index))).collect()
+    }
+}
+
+/// Returns the grant in a status that must have one.
+pub(crate) fn grant_of(claim: &Claim, status: &ClaimStatus) -> Check<Grant> {
+    match &status.state {
+        State::Granted(grant) => Ok(*grant),
+        other => {
+            Err(Failure::new(format!("{} should be granted to {}: {other:?}", claim.name, label(claim))))
+        }
     }
 }
 

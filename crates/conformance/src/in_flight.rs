@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Cursor, Doctor, Ledger, LockName, Owner, Release,
-    ReleaseMode, Renew, Renewal, Result, Snapshot, Store, SuspectedLoss,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Cursor, Direct, Doctor, Ledger, LockName,
+    OnResult, Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, SuspectedLoss,
 };
 
 /// The calls in flight, oldest first.
@@ -71,6 +71,16 @@ impl Store for TrackedStore {
         self.inner.claim_with_allowance(claim, allowance).await
     }
 
+    async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
+        let _open = self.calls.enter(format!("claim_fresh({} claims)", claims.len()));
+        self.inner.claim_fresh(claims, on_result).await;
+    }
+
+    async fn persist(&self, claim: &Claim) -> Result<()> {
+        let _open = self.calls.enter(format!("persist({:?})", claim.name));
+        self.inner.persist(claim).await
+    }
+
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         let _open = self.calls.enter(format!("claim_all({} claims)", claims.len()));
         self.inner.claim_all(claims).await
@@ -89,6 +99,15 @@ impl Store for TrackedStore {
     async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
         let _open = self.calls.enter(format!("release({name:?}, {mode:?})"));
         self.inner.release(name, id, mode).await
+    }
+
+    async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
+        let _open = self.calls.enter(format!("release_settled({} leases)", leases.len()));
+        self.inner.release_settled(leases, on_result).await;
+    }
+
+    fn direct(&self) -> Option<&dyn Direct> {
+        self.inner.direct()
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {

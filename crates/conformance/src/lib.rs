@@ -53,7 +53,7 @@ pub use leasehold_history::{
 pub use runner::Suite;
 
 /// The number of clauses in the store contract.
-pub const CLAUSES: u8 = 19;
+pub const CLAUSES: u8 = 20;
 
 /// Runs the suite for a store, according to the program's arguments.
 #[must_use]

@@ -8,16 +8,16 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::os::fd::OwnedFd;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use fastrand::Rng;
 use futures_util::future::{Either, join_all, select};
 use leasehold_core::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Cursor, Doctor, Error, Ledger, LockName, Op,
-    Release, ReleaseMode, Renew, Renewal, Result, Snapshot, State, Store, StoreError, StoreErrorKind,
-    SuspectedLoss,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Cursor, Direct, Doctor, Error, Ledger, LockName,
+    OnResult, Op, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, State, Store, StoreError,
+    StoreErrorKind, SuspectedLoss,
 };
 use leasehold_redis::RedisStore;
 use serde::{Deserialize, Serialize};
@@ -132,17 +132,30 @@ impl Buggified {
         answer
     }
 
-    async fn batched<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
-        if !self.points.fires(Point::Batched) {
-            return call.await;
-        }
-        let name = LockName::parse("crowd")?;
+    async fn batched<T>(&self, call: impl Future<Output = T>) -> T {
+        let crowd = self.points.fires(Point::Batched).then(|| LockName::parse("crowd"));
+        let Some(Ok(name)) = crowd else { return call.await };
         let others =
             (0..3).map(|id| self.store.release(&name, ClaimId::from_bytes([id; 16]), ReleaseMode::Open));
         match select(join_all(others), pin!(call)).await {
             Either::Left((_, call)) => call.await,
             Either::Right((answer, _)) => answer,
         }
+    }
+
+    /// Applies the points that change the response to a claim.
+    fn claim_response(&self, mut status: ClaimStatus) -> Result<ClaimStatus> {
+        if let State::Granted(grant) = &mut status.state
+            && grant.tokens > 2
+            && self.points.fires(Point::FewerTokens)
+        {
+            grant.tokens = 2;
+        }
+        if self.points.fires(Point::ClaimUnknown) { Err(self.unknown(Op::Claim)) } else { Ok(status) }
+    }
+
+    fn release_response(&self, release: Release) -> Result<Release> {
+        if self.points.fires(Point::ReleaseUnknown) { Err(self.unknown(Op::Release)) } else { Ok(release) }
     }
 
     fn unknown(&self, op: Op) -> Error {
@@ -163,17 +176,26 @@ impl Store for Buggified {
         if self.points.fires(Point::ClaimRepeated) {
             status = self.store.claim(claim).await.map_err(|_| self.unknown(Op::Claim))?;
         }
-        if let State::Granted(grant) = &mut status.state
-            && grant.tokens > 2
-            && self.points.fires(Point::FewerTokens)
-        {
-            grant.tokens = 2;
-        }
-        if self.points.fires(Point::ClaimUnknown) { Err(self.unknown(Op::Claim)) } else { Ok(status) }
+        self.claim_response(status)
     }
 
     async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
         self.delayed(self.batched(self.store.claim_with_allowance(claim, allowance))).await
+    }
+
+    /// Never repeats a claim, because clause 20 relies on it being sent once.
+    async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
+        let (sender, results) = mpsc::channel();
+        let keep = |index, result| drop(sender.send((index, result)));
+        self.delayed(self.batched(self.store.claim_fresh(claims, &keep))).await;
+        for (index, result) in results.try_iter() {
+            on_result(index, result.and_then(|status| self.claim_response(status)));
+        }
+    }
+
+    async fn persist(&self, claim: &Claim) -> Result<()> {
+        self.delayed(self.batched(self.store.persist(claim))).await?;
+        if self.points.fires(Point::ClaimUnknown) { Err(self.unknown(Op::Claim)) } else { Ok(()) }
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
@@ -202,7 +224,21 @@ impl Store for Buggified {
 
     async fn release(&self, name: &LockName, id: ClaimId, release_mode: ReleaseMode) -> Result<Release> {
         let release = self.delayed(self.batched(self.store.release(name, id, release_mode))).await?;
-        if self.points.fires(Point::ReleaseUnknown) { Err(self.unknown(Op::Release)) } else { Ok(release) }
+        self.release_response(release)
+    }
+
+    async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
+        let (sender, results) = mpsc::channel();
+        let keep = |index, result| drop(sender.send((index, result)));
+        self.delayed(self.batched(self.store.release_settled(leases, &keep))).await;
+        for (index, result) in results.try_iter() {
+            on_result(index, result.and_then(|release| self.release_response(release)));
+        }
+    }
+
+    /// A blocking socket would bypass the simulated network.
+    fn direct(&self) -> Option<&dyn Direct> {
+        None
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &leasehold_core::Owner) -> Result<bool> {

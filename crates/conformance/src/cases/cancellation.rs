@@ -43,7 +43,7 @@ pub(super) async fn at_every_poll(mut round: impl AsyncFnMut(usize) -> Check<boo
 }
 
 /// Abandons a claim by releasing its id, as a client does, and checks that it can no longer be granted.
-async fn abandon(ctx: &Context, claim: &Claim) -> Check {
+pub(super) async fn abandon(ctx: &Context, claim: &Claim) -> Check {
     let ended = ctx.one.end(claim).await?;
     let state = ctx.one.claim(claim).await?.state;
     ensure!(state == State::Spent, "an abandoned claim ({ended:?}) must not be granted: {state:?}");

@@ -2,14 +2,15 @@
 //! response.
 
 mod compare;
+mod fresh;
 mod steps;
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use leasehold_core::{
-    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, LockDelay, LockMode, LockName, MemoryStore, Note,
-    QueuePolicy, Release, ReleaseMode, Renew, ServerTime, Snapshot, State, Store, Tenure, Token,
+    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Error, LockDelay, LockMode, LockName, MemoryStore,
+    Note, QueuePolicy, Release, ReleaseMode, Renew, ServerTime, Snapshot, State, Store, Tenure, Token,
 };
 
 use self::compare::{TokenTracker, renewals, snapshots, states};
@@ -22,7 +23,7 @@ super::cases! {
 }
 
 const ROUNDS: u64 = 30;
-const STEPS: usize = 60;
+const STEPS: usize = 80;
 /// Maximum runs spent on shrinking a failure.
 const MAX_SHRINK_RUNS: usize = 400;
 
@@ -42,7 +43,18 @@ async fn random_operations_agree_with_the_model(ctx: &Context) -> Check {
     eprintln!("random operations: {rounds} rounds of {STEPS} agreed: {coverage:?}");
     // Check coverage, because a generator that reaches nothing would always agree.
     let capabilities = &ctx.features.capabilities;
-    let mut wanted = vec!["granted", "repeated", "waiting", "spent", "kept", "lost", "ready"];
+    let mut wanted = vec![
+        "granted",
+        "repeated",
+        "waiting",
+        "spent",
+        "kept",
+        "lost",
+        "ready",
+        "fresh",
+        "persisted",
+        "settled",
+    ];
     wanted.extend(capabilities.together.then_some(["all", "none"]).into_iter().flatten());
     wanted.extend(capabilities.reshaping.then_some("reshaped"));
     wanted.extend(capabilities.succession.then_some("succeeded"));
@@ -104,6 +116,8 @@ struct Submitted {
     claim: Claim,
     tokens: Option<(Token, Token)>,
     cursors: (Cursor, Cursor),
+    /// Whether `claim_fresh` granted it, and it has not been persisted since.
+    fresh: bool,
 }
 
 /// The store under test and its model, sharing one clock.
@@ -145,6 +159,14 @@ impl<'a> Pair<'a> {
 
     async fn step(&mut self, step: &Step, at: usize) -> Check {
         match step {
+            Step::Transfer { slot, .. } | Step::Repeat(slot) | Step::Convert { slot, .. } => {
+                self.prepare_repeat(&[*slot], at).await?;
+            }
+            Step::RepeatBatch(slots) => self.prepare_repeat(slots, at).await?,
+            _ => {}
+        }
+        match step {
+            Step::Fresh(batch) => self.claim_fresh(batch, at).await,
             Step::Submit { slot, params } => {
                 let claim = self.new_claim(params, 8 * at)?;
                 self.put(*slot, claim);
@@ -197,7 +219,7 @@ impl<'a> Pair<'a> {
 
     fn put(&mut self, slot: usize, claim: Claim) {
         let cursors = (Cursor::default(), Cursor::default());
-        self.slots.insert(slot, Submitted { claim, tokens: None, cursors });
+        self.slots.insert(slot, Submitted { claim, tokens: None, cursors, fresh: false });
     }
 
     async fn transfer(&mut self, slot: usize, params: &ClaimParams, same_mode: bool, at: usize) -> Check {
@@ -269,7 +291,19 @@ impl<'a> Pair<'a> {
         let claim = claim.clone();
         let waited = self.model.inspect(&claim.name).await?.waiters.iter().any(|entry| entry.id == claim.id);
         let responses = (store.claim(&claim).await, self.model.claim(&claim).await);
-        let (one, model): (ClaimStatus, ClaimStatus) = match responses {
+        self.compare_responses(slot, &claim, waited, responses)?;
+        self.compare_snapshots(&claim.name).await
+    }
+
+    /// Compares the responses to a slot's claim, which was already in the queue if `waited` is set.
+    fn compare_responses(
+        &mut self,
+        slot: usize,
+        claim: &Claim,
+        waited: bool,
+        responses: (Result<ClaimStatus, Error>, Result<ClaimStatus, Error>),
+    ) -> Check {
+        let (one, model) = match responses {
             (Ok(one), Ok(model)) => (one, model),
             (Err(one), Err(model)) => {
                 ensure!(
@@ -289,8 +323,7 @@ impl<'a> Pair<'a> {
                 self.queued.insert(claim.id, (claim.clone(), listens));
             }
         }
-        self.compare_status(slot, one, model)?;
-        self.compare_snapshots(&claim.name).await
+        self.compare_status(slot, one, model)
     }
 
     /// Mirrors a direct handoff in the model, by sending the claim that the store granted during the release.
@@ -346,7 +379,9 @@ impl<'a> Pair<'a> {
             one.push(renew(tokens.0));
             model.push(renew(tokens.1));
         }
-        let responses = (self.store().renew(&one).await, self.model.renew(&model).await);
+        // Only the client that took a fresh lease knows its id.
+        let store = if slots.iter().any(|slot| self.is_fresh(*slot)) { &*self.ctx.one } else { self.store() };
+        let responses = (store.renew(&one).await, self.model.renew(&model).await);
         for what in renewals(responses.0, responses.1)? {
             self.count(what);
         }
@@ -364,7 +399,18 @@ impl<'a> Pair<'a> {
             Some(lasting) => ReleaseMode::Closed { lasting, note: Note::NONE },
             None => ReleaseMode::Open,
         };
-        let one = self.store().release(&name, id, mode()).await?;
+        let one = match (self.is_fresh(slot), cooldown) {
+            (true, None) => {
+                let ended = self.ctx.one.settle(std::slice::from_ref(claim)).await?.swap_remove(0);
+                self.count("settled");
+                ended
+            }
+            (true, Some(_)) => self.ctx.one.release(&name, id, mode()).await?,
+            (false, _) => self.store().release(&name, id, mode()).await?,
+        };
+        if self.is_fresh(slot) {
+            self.slots.remove(&slot);
+        }
         let model = self.model.release(&name, id, mode()).await?;
         ensure!(one == model, "{one:?}, but the model has {model:?}");
         self.count("released");

@@ -8,10 +8,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::future::join_all;
 use leasehold_core::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Ledger, LockName, Op,
-    Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, StoreError, StoreErrorKind,
-    SuspectedLoss, Token,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Ledger, LockName,
+    OnResult, Op, Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, StoreError,
+    StoreErrorKind, SuspectedLoss, Token,
 };
 use tokio::sync::watch;
 
@@ -262,6 +263,17 @@ impl Store for Wire {
         self.forward(Op::Claim, self.inner.claim_with_allowance(claim, allowance)).await
     }
 
+    /// Sends each claim as an ordinary request, so that faults and counts do not depend on how claims are batched.
+    async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
+        let each = claims.iter().enumerate();
+        join_all(each.map(|(index, claim)| async move { on_result(index, self.claim(claim).await) })).await;
+    }
+
+    /// Takes no fault and is not counted: those apply to the claim that follows.
+    async fn persist(&self, claim: &Claim) -> Result<()> {
+        self.inner.persist(claim).await
+    }
+
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         self.forward(Op::Claim, self.inner.claim_all(claims)).await
     }
@@ -287,6 +299,19 @@ impl Store for Wire {
 
     async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
         self.forward(Op::Release, self.inner.release(name, id, mode)).await
+    }
+
+    /// Sends each release as an ordinary request.
+    async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
+        join_all(leases.iter().enumerate().map(|(index, (name, id))| async move {
+            on_result(index, self.release(name, *id, ReleaseMode::Open).await);
+        }))
+        .await;
+    }
+
+    /// Returns `None`, because direct requests would bypass the faults.
+    fn direct(&self) -> Option<&dyn Direct> {
+        None
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {

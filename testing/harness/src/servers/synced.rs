@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Ledger, LockName, Marker,
-    MarkerKind, MarkerOutcome, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, Snapshot,
-    Store, SuspectedLoss, Unsupported,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Grant, Ledger, LockName,
+    Marker, MarkerKind, MarkerOutcome, OnResult, Record, RecordId, Release, ReleaseMode, Renew, Renewal,
+    Result, ServerTime, Snapshot, Store, SuspectedLoss, Unsupported,
 };
 
 use super::clock::FakeClock;
@@ -134,6 +134,16 @@ impl Store for Synced {
         self.store.claim(claim).await
     }
 
+    async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
+        let _request = self.begin_request();
+        self.store.claim_fresh(claims, on_result).await;
+    }
+
+    async fn persist(&self, claim: &Claim) -> Result<()> {
+        let _request = self.begin_request();
+        self.store.persist(claim).await
+    }
+
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         let _request = self.begin_request();
         self.store.claim_all(claims).await
@@ -163,6 +173,15 @@ impl Store for Synced {
         self.store.release(name, id, release_mode).await
     }
 
+    async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
+        let _request = self.begin_request();
+        self.store.release_settled(leases, on_result).await;
+    }
+
+    fn direct(&self) -> Option<&dyn Direct> {
+        self.store.direct().map(|_| self as &dyn Direct)
+    }
+
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
         let _request = self.begin_request();
         self.store.inspect(name).await
@@ -187,6 +206,18 @@ impl Store for Synced {
 
     async fn close(&self) -> Result<()> {
         self.store.close().await
+    }
+}
+
+impl Direct for Synced {
+    fn claim(&self, claim: &Claim, timeout: Duration) -> Option<Result<(Grant, ServerTime)>> {
+        let _request = self.begin_request();
+        self.store.direct()?.claim(claim, timeout)
+    }
+
+    fn release(&self, name: &LockName, id: ClaimId, timeout: Duration) -> Option<Result<Release>> {
+        let _request = self.begin_request();
+        self.store.direct()?.release(name, id, timeout)
     }
 }
 
@@ -256,6 +287,17 @@ impl Store for Settled {
         answer
     }
 
+    async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
+        self.store.claim_fresh(claims, on_result).await;
+        self.in_flight.wait_until_idle().await;
+    }
+
+    async fn persist(&self, claim: &Claim) -> Result<()> {
+        let answer = self.store.persist(claim).await;
+        self.in_flight.wait_until_idle().await;
+        answer
+    }
+
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         let answer = self.store.claim_all(claims).await;
         self.in_flight.wait_until_idle().await;
@@ -276,6 +318,11 @@ impl Store for Settled {
         let answer = self.store.release(name, id, release_mode).await;
         self.in_flight.wait_until_idle().await;
         answer
+    }
+
+    async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
+        self.store.release_settled(leases, on_result).await;
+        self.in_flight.wait_until_idle().await;
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {

@@ -29,11 +29,21 @@ pub(crate) struct ClaimParams {
     pub(crate) aftermath: LockDelay,
 }
 
+/// What a run does with a fresh lease as soon as it is granted.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum AfterGrant {
+    Renew,
+    Persist,
+    Release,
+}
+
 /// One operation in a random run.
 #[derive(Debug, Clone)]
 pub(crate) enum Step {
     /// Sends a new claim, which takes the slot.
     Submit { slot: usize, params: ClaimParams },
+    /// Sends new claims for different names with `claim_fresh`. Each takes its slot.
+    Fresh(Vec<(usize, ClaimParams, AfterGrant)>),
     /// Sends a successor to the slot's claim, in the same mode or another. It takes the slot.
     Transfer { slot: usize, params: ClaimParams, same_mode: bool },
     /// Repeats the slot's claim.
@@ -64,7 +74,27 @@ pub(crate) fn generate(seed: u64, steps: usize, capabilities: &Capabilities) -> 
     let mut rng = fastrand::Rng::with_seed(seed);
     // Vary the pace per run, because long and short holds reach different edge cases.
     let max_ticks = rng.u32(1..30);
-    (0..steps).map(|_| step(&mut rng, capabilities, max_ticks)).collect()
+    let next = |at| {
+        // Only the last quarter has fresh claims, which would otherwise crowd out the rarer states of a queue.
+        if at >= steps * 3 / 4 && rng.u8(..4) == 0 {
+            fresh_step(&mut rng, capabilities)
+        } else {
+            step(&mut rng, capabilities, max_ticks)
+        }
+    };
+    (0..steps).map(next).collect()
+}
+
+fn fresh_step(rng: &mut fastrand::Rng, capabilities: &Capabilities) -> Step {
+    let mut slots: Vec<usize> = (0..SLOTS).step_by(2).collect();
+    let mut names = NAMES;
+    rng.shuffle(&mut slots);
+    rng.shuffle(&mut names);
+    let batch = slots.into_iter().zip(names).take(rng.usize(1..=NAMES.len())).map(|(slot, name)| {
+        let after = [AfterGrant::Renew, AfterGrant::Persist, AfterGrant::Release][rng.usize(..3)];
+        (slot, ClaimParams { name, ..params(rng, capabilities) }, after)
+    });
+    Step::Fresh(batch.collect())
 }
 
 fn step(rng: &mut fastrand::Rng, capabilities: &Capabilities, max_ticks: u32) -> Step {
