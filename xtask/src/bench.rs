@@ -4,9 +4,14 @@ use std::process::Command;
 
 use crate::ledger::{MEASURED, SPEED, digest};
 use crate::prove::{Job, run_job};
-use crate::{Result, sources};
+use crate::{Result, servers, sources};
+
+/// The part that counts instructions, and the server that it needs beside the default one.
+const COUNTED: (&str, &str) = ("instructions", "redis-8.8");
 
 /// Benchmarks each implementation in turn. Run it on an otherwise idle machine
+///
+/// The parts `peers` and `delay` need Go, a JDK and Maven, and `instructions` needs Valgrind.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Measures only these parts, and writes no page
@@ -23,6 +28,12 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> Result<bool> {
     let work = |job: &mut Job| {
         let tools = job.tools()?;
+        let (part, version) = COUNTED;
+        if (args.only.is_empty() || args.only.iter().any(|name| name == part))
+            && let Err(error) = servers::provide_version(version, job.target())
+        {
+            job.log(&format!("missing    {error}"))?;
+        }
         let program = job.build("leasehold-bench", "leasehold-bench")?;
         let mut command = Command::new(program);
         tools.add_to_path(&mut command)?;
@@ -30,7 +41,7 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         if args.only.is_empty() {
             let conditions =
                 format!("{}; code `{}`", job.conditions, digest(MEASURED, &sources::read(job.root())?)?);
-            command.args(["--out", SPEED.trim_end_matches("/README.md"), "--about", &conditions]);
+            command.args(["--out", SPEED, "--about", &conditions]);
         } else {
             command.args(["--only", &args.only.join(",")]);
         }

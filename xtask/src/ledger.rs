@@ -48,22 +48,16 @@ pub(crate) const PROVEN: &[Proven] = &[
 /// The code that `cargo xtask bench` measures.
 pub(crate) const MEASURED: &[&str] = &[
     "testing/bench/src/",
-    "crates/leasehold/src/engine/wake_batch.rs",
-    "crates/leasehold/src/engine.rs",
-    "crates/leasehold/src/engine/release",
-    "crates/leasehold/src/engine/wait_queue",
-    "crates/leasehold/src/engine/acquire.rs",
-    "crates/leasehold/src/engine/renew",
-    "crates/redis/src/ops/batch.rs",
-    "crates/redis/src/ops.rs",
-    "crates/redis/src/ops/acquire",
-    "crates/redis/src/ops/release.rs",
-    "crates/redis/src/ops/replicas.rs",
-    "crates/redis/src/conn/link.rs",
-    "crates/redis/src/schema/lua/",
-    "crates/redis/src/ops/renew.rs",
-    "crates/redis/src/schema/claim.rs",
-    "crates/redis/src/store.rs",
+    "testing/bench/peers/",
+    "crates/leasehold/src/engine",
+    "crates/redis/src/conn/link",
+    "crates/redis/src/ops",
+    "crates/redis/src/schema/",
+    "crates/redis/src/store",
+    "crates/etcd/src/",
+    "crates/zookeeper/src/",
+    "crates/sql/src/",
+    "crates/postgres/src/",
 ];
 pub(crate) const SPEED: &str = "docs/bench/README.md";
 

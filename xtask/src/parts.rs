@@ -49,6 +49,7 @@ pub(crate) const PARTS: &[Part] = &[
     part("versions", Tier::Full, runner::versions, "The default tests on the other server versions")
         .per_store(),
     part("dependents", Tier::Full, dependents::run, "The library compiles beside other users of SQLite"),
+    part("peers", Tier::Full, lints::peers, "Lints for the benchmark's Go and Java programs"),
     part("models", Tier::Full, programs::models, "Model checking of the protocols"),
     part("simulation", Tier::Full, programs::simulation, "500 simulated fault scenarios"),
 ];

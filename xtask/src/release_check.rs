@@ -23,8 +23,10 @@ fn outdated(files: &Files) -> Result<Vec<String>> {
             .push(format!("{PAGE} has no current result for: {stale}. Run `cargo xtask nightly --stale`."));
     }
     let digest = format!("`{}`", ledger::digest(MEASURED, files)?);
-    if !files.get(SPEED).is_some_and(|page| page.contains(&digest)) {
-        problems.push(format!("{SPEED} describes older code. Run `cargo xtask bench` on a quiet machine."));
+    if !files.get(SPEED).is_some_and(|page| page.contains(&digest) && !page.contains("not measured")) {
+        problems.push(format!(
+            "{SPEED} is incomplete or describes older code. Run `cargo xtask bench` on a quiet machine."
+        ));
     }
     Ok(problems)
 }
@@ -40,5 +42,7 @@ mod tests {
         assert!(ledger::PROVEN.iter().all(|proven| problems[0].contains(proven.name)));
         let current = format!("`{}`", ledger::digest(MEASURED, &Files::new()).unwrap());
         assert_eq!(outdated(&sources::fixture(&[(SPEED, &current)])).unwrap().len(), 1);
+        let incomplete = format!("{current} | **not measured** |");
+        assert_eq!(outdated(&sources::fixture(&[(SPEED, &incomplete)])).unwrap().len(), 2);
     }
 }

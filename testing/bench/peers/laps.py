@@ -1,12 +1,14 @@
-"""What peers in Python tell of a lap: see `order.rs`."""
+"""What peers in Python tell of a lap: see `protocol.rs`."""
 
+import itertools
 import json
 
 TTL_SECONDS = 30
+ORDERS = itertools.count()
 
 
-def name(order, number):
-    return order["name"] or f"bench-{number:06}"
+def new_name():
+    return f"order:{next(ORDERS)}"
 
 
 def tell(each, spent):

@@ -1,4 +1,4 @@
-"""The lock of python-redis-lock, with a thread for each task, measured: see `order.rs` for what is said.
+"""The lock of python-redis-lock, with a thread for each task, measured: see `protocol.rs` for what is said.
 
     python_redis_lock.py URL
 """
@@ -14,10 +14,10 @@ import redis_lock
 import laps
 
 
-def task(name, until):
+def task(until):
     took = []
     while (since := time.monotonic()) < until:
-        with redis_lock.Lock(connection, name, expire=laps.TTL_SECONDS):
+        with redis_lock.Lock(connection, laps.new_name(), expire=laps.TTL_SECONDS):
             pass
         took.append((time.monotonic() - since) * 1e6)
     return took
@@ -31,5 +31,5 @@ print("ready", flush=True)
 for order in map(json.loads, sys.stdin):
     begun = time.monotonic()
     until = begun + order["millis"] / 1000
-    each = list(threads.map(lambda number: task(laps.name(order, number), until), range(order["tasks"])))
+    each = list(threads.map(lambda _: task(until), range(order["tasks"])))
     laps.tell(each, time.monotonic() - begun)

@@ -1,4 +1,4 @@
-"""The asyncio lock of redis-py, measured: see `order.rs` for what is said.
+"""The asyncio lock of redis-py, measured: see `protocol.rs` for what is said.
 
     redis_py.py URL
 """
@@ -17,11 +17,10 @@ async def lap(connection, order):
     begun = time.monotonic()
     until = begun + order["millis"] / 1000
 
-    async def task(number):
-        name = laps.name(order, number)
+    async def task(_):
         took = []
         while (since := time.monotonic()) < until:
-            lock = connection.lock(name, timeout=laps.TTL_SECONDS)
+            lock = connection.lock(laps.new_name(), timeout=laps.TTL_SECONDS)
             assert await lock.acquire()
             await lock.release()
             took.append((time.monotonic() - since) * 1e6)

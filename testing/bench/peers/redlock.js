@@ -1,4 +1,4 @@
-// The package redlock, measured: see `order.rs` for what is said.
+// The package redlock, measured: see `protocol.rs` for what is said.
 //
 //     redlock.js URL
 
@@ -10,15 +10,15 @@ const Redis = require("ioredis");
 const { default: Redlock } = require("redlock");
 
 const TTL_MS = 30000;
+let orders = 0;
 
-async function lap(redlock, { tasks, millis, name }) {
+async function lap(redlock, { tasks, millis }) {
   const begun = performance.now();
   const until = begun + millis;
-  const task = async (_, number) => {
-    const key = name ?? `bench-${String(number).padStart(6, "0")}`;
+  const task = async () => {
     const took = [];
     for (let since = performance.now(); since < until; since = performance.now()) {
-      const lock = await redlock.acquire([key], TTL_MS);
+      const lock = await redlock.acquire([`order:${orders++}`], TTL_MS);
       await lock.release();
       took.push((performance.now() - since) * 1000);
     }

@@ -1,122 +1,133 @@
-//! The benchmarks, one module each. Each produces tables and performance targets.
+//! The parts of the benchmark: what each runs, and the columns of its table.
 
-mod flames;
-mod handoff;
 mod instructions;
-mod renewal;
+mod redis;
 mod stores;
-mod uncontended;
 
+use leasehold::Clock;
 use leasehold_harness::BoxError;
 
-use crate::metrics::{Metrics, Target, format_number};
-use crate::perf::Samples;
-use crate::runner::Budget;
-use crate::subjects::Subject;
+use crate::figures::Load::{Held, Many, NewRedis, One, Processes, Tasks};
+use crate::figures::{Column, Figures};
+use crate::report::{Outcome, Report, Table};
+pub use crate::runner::Budget;
 
-/// The results of one benchmark.
-#[derive(Debug)]
-pub struct Table {
-    /// The base name of the chart file.
-    pub file: &'static str,
-    /// The heading.
-    pub title: &'static str,
-    /// A short description of the method.
-    pub text: &'static str,
-    /// The column names.
-    pub columns: Vec<&'static str>,
-    /// Each row's label and cells.
-    pub rows: Vec<(&'static str, Vec<String>)>,
-    /// The chart.
-    pub chart: Chart,
-    /// The performance targets.
-    pub targets: Vec<Target>,
-}
-
-/// A table's chart, with its title.
-#[derive(Debug)]
-pub enum Chart {
-    /// One bar per row.
-    Bars(&'static str, Vec<(&'static str, f64)>),
-    /// One flame graph per row.
-    Flames(&'static str, Vec<(&'static str, Samples)>),
-}
-
-/// A named benchmark.
-struct Benchmark {
+/// One part of the benchmark.
+struct Part {
     name: &'static str,
-    measure: fn(Budget) -> Result<Vec<Table>, BoxError>,
+    table: &'static Table,
+    /// Starts the labels of its rows, in a table that several parts share.
+    prefix: &'static str,
+    measure: Measure,
 }
 
-const BENCHMARKS: &[Benchmark] = &[
-    Benchmark { name: "pairs", measure: uncontended::measure },
-    Benchmark { name: "hand-on", measure: handoff::measure },
-    Benchmark { name: "held", measure: renewal::measure },
-    Benchmark { name: "sqlite", measure: stores::sqlite },
-    Benchmark { name: "etcd", measure: stores::etcd },
-    Benchmark { name: "zookeeper", measure: stores::zookeeper },
-    Benchmark { name: "postgres", measure: stores::postgres },
-    Benchmark { name: "mariadb", measure: stores::mariadb },
-    Benchmark { name: "profile", measure: instructions::measure },
-    Benchmark { name: "flames", measure: flames::measure },
+/// Runs a part. The figures that it has added before an error are kept.
+type Measure = fn(Budget, &mut Figures) -> Result<(), BoxError>;
+
+const PARTS: &[Part] = &[
+    Part { name: "pairs", table: &PAIRS, prefix: "", measure: redis::pairs },
+    Part { name: "peers", table: &PEERS, prefix: "", measure: redis::peers },
+    Part { name: "delay", table: &DELAY, prefix: "", measure: redis::delay },
+    Part { name: "hand-on", table: &HANDOFF, prefix: "", measure: redis::handoff },
+    Part { name: "held", table: &HELD, prefix: "", measure: redis::held },
+    Part { name: "instructions", table: &INSTRUCTIONS, prefix: "", measure: instructions::measure },
+    Part { name: "sqlite", table: &STORES, prefix: "SQLite: ", measure: stores::sqlite },
+    Part { name: "etcd", table: &STORES, prefix: "etcd: ", measure: stores::etcd },
+    Part { name: "zookeeper", table: &STORES, prefix: "ZooKeeper: ", measure: stores::zookeeper },
+    Part { name: "postgres", table: &STORES, prefix: "PostgreSQL: ", measure: stores::postgres },
+    Part { name: "mariadb", table: &STORES, prefix: "MariaDB: ", measure: stores::mariadb },
 ];
 
-/// Runs all benchmarks, or those in `only`, and prints their results.
+/// Enough tasks to saturate a connection.
+const MANY: usize = 256;
+
+const LATENCY: Column = ("1 task: p50, µs", One, |it| it.p50);
+const RATE: Column = ("256 tasks: locks/s", Many, |it| it.rate);
+const TAIL: Column = ("p99, ms", Many, |it| it.p99 / 1000.0);
+const CLIENT: Column = ("client CPU, µs", Many, |it| it.client);
+const SERVER: Column = ("server CPU, µs", Many, |it| it.server);
+const UNFAIRNESS: Column = ("unfairness", Processes, |it| it.unfairness);
+
+const PAIRS: Table = Table {
+    title: "Redis: each task reuses its own lock",
+    columns: &[LATENCY, ("wake-ups", One, |it| it.wake_ups), RATE, TAIL, CLIENT, SERVER],
+};
+const PEERS: Table =
+    Table { title: "Redis: a new name for each lock", columns: &[LATENCY, RATE, TAIL, CLIENT, SERVER] };
+const DELAY: Table = Table {
+    title: "Redis: new names, with 1 ms added to each round trip",
+    columns: &[LATENCY, RATE, TAIL, ("proxy, cores", Many, |it| it.cores(it.driver))],
+};
+const HANDOFF: Table = Table {
+    title: "Redis: one contended lock",
+    columns: &[
+        ("16 processes: handoffs/s", Processes, |it| it.changes),
+        ("locks/s", Processes, |it| it.rate),
+        ("wait p99, ms", Processes, |it| it.p99 / 1000.0),
+        UNFAIRNESS,
+        ("server CPU, µs", Processes, |it| it.server),
+        ("16 tasks of one process: locks/s", Tasks, |it| it.rate),
+    ],
+};
+const HELD: Table = Table {
+    title: "Redis: held leases, renewed every 10 s",
+    columns: &[
+        ("leases", Held, |it| it.pairs),
+        ("bytes per lease", Held, |it| it.memory),
+        ("client, cores", Held, |it| it.cores(it.client)),
+        ("server, cores", Held, |it| it.cores(it.server)),
+    ],
+};
+const INSTRUCTIONS: Table = Table {
+    title: "Redis: server instructions per lock, 256 tasks",
+    columns: &[("Redis 7.0", Many, |it| it.instructions), ("Redis 8.8", NewRedis, |it| it.instructions)],
+};
+const STORES: Table = Table {
+    title: "Other stores",
+    columns: &[
+        ("uncontended: locks/s", Many, |it| it.rate),
+        TAIL,
+        CLIENT,
+        ("contended: handoffs/s", Processes, |it| it.changes),
+        ("locks/s", Processes, |it| it.rate),
+        UNFAIRNESS,
+    ],
+};
+
+/// Runs all parts, or those in `only`, and prints the results of each as it ends. A part that fails does not
+/// stop the others.
 ///
 /// # Errors
 ///
-/// Returns an error if a name is unknown, a server does not start, or a subject fails.
-pub fn measure(budget: Budget, only: &[String]) -> Result<Vec<Table>, BoxError> {
-    let unknown = only.iter().find(|name| BENCHMARKS.iter().all(|part| part.name != **name));
-    if let Some(unknown) = unknown {
-        let names: Vec<_> = BENCHMARKS.iter().map(|part| part.name).collect();
-        return Err(format!("unknown benchmark {unknown}; expected one of {}", names.join(", ")).into());
+/// Returns an error if a name is unknown.
+pub fn measure(budget: Budget, only: &[String]) -> Result<Report, BoxError> {
+    let names: Vec<_> = PARTS.iter().map(|part| part.name).collect();
+    if let Some(unknown) = only.iter().find(|name| !names.contains(&name.as_str())) {
+        return Err(format!("unknown part {unknown}; expected one of {}", names.join(", ")).into());
     }
-    let mut tables = Vec::new();
-    for part in BENCHMARKS.iter().filter(|part| only.is_empty() || only.iter().any(|name| name == part.name))
-    {
-        for table in (part.measure)(budget)? {
-            println!("{}", table.markdown());
-            table.targets.iter().for_each(|target| println!("{target}"));
-            tables.push(table);
+    let (mut outcomes, clock) = (Vec::new(), Clock::system());
+    for &Part { name, table, prefix, measure } in PARTS {
+        if !only.is_empty() && !only.iter().any(|wanted| wanted == name) {
+            continue;
         }
-    }
-    Ok(tables)
-}
-
-impl Table {
-    /// Renders the table as Markdown, without its chart.
-    #[must_use]
-    pub fn markdown(&self) -> String {
-        let Self { title, text, columns, rows, .. } = self;
-        let mut page = format!("## {title}\n\n{text}\n\n| | {} |\n|---|", columns.join(" | "));
-        page.push_str(&"---:|".repeat(columns.len()));
-        for (name, cells) in rows {
-            page.push_str(&format!("\n| {name} | {} |", cells.join(" | ")));
+        let (mut figures, begun) = (Figures::default(), clock.now());
+        if let Err(error) = measure(budget, &mut figures) {
+            println!("error: {name}: {error}");
         }
-        page + "\n"
+        let outcome = Outcome { part: name, table, rows: figures.rows(prefix, table.columns), figures };
+        println!("{}\n{name} took {} s\n", outcome.markdown(), clock.now().since(begun).as_secs());
+        outcomes.push(outcome);
     }
+    Ok(Report { budget, outcomes })
 }
 
-/// The results of all subjects.
-type Results = [(Subject, Metrics)];
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::targets::TARGETS;
 
-/// Builds one row per subject.
-fn rows(all: &Results, cells: impl Fn(Subject, &Metrics) -> Vec<String>) -> Vec<(&'static str, Vec<String>)> {
-    all.iter().map(|(subject, metrics)| (subject.name, cells(*subject, metrics))).collect()
-}
-
-/// Builds one bar per subject.
-fn bars(all: &Results, metric: fn(&Metrics) -> f64) -> Vec<(&'static str, f64)> {
-    all.iter().map(|(subject, metrics)| (subject.name, metric(metrics))).collect()
-}
-
-/// Returns a subject's results, or zeros if it is not installed.
-fn of(all: &Results, subject: Subject) -> Metrics {
-    all.iter().find(|(other, _)| *other == subject).map(|(_, metrics)| *metrics).unwrap_or_default()
-}
-
-/// Formats a value with its ratio to `other`.
-fn with_ratio(metric: f64, other: f64) -> String {
-    format!("{} ({:.2})", format_number(metric), metric / other)
+    #[test]
+    fn every_target_belongs_to_a_part() {
+        assert!(TARGETS.iter().all(|target| PARTS.iter().any(|part| part.name == target.part)));
+    }
 }

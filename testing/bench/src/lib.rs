@@ -5,16 +5,17 @@
 //! language. Its CPU use is measured from outside.
 
 pub mod benchmarks;
-mod charts;
+mod delay;
+mod figures;
 pub mod heap;
-pub mod metrics;
-pub mod perf;
+mod metrics;
 pub mod process;
 pub mod protocol;
 pub mod recording;
 pub mod report;
-pub mod resp;
-pub mod round;
-pub mod runner;
+mod resp;
+mod round;
+mod runner;
 pub mod subjects;
+mod targets;
 mod usage;

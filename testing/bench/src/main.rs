@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
-use leasehold_bench::runner::Budget;
-use leasehold_bench::{benchmarks, subjects};
+use leasehold_bench::benchmarks::{self, Budget};
+use leasehold_bench::subjects;
 use leasehold_harness::BoxError;
 
 /// Benchmarks acquire and release for Leasehold, other libraries and a raw socket.
@@ -21,7 +21,7 @@ struct Arguments {
     /// Measures only these parts, and writes no page
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Where to write the page and its pictures
+    /// Where to write the page
     #[arg(long)]
     out: Option<PathBuf>,
     /// The run's commit, date and machine, for the page
@@ -46,9 +46,10 @@ fn main() -> Result<(), BoxError> {
     if let Some(Mode::Play { what, url, one_thread }) = mode {
         return subjects::run_subject(&what, &url, one_thread);
     }
-    let tables = benchmarks::measure(Budget { rounds, millis, parts: 1 }, &only)?;
+    let report = benchmarks::measure(Budget::new(rounds, millis), &only)?;
+    println!("{}", report.summary());
     if let Some(out) = out.filter(|_| only.is_empty()) {
-        leasehold_bench::report::write(&out, &about, &tables)?;
+        std::fs::write(out, report.page(&about))?;
     }
-    Ok(())
+    if report.is_complete() { Ok(()) } else { Err("some figures are missing".into()) }
 }

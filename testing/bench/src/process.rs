@@ -4,8 +4,12 @@ use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 use leasehold_harness::BoxError;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::protocol::{RoundRequest, RoundResult};
+
+/// How long a subject may take to respond. One that hangs must not stop the whole run.
+const TIMEOUT: Timespec = Timespec { tv_sec: 180, tv_nsec: 0 };
 
 /// A subject process, which is killed on drop.
 #[derive(Debug)]
@@ -34,6 +38,12 @@ impl SubjectProcess {
     }
 
     fn read_line(&mut self) -> Result<String, BoxError> {
+        let mut output = [PollFd::new(self.stdout.get_ref(), PollFlags::IN)];
+        if self.stdout.buffer().is_empty()
+            && rustix::io::retry_on_intr(|| poll(&mut output, Some(&TIMEOUT)))? == 0
+        {
+            return Err(format!("{} did not respond in {} s", self.name, TIMEOUT.tv_sec).into());
+        }
         let mut line = String::new();
         if self.stdout.read_line(&mut line)? == 0 {
             return Err(format!("{} exited without a response", self.name).into());
@@ -76,16 +86,6 @@ impl SubjectProcess {
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.child.id()
-    }
-
-    /// Asks the process to exit, and waits for it.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the process has already exited.
-    pub fn end(mut self) -> io::Result<()> {
-        writeln!(self.stdin)?;
-        self.child.wait().map(drop)
     }
 }
 

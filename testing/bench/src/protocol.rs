@@ -13,6 +13,8 @@ pub struct RoundRequest {
     pub millis: u64,
     /// The lock that all tasks contend for. If `None`, each task has its own.
     pub name: Option<String>,
+    /// Whether each acquire uses a new name, `order:ID`, instead.
+    pub new_names: bool,
     /// A file in which each holder records itself, to count holder changes.
     pub baton: Option<String>,
     /// Whether to count allocations, which adds overhead.
@@ -23,7 +25,13 @@ impl RoundRequest {
     /// Returns a one-second round in which each task has its own lock.
     #[must_use]
     pub fn uncontended(tasks: usize) -> Self {
-        Self { tasks, millis: 1000, name: None, baton: None, counts: false }
+        Self { tasks, millis: 1000, name: None, new_names: false, baton: None, counts: false }
+    }
+
+    /// Returns a round in which each lock has a new name.
+    #[must_use]
+    pub fn new_names(tasks: usize) -> Self {
+        Self { new_names: true, ..Self::uncontended(tasks) }
     }
 
     /// Returns a round in which all tasks contend for one lock.

@@ -5,14 +5,14 @@ use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold::{Clock, Leasehold};
 use leasehold_core::StoreUrl;
 use leasehold_harness::BoxError;
 use leasehold_redis::{Dial, RedisStore, Wire};
-use redis::Cmd;
+use redis::aio::MultiplexedConnection;
+use redis::{Cmd, Value};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -37,10 +37,10 @@ pub struct Template {
 /// The acquire and release commands.
 #[derive(Debug, Clone)]
 pub struct Commands {
-    /// The acquire command.
-    pub acquire: Template,
-    /// The release command.
-    pub release: Template,
+    /// The commands of an acquire.
+    pub acquire: Vec<Template>,
+    /// The commands of a release.
+    pub release: Vec<Template>,
 }
 
 impl Template {
@@ -88,7 +88,7 @@ pub fn name(lock: usize) -> String {
 ///
 /// # Errors
 ///
-/// Returns an error if the server does not respond, or the commands do not have the expected form.
+/// Returns an error if the server does not respond, or the commands do not work when replayed.
 pub async fn record(url: &str) -> Result<Commands, BoxError> {
     let sent = Arc::new(Mutex::new(Vec::new()));
     let store = RedisStore::open_through(
@@ -97,24 +97,63 @@ pub async fn record(url: &str) -> Result<Commands, BoxError> {
         Arc::new(Recorder(sent.clone())),
     )?;
     let client = Leasehold::builder().store(Arc::new(store));
-    let pair = async || -> Result<(), BoxError> {
-        Ok(client.lock(NAME).ttl(Duration::from_secs(30)).acquire().await?.release().await?)
-    };
+    let take = || std::mem::take(&mut *sent.lock().unwrap_or_else(PoisonError::into_inner));
+    let lock = client.lock(NAME);
     // The first pair also loads the scripts.
-    pair().await?;
-    sent.lock().unwrap_or_else(PoisonError::into_inner).clear();
-    pair().await?;
-    let sent = std::mem::take(&mut *sent.lock().unwrap_or_else(PoisonError::into_inner));
+    lock.acquire().await?.release().await?;
+    let earlier = take();
+    let lease = lock.acquire().await?;
+    let acquire = take();
+    lease.release().await?;
+    let release = take();
+    let (id, now) = (claim_id(&acquire, &release, &earlier)?, Clock::system().wall_micros());
+    let templates = |sent: &[u8]| {
+        let template = |args: Vec<Vec<u8>>| {
+            Template::new(&args.into_iter().map(|arg| postpone_deadlines(arg, now)).collect::<Vec<_>>(), id)
+        };
+        resp::commands(sent).into_iter().map(template).collect()
+    };
+    let commands = Commands { acquire: templates(&acquire), release: templates(&release) };
+
+    // A replay that the server refuses would look fast.
+    let mut connection = redis::Client::open(url)?.get_multiplexed_async_connection().await?;
+    let (lock, claim) = (name(1), u64::from(std::process::id()) << 32);
+    send(&mut connection, &commands.acquire, &lock, claim).await?;
+    if client.lock(&lock).try_acquire().await?.is_some() {
+        return Err("the replayed commands do not acquire the lock".into());
+    }
+    send(&mut connection, &commands.release, &lock, claim).await?;
+    let free = client.lock(&lock).try_acquire().await?;
+    free.ok_or("the replayed commands do not release the lock")?.release().await?;
     client.close().await?;
-    let [acquire, release] = resp::commands(&sent)
-        .try_into()
-        .map_err(|sent: Vec<_>| format!("one lock took {} commands instead of two", sent.len()))?;
-    // Take the id from the release command: other acquire arguments look like ids too.
-    let id = release.iter().find(|arg| arg.len() == 32 && arg.iter().all(u8::is_ascii_hexdigit));
-    let id = id.ok_or("the recorded commands contain no claim id")?.clone();
-    let now = Clock::system().wall_micros();
-    let acquire: Vec<_> = acquire.into_iter().map(|arg| postpone_deadlines(arg, now)).collect();
-    Ok(Commands { acquire: Template::new(&acquire, &id), release: Template::new(&release, &id) })
+    Ok(commands)
+}
+
+/// Finds the claim id: 32 hex digits that an acquire and its release share, and that an earlier lock lacks.
+pub(crate) fn claim_id<'a>(acquire: &[u8], release: &'a [u8], earlier: &[u8]) -> Result<&'a [u8], BoxError> {
+    let has = |sent: &[u8], id: &[u8]| sent.windows(id.len()).any(|part| part == id);
+    let mut candidates = release.windows(32).filter(|id| id.iter().all(u8::is_ascii_hexdigit));
+    let id = candidates.find(|id| has(acquire, id) && !has(earlier, id));
+    Ok(id.ok_or("the recorded commands contain no claim id")?)
+}
+
+/// Sends the commands of an acquire or a release, in one round trip.
+pub(crate) async fn send(
+    connection: &mut MultiplexedConnection,
+    templates: &[Template],
+    lock: &str,
+    claim: u64,
+) -> Result<(), BoxError> {
+    let _reply: Value = if let [template] = templates {
+        template.command(lock, claim).query_async(connection).await?
+    } else {
+        let mut pipeline = redis::pipe();
+        for template in templates {
+            pipeline.add_command(template.command(lock, claim));
+        }
+        pipeline.query_async(connection).await?
+    };
+    Ok(())
 }
 
 /// Postpones near-future timestamps in an argument, so that the claim's execution deadline does not pass.

@@ -1,15 +1,5 @@
-//! A minimal RESP implementation for the raw socket baseline: encodes commands and delimits replies.
+//! A minimal RESP implementation for the raw socket baseline: decodes commands and delimits replies.
 //! See <https://redis.io/docs/latest/develop/reference/protocol-spec/>.
-
-/// Appends an encoded command to `into`.
-pub fn write(args: &[Vec<u8>], into: &mut Vec<u8>) {
-    into.extend(format!("*{}\r\n", args.len()).into_bytes());
-    for arg in args {
-        into.extend(format!("${}\r\n", arg.len()).into_bytes());
-        into.extend_from_slice(arg);
-        into.extend_from_slice(b"\r\n");
-    }
-}
 
 /// Returns the line that starts at `at`, and the offset of the next line.
 fn line(bytes: &[u8], at: usize) -> Option<(&[u8], usize)> {
@@ -22,8 +12,7 @@ fn number(digits: &[u8]) -> Option<i64> {
 }
 
 /// Returns the end offset of the reply that starts at `at`, if it is complete.
-#[must_use]
-pub fn end_of(bytes: &[u8], at: usize) -> Option<usize> {
+pub(crate) fn end_of(bytes: &[u8], at: usize) -> Option<usize> {
     let (head, next) = line(bytes, at)?;
     match head.split_first()? {
         (b'$', length) => {
@@ -37,8 +26,7 @@ pub fn end_of(bytes: &[u8], at: usize) -> Option<usize> {
 }
 
 /// Decodes a byte stream into commands and their arguments.
-#[must_use]
-pub fn commands(mut bytes: &[u8]) -> Vec<Vec<Vec<u8>>> {
+pub(crate) fn commands(mut bytes: &[u8]) -> Vec<Vec<Vec<u8>>> {
     let mut commands = Vec::new();
     while let Some((command, rest)) = command(bytes) {
         commands.push(command);
@@ -74,11 +62,9 @@ mod tests {
     }
 
     #[test]
-    fn commands_round_trip() {
+    fn decodes_commands() {
         let args = [b"SET".to_vec(), b"a\r\nb".to_vec(), Vec::new()];
-        let mut bytes = Vec::new();
-        write(&args, &mut bytes);
-        write(&args[..1], &mut bytes);
-        assert_eq!(commands(&bytes), [args.to_vec(), args[..1].to_vec()]);
+        let bytes = b"*3\r\n$3\r\nSET\r\n$4\r\na\r\nb\r\n$0\r\n\r\n*1\r\n$3\r\nSET\r\n";
+        assert_eq!(commands(bytes), [args.to_vec(), args[..1].to_vec()]);
     }
 }

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold::Clock;
@@ -13,7 +14,7 @@ use crate::protocol::{RoundRequest, RoundResult};
 use crate::{heap, recording};
 
 /// A lock client under benchmark, used as an application would use it.
-pub trait LockClient: Send + Sync + 'static {
+pub(crate) trait LockClient: Send + Sync + 'static {
     /// A reusable lock handle.
     type Lock: Send + Sync;
     /// A held lock.
@@ -33,12 +34,14 @@ pub trait LockClient: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), BoxError>> + Send;
 }
 
+/// Returns a name that this process has not used yet.
+pub(crate) fn new_name() -> String {
+    static ORDERS: AtomicU64 = AtomicU64::new(0);
+    format!("order:{}", ORDERS.fetch_add(1, Ordering::Relaxed))
+}
+
 /// Runs one round.
-///
-/// # Errors
-///
-/// Returns an error if an acquire or release fails.
-pub async fn run_round<L: LockClient>(
+pub(crate) async fn run_round<L: LockClient>(
     client: Arc<L>,
     request: RoundRequest,
 ) -> Result<RoundResult, BoxError> {
@@ -54,13 +57,16 @@ pub async fn run_round<L: LockClient>(
         let (client, clock, baton) = (client.clone(), clock.clone(), baton.clone());
         let name = request.name.clone().unwrap_or_else(|| recording::name(task));
         tasks.spawn(async move {
-            let lock = client.lock(&name);
+            let mut lock = client.lock(&name);
             let me = u64::from(std::process::id()) << 32 | task as u64;
             let (mut latencies, mut changes) = (Vec::with_capacity(1 << 12), Vec::new());
             loop {
                 let begun = clock.now();
                 if begun >= until {
                     return Ok::<_, BoxError>((latencies, changes));
+                }
+                if request.new_names {
+                    lock = client.lock(&new_name());
                 }
                 let held = client.acquire(&lock).await?;
                 if let Some(baton) = &baton {
@@ -103,8 +109,7 @@ fn record_holder(baton: &File, me: u64, clock: &Clock) -> std::io::Result<Option
 
 impl RoundResult {
     /// Sets the latency quantiles from samples in nanoseconds.
-    #[must_use]
-    pub fn with_latencies(mut self, mut nanos: Vec<u64>) -> Self {
+    pub(crate) fn with_latencies(mut self, mut nanos: Vec<u64>) -> Self {
         nanos.sort_unstable();
         let at = |share: f64| {
             let last = nanos.len().saturating_sub(1) as f64;

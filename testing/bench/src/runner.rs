@@ -1,5 +1,7 @@
 //! Runs benchmark subjects in turn against one server, each in its own processes.
 
+use std::net::SocketAddr;
+
 use leasehold_harness::BoxError;
 use leasehold_harness::servers::Server;
 use leasehold_harness::servers::redis::{query, url};
@@ -10,10 +12,13 @@ use crate::protocol::{RoundRequest, RoundResult};
 use crate::subjects::Subject;
 use crate::usage::Usage;
 
-/// The subjects of a benchmark, and their processes.
+/// Starts each subject's processes on first use, and keeps them for later workloads.
 #[derive(Debug)]
-pub struct Runner<'a> {
-    subjects: Vec<(Subject, Vec<SubjectProcess>)>,
+pub(crate) struct Runner<'a> {
+    url: String,
+    /// Processes per subject.
+    processes: usize,
+    running: Vec<(Subject, Vec<SubjectProcess>)>,
     /// The server, if it is Redis. No statistics are read from other servers.
     redis: Option<&'a Server>,
 }
@@ -22,116 +27,85 @@ pub struct Runner<'a> {
 #[derive(Debug, Clone, Copy)]
 pub struct Budget {
     /// Rounds per subject, interleaved with the other subjects.
-    pub rounds: usize,
+    pub(crate) rounds: usize,
     /// Length of a round, in milliseconds.
-    pub millis: u64,
+    pub(crate) millis: u64,
     /// Number of interleaved slices per round. A shared machine's speed changes from second to second.
-    pub parts: usize,
+    pub(crate) slices: usize,
+    /// Length of the round before the first, in milliseconds.
+    pub(crate) warm_up: u64,
+}
+
+impl Budget {
+    /// Returns a budget of `rounds` rounds per subject, of `millis` milliseconds each.
+    #[must_use]
+    pub fn new(rounds: usize, millis: u64) -> Self {
+        Self { rounds, millis, slices: 1, warm_up: millis / 2 }
+    }
+
+    pub(crate) fn halved(self) -> Self {
+        Self { millis: self.millis / 2, ..self }
+    }
 }
 
 impl<'a> Runner<'a> {
-    /// Starts `processes` processes for each subject. Third-party clients that are not installed are reported
-    /// and skipped.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a process fails to start.
-    pub fn open(subjects: &[Subject], processes: usize, url: &str) -> Result<Self, BoxError> {
-        let mut all = Vec::new();
-        for subject in subjects {
-            let Some(mut command) = subject.command(url)? else {
-                println!("{}: not installed", subject.name);
-                continue;
-            };
-            let start = |_| SubjectProcess::start(subject.name, &mut command);
-            all.push((*subject, (0..processes).map(start).collect::<Result<_, _>>()?));
-        }
-        Ok(Self { subjects: all, redis: None })
+    pub(crate) fn new(url: String, processes: usize) -> Self {
+        Self { url, processes, running: Vec::new(), redis: None }
     }
 
-    /// Like `open`, for a Redis server whose statistics are also read.
-    ///
-    /// # Errors
-    ///
-    /// See [`open`](Self::open).
-    pub fn at(redis: &'a Server, subjects: &[Subject], processes: usize) -> Result<Self, BoxError> {
-        Ok(Self { redis: Some(redis), ..Self::open(subjects, processes, &url(redis))? })
+    /// Like `new`, for a Redis server whose statistics are also read.
+    pub(crate) fn at(redis: &'a Server, processes: usize) -> Self {
+        Self { redis: Some(redis), ..Self::new(url(redis), processes) }
     }
 
-    /// Returns the process ids of all subjects.
-    #[must_use]
-    pub fn pids(&self) -> Vec<u32> {
-        self.subjects.iter().flat_map(|(_, children)| children).map(SubjectProcess::pid).collect()
+    /// Makes the subjects reach Redis through a proxy.
+    pub(crate) fn through(self, proxy: SocketAddr) -> Self {
+        Self { url: format!("redis://{proxy}"), ..self }
     }
 
-    /// Runs one round of one subject. Returns its results and its memory use afterwards.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the subject fails.
-    pub fn run_once(&mut self, subject: Subject, request: &RoundRequest) -> Result<(Metrics, u64), BoxError> {
-        let children = self.subjects.iter_mut().find(|(other, _)| *other == subject);
-        let (_, children) = children.ok_or("the subject is not part of this benchmark")?;
-        let metrics = measure_round(children, self.redis, request)?;
-        Ok((metrics, children.iter().map(SubjectProcess::memory).sum::<std::io::Result<u64>>()?))
+    /// Runs one round of one subject. If it fails, its processes are killed.
+    pub(crate) fn run_once(&mut self, subject: Subject, request: &RoundRequest) -> Result<Metrics, BoxError> {
+        let mut children = match self.running.iter().position(|(other, _)| *other == subject) {
+            Some(at) => self.running.swap_remove(at).1,
+            None => {
+                let mut command = subject.command(&self.url)?;
+                let start = |_| SubjectProcess::start(subject.name, &mut command);
+                (0..self.processes).map(start).collect::<Result<_, _>>()?
+            }
+        };
+        let metrics = measure_round(&mut children, self.redis, request)?;
+        self.running.push((subject, children));
+        Ok(metrics)
     }
 
-    /// Runs interleaved rounds and returns each subject's median results.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a subject fails.
-    pub fn measure(
+    /// Runs interleaved rounds and returns each subject's median results. A subject that fails is reported and
+    /// left out.
+    pub(crate) fn measure(
         &mut self,
+        subjects: &[Subject],
         request: &RoundRequest,
         budget: Budget,
-    ) -> Result<Vec<(Subject, Metrics)>, BoxError> {
-        Self::measure_all([self], request, budget).map(|[metrics]| metrics)
+    ) -> Vec<(Subject, Metrics)> {
+        let mut all: Vec<_> = subjects.iter().map(|subject| (*subject, Vec::new())).collect();
+        let slices = std::iter::repeat_n(budget.millis / budget.slices as u64, budget.rounds * budget.slices);
+        for millis in [budget.warm_up].into_iter().chain(slices) {
+            let request = RoundRequest { millis: millis.max(1), ..request.clone() };
+            all.retain_mut(|(subject, slices)| {
+                let result = self.flush().and_then(|()| self.run_once(*subject, &request));
+                let result = result.inspect_err(|error| println!("error: {}: {error}", subject.name));
+                result.map(|metrics| slices.push(metrics)).is_ok()
+            });
+        }
+        let median = |slices: &[Metrics]| {
+            Metrics::median(&slices.chunks(budget.slices).map(Metrics::mean).collect::<Vec<_>>())
+        };
+        all.into_iter().map(|(subject, slices)| (subject, median(&slices[1..]))).collect()
     }
 
-    /// Like `measure`, interleaving several fields. A subject in more than one field runs those rounds back
-    /// to back.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a subject fails.
-    pub fn measure_all<const N: usize>(
-        mut runners: [&mut Self; N],
-        request: &RoundRequest,
-        budget: Budget,
-    ) -> Result<[Vec<(Subject, Metrics)>; N], BoxError> {
-        let mut schedule = Vec::new();
-        for (number, runner) in runners.iter().enumerate() {
-            for (subject, _) in &runner.subjects {
-                let after = schedule.iter().rposition(|(_, other, _)| other == subject);
-                schedule
-                    .insert(after.map_or(schedule.len(), |after| after + 1), (number, *subject, Vec::new()));
-            }
-        }
-        // The first round is a warm-up.
-        for round in 0..=budget.rounds * budget.parts {
-            let request = RoundRequest {
-                millis: if round == 0 { budget.millis / 4 } else { budget.millis / budget.parts as u64 },
-                ..request.clone()
-            };
-            for (number, subject, rounds) in &mut schedule {
-                let runner = &mut runners[*number];
-                let (measure_round, _) = runner.run_once(*subject, &request)?;
-                // Otherwise leftover keys would expire during the next subject's round.
-                runner.redis.map(|redis| query(redis, &["FLUSHALL"])).transpose()?;
-                rounds.extend((round > 0).then_some(measure_round));
-            }
-        }
-        Ok(std::array::from_fn(|runner| {
-            let own = schedule.iter().filter(|(number, ..)| *number == runner);
-            own.map(|(_, subject, rounds)| {
-                (
-                    *subject,
-                    Metrics::median(&rounds.chunks(budget.parts).map(Metrics::mean).collect::<Vec<_>>()),
-                )
-            })
-            .collect()
-        }))
+    /// Deletes leftover keys, which would otherwise expire during the next subject's round.
+    fn flush(&self) -> Result<(), BoxError> {
+        self.redis.map(|redis| query(redis, &["FLUSHALL"])).transpose()?;
+        Ok(())
     }
 }
 
@@ -157,7 +131,9 @@ fn measure_round(
     let most = results.iter().map(|result| result.most).max().unwrap_or_default() as f64;
     let least = results.iter().map(|result| result.least).min().unwrap_or_default() as f64;
     let each = |metric: fn(&Usage) -> f64| (metric(&after) - metric(&before)) / pairs;
+    let memory = children.iter().map(SubjectProcess::memory).sum::<std::io::Result<u64>>()?;
     Ok(Metrics {
+        pairs,
         rate: pairs / seconds,
         p50: median(|results| results.p50_us),
         p99: median(|results| results.p99_us),
@@ -166,10 +142,11 @@ fn measure_round(
         wake_ups: each(|usage| usage.wake_ups),
         scripts: each(|usage| usage.scripts),
         pushes: each(|usage| usage.pushes),
-        bytes: each(|usage| usage.bytes),
+        driver: each(|usage| usage.driver),
         handoff: median(|results| results.hand_off_us),
         changes: sum(|results| results.changes) / seconds,
         unfairness: most / least.max(0.5),
-        allocations: sum(|results| results.allocations) / pairs,
+        memory: memory as f64 / pairs,
+        instructions: f64::NAN,
     })
 }

@@ -5,10 +5,10 @@ mod etcd;
 mod handwritten;
 mod holder;
 mod library;
+mod peers;
+mod plain;
 mod polling;
-mod pubsub;
 mod raw;
-mod recipes;
 mod replay;
 mod third_party;
 mod zookeeper;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use leasehold_core::{QueuePolicy, StoreUrl};
 use leasehold_harness::BoxError;
-use leasehold_harness::interop::clients::{Language, interpreter};
+use leasehold_harness::interop::clients::Language;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::protocol::{RoundRequest, RoundResult};
@@ -43,11 +43,11 @@ enum Program {
     OneThread(&'static str),
     /// A script in the `peers` directory.
     Script(Language, &'static str),
-    /// A separate crate in `peers`, so that its dependencies stay out of the workspace.
-    Crate(&'static str),
+    /// A library of the Go program in `peers`.
+    Go(&'static str),
+    /// The Java program in `peers`.
+    Redisson,
 }
-
-const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/peers/");
 
 const fn multi_thread(name: &'static str, what: &'static str) -> Subject {
     Subject { name, program: Program::MultiThread(what) }
@@ -59,13 +59,6 @@ const fn one_thread(name: &'static str, what: &'static str) -> Subject {
 
 /// A raw socket that sends `SET NX PX` and a compare-and-delete script.
 pub const RAW: Subject = multi_thread("raw socket, `SET NX` and compare-and-delete", "raw");
-/// Like `RAW`, with a token from a counter.
-pub const RAW_COUNTING: Subject =
-    multi_thread("raw socket, the same with a token from `INCR`", "raw-counting");
-/// A raw socket that runs the commands of Redisson's scripts.
-pub const RAW_REENTRANT: Subject = multi_thread("raw socket, the commands of Redisson", "raw-reentrant");
-/// A raw socket that runs only the commands of Leasehold's scripts, without their logic.
-pub const RAW_MINIMAL: Subject = multi_thread("raw socket, only the commands of our scripts", "raw-least");
 /// A raw socket that replays Leasehold's commands.
 pub const RAW_REPLAY: Subject = multi_thread("raw socket, our scripts", "raw-speaking");
 /// Leasehold.
@@ -74,13 +67,10 @@ pub const LEASEHOLD: Subject = multi_thread("**Leasehold**", "ours");
 pub const LEASEHOLD_FAIR: Subject = multi_thread("**Leasehold**, `fair()`", "ours-fair");
 /// Leasehold with `attempt()`, which bypasses the local wait queue.
 pub const LEASEHOLD_ATTEMPT: Subject = multi_thread("**Leasehold**, `attempt()`", "ours-trying");
-/// Leasehold on a single-threaded runtime.
-pub const LEASEHOLD_SINGLE_THREAD: Subject = one_thread("**Leasehold**, one thread", "ours");
+/// Leasehold's blocking API, on one thread.
+pub const LEASEHOLD_BLOCKING: Subject = one_thread("**Leasehold**, blocking", "ours-blocking");
 /// A loop on the `redis` crate that replays Leasehold's commands.
-pub const HANDWRITTEN: Subject = multi_thread("hand-written `redis` code, our scripts", "by-hand");
-/// Like `HANDWRITTEN`, on a single-threaded runtime.
-pub const HANDWRITTEN_SINGLE_THREAD: Subject =
-    one_thread("hand-written `redis` code, our scripts, one thread", "by-hand");
+pub const HANDWRITTEN: Subject = multi_thread("`redis` crate, our scripts", "by-hand");
 /// The store's cheapest lock, without tokens or a queue.
 pub const BASELINE: Subject = one_thread("the store's cheapest lock", "bare");
 /// Two etcd writes, without locking.
@@ -97,12 +87,8 @@ pub const POLLING: Subject = one_thread("a polled row", "polling");
 pub const SQL_REPLAY: Subject = one_thread("the same statements, unbatched", "repeating");
 /// Leasehold, holding many locks.
 pub const HOLDER: Subject = one_thread("**Leasehold**", "holder");
-/// A raw socket that extends the same number of keys, without checking their owner.
-pub const RAW_PEXPIRE: Subject = one_thread("raw socket, `PEXPIRE`", "prolonger");
 /// The crate `rslock`.
 pub const RSLOCK: Subject = multi_thread("rslock", "rslock");
-/// A pub/sub lock in which every release makes all waiters retry.
-pub const PUBSUB: Subject = multi_thread("pub/sub with retry, as in Redisson", "by-wake");
 /// The lock of redis-py, with asyncio.
 pub const REDIS_PY: Subject =
     Subject { name: "redis-py, asyncio", program: Program::Script(Language::Python, "redis_py.py") };
@@ -111,34 +97,25 @@ pub const REDIS_LOCK: Subject = Subject {
     name: "python-redis-lock, threads",
     program: Program::Script(Language::Python, "python_redis_lock.py"),
 };
-/// The crate `distributed-lock-redis`.
-pub const DISTRIBUTED_LOCK: Subject =
-    Subject { name: "distributed-lock-redis", program: Program::Crate("distributed-lock") };
+/// The Go module redsync, on go-redis.
+pub const REDSYNC: Subject = Subject { name: "redsync", program: Program::Go("redsync") };
+/// The lock of the Go module rueidis.
+pub const RUEIDISLOCK: Subject = Subject { name: "rueidislock", program: Program::Go("rueidislock") };
+/// Redisson's lock, through its asynchronous API.
+pub const REDISSON: Subject = Subject { name: "Redisson, async", program: Program::Redisson };
 /// The npm package redlock.
 pub const REDLOCK: Subject =
     Subject { name: "node redlock", program: Program::Script(Language::Node, "redlock.js") };
 
 impl Subject {
-    /// Returns the command that starts the subject, or `None` if it is not installed.
-    pub(crate) fn command(&self, url: &str) -> Result<Option<Command>, BoxError> {
+    /// Returns the command that starts the subject, after building its program if necessary.
+    pub(crate) fn command(&self, url: &str) -> Result<Command, BoxError> {
         match self.program {
-            Program::MultiThread(what) => current_exe_command(&["play", what, url]).map(Some),
-            Program::OneThread(what) => current_exe_command(&["play", what, url, "--one-thread"]).map(Some),
-            Program::Crate(folder) => {
-                // Cargo execs the program, so the measured pid is the program's.
-                let mut cargo = Command::new("cargo");
-                cargo.args(["run", "--quiet", "--locked", "--release", "--target-dir"]);
-                cargo.arg(std::env::current_exe()?.with_file_name("peers")).arg(url);
-                cargo.current_dir(format!("{PEERS}{folder}"));
-                Ok(Some(cargo))
-            }
-            Program::Script(language, script) => {
-                let command = interpreter(language).map(|mut command| {
-                    command.arg(format!("{PEERS}{script}")).arg(url);
-                    command
-                });
-                Ok(command)
-            }
+            Program::MultiThread(what) => current_exe_command(&["play", what, url]),
+            Program::OneThread(what) => current_exe_command(&["play", what, url, "--one-thread"]),
+            Program::Script(language, file) => peers::script(language, file, url),
+            Program::Go(library) => peers::go(library, url),
+            Program::Redisson => peers::redisson(url),
         }
     }
 }
@@ -156,10 +133,7 @@ pub fn run_subject(what: &str, url: &str, one_thread: bool) -> Result<(), BoxErr
         serve(|request| raw.run_round(&request))
     };
     match what {
-        "raw" => replay(recipes::PLAIN.commands(url)?),
-        "raw-counting" => replay(recipes::COUNTED.commands(url)?),
-        "raw-reentrant" => replay(recipes::REENTRANT.commands(url)?),
-        "raw-least" => replay(recipes::MINIMAL.commands(url)?),
+        "raw" => replay(plain::commands(url)?),
         "raw-speaking" => replay(runtime.block_on(recording::record(url))?),
         "bare" => {
             let bare = runtime.block_on(baseline::Baseline::open(url))?;
@@ -169,9 +143,9 @@ pub fn run_subject(what: &str, url: &str, one_thread: bool) -> Result<(), BoxErr
             let mut holder = runtime.block_on(holder::Holder::open(url))?;
             serve(|request| runtime.block_on(holder.run_round(&request)))
         }
-        "prolonger" => {
-            let mut raw = raw::Raw::open(url, recipes::PLAIN.commands(url)?)?;
-            serve(|request| raw.extend_keys(&request))
+        "ours-blocking" => {
+            let client = leasehold::blocking::Leasehold::connect(url)?;
+            serve(|request| library::run_blocking_round(&client, &request))
         }
         "ours" => run(&runtime, runtime.block_on(library::Library::open(url, QueuePolicy::Any))?),
         "ours-fair" => run(&runtime, runtime.block_on(library::Library::open(url, QueuePolicy::Fifo))?),
@@ -183,7 +157,6 @@ pub fn run_subject(what: &str, url: &str, one_thread: bool) -> Result<(), BoxErr
         "polling" => run(&runtime, runtime.block_on(polling::Polling::open(url))?),
         "by-hand" => run(&runtime, runtime.block_on(handwritten::Handwritten::open(url))?),
         "repeating" => run(&runtime, runtime.block_on(replay::Replay::open(url))?),
-        "by-wake" => run(&runtime, runtime.block_on(pubsub::PubSub::open(url))?),
         "rslock" => run(&runtime, third_party::Rslock::open(url)),
         other => Err(format!("unknown subject {other}").into()),
     }

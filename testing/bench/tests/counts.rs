@@ -20,10 +20,10 @@ const MAX_BYTES: usize = 885;
 #[tokio::test]
 async fn redis_lock_takes_two_small_commands() {
     let Some(server) = or_skip(Redis::default().start()) else { return };
-    // This fails unless there are exactly two commands.
     let output = recording::record(&url(&server)).await.unwrap();
+    assert_eq!([output.acquire.len(), output.release.len()], [1, 1]);
     let bytes = |template: &Template| template.command(&recording::name(1), 1).get_packed_command().len();
-    let bytes = bytes(&output.acquire) + bytes(&output.release);
+    let bytes = bytes(&output.acquire[0]) + bytes(&output.release[0]);
     assert!(bytes <= MAX_BYTES, "{bytes} bytes");
     println!("{bytes} bytes in two commands");
 }

@@ -2,10 +2,37 @@
 
 use crate::command::CommandLine;
 use crate::context::Session;
+use crate::servers::on_path;
 use crate::{Result, deny, structure};
 
+/// The benchmark's programs in other languages.
+const PEERS: &str = "testing/bench/peers";
+
 pub(super) fn fmt(session: &mut Session<'_>) -> Result<()> {
-    session.run_checked(&CommandLine::cargo("fmt --all --check")).map(drop)
+    session.run_checked(&CommandLine::cargo("fmt --all --check"))?;
+    if !on_path("gofmt") {
+        session.notes.push("gofmt is not installed, so Go files are not checked".to_owned());
+        return Ok(());
+    }
+    // `gofmt` succeeds even if it prints differences.
+    let script =
+        format!("differences=$(gofmt -d {PEERS} 2>&1); echo \"$differences\"; [ -z \"$differences\" ]");
+    session.run_checked(&CommandLine::new("sh").args(["-c", &script])).map(drop)
+}
+
+/// These download the libraries that the benchmark compares.
+pub(super) fn peers(session: &mut Session<'_>) -> Result<()> {
+    let out = format!("-Dout={}", session.context.target().join("xtask/redisson").display());
+    let maven = ["--batch-mode", "--quiet", "--strict-checksums", &out];
+    for (folder, tool, args) in [("go", "go", &["vet"][..]), ("redisson", "mvn", &maven)] {
+        if on_path(tool) {
+            let dir = session.context.root().join(PEERS).join(folder);
+            session.run_checked(&CommandLine::new(tool).args(args.iter().copied()).current_dir(&dir))?;
+        } else {
+            session.notes.push(format!("{tool} is not installed, so {PEERS}/{folder} is not checked"));
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn structure(session: &mut Session<'_>) -> Result<()> {

@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use leasehold_harness::BoxError;
+use redis::AsyncConnectionConfig;
 use redis::aio::MultiplexedConnection;
-use redis::{AsyncConnectionConfig, Value};
 
-use crate::recording::{self, Commands, Template};
+use crate::recording::{self, Commands, send};
 use crate::round::LockClient;
 
 pub(super) struct Handwritten {
@@ -26,13 +26,6 @@ impl Handwritten {
         let claims = u64::from(std::process::id()) << 32;
         Ok(Self { connection, commands, claims: AtomicU64::new(claims) })
     }
-
-    async fn send(&self, template: &Template, lock: &str, claim: u64) -> Result<(), BoxError> {
-        let command = template.command(lock, claim);
-        // A rejected claim is returned as an error.
-        let _reply: Value = command.query_async(&mut self.connection.clone()).await?;
-        Ok(())
-    }
 }
 
 impl LockClient for Handwritten {
@@ -44,12 +37,12 @@ impl LockClient for Handwritten {
     }
 
     async fn acquire(&self, lock: &String) -> Result<u64, BoxError> {
-        let claim = self.claims.fetch_add(1, Ordering::Relaxed);
-        self.send(&self.commands.acquire, lock, claim).await?;
+        let claim = self.claims.fetch_add(1, Ordering::Relaxed) + 1;
+        send(&mut self.connection.clone(), &self.commands.acquire, lock, claim).await?;
         Ok(claim)
     }
 
     async fn release(&self, lock: &String, claim: u64) -> Result<(), BoxError> {
-        self.send(&self.commands.release, lock, claim).await
+        send(&mut self.connection.clone(), &self.commands.release, lock, claim).await
     }
 }

@@ -27,7 +27,7 @@ impl Holder {
         Ok(Self { client: Leasehold::connect(url).await?, held: Vec::new() })
     }
 
-    /// Holds `order.tasks` leases for one round. Reports renewal lateness in the latency fields.
+    /// Holds `request.tasks` leases for one round. Reports renewal lateness in the latency fields.
     pub(super) async fn run_round(&mut self, request: &RoundRequest) -> Result<RoundResult, BoxError> {
         let wanted = (self.held.len()..request.tasks).map(recording::name);
         let taken = stream::iter(wanted).map(|name| {

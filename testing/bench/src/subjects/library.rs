@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use leasehold::{Lease, Leasehold, Lock};
+use leasehold::{Clock, Lease, Leasehold, Lock, blocking};
 use leasehold_core::QueuePolicy;
 use leasehold_harness::BoxError;
 
-use crate::round::LockClient;
+use crate::protocol::{RoundRequest, RoundResult};
+use crate::recording;
+use crate::round::{LockClient, new_name};
 
 pub(super) struct Library {
     client: Leasehold,
@@ -24,7 +26,7 @@ impl LockClient for Library {
     type Held = Lease;
 
     fn lock(&self, name: &str) -> Lock {
-        let lock = self.client.lock(name).ttl(Duration::from_secs(30));
+        let lock = self.client.lock(name);
         if self.policy == QueuePolicy::Fifo { lock.fair() } else { lock }
     }
 
@@ -35,4 +37,23 @@ impl LockClient for Library {
     async fn release(&self, _lock: &Lock, held: Lease) -> Result<(), BoxError> {
         Ok(held.release().await?)
     }
+}
+
+/// Runs one round of the blocking API on this thread, whatever the number of tasks.
+pub(super) fn run_blocking_round(
+    client: &blocking::Leasehold,
+    request: &RoundRequest,
+) -> Result<RoundResult, BoxError> {
+    let (clock, mut latencies) = (Clock::system(), Vec::new());
+    let (mut lock, started) = (client.lock(recording::name(0)), clock.now());
+    let until = started.after(Duration::from_millis(request.millis));
+    while let Some(begun) = Some(clock.now()).filter(|now| *now < until) {
+        if request.new_names {
+            lock = client.lock(new_name());
+        }
+        lock.acquire()?.release()?;
+        latencies.push(clock.now().since(begun).as_nanos() as u64);
+    }
+    let (pairs, spent_us) = (latencies.len() as u64, clock.now().since(started).as_micros() as u64);
+    Ok(RoundResult { pairs, spent_us, ..RoundResult::default() }.with_latencies(latencies))
 }

@@ -17,8 +17,6 @@ pub(super) struct Raw {
     stream: TcpStream,
     templates: Commands,
     claims: u64,
-    /// Number of keys being extended.
-    kept: usize,
     buffer: Vec<u8>,
 }
 
@@ -30,7 +28,7 @@ impl Raw {
         let stream = TcpStream::connect((host, port))?;
         stream.set_nodelay(true)?;
         let claims = u64::from(std::process::id()) << 32;
-        Ok(Self { stream, templates, claims, kept: 0, buffer: vec![0; 1 << 20] })
+        Ok(Self { stream, templates, claims, buffer: vec![0; 1 << 20] })
     }
 
     /// Runs one round of pipelined batches: acquire all locks, then release all.
@@ -42,9 +40,10 @@ impl Raw {
         while spent < Duration::from_millis(request.millis) {
             self.write(&mut both, request.tasks);
             let begun = clock.now();
-            for commands in &both {
+            let replies = [self.templates.acquire.len(), self.templates.release.len()];
+            for (commands, replies) in both.iter().zip(replies) {
                 self.stream.write_all(commands)?;
-                self.count(request.tasks)?;
+                self.count(request.tasks * replies)?;
             }
             let lasted = clock.now().since(begun);
             spent += lasted;
@@ -62,50 +61,18 @@ impl Raw {
         .with_latencies(latencies))
     }
 
-    /// Extends `order.tasks` keys every ten seconds, in batches every 10 ms.
-    pub(super) fn extend_keys(&mut self, request: &RoundRequest) -> Result<RoundResult, BoxError> {
-        const EVERY_MS: u64 = 10_000;
-        const TICK_MS: u64 = 10;
-        let key = |number: usize| format!("bench-held-{number:07}").into_bytes();
-        let arg = |arg: &str| arg.as_bytes().to_vec();
-        for first in (self.kept..request.tasks).step_by(1000) {
-            let keys = first..request.tasks.min(first + 1000);
-            let mut commands = Vec::new();
-            for number in keys.clone() {
-                resp::write(
-                    &[arg("SET"), key(number), vec![b'x'; 150], arg("PX"), arg("60000")],
-                    &mut commands,
-                );
-            }
-            self.stream.write_all(&commands)?;
-            self.count(keys.len())?;
-        }
-        self.kept = self.kept.max(request.tasks);
-        let (clock, each) = (Clock::system(), request.tasks * TICK_MS as usize / EVERY_MS as usize);
-        let begun = clock.now();
-        for tick in 0..request.millis / TICK_MS {
-            let due = begun.after(Duration::from_millis(tick * TICK_MS));
-            std::thread::sleep(due.since(clock.now()));
-            let mut commands = Vec::new();
-            for number in 0..each {
-                let number = (tick as usize * each + number) % request.tasks;
-                resp::write(&[arg("PEXPIRE"), key(number), arg("60000")], &mut commands);
-            }
-            self.stream.write_all(&commands)?;
-            self.count(each)?;
-        }
-        let spent_us = clock.now().since(begun).as_micros() as u64;
-        Ok(RoundResult { pairs: request.tasks as u64, spent_us, ..RoundResult::default() })
-    }
-
     /// Encodes the next batch with new claim ids. This is not timed.
     fn write(&mut self, [acquire, release]: &mut [Vec<u8>; 2], lock_count: usize) {
         acquire.clear();
         release.clear();
         for lock in 0..lock_count {
             self.claims += 1;
-            self.templates.acquire.command(&name(lock), self.claims).write_packed_command(acquire);
-            self.templates.release.command(&name(lock), self.claims).write_packed_command(release);
+            let steps = [(&self.templates.acquire, &mut *acquire), (&self.templates.release, &mut *release)];
+            for (templates, into) in steps {
+                for template in templates {
+                    template.command(&name(lock), self.claims).write_packed_command(into);
+                }
+            }
         }
     }
 

@@ -3,7 +3,6 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
 use leasehold::Leasehold;
@@ -17,8 +16,8 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::recording;
 use crate::round::LockClient;
 
-/// Queries per acquire, and per release. Each is one round trip.
-const QUERIES_PER_CALL: usize = 2;
+/// Number of locks to record. The client occasionally sends extra queries, so the shortest is replayed.
+const RECORDINGS: usize = 8;
 /// The bytes after the length in a query packet: sequence id 0 and `COM_QUERY`.
 const QUERY: [u8; 2] = [0, 3];
 
@@ -27,7 +26,8 @@ type Queries = Arc<Mutex<Vec<String>>>;
 pub(super) struct Replay {
     options: MySqlConnectOptions,
     idle: Mutex<Vec<MySqlConnection>>,
-    queries: Vec<String>,
+    acquire: Vec<String>,
+    release: Vec<String>,
     name: String,
     id: String,
     claims: AtomicU64,
@@ -36,13 +36,11 @@ pub(super) struct Replay {
 impl Replay {
     pub(super) async fn open(url: &str) -> Result<Self, BoxError> {
         let name = recording::name(0);
-        let queries = record(url, &name).await?;
-        let id =
-            queries.last().and_then(|text| id_in(text)).ok_or("the recorded commands contain no claim id")?;
+        let ([acquire, release], id) = record(url, &name).await?;
         let claims = u64::from(std::process::id()) << 32;
         let options = url.parse::<MySqlConnectOptions>()?.disable_statement_logging();
         let (idle, claims) = (Mutex::default(), AtomicU64::new(claims));
-        Ok(Self { options, idle, queries, name: hex(&name), id, claims })
+        Ok(Self { options, idle, acquire, release, name: hex(&name), id, claims })
     }
 
     async fn replay(&self, queries: &[String], lock: &str, claim: u64) -> Result<(), BoxError> {
@@ -71,12 +69,12 @@ impl LockClient for Replay {
 
     async fn acquire(&self, lock: &String) -> Result<u64, BoxError> {
         let claim = self.claims.fetch_add(1, Ordering::Relaxed);
-        self.replay(&self.queries[..QUERIES_PER_CALL], lock, claim).await?;
+        self.replay(&self.acquire, lock, claim).await?;
         Ok(claim)
     }
 
     async fn release(&self, lock: &String, claim: u64) -> Result<(), BoxError> {
-        self.replay(&self.queries[QUERIES_PER_CALL..], lock, claim).await
+        self.replay(&self.release, lock, claim).await
     }
 }
 
@@ -84,37 +82,30 @@ fn hex(text: &str) -> String {
     text.bytes().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Finds the claim id in a query: a 16-byte hex literal that is not a string.
-fn id_in(text: &str) -> Option<String> {
-    let mut parts = text.split("X'");
-    let mut before = parts.next()?;
-    parts.find_map(|part| {
-        let is_text = std::mem::replace(&mut before, part).ends_with("_utf8mb4 ");
-        let (id, _) = part.split_once('\'')?;
-        (!is_text && id.len() == 32).then(|| id.to_owned())
-    })
-}
-
-/// Records the queries of one Leasehold acquire and release through a proxy.
-async fn record(url: &str, name: &str) -> Result<Vec<String>, BoxError> {
+/// Records the queries of one Leasehold acquire and release through a proxy. Also returns their claim id.
+async fn record(url: &str, name: &str) -> Result<([Vec<String>; 2], String), BoxError> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let server = super::address(url)?;
     let through = url.replace(&server, &listener.local_addr()?.to_string());
     let recorded = Queries::default();
     let tap = tokio::spawn(tap(listener, server, recorded.clone()));
     let client = Leasehold::connect(&through).await?;
-    // The client occasionally sends extra cleanup queries, so retry.
-    for _ in 0..16 {
-        recorded.lock().unwrap_or_else(PoisonError::into_inner).clear();
-        client.lock(name).ttl(Duration::from_secs(30)).acquire().await?.release().await?;
-        let queries = recorded.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if queries.len() == 2 * QUERIES_PER_CALL && queries.iter().all(|text| !text.contains("CREATE")) {
-            client.close().await?;
-            tap.abort();
-            return Ok(queries);
-        }
+    let take = || std::mem::take(&mut *recorded.lock().unwrap_or_else(PoisonError::into_inner));
+    // The first lock also creates the tables and the name.
+    client.lock(name).acquire().await?.release().await?;
+    let (earlier, mut pairs) = (take().concat(), Vec::new());
+    for _ in 0..RECORDINGS {
+        let lease = client.lock(name).acquire().await?;
+        let acquire = take();
+        lease.release().await?;
+        pairs.push([acquire, take()]);
     }
-    Err("an acquire and release took an unexpected number of queries".into())
+    client.close().await?;
+    tap.abort();
+    let pair = pairs.into_iter().min_by_key(|pair| pair[0].len() + pair[1].len()).unwrap_or_default();
+    let [acquire, release] = pair.each_ref().map(|queries| queries.concat());
+    let id = recording::claim_id(acquire.as_bytes(), release.as_bytes(), earlier.as_bytes())?;
+    Ok((pair, String::from_utf8_lossy(id).into_owned()))
 }
 
 async fn tap(listener: TcpListener, server: String, recorded: Queries) -> std::io::Result<()> {

@@ -28,6 +28,8 @@ pub struct Redis {
     pub host: Option<Host>,
     /// A wrapper command, such as a profiler with its flags.
     pub wrapper: Vec<String>,
+    /// Another `redis-server` than the default one.
+    pub program: Option<PathBuf>,
 }
 
 impl Redis {
@@ -190,6 +192,7 @@ impl Recipe for Redis {
         lines.extend(self.lines.iter().cloned());
         let file = folder.join("redis.conf");
         std::fs::write(&file, lines.join("\n") + "\n")?;
+        let program = self.program.as_deref().unwrap_or(program);
         let args: Vec<&Path> = self.wrapper.iter().map(Path::new).chain([program]).collect();
         let mut command = Host::command_on(self.host.as_ref(), args[0]);
         command.args(&args[1..]).arg(file).current_dir(folder);
