@@ -3,11 +3,13 @@
 mod at_least;
 mod common;
 mod deadlock;
+mod direct;
 mod doctor;
 mod election;
 mod exit;
 mod fallback;
 mod faults;
+mod fresh;
 mod guarantees;
 mod late_loss;
 mod lock_all;

@@ -7,14 +7,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::future::join_all;
 use leasehold::{
     Capabilities, Clock, Event, Expiry, Leasehold, LockName, MemoryStore, Observer, Op, Result, Snapshot,
     Store, StoreError, StoreErrorKind, Unsupported,
 };
 use leasehold::{Marker, MarkerKind, MarkerOutcome, Record, RecordId};
 use leasehold_core::{
-    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Doctor, Ledger, Release, ReleaseMode, Renew, Renewal,
-    State, SuspectedLoss,
+    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Direct, Doctor, Grant, Ledger, OnResult, QueuePolicy,
+    Release, ReleaseMode, Renew, Renewal, ServerTime, State, SuspectedLoss,
 };
 
 pub(crate) const TTL: Duration = Duration::from_millis(600);
@@ -98,6 +99,9 @@ pub(crate) struct FaultyStore {
     batch_support: Mutex<BatchSupport>,
     late_arrivals: Arc<AtomicUsize>,
     expiry: Expiry,
+    has_direct: bool,
+    /// The calls of the methods for fresh claims, with the size of their batches.
+    fresh_calls: Mutex<Vec<(&'static str, usize)>>,
 }
 
 /// Whether a store can claim several locks atomically.
@@ -128,12 +132,33 @@ impl FaultyStore {
             batch_support: Mutex::new(BatchSupport::Full),
             late_arrivals: Arc::default(),
             expiry: Expiry::PerClaim,
+            has_direct: false,
+            fresh_calls: Mutex::default(),
         }
     }
 
     /// Creates a store with the given support for atomic multi-lock claims.
     pub(crate) fn with_batch_support(batch_support: BatchSupport) -> Self {
         Self { batch_support: Mutex::new(batch_support), ..Self::new() }
+    }
+
+    /// Creates a store that has a connection for blocking callers.
+    pub(crate) fn with_direct() -> Self {
+        Self { has_direct: true, ..Self::new() }
+    }
+
+    fn log(&self, method: &'static str, size: usize) {
+        self.fresh_calls.lock().unwrap().push((method, size));
+    }
+
+    /// Returns the calls of the methods for fresh claims since the last call, with the size of their batches.
+    pub(crate) fn take_fresh_calls(&self) -> Vec<(&'static str, usize)> {
+        std::mem::take(&mut self.fresh_calls.lock().unwrap())
+    }
+
+    /// Like `take_fresh_calls`, without the sizes.
+    pub(crate) fn take_fresh_methods(&self) -> Vec<&'static str> {
+        self.take_fresh_calls().into_iter().map(|(method, _)| method).collect()
     }
 
     /// Injects `fault` into the next `times` calls of `op`.
@@ -220,7 +245,30 @@ impl Store for FaultyStore {
     }
 
     async fn claim_with_allowance(&self, claim: &Claim, _: Duration) -> Result<ClaimStatus> {
-        self.claim(claim).await
+        Store::claim(self, claim).await
+    }
+
+    async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
+        self.log("claim_fresh", claims.len());
+        let each = claims.iter().enumerate();
+        join_all(each.map(async |(index, claim)| on_result(index, Store::claim(self, claim).await))).await;
+    }
+
+    async fn persist(&self, _: &Claim) -> Result<()> {
+        self.log("persist", 1);
+        Ok(())
+    }
+
+    async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
+        self.log("release_settled", leases.len());
+        let release = async |(index, (name, id)): (usize, &(LockName, ClaimId))| {
+            on_result(index, Store::release(self, name, *id, ReleaseMode::Open).await);
+        };
+        join_all(leases.iter().enumerate().map(release)).await;
+    }
+
+    fn direct(&self) -> Option<&dyn Direct> {
+        self.has_direct.then_some(self)
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
@@ -283,6 +331,25 @@ impl Store for FaultyStore {
 
     async fn close(&self) -> Result<()> {
         self.inner.close().await
+    }
+}
+
+impl Direct for FaultyStore {
+    fn claim(&self, claim: &Claim, _: Duration) -> Option<Result<(Grant, ServerTime)>> {
+        self.log("direct claim", 1);
+        let claim = Claim { turn: QueuePolicy::Now, ..claim.clone() };
+        match pollster::block_on(self.call(Op::Claim, self.inner.claim(&claim))) {
+            Ok(ClaimStatus { state: State::Granted(grant), server_time, .. }) => {
+                Some(Ok((grant, server_time?)))
+            }
+            Ok(_) => None,
+            Err(error) => Some(Err(error)),
+        }
+    }
+
+    fn release(&self, name: &LockName, id: ClaimId, _: Duration) -> Option<Result<Release>> {
+        self.log("direct release", 1);
+        Some(pollster::block_on(Store::release(self, name, id, ReleaseMode::Open)))
     }
 }
 

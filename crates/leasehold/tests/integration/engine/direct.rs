@@ -1,0 +1,117 @@
+//! Blocking callers that use the store's direct connection.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use leasehold::{LeaseState, Leasehold, Op, blocking};
+
+use super::common::{Fault, FaultyStore, is_free, until};
+
+fn client() -> (Arc<FaultyStore>, blocking::Leasehold) {
+    let store = Arc::new(FaultyStore::with_direct());
+    let client = blocking::Leasehold::from(Leasehold::builder().store(store.clone()));
+    // Starts the engine.
+    client.inspect("x").unwrap();
+    (store, client)
+}
+
+fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    runtime.block_on(until(what, async || done()));
+}
+
+#[test]
+fn short_leases_do_not_go_through_the_engine() {
+    let (store, client) = client();
+    let mut tokens = Vec::new();
+    for _ in 0..50 {
+        let lease = client.lock("x").acquire().unwrap();
+        tokens.push(lease.token());
+        lease.release().unwrap();
+    }
+    assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
+    let methods = store.take_fresh_methods();
+    let count = |method| methods.iter().filter(|other| **other == method).count();
+    assert_eq!((count("direct claim"), count("claim_fresh")), (50, 0));
+    // The engine releases any lease that it has taken over in the meantime.
+    assert!(count("direct release") > 0, "{methods:?}");
+    assert_eq!(count("direct release") + count("release_settled"), 50);
+}
+
+#[test]
+fn the_engine_renews_a_direct_lease() {
+    let (store, client) = client();
+    // The first lease starts the task that empties the inbox, and the second depends on it.
+    let [_first, second] =
+        ["a", "b"].map(|name| client.lock(name).ttl(Duration::from_secs(6)).acquire().unwrap());
+    let mut left = second.remaining();
+    wait_until("the lease is renewed", || std::mem::replace(&mut left, second.remaining()) < left);
+    assert_eq!(store.take_fresh_methods(), ["direct claim"; 2]);
+}
+
+#[test]
+fn a_dropped_direct_lease_is_released_and_a_local_waiter_follows() {
+    let (_, client) = client();
+    let first = client.lock("x").acquire().unwrap();
+    let (token, lock) = (first.token(), client.lock("x"));
+    let waiter = std::thread::spawn(move || lock.acquire().unwrap().token());
+    drop(first);
+    assert!(waiter.join().unwrap() > token);
+    wait_until("the lock is free", || pollster::block_on(is_free(&client.clone().into_async(), "x")));
+}
+
+#[test]
+fn threads_exclude_each_other() {
+    let (_, client) = client();
+    let tokens = std::sync::Mutex::new(Vec::new());
+    std::thread::scope(|scope| {
+        for _ in 0..3 {
+            scope.spawn(|| {
+                for round in 0..200 {
+                    let lease = client.lock("x").acquire().unwrap();
+                    let mut tokens = tokens.try_lock().expect("two threads hold the lock");
+                    tokens.push(lease.token());
+                    std::thread::yield_now();
+                    drop(tokens);
+                    lease.release().unwrap();
+                    std::thread::sleep(Duration::from_micros(round));
+                }
+            });
+        }
+    });
+    assert!(tokens.into_inner().unwrap().is_sorted_by(|a, b| a < b));
+}
+
+#[test]
+fn the_engine_takes_over_after_a_lost_reply_or_a_panic() {
+    for fault in [Fault::LoseReply, Fault::Panic] {
+        let (store, client) = client();
+        store.inject(Op::Claim, fault, 1);
+        let lease = client.lock("x").acquire().unwrap();
+        assert_eq!(store.take_fresh_methods(), ["direct claim", "persist"]);
+        lease.release().unwrap();
+
+        let lease = client.lock("x").acquire().unwrap();
+        store.inject(Op::Release, fault, 1);
+        lease.release().unwrap();
+        assert!(client.inspect("x").unwrap().holders.is_empty());
+    }
+}
+
+#[test]
+fn a_busy_lock_is_reported_by_the_engine() {
+    let (store, client) = client();
+    let _held = client.lock("x").acquire().unwrap();
+    assert!(client.lock("x").try_acquire().unwrap().is_none());
+    assert_eq!(store.take_fresh_methods(), ["direct claim", "direct claim", "claim_fresh"]);
+}
+
+#[test]
+fn closing_endangers_a_direct_lease_and_refuses_new_ones() {
+    let (store, client) = client();
+    let lease = client.lock("x").acquire().unwrap();
+    client.clone().close().unwrap();
+    wait_until("the lease is endangered", || lease.state() == LeaseState::Endangered);
+    client.lock("y").acquire().unwrap_err();
+    assert_eq!(store.take_fresh_methods(), ["direct claim"]);
+}
