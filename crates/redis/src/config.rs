@@ -31,6 +31,8 @@ pub(crate) struct Settings {
     /// How long after a server starts the client makes no claims on it, because the server may have lost
     /// active leases.
     pub(crate) restart_delay: Duration,
+    /// Whether every claim gets a tombstone, because a proxy may replay a request that was answered.
+    pub(crate) always_tombstones: bool,
     /// The name of the store in error messages.
     pub(crate) label: String,
 }
@@ -182,9 +184,28 @@ impl Settings {
             let help = "write a number of replicas, such as min_replicas=1";
             text.parse().map_err(|_| UrlError::new(format!("min_replicas={text:?} is not a number"), help))
         })?;
+        let always_tombstones = match options.get("tombstones").map(String::as_str) {
+            None | Some("auto") => false,
+            Some("always") => true,
+            Some(other) => {
+                let help = "write tombstones=auto, or tombstones=always behind a proxy that replays requests";
+                return Err(UrlError::new(format!("invalid tombstones={other:?}"), help));
+            }
+        };
         let label = label(*scheme, &topology, database);
         let user = user.clone();
-        Ok(Self { topology, user, password, database, prefix, timeout, min_replicas, restart_delay, label })
+        Ok(Self {
+            topology,
+            user,
+            password,
+            database,
+            prefix,
+            timeout,
+            min_replicas,
+            restart_delay,
+            always_tombstones,
+            label,
+        })
     }
 }
 
@@ -356,6 +377,7 @@ mod tests {
             "redis://a?timeout=5",
             "redis://a?timeout=0s",
             "redis://a?min_replicas=x",
+            "redis://a?tombstones=never",
             "redis://a?restart_delay=1",
             "redis://a?restart_delay=25h",
             "redis://a?prefix=leasehold:x",

@@ -3,6 +3,7 @@
 //! The [`router`] picks the node for a key. Each node has a [`link`], which keeps one healthy connection and
 //! opens new ones through a [`connector`].
 
+pub(crate) mod blocking;
 pub(crate) mod bounded;
 pub(crate) mod cluster;
 pub(crate) mod commands;

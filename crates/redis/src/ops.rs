@@ -3,8 +3,10 @@
 mod acquire;
 mod acquire_all;
 mod batch;
+mod direct;
 mod inspect;
 mod list;
+mod persist;
 mod release;
 mod renew;
 mod replicas;
@@ -15,15 +17,18 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock, Error, LockName, Op, Result};
 
-use self::batch::Batches;
+pub(crate) use self::acquire::Submission;
 use self::list::LatestScan;
 use crate::config::Settings;
+use crate::conn::blocking::Lender;
 use crate::conn::dial::Dialer;
 use crate::conn::quorum::Quorum;
 use crate::conn::router::Router;
 use crate::error::{self, Failure};
 use crate::schema::keys::Keys;
 use crate::schema::reply::Reply;
+use crate::state::contended::Contended;
+use crate::state::unanswered::Unanswered;
 use crate::watch::registry::Waiters;
 
 /// The settings, connections and waiters that all operations of one store use.
@@ -33,7 +38,11 @@ pub(crate) struct Context {
     /// The Redlock quorum that this server is a node of, if any.
     pub(crate) quorum: Option<Quorum>,
     waiters: Arc<Waiters>,
-    batches: Batches,
+    contended: Contended,
+    unanswered: Unanswered,
+    lender: Lender,
+    /// Whether connections are plain sockets, without TLS or a custom dialer.
+    has_plain_sockets: bool,
     latest_scan: LatestScan,
     clock: Clock,
 }
@@ -51,11 +60,14 @@ impl Context {
         let router =
             Router::new(&settings, dialer, quorum.clone(), &clock, waiters.clone()).map_err(to_error)?;
         Ok(Self {
+            has_plain_sockets: dialer.0.is_none() && !settings.topology.is_encrypted(),
             settings,
             router,
             quorum,
             waiters,
-            batches: Batches::default(),
+            contended: Contended::default(),
+            unanswered: Unanswered::default(),
+            lender: Lender::default(),
             latest_scan: LatestScan::default(),
             clock,
         })
@@ -64,11 +76,16 @@ impl Context {
     /// Closes all subscriptions and connections.
     pub(crate) async fn close(&self) {
         self.waiters.close();
+        self.lender.close();
         self.router.close().await;
     }
 
     pub(crate) fn keys(&self, name: &LockName) -> Result<Keys> {
         Keys::of(&self.settings.prefix, name)
+    }
+
+    fn plain_key(&self, name: &LockName) -> String {
+        [self.prefix(), name.as_str()].concat()
     }
 
     pub(crate) fn prefix(&self) -> &str {
@@ -84,11 +101,24 @@ impl Context {
         self.clock.now().after(wait)
     }
 
-    /// Returns whether the URL allows direct handoff and batching. Grants that need replica confirmation or are
-    /// subject to `restart_delay` must be requested individually, and a cluster has no single token counter.
-    pub(crate) fn allows_fast_paths(&self) -> bool {
-        let Self { settings, router, .. } = self;
-        !router.is_cluster() && settings.min_replicas == 0 && settings.restart_delay.is_zero()
+    /// Returns whether a script's grant counts at once. One that needs replica confirmation or is subject to
+    /// `restart_delay` must be requested individually.
+    fn grants_at_once(&self) -> bool {
+        self.settings.min_replicas == 0 && self.settings.restart_delay.is_zero()
+    }
+
+    /// Returns whether a claim that is sent only once goes without a tombstone.
+    fn skips_tombstones(&self) -> bool {
+        !self.settings.always_tombstones && self.quorum.is_none()
+    }
+
+    fn allows_batches(&self) -> bool {
+        self.skips_tombstones() && self.grants_at_once()
+    }
+
+    /// Returns whether blocking callers can have a socket of their own.
+    pub(crate) fn allows_direct(&self) -> bool {
+        self.allows_batches() && self.has_plain_sockets && !self.router.is_cluster()
     }
 
     /// Returns the time on the server that stores `key`, in microseconds.

@@ -1,5 +1,6 @@
 //! What is stored and sent: key names, value formats, the Lua scripts and their replies.
 
+pub(crate) mod batch;
 pub(crate) mod claim;
 pub(crate) mod keys;
 pub(crate) mod owner;

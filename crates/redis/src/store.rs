@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Expiry, Fencing,
-    Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Op, Owner, Queueing, Reach, Record,
-    RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreUrl,
-    SuspectedLoss, TokenSource, Wake,
+    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Expiry,
+    Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner,
+    Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot,
+    Store, StoreUrl, SuspectedLoss, TokenSource, Wake,
 };
 
 use crate::config::Settings;
 use crate::conn::dial::{Dial, Dialer};
 use crate::conn::quorum::Quorum;
 use crate::conn::router::Router;
-use crate::ops::Context;
+use crate::ops::{Context, Submission};
 
 /// A lock store backed by Redis, Valkey or Tair. Clones share one connection.
 ///
@@ -53,7 +53,7 @@ impl RedisStore {
     ///
     /// Same as [`open`](Self::open).
     pub fn open_through(url: &StoreUrl, clock: Clock, dial: Arc<dyn Dial>) -> Result<Self> {
-        Self::new(Settings::parse(url)?, &Dialer(dial), None, clock)
+        Self::new(Settings::parse(url)?, &Dialer(Some(dial)), None, clock)
     }
 
     pub(crate) fn new(
@@ -87,13 +87,21 @@ impl Store for RedisStore {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.0.acquire(claim).await
+        self.0.acquire(claim, Submission::Ordinary).await
     }
 
     /// A claim and a renewal take one round trip each, so the usual entry and grant last long enough, provided the
     /// grant starts with the waiter's own request and not with another client's release.
     async fn claim_with_allowance(&self, claim: &Claim, _allowance: Duration) -> Result<ClaimStatus> {
-        self.0.acquire_unbatched(claim, false).await
+        self.0.acquire(claim, Submission::Polling).await
+    }
+
+    async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
+        self.0.claim_fresh(claims, on_result).await;
+    }
+
+    async fn persist(&self, claim: &Claim) -> Result<()> {
+        self.0.persist(claim).await
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
@@ -110,6 +118,14 @@ impl Store for RedisStore {
 
     async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
         self.0.release(name, id, mode).await
+    }
+
+    async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
+        self.0.release_settled(leases, on_result).await;
+    }
+
+    fn direct(&self) -> Option<&dyn Direct> {
+        if self.0.allows_direct() { Some(&*self.0) } else { None }
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {

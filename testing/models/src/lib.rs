@@ -9,6 +9,7 @@ mod claims;
 mod clock;
 pub mod cohort;
 pub mod etcd;
+pub mod fresh;
 pub mod guard;
 pub mod once;
 pub mod queue;

@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use clap::{Parser, ValueEnum};
 use leasehold_models::cohort::{self, CohortModel};
 use leasehold_models::etcd::{self, Etcd};
+use leasehold_models::fresh::{self, Fresh};
 use leasehold_models::guard::{self, GuardModel};
 use leasehold_models::once::{self, Once};
 use leasehold_models::queue::{self, QueueModel};
@@ -37,6 +38,7 @@ enum ModelName {
     Etcd,
     Table,
     Queue,
+    Fresh,
     Cohort,
     Once,
     Guard,
@@ -53,6 +55,7 @@ fn main() -> ExitCode {
                 ModelName::Etcd => check_etcd(&budget),
                 ModelName::Table => check_table(&budget),
                 ModelName::Queue => check_queue(&budget),
+                ModelName::Fresh => check_fresh(&budget),
                 ModelName::Cohort => check_cohort(&budget),
                 ModelName::Once => check_once(&budget),
                 ModelName::Guard => check_guard(&budget),
@@ -125,6 +128,18 @@ fn check_queue(budget: &Budget) -> bool {
         budget.walk("queue", "readers and writers, at random", QueueModel::with_readers(), &[queue::SHARED]);
     for mutant in queue::Mutant::ALL {
         passed &= budget.detects(mutant, QueueModel::for_mutant(mutant));
+    }
+    passed
+}
+
+fn check_fresh(budget: &Budget) -> bool {
+    let model = |replays| Fresh { replays, mutant: None };
+    let mut passed = budget.search("fresh", "a batch and a single claim", model(false));
+    let required = [fresh::LATE_BATCH, fresh::FOUND_BY_REPEAT, fresh::NO_TRACE];
+    passed &= budget.walk("fresh", "the same, at random", model(false), &required);
+    passed &= budget.walk("fresh", "replayed requests, at random", model(true), &[fresh::FOUND_BY_REPEAT]);
+    for mutant in fresh::Mutant::ALL {
+        passed &= budget.detects(mutant, Fresh::for_mutant(mutant));
     }
     passed
 }

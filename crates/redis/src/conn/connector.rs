@@ -1,6 +1,7 @@
 //! Opens connections to one server over TCP, TLS or a Unix socket.
 
 use std::io;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -21,9 +22,10 @@ use tokio_rustls::TlsConnector;
 
 use crate::config::ServerAddr;
 use crate::conn::bounded::{Bounded, MAX_MESSAGE_BYTES, MAX_REPLY_BYTES};
-use crate::conn::dial::{Dialer, Wire};
+use crate::conn::dial::{Dialer, Wire, connect_tcp};
 use crate::conn::proxy::detect_command_filter;
 use crate::error::{Failure, Result};
+use crate::schema::reply::{info_field, text};
 
 /// The capacity of the outgoing request buffer. The library's default of 50 is less than the client's thread
 /// can produce in one scheduler turn, and each request beyond it would cost an extra wake-up.
@@ -35,6 +37,15 @@ pub(crate) struct Login {
     /// Everything but the password, which may change between connections.
     info: RedisConnectionInfo,
     password: Option<Secret>,
+}
+
+impl Login {
+    fn with_password(&self, password: Option<Secret>) -> RedisConnectionInfo {
+        match password {
+            Some(password) => self.info.clone().set_password(password.expose()),
+            None => self.info.clone(),
+        }
+    }
 }
 
 /// Builds the login settings.
@@ -124,7 +135,7 @@ impl Connector {
         {
             return Some(rejection);
         }
-        let probe = async { speaks_tls(self.dialer.0.dial(host, *port).await.ok()?).await };
+        let probe = async { speaks_tls(self.dialer.dial(host, *port).await.ok()?).await };
         // A connection attempt may take twice the timeout, and the failure may already have used half of
         // that.
         match (tls.is_some(), timeout(self.request_timeout * 3 / 4, probe).await.ok()??) {
@@ -175,10 +186,7 @@ impl Connector {
         start: impl FnOnce(RedisConnectionInfo, Box<dyn Wire>) -> F,
     ) -> Result<T> {
         let attempt = |password: Option<Secret>| async move {
-            let mut info = self.login.info.clone();
-            if let Some(password) = password {
-                info = info.set_password(password.expose());
-            }
+            let info = self.login.with_password(password);
             let opened = timeout(self.request_timeout, self.open_stream(dialer)).await;
             let wire = opened.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
             Ok(start(info, wire).await?)
@@ -190,11 +198,11 @@ impl Connector {
     async fn open_stream(&self, dialer: &Dialer) -> Result<Box<dyn Wire>> {
         match &self.addr {
             ServerAddr::Unix(path) => Ok(Box::new(UnixStream::connect(path).await?)),
-            ServerAddr::Tcp { host, port, tls: None } => Ok(dialer.0.dial(host, *port).await?),
+            ServerAddr::Tcp { host, port, tls: None } => Ok(dialer.dial(host, *port).await?),
             ServerAddr::Tcp { host, port, tls: Some(tls) } => {
                 let name =
                     tls.server_name(host).map_err(|why| Failure::explained(StoreErrorKind::Denied, &why))?;
-                let wire = dialer.0.dial(host, *port).await?;
+                let wire = dialer.dial(host, *port).await?;
                 let mut config = ClientConfig::clone(&tls.current().config);
                 // With `tls-session-caching no`, Redis issues tickets but aborts a handshake that uses one.
                 config.resumption = Resumption::disabled();
@@ -215,6 +223,37 @@ impl Connector {
             Err(_) => Err(self.timeout_error()),
         };
         self.diagnose(result).await
+    }
+
+    /// Opens a socket without TLS and logs in. Returns it, detached from the runtime, with the server's `run_id`.
+    pub(crate) async fn open_blocking(&self) -> Result<(OwnedFd, Option<String>)> {
+        let attempt = |password: Option<Secret>| async move {
+            let (socket, wire): (OwnedFd, Box<dyn Wire>) = match &self.addr {
+                ServerAddr::Unix(path) => {
+                    let stream = UnixStream::connect(path).await?;
+                    (stream.as_fd().try_clone_to_owned()?, Box::new(stream))
+                }
+                ServerAddr::Tcp { host, port, tls: None } => {
+                    let stream = connect_tcp(host, *port).await?;
+                    (stream.as_fd().try_clone_to_owned()?, Box::new(stream))
+                }
+                ServerAddr::Tcp { .. } => {
+                    return Err(Failure::from(io::Error::from(io::ErrorKind::Unsupported)));
+                }
+            };
+            let config = AsyncConnectionConfig::new().set_response_timeout(None);
+            let (mut connection, driver) =
+                multiplex(self.login.with_password(password), wire, config).await?;
+            let info = redis::cmd("INFO").arg("server").clone();
+            // The driver is dropped before it can shut the socket down.
+            let info = tokio::select! {
+                info = connection.send_packed_command(&info) => text(info?)?,
+                () = driver => String::new(),
+            };
+            Ok((socket, info_field(&info, "run_id").map(str::to_owned)))
+        };
+        let opened = Failure::log_in(self.login.password.as_ref(), self.request_timeout, attempt);
+        timeout(2 * self.request_timeout, opened).await.map_err(|_| self.timeout_error())?
     }
 
     /// Opens a RESP3 connection and returns it with a receiver for all push messages. Cluster nodes can end a

@@ -29,13 +29,16 @@ pub trait Dial: Send + Sync {
     async fn dial(&self, host: &str, port: u16) -> std::io::Result<Box<dyn Wire>>;
 }
 
-/// The dialer of a store.
-#[derive(Clone)]
-pub(crate) struct Dialer(pub(crate) Arc<dyn Dial>);
+/// The dialer of a store. The default opens a TCP connection directly.
+#[derive(Clone, Default)]
+pub(crate) struct Dialer(pub(crate) Option<Arc<dyn Dial>>);
 
-impl Default for Dialer {
-    fn default() -> Self {
-        Self(Arc::new(TcpDialer))
+impl Dialer {
+    pub(crate) async fn dial(&self, host: &str, port: u16) -> io::Result<Box<dyn Wire>> {
+        match &self.0 {
+            Some(custom) => custom.dial(host, port).await,
+            None => Ok(Box::new(connect_tcp(host, port).await?)),
+        }
     }
 }
 
@@ -45,17 +48,11 @@ impl fmt::Debug for Dialer {
     }
 }
 
-/// The default dialer, which opens a TCP connection directly.
-struct TcpDialer;
-
-#[async_trait]
-impl Dial for TcpDialer {
-    async fn dial(&self, host: &str, port: u16) -> io::Result<Box<dyn Wire>> {
-        let stream = TcpStream::connect((host, port)).await?;
-        stream.set_nodelay(true)?;
-        SockRef::from(&stream).set_tcp_keepalive(&keepalive())?;
-        Ok(Box::new(stream))
-    }
+pub(crate) async fn connect_tcp(host: &str, port: u16) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect((host, port)).await?;
+    stream.set_nodelay(true)?;
+    SockRef::from(&stream).set_tcp_keepalive(&keepalive())?;
+    Ok(stream)
 }
 
 /// TCP keepalive for every connection. NAT gateways and load balancers may drop one after as little as 60 s of silence.

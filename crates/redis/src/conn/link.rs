@@ -36,7 +36,7 @@ const SENTINEL_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A connection that has been idle for this long is checked before use, because a proxy may have silently
 /// dropped it.
-const MAX_UNCHECKED_IDLE: Duration = Duration::from_secs(20);
+pub(crate) const MAX_UNCHECKED_IDLE: Duration = Duration::from_secs(20);
 
 /// The connection manager for one server. It keeps at most one request connection at a time.
 pub(crate) struct Link {
@@ -221,7 +221,7 @@ impl Link {
     }
 
     /// Returns the connection if it is usable without a health check.
-    fn ready_connection(&self) -> Option<Arc<Connection>> {
+    pub(crate) fn ready_connection(&self) -> Option<Arc<Connection>> {
         self.state.try_lock().ok()?.conn.clone().filter(|conn| conn.is_usable() && !self.is_idle(conn))
     }
 
@@ -265,10 +265,10 @@ impl Link {
         };
         self.attempts.fetch_add(1, Ordering::SeqCst);
         match connected {
-            Ok((conn, run_id)) => {
+            Ok(conn) => {
                 self.extra_time.connected(self.clock.now().since(started));
                 let (failovers, conn) = (conn.target.failovers(), Arc::new(conn));
-                if let Some(run_id) = run_id {
+                if let Some(run_id) = conn.run_id.clone() {
                     // Check only for a new process at the same address. A failover was reported when it was
                     // announced.
                     let other = |(before, seen): &(u64, String)| *before == failovers && *seen != run_id;
@@ -294,7 +294,7 @@ impl Link {
         }
     }
 
-    async fn connect(&self) -> Result<(Connection, Option<String>)> {
+    async fn connect(&self) -> Result<Connection> {
         let sentinel_client = match &self.discovery {
             Discovery::Fixed(connector) => return self.connect_to(Target::fixed(connector.clone())).await,
             Discovery::Sentinel(sentinel_client) => sentinel_client,
@@ -341,7 +341,7 @@ impl Link {
         });
     }
 
-    async fn connect_to(&self, target: Target) -> Result<(Connection, Option<String>)> {
+    async fn connect_to(&self, target: Target) -> Result<Connection> {
         let dead = Arc::new(AtomicBool::new(false));
         let (loss_signals, is_dead) = (self.loss_signals.clone(), dead.clone());
         let on_close = move || {
@@ -355,8 +355,8 @@ impl Link {
             let (connection, driver) =
                 opened.map_err(|failure| target.annotate(connector.setup_error(failure)))?;
             let mut conn = Connection::new(connection, target, dead, driver);
-            let run_id = self.handshake(&mut conn).await?;
-            Ok((conn, run_id))
+            conn.run_id = self.handshake(&mut conn).await?;
+            Ok(conn)
         };
         connector.diagnose(established.await).await
     }

@@ -214,6 +214,14 @@ impl Router {
         }
     }
 
+    /// Returns the connection to a single server, if it is open and usable.
+    pub(crate) fn ready_connection(&self) -> Option<Arc<Connection>> {
+        match self {
+            Self::Single(node) => node.link.ready_connection(),
+            Self::Cluster(_) => None,
+        }
+    }
+
     /// Returns whether the store is a cluster.
     pub(crate) fn is_cluster(&self) -> bool {
         matches!(self, Self::Cluster(_))

@@ -7,30 +7,28 @@ use leasehold_core::{Claim, ClaimStatus, Op, QueuePolicy, Rejection, Result, Sta
 use super::Context;
 use crate::conn::router::Attempt;
 use crate::error;
-use crate::schema::claim::{ClaimReply, append_claim};
+use crate::schema::claim::{ClaimReply, append_claim, append_fast_path};
 use crate::schema::keys::{KeyRule, Keys};
 use crate::schema::script::CLAIM;
 use crate::watch::handoff::Queued;
 use crate::watch::keyspace::keyspace_channel;
 use crate::watch::registry::Inbox;
 
-impl Context {
-    /// Submits a claim, in a batch if the client is busy.
-    pub(crate) async fn acquire(self: &Arc<Self>, claim: &Claim) -> Result<ClaimStatus> {
-        let _in_flight = self.batches.in_flight();
-        let granted = self.acquire_in_batch(claim).await;
-        match granted.map_err(self.error_for(Op::Claim, Some(&claim.name)))? {
-            Some(token) => Ok(ClaimReply::fast_grant(claim, token).into_status(claim, 0)),
-            // Boxed so that batched claims do not pay for the size of this future.
-            None => Box::pin(self.acquire_unbatched(claim, true)).await,
-        }
-    }
+/// The circumstances in which a claim is sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Submission {
+    Ordinary,
+    /// Its id has never been sent, so a free lock is granted without a tombstone.
+    Fresh,
+    /// As a waiter, it is neither notified nor handed the lock on release.
+    Polling,
+}
 
-    /// With `notify` off, a waiter is neither notified nor handed the lock on release: it polls.
-    pub(crate) async fn acquire_unbatched(
+impl Context {
+    pub(crate) async fn acquire(
         self: &Arc<Self>,
         claim: &Claim,
-        notify: bool,
+        submission: Submission,
     ) -> Result<ClaimStatus> {
         let keys = self.keys(&claim.name)?;
         let to_error = self.error_for(Op::Claim, Some(&claim.name));
@@ -38,7 +36,7 @@ impl Context {
         let mut executed = false;
         let (attempt, status) = loop {
             let attempt = route.next_attempt().await.map_err(&to_error)?;
-            match self.claim_on_node(&attempt, claim, &keys, notify, &mut executed).await {
+            match self.claim_on_node(&attempt, claim, &keys, submission, &mut executed).await {
                 Ok(status) => break (attempt, status),
                 Err(failure) => {
                     let retry = route.on_failure(&attempt, failure).await;
@@ -63,6 +61,7 @@ impl Context {
         keys: &Keys,
         rule: KeyRule,
         inbox: Option<&Inbox>,
+        is_fresh: bool,
     ) -> error::Result<Result<ClaimReply, Rejection>> {
         let mut call = CLAIM
             .call(4 + rule.queue_suffixes().len() + claim.succeeds.iter().len(), 9 * keys.base.len() + 560);
@@ -73,7 +72,8 @@ impl Context {
         call.arg(claim.proposed.map_or_else(|| keys.token_counter(rule), |_| keys.proposal_counter().into()));
         keys.append_queue(rule, &mut call);
         claim.succeeds.iter().for_each(|id| keys.append_tombstone(*id, &mut call));
-        let accepts_handoff = self.allows_fast_paths() && rule == KeyRule::Any;
+        let accepts_handoff = self.grants_at_once() && rule == KeyRule::Any;
+        append_fast_path(claim, is_fresh, &mut call);
         append_claim(claim, inbox.map_or("", |inbox| &inbox.channel), accepts_handoff, &mut call);
         ClaimReply::parse(claim, keys, attempt.run(&CLAIM, &call).await?)
     }
@@ -85,11 +85,12 @@ impl Context {
         attempt: &Attempt,
         claim: &Claim,
         keys: &Keys,
-        notify: bool,
+        submission: Submission,
         executed: &mut bool,
     ) -> error::Result<Result<ClaimStatus, Rejection>> {
         let Self { waiters, clock, router, settings, .. } = self;
         let node = &attempt.node;
+        let (notify, is_fresh) = (submission != Submission::Polling, submission == Submission::Fresh);
         node.link.check_restart_delay(&attempt.conn)?;
         if let Some((grant, at)) = waiters.handoff(claim, &attempt.conn, clock.now()) {
             waiters.unregister(claim.id);
@@ -104,11 +105,13 @@ impl Context {
         let mut sent = clock.now();
         let mut sequence =
             if waits && subscribed { waiters.register(claim.id, sent, Some(&inbox)) } else { 0 };
-        let mut reply =
-            match self.run_claim_script(attempt, claim, keys, rule, subscribed.then_some(&inbox)).await? {
-                Ok(reply) => reply,
-                Err(rejection) => return Ok(Err(rejection)),
-            };
+        let mut reply = match self
+            .run_claim_script(attempt, claim, keys, rule, subscribed.then_some(&inbox), is_fresh)
+            .await?
+        {
+            Ok(reply) => reply,
+            Err(rejection) => return Ok(Err(rejection)),
+        };
         *executed = true;
         let pending = |reply: &ClaimReply| {
             reply.upgrade_pending
@@ -125,11 +128,12 @@ impl Context {
             sent = clock.now();
             sequence = waiters.register(claim.id, sent, Some(&inbox));
             if subscribed {
-                reply =
-                    match Box::pin(self.run_claim_script(attempt, claim, keys, rule, Some(&inbox))).await? {
-                        Ok(reply) => reply,
-                        Err(rejection) => return Ok(Err(rejection)),
-                    };
+                reply = match Box::pin(self.run_claim_script(attempt, claim, keys, rule, Some(&inbox), false))
+                    .await?
+                {
+                    Ok(reply) => reply,
+                    Err(rejection) => return Ok(Err(rejection)),
+                };
             }
         }
         if pending(&reply) {

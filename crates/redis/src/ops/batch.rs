@@ -1,248 +1,174 @@
-//! Combines a busy client's concurrent claims and releases into one script call.
+//! Sends fresh claims and settled releases, many in one script where possible.
 //!
-//! Most of the server's cost per lock is fixed: starting the script, reading the clock, taking a token and
-//! receiving the owner. A batch pays it once. Batching adds no delay, because a batch is sent as soon as its
-//! task runs, just as the individual commands would be. A batch serves only uncontended locks. It leaves the
-//! others unchanged, and their callers retry individually at the cost of one more round trip.
+//! Most of the server's cost per lock is fixed: starting the script, reading the clock, taking a token and receiving the
+//! owner. A batch pays it once. It serves only uncontended plain leases, and what it declines is then sent alone.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
-use leasehold_core::{Claim, ClaimId, LockName, ServerTime, StoreErrorKind, Token};
+use futures_util::future::join_all;
+use leasehold_core::{Claim, ClaimId, ClaimStatus, LockName, OnResult, Op, Release, Result, State};
 use redis::{Cmd, Value};
-use tokio::sync::SetOnce;
 
 use super::Context;
-use crate::error::{Failure, Result};
-use crate::schema::claim::{append_lease, append_time_range, is_fast_path, is_same_lease};
-use crate::schema::keys::{Keys, TOKEN_COUNTER};
-use crate::schema::reply::Reply;
-use crate::schema::script::BATCH;
+use super::acquire::Submission;
+use crate::error;
+use crate::schema::batch::{self, BatchReply};
+use crate::schema::claim::{ClaimReply, is_fast_path};
+use crate::schema::keys::KeyRule;
+use crate::schema::script::{CLAIM_BATCH, RELEASE_BATCH, Script};
 
-/// The number of claims and releases in flight at which batching starts.
-const MIN_IN_FLIGHT: usize = 4;
 /// The maximum batch size. A larger batch would block the server for too long.
 const MAX_BATCH: usize = 64;
-/// After a batch that served fewer than half of its requests, this many requests per batch entry go
-/// unbatched, because their locks are probably contended too.
-const SKIP_FACTOR: usize = 16;
-
-/// The batching state of one client.
-#[derive(Debug, Default)]
-pub(crate) struct Batches {
-    in_flight: AtomicUsize,
-    next: Mutex<Next>,
-}
-
-#[derive(Debug, Default)]
-struct Next {
-    /// The most recently started batch. It may already have been sent.
-    batch: Option<Arc<Batch>>,
-    /// How many more requests go unbatched before a new batch may start.
-    skip: usize,
-}
-
-#[derive(Debug)]
-struct Batch {
-    /// `None` once the batch has been sent.
-    requests: Mutex<Option<Requests>>,
-    outcome: SetOnce<Result<Outcome>>,
-}
-
-/// The requests in a batch.
-#[derive(Debug, Default)]
-struct Requests {
-    releases: Vec<(LockName, ClaimId)>,
-    claims: Vec<(LockName, ClaimId)>,
-    /// Runs of consecutive claims with the same lease parameters, as the first claim and the run length.
-    runs: Vec<(Claim, usize)>,
-    /// The highest `seen` of all claims. `not_after` is likewise the earliest.
-    seen: Option<Token>,
-    not_after: Option<ServerTime>,
-}
-
-/// The result of a batch. By default, no request was served.
-#[derive(Debug, Default)]
-struct Outcome {
-    releases: Vec<bool>,
-    claims: Vec<bool>,
-    token: Option<Token>,
-}
-
-/// Counts a claim or release as in flight until it is dropped.
-pub(crate) struct InFlight<'a>(&'a AtomicUsize);
-
-impl Drop for InFlight<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-impl Batches {
-    pub(crate) fn in_flight(&self) -> InFlight<'_> {
-        self.in_flight.fetch_add(1, Ordering::Relaxed);
-        InFlight(&self.in_flight)
-    }
-}
 
 impl Context {
-    /// Tries to acquire in a batch and returns the token. Returns `None` if the claim must be sent
-    /// individually.
-    pub(crate) async fn acquire_in_batch(self: &Arc<Self>, claim: &Claim) -> Result<Option<Token>> {
-        if !is_fast_path(claim) || self.waiters.is_registered(claim.id) {
-            // Wait for a batched release of this lock. Otherwise the claim could overtake it and find the
-            // lock still held.
-            if let Some(batch) = self.batch_that_releases(&claim.name) {
-                batch.outcome.wait().await;
+    pub(crate) async fn claim_fresh(
+        self: &Arc<Self>,
+        claims: &[Claim],
+        on_result: OnResult<'_, ClaimStatus>,
+    ) {
+        self.open_direct_if_wanted();
+        if let [claim] = claims {
+            return on_result(0, self.claim_alone(claim).await);
+        }
+        let groups = self.group(claims.len(), |at| is_fast_path(&claims[at]).then_some(&claims[at].name));
+        join_all(groups.into_iter().map(|group| self.claim_group(claims, group, on_result))).await;
+    }
+
+    pub(crate) async fn release_settled(
+        &self,
+        leases: &[(LockName, ClaimId)],
+        on_result: OnResult<'_, Release>,
+    ) {
+        if let [(name, id)] = leases {
+            return on_result(0, self.release_alone(name, *id).await);
+        }
+        let groups = self.group(leases.len(), |at| Some(&leases[at].0));
+        join_all(groups.into_iter().map(|group| self.release_group(leases, group, on_result))).await;
+    }
+
+    /// Splits the indices of `count` requests into batches and groups of one. `name` is `None` for a request that no
+    /// batch can serve.
+    fn group<'a>(&self, count: usize, name: impl Fn(usize) -> Option<&'a LockName>) -> Vec<Vec<usize>> {
+        let allows_batches = self.allows_batches();
+        let (mut groups, mut batched) = (Vec::new(), Vec::with_capacity(count));
+        for at in 0..count {
+            match name(at).filter(|name| allows_batches && !self.contended.contains(name)) {
+                Some(name) => batched.push((at, name)),
+                None => groups.push(vec![at]),
             }
-            return Ok(None);
         }
-        let Some((batch, index)) = self.join_batch(|requests| requests.claim(claim)) else { return Ok(None) };
-        let outcome = batch.outcome.wait().await.as_ref().map_err(Failure::clone)?;
-        Ok(outcome.token.filter(|_| outcome.claims.get(index) == Some(&true)))
+        for together in self.batch_rule().split(batched, |(_, name)| self.plain_key(name)) {
+            groups.extend(together.chunks(MAX_BATCH).map(|batch| batch.iter().map(|(at, _)| *at).collect()));
+        }
+        groups
     }
 
-    /// Tries to release in a batch. Returns `false` if the release must be sent individually.
-    pub(crate) async fn release_in_batch(self: &Arc<Self>, name: &LockName, id: ClaimId) -> Result<bool> {
-        let Some((batch, index)) = self.join_batch(|requests| requests.release(name, id)) else {
-            return Ok(false);
+    /// Returns the rule by which batches are formed, before the server has been asked for its own.
+    fn batch_rule(&self) -> KeyRule {
+        if self.router.is_cluster() { KeyRule::SameSlot } else { KeyRule::Declared }
+    }
+
+    async fn claim_alone(self: &Arc<Self>, claim: &Claim) -> Result<ClaimStatus> {
+        let submission = if self.skips_tombstones() { Submission::Fresh } else { Submission::Ordinary };
+        let status = self.acquire(claim, submission).await?;
+        self.contended.set(&claim.name, !(is_fast_path(claim) && matches!(status.state, State::Granted(_))));
+        Ok(status)
+    }
+
+    async fn claim_group(
+        self: &Arc<Self>,
+        claims: &[Claim],
+        mut group: Vec<usize>,
+        on_result: OnResult<'_, ClaimStatus>,
+    ) {
+        if group.len() > 1 {
+            let members: Vec<&Claim> = group.iter().map(|at| &claims[*at]).collect();
+            let reply = self.claim_batch(&members).await;
+            let mut position = 0;
+            group.retain(|at| {
+                position += 1;
+                let claim = &claims[*at];
+                let result = match &reply {
+                    Ok(reply) => reply
+                        .token_of(position)
+                        .map(|token| Ok(ClaimReply::fast_grant(claim, token).into_status(claim, 0))),
+                    Err(failure) => Some(Err(self.error_for(Op::Claim, Some(&claim.name))(failure.clone()))),
+                };
+                result.map(|result| on_result(*at, result)).is_none()
+            });
+        }
+        join_all(
+            group.into_iter().map(|at| async move { on_result(at, self.claim_alone(&claims[at]).await) }),
+        )
+        .await;
+    }
+
+    async fn claim_batch(&self, claims: &[&Claim]) -> error::Result<BatchReply> {
+        // A name that has no valid keys fails when it is sent alone.
+        let Some((call, tombstone)) = batch::claims(self.prefix(), self.batch_rule(), claims) else {
+            return Ok(BatchReply::DECLINED);
         };
-        let outcome = batch.outcome.wait().await.as_ref().map_err(Failure::clone)?;
-        Ok(outcome.releases.get(index) == Some(&true))
+        self.unanswered.insert(&tombstone, claims.iter().map(|claim| claim.id).collect(), self.clock.now());
+        let reply = self.run_batch(&tombstone, &CLAIM_BATCH, &call).await;
+        if !reply.as_ref().is_err_and(error::Failure::is_unknown) {
+            self.unanswered.remove(&tombstone);
+        }
+        BatchReply::of_claims(reply?)
     }
 
-    fn batch_that_releases(&self, name: &LockName) -> Option<Arc<Batch>> {
-        let batch = lock(&self.batches.next).batch.clone()?;
-        let releases = lock(&batch.requests).as_ref()?.releases.iter().any(|(other, _)| other == name);
-        releases.then_some(batch)
+    async fn release_group(
+        &self,
+        leases: &[(LockName, ClaimId)],
+        mut group: Vec<usize>,
+        on_result: OnResult<'_, Release>,
+    ) {
+        if group.len() > 1 {
+            let members: Vec<&(LockName, ClaimId)> = group.iter().map(|at| &leases[*at]).collect();
+            let reply = self.release_batch(&members).await;
+            let mut position = 0;
+            group.retain(|at| {
+                position += 1;
+                let name = &leases[*at].0;
+                match &reply {
+                    Ok(reply) if reply.served(position) => on_result(*at, Ok(Release::Released)),
+                    Ok(_) => {
+                        self.contended.set(name, true);
+                        return true;
+                    }
+                    Err(failure) => {
+                        on_result(*at, Err(self.error_for(Op::Release, Some(name))(failure.clone())))
+                    }
+                }
+                false
+            });
+        }
+        join_all(group.into_iter().map(|at| async move {
+            let (name, id) = &leases[at];
+            on_result(at, self.release_alone(name, *id).await);
+        }))
+        .await;
     }
 
-    /// Adds a request to the next batch and returns the batch and the request's index. Returns `None` if
-    /// batching is currently off.
-    fn join_batch(self: &Arc<Self>, add: impl FnOnce(&mut Requests) -> usize) -> Option<(Arc<Batch>, usize)> {
-        let batches = &self.batches;
-        let mut next = self.allows_fast_paths().then(|| lock(&batches.next))?;
-        if let Some(batch) = &next.batch
-            && let Some(requests) =
-                lock(&batch.requests).as_mut().filter(|requests| requests.len() < MAX_BATCH)
-        {
-            return Some((batch.clone(), add(requests)));
-        }
-        next.skip = next.skip.saturating_sub(1);
-        if next.skip > 0 || batches.in_flight.load(Ordering::Relaxed) < MIN_IN_FLIGHT {
-            return None;
-        }
-        let mut requests = Requests {
-            releases: Vec::with_capacity(MAX_BATCH),
-            claims: Vec::with_capacity(MAX_BATCH),
-            ..Requests::default()
+    async fn release_batch(&self, leases: &[&(LockName, ClaimId)]) -> error::Result<BatchReply> {
+        let (Some(call), [(first, _), ..]) = (batch::releases(self.prefix(), leases), leases) else {
+            return Ok(BatchReply::DECLINED);
         };
-        let index = add(&mut requests);
-        let batch = Arc::new(Batch { requests: Mutex::new(Some(requests)), outcome: SetOnce::new() });
-        next.batch = Some(batch.clone());
-        drop(next);
-        // Send from a separate task, because the caller that started the batch may be cancelled.
-        tokio::spawn(self.clone().send_batch(SendGuard(batch.clone())));
-        Some((batch, index))
+        BatchReply::of_releases(self.run_batch(&self.plain_key(first), &RELEASE_BATCH, &call).await?)
     }
 
-    async fn send_batch(self: Arc<Self>, guard: SendGuard) {
-        let Some(requests) = lock(&guard.0.requests).take() else { return };
-        let outcome = self.run_batch(&requests).await;
-        if outcome.as_ref().is_ok_and(|outcome| 2 * outcome.count() < requests.len()) {
-            lock(&self.batches.next).skip = SKIP_FACTOR * requests.len();
+    /// Runs a batch on the server that stores `key`. Returns nil if the server did not take it.
+    async fn run_batch(&self, key: &str, script: &Script, call: &Cmd) -> error::Result<Value> {
+        let mut route = self.router.route(key);
+        let attempt = route.next_attempt().await?;
+        if attempt.conn.safe_key_rule() == KeyRule::SameTag {
+            return Ok(Value::Nil);
         }
-        drop(guard.0.outcome.set(outcome));
-    }
-
-    async fn run_batch(&self, requests: &Requests) -> Result<Outcome> {
-        let Some(call) = requests.call(self.prefix()) else { return Ok(Outcome::default()) };
-        let attempt = self.router.route(TOKEN_COUNTER).next_attempt().await?;
-        if attempt.conn.safe_key_rule().is_sharded() {
-            return Ok(Outcome::default());
-        }
-        match attempt.run(&BATCH, &call).await {
-            Ok(reply) => Outcome::parse(requests, reply).map_err(Failure::unknown),
-            Err(failure) if failure.is_unknown() => Err(failure),
-            // The server may have rejected just one key, so let each request retry individually.
-            Err(_) => Ok(Outcome::default()),
+        match attempt.run(script, call).await {
+            Err(failure) if failure.is_unknown() => {
+                Err(route.on_failure(&attempt, failure.clone()).await.err().unwrap_or(failure))
+            }
+            // The server may have rejected just one key, or redirected the slot. Single requests handle both.
+            reply => Ok(reply.unwrap_or(Value::Nil)),
         }
     }
-}
-
-/// Fails a batch's requests if its task is dropped early, which happens when the runtime shuts down.
-struct SendGuard(Arc<Batch>);
-
-impl Drop for SendGuard {
-    fn drop(&mut self) {
-        if !self.0.outcome.initialized() {
-            lock(&self.0.requests).take();
-            let failure =
-                Failure::new(StoreErrorKind::Unavailable, "the store's async runtime has shut down");
-            drop(self.0.outcome.set(Err(failure.unknown())));
-        }
-    }
-}
-
-impl Requests {
-    fn len(&self) -> usize {
-        self.releases.len() + self.claims.len()
-    }
-
-    fn release(&mut self, name: &LockName, id: ClaimId) -> usize {
-        self.releases.push((name.clone(), id));
-        self.releases.len() - 1
-    }
-
-    fn claim(&mut self, claim: &Claim) -> usize {
-        match self.runs.last_mut() {
-            Some((first, count)) if is_same_lease(first, claim) => *count += 1,
-            _ => self.runs.push((claim.clone(), 1)),
-        }
-        self.seen = self.seen.max(claim.seen);
-        self.not_after = self.not_after.into_iter().chain(claim.not_after).min();
-        self.claims.push((claim.name.clone(), claim.id));
-        self.claims.len() - 1
-    }
-
-    /// Builds the script call. Returns `None` if a lock name has no valid keys; the individual retry reports
-    /// that error.
-    fn call(&self, prefix: &str) -> Option<Cmd> {
-        let mut call = BATCH.call(1 + 3 * self.len(), 160 * (self.len() + self.runs.len()));
-        call.arg(TOKEN_COUNTER);
-        let mut buffer = String::new();
-        for (name, id) in self.releases.iter().chain(&self.claims) {
-            let keys = Keys::reusing(buffer, prefix, name).ok()?;
-            keys.append_to(&mut call);
-            keys.append_tombstone(*id, &mut call);
-            buffer = keys.base;
-        }
-        call.arg(self.releases.len());
-        append_time_range(self.seen, self.not_after, &mut call);
-        for (first, count) in &self.runs {
-            append_lease(first, None, call.arg(count));
-        }
-        Some(call)
-    }
-}
-
-impl Outcome {
-    fn parse(requests: &Requests, reply: Value) -> Result<Self> {
-        let mut reply = Reply::new(reply)?;
-        let (token, digits) = (Token::new(reply.unsigned()?), reply.text()?);
-        if digits.len() != requests.len() {
-            return Err(Failure::malformed("wrong number of batch results"));
-        }
-        let mut each = digits.bytes().map(|digit| digit == b'1');
-        let releases = each.by_ref().take(requests.releases.len()).collect();
-        Ok(Self { releases, claims: each.collect(), token })
-    }
-
-    fn count(&self) -> usize {
-        self.releases.iter().chain(&self.claims).filter(|served| **served).count()
-    }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -30,7 +30,12 @@ const TIMEOUT_DIVISOR: u32 = 5;
 const TOMBSTONE_PERIOD: u32 = 4;
 /// A tombstone outlives its lease by the TTL plus this margin: 10 s less the resolution of the server's
 /// clock.
-const TOMBSTONE_MARGIN: Duration = Duration::from_millis(9999);
+pub(super) const TOMBSTONE_MARGIN: Duration = Duration::from_millis(9999);
+
+/// Returns the TTL with which a plain lease's tombstone lasts until its next extension.
+pub(super) fn tombstone_ttl(ttl: Duration) -> Duration {
+    (TOMBSTONE_PERIOD + 1) * ttl + TOMBSTONE_MARGIN
+}
 
 /// The outcome of one renewal in a script.
 #[derive(Clone)]
@@ -125,14 +130,9 @@ impl Context {
     }
 
     fn renewal_groups(&self, rule: KeyRule, batch: &[Renew], indices: &[usize], plain: bool) -> Vec<Group> {
-        let groups = rule.split(indices.iter().copied(), |at| self.plain_key(&batch[*at]));
+        let groups = rule.split(indices.iter().copied(), |at| self.plain_key(&batch[*at].claim.name));
         let chunks = groups.iter().flat_map(|group| group.chunks(MAX_PER_SCRIPT));
         chunks.map(|chunk| Group { indices: chunk.to_vec(), plain }).collect()
-    }
-
-    /// Returns the plain key of a lease.
-    fn plain_key(&self, renew: &Renew) -> String {
-        [self.prefix(), renew.claim.name.as_str()].concat()
     }
 
     async fn renew_group(&self, renews: &[&Renew], plain: bool) -> Vec<error::Result<Renewed>> {
@@ -185,7 +185,7 @@ impl Context {
         let keys = self.keys_of(renew)?;
         let tombstone = keys.tombstone(id);
         let mut extend = redis::cmd("PEXPIRE");
-        extend.arg(&tombstone).arg(millis((TOMBSTONE_PERIOD + 1) * ttl + TOMBSTONE_MARGIN));
+        extend.arg(&tombstone).arg(millis(tombstone_ttl(ttl)));
         self.router.call(&tombstone, &extend).await?;
         let mut call = RENEW_SINGLE.call(1, keys.plain().len() + 60);
         call.arg(keys.plain()).arg(format!("{}|", Hex(id))).arg(millis(ttl)).arg(encode_tenure(renew));
@@ -245,7 +245,7 @@ impl Context {
         call: &Cmd,
     ) -> error::Result<(Attempt, Value)> {
         let plain = std::ptr::eq(script, &*RENEW) && !fault!("cluster_renews_two_keys");
-        let key = batch.first().map(|renew| self.plain_key(renew)).unwrap_or_default();
+        let key = batch.first().map(|renew| self.plain_key(&renew.claim.name)).unwrap_or_default();
         let mut route = self.router.route(&key);
         loop {
             let attempt = route.next_attempt().await?;

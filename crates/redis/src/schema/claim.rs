@@ -144,16 +144,25 @@ fn short_millis(duration: Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }
 
-/// Appends the arguments of the claim script: the plain lease for the fast path (empty if that does not
-/// apply), then the full claim, including whether it accepts a direct handoff.
-pub(crate) fn append_claim(claim: &Claim, channel: &str, allows_fast_paths: bool, call: &mut Cmd) {
-    if is_fast_path(claim) {
-        append_lease(claim, Some(claim.id), call);
-        append_time_range(claim.seen, claim.not_after, call);
-    } else {
+/// Appends the arguments of the claim script that the fast path needs, which are empty if it does not apply. A fresh claim
+/// gets no tombstone from it.
+pub(crate) fn append_fast_path(claim: &Claim, is_fresh: bool, call: &mut Cmd) {
+    if !is_fast_path(claim) {
         call.arg(&[""; 4]);
+        return;
     }
-    let accepts_handoff = is_direct_grant(claim) && allows_fast_paths && claim.turn != QueuePolicy::Now;
+    append_lease(claim, Some(claim.id), call);
+    if is_fresh {
+        call.arg("");
+    } else {
+        call.arg(2 * u64::from(short_millis(claim.ttl)) + 9999);
+    }
+    append_time_range(claim.seen, claim.not_after, call);
+}
+
+/// Appends the last argument of the claim script: the full claim, including whether it accepts a direct handoff.
+pub(crate) fn append_claim(claim: &Claim, channel: &str, allows_handoff: bool, call: &mut Cmd) {
+    let accepts_handoff = is_direct_grant(claim) && allows_handoff && claim.turn != QueuePolicy::Now;
     call.write_arg_fmt(EncodedClaim {
         claim,
         channel,
@@ -171,15 +180,14 @@ pub(crate) fn is_fast_path(claim: &Claim) -> bool {
     is_direct_grant(claim) && claim.tokens <= 1
 }
 
-/// Appends a fast-path lease: its value template (prefixed with `id`, if given), its TTL and its tombstone's
-/// TTL.
+/// Appends a fast-path lease: its value template (prefixed with `id`, if given) and its TTL.
 pub(crate) fn append_lease(claim: &Claim, id: Option<ClaimId>, call: &mut Cmd) {
     let Claim { owner, reshape, ttl, note, .. } = claim;
     let (id, ttl) = (OrEmpty(id.map(Hex)), u64::from(short_millis(*ttl)));
     let (owner, note) = (LuaEscaped(EncodedOwner(owner)), LuaEscaped(note.text().unwrap_or("")));
     // The script fills every `%s` with the same number, which is both the token and the grant time.
     call.write_arg_fmt(format_args!("{id}|1|%s|1|{ttl}|%s|{reshape}|{owner}|%s|1|{note}"));
-    call.arg(ttl.saturating_sub(1)).arg(2 * ttl + 9999);
+    call.arg(ttl.saturating_sub(1));
 }
 
 /// Returns whether [`append_lease`] writes the same arguments for both claims, apart from the id.

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::io::Write as _;
 use std::ops::Range;
 use std::sync::OnceLock;
 
@@ -131,7 +132,11 @@ impl Keys {
     /// Appends the two keys by which scripts identify a lock: the plain key and the index key.
     pub(crate) fn append_to(&self, call: &mut Cmd) {
         call.write_arg(self.plain().as_bytes());
-        call.write_arg_fmt(format_args!("{}:i", self.base));
+        self.append_index(call);
+    }
+
+    pub(crate) fn append_index(&self, call: &mut Cmd) {
+        append_joined(&[self.base.as_bytes(), b":i"], call);
     }
 
     /// Returns the index key, a hash that exists whenever the lock has a queue.
@@ -141,7 +146,7 @@ impl Keys {
 
     /// Appends the tombstone key of a claim.
     pub(crate) fn append_tombstone(&self, id: ClaimId, call: &mut Cmd) {
-        call.write_arg_fmt(format_args!("{}:x:{}", self.base, Hex(id)));
+        append_joined(&[self.base.as_bytes(), b":x:", &hex_digits(id)], call);
     }
 
     /// Appends the queue keys that the rule requires a script to declare.
@@ -176,6 +181,11 @@ impl Keys {
         format!("{}:x:{}", self.base, hex(id))
     }
 
+    /// Returns the tombstone key of the batch that starts with this claim.
+    pub(crate) fn batch_tombstone(&self, id: ClaimId) -> String {
+        format!("{}:b:{}", self.base, Hex(id))
+    }
+
     /// Returns the key of the token counter: one per server, or one per slot if there are shards.
     pub(crate) fn token_counter(&self, rule: KeyRule) -> Cow<'static, str> {
         if rule.is_sharded() {
@@ -203,6 +213,13 @@ pub(crate) fn plain_key_of(index: &str) -> Option<&str> {
     Some(if plain.is_empty() { tag } else { plain })
 }
 
+/// Appends one argument that consists of these parts.
+pub(crate) fn append_joined(parts: &[&[u8]], call: &mut Cmd) {
+    let mut arg = call.writer_for_next_arg();
+    // Writing to a command cannot fail.
+    parts.iter().for_each(|part| drop(arg.write_all(part)));
+}
+
 /// Formats a claim id as hexadecimal.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Hex(pub(crate) ClaimId);
@@ -215,8 +232,18 @@ impl fmt::Display for Hex {
 
 /// Writes two hex digits per byte. Avoids `write!`, which is slow because it pads one zero at a time.
 pub(crate) fn write_hex<const N: usize>(bytes: &[u8; N], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let digits = bytes.map(|byte| [byte >> 4, byte & 15].map(|half| b"0123456789abcdef"[usize::from(half)]));
+    let digits = bytes.map(hex_pair);
     f.write_str(std::str::from_utf8(digits.as_flattened()).map_err(|_| fmt::Error)?)
+}
+
+fn hex_pair(byte: u8) -> [u8; 2] {
+    [byte >> 4, byte & 15].map(|half| b"0123456789abcdef"[usize::from(half)])
+}
+
+pub(crate) fn hex_digits(id: ClaimId) -> [u8; 32] {
+    let mut digits = [0; 32];
+    digits.copy_from_slice(id.to_bytes().map(hex_pair).as_flattened());
+    digits
 }
 
 pub(crate) fn hex(id: ClaimId) -> String {
@@ -238,7 +265,11 @@ fn tag(key: &str) -> Option<&str> {
 
 /// Returns the cluster slot of a key.
 pub(crate) fn slot(key: &str) -> u16 {
-    CRC16.checksum(tag(key).unwrap_or(key).as_bytes()) % SLOT_COUNT as u16
+    checksum(tag(key).unwrap_or(key)) % SLOT_COUNT as u16
+}
+
+pub(crate) fn checksum(text: &str) -> u16 {
+    CRC16.checksum(text.as_bytes())
 }
 
 /// Returns a short hash tag that maps to `slot`. The lookup table is built on first use.

@@ -26,14 +26,23 @@ macro_rules! scripts {
 scripts! {
     /// Submits a claim.
     CLAIM = [
-        "constants", "claim_fast", "claim_fast_queue", "claim_header", "declared", "counter", "queue", "admission", "claim"
+        "claim_free", "constants", "claim_busy", "claim_fast_queue", "claim_header", "declared", "counter", "queue",
+        "admission", "claim"
     ];
+    /// Grants a free lock, and does nothing in any other case.
+    CLAIM_FREE = ["claim_free"];
+    /// Grants many free locks.
+    CLAIM_BATCH = ["claim_batch"];
     /// Submits several claims atomically.
     CLAIM_ALL = ["constants", "claim_all_header", "declared", "counter", "queue", "admission", "claim_all"];
     /// Releases a lease or withdraws a waiter.
     RELEASE = ["constants", "token_counter", "handoff", "release_fast", "declared", "queue", "release"];
-    /// Releases and grants uncontended plain leases in one batch.
-    BATCH = ["batch"];
+    /// Releases many plain leases without waiters.
+    RELEASE_BATCH = ["release_batch"];
+    /// Gives a fresh claim its tombstone.
+    PERSIST = ["persist", "tombstone"];
+    /// Writes the tombstone of a batch.
+    TOMBSTONE = ["tombstone"];
     /// Renews plain leases.
     RENEW = ["constants", "renew_plain", "renew"];
     /// Renews one plain lease without its tombstone, which may be on another node during a slot migration.
@@ -140,7 +149,7 @@ fn apply_mutant(source: &'static str) -> Cow<'static, str> {
         return source.replace(".. lease, 'NX', 'PX'", ".. lease, 'PX'").into();
     }
     if fault!("redis_batch_releases_any") {
-        return source.replace("if owns and not", "if not").into();
+        return source.replace("if owns and (no_queue", "if (no_queue").into();
     }
     if fault!("cluster_skips_unheard") {
         return source.replace(" and string.sub(channel, 9, 9) ~= '~'", "").into();

@@ -181,11 +181,6 @@ impl Waiters {
         sequence
     }
 
-    /// Returns whether the claim is registered as a waiter.
-    pub(crate) fn is_registered(&self, id: ClaimId) -> bool {
-        self.lock().by_claim.contains_key(&id)
-    }
-
     /// Records the response to a waiting claim, and when to poll if no notification arrives.
     pub(crate) fn set_queued(&self, id: ClaimId, queued: Queued, until: Option<BootTime>) {
         if let Some(waiter) = self.lock().by_claim.get_mut(&id) {

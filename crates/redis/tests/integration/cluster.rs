@@ -22,6 +22,7 @@ macro_rules! cluster {
     };
 }
 
+mod batches;
 mod migration;
 mod nodes;
 mod permissions;

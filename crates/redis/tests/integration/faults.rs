@@ -24,8 +24,10 @@ mod clock;
 mod connection;
 mod cooldown;
 mod data_loss;
+mod direct;
 mod expiry;
 mod foreign_keys;
+mod fresh_claims;
 mod handoff;
 mod key_rules;
 mod ledger;
@@ -37,6 +39,7 @@ mod restricted;
 mod server_errors;
 mod size_limits;
 
+use crate::support::claims::{fresh, fresh_grants, settle};
 use crate::support::server::{Server, skip_reason};
 
 /// A TTL longer than any test runs.

@@ -4,12 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures_util::future::join_all;
-use leasehold_conformance::direct::{end, granted};
 use leasehold_core::{Claim, Clock, QueuePolicy, Release, ReleaseMode, Renew, State, Store};
 use leasehold_redis::RedisStore;
 
-use crate::support::claims::claim;
+use crate::support::claims::{claim, fresh, fresh_grants, settle};
 use crate::support::server::{Server, skip_reason};
 
 /// Counts the commands executed since the last reading, whether sent by clients or called by scripts.
@@ -123,18 +121,41 @@ async fn hundred_renewals_share_one_script() {
 }
 
 #[tokio::test]
-async fn concurrent_claims_are_batched() {
+async fn fresh_locks_share_two_scripts_and_leave_no_keys() {
     let Some((server, stores)) = warm(1).await else { return };
-    let (store, mut counts, mut counted) = (&*stores[0], Counts::new(&server), BTreeMap::new());
-    // The first round loads the script.
-    for _ in 0..2 {
-        let claims: Vec<Claim> = (0..28).map(|at| claim(&format!("busy:{at}"), QueuePolicy::Any)).collect();
-        join_all(claims.iter().map(|claim| granted(store, claim))).await;
-        join_all(claims.iter().map(|claim| end(store, claim))).await;
-        counted = counts.since();
+    let (store, mut counts) = (&*stores[0], Counts::new(&server));
+    let keys = || redis::cmd("DBSIZE").query::<u64>(&mut server.connect()).unwrap();
+    // The first round loads the scripts.
+    for (locks, is_counted) in [(2, false), (1, true), (28, true)] {
+        let claims: Vec<Claim> =
+            (0..locks).map(|at| claim(&format!("busy:{at}"), QueuePolicy::Any)).collect();
+        let before = keys();
+        counts.since();
+        fresh_grants(store, &claims).await;
+        settle(store, &claims).await;
+        let counted = counts.since();
+        // Six commands are shared. The others are one `SET` per lock, or one `MSETEX` where the server has it.
+        let writes = if counted.contains_key("msetex") { 1 } else { locks };
+        assert!(!is_counted || (scripts(&counted), total(&counted)) == (2, 2 + 6 + writes), "{counted:?}");
+        assert!(keys() <= before, "a tombstone was left");
     }
-    // Three requests go out singly and make the client busy. Each of the two batches adds four commands.
-    assert_eq!((scripts(&counted), total(&counted)), (2 * (3 + 1), 3 * 11 + 2 * 4 + 25 * 3), "{counted:?}");
+}
+
+#[tokio::test]
+async fn contended_fresh_claim_costs_one_script() {
+    let Some((server, stores)) = warm(1).await else { return };
+    let (store, mut counts) = (&*stores[0], Counts::new(&server));
+    let tries = || ["a", "b"].map(|name| claim(name, QueuePolicy::Now));
+    fresh_grants(store, &tries()).await;
+    let mut counted = Vec::new();
+    // Only the first batch is sent in vain.
+    for claims in [&tries()[..], &tries(), &[claim("a", QueuePolicy::Any)]] {
+        counts.since();
+        let states = fresh(store, claims).await;
+        assert!(states.iter().all(|state| matches!(state, Ok(State::Waiting { .. }))), "{states:?}");
+        counted.push(scripts(&counts.since()));
+    }
+    assert_eq!(counted, [3, 2, 1]);
 }
 
 /// Passes one lock through a queue of `waiters` clients.

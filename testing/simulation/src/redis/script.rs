@@ -13,7 +13,7 @@ use super::Server;
 use super::reply::Reply;
 
 /// The Lua prelude that defines the `redis` API. Unless `pcall` is used, a command error aborts the script
-/// and becomes its reply.
+/// and becomes its reply. `struct.pack` supports only strings of a fixed length.
 const PRELUDE: &str = "
     local obey = ...
     redis = {pcall = obey}
@@ -24,6 +24,16 @@ const PRELUDE: &str = "
     end
     function redis.error_reply(text) return {err = text} end
     function redis.status_reply(text) return {ok = text} end
+    struct = {}
+    function struct.pack(format, ...)
+        local texts, parts = {...}, {}
+        for length in string.gmatch(format, 'c(%d+)') do
+            local text = texts[#parts + 1]
+            assert(#text >= tonumber(length), 'string too short')
+            parts[#parts + 1] = string.sub(text, 1, tonumber(length))
+        end
+        return table.concat(parts)
+    end
     return function(script)
         local well, told = pcall(script)
         if well or (type(told) == 'table' and told.err) then return told end

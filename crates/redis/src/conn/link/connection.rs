@@ -10,6 +10,7 @@ use tokio::sync::{Notify, OnceCell};
 use tokio::task::AbortHandle;
 
 use crate::config::ServerAddr;
+use crate::conn::connector::Connector;
 use crate::conn::sentinel::Target;
 use crate::schema::keys::KeyRule;
 
@@ -61,6 +62,8 @@ pub(crate) struct Connection {
     pub(crate) is_known_master: bool,
     /// Whether it said so in reply to `ROLE`.
     pub(super) answers_role: bool,
+    /// The id of the server process, if it tells.
+    pub(crate) run_id: Option<String>,
     pub(super) key_rule: OnceCell<KeyRule>,
 }
 
@@ -106,6 +109,7 @@ impl Connection {
             no_grants_until: None,
             is_known_master: false,
             answers_role: false,
+            run_id: None,
             key_rule: OnceCell::new(),
         }
     }
@@ -137,12 +141,16 @@ impl Connection {
         self.key_rule.get().copied().unwrap_or(KeyRule::SameTag)
     }
 
+    pub(crate) fn connector(&self) -> &Connector {
+        &self.target.connector
+    }
+
     /// Returns the server's address.
     pub(crate) fn addr(&self) -> &ServerAddr {
         self.target.connector.addr()
     }
 
-    pub(super) fn is_usable(&self) -> bool {
+    pub(crate) fn is_usable(&self) -> bool {
         !self.dead.load(Ordering::SeqCst) && self.target.is_current()
     }
 }

@@ -27,10 +27,9 @@ if ARGV[1] ~= '' and string.sub(ARGV[5], 33, 33) ~= 'N' then
         local last = redis.call('GETSET', KEYS[4], now)
         if not last or #last < 16 or (#last == 16 and last < now) then
           -- A waiter may have died unnoticed, so its first grant is short.
-          local duration, tombstone_ttl = ARGV[2], ARGV[3]
-          if tonumber(duration) > 1399 then duration, tombstone_ttl = '1399', string.format('%d', duration + 11400) end
+          local duration = tonumber(ARGV[2]) > 1399 and '1399' or ARGV[2]
           redis.call('SET', KEYS[1], string.format(ARGV[1], now, now, now), 'PX', duration)
-          redis.call('SET', KEYS[3], '1', 'PX', tombstone_ttl)
+          redis.call('SET', KEYS[3], '1', 'PX', string.format('%d', duration + ARGV[2] + 10001))
           redis.call('ZREM', waiters_key, first)
           redis.call('ZREM', deadlines_key, id)
           redis.call('HDEL', index, id, 'c' .. id)

@@ -1,4 +1,4 @@
 -- Submits a claim. KEYS: plain key, index key, tombstone, token counter; the other queue keys, if they must be declared.
--- ARGV: the plain lease for the fast path; its TTL and its tombstone's in milliseconds; the range of server times in
--- which it may be granted, as two 16-digit numbers; the claim.
+-- ARGV: the plain lease for the fast path; its TTL in milliseconds; its tombstone's, which is empty for a fresh claim;
+-- the range of server times in which it may be granted, as two 16-digit numbers; the claim.
 local TOKENS = KEYS[4]

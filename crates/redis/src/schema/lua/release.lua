@@ -36,7 +36,7 @@ if reply == 'R' and not (current or cooldown) and #holders == 0 and waiters[1] a
 end
 if freed then wake() end
 if lost then reply = 'O' end
--- The tombstone has existed since the grant, so this needs no memory.
+-- An ordinary claim has had its tombstone since the grant, so this needs no memory.
 if reply == 'R' and redis.call('PEXPIRE', tombstone, 9999) == 1 then return {reply} end
 if redis.call('PTTL', tombstone) < 9999 and redis.call('PEXPIRE', tombstone, 9999) == 0 then
   local result = redis.pcall('SET', tombstone, '1', 'PX', 9999)

@@ -1,0 +1,152 @@
+//! The socket that blocking callers use from their own thread.
+
+use leasehold_core::{Grant, State, Store};
+use leasehold_harness::faults::proxy::Proxy;
+use rustix::process::Signal;
+
+use crate::faults::*;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Takes and releases a lock as the engine does for a blocking caller. Returns whether the socket was used.
+async fn cycle(store: &RedisStore) -> bool {
+    let (direct, claims) = (store.direct().unwrap(), [claim("cycle")]);
+    let is_direct = direct.claim(&claims[0], TIMEOUT).transpose().unwrap().is_some();
+    if !is_direct {
+        fresh_grants(store, &claims).await;
+    }
+    let released = match direct.release(&claims[0].name, claims[0].id, TIMEOUT) {
+        Some(released) => released,
+        None => settle(store, &claims).await.remove(0),
+    };
+    assert_eq!(released.unwrap(), Release::Released);
+    is_direct
+}
+
+async fn open_socket(store: &RedisStore) {
+    for _ in 0..20_000 {
+        if cycle(store).await {
+            return;
+        }
+    }
+    panic!("the socket was never opened");
+}
+
+fn direct_grant(store: &RedisStore, claim: &Claim) -> Option<Grant> {
+    store.direct().unwrap().claim(claim, TIMEOUT).map(|granted| granted.unwrap().0)
+}
+
+/// Counts the connections other than the one that asks.
+fn connections(server: &Server) -> usize {
+    command::<String>(server, &["CLIENT", "LIST"]).lines().count() - 1
+}
+
+#[tokio::test]
+async fn opens_late_with_the_same_login_and_closes_with_the_store() {
+    let server = server!("--user", "locks", "on", ">pw", "~*", "&*", "+@all");
+    let tcp = format!("redis://locks:pw@{}/3?timeout=30s", server.running().address());
+    for url in [tcp, format!("{}?db=3&timeout=30s", server.url())] {
+        let store = RedisStore::open(&url.parse().unwrap()).unwrap();
+        for _ in 0..5 {
+            assert!(!cycle(&store).await);
+        }
+        wait_until("a short program has one connection", || connections(&server) == 1).await;
+        open_socket(&store).await;
+        let clients: String = command(&server, &["CLIENT", "LIST"]);
+        let is_ours =
+            |line: &&str| line.contains(" db=3 ") && line.contains("user=locks") == url.contains("locks:");
+        assert_eq!(clients.lines().filter(is_ours).count(), 2, "{clients}");
+
+        let (first, second) = (claim("job"), claim("job"));
+        let token = direct_grant(&store, &first).unwrap().token;
+        assert_renewed(&store, &first, token).await;
+        assert_eq!(direct_grant(&store, &second), None);
+        assert!(store.inspect(&first.name).await.unwrap().waiters.is_empty());
+        let _: () = command(&server, &["SCRIPT", "FLUSH"]);
+        let release = || store.direct().unwrap().release(&first.name, first.id, TIMEOUT).unwrap().unwrap();
+        assert_eq!([release(), release()], [Release::Released, Release::NotHeld]);
+        assert!(direct_grant(&store, &second).unwrap().token > token);
+        end(&store, &second).await;
+
+        store.close().await.unwrap();
+        wait_until("both connections are closed", || connections(&server) == 0).await;
+    }
+}
+
+#[tokio::test]
+async fn respects_and_serves_the_queue() {
+    let server = server!();
+    let (store, other) = (store(&server, "?timeout=30s"), store(&server, "?timeout=30s"));
+    open_socket(&store).await;
+    let (holder, waiter) = (claim("job"), Claim { turn: QueuePolicy::Fifo, ..shared("job") });
+    direct_grant(&store, &holder).unwrap();
+    let cursor = waits(&other, &waiter).await;
+    store.direct().unwrap().release(&holder.name, holder.id, TIMEOUT).unwrap().unwrap();
+    other.changed(&waiter.name, &cursor).await.unwrap();
+    granted(&other, &waiter).await;
+    assert_eq!(direct_grant(&store, &claim("job")), None);
+    assert_eq!(direct_grant(&store, &shared("free")), None);
+}
+
+#[tokio::test]
+async fn timeout_has_an_unknown_outcome_and_discards_the_socket() {
+    let server = server!();
+    let (store, late) = (store(&server, "?timeout=30s"), claim("job"));
+    open_socket(&store).await;
+    server.signal(Signal::STOP);
+    let result = store.direct().unwrap().claim(&late, Duration::from_millis(50));
+    server.signal(Signal::CONT);
+    let error = result.unwrap().unwrap_err();
+    assert!(error.outcome_unknown() && error.is_retryable(), "{error}");
+    assert_eq!(direct_grant(&store, &claim("next")), None);
+    end(&store, &late).await;
+    wait_until("the server has finished with the socket", || connections(&server) == 1).await;
+    granted(&store, &non_blocking(claim("job"))).await;
+}
+
+#[tokio::test]
+async fn socket_closed_by_the_server_allows_a_retry_and_is_reopened() {
+    let server = server!();
+    let url = format!("redis://{}?timeout=30s", server.running().address());
+    let (store, job) = (RedisStore::open(&url.parse().unwrap()).unwrap(), claim("job"));
+    open_socket(&store).await;
+    let clients: String = command(&server, &["CLIENT", "LIST"]);
+    let ids = clients.lines().filter(|line| line.contains("cmd=eval"));
+    let newest =
+        ids.filter_map(|line| line.strip_prefix("id=")?.split(' ').next()?.parse::<u64>().ok()).max();
+    let _: i64 = command(&server, &["CLIENT", "KILL", "ID", &newest.unwrap().to_string()]);
+    if let Some(result) = store.direct().unwrap().claim(&job, TIMEOUT) {
+        assert!(result.unwrap_err().is_retryable());
+    }
+    store.persist(&job).await.unwrap();
+    assert_eq!(store.claim(&job).await.unwrap().state, State::Spent);
+    open_socket(&store).await;
+}
+
+#[tokio::test]
+async fn another_server_at_the_same_address_is_not_used() {
+    let (server, other) = (server!(), server!());
+    let proxy = Proxy::start(server.running().address(), 1).unwrap();
+    let store =
+        RedisStore::open(&format!("redis://{}?timeout=30s", proxy.address()).parse().unwrap()).unwrap();
+    cycle(&store).await;
+    proxy.redirect_to(other.running().address());
+    // A third connection shows that the second was rejected.
+    while proxy.counts().connections < 3 {
+        assert!(!cycle(&store).await);
+    }
+    assert_eq!(command::<i64>(&other, &["DBSIZE"]), 0);
+}
+
+#[test]
+fn is_not_offered_where_a_grant_needs_more() {
+    for url in [
+        "redis://localhost?min_replicas=1",
+        "redis://localhost?restart_delay=1s",
+        "redis://localhost?tombstones=always",
+        "rediss://localhost?tls_verify=none",
+        "redis+cluster://localhost",
+    ] {
+        assert!(RedisStore::open(&url.parse().unwrap()).unwrap().direct().is_none(), "{url}");
+    }
+}
