@@ -14,8 +14,8 @@
 //!   semantics and a TTL, as in redis-py, redlock, redsync and most hand-written locks. These clients and
 //!   Leasehold exclude each other. Shared leases, permits and cooldowns also occupy that key. A third-party
 //!   value is never modified, whatever its TTL.
-//! - **One script per operation**: an acquire (with its fencing token, owner and note), a release, or up to
-//!   100 renewals. Renewals and releases need no extra memory, so they work on a server that has reached
+//! - **One script per operation**: up to 64 acquires (with fencing token, owner and note), as many releases, or
+//!   up to 100 renewals. Renewals and releases need no extra memory, so they work on a server that has reached
 //!   `maxmemory`.
 //! - **Tokens increase** across a flush, a restart without data and a failover to a stale replica. The
 //!   exception is a server whose clock is behind by more than the time since the last grant, when no running

@@ -9,10 +9,12 @@ mod list;
 mod persist;
 mod release;
 mod renew;
+mod renew_native;
 mod replicas;
 mod wait;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock, Error, LockName, Op, Result};
@@ -40,6 +42,8 @@ pub(crate) struct Context {
     waiters: Arc<Waiters>,
     contended: Contended,
     unanswered: Unanswered,
+    /// Cleared for good once native renewals are refused, mostly miss, or meet a slow link.
+    renews_natively: AtomicBool,
     lender: Lender,
     /// Whether connections are plain sockets, without TLS or a custom dialer.
     has_plain_sockets: bool,
@@ -67,6 +71,7 @@ impl Context {
             waiters,
             contended: Contended::default(),
             unanswered: Unanswered::default(),
+            renews_natively: AtomicBool::new(true),
             lender: Lender::default(),
             latest_scan: LatestScan::default(),
             clock,

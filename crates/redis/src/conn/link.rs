@@ -149,6 +149,14 @@ impl Link {
         self.await_reply(conn, pin!(connection.send_packed_command(command))).await
     }
 
+    /// Sends several commands at once. Returns an array of their replies, or the first error among them.
+    pub(crate) async fn call_pipeline(&self, conn: &Connection, pipeline: &redis::Pipeline) -> Result<Value> {
+        let mut connection = conn.inner.clone();
+        let replies =
+            async { connection.send_packed_commands(pipeline, 0, pipeline.len()).await.map(Value::Array) };
+        self.await_reply(conn, pin!(replies)).await
+    }
+
     /// Sends `ASKING` and one request to a cluster node that is importing the slot. Scripts must include
     /// their source, because a `NOSCRIPT` error would clear the `ASKING` flag.
     pub(crate) async fn call_asking(&self, conn: &Connection, command: &Cmd) -> Result<Value> {

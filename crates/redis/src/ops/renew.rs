@@ -147,10 +147,29 @@ impl Context {
         }
     }
 
+    /// Renews natively where that works, and the other leases with the script.
     async fn renew_plain(&self, batch: &[&Renew]) -> error::Result<Vec<Renewed>> {
-        let extends_tombstone = |renew: &&&Renew| renew.renewals.is_multiple_of(TOMBSTONE_PERIOD);
-        let mut call =
-            RENEW.call(batch.len() + batch.iter().filter(extends_tombstone).count(), 80 * batch.len());
+        let is_simple = |renew: &&Renew| is_tenure_unchanged(renew) && !extends_tombstone(renew);
+        let native = if batch.iter().all(is_simple) { self.renew_natively(batch).await? } else { Vec::new() };
+        if native.len() != batch.len() {
+            return self.renew_by_script(batch).await;
+        }
+        let missed: Vec<&Renew> =
+            batch.iter().zip(&native).filter_map(|(renew, at)| at.is_none().then_some(*renew)).collect();
+        let mut missed =
+            if missed.is_empty() { Vec::new() } else { self.renew_by_script(&missed).await? }.into_iter();
+        let renewed = batch.iter().zip(native).filter_map(|(renew, server_time)| match server_time {
+            Some(_) => Some(Renewed::Done(Renewal::Kept { ttl: renew.claim.ttl, server_time })),
+            None => missed.next(),
+        });
+        Ok(renewed.collect())
+    }
+
+    async fn renew_by_script(&self, batch: &[&Renew]) -> error::Result<Vec<Renewed>> {
+        let mut call = RENEW.call(
+            batch.len() + batch.iter().filter(|renew| extends_tombstone(renew)).count(),
+            80 * batch.len(),
+        );
         let mut leases = String::with_capacity(43 * batch.len());
         // Most leases have the same TTL as the previous one, so reuse the formatted value.
         let mut ttl = (None, String::new());
@@ -159,12 +178,12 @@ impl Context {
             if ttl.0 != Some(claim.ttl) {
                 ttl = (Some(claim.ttl), format!("{:9}", claim.ttl.as_millis()));
             }
-            let mark = if extends_tombstone(&renew) { '+' } else { '-' };
+            let mark = if extends_tombstone(renew) { '+' } else { '-' };
             // Writing to a `String` cannot fail.
             let _done = write!(leases, "{}|{mark}{}", Hex(claim.id), ttl.1);
             call.write_arg_fmt(format_args!("{}{}", self.prefix(), claim.name));
         }
-        for renew in batch.iter().filter(extends_tombstone) {
+        for renew in batch.iter().filter(|renew| extends_tombstone(renew)) {
             self.keys_of(renew)?.append_tombstone(renew.claim.id, &mut call);
         }
         call.arg(leases);
@@ -266,9 +285,9 @@ impl Context {
 /// Discards the connection if a renewal gets no response, even when the caller's own deadline cancels it. A
 /// firewall may have dropped the connection, and a lease usually has time for a reconnect but not for a
 /// second timeout.
-struct DiscardIfUnanswered<'a> {
-    conn: &'a Connection,
-    answered: bool,
+pub(super) struct DiscardIfUnanswered<'a> {
+    pub(super) conn: &'a Connection,
+    pub(super) answered: bool,
 }
 
 impl Drop for DiscardIfUnanswered<'_> {
@@ -277,6 +296,10 @@ impl Drop for DiscardIfUnanswered<'_> {
             self.conn.mark_dead();
         }
     }
+}
+
+fn extends_tombstone(renew: &Renew) -> bool {
+    renew.renewals.is_multiple_of(TOMBSTONE_PERIOD)
 }
 
 /// Returns whether the tenure is unchanged since the grant, so that the stored value needs no update.

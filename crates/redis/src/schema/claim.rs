@@ -182,12 +182,31 @@ pub(crate) fn is_fast_path(claim: &Claim) -> bool {
 
 /// Appends a fast-path lease: its value template (prefixed with `id`, if given) and its TTL.
 pub(crate) fn append_lease(claim: &Claim, id: Option<ClaimId>, call: &mut Cmd) {
-    let Claim { owner, reshape, ttl, note, .. } = claim;
-    let (id, ttl) = (OrEmpty(id.map(Hex)), u64::from(short_millis(*ttl)));
-    let (owner, note) = (LuaEscaped(EncodedOwner(owner)), LuaEscaped(note.text().unwrap_or("")));
-    // The script fills every `%s` with the same number, which is both the token and the grant time.
-    call.write_arg_fmt(format_args!("{id}|1|%s|1|{ttl}|%s|{reshape}|{owner}|%s|1|{note}"));
-    call.arg(ttl.saturating_sub(1));
+    call.write_arg_fmt(format_args!("{}{}", OrEmpty(id.map(Hex)), FastLease { claim, token: None }));
+    call.arg(key_ttl(claim));
+}
+
+/// Returns the TTL of a plain lease's key in milliseconds. Redis keeps a key through its last millisecond.
+pub(crate) fn key_ttl(claim: &Claim) -> u32 {
+    short_millis(claim.ttl).saturating_sub(1)
+}
+
+/// Formats the value of a lease from the fast path, after its id. Its token is also its grant time.
+pub(crate) struct FastLease<'a> {
+    pub(crate) claim: &'a Claim,
+    /// Without a token, the result is a template for Lua's `string.format`.
+    pub(crate) token: Option<Token>,
+}
+
+impl fmt::Display for FastLease<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Claim { owner, reshape, ttl, note, .. } = self.claim;
+        let (ttl, owner, note) = (short_millis(*ttl), EncodedOwner(owner), note.text().unwrap_or(""));
+        match self.token.map(Token::get) {
+            Some(token) => write!(f, "|1|{token}|1|{ttl}|{token}|{reshape}|{owner}|{token}|1|{note}"),
+            None => write!(f, "|1|%s|1|{ttl}|%s|{reshape}|{}|%s|1|{}", LuaEscaped(owner), LuaEscaped(note)),
+        }
+    }
 }
 
 /// Returns whether [`append_lease`] writes the same arguments for both claims, apart from the id.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use leasehold_core::{Claim, Clock, QueuePolicy, Release, ReleaseMode, Renew, State, Store};
+use leasehold_core::{Claim, Clock, QueuePolicy, Release, ReleaseMode, Renew, Renewal, State, Store};
 use leasehold_redis::RedisStore;
 
 use crate::support::claims::{claim, fresh, fresh_grants, settle};
@@ -101,12 +101,45 @@ async fn uncontended_lock_costs_two_scripts() {
 }
 
 #[tokio::test]
+async fn renewals_are_native_where_the_server_can_compare() {
+    let Some((server, stores)) = warm(1).await else { return };
+    let run = |args: &[&str]| redis::cmd(args[0]).arg(&args[1..]).exec(&mut server.connect());
+    let has_ifeq = run(&["SET", "absent", "a", "IFEQ", "b"]).is_ok();
+    let claims: Vec<Claim> = (0..20).map(|at| claim(&format!("native:{at}"), QueuePolicy::Any)).collect();
+    let tokens = fresh_grants(&*stores[0], &claims).await;
+    let renews =
+        claims.iter().zip(tokens).map(|(claim, token)| Renew { renewals: 1, ..Renew::first(claim, token) });
+    let (mut batch, mut counts) = (renews.collect::<Vec<_>>(), Counts::new(&server));
+    let mut renew = async |batch: &[Renew]| {
+        let results = stores[0].renew(batch).await.into_iter().map(Result::unwrap).enumerate();
+        let lost: Vec<usize> =
+            results.filter(|(_, renewal)| *renewal == Renewal::Lost).map(|(at, _)| at).collect();
+        (lost, scripts(&counts.since()))
+    };
+    run(&["PEXPIRE", "lock:native:0", "900000"]).unwrap();
+    assert_eq!(renew(&batch).await, (vec![], u64::from(!has_ifeq)));
+    let left: u128 = redis::cmd("PTTL").arg("lock:native:0").query(&mut server.connect()).unwrap();
+    assert!(left > 0 && left < claims[0].ttl.as_millis(), "{left}");
+
+    // A value other than the expected one is not a loss, and a missing key is not created.
+    batch[3].tenure.token = batch[3].tenure.token.after(1).unwrap();
+    run(&["DEL", "lock:native:5"]).unwrap();
+    assert_eq!(renew(&batch).await, (vec![5], 1));
+    run(&["CONFIG", "SET", "maxmemory", "1"]).unwrap();
+    assert_eq!(renew(&batch).await, (vec![5], 1));
+}
+
+#[tokio::test]
 async fn hundred_renewals_share_one_script() {
     let Some((server, stores)) = warm(1).await else { return };
     let claims: Vec<Claim> = (0..250).map(|at| claim(&format!("renewed:{at}"), QueuePolicy::Any)).collect();
     for claim in &claims {
         stores[0].claim(claim).await.unwrap();
     }
+    // These renewals carry the wrong tokens, so a server with native renewals gets only one try.
+    stores[0]
+        .renew(&claims.iter().map(|claim| Renew { renewals: 1, ..renewal(claim) }).collect::<Vec<_>>())
+        .await;
     let mut counts = Counts::new(&server);
     let mut counted = Vec::new();
     for renewals in 0..5 {

@@ -64,6 +64,8 @@ pub(crate) struct Connection {
     pub(super) answers_role: bool,
     /// The id of the server process, if it tells.
     pub(crate) run_id: Option<String>,
+    /// Whether the server's version has `SET .. IFEQ`.
+    pub(crate) has_set_ifeq: bool,
     pub(super) key_rule: OnceCell<KeyRule>,
 }
 
@@ -110,6 +112,7 @@ impl Connection {
             is_known_master: false,
             answers_role: false,
             run_id: None,
+            has_set_ifeq: false,
             key_rule: OnceCell::new(),
         }
     }

@@ -20,6 +20,7 @@ struct ServerInfo {
     run_id: Option<String>,
     /// The time since the server started.
     uptime: Option<Duration>,
+    has_set_ifeq: bool,
 }
 
 impl Link {
@@ -34,7 +35,8 @@ impl Link {
         }
         // If the rule stays unknown, a claim asks again and reports why.
         let (info, _) = tokio::join!(self.server_info(conn), self.key_rule(conn));
-        let ServerInfo { run_id, uptime } = info.map_err(setup_error)?;
+        let ServerInfo { run_id, uptime, has_set_ifeq } = info.map_err(setup_error)?;
+        conn.has_set_ifeq = has_set_ifeq;
         if let Some((quorum, run_id)) = self.quorum.as_ref().zip(run_id.as_ref()) {
             quorum.register_node(&self.label, run_id).map_err(Failure::not_executed)?;
         }
@@ -91,7 +93,12 @@ impl Link {
     async fn server_info(&self, conn: &Connection) -> Result<ServerInfo> {
         let info = self.info(conn, "server").await?;
         let uptime = info_field(&info, "uptime_in_seconds").and_then(|seconds| seconds.parse().ok());
+        let version = |field| {
+            let numbers = info_field(&info, field).unwrap_or_default().split('.');
+            numbers.map_while(|number| number.parse().ok()).collect::<Vec<u32>>()
+        };
         Ok(ServerInfo {
+            has_set_ifeq: version("redis_version") >= vec![8, 4] || version("valkey_version") >= vec![8, 1],
             run_id: info_field(&info, "run_id").map(str::to_owned),
             uptime: uptime.map(Duration::from_secs),
         })

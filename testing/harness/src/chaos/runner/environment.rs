@@ -195,8 +195,10 @@ impl Environment for RedisEnv {
     fn url(&self, number: usize) -> String {
         // The restart delay must cover the longest TTL of any client.
         let more = if self.fault.restart_delay > 0 { "&restart_delay=1s" } else { "" };
+        let replays =
+            if matches!(self.fault.injection, Injection::Duplicate) { "&tombstones=always" } else { "" };
         let (address, timeout) = (self.proxies[number].address(), TIMEOUT.as_millis());
-        format!("redis://fighter:secret@{address}?timeout={timeout}ms{more}")
+        format!("redis://fighter:secret@{address}?timeout={timeout}ms{more}{replays}")
     }
 
     fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Worker>]) -> Check<FaultLog> {
