@@ -1,7 +1,8 @@
 //! The socket that blocking callers use from their own thread.
 
+use std::os::unix::fs::symlink;
+
 use leasehold_core::{Grant, State, Store};
-use leasehold_harness::faults::proxy::Proxy;
 use rustix::process::Signal;
 
 use crate::faults::*;
@@ -126,13 +127,21 @@ async fn socket_closed_by_the_server_allows_a_retry_and_is_reopened() {
 #[tokio::test]
 async fn another_server_at_the_same_address_is_not_used() {
     let (server, other) = (server!(), server!());
-    let proxy = Proxy::start(server.running().address(), 1).unwrap();
+    let link = server.dir().join("link");
+    symlink(server.socket(), &link).unwrap();
     let store =
-        RedisStore::open(&format!("redis://{}?timeout=30s", proxy.address()).parse().unwrap()).unwrap();
+        RedisStore::open(&format!("redis+unix://{}?timeout=30s", link.display()).parse().unwrap()).unwrap();
     cycle(&store).await;
-    proxy.redirect_to(other.running().address());
-    // A third connection shows that the second was rejected.
-    while proxy.counts().connections < 3 {
+    std::fs::remove_file(&link).unwrap();
+    symlink(other.socket(), &link).unwrap();
+    let mut observer = other.connect();
+    let mut accepted = || {
+        let stats: redis::InfoDict = redis::cmd("INFO").arg("stats").query(&mut observer).unwrap();
+        stats.get::<u64>("total_connections_received").unwrap()
+    };
+    // A second connection shows that the first was rejected.
+    let before = accepted();
+    while accepted() < before + 2 {
         assert!(!cycle(&store).await);
     }
     assert_eq!(command::<i64>(&other, &["DBSIZE"]), 0);
