@@ -10,7 +10,8 @@ const METHOD: &str = "\
   node each. Redis keeps nothing on disk, and is flushed between rounds.
 - Rust clients use Cargo's default release settings (this workspace's `quick` profile). All libraries have their default
   options, except for a 30 s TTL where none is built in, and the settings that rueidislock documents for one server.
-  [Their versions are pinned](../../testing/bench/peers). The JVM first runs for 10 to 30 s, until its JIT compiler is quiet.
+  [Their versions are pinned](../../testing/bench/peers). Redisson warms up for at least 100,000 locks and until the JIT
+  compiler is quiet, within 40 s.
 - A *lock* is one acquire and one release, and CPU time is per lock. A *handoff* is a change of holder. *Unfairness* is the
   highest count of any task divided by the lowest. *New names* have the form `order:ID`.
 - A *raw socket* pipelines pre-encoded commands and only counts the replies. *Our scripts* and *the same statements* are

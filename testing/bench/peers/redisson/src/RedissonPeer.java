@@ -21,9 +21,10 @@ import org.redisson.config.Config;
  */
 final class RedissonPeer {
     private static final int WARM_UP_TASKS = 256;
-    private static final int MIN_WARM_UP_SECONDS = 10;
-    private static final int MAX_WARM_UP_SECONDS = 30;
-    /** The warm-up ends when the JIT compiler works less than this in a second. */
+    /** The CPU time per lock keeps falling for about 60,000 locks. */
+    private static final int MIN_WARM_UP_LOCKS = 100_000;
+    private static final int MAX_WARM_UP_SECONDS = 40;
+    /** The warm-up then ends when the JIT compiler works less than this in a second. */
     private static final int QUIET_MILLIS = 50;
 
     private final RedissonClient client;
@@ -63,8 +64,8 @@ final class RedissonPeer {
             runRound(1, 100);
             compiling = compiler.getTotalCompilationTime() - before;
             seconds++;
-        } while (seconds < MIN_WARM_UP_SECONDS || (compiling >= QUIET_MILLIS && seconds < MAX_WARM_UP_SECONDS));
-        System.err.printf("Redisson warmed up for %d s, and compiled for %d ms of the last%n", seconds, compiling);
+        } while ((orders.get() < MIN_WARM_UP_LOCKS || compiling >= QUIET_MILLIS) && seconds < MAX_WARM_UP_SECONDS);
+        System.err.printf("Redisson warmed up with %d locks in %d s%n", orders.get(), seconds);
     }
 
     private String runRound(long taskCount, long millis) {
