@@ -2,8 +2,10 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
+use std::os::fd::OwnedFd;
 
 use leasehold::Code;
+use rustix::fs::{OFlags, fcntl_getfl};
 
 use super::json::RunReport;
 use crate::output::error::Failure;
@@ -29,7 +31,7 @@ impl Report {
                     invalid(&"invalid file descriptor: expected a number", "write a descriptor such as fd:3")
                 })?;
                 ffi::inherited(number)
-                    .map(File::from)
+                    .and_then(writable)
                     .map_err(|error| invalid(&error, "open it for leasehold, as in 3>report.json"))?
             }
             None => {
@@ -44,5 +46,13 @@ impl Report {
     pub(crate) fn write(mut self, report: &RunReport) -> Result<(), String> {
         let line = json::line(report);
         self.file.write_all(line.as_bytes()).map_err(|error| format!("--report {}: {error}", self.name))
+    }
+}
+
+fn writable(descriptor: OwnedFd) -> io::Result<File> {
+    if fcntl_getfl(&descriptor)?.intersects(OFlags::WRONLY | OFlags::RDWR) {
+        Ok(descriptor.into())
+    } else {
+        Err(io::Error::other("the descriptor is not open for writing"))
     }
 }

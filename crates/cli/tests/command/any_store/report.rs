@@ -97,6 +97,9 @@ fn report_destination_is_validated() {
         assert_eq!(code(output.status), 64, "{bad}: {output:?}");
         assert!(stderr(&output).starts_with("error[LH0005]: --report "), "{bad}: {output:?}");
     }
+    let output = env.shell("$LH run demo --report fd:7 -- touch ran 7<report.json").output().unwrap();
+    assert_eq!(code(output.status), 64, "{output:?}");
+    assert!(stderr(&output).contains("--report fd:7: the descriptor is not open for writing"), "{output:?}");
     assert!(!env.path("ran").exists());
 }
 
