@@ -88,10 +88,15 @@ fn advice_appears_after_five_successful_runs() {
         run_ok(&env, &["run", "demo", "--", "sleep", "0.01"]);
     }
     let text = advice(&dry).unwrap();
-    assert!(text.contains("5 successful runs took at most 0."), "{text}");
-    assert!(text.contains(": use --ttl 5s --at-most 5s; --at-most 1ms would have stopped 5"), "{text}");
+    // The suggested values depend on how long the runs took, so the unit tests check those.
+    let (suggestion, stopped) = text.split_once("; ").unwrap_or_else(|| panic!("{text}"));
+    assert!(
+        suggestion.contains("5 successful runs took at most ") && suggestion.contains(": use --ttl "),
+        "{text}"
+    );
+    assert_eq!(stopped, "--at-most 1ms would have stopped 5 of them");
     let holder = env.start(&[], "sleep 60");
-    assert!(advice(&["status", "demo"]).unwrap().ends_with("use --ttl 5s --at-most 5s"));
+    assert_eq!(advice(&["status", "demo"]).unwrap(), suggestion);
     drop(holder);
     assert!(run_ok(&env, &["explain", "ttl"]).contains("  --ttl 20m    a nightly batch"));
 }
