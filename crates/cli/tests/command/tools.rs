@@ -1,7 +1,7 @@
 //! Finds and runs the programs that tests need besides `leasehold`, and polls for their effects.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -43,6 +43,19 @@ pub(crate) fn has(program: &str) -> bool {
 /// A command for a program that may be outside of `PATH`.
 pub(crate) fn tool(program: &str) -> Command {
     Command::new(find(program).unwrap_or_else(|| PathBuf::from(program)))
+}
+
+/// Compiles C source into a library for `LD_PRELOAD`. Returns `None`, and reports a skip, without a compiler.
+pub(crate) fn preload(directory: &Path, source: &str) -> Option<PathBuf> {
+    if !has("cc") {
+        return None;
+    }
+    std::fs::write(directory.join("shim.c"), source).unwrap();
+    let mut cc = tool("cc");
+    cc.args(["-O1", "-Wall", "-Werror", "-shared", "-fPIC", "-o", "shim.so", "shim.c", "-ldl"]);
+    let output = cc.current_dir(directory).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    Some(directory.join("shim.so"))
 }
 
 /// The shell's `kill`, which needs no package.

@@ -5,11 +5,22 @@ use rustix::process::{Pid, WaitId, WaitIdOptions, WaitOptions, getpid, waitid, w
 
 use super::tree::{self, Roots};
 
-/// Reaps this process's children except those in `except`, and returns those still running.
+/// Reaps this process's children except those in `except`, and returns those still running. If there are none, nothing
+/// is left below the reaped ones either.
 pub(crate) fn reap(except: &[Pid]) -> Vec<Pid> {
-    let children = tree::children(getpid().as_raw_nonzero().get());
-    let children = children.into_iter().filter_map(Pid::from_raw).filter(|pid| !except.contains(pid));
-    children.filter(|pid| !matches!(waitpid(Some(*pid), WaitOptions::NOHANG), Ok(Some(_)))).collect()
+    loop {
+        let children = tree::children(getpid().as_raw_nonzero().get()).into_iter();
+        let mut children: Vec<Pid> =
+            children.filter_map(Pid::from_raw).filter(|pid| !except.contains(pid)).collect();
+        if children.is_empty() {
+            return children;
+        }
+        children.retain(|pid| !matches!(waitpid(Some(*pid), WaitOptions::NOHANG), Ok(Some(_))));
+        if !children.is_empty() {
+            return children;
+        }
+        // One of them may have exited after the listing, and left children of its own.
+    }
 }
 
 /// Returns the command's raw wait status if it has exited, and the result of [`reap`].

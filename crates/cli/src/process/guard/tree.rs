@@ -1,6 +1,6 @@
 //! Finds the command's processes by walking `/proc` down from their subreaper, and signals or kills them.
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::fs;
 use std::os::fd::OwnedFd;
 
@@ -17,6 +17,8 @@ use crate::sys::procfs;
 const MAX_WALKS: usize = 100;
 /// From this walk on, processes get SIGSTOP before SIGKILL.
 const STOP_FROM_WALK: usize = 4;
+/// Descriptors that a walk needs at once, with some to spare.
+const WALK_DESCRIPTORS: usize = 4;
 /// Number of process names to report.
 const MAX_NAMES: usize = 3;
 
@@ -89,9 +91,9 @@ impl Roots {
         let Self { below, command, except } = self;
         let raw = |pid: Option<Pid>| pid.map(|pid| pid.as_raw_nonzero().get());
         let (below, command, except) = (raw(below), raw(command), raw(except));
-        let mut queue: Vec<i32> = below.into_iter().flat_map(children).collect();
+        let mut queue = VecDeque::new();
         if let Some(command) = command {
-            queue.push(command);
+            queue.push_back(command);
             // Read it from `/proc`. In a container, a session from outside the pid namespace has id 0.
             let session = procfs::stat(getpid().as_raw_nonzero().get()).map_or(0, |own| own.session);
             // A group never spans sessions, so the session rules out an unrelated group that reused the id.
@@ -101,15 +103,17 @@ impl Roots {
         }
         let mut seen = HashSet::new();
         let mut live = Vec::new();
-        let mut at = 0;
-        while let Some(&pid) = queue.get(at) {
-            at += 1;
-            if Some(pid) == except || pid == getpid().as_raw_nonzero().get() || !seen.insert(pid) {
-                continue;
-            }
-            queue.extend(children(pid));
-            if procfs::is_alive(pid) {
-                live.push(pid);
+        // The second pass finds the processes that were adopted during the first.
+        for _ in 0..2 {
+            queue.extend(below.into_iter().flat_map(children));
+            while let Some(pid) = queue.pop_front() {
+                if Some(pid) == except || pid == getpid().as_raw_nonzero().get() || !seen.insert(pid) {
+                    continue;
+                }
+                queue.extend(children(pid));
+                if procfs::is_alive(pid) {
+                    live.push(pid);
+                }
             }
         }
         live
@@ -151,8 +155,7 @@ impl Roots {
     }
 
     fn signal_if(self, signal: Signal, filter: impl Fn(i32) -> bool) {
-        let opened: Vec<Target> =
-            self.live_pids().into_iter().filter(|pid| filter(*pid)).filter_map(Target::open).collect();
+        let opened = Target::open_all(self.live_pids().into_iter().filter(|pid| filter(*pid)));
         let still_live: HashSet<i32> = self.live_pids().into_iter().collect();
         for target in opened.iter().filter(|target| still_live.contains(&target.number())) {
             target.send(signal);
@@ -162,7 +165,7 @@ impl Roots {
     /// Kills processes until a walk finds no new ones, and returns their number. If the tree keeps growing,
     /// stops all processes of a walk before killing any, so that they cannot respawn each other.
     pub(super) fn kill(self) -> usize {
-        let mut targets: Vec<Target> = Vec::new();
+        let mut killed = HashSet::new();
         let mut opened: Vec<Target> = Vec::new();
         for round in 0..MAX_WALKS {
             let live = self.live_pids();
@@ -176,14 +179,13 @@ impl Roots {
                 confirmed.iter().for_each(|target| target.send(Signal::STOP));
             }
             confirmed.iter().for_each(|target| target.send(Signal::KILL));
-            targets.extend(confirmed);
-            let known: HashSet<i32> = targets.iter().map(Target::number).collect();
-            opened.extend(live.into_iter().filter(|pid| !known.contains(pid)).filter_map(Target::open));
+            killed.extend(confirmed.into_iter().map(|target| target.number()));
+            opened = Target::open_all(live.into_iter().filter(|pid| !killed.contains(pid)));
             if opened.is_empty() {
                 break;
             }
         }
-        targets.len()
+        killed.len()
     }
 }
 
@@ -195,12 +197,19 @@ struct Target {
 }
 
 impl Target {
+    /// Opens the processes that still exist, and leaves descriptors free for the next walk.
+    fn open_all(pids: impl Iterator<Item = i32>) -> Vec<Self> {
+        let _spare = [(); WALK_DESCRIPTORS].map(|()| pidfd_open(getpid(), PidfdFlags::empty()));
+        pids.filter_map(Self::open).collect()
+    }
+
     fn open(number: i32) -> Option<Self> {
         let pid = Pid::from_raw(number)?;
         match pidfd_open(pid, PidfdFlags::empty()) {
             Ok(pidfd) => Some(Self { pid, pidfd: Some(pidfd) }),
-            Err(Errno::NOSYS) => Some(Self { pid, pidfd: None }),
-            Err(_) => None,
+            Err(Errno::SRCH) => None,
+            // An old kernel, a sandbox, or more processes than descriptors.
+            Err(_) => Some(Self { pid, pidfd: None }),
         }
     }
 

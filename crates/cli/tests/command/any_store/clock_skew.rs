@@ -8,7 +8,7 @@ use leasehold::Clock;
 
 use super::kill_points::is_extended;
 use crate::test_env::{Running, TestEnv, code, stderr, stdout, wait_until};
-use crate::tools::{has, tool};
+use crate::tools::preload;
 
 /// How many seconds each host's clock is ahead, in starting order. To save time, server stores divide the
 /// offsets by `SERVER_DIVISOR` unless `LEASEHOLD_PROVE` is set.
@@ -21,19 +21,6 @@ const CRON_DELAY: i64 = 300_000;
 const SECOND: i64 = 1_000_000;
 const DAY: i64 = 86_400 * SECOND;
 
-/// Builds the preload library that shifts a process's clock.
-fn shim(env: &TestEnv) -> Option<PathBuf> {
-    if !has("cc") {
-        return None;
-    }
-    let (source, library) = (env.write("shim.c", include_str!("../clock_shim.c")), env.path("shim.so"));
-    let mut cc = tool("cc");
-    cc.args(["-O1", "-Wall", "-Werror", "-shared", "-fPIC", "-o"]).args([&library, &source]).arg("-ldl");
-    let output = cc.output().unwrap();
-    assert!(output.status.success(), "{}", stderr(&output));
-    Some(library)
-}
-
 fn shift_clock(command: &mut Command, shim: &PathBuf, micros: i64) {
     command.env("LD_PRELOAD", shim).env("CLOCK_SHIM_MS", (micros / 1000).to_string());
 }
@@ -41,7 +28,7 @@ fn shift_clock(command: &mut Command, shim: &PathBuf, micros: i64) {
 #[test]
 fn check_19_job_runs_once_with_50_seconds_of_skew() {
     let env = TestEnv::new();
-    let Some(shim) = shim(&env) else { return };
+    let Some(shim) = preload(&env.path(""), include_str!("../clock_shim.c")) else { return };
     let divisor = if env.capabilities.is_server && !is_extended() { SERVER_DIVISOR } else { 1 };
     let offsets = OFFSETS.map(|seconds| seconds * SECOND / divisor);
     let clock = Clock::system();

@@ -3,6 +3,7 @@
 mod killed;
 mod lead;
 mod no_terminal;
+mod races;
 mod terminal;
 
 use std::os::unix::process::CommandExt as _;

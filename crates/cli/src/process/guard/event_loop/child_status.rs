@@ -15,10 +15,12 @@ impl Guard {
         while matches!((&self.signal_pipe).read(&mut bytes), Ok(count) if count > 0) {}
     }
 
-    /// Reaps adopted processes other than the command, and returns those still running.
-    pub(super) fn reap_orphans(&self) -> Vec<Pid> {
-        let command = self.guarded.filter(|guarded| !guarded.attached).map(|guarded| guarded.pid);
-        orphans::reap(command.as_slice())
+    /// Reaps adopted processes, and returns the children that are still running, including the command.
+    pub(super) fn running_children(&self) -> Vec<Pid> {
+        let Some(Guarded { pid, attached: false, .. }) = self.guarded else { return orphans::reap(&[]) };
+        let (end, mut running) = orphans::poll(pid, &[pid]);
+        running.extend(end.is_none().then_some(pid));
+        running
     }
 
     /// Reports the command's state. The guard keeps running after the command exits, so that it can free the
@@ -26,7 +28,7 @@ impl Guard {
     pub(super) fn check_children(&mut self) {
         self.drain_signal_pipe();
         let Some(Guarded { pid, attached: false, exited }) = self.guarded else {
-            self.reap_orphans();
+            orphans::reap(&[]);
             return;
         };
         let (end, left) = orphans::poll(pid, &[pid]);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::fault;
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::process::{Signal, getpid, getppid, kill_process_group};
+use rustix::process::{Signal, getpid, getppid, kill_process, kill_process_group};
 
 use super::{Guard, Guarded};
 use crate::process::guard::cgroup::Cgroup;
@@ -48,8 +48,13 @@ impl Guard {
                 cgroup.kill();
             }
             let found = roots.kill();
-            self.reap_orphans();
-            if found == 0 && self.cgroup.as_ref().is_none_or(Cgroup::is_empty) {
+            // A walk can miss a process whose parent exits meanwhile. But while any is left, so is a child of this one.
+            let children = self.running_children();
+            for child in &children {
+                // The pid of an unreaped child cannot be reused.
+                let _ = kill_process(*child, Signal::KILL);
+            }
+            if found == 0 && children.is_empty() && self.cgroup.as_ref().is_none_or(Cgroup::is_empty) {
                 return;
             }
             let delay = if round < QUICK_ROUNDS { ROUND_DELAY } else { SLOW_ROUND_DELAY };

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{job, runs, write_config};
 use crate::fixture::{Finished, Fixture, Kind, Process};
-use crate::tools::{has, tool};
+use crate::tools::preload;
 
 struct Markers(LockName);
 
@@ -34,15 +34,8 @@ struct Calendar(Fixture);
 impl Calendar {
     /// Returns `None`, and reports a skip, where a process cannot be given its own clock.
     fn new() -> Option<Self> {
-        if !has("cc") {
-            return None;
-        }
-        let store = Fixture::start(Kind::Redis)?;
-        std::fs::write(store.path("shim.c"), include_str!("../../clock_shim.c")).unwrap();
-        let mut cc = tool("cc");
-        cc.args(["-shared", "-fPIC", "-o", "shim.so", "shim.c", "-ldl"]).current_dir(store.path(""));
-        let calendar = Self(store);
-        assert!(cc.status().unwrap().success());
+        let calendar = Self(Fixture::start(Kind::Redis)?);
+        preload(&calendar.0.path(""), include_str!("../../clock_shim.c"))?;
         if calendar.at("2027-01-01T00:00:00Z", "UTC", &["--version"]).code == Some(99) {
             eprintln!("skipped: the clock shim does not work here");
             return None;
