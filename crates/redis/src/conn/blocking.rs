@@ -220,3 +220,23 @@ impl Read for ReadUntil<'_> {
         Err(io::ErrorKind::TimedOut.into())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn wants_socket(lender: &Lender, pause: Duration) -> bool {
+        for request in 0..2 * REQUESTS_TO_OPEN {
+            assert!(lender.take(BootTime::default().after(request * pause)).is_none());
+        }
+        lender.should_open()
+    }
+
+    #[test]
+    fn only_frequent_requests_of_the_same_process_count() {
+        assert!(wants_socket(&Lender::default(), Duration::ZERO));
+        assert!(!wants_socket(&Lender::default(), MAX_UNCHECKED_IDLE));
+        let inherited = Lender { process: std::process::id() + 1, ..Lender::default() };
+        assert!(!wants_socket(&inherited, Duration::ZERO));
+    }
+}
