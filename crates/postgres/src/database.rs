@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{Check, StoreUrl, UrlError};
-use leasehold_sql::{Database, Dialect, ListenCallback, Result, Statement};
+use leasehold_sql::{Database, Dialect, ListenCallback, Result, Shortcuts, Statement};
 
 use crate::config::Settings;
 use crate::conn::{Connector, PostgresLink};
-use crate::dialect::{CHANNEL, DIALECT};
+use crate::dialect::{CHANNEL, DIALECT, SHORTCUTS};
 use crate::{doctor, watch};
 
 /// The PostgreSQL back end, with its connection settings.
@@ -23,6 +23,7 @@ impl Database for Postgres {
     type Connection = PostgresLink;
 
     const DIALECT: Dialect = DIALECT;
+    const SHORTCUTS: Option<Shortcuts> = Some(SHORTCUTS);
     const SLOW_LINK: &'static [&'static str] =
         &["SELECT set_config('idle_in_transaction_session_timeout', '3000', true)"];
 

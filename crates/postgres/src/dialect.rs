@@ -1,6 +1,6 @@
 //! PostgreSQL's SQL dialect.
 
-use leasehold_sql::{Dialect, Migration, ShedlockSql};
+use leasehold_sql::{Dialect, Migration, ShedlockSql, Shortcuts};
 
 /// The prefix of a notification channel's name. The listener id follows it.
 pub(crate) const CHANNEL: &str = "leasehold_";
@@ -10,18 +10,39 @@ const INSERT_LOCKS: &str =
     "INSERT INTO {t}name (name, version, last_token, used) VALUES [[(?, {now}, 0, {now})|, ]]
                     ON CONFLICT (name) DO NOTHING";
 
+/// Makes the commit synchronous, or a crash could lose a lease that a client relies on.
+macro_rules! durable {
+    () => {
+        "set_config('synchronous_commit',
+                    CASE WHEN current_setting('synchronous_commit') IN ('off', 'local') THEN 'on'
+                         ELSE current_setting('synchronous_commit') END, true)"
+    };
+}
+
+pub(crate) const SHORTCUTS: Shortcuts = Shortcuts {
+    grant: include_str!("shortcuts/grant.sql"),
+    release: include_str!("shortcuts/release.sql"),
+    join: include_str!("shortcuts/join.sql"),
+    hand_off: include_str!("shortcuts/hand_off.sql"),
+    begin: "BEGIN ISOLATION LEVEL READ COMMITTED",
+    // The settings are evaluated before the row is locked.
+    lock: "SELECT set_config('idle_in_transaction_session_timeout', '1000', true),
+                  set_config('lock_timeout', '1000', true)
+           FROM {t}name WHERE name = $1 FOR UPDATE",
+    durable: durable!(),
+};
+
 pub(crate) const DIALECT: Dialect = Dialect {
     // Not now(), which is the transaction's start time and would make expired leases look valid.
     now: "(extract(epoch FROM clock_timestamp()) * 1000000)::bigint",
     begin: &[
         "BEGIN ISOLATION LEVEL READ COMMITTED",
-        // The settings are transaction-local, so they cannot leak through a pooler. Commits must be
-        // synchronous, or a crash could lose a lease that a client relies on.
-        "SELECT set_config('idle_in_transaction_session_timeout', '1000', true),
-                set_config('lock_timeout', '3000', true),
-                set_config('synchronous_commit',
-                           CASE WHEN current_setting('synchronous_commit') IN ('off', 'local') THEN 'on'
-                                ELSE current_setting('synchronous_commit') END, true)",
+        // The settings are transaction-local, so they cannot leak through a pooler.
+        concat!(
+            "SELECT set_config('idle_in_transaction_session_timeout', '1000', true),
+                    set_config('lock_timeout', '3000', true), ",
+            durable!()
+        ),
     ],
     lightly: &["BEGIN ISOLATION LEVEL READ COMMITTED", "SELECT set_config('synchronous_commit', 'off', true)"],
     make: INSERT_LOCKS,

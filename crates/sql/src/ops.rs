@@ -7,6 +7,8 @@ pub(crate) mod list;
 mod refresh;
 mod release;
 mod renew;
+mod request;
+mod shortcuts;
 mod transaction;
 
 use std::sync::atomic::AtomicU32;
@@ -15,8 +17,10 @@ use std::sync::{Arc, Mutex};
 use leasehold_core::BootTime;
 
 use self::group_commit::Lanes;
+use self::shortcuts::ShortcutState;
 use crate::conn::Client;
 use crate::conn::database::Database;
+use crate::schema::shortcuts::ShortcutQueries;
 use crate::state::known_locks::KnownLocks;
 use crate::watch::Watcher;
 
@@ -26,22 +30,28 @@ pub(crate) struct Context<D: Database> {
     pub(crate) client: Arc<Client<D>>,
     pub(crate) watcher: Arc<Watcher<D>>,
     lanes: Lanes,
+    shortcuts: Option<ShortcutState>,
     known: KnownLocks,
     /// Operations since the last cleanup.
     ops_since_cleanup: AtomicU32,
-    last_cleanup: Mutex<BootTime>,
+    next_cleanup: Mutex<BootTime>,
 }
 
 impl<D: Database> Context<D> {
     pub(crate) fn new(client: Client<D>, listener_id: Arc<str>) -> Self {
         let client = Arc::new(client);
+        let shortcuts = D::SHORTCUTS.filter(|_| client.shedlock.is_none()).map(|sql| {
+            let tables = client.pool.database.tables();
+            ShortcutState::new(ShortcutQueries::new(&sql, &D::DIALECT, tables, &listener_id))
+        });
         Self {
+            shortcuts,
             watcher: Arc::new(Watcher::new(client.clone(), listener_id)),
             client,
             lanes: Lanes::default(),
             known: KnownLocks::default(),
             ops_since_cleanup: AtomicU32::new(0),
-            last_cleanup: Mutex::default(),
+            next_cleanup: Mutex::default(),
         }
     }
 }

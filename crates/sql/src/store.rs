@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::future::join_all;
 use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
-    Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Op, Owner, Queueing,
-    Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot, Store,
-    StoreUrl, SuspectedLoss, TokenSource, Wake, Watch,
+    Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner,
+    Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot,
+    Store, StoreUrl, SuspectedLoss, TokenSource, Wake, Watch,
 };
 
 use crate::conn::Client;
@@ -79,6 +80,11 @@ impl<D: Database> SqlStore<D> {
         &self.0.context.client
     }
 
+    async fn send_claim(&self, claim: &Claim, allowance: Duration, is_fresh: bool) -> Result<ClaimStatus> {
+        let status = self.context().claim(claim, allowance, is_fresh).await;
+        status.map_err(self.failed(Op::Claim, Some(&claim.name)))?
+    }
+
     /// Returns a function that converts a failure of `op` to the public error type.
     fn failed(&self, op: Op, name: Option<&LockName>) -> impl Fn(Failure) -> Error {
         let label = self.client().label();
@@ -111,7 +117,15 @@ impl<D: Database> Store for SqlStore<D> {
     }
 
     async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        self.context().claim(claim, allowance).await.map_err(self.failed(Op::Claim, Some(&claim.name)))?
+        self.send_claim(claim, allowance, false).await
+    }
+
+    // `persist` has nothing to do: these are ordinary claims until `release_settled` omits their tombstones.
+    async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
+        join_all(claims.iter().enumerate().map(|(index, claim)| async move {
+            on_result(index, self.send_claim(claim, Duration::ZERO, true).await);
+        }))
+        .await;
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
@@ -132,7 +146,15 @@ impl<D: Database> Store for SqlStore<D> {
     }
 
     async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
-        self.context().release(name, id, mode).await.map_err(self.failed(Op::Release, Some(name)))
+        self.context().release(name, id, mode, false).await.map_err(self.failed(Op::Release, Some(name)))
+    }
+
+    async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
+        join_all(leases.iter().enumerate().map(|(index, (name, id))| async move {
+            let released = self.context().release(name, *id, ReleaseMode::Open, true).await;
+            on_result(index, released.map_err(self.failed(Op::Release, Some(name))));
+        }))
+        .await;
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {

@@ -3,15 +3,19 @@
 pub(crate) mod filter;
 mod headroom;
 pub(crate) mod listener;
+pub(crate) mod notice;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Claim, LockName, Queue, QueuePolicy, WaiterRegistry, WaiterTag, Watch};
+use leasehold_core::{
+    BootTime, Claim, LockName, Notification, Queue, QueuePolicy, WaiterRegistry, WaiterTag, Watch,
+};
 use tokio::task::JoinHandle;
 
 use self::headroom::Headroom;
 use self::listener::listen;
+use self::notice::Notice;
 use crate::conn::Client;
 use crate::conn::database::Database;
 use crate::conn::pool::lock;
@@ -71,6 +75,18 @@ impl<D: Database> Watcher<D> {
     pub(crate) fn stop_listener(&self) {
         if let Some(task) = lock(&self.task).take() {
             task.abort();
+        }
+    }
+
+    /// Passes a notification to its waiter.
+    pub(crate) fn deliver(&self, notice: Notice) {
+        match notice {
+            Notice::Tell(tag, kind) => self.registry.tell(tag, kind),
+            Notice::Grant(handoff) => match self.waiters.put_handoff(handoff) {
+                Some(id) => self.registry.tell(WaiterTag::of(id), Notification::Go),
+                // The response that queued it was lost, so any wait may be the one.
+                None => self.registry.tell_all(),
+            },
         }
     }
 
@@ -160,9 +176,7 @@ impl<D: Database> Watcher<D> {
                     }
                 } => if ready {
                     if let Watch::Turn(id) = watch {
-                        // The waiter can be granted now. Skip the refresh fast path, which would leave the
-                        // lock idle for an extra transaction.
-                        self.waiters.forget(id);
+                        self.waiters.set_ready(id);
                     }
                     return Ok(());
                 },

@@ -108,6 +108,7 @@ fn check_table(budget: &Budget) -> bool {
     let mut passed = budget.search("table", "two clients, and a clock that steps back", Table::small(None));
     let required =
         [GRANTED_TWICE, table::RENEWED, REWOUND, GRANT_FOUND_BY_RETRY, WRITE_FENCED, GRANTED_AFTER_CRASH];
+    let required = [&required[..], &[table::GRANTED_BY_STATEMENT, table::HANDED_OFF]].concat();
     passed &=
         budget.walk("table", "three clients and every fault type, at random", Table::large(None), &required);
     let steady = "three clients, and a clock that steps by no more than the margin, at random";

@@ -6,6 +6,7 @@
 mod client;
 mod config;
 mod server;
+mod shortcuts;
 mod truth;
 
 use leasehold_core::{ClaimId, Token};
@@ -14,6 +15,7 @@ use stateright::{Model, Property};
 pub use client::{Client, Phase};
 pub use config::{Mutant, Table};
 pub use server::{Operation, Reading, Request, Response, Rows, Stage};
+pub use shortcuts::{Notice, Queued};
 pub use truth::Truth;
 
 use crate::claims::{Id, claim_id};
@@ -33,6 +35,11 @@ pub const WRITE_FENCED: &str = "fencing rejects a write from an expired holder";
 /// Coverage property: a lease is granted after a holder or waiter crashed.
 pub const GRANTED_AFTER_CRASH: &str = "a lease is granted after a holder or waiter crashed";
 
+/// Coverage property: one statement grants a first attempt.
+pub const GRANTED_BY_STATEMENT: &str = "one statement grants a first attempt";
+/// Coverage property: a waiter accepts a grant from a notification.
+pub const HANDED_OFF: &str = "a waiter accepts a grant from a notification";
+
 /// Coverage flags: the situations reached so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Coverage {
@@ -46,6 +53,10 @@ pub struct Coverage {
     pub write_fenced: bool,
     /// A lease was granted after a client had died with a claim.
     pub granted_after_crash: bool,
+    /// One statement granted a first attempt.
+    pub granted_by_statement: bool,
+    /// A waiter accepted a grant from a notification.
+    pub handed_off: bool,
 }
 
 /// A fault budget.
@@ -90,6 +101,8 @@ pub struct World {
     pub clients: Vec<Client>,
     /// Requests in flight or executing.
     pub requests: Vec<Request>,
+    /// Notifications in flight. They may never arrive.
+    pub notices: Vec<Notice>,
     /// Claims of crashed clients, which will never be released.
     pub dead: Vec<Id>,
     /// The remaining fault budget.
@@ -143,6 +156,14 @@ pub enum Event {
     DeleteIdleRow,
     /// A request reads before taking the row lock (mutants only).
     ReadEarly(usize),
+    /// A first attempt's statement reads its snapshot.
+    StartStatement(usize),
+    /// That statement commits or declines.
+    EndStatement(usize),
+    /// A waiter's refresh reads the rows without locking them.
+    Peek(usize),
+    /// A notification arrives.
+    Notify(usize),
     /// A request takes the row lock.
     LockRow(usize),
     /// A request commits.
@@ -221,9 +242,15 @@ impl Table {
         if self.may_delete_idle_row(world) {
             events.push(Event::DeleteIdleRow);
         }
+        events.extend((0..world.notices.len()).map(Event::Notify));
         let may_lock_row = self.may_lock_row(world);
         for (index, request) in world.requests.iter().enumerate() {
+            if self.has_shortcuts && world.may_peek(request) {
+                events.push(Event::Peek(index));
+            }
             match request.stage {
+                Stage::Fresh => events.push(Event::StartStatement(index)),
+                Stage::Running { .. } => events.push(Event::EndStatement(index)),
                 Stage::Sent if self.reads_before_locking() => events.push(Event::ReadEarly(index)),
                 Stage::Sent | Stage::ReadEarly(..) if may_lock_row => events.push(Event::LockRow(index)),
                 Stage::Sent | Stage::ReadEarly(..) => {}
@@ -319,6 +346,10 @@ impl Table {
                 let read = Stage::ReadEarly(world.read(), Box::new(world.rows.clone()));
                 world.requests[index].stage = read;
             }
+            Event::StartStatement(index) => self.start_statement(world, index),
+            Event::EndStatement(index) => self.end_statement(world, index),
+            Event::Peek(index) => world.peek(index),
+            Event::Notify(index) => self.notify(world, index),
             Event::LockRow(index) => self.lock_row(world, index),
             Event::Commit(index) => self.commit(world, index),
             Event::Lose(index) => {
@@ -365,6 +396,7 @@ impl Model for Table {
             standby: Box::default(),
             clients: vec![Client::default(); self.clients.into()],
             requests: Vec::new(),
+            notices: Vec::new(),
             dead: Vec::new(),
             budget: self.faults,
             granted: Vec::new(),
@@ -423,6 +455,8 @@ impl Model for Table {
             Property::always("what is over never comes back", |_, world: &World| !world.revived),
             Property::always("abandoned claims are released", |_, world: &World| !world.has_orphan()),
             Property::sometimes(GRANTED_TWICE, |_, world: &World| world.granted.len() > 1),
+            Property::sometimes(GRANTED_BY_STATEMENT, |_, world: &World| world.coverage.granted_by_statement),
+            Property::sometimes(HANDED_OFF, |_, world: &World| world.coverage.handed_off),
             Property::sometimes(RENEWED, |_, world: &World| world.coverage.renewed),
             Property::sometimes(REWOUND, |_, world: &World| world.coverage.rewound),
             Property::sometimes(GRANT_FOUND_BY_RETRY, |_, world: &World| world.coverage.found),

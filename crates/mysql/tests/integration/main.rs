@@ -19,6 +19,7 @@ macro_rules! on_both_servers {
 
 mod deployments;
 mod faults;
+mod handoff;
 mod latency;
 mod probes;
 mod shedlock;

@@ -13,10 +13,11 @@ use crate::conn::{number_placeholders, to_param};
 
 /// Disables sequential scans. A plan made for a ten-row table would use one, and stay cached after a burst of
 /// locks leaves thousands of rows. Also disables JIT, which the inflated cost of an unavoidable sequential
-/// scan would trigger.
-const DISABLE_SEQSCAN: &str =
-    "SELECT set_config(name, 'off', false) FROM pg_settings WHERE name IN ('enable_seqscan', 'jit')";
-/// How often the cache is cleared, to make room for the statements that are frequent by then.
+/// scan would trigger. Makes the server keep one plan, because it would plan again for each length of an array.
+const PLAN_SETTINGS: &str =
+    "SELECT set_config(name, CASE name WHEN 'plan_cache_mode' THEN 'force_generic_plan' ELSE 'off' END, false)
+     FROM pg_settings WHERE name IN ('enable_seqscan', 'jit', 'plan_cache_mode')";
+/// How often statements that are no longer frequent are dropped, to make room for others.
 const CACHE_LIFETIME: Duration = Duration::from_secs(5);
 /// How many uses within `CACHE_LIFETIME` justify the round trip to prepare a statement.
 const PREPARE_AFTER: u32 = 8;
@@ -24,10 +25,11 @@ const PREPARE_AFTER: u32 = 8;
 /// each batch size.
 const MAX_PREPARED: usize = 48;
 
-#[derive(Debug)]
-enum Usage {
-    Count(u32),
-    Prepared(tokio_postgres::Statement),
+#[derive(Debug, Default)]
+struct Usage {
+    /// The uses in this period of `CACHE_LIFETIME`.
+    uses: u32,
+    prepared: Option<tokio_postgres::Statement>,
 }
 
 /// One connection's use counts and prepared statements.
@@ -36,8 +38,8 @@ pub(crate) struct Prepared {
     usage: HashMap<Arc<str>, Usage>,
     /// The number of prepared entries in `usage`.
     count: usize,
-    /// Whether `DISABLE_SEQSCAN` has run in this session.
-    seqscan_disabled: bool,
+    /// Whether `PLAN_SETTINGS` has run in this session.
+    has_plan_settings: bool,
     until: BootTime,
     clock: Clock,
 }
@@ -52,29 +54,22 @@ impl Prepared {
     ) -> Result<Vec<Option<tokio_postgres::Statement>>, tokio_postgres::Error> {
         let now = self.clock.now();
         if now >= self.until {
-            self.usage.clear();
-            (self.count, self.until) = (0, now.after(CACHE_LIFETIME));
+            self.usage.retain(|_, it| std::mem::take(&mut it.uses) >= PREPARE_AFTER && it.prepared.is_some());
+            (self.count, self.until) = (self.usage.len(), now.after(CACHE_LIFETIME));
         }
         let (mut all, mut may_prepare) = (Vec::with_capacity(batch.len()), self.count < MAX_PREPARED);
         for Statement { text, values } in batch {
-            let usage = self.usage.entry(text.clone()).or_insert(Usage::Count(0));
-            all.push(match usage {
-                Usage::Prepared(prepared) => Some(prepared.clone()),
-                Usage::Count(uses) if *uses < PREPARE_AFTER || !may_prepare => {
-                    *uses += 1;
-                    None
+            let usage = self.usage.entry(text.clone()).or_default();
+            if usage.prepared.is_none() && usage.uses >= PREPARE_AFTER && std::mem::take(&mut may_prepare) {
+                if !std::mem::replace(&mut self.has_plan_settings, true) {
+                    client.batch_execute(PLAN_SETTINGS).await?;
                 }
-                Usage::Count(_) => {
-                    if !std::mem::replace(&mut self.seqscan_disabled, true) {
-                        client.batch_execute(DISABLE_SEQSCAN).await?;
-                    }
-                    let types: Vec<_> = values.iter().map(|value| to_param(value).1).collect();
-                    let prepared = client.prepare_typed(&number_placeholders(text), &types).await?;
-                    (*usage, may_prepare) = (Usage::Prepared(prepared.clone()), false);
-                    self.count += 1;
-                    Some(prepared)
-                }
-            });
+                let types: Vec<_> = values.iter().map(|value| to_param(value).1).collect();
+                usage.prepared = Some(client.prepare_typed(&number_placeholders(text), &types).await?);
+                self.count += 1;
+            }
+            usage.uses = usage.uses.saturating_add(1);
+            all.push(usage.prepared.clone());
         }
         Ok(all)
     }

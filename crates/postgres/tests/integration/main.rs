@@ -4,7 +4,9 @@
 mod advisory;
 mod deployments;
 mod faults;
+mod handoff;
 mod round_trips;
 mod shedlock;
+mod shortcuts;
 mod tls;
 mod transaction;

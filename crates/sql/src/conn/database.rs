@@ -9,6 +9,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::error::{Failure, Result};
 use crate::schema::dialect::Dialect;
+use crate::schema::shortcuts::Shortcuts;
 use crate::schema::statement::{Row, Statement};
 
 /// A SQL back end, with the settings to reach its server.
@@ -26,6 +27,10 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     /// A query that returns a row if the table `{t}layout` exists, and cannot fail if it does not. Without one, creating
     /// the tables needs a second connection, which a full server may never give.
     const FIND_LAYOUT_TABLE: Option<&'static str> = None;
+
+    /// Statements for the most common requests. Not a stable interface.
+    #[doc(hidden)]
+    const SHORTCUTS: Option<Shortcuts> = None;
 
     /// Parses a store URL and reads the files that it names. Does not connect.
     ///

@@ -207,7 +207,17 @@ pub(crate) struct PooledConnection<'a, D: Database> {
 }
 
 impl<D: Database> PooledConnection<'_, D> {
+    /// Runs a batch. The first on a connection must be safe to repeat, because it is retried if the connection has died.
     pub(crate) async fn run(&mut self, batch: &[Statement]) -> Result<Vec<Vec<Row>>> {
+        self.send(batch, Recovery::Again).await
+    }
+
+    /// Runs a batch that may take effect although its connection fails.
+    pub(crate) async fn run_once(&mut self, batch: &[Statement]) -> Result<Vec<Vec<Row>>> {
+        self.send(batch, Recovery::Away).await
+    }
+
+    async fn send(&mut self, batch: &[Statement], if_died_idle: Recovery) -> Result<Vec<Vec<Row>>> {
         let database = &self.pool.database;
         // Take the connection out, so that cancellation closes it.
         let mut connection = self.connection.take().ok_or_else(closed)?;
@@ -235,10 +245,8 @@ impl<D: Database> PooledConnection<'_, D> {
                     // The other idle ones are older, so they are probably dead too, and each would cost another attempt.
                     lock(&self.pool.idle).clear();
                 }
-                // The connection died while idle. A retry is safe, because a first batch never commits
-                // anything.
                 let died_idle = self.reused && failure.recovery() == Recovery::Away && !timed_out;
-                Err(if died_idle { failure.with_recovery(Recovery::Again) } else { failure })
+                Err(if died_idle { failure.with_recovery(if_died_idle) } else { failure })
             }
         }
     }

@@ -4,44 +4,71 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::store_support::batch_result;
-use leasehold_core::{BatchResult, BatchState, Claim, ClaimId, ClaimStatus, Queue, QueuePolicy, State};
+use leasehold_core::{BatchResult, BatchState, Claim, ClaimStatus, Queue, QueuePolicy, Rejection, State};
 
 use crate::conn::database::Database;
 use crate::conn::pool::Priority;
 use crate::error::{Failure, Result};
 use crate::ops::Context;
-use crate::ops::group_commit::{Request, Response};
+use crate::ops::request::{Request, Response, set_contact};
 use crate::ops::transaction::Target;
+use crate::schema::contact::{Contact, Offer};
+use crate::state::status::TimedStatus;
+
+/// On a link that is slower than this, a waiter asks for its grant itself, so that it can make the grant last.
+const MAX_HANDOFF_ROUND_TRIP: Duration = Duration::from_millis(50);
 
 impl<D: Database> Context<D> {
-    /// Sends a claim. The inner error is a rejection by the queue state machine.
+    /// Sends a claim, whose id `is_fresh` if it has never been sent. The inner error is a rejection by the queue state
+    /// machine.
     pub(crate) async fn claim(
         self: &Arc<Self>,
         claim: &Claim,
         allowance: Duration,
+        is_fresh: bool,
     ) -> Result<leasehold_core::Result<ClaimStatus>> {
         self.client.pool.keep_connection(true);
+        let (waiters, sent) = (&self.watcher.waiters, self.client.clock.now());
+        if let Some(status) = waiters.take_handoff(claim, sent) {
+            return Ok(Ok(status));
+        }
         let early = self.watcher.subscribe_early(claim);
-        let result = match self.refresh_waiter(claim, allowance).await? {
-            Some(timed) => Ok(timed),
-            None => {
-                let Response::Claimed(result) =
-                    self.clone().submit(Request::Claim(claim.clone(), allowance)).await?
-                else {
-                    return Err(Failure::invalid_data("wrong response type"));
-                };
-                self.cleanup_if_due().await;
-                result
-            }
-        };
+        let hears_soon = early.is_some()
+            && allowance.is_zero()
+            && self.client.pool.round_trip.get() <= MAX_HANDOFF_ROUND_TRIP;
+        let offer = hears_soon.then(|| waiters.offer(claim)).flatten();
+        let result = self.send_claim(claim, allowance, offer, is_fresh).await;
+        let result = result.inspect_err(|_| waiters.failed(claim.id))?;
         let is_granted = result.as_ref().is_ok_and(|timed| matches!(timed.status.state, State::Granted(_)));
         if claim.turn == QueuePolicy::Now && !is_granted {
             // The caller may go on to wait through another process.
             self.client.pool.keep_connection(false);
         }
-        self.watcher.waiters.update(claim, result.as_ref().ok(), early);
+        waiters.update(claim, sent, result.as_ref().ok(), early);
         let label = self.client.label();
         Ok(result.map(|timed| timed.status).map_err(|rejection| rejection.into_error(label, claim)))
+    }
+
+    async fn send_claim(
+        self: &Arc<Self>,
+        claim: &Claim,
+        allowance: Duration,
+        offer: Option<Offer>,
+        is_fresh: bool,
+    ) -> Result<Result<TimedStatus, Rejection>> {
+        // The rare paths are boxed, so that they do not enlarge the future of every claim.
+        if self.watcher.waiters.needs_only_a_read(claim.id)
+            && !leasehold_core::fault!("sql_takes_the_line_to_wait")
+            && let Some(timed) = Box::pin(self.refresh_waiter(claim, allowance, offer)).await?
+        {
+            return Ok(Ok(timed));
+        }
+        let request = Request::Claim { claim: claim.clone(), allowance, offer, is_fresh };
+        let Response::Claimed(result) = self.clone().submit(request).await? else {
+            return Err(Failure::invalid_data("wrong response type"));
+        };
+        self.cleanup_if_due().await;
+        Ok(result)
     }
 
     /// Claims all locks or none. The inner error is a rejection by the queue state machine.
@@ -54,7 +81,11 @@ impl<D: Database> Context<D> {
             let batch = Queue::claim_all(at, &mut pairs, counter, Some(&self.watcher.listener_id));
             if let Ok(BatchState::All(_)) = batch {
                 for (queue, claim) in &mut pairs {
-                    set_listener(queue, claim.id, &self.watcher.listener_id);
+                    set_contact(
+                        queue,
+                        claim.id,
+                        Contact { listener_id: &self.watcher.listener_id, offer: None },
+                    );
                 }
             }
             let result = batch.map(|batch| batch_result(&pairs, batch, at));
@@ -66,12 +97,5 @@ impl<D: Database> Context<D> {
         let result = result.await?;
         self.client.pool.keep_connection(matches!(result, Ok(BatchResult::All(_))));
         Ok(result.map_err(|(index, rejection)| rejection.into_error(label, &claims[index])))
-    }
-}
-
-/// Directs a claim's notifications to the client that last sent it.
-pub(crate) fn set_listener(queue: &mut Queue, id: ClaimId, listener_id: &Arc<str>) {
-    if let Some(entry) = queue.members.iter_mut().find(|entry| entry.id == id) {
-        entry.life = Some(listener_id.clone());
     }
 }

@@ -21,6 +21,10 @@ const SHORT_LIVED_OPS: u32 = 32;
 /// The minimum interval between a busy client's cleanups. Each reads all tombstones, and a busy client leaves
 /// thousands per second.
 const MIN_CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
+/// The maximum interval, after a cleanup that was very slow.
+const MAX_CLEANUP_INTERVAL: Duration = Duration::from_secs(60);
+/// A busy client spends at most one part in this many on cleanups. Each reads every name that was used in the last day.
+const CLEANUP_SHARE: u32 = 50;
 /// Maximum locks swept per cleanup.
 const MAX_SWEPT_LOCKS: i64 = 100;
 
@@ -31,7 +35,12 @@ impl<D: Database> Context<D> {
         let by_chance = ops < SHORT_LIVED_OPS && fastrand::u32(..CLEANUP_ONE_IN) == 0;
         if by_chance || (ops >= CLEANUP_EVERY && self.interval_has_passed()) {
             self.ops_since_cleanup.store(0, Ordering::Relaxed);
-            if let Err(failure) = self.cleanup().await {
+            let started = self.client.clock.now();
+            let result = Box::pin(self.cleanup()).await;
+            let pause = self.client.clock.now().since(started).saturating_mul(CLEANUP_SHARE);
+            *lock(&self.next_cleanup) =
+                started.after(pause.clamp(MIN_CLEANUP_INTERVAL, MAX_CLEANUP_INTERVAL));
+            if let Err(failure) = result {
                 tracing::debug!(
                     target: "leasehold_sql::names",
                     why = failure.message(),
@@ -43,10 +52,10 @@ impl<D: Database> Context<D> {
 
     fn interval_has_passed(&self) -> bool {
         let now = self.client.clock.now();
-        let mut last = lock(&self.last_cleanup);
-        let due = now.since(*last) >= MIN_CLEANUP_INTERVAL;
+        let mut next = lock(&self.next_cleanup);
+        let due = now >= *next;
         if due {
-            *last = now;
+            *next = now.after(MIN_CLEANUP_INTERVAL);
         }
         due
     }

@@ -11,7 +11,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use leasehold_core::{Claim, ClaimId, Counter, LockName, Moment, Queue, Rejection, Release, ReleaseMode};
+use leasehold_core::{Counter, Moment, Queue};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -19,9 +19,10 @@ use crate::conn::database::Database;
 use crate::conn::pool::{Priority, lock};
 use crate::error::{Failure, Recovery, Result};
 use crate::ops::Context;
-use crate::ops::acquire::set_listener;
+use crate::ops::request::{Request, Response};
+use crate::ops::shortcuts::ShortcutState;
 use crate::ops::transaction::{OnLocked, QueueUpdate, Target};
-use crate::state::status::TimedStatus;
+use crate::state::contention::Contention;
 
 /// Maximum requests per transaction. More would hold row locks for too long.
 const MAX_BATCH: usize = 64;
@@ -30,69 +31,21 @@ const MAX_BATCH_WAIT: Duration = Duration::from_millis(20);
 /// Maximum transactions in flight per lane. It matches the pool size.
 const MAX_IN_FLIGHT: usize = 6;
 
-/// An operation on one lock's queue.
-#[derive(Debug)]
-pub(crate) enum Request {
-    /// A claim, with the allowance of a waiter on a slow link, or zero.
-    Claim(Claim, Duration),
-    Release(LockName, ClaimId, ReleaseMode),
-}
-
-/// The result of an operation.
-#[derive(Debug)]
-pub(crate) enum Response {
-    Claimed(Result<TimedStatus, Rejection>),
-    Released(Release),
-}
-
-impl Request {
-    fn priority(&self) -> Priority {
-        match self {
-            Self::Claim(..) => Priority::Normal,
-            Self::Release(..) => Priority::Urgent,
-        }
-    }
-
-    fn target(&self) -> Target {
-        match self {
-            Self::Claim(claim, _) => (claim.name.clone(), Some(claim.id)),
-            Self::Release(name, id, _) => (name.clone(), Some(*id)),
-        }
-    }
-
-    fn apply(
-        &self,
-        queue: &mut Queue,
-        at: Moment,
-        counter: &mut Counter,
-        listener_id: &Arc<str>,
-    ) -> Response {
-        match self {
-            Self::Claim(claim, allowance) => {
-                let state =
-                    queue.claim_with_allowance(at, claim, *allowance, counter, Some(listener_id.clone()));
-                Response::Claimed(state.map(|state| {
-                    set_listener(queue, claim.id, listener_id);
-                    TimedStatus::new(queue, claim.id, state, at)
-                }))
-            }
-            Self::Release(_, id, mode) => Response::Released(queue.release(at.boot, *id, mode.clone())),
-        }
-    }
-}
-
 /// An operation and the channel for its result.
 #[derive(Debug)]
 struct Job {
     request: Request,
-    target: Target,
     reply: oneshot::Sender<Result<Response>>,
 }
 
 impl Job {
+    fn target(&self) -> Target {
+        (self.request.name().clone(), Some(self.request.id()))
+    }
+
     /// Whether this is a claim whose caller has given up. Granting it would block the lock for nothing.
     fn is_abandoned_claim(&self) -> bool {
-        matches!(self.request, Request::Claim(..)) && self.reply.is_closed()
+        self.request.as_claim().is_some() && self.reply.is_closed()
     }
 
     fn respond(self, done: Result<Response>) {
@@ -137,7 +90,7 @@ impl Lane {
         let mut names = std::collections::HashSet::new();
         let jobs = std::mem::take(&mut backlog.jobs);
         for job in jobs {
-            if batch.len() < MAX_BATCH && names.insert(job.target.0.clone()) {
+            if batch.len() < MAX_BATCH && names.insert(job.request.name().clone()) {
                 batch.push(job);
             } else {
                 backlog.jobs.push(job);
@@ -166,10 +119,10 @@ impl<D: Database> Context<D> {
     /// Submits an operation and waits for its result. It may still run if the caller goes away.
     pub(crate) async fn submit(self: Arc<Self>, request: Request) -> Result<Response> {
         let (reply, response) = oneshot::channel();
-        let (priority, target) = (request.priority(), request.target());
+        let priority = request.priority();
         let was_idle = {
             let mut backlog = lock(&self.lanes.get(priority).0);
-            backlog.jobs.push(Job { request, target, reply });
+            backlog.jobs.push(Job { request, reply });
             !std::mem::replace(&mut backlog.served, true)
         };
         if was_idle {
@@ -195,10 +148,41 @@ impl<D: Database> Context<D> {
     }
 
     async fn run_batch(self: Arc<Self>, priority: Priority, batch: Vec<Job>) {
-        let alone = if batch.len() == 1 || self.client.shedlock.is_some() {
+        let Some(shortcuts) = self.usable_shortcuts() else {
+            return self.run_transactions(priority, batch).await;
+        };
+        let (uncontended, others) = batch.into_iter().partition(|job| shortcuts.is_uncontended(&job.request));
+        let uncontended = async {
+            let declined = self.run_statement(shortcuts, uncontended).await;
+            self.run_transactions(priority, declined).await;
+        };
+        tokio::join!(uncontended, self.run_transactions(priority, others));
+    }
+
+    /// Runs a batch in one statement. Returns the jobs that it declined.
+    async fn run_statement(&self, shortcuts: &ShortcutState, mut batch: Vec<Job>) -> Vec<Job> {
+        batch.sort_unstable_by(|one, other| one.request.name().cmp(other.request.name()));
+        let requests: Vec<&Request> = batch.iter().map(|job| &job.request).collect();
+        let mut declined = Vec::new();
+        match self.run_uncontended(shortcuts, &requests).await {
+            Ok(responses) => {
+                for (job, response) in batch.into_iter().zip(responses) {
+                    match response {
+                        Some(response) => job.respond(Ok(response)),
+                        None => declined.push(job),
+                    }
+                }
+            }
+            Err(failure) => batch.into_iter().for_each(|job| job.respond(Err(failure.clone()))),
+        }
+        declined
+    }
+
+    async fn run_transactions(self: &Arc<Self>, priority: Priority, batch: Vec<Job>) {
+        let alone = if batch.len() <= 1 || self.client.shedlock.is_some() {
             batch
         } else {
-            self.run_together(priority, batch).await
+            Box::pin(self.run_together(priority, batch)).await
         };
         let mut tasks: JoinSet<()> = JoinSet::new();
         for job in alone {
@@ -208,21 +192,33 @@ impl<D: Database> Context<D> {
     }
 
     async fn run_alone(self: Arc<Self>, priority: Priority, job: Job) {
-        let targets = [job.target.clone()];
+        if let Some(done) = self.run_contended(&job.request).await.transpose() {
+            return job.respond(done);
+        }
+        let targets = [job.target()];
         let done = self.transact(priority, &targets, |queues, at, counter| {
             let [queue] = queues else { return Err(Failure::invalid_data("the queue is missing")) };
             if job.is_abandoned_claim() {
                 return Err(Failure::disconnected("the caller cancelled the request"));
             }
-            Ok(job.request.apply(queue, at, counter, &self.watcher.listener_id))
+            Ok(self.apply(&job.request, queue, at, counter))
         });
         let done = done.await.flatten();
         job.respond(done);
     }
 
+    /// Applies a request to its queue, and remembers whether the lock is contended.
+    fn apply(&self, request: &Request, queue: &mut Queue, at: Moment, counter: &mut Counter) -> Response {
+        let response = request.apply(queue, at, counter, &self.watcher.listener_id);
+        if let Some(shortcuts) = &self.shortcuts {
+            shortcuts.contended.set(request.name(), Contention::of(queue, request.id()));
+        }
+        response
+    }
+
     /// Runs a batch in one transaction. Returns the jobs that must be run individually.
     async fn run_together(&self, priority: Priority, batch: Vec<Job>) -> Vec<Job> {
-        let targets: Vec<Target> = batch.iter().map(|job| job.target.clone()).collect();
+        let targets: Vec<Target> = batch.iter().map(Job::target).collect();
         let locked = async {
             self.client.ensure_schema().await?;
             let mut conn = self.client.pool.checkout(priority).await?;
@@ -248,7 +244,7 @@ impl<D: Database> Context<D> {
                 continue;
             };
             let (mut queue, mut counter) = (before.swept(), Counter { last: before.last });
-            let result = job.request.apply(&mut queue, before.at, &mut counter, &self.watcher.listener_id);
+            let result = self.apply(&job.request, &mut queue, before.at, &mut counter);
             updates.push(QueueUpdate { name, before, queue, last: counter.last });
             done.push((job, result));
         }

@@ -3,54 +3,59 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Counter, State, WAITER_TTL};
+use leasehold_core::{Claim, Counter, QueueEntry, State, WAITER_TTL};
 
 use crate::conn::database::Database;
 use crate::conn::pool::Priority;
 use crate::error::Result;
 use crate::ops::Context;
+use crate::schema::contact::Offer;
 use crate::schema::rows::{self, Loaded, micros};
 use crate::schema::statement::Statement;
 use crate::state::status::TimedStatus;
 
 impl<D: Database> Context<D> {
-    /// Refreshes a waiter's queue entry and returns its status if it must keep waiting. Returns `None` in
-    /// every other case, which needs a full transaction.
+    /// Refreshes a waiter's queue entry and returns its status if it must keep waiting, or if a release has
+    /// granted it the lock. Returns `None` in every other case, which needs a full transaction.
     pub(crate) async fn refresh_waiter(
         &self,
         claim: &Claim,
         allowance: Duration,
+        offer: Option<Offer>,
     ) -> Result<Option<TimedStatus>> {
-        if !self.watcher.waiters.contains(claim.id) || leasehold_core::fault!("sql_takes_the_line_to_wait") {
-            return Ok(None);
-        }
         let mut conn = self.client.pool.checkout(Priority::Normal).await?;
         let mut batch: Vec<_> =
             self.client.queries.begin_relaxed.iter().map(|text| Statement::new(text, Vec::new())).collect();
         // Refresh the entry only if it has neither expired nor been granted.
-        let values = vec![
-            micros(WAITER_TTL.max(allowance)),
-            (&*self.watcher.listener_id).into(),
-            claim.name.as_str().into(),
-            claim.id.to_bytes().into(),
-        ];
+        let mut values = vec![micros(WAITER_TTL.max(allowance)), (&*self.watcher.listener_id).into()];
+        values.extend(Offer::columns(offer));
+        values.extend([claim.name.as_str().into(), claim.id.to_bytes().into()]);
         batch.push(Statement::new(&self.client.queries.refresh, values));
         batch.push(rows::read_statement(&self.client.queries, &claim.name));
         let read_index = batch.len() - 1;
         let mut results = self.client.commit(&mut conn, batch).await?;
         conn.recycle();
         let loaded = rows::load(results.swap_remove(read_index))?;
-        Ok(status_if_waiting(&loaded, claim))
+        Ok(status_if_unchanged(&loaded, claim, &self.watcher.listener_id))
     }
 }
 
 /// Returns what a full transaction would respond, or `None` if it would do more than refresh the entry.
-fn status_if_waiting(loaded: &Loaded, claim: &Claim) -> Option<TimedStatus> {
+fn status_if_unchanged(loaded: &Loaded, claim: &Claim, listener_id: &str) -> Option<TimedStatus> {
     let at = loaded.at;
     let mut queue = loaded.clock_adjusted(at.boot);
     queue.sweep(at.boot, |_| false);
-    let is_waiting = queue.members.iter().any(|entry| entry.id == claim.id && entry.held.is_none());
-    let state = is_waiting.then(|| queue.claim(at, claim, &mut Counter { last: loaded.last }, None))?.ok()?;
-    matches!(state, State::Waiting { .. } | State::Closed(_))
-        .then(|| TimedStatus::new(&queue, claim.id, state, at))
+    let is_repeat = |entry: &QueueEntry| {
+        (entry.share, entry.wanted, entry.reshape) == (claim.share, None, claim.reshape)
+            && claim.proposed.is_none()
+            && entry.life.as_deref() == Some(listener_id)
+    };
+    let entry = queue.members.iter().find(|entry| entry.id == claim.id)?;
+    let holds = entry.held.is_some();
+    if holds && !is_repeat(entry) {
+        return None;
+    }
+    let state = queue.claim(at, claim, &mut Counter { last: loaded.last }, None).ok()?;
+    (holds || matches!(state, State::Waiting { .. } | State::Closed(_)))
+        .then(|| TimedStatus::new(&queue, claim.id, state, at, loaded.last))
 }

@@ -8,17 +8,20 @@ use crate::conn::database::Database;
 use crate::conn::pool::Priority;
 use crate::error::Result;
 use crate::ops::Context;
-use crate::ops::group_commit::{Request, Response};
+use crate::ops::request::{Request, Response};
 
 impl<D: Database> Context<D> {
+    /// Releases a claim. One that `is_settled` needs no tombstone.
     pub(crate) async fn release(
         self: &Arc<Self>,
         name: &LockName,
         id: ClaimId,
         mode: ReleaseMode,
+        is_settled: bool,
     ) -> Result<Release> {
-        self.watcher.waiters.forget(id);
-        match self.clone().submit(Request::Release(name.clone(), id, mode)).await? {
+        let was_waiting = self.watcher.waiters.forget(id);
+        let request = Request::Release { name: name.clone(), id, mode, is_settled, was_waiting };
+        match self.clone().submit(request).await? {
             Response::Released(released) => Ok(released),
             Response::Claimed(_) => Ok(Release::NotHeld),
         }

@@ -8,19 +8,21 @@
 use std::sync::Arc;
 
 use leasehold_core::store_support::row_limits::MAX_QUEUE_ENTRIES;
-use leasehold_core::{ClaimId, Counter, LockName, Moment, Notification, Queue, WaiterTag};
+use leasehold_core::{ClaimId, Counter, LockName, Moment, Queue, QueueEntry, WaiterTag};
 
 use crate::conn::database::Database;
 use crate::conn::pool::{PooledConnection, Priority};
 use crate::conn::run_commit;
 use crate::error::{Failure, Recovery, Result};
 use crate::ops::Context;
+use crate::schema::contact::Contact;
 use crate::schema::rows::{self, Loaded};
 use crate::schema::shedlock::ShedlockRow;
 use crate::schema::statement::Statement;
+use crate::state::handoff::Handoff;
 use crate::state::writes::Writes;
 use crate::watch::filter::is_informative;
-use crate::watch::listener::encode_payload;
+use crate::watch::notice::Notice;
 
 /// A lock to load, and the claim id whose tombstone to load with it.
 pub(crate) type Target = (LockName, Option<ClaimId>);
@@ -46,8 +48,13 @@ pub(crate) struct QueueUpdate<'a> {
 /// A notification to send.
 struct Message {
     listener_id: Arc<str>,
-    tag: WaiterTag,
-    kind: Notification,
+    notice: Notice,
+}
+
+impl Message {
+    fn to(entry: &QueueEntry, notice: Notice) -> Option<Self> {
+        Some(Self { listener_id: Contact::of(entry)?.listener_id.into(), notice })
+    }
 }
 
 impl<D: Database> Context<D> {
@@ -102,17 +109,16 @@ impl<D: Database> Context<D> {
         let (mut writes, mut statements, mut messages) = (Writes::default(), Vec::new(), Vec::new());
         let grants = updates.iter().any(|update| update.last != update.before.last);
         for QueueUpdate { name, before, mut queue, last } in updates {
-            let affected =
-                queue.concerns(&before.queue).filter(|_| !leasehold_core::fault!("sql_says_nothing"));
             // Do not filter with ShedLock: its holder is not in the stored queue, so that does not show what
             // a waiter knows.
-            let affected = affected.filter(|affected| {
+            let affected = queue.concerns(&before.queue).filter(|affected| {
                 self.client.shedlock.is_some()
                     || is_informative(&before.queue, &queue, before.at.boot, *affected)
             });
-            messages.extend(affected.filter_map(|(entry, kind)| {
-                Some(Message { listener_id: entry.life.clone()?, tag: WaiterTag::of(entry.id), kind })
-            }));
+            let told = affected.map(|(entry, kind)| (entry, Notice::Tell(WaiterTag::of(entry.id), kind)));
+            let granted = queue.members.iter().filter_map(|it| Some((it, Notice::Grant(Handoff::of(it)?))));
+            let notices = granted.chain(told).filter(|_| !leasehold_core::fault!("sql_says_nothing"));
+            messages.extend(notices.filter_map(|(entry, notice)| Message::to(entry, notice)));
             if let (Some(table), Some(row)) = (&self.client.shedlock, &before.shedlock_row) {
                 statements.extend(table.sync_row(name, row, &mut queue, before.at));
             }
@@ -122,10 +128,10 @@ impl<D: Database> Context<D> {
         let (local, others): (Vec<_>, Vec<_>) =
             messages.into_iter().partition(|message| *message.listener_id == *self.watcher.listener_id);
         statements.extend(writes.statements(&self.client.queries));
-        for Message { listener_id, tag, kind } in &others {
+        for Message { listener_id, notice } in &others {
             statements.push(Statement::new(
                 &self.client.queries.notify,
-                vec![(&**listener_id).into(), encode_payload(*tag, *kind).as_str().into()],
+                vec![(&**listener_id).into(), notice.encode().as_str().into()],
             ));
         }
         let mut batch = self
@@ -135,8 +141,8 @@ impl<D: Database> Context<D> {
             batch = self.client.pool.database.with_short_lock_waits(batch);
         }
         run_commit(&mut conn, &batch).await?;
-        for Message { listener_id: _, tag, kind } in local {
-            self.watcher.registry.tell(tag, kind);
+        for message in local {
+            self.watcher.deliver(message.notice);
         }
         conn.recycle();
         Ok(())

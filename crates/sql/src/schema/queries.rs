@@ -105,7 +105,7 @@ impl Queries {
             )),
             tombstones: template("SELECT name, id, until_at FROM {t}ended WHERE id IN ([[?|, ]])"),
             refresh: expand(
-                "UPDATE {t}claim SET renewed = {now}, until_at = {now} + ?, ear = ?
+                "UPDATE {t}claim SET renewed = {now}, until_at = {now} + ?, ear = ?, run = ?, renewals = ?, tenure = ?
                  WHERE name = ? AND id = ? AND token IS NULL AND until_at > {now}",
             ),
             now: expand("SELECT {now}"),

@@ -10,6 +10,7 @@ use leasehold_core::{
 };
 
 use crate::error::{Failure, Result};
+use crate::schema::contact::{Contact, Offer};
 use crate::schema::queries::Queries;
 use crate::schema::shedlock::ShedlockRow;
 use crate::schema::statement::{Row, Statement, Value};
@@ -171,7 +172,7 @@ fn decode_cooldown(row: &mut Row) -> Result<Option<StoredCooldown>> {
 
 pub(crate) fn decode_entry(row: &mut Row, place: u64) -> Result<QueueEntry> {
     let id = ClaimId::from_bytes(row.id()?);
-    let life = row.maybe_text()?.map(Into::into);
+    let listener_id = row.maybe_text()?;
     let (host, user, pid, program, tag) = (row.text()?, row.text()?, row.count()?, row.text()?, row.text()?);
     let owner = Owner { host, user, pid, program, tag };
     let (take, whole) = (row.count()?, row.count()?);
@@ -186,17 +187,24 @@ pub(crate) fn decode_entry(row: &mut Row, place: u64) -> Result<QueueEntry> {
     let (ttl, delay, at_least) = (decode_duration(row)?, decode_duration(row)?, decode_duration(row)?);
     let note = decode_note(&row.text()?)?;
     let (since, until, renewed) = (decode_time(row)?, decode_time(row)?, decode_time(row)?);
-    let held = match row.maybe_int()? {
-        None => None,
-        Some(token) => Some(Held {
-            token: decode_token(token)?,
-            first: decode_token(row.int()?)?,
-            run: row.count()?,
-            since: decode_time(row)?,
-            renewals: row.count()?,
-            tenure: row.count()?,
-        }),
+    let (held, offer) = match row.maybe_int()? {
+        None => {
+            let (_first, run, _since) = (row.maybe_int()?, row.maybe_int()?, row.maybe_int()?);
+            (None, Offer::from_columns([run, row.maybe_int()?, row.maybe_int()?]))
+        }
+        Some(token) => {
+            let held = Held {
+                token: decode_token(token)?,
+                first: decode_token(row.int()?)?,
+                run: row.count()?,
+                since: decode_time(row)?,
+                renewals: row.count()?,
+                tenure: row.count()?,
+            };
+            (Some(held), None)
+        }
     };
+    let life = listener_id.and_then(|id| Some(Contact::new(&id, offer)?.to_life()));
     let (share, wanted) = (share(take)?, wants.map(share).transpose()?);
     let aftermath = LockDelay { delay, at_least };
     Ok(QueueEntry {
@@ -224,7 +232,7 @@ fn decode_note(text: &str) -> Result<Note> {
     Note::parse(text).map_err(|_| Failure::invalid_data("invalid note"))
 }
 
-fn decode_token(number: i64) -> Result<Token> {
+pub(crate) fn decode_token(number: i64) -> Result<Token> {
     Token::new(unsigned(number)).ok_or_else(|| Failure::invalid_data("invalid token"))
 }
 
@@ -240,7 +248,7 @@ fn decode_time(row: &mut Row) -> Result<BootTime> {
 const POLICIES: [(QueuePolicy, &str); 3] =
     [(QueuePolicy::Now, "now"), (QueuePolicy::Any, "any"), (QueuePolicy::Fifo, "fifo")];
 
-fn encode_policy(turn: QueuePolicy) -> &'static str {
+pub(crate) fn encode_policy(turn: QueuePolicy) -> &'static str {
     POLICIES.iter().find(|(other, _)| *other == turn).map_or("any", |(_, word)| word)
 }
 
@@ -270,12 +278,13 @@ pub(crate) fn columns(entry: &QueueEntry) -> Vec<Value> {
         renewed,
         held,
         anchored: _,
-        life,
+        life: _,
     } = entry;
+    let contact = Contact::of(entry);
     let Owner { host, user, pid, program, tag } = owner;
     let LockDelay { delay, at_least } = aftermath;
     let mut values = vec![
-        life.as_deref().into(),
+        contact.map(|contact| contact.listener_id).into(),
         host.into(),
         user.into(),
         (*pid).into(),
@@ -295,7 +304,10 @@ pub(crate) fn columns(entry: &QueueEntry) -> Vec<Value> {
         micros_floor(*renewed),
     ];
     match held {
-        None => values.extend(vec![Value::Int(None); 6]),
+        None => {
+            let [run, renewals, tenure] = Offer::columns(contact.and_then(|contact| contact.offer));
+            values.extend([Value::Int(None), Value::Int(None), run, Value::Int(None), renewals, tenure]);
+        }
         Some(Held { token, first, run, since, renewals, tenure }) => values.extend([
             token.as_i64().into(),
             first.as_i64().into(),

@@ -17,12 +17,14 @@ pub(crate) const MAX_WAITER_POLL: Duration = SHORT_GRANT;
 pub(crate) struct TimedStatus {
     pub(crate) status: ClaimStatus,
     pub(crate) valid_for: Duration,
+    /// The last token issued for the lock.
+    pub(crate) last_token: u64,
 }
 
 impl TimedStatus {
-    pub(crate) fn new(queue: &Queue, id: ClaimId, state: State, at: Moment) -> Self {
+    pub(crate) fn new(queue: &Queue, id: ClaimId, state: State, at: Moment, last_token: u64) -> Self {
         let valid_for = valid_for(queue, queue.watch(id, &state), at).unwrap_or_default();
-        Self { status: queue_claim_status(queue, id, state, at), valid_for }
+        Self { status: queue_claim_status(queue, id, state, at), valid_for, last_token }
     }
 }
 

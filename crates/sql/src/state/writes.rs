@@ -39,21 +39,24 @@ impl Writes {
                 Some(_) => {}
             }
         }
+        let mut version = *version;
         for (id, until) in
             tombstones.iter().filter(|(id, until)| before.queue.tombstones.until(*id) != Some(*until))
         {
             self.new_tombstones.push(vec![id.to_bytes().into(), text.clone(), micros_ceil(until)]);
+            // A shortcut that read the queue before this tombstone existed must see that it has changed.
+            version = version.max(before.queue.version + 1);
         }
         // After a backward clock step, reset `used` too. Otherwise the next operation would rewind the queue
         // again.
         let ahead = before.written.is_some_and(|written| written > before.at.boot);
         let now = micros_floor(before.at.boot);
-        let lock_row = [number(*version), number(last), now.clone()];
+        let lock_row = [number(version), number(last), now.clone()];
         if *shut != before.queue.shut {
             self.shut.push(
                 lock_row.into_iter().chain(cooldown_columns(shut.as_ref(), now)).chain([text]).collect(),
             );
-        } else if *version != before.queue.version || last != before.last || ahead {
+        } else if version != before.queue.version || last != before.last || ahead {
             self.counters.push([text].into_iter().chain(lock_row).collect());
         }
     }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Backoff, Notification, WaiterRegistry, WaiterTag};
+use leasehold_core::Backoff;
 use tokio::sync::Notify;
 
 use crate::conn::database::{Connection as _, Database, ListenCallback};
@@ -12,6 +12,7 @@ use crate::conn::pool::Priority;
 use crate::error::{Failure, Result};
 use crate::schema::statement::Statement;
 use crate::watch::Watcher;
+use crate::watch::notice::Notice;
 
 const LOG_TARGET: &str = "leasehold_sql::hearing";
 /// The probe payload that a client sends to its own listener to test delivery.
@@ -22,25 +23,6 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// started server may be slow, and waiters without a listener add load by polling. The last is long because
 /// behind some poolers notifications never arrive.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
-
-/// Encodes a notification payload.
-pub(crate) fn encode_payload(tag: WaiterTag, kind: Notification) -> String {
-    let kind = match kind {
-        Notification::Go => 'g',
-        Notification::Look => 'l',
-    };
-    format!("{kind}{:016x}", tag.0)
-}
-
-fn parse(text: &str) -> Option<(WaiterTag, Notification)> {
-    let (kind, tag) = text.split_at_checked(1)?;
-    let kind = match kind {
-        "g" => Notification::Go,
-        "l" => Notification::Look,
-        _ => return None,
-    };
-    Some((WaiterTag(u64::from_str_radix(tag, 16).ok()?), kind))
-}
 
 /// Runs the listener, reconnecting with backoff, until the task is aborted.
 pub(crate) async fn listen<D: Database>(watcher: Arc<Watcher<D>>) {
@@ -55,7 +37,7 @@ pub(crate) async fn listen<D: Database>(watcher: Arc<Watcher<D>>) {
                     watcher.registry.tell_all();
                 }
             }
-            Some(payload) => dispatch(&watcher.registry, payload),
+            Some(payload) => Notice::parse(payload).into_iter().for_each(|notice| watcher.deliver(notice)),
         };
         tokio::select! {
             ended = watcher.hear(&callback) => {
@@ -75,12 +57,6 @@ pub(crate) async fn listen<D: Database>(watcher: Arc<Watcher<D>>) {
         }
         watcher.registry.tell_all();
         tokio::time::sleep(backoff.next_delay()).await;
-    }
-}
-
-fn dispatch(registry: &WaiterRegistry, payload: &str) {
-    if let Some((tag, kind)) = parse(payload) {
-        registry.tell(tag, kind);
     }
 }
 
@@ -137,23 +113,5 @@ impl<D: Database> Watcher<D> {
         }
         conn.recycle();
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use leasehold_core::ClaimId;
-
-    use super::*;
-
-    #[test]
-    fn payload_round_trips_and_garbage_is_rejected() {
-        let tag = WaiterTag::of(ClaimId::from_bytes([7; 16]));
-        for kind in [Notification::Go, Notification::Look] {
-            assert_eq!(parse(&encode_payload(tag, kind)), Some((tag, kind)));
-        }
-        for bad in ["", "g", "x0000000000000000", "gxyz", "\u{e9}12", PROBE] {
-            assert_eq!(parse(bad), None, "{bad}");
-        }
     }
 }

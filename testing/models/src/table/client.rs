@@ -3,7 +3,7 @@
 use leasehold_core::{BootTime, ServerTime, TOMBSTONE_TTL, Token, valid_until};
 
 use super::server::{Operation, Reading, Request, Response, Stage};
-use super::{Mutant, Table, World};
+use super::{Mutant, Queued, Table, World};
 use crate::claims::Id;
 use crate::clock::at_millis;
 
@@ -53,6 +53,10 @@ pub struct Client {
     pub seen: Option<Token>,
     /// The last reading of the server's clock, and when it was received.
     pub server: Option<(Reading, u32)>,
+    /// Whether the current claim was sent only once, and needs no tombstone once it is granted.
+    pub is_settled: bool,
+    /// The last request that showed the current claim waiting.
+    pub queued: Option<Queued>,
 }
 
 impl Client {
@@ -82,7 +86,11 @@ impl Client {
 
 impl World {
     fn send(&mut self, id: Id, operation: Operation) {
-        let request = Request { id, sent: self.time, operation, stage: Stage::Sent };
+        self.send_as(id, operation, Stage::Sent);
+    }
+
+    fn send_as(&mut self, id: Id, operation: Operation, stage: Stage) {
+        let request = Request { id, sent: self.time, operation, stage };
         if !self.requests.contains(&request) {
             self.requests.push(request);
             // Sort, so that equivalent request sets are the same state.
@@ -114,8 +122,9 @@ impl Table {
         me.claims += 1;
         let id = (client, me.claims);
         me.phase = Phase::Claiming { id, answered: false };
-        let claim = me.claim(time);
-        world.send(id, claim);
+        (me.is_settled, me.queued) = (self.uses_shortcuts(client), None);
+        let (claim, stage) = (me.claim(time), if me.is_settled { Stage::Fresh } else { Stage::Sent });
+        world.send_as(id, claim, stage);
     }
 
     /// Retries a request that was not answered or not yet granted.
@@ -127,12 +136,13 @@ impl Table {
             Phase::Claiming { id, answered } => {
                 *answered = false;
                 let id = *id;
+                me.is_settled &= self.is(Mutant::SettledAfterRetry);
                 let claim = me.claim(time);
                 world.send(id, claim);
             }
             Phase::Releasing { id, with_cooldown } => {
                 let (id, with_cooldown) = (*id, *with_cooldown);
-                world.send(id, Operation::Release { with_cooldown });
+                world.send(id, Operation::Release { with_cooldown, is_settled: false });
             }
             Phase::Idle | Phase::Holding { .. } => {}
         }
@@ -153,8 +163,9 @@ impl Table {
     pub(super) fn send_release(&self, world: &mut World, client: u8, with_cooldown: bool) {
         let me = &mut world.clients[usize::from(client)];
         if let Some(id) = me.id() {
-            me.phase = Phase::Releasing { id, with_cooldown };
-            world.send(id, Operation::Release { with_cooldown });
+            let is_settled = me.is_settled && !with_cooldown && matches!(me.phase, Phase::Holding { .. });
+            (me.phase, me.is_settled, me.queued) = (Phase::Releasing { id, with_cooldown }, false, None);
+            world.send(id, Operation::Release { with_cooldown, is_settled });
         }
     }
 
@@ -206,7 +217,11 @@ impl Table {
                     self.send_release(world, id.0, false);
                 }
             }
-            (Phase::Claiming { answered, .. }, Response::Waiting | Response::Late) => *answered = true,
+            (Phase::Claiming { answered, .. }, Response::Waiting { last }) => {
+                (*answered, me.is_settled) = (true, false);
+                me.queued = self.uses_shortcuts(id.0).then_some(Queued { sent, at: read.now, last });
+            }
+            (Phase::Claiming { answered, .. }, Response::Late) => *answered = true,
             (Phase::Claiming { .. }, Response::Spent)
             | (Phase::Holding { .. }, Response::Lost)
             | (Phase::Releasing { .. }, Response::Released) => me.phase = Phase::Idle,
@@ -226,7 +241,7 @@ impl Table {
     }
 
     /// Returns a lease's validity deadline.
-    fn until(&self, sent: u32, received: u32, ttl: std::time::Duration) -> BootTime {
+    pub(super) fn until(&self, sent: u32, received: u32, ttl: std::time::Duration) -> BootTime {
         if self.is(Mutant::NoMargin) {
             return at_millis(sent).after(ttl);
         }

@@ -49,11 +49,29 @@ pub enum Mutant {
     Unfenced,
     /// A restarted client resumes the lease that it saved to a file.
     BelievesItsFile,
+    /// A first attempt's statement does not check that the lock's version is still that of its snapshot.
+    VersionUnchecked,
+    /// Releasing an unknown id does not raise the version.
+    TombstoneKeepsVersion,
+    /// A first attempt's statement does not look for a tombstone.
+    TombstoneUnread,
+    /// A first attempt's statement uses the clock as its token although the counter is ahead.
+    CounterUnread,
+    /// A claim that was sent twice is released without a tombstone.
+    SettledAfterRetry,
+    /// A grant in a notification is counted from its arrival.
+    HandoffCountsFromNotice,
+    /// A grant in a notification is assumed to be newer than the last refresh.
+    HandoffUncapped,
+    /// A notification is accepted although its token was issued before the waiter's last response.
+    OldHandoffAccepted,
+    /// A release grants the lock although a waiter's entry shows that the clock has stepped back.
+    HandoffNotRewound,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 29] = [
         Self::ClientsClock,
         Self::ClockBeforeWait,
         Self::RowsBeforeWait,
@@ -74,6 +92,15 @@ impl Mutant {
         Self::CounterForgotten,
         Self::Unfenced,
         Self::BelievesItsFile,
+        Self::VersionUnchecked,
+        Self::TombstoneKeepsVersion,
+        Self::TombstoneUnread,
+        Self::CounterUnread,
+        Self::SettledAfterRetry,
+        Self::HandoffCountsFromNotice,
+        Self::HandoffUncapped,
+        Self::OldHandoffAccepted,
+        Self::HandoffNotRewound,
     ];
 }
 
@@ -98,6 +125,9 @@ pub struct Table {
     pub faults: FaultBudget,
     /// Whether a holder may release before its lease expires.
     pub may_release: bool,
+    /// Whether clients use single statements and accept grants from releases. The third is always an older client,
+    /// which does neither.
+    pub has_shortcuts: bool,
     /// Events applied to the initial state.
     pub setup: Vec<Event>,
     /// The active mutant, if any.
@@ -135,6 +165,7 @@ impl Table {
             clock_steps: &STEPS[..1],
             faults: FaultBudget { steps: 1, ..NO_FAULTS },
             may_release: false,
+            has_shortcuts: false,
             setup: first_holds(),
             mutant,
         }
@@ -163,6 +194,7 @@ impl Table {
                 writes: 4,
             },
             may_release: true,
+            has_shortcuts: true,
             setup: Vec::new(),
             ..Self::small(mutant)
         }
@@ -182,7 +214,38 @@ impl Table {
         let base =
             Self { renewals: 0, faults: NO_FAULTS, clock_steps: &STEPS[..2], ..Self::small(Some(mutant)) };
         let from_start = Self { setup: Vec::new(), may_release: true, ..base.clone() };
+        let fresh = Self { has_shortcuts: true, horizon: 1000, ..from_start.clone() };
+        let waiting = |more: &[&[Event]]| {
+            let setup = [second_waits(), more.concat()].concat();
+            Self { clients: 3, horizon: 3000, setup, ..fresh.clone() }
+        };
+        let (second, release) = (Event::AdvanceTime(1000), [Event::Release(0), Event::LockRow(0)]);
         match mutant {
+            Mutant::VersionUnchecked | Mutant::CounterUnread => fresh,
+            Mutant::TombstoneKeepsVersion => {
+                // Once the lock has a row, the release does not conflict with the statement by creating one.
+                Self { clients: 1, claims: 2, faults: FaultBudget { cancels: 2, ..NO_FAULTS }, ..fresh }
+            }
+            Mutant::TombstoneUnread => {
+                Self { clients: 1, faults: FaultBudget { cancels: 1, ..NO_FAULTS }, ..fresh }
+            }
+            Mutant::SettledAfterRetry => {
+                Self { clients: 1, faults: FaultBudget { duplicates: 1, ..NO_FAULTS }, ..fresh }
+            }
+            Mutant::HandoffCountsFromNotice => waiting(&[&release, &DONE[1..]]),
+            Mutant::HandoffUncapped => waiting(&[&release, &[second, Event::Retry(1)]]),
+            Mutant::OldHandoffAccepted => {
+                // The grant and its tombstone expire unnoticed, and another client takes the lock.
+                let later = vec![second; 15];
+                let world = waiting(&[&release, &DONE[1..], &later, &[Event::Acquire(2)], &DONE]);
+                Self { faults: FaultBudget { steps: 1, ..NO_FAULTS }, ..world }
+            }
+            Mutant::HandoffNotRewound => {
+                let refresh = [Event::Step(-1000), Event::Retry(1), Event::Peek(0), Event::Respond(0)];
+                let third = [&[Event::Acquire(2)][..], &DONE, &[second, Event::Retry(2)], &DONE].concat();
+                let world = waiting(&[&third, &refresh, &release, &DONE[1..]]);
+                Self { faults: FaultBudget { steps: 1, ..NO_FAULTS }, ..world }
+            }
             Mutant::ClientsClock | Mutant::CountsFromReply => from_start,
             Mutant::RowsBeforeWait | Mutant::NoRowNoWait => from_start,
             Mutant::ClockBeforeWait => Self { clients: 3, renewals: 1, ..base },
@@ -222,6 +285,10 @@ impl Table {
         }
     }
 
+    pub(super) fn uses_shortcuts(&self, client: u8) -> bool {
+        self.has_shortcuts && client < 2
+    }
+
     pub(super) fn is(&self, mutant: Mutant) -> bool {
         self.mutant == Some(mutant)
     }
@@ -232,7 +299,16 @@ impl Table {
     }
 }
 
+/// The events that execute the first request and deliver its response.
+const DONE: [Event; 3] = [Event::LockRow(0), Event::Commit(0), Event::Respond(0)];
+
 /// Returns the events that grant the lock to the first client.
 fn first_holds() -> Vec<Event> {
-    vec![Event::Acquire(0), Event::LockRow(0), Event::Commit(0), Event::Respond(0)]
+    [&[Event::Acquire(0)][..], &DONE].concat()
+}
+
+/// Returns the events that grant the lock to the first client by a statement, and queue the second.
+fn second_waits() -> Vec<Event> {
+    let attempt = |client| [Event::Acquire(client), Event::StartStatement(0), Event::EndStatement(0)];
+    [&attempt(0)[..], &[Event::Respond(0)], &attempt(1), &DONE].concat()
 }

@@ -2,6 +2,7 @@
 //!
 //! Requests run the production state machine: [`Queue`] and [`Counter`].
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use leasehold_core::{
@@ -9,7 +10,7 @@ use leasehold_core::{
     State, Tenure, Token,
 };
 
-use super::truth::{Truth, holder, is_queued};
+use super::truth::{Truth, holder, is_queued, is_waiting};
 use super::{Mutant, Table, World};
 use crate::claims::{self, Id, claim_id};
 
@@ -31,6 +32,8 @@ pub struct Rows {
     pub counter: Counter,
     /// When the lock's own row was written.
     pub written: BootTime,
+    /// The waiters that accept a grant from a release, each with the highest token that it has seen.
+    pub offers: BTreeMap<Id, Option<Token>>,
     /// The ground truth, for the checker only.
     pub truth: Truth,
 }
@@ -56,6 +59,8 @@ pub enum Operation {
     Release {
         /// Whether to start a cooldown.
         with_cooldown: bool,
+        /// Whether to leave no tombstone.
+        is_settled: bool,
     },
 }
 
@@ -72,7 +77,10 @@ pub enum Response {
         already_held: bool,
     },
     /// The claim is waiting.
-    Waiting,
+    Waiting {
+        /// The last token that has been issued, if the client needs it.
+        last: u64,
+    },
     /// The id is spent.
     Spent,
     /// The claim arrived after its execution deadline.
@@ -101,6 +109,19 @@ pub struct Reading {
 /// A request's progress.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Stage {
+    /// A first attempt in flight, which one statement may grant.
+    Fresh,
+    /// That statement has read its snapshot.
+    Running {
+        /// The clock reading.
+        read: Reading,
+        /// Whether the snapshot had no claims, and no tombstone of this one.
+        is_free: bool,
+        /// Whether it had the lock's row.
+        had_row: bool,
+        /// Whether the lock's version has changed since.
+        is_outdated: bool,
+    },
     /// In flight, or waiting for the row lock.
     Sent,
     /// Waiting for the row lock, having read the clock and rows too early.
@@ -129,12 +150,17 @@ impl Request {
         matches!(self.stage, Stage::Locked(..))
     }
 
+    /// Returns whether it is in a transaction or statement, which is far shorter than the life of an unused row.
+    fn has_started(&self) -> bool {
+        matches!(self.stage, Stage::Locked(..) | Stage::Running { .. })
+    }
+
     fn is_answered(&self) -> bool {
         matches!(self.stage, Stage::Answered(..))
     }
 }
 
-fn moment(millis: u64) -> Moment {
+pub(super) fn moment(millis: u64) -> Moment {
     Moment { boot: BootTime::from_nanos(millis * 1_000_000), wall: ServerTime::from_micros(millis * 1000) }
 }
 
@@ -149,14 +175,23 @@ impl World {
     /// Aborts transactions that have been idle for too long.
     pub(super) fn abort_idle_transactions(&mut self) {
         let time = self.time;
-        let is_idle =
-            |stage: &Stage| matches!(stage, Stage::Locked(read, _) if time > read.time + IDLE_TIMEOUT);
+        let is_idle = |stage: &Stage| matches!(stage, Stage::Locked(read, _) | Stage::Running { read, .. } if time > read.time + IDLE_TIMEOUT);
         self.requests.retain(|request| !is_idle(&request.stage));
     }
 
     /// Crashes the server, which rolls back uncommitted requests.
     pub(super) fn crash(&mut self) {
         self.requests.retain(Request::is_answered);
+        self.notices.clear();
+    }
+
+    /// Records that a claim has entered the queue, which it must not do after its release.
+    pub(super) fn record_join(&mut self, id: Id, operation: Operation, read: Reading) {
+        if self.rows.truth.released.contains(&id) {
+            let bound = matches!(operation, Operation::Claim { steps, .. } if steps == read.steps);
+            // Only a clock step may let a claim outlive its tombstone. Such a claim is never released.
+            if bound { self.revived = true } else { self.has_stray_claim = true }
+        }
     }
 
     /// Promotes the standby with its possibly stale rows.
@@ -198,14 +233,14 @@ impl Table {
 
     /// Returns whether the lock's row may be deleted.
     pub(super) fn may_delete_idle_row(&self, world: &World) -> bool {
-        let Rows { exists, queue, counter, written, truth: _ } = &world.rows;
+        let Rows { exists, queue, counter, written, .. } = &world.rows;
         let idle = |since: u64| since + IDLE_ROW_TTL <= world.read().now;
         let beyond = idle(counter.last / 1000) || self.is(Mutant::CounterForgotten);
         let empty = *exists && queue.members.is_empty() && queue.shut.is_none();
         empty
             && idle(written.as_nanos() / 1_000_000)
             && beyond
-            && !world.requests.iter().any(Request::holds_row_lock)
+            && !world.requests.iter().any(Request::has_started)
     }
 
     /// Takes the row lock for a request, and reads the clock and the rows.
@@ -238,7 +273,11 @@ impl Table {
         let mut rows = rows.as_deref().unwrap_or(&world.rows).clone();
         let at = moment(read.now);
         let before = rows.clone();
-        let steps_back = self.rewind(&mut rows, at.boot);
+        // A release in one statement rewinds nothing, so it must decline if any row is from the future.
+        let overlooks_step = self.is(Mutant::HandoffNotRewound)
+            && matches!(operation, Operation::Release { .. })
+            && rows.written <= at.boot;
+        let steps_back = !overlooks_step && self.rewind(&mut rows, at.boot);
         world.coverage.rewound |= before.queue.members != rows.queue.members;
         rows.queue.sweep(at.boot, |_| false);
         world.outlasted |= rows.truth.is_outlasted(&rows.queue, read);
@@ -249,22 +288,37 @@ impl Table {
                 if let Response::Granted { token, already_held: false, .. } = response {
                     world.grant(token, read.now);
                 }
+                if self.uses_shortcuts(id.0) {
+                    rows.offers.insert(id, seen);
+                }
                 response
             }
             Operation::Renew { token } => self.renew(&mut rows, at, id, token),
-            Operation::Release { with_cooldown } => {
+            Operation::Release { with_cooldown, is_settled } => {
+                let tombstones = rows.queue.tombstones.clone();
                 self.release(&mut rows, at, id, with_cooldown);
+                if held == Some(claim_id(id)) {
+                    if is_settled && rows.queue.members.is_empty() {
+                        rows.queue.tombstones = tombstones;
+                    }
+                    self.hand_off(world, &mut rows, at);
+                }
+                // Only a client with shortcuts can have a statement that is about to miss this tombstone.
+                let raises = self.uses_shortcuts(id.0) && !self.is(Mutant::TombstoneKeepsVersion);
+                rows.queue.version += u64::from(raises);
                 rows.truth.released.insert(id);
                 Response::Released
             }
         };
         world.revived |= matches!(operation, Operation::Renew { .. })
             && holder(&rows.queue).is_some_and(|id| held != Some(id));
-        if !was_queued && is_queued(&rows.queue, id) && rows.truth.released.contains(&id) {
-            let bound = matches!(operation, Operation::Claim { steps, .. } if steps == read.steps);
-            // Only a clock step may let a claim outlive its tombstone. Such a claim is never released.
-            if bound { world.revived = true } else { world.has_stray_claim = true }
+        if !was_queued && is_queued(&rows.queue, id) {
+            world.record_join(id, operation, read);
         }
+        if rows.queue.version != 0 {
+            world.raise_version();
+        }
+        rows.offers.retain(|id, _| is_waiting(&rows.queue, *id));
         // A renewal changes only its claim's row, which has its own timestamp.
         let writes_name = steps_back
             || (rows.queue.version, &rows.queue.shut, rows.counter)
@@ -322,7 +376,7 @@ impl Table {
             }
             Ok(State::Spent) => Response::Spent,
             Err(Rejection::Late) => Response::Late,
-            _ => Response::Waiting,
+            _ => Response::Waiting { last: if self.has_shortcuts { counter.last } else { 0 } },
         }
     }
 

@@ -67,3 +67,8 @@ pub(super) fn holder(queue: &Queue) -> Option<ClaimId> {
 pub(super) fn is_queued(queue: &Queue, id: Id) -> bool {
     queue.members.iter().any(|member| member.id == claim_id(id))
 }
+
+/// Returns whether a claim is in the queue without holding the lock.
+pub(super) fn is_waiting(queue: &Queue, id: Id) -> bool {
+    queue.members.iter().any(|member| member.id == claim_id(id) && member.held.is_none())
+}

@@ -5,7 +5,7 @@ use leasehold_models::cohort::CohortModel;
 use leasehold_models::queue::QueueModel;
 use leasehold_models::quorum::Quorum;
 use leasehold_models::search::Budget;
-use leasehold_models::table::Table;
+use leasehold_models::table::{Mutant, Table};
 
 #[derive(Parser)]
 struct Args {
@@ -36,4 +36,19 @@ fn the_tasks_of_one_process_hand_on_soundly() {
 #[test]
 fn a_quorum_counts_soundly() {
     assert!(budget().walk("quorum", "three nodes, two clients, at random", Quorum::small(None), &[]));
+}
+
+/// The situations that expose these mutants are too rare for the large configuration.
+#[test]
+fn a_release_grants_soundly_where_its_mutants_fail() {
+    use Mutant::{HandoffCountsFromNotice, HandoffNotRewound, HandoffUncapped, OldHandoffAccepted};
+    for mutant in [HandoffCountsFromNotice, HandoffUncapped, OldHandoffAccepted, HandoffNotRewound] {
+        let correct = Table { mutant: None, ..Table::for_mutant(mutant) };
+        assert!(budget().with_max_steps(20_000).walk(
+            "table",
+            &format!("{mutant:?}, repaired"),
+            correct,
+            &[]
+        ));
+    }
 }

@@ -1,0 +1,164 @@
+//! A release grants the lock to the first waiter.
+
+use std::time::Duration;
+
+use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
+use leasehold_core::{
+    Claim, ClaimId, Clock, Cursor, QueuePolicy, Release, Renewal, SHORT_GRANT, State, Store as _,
+};
+use leasehold_harness::faults::proxy::{Mode, Proxy};
+use leasehold_harness::servers::Server;
+use leasehold_harness::servers::postgres::query;
+use leasehold_postgres::PostgresStore;
+
+use crate::shortcuts::{fresh, start, statements, token};
+
+/// Starts a server on which the claims that meet `condition` last ten minutes, however slow the machine is.
+async fn start_keeping(condition: &str) -> Option<(Server, PostgresStore)> {
+    let (server, store) = start().await?;
+    let keep = format!(
+        "CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql
+             AS 'BEGIN NEW.until_at = NEW.renewed + 600000000; RETURN NEW; END';
+         CREATE TRIGGER keep BEFORE INSERT OR UPDATE ON leasehold_claim
+             FOR EACH ROW WHEN ({condition}) EXECUTE FUNCTION keep()"
+    );
+    query(&server, &keep).unwrap();
+    Some((server, store))
+}
+
+fn fair() -> Claim {
+    Claim { turn: QueuePolicy::Fifo, ..claim("job") }
+}
+
+/// Opens a client that never polls, and waits until its listener works. The lock must be held.
+async fn listening(server: &Server) -> (PostgresStore, Proxy) {
+    let proxy = Proxy::start(server.address(), 1).unwrap();
+    let url = format!("postgres://locks@{}/locks?timeout=30s", proxy.address());
+    let store = PostgresStore::open_with(&url.parse().unwrap(), Clock::frozen()).unwrap();
+    let probe = fair();
+    queue(server, &store, &probe).await;
+    end(&store, &probe).await;
+    (store, proxy)
+}
+
+/// Repeats a claim until its entry has an offer, which needs a listener and a fast response.
+async fn queue(server: &Server, store: &PostgresStore, claim: &Claim) -> Cursor {
+    let id = u128::from_be_bytes(claim.id.to_bytes());
+    let offers = format!("SELECT count(tenure) FROM leasehold_claim WHERE id = '\\x{id:032x}'");
+    soon("an offer", async {
+        loop {
+            let cursor = waits(store, claim).await;
+            if query(server, &offers).unwrap() == "1" {
+                return cursor;
+            }
+            drop(tokio::time::timeout(Duration::from_millis(50), store.changed(&claim.name, &cursor)).await);
+        }
+    })
+    .await
+}
+
+fn holder(server: &Server) -> Option<ClaimId> {
+    let id = query(server, "SELECT encode(id, 'hex') FROM leasehold_claim WHERE token IS NOT NULL").unwrap();
+    u128::from_str_radix(&id, 16).ok().map(|id| ClaimId::from_bytes(id.to_be_bytes()))
+}
+
+#[tokio::test]
+async fn waiter_gets_its_grant_without_a_request() {
+    let Some((server, store)) = start_keeping("NEW.token IS NULL").await else { return };
+    let (held, waiting) = (fair(), Claim { tokens: 5, ..fair() });
+    let old = granted(&store, &held).await;
+    let (waiter, proxy) = listening(&server).await;
+    let cursor = queue(&server, &waiter, &waiting).await;
+    end(&store, &held).await;
+    soon("the notification", waiter.changed(&waiting.name, &cursor)).await.unwrap();
+    proxy.set(Mode::Refuse);
+    let State::Granted(grant) = waiter.claim(&waiting).await.unwrap().state else { panic!("not granted") };
+    assert!(grant.token > old && grant.tokens == 5 && grant.ttl <= SHORT_GRANT, "{grant:?}");
+    let stored = query(&server, "SELECT token, run, until_at - held_since FROM leasehold_claim").unwrap();
+    assert_eq!(stored, format!("{}|5|{}", grant.token, SHORT_GRANT.as_micros()));
+}
+
+#[tokio::test]
+async fn handoff_takes_one_statement_to_join_and_one_to_release() {
+    let Some((server, store)) = start_keeping("true").await else { return };
+    let mut held = fair();
+    let mut last = granted(&store, &held).await;
+    let clients = [listening(&server).await, listening(&server).await];
+    let mut releaser = &store;
+    for round in 0..4 {
+        let (client, next) = (&clients[round % 2].0, Claim { tokens: 2, ..fair() });
+        statements(&server);
+        assert!(matches!(fresh(client, &next).await.unwrap().state, State::Waiting { ahead: Some(1), .. }));
+        // A client whose last three responses were slow makes no offer.
+        let offered = query(&server, "SELECT count(tenure) FROM leasehold_claim").unwrap() == "2";
+        assert_eq!(statements(&server), if offered { "1|0" } else { "0|1" });
+        let cursor = queue(&server, client, &next).await;
+        statements(&server);
+        assert_eq!(end(releaser, &held).await, Release::Released);
+        // The first holder does not know that the lock is contended.
+        let counts = statements(&server);
+        assert!(round == 0 || counts == "1|0", "{counts}");
+        soon("the notification", client.changed(&next.name, &cursor)).await.unwrap();
+        let new = token(client.claim(&next).await);
+        assert!(new > last && holder(&server) == Some(next.id));
+        assert!(matches!(renewed(client, &next, new).await.unwrap(), Renewal::Kept { .. }));
+        assert_eq!(store.claim(&held).await.unwrap().state, State::Spent);
+        (held, last, releaser) = (next, new.after(1).unwrap(), client);
+    }
+    statements(&server);
+    assert_eq!(end(releaser, &held).await, Release::Released);
+    assert_eq!((statements(&server).as_str(), holder(&server)), ("1|0", None));
+}
+
+#[tokio::test]
+async fn cancelled_waiter_passes_its_grant_on_and_a_lost_notification_loses_nothing() {
+    let Some((server, store)) = start_keeping("true").await else { return };
+    let [held, cancelled, deaf] = [(); 3].map(|()| fair());
+    granted(&store, &held).await;
+    let (waiter, proxy) = listening(&server).await;
+    queue(&server, &waiter, &cancelled).await;
+    queue(&server, &waiter, &deaf).await;
+    proxy.set(Mode::Refuse);
+    end(&store, &held).await;
+    assert_eq!(holder(&server), Some(cancelled.id));
+    assert_eq!(end(&store, &cancelled).await, Release::Released);
+    let stored = query(&server, "SELECT token FROM leasehold_claim").unwrap();
+    proxy.set(Mode::Pass);
+    // The first request may find its connection closed.
+    let status = match waiter.claim(&deaf).await {
+        Err(_) => waiter.claim(&deaf).await,
+        status => status,
+    };
+    assert_eq!(token(status).to_string(), stored);
+}
+
+/// Each change makes the release's statement decline, and leaves the decision to the queue state machine.
+#[tokio::test]
+async fn release_grants_only_what_the_waiter_would_get() {
+    let Some((server, store)) = start_keeping("true").await else { return };
+    let mut held = fair();
+    granted(&store, &held).await;
+    let (client, _proxy) = listening(&server).await;
+    let mut releaser = &store;
+    for (change, is_granted) in [
+        ("run = run", true),
+        // An older client, or one on a slow link.
+        ("run = NULL, renewals = NULL, tenure = NULL", false),
+        ("delay = 1", false),
+        ("renewed = renewed + 100000000", true),
+        ("renewals = renewed + 3600000000", true),
+    ] {
+        let next = fair();
+        queue(&server, &client, &next).await;
+        let seen = format!(
+            "UPDATE leasehold_claim SET {change} WHERE token IS NULL RETURNING coalesce(renewals, 0)"
+        );
+        let seen: u64 = query(&server, &seen).unwrap().parse().unwrap();
+        statements(&server);
+        assert_eq!(end(releaser, &held).await, Release::Released);
+        assert!(statements(&server).starts_with("0|"), "{change}");
+        assert_eq!(holder(&server).is_some(), is_granted, "{change}");
+        assert!(granted(&client, &next).await.get() > seen, "{change}");
+        (held, releaser) = (next, &client);
+    }
+}

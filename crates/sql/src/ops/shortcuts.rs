@@ -1,0 +1,194 @@
+//! Runs the most common requests in one round trip, on databases that have statements for them.
+//!
+//! A request that its statement declines has had no effect, and goes on to a full transaction.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use leasehold_core::store_support::claim_status;
+use leasehold_core::{
+    BootTime, Claim, ClaimId, ClaimStatus, Grant, LockName, Notification, Release, ReleaseMode, ServerTime,
+    State, Token, WaiterTag,
+};
+
+use crate::conn::database::Database;
+use crate::conn::pool::{Priority, lock};
+use crate::error::{Failure, Recovery, Result};
+use crate::ops::Context;
+use crate::ops::request::{Request, Response};
+use crate::schema::contact::Offer;
+use crate::schema::rows::decode_token;
+use crate::schema::shortcuts::ShortcutQueries;
+use crate::schema::statement::{Row, Statement};
+use crate::state::contention::{ContendedLocks, Contention};
+use crate::state::status::{MAX_WAITER_POLL, TimedStatus};
+
+/// How long shortcuts are not tried after the server has refused one. Each refusal costs a connection.
+const PAUSE: Duration = Duration::from_secs(60);
+
+/// The statements, and what decides whether they are tried.
+#[derive(Debug)]
+pub(crate) struct ShortcutState {
+    queries: ShortcutQueries,
+    pub(crate) contended: ContendedLocks,
+    paused_until: Mutex<BootTime>,
+}
+
+impl ShortcutState {
+    pub(crate) fn new(queries: ShortcutQueries) -> Self {
+        Self { queries, contended: ContendedLocks::default(), paused_until: Mutex::default() }
+    }
+
+    /// Returns whether a request is one for [`Context::run_uncontended`].
+    pub(crate) fn is_uncontended(&self, request: &Request) -> bool {
+        let suits = match request {
+            Request::Claim { claim, is_fresh, .. } => {
+                *is_fresh && claim.succeeds.is_none() && claim.proposed.is_none()
+            }
+            Request::Release { is_settled, .. } => *is_settled,
+        };
+        suits && self.contended.get(request.name()) == Contention::None
+    }
+}
+
+impl<D: Database> Context<D> {
+    /// Returns the shortcuts, if they are worth trying.
+    pub(crate) fn usable_shortcuts(&self) -> Option<&ShortcutState> {
+        self.shortcuts.as_ref().filter(|it| self.client.clock.now() >= *lock(&it.paused_until))
+    }
+
+    /// Runs either claims or releases in one statement. The names must be distinct, and sorted to avoid deadlocks.
+    /// Returns the response to each, or `None` if it was declined.
+    pub(crate) async fn run_uncontended(
+        &self,
+        shortcuts: &ShortcutState,
+        requests: &[&Request],
+    ) -> Result<Vec<Option<Response>>> {
+        let Some(first) = requests.first() else { return Ok(Vec::new()) };
+        let each = requests.iter();
+        let statement = match first {
+            Request::Claim { .. } => shortcuts.queries.grant(each.filter_map(|it| it.as_claim())),
+            Request::Release { .. } => shortcuts.queries.release(each.map(|it| (it.name(), it.id()))),
+        };
+        let mut done = HashMap::with_capacity(requests.len());
+        for mut row in self.send(shortcuts, first.priority(), &[statement], 0).await? {
+            done.insert(row.text()?, row);
+        }
+        let respond = |request: &&Request| {
+            let Some(mut row) = done.remove(request.name().as_str()) else { return Ok(None) };
+            Ok(Some(match request.as_claim() {
+                Some(claim) => granted(claim, decode_token(row.int()?)?),
+                None => self.released(request.id()),
+            }))
+        };
+        requests.iter().map(respond).collect()
+    }
+
+    /// Runs a request for a lock that others want too. Returns `None` if it needs a full transaction.
+    pub(crate) async fn run_contended(&self, request: &Request) -> Result<Option<Response>> {
+        let Some(shortcuts) = self.usable_shortcuts() else { return Ok(None) };
+        let expected = shortcuts.contended.get(request.name());
+        match request {
+            Request::Claim { claim, offer: Some(offer), is_fresh: true, .. } => {
+                let joined = self.join(shortcuts, claim, *offer).await?;
+                if joined.is_some() || expected == Contention::None || !shortcuts.is_uncontended(request) {
+                    return Ok(joined);
+                }
+                // The other claims have gone.
+                Ok(self.run_uncontended(shortcuts, &[request]).await?.pop().flatten())
+            }
+            Request::Release { name, id, mode: ReleaseMode::Open, was_waiting: false, .. }
+                if expected == Contention::Handoffs =>
+            {
+                self.hand_off(shortcuts, name, *id).await
+            }
+            _ => Ok(None),
+        }
+    }
+
+    async fn join(&self, shortcuts: &ShortcutState, claim: &Claim, offer: Offer) -> Result<Option<Response>> {
+        let batch = shortcuts.queries.join(claim, offer);
+        let Some(mut row) = self.send(shortcuts, Priority::Normal, &batch, 2).await?.pop() else {
+            return Ok(None);
+        };
+        let (now, ahead): (u64, u32) = (row.count()?, row.count()?);
+        if ahead == 0 {
+            shortcuts.contended.set(&claim.name, Contention::None);
+            return Ok(None);
+        }
+        let (first_end, suits): (u64, _) = (row.count()?, row.int()? != 0);
+        shortcuts.contended.set(&claim.name, if suits { Contention::Handoffs } else { Contention::Mixed });
+        let retry_after = Duration::from_micros(first_end.saturating_sub(now));
+        let state = State::Waiting { ahead: Some(ahead), retry_after: Some(retry_after) };
+        let Some(last_token) = row.maybe_int()?.map(i64::unsigned_abs) else { return Ok(None) };
+        let (status, valid_for) = (status(claim, state, now), retry_after.min(MAX_WAITER_POLL));
+        Ok(Some(Response::Claimed(Ok(TimedStatus { status, valid_for, last_token }))))
+    }
+
+    async fn hand_off(
+        &self,
+        shortcuts: &ShortcutState,
+        name: &LockName,
+        id: ClaimId,
+    ) -> Result<Option<Response>> {
+        let batch = shortcuts.queries.hand_off(name, id);
+        let Some(mut row) = self.send(shortcuts, Priority::Urgent, &batch, 2).await?.pop() else {
+            return Ok(None);
+        };
+        if row.int()? == 0 {
+            shortcuts.contended.set(name, Contention::None);
+        }
+        Ok(Some(self.released(id)))
+    }
+
+    /// Ends a wait on a lease that a statement has released. Its listener is this client's.
+    fn released(&self, id: ClaimId) -> Response {
+        self.watcher.registry.tell(WaiterTag::of(id), Notification::Go);
+        Response::Released(Release::Released)
+    }
+
+    /// Sends a batch that commits, and returns the rows of one statement. There are none if the server refused it.
+    async fn send(
+        &self,
+        shortcuts: &ShortcutState,
+        priority: Priority,
+        batch: &[Statement],
+        wanted: usize,
+    ) -> Result<Vec<Row>> {
+        self.client.ensure_schema().await?;
+        let mut conn = self.client.pool.checkout(priority).await?;
+        let failure: Failure = match conn.run_once(batch).await {
+            Ok(results) => {
+                conn.recycle();
+                return Ok(results.into_iter().nth(wanted).unwrap_or_default());
+            }
+            Err(failure) => failure,
+        };
+        match failure.recovery() {
+            Recovery::Away => return Err(failure.unknown()),
+            Recovery::Again => {}
+            Recovery::Final | Recovery::Missing => {
+                *lock(&shortcuts.paused_until) = self.client.clock.now().after(PAUSE);
+                tracing::debug!(
+                    target: "leasehold_sql::pool",
+                    why = failure.message(),
+                    "the server refused a statement: using full transactions for a while"
+                );
+            }
+        }
+        Ok(Vec::new())
+    }
+}
+
+/// Returns the response to a claim that a statement has granted. Its token is the server's time.
+fn granted(claim: &Claim, token: Token) -> Response {
+    let grant = Grant { token, tokens: claim.tokens.max(1), ttl: claim.ttl };
+    let status = status(claim, State::Granted(grant), token.get());
+    let last_token = token.get() + u64::from(grant.tokens - 1);
+    Response::Claimed(Ok(TimedStatus { status, valid_for: Duration::ZERO, last_token }))
+}
+
+fn status(claim: &Claim, state: State, now: u64) -> ClaimStatus {
+    ClaimStatus { server_time: Some(ServerTime::from_micros(now)), ..claim_status(claim.id, state) }
+}

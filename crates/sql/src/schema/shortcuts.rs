@@ -1,0 +1,169 @@
+//! Statements that decide the most common requests on the server, in one round trip.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use leasehold_core::store_support::row_limits::MAX_QUEUE_ENTRIES;
+use leasehold_core::{Claim, ClaimId, LockMode, LockName, SHORT_GRANT, TOMBSTONE_TTL, Token, WAITER_TTL};
+
+use crate::schema::contact::Offer;
+use crate::schema::dialect::Dialect;
+use crate::schema::rows::{encode_policy, micros, number};
+use crate::schema::statement::{Statement, Value};
+
+/// The SQL of the shortcuts, in PostgreSQL's syntax. Each does what the queue state machine would, or nothing. Each
+/// writes only if the lock's `version` is still the one that it read with the queue. `$1` is the listener id.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub struct Shortcuts {
+    /// Grants claims on empty queues.
+    pub grant: &'static str,
+    /// Releases leases that nobody waits for, without tombstones.
+    pub release: &'static str,
+    /// Queues a claim behind a holder.
+    pub join: &'static str,
+    /// Releases a lease and grants the lock to the first waiter.
+    pub hand_off: &'static str,
+    /// Begins a transaction.
+    pub begin: &'static str,
+    /// Waits for the row of the lock `$1`, so that the version cannot change under the next statement.
+    pub lock: &'static str,
+    /// What `{durable}` expands to: an expression that makes the commit wait for the disk.
+    pub durable: &'static str,
+}
+
+/// The shortcuts, expanded for one client.
+#[derive(Debug)]
+pub(crate) struct ShortcutQueries {
+    grant: Arc<str>,
+    release: Arc<str>,
+    join: Arc<str>,
+    hand_off: Arc<str>,
+    begin: Arc<str>,
+    lock: Arc<str>,
+    commit: Arc<str>,
+    listener_id: Value,
+}
+
+impl ShortcutQueries {
+    pub(crate) fn new(sql: &Shortcuts, dialect: &Dialect, tables: &str, listener_id: &str) -> Self {
+        let words = [
+            ("{durable}", sql.durable.to_owned()),
+            ("{later}", dialect.later.to_owned()),
+            ("{exclusive}", LockMode::EXCLUSIVE.take().to_string()),
+            ("{max_entries}", MAX_QUEUE_ENTRIES.to_string()),
+            ("{waiter_ttl}", WAITER_TTL.as_micros().to_string()),
+            ("{short_grant}", SHORT_GRANT.as_micros().to_string()),
+            ("{tombstone_ttl}", TOMBSTONE_TTL.as_micros().to_string()),
+        ];
+        let expand = |text: &str| -> Arc<str> {
+            let text = words.iter().fold(text.to_owned(), |text, (word, value)| text.replace(word, value));
+            dialect.expand(&text, tables).into()
+        };
+        Self {
+            grant: expand(sql.grant),
+            release: expand(sql.release),
+            join: expand(sql.join),
+            hand_off: expand(sql.hand_off),
+            begin: expand(sql.begin),
+            lock: expand(sql.lock),
+            commit: "COMMIT".into(),
+            listener_id: listener_id.into(),
+        }
+    }
+
+    pub(crate) fn grant<'a>(&self, claims: impl Iterator<Item = &'a Claim>) -> Statement {
+        self.statement(&self.grant, arrays(claims.map(claim_values)))
+    }
+
+    pub(crate) fn release<'a>(&self, leases: impl Iterator<Item = (&'a LockName, ClaimId)>) -> Statement {
+        self.statement(&self.release, arrays(leases.map(|(name, id)| lease_values(name, id))))
+    }
+
+    pub(crate) fn join(&self, claim: &Claim, offer: Offer) -> [Statement; 4] {
+        let values = claim_values(claim).into_iter().chain([offer.key.into()]);
+        self.under_row_lock(&claim.name, self.statement(&self.join, values))
+    }
+
+    pub(crate) fn hand_off(&self, name: &LockName, id: ClaimId) -> [Statement; 4] {
+        self.under_row_lock(name, self.statement(&self.hand_off, lease_values(name, id)))
+    }
+
+    fn statement(&self, text: &Arc<str>, values: impl IntoIterator<Item = Value>) -> Statement {
+        Statement::new(text, [self.listener_id.clone()].into_iter().chain(values).collect())
+    }
+
+    fn under_row_lock(&self, name: &LockName, statement: Statement) -> [Statement; 4] {
+        [
+            Statement::new(&self.begin, Vec::new()),
+            Statement::new(&self.lock, vec![name.as_str().into()]),
+            statement,
+            Statement::new(&self.commit, Vec::new()),
+        ]
+    }
+}
+
+fn lease_values(name: &LockName, id: ClaimId) -> [Value; 2] {
+    [name.as_str().into(), id.to_bytes().into()]
+}
+
+/// Returns the parameters `$2` to `$19`.
+fn claim_values(claim: &Claim) -> [Value; 18] {
+    let Claim {
+        name, id, owner, share, reshape, turn, ttl, note, aftermath, tokens, seen, not_after, ..
+    } = claim;
+    [
+        name.as_str().into(),
+        id.to_bytes().into(),
+        (&owner.host).into(),
+        (&owner.user).into(),
+        owner.pid.into(),
+        (&owner.program).into(),
+        (&owner.tag).into(),
+        share.take().into(),
+        share.of().into(),
+        (*reshape).into(),
+        encode_policy(*turn).into(),
+        micros(*ttl),
+        micros(aftermath.delay),
+        micros(aftermath.at_least),
+        note.text().unwrap_or("").into(),
+        (*tokens).max(1).into(),
+        seen.map_or(0, Token::as_i64).into(),
+        number(not_after.map_or(u64::MAX, |last| last.as_micros())),
+    ]
+}
+
+/// Encodes each column of at least one row as the text of an array.
+fn arrays<const N: usize>(rows: impl Iterator<Item = [Value; N]>) -> [Value; N] {
+    let mut columns: [String; N] = std::array::from_fn(|_| String::new());
+    for row in rows {
+        for (text, value) in columns.iter_mut().zip(row) {
+            text.push(if text.is_empty() { '{' } else { ',' });
+            push_element(text, &value);
+        }
+    }
+    columns.map(|text| Value::Text(Some(text + "}")))
+}
+
+fn push_element(text: &mut String, value: &Value) {
+    match value {
+        Value::Int(None) | Value::Text(None) => text.push_str("NULL"),
+        Value::Int(Some(number)) => _ = write!(text, "{number}"),
+        Value::Text(Some(plain)) => {
+            text.push('"');
+            for character in plain.chars() {
+                if matches!(character, '"' | '\\') {
+                    text.push('\\');
+                }
+                text.push(character);
+            }
+            text.push('"');
+        }
+        Value::Bytes(bytes) => {
+            text.push_str(r"\\x");
+            let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+            text.extend(digits.filter_map(|digit| char::from_digit(digit.into(), 16)));
+        }
+    }
+}
