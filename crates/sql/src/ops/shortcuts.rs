@@ -14,7 +14,7 @@ use leasehold_core::{
 
 use crate::conn::database::Database;
 use crate::conn::pool::{Priority, lock};
-use crate::error::{Failure, Recovery, Result};
+use crate::error::{Recovery, Result};
 use crate::ops::Context;
 use crate::ops::request::{Request, Response};
 use crate::schema::contact::Offer;
@@ -158,26 +158,23 @@ impl<D: Database> Context<D> {
     ) -> Result<Vec<Row>> {
         self.client.ensure_schema().await?;
         let mut conn = self.client.pool.checkout(priority).await?;
-        let failure: Failure = match conn.run_once(batch).await {
+        match conn.run_once(batch).await {
             Ok(results) => {
                 conn.recycle();
-                return Ok(results.into_iter().nth(wanted).unwrap_or_default());
+                Ok(results.into_iter().nth(wanted).unwrap_or_default())
             }
-            Err(failure) => failure,
-        };
-        match failure.recovery() {
-            Recovery::Away => return Err(failure.unknown()),
-            Recovery::Again => {}
-            Recovery::Final | Recovery::Missing => {
+            Err(failure) if failure.recovery() == Recovery::Away => Err(failure.unknown()),
+            // Conflicts count too: they are frequent if the database's default isolation level is stricter.
+            Err(failure) => {
                 *lock(&shortcuts.paused_until) = self.client.clock.now().after(PAUSE);
                 tracing::debug!(
                     target: "leasehold_sql::pool",
                     why = failure.message(),
                     "the server refused a statement: using full transactions for a while"
                 );
+                Ok(Vec::new())
             }
         }
-        Ok(Vec::new())
     }
 }
 
