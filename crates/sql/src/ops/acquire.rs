@@ -68,7 +68,7 @@ impl<D: Database> Context<D> {
             return Err(Failure::invalid_data("wrong response type"));
         };
         self.cleanup_if_due().await;
-        Ok(result)
+        Ok(*result)
     }
 
     /// Claims all locks or none. The inner error is a rejection by the queue state machine.

@@ -34,7 +34,7 @@ pub(crate) enum Request {
 /// The result of an operation.
 #[derive(Debug)]
 pub(crate) enum Response {
-    Claimed(Result<TimedStatus, Rejection>),
+    Claimed(Box<Result<TimedStatus, Rejection>>),
     Released(Release),
 }
 
@@ -77,10 +77,10 @@ impl Request {
         match self {
             Self::Claim { claim, allowance, offer, .. } => {
                 let state = queue.claim_with_allowance(at, claim, *allowance, counter, None);
-                Response::Claimed(state.map(|state| {
+                Response::Claimed(Box::new(state.map(|state| {
                     set_contact(queue, claim.id, Contact { listener_id, offer: *offer });
                     TimedStatus::new(queue, claim.id, state, at, counter.last)
-                }))
+                })))
             }
             Self::Release { name, id, mode, .. } => {
                 let released = queue.release(at.boot, *id, mode.clone());

@@ -123,7 +123,7 @@ impl<D: Database> Context<D> {
         let state = State::Waiting { ahead: Some(ahead), retry_after: Some(retry_after) };
         let Some(last_token) = row.maybe_int()?.map(i64::unsigned_abs) else { return Ok(None) };
         let (status, valid_for) = (status(claim, state, now), retry_after.min(MAX_WAITER_POLL));
-        Ok(Some(Response::Claimed(Ok(TimedStatus { status, valid_for, last_token }))))
+        Ok(Some(Response::Claimed(Box::new(Ok(TimedStatus { status, valid_for, last_token })))))
     }
 
     async fn hand_off(
@@ -183,7 +183,7 @@ fn granted(claim: &Claim, token: Token) -> Response {
     let grant = Grant { token, tokens: claim.tokens.max(1), ttl: claim.ttl };
     let status = status(claim, State::Granted(grant), token.get());
     let last_token = token.get() + u64::from(grant.tokens - 1);
-    Response::Claimed(Ok(TimedStatus { status, valid_for: Duration::ZERO, last_token }))
+    Response::Claimed(Box::new(Ok(TimedStatus { status, valid_for: Duration::ZERO, last_token })))
 }
 
 fn status(claim: &Claim, state: State, now: u64) -> ClaimStatus {
