@@ -6,6 +6,7 @@
 mod client;
 mod cluster;
 mod config;
+pub mod shared;
 
 use std::collections::{BTreeMap, BTreeSet};
 

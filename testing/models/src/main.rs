@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, ValueEnum};
 use leasehold_models::cohort::{self, CohortModel};
+use leasehold_models::etcd::shared::{self, SharedLeases};
 use leasehold_models::etcd::{self, Etcd};
 use leasehold_models::fresh::{self, Fresh};
 use leasehold_models::guard::{self, GuardModel};
@@ -100,6 +101,13 @@ fn check_etcd(budget: &Budget) -> bool {
         budget.walk("etcd", with_wrong_revoke, Etcd::with_wrong_revoke(), &[etcd::REVOKED_BY_DEPOSED_LEADER]);
     for mutant in etcd::Mutant::ALL {
         passed &= budget.detects(mutant, Etcd::for_mutant(mutant));
+    }
+    passed &= budget.search("etcd", "two clients on shared leases", SharedLeases::small(None));
+    let required = [shared::SETTLED, shared::HANDED_OFF, shared::RECOVERED];
+    passed &=
+        budget.walk("etcd", "three clients on shared leases, at random", SharedLeases::large(), &required);
+    for mutant in shared::Mutant::ALL {
+        passed &= budget.detects(mutant, SharedLeases::small(Some(mutant)));
     }
     passed
 }

@@ -1,0 +1,364 @@
+//! Models first attempts on etcd, whose keys share leases and whose grants leave no tombstone.
+//!
+//! Nobody refreshes or revokes a shared lease, so it is represented by the time at which it ends. Elections only
+//! postpone that. Each client has one claim, and a lost message is one that is never delivered.
+
+mod server;
+
+use std::collections::BTreeSet;
+
+use leasehold_core::BootTime;
+use stateright::{Model, Property};
+
+use self::server::{Reply, Request, Server};
+use crate::clock::{at, holds_until};
+
+/// Coverage property: a first attempt is granted, and released without a tombstone.
+pub const SETTLED: &str = "a lease is released without a tombstone";
+/// Coverage property: a waiter on a shared lease is granted the lock.
+pub const HANDED_OFF: &str = "a waiter on a shared lease is granted the lock";
+/// Coverage property: a grant whose reply was lost is persisted and repeated.
+pub const RECOVERED: &str = "a grant is recovered after an unknown outcome";
+
+const TTL: u8 = 3;
+const WAITER_TTL: u8 = 2;
+const SHORT_GRANT: u8 = 1;
+/// How long a shared lease takes new keys.
+const WINDOW: u8 = 1;
+
+/// A deliberate protocol bug that the model checker must detect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Mutant {
+    /// A shared lease takes new keys after its window.
+    UsesOldLease,
+    /// One transaction has two claims for the same name.
+    RepeatsNameInBatch,
+    /// A first attempt does not check the tombstone.
+    IgnoresTombstone,
+    /// A first attempt that the connection sent twice counts as answered.
+    TrustsResentRequest,
+    /// Persisting writes no tombstone.
+    PersistsWithoutTombstone,
+    /// A waiter's key uses the lease of holders.
+    WaitsOnHolderLease,
+    /// A waiter refreshes the shared lease instead of moving its key.
+    RefreshesSharedLease,
+    /// A waiter's move to its own lease does not check the tombstone.
+    MovesWithoutTombstoneCheck,
+    /// A grant to a waiter leaves the key on the lease that it has.
+    GrantKeepsOldLease,
+}
+
+impl Mutant {
+    /// All mutants.
+    pub const ALL: [Self; 9] = [
+        Self::UsesOldLease,
+        Self::RepeatsNameInBatch,
+        Self::IgnoresTombstone,
+        Self::TrustsResentRequest,
+        Self::PersistsWithoutTombstone,
+        Self::WaitsOnHolderLease,
+        Self::RefreshesSharedLease,
+        Self::MovesWithoutTombstoneCheck,
+        Self::GrantKeepsOldLease,
+    ];
+}
+
+/// The model's configuration and bounds.
+#[derive(Debug, Clone)]
+pub struct SharedLeases {
+    clients: u8,
+    /// Maximum refreshes, renewals and requests for a turn, per client.
+    requests: u8,
+    /// Maximum timeouts, resent requests and cancellations.
+    faults: u8,
+    horizon: u8,
+    mutant: Option<Mutant>,
+}
+
+impl SharedLeases {
+    /// Returns a two-client configuration for breadth-first search, which also exposes every mutant.
+    #[must_use]
+    pub fn small(mutant: Option<Mutant>) -> Self {
+        Self { clients: 2, requests: 2, faults: 1, horizon: 6, mutant }
+    }
+
+    /// Returns a three-client configuration for random walks.
+    #[must_use]
+    pub fn large() -> Self {
+        Self { clients: 3, requests: 4, faults: 3, horizon: 12, mutant: None }
+    }
+
+    fn is(&self, mutant: Mutant) -> bool {
+        self.mutant == Some(mutant)
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Phase {
+    Idle,
+    /// The first attempt is unanswered.
+    Trying {
+        resent: bool,
+    },
+    Persisting,
+    Repeating,
+    Waiting {
+        created: u8,
+    },
+    Holding {
+        created: u8,
+        until: BootTime,
+        settled: bool,
+    },
+    Ending,
+    Done,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct Client {
+    phase: Phase,
+    requests: u8,
+    /// When it last sent a request.
+    active: u8,
+}
+
+/// The global state of the model.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct World {
+    time: u8,
+    server: Server,
+    clients: Vec<Client>,
+    requests: BTreeSet<(u8, Request)>,
+    replies: BTreeSet<(u8, Reply)>,
+    faults: u8,
+    covered: BTreeSet<&'static str>,
+}
+
+/// A state transition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Event(Step);
+
+/// What happens in a transition. The first field, if any, is a client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Step {
+    /// A second passes.
+    Tick,
+    /// A client sends its first attempt, on shared leases of this age.
+    Acquire(u8, u8),
+    /// A waiter asks for its turn, on a shared lease of this age.
+    Turn(u8, u8),
+    /// A waiter or holder moves its key to its own lease, or refreshes that.
+    Refresh(u8),
+    /// The connection sends a first attempt again.
+    Resend(u8, Request),
+    /// A client stops waiting for the reply to its first attempt.
+    TimeOut(u8),
+    /// A client releases or cancels its claim.
+    End(u8),
+    /// A request arrives.
+    Execute(u8, Request),
+    /// All first attempts in flight arrive as one transaction.
+    ExecuteTogether,
+    /// A reply arrives.
+    Receive(u8, Reply),
+}
+
+impl World {
+    fn send(&mut self, id: u8, request: Request, phase: Phase) {
+        let client = &mut self.clients[usize::from(id)];
+        (client.phase, client.active) = (phase, self.time);
+        self.requests.insert((id, request));
+    }
+
+    fn holders(&self) -> usize {
+        let holds =
+            |client: &&Client| matches!(client.phase, Phase::Holding { until, .. } if at(self.time) < until);
+        self.clients.iter().filter(holds).count()
+    }
+}
+
+impl SharedLeases {
+    fn act(&self, world: &mut World, id: u8, event: Step) {
+        let (sent, phase) = (world.time, world.clients[usize::from(id)].phase);
+        let is_repeat = matches!(event, Step::Turn(..) | Step::Refresh(_));
+        world.clients[usize::from(id)].requests += u8::from(is_repeat);
+        match (event, phase) {
+            (Step::Acquire(_, age), _) => {
+                let held_until = sent - age + TTL + WINDOW;
+                let waits_until =
+                    if self.is(Mutant::WaitsOnHolderLease) { held_until } else { sent - age + WAITER_TTL };
+                let request = Request::Fresh { sent, held_until, waits_until, copy: false };
+                world.send(id, request, Phase::Trying { resent: false });
+            }
+            (Step::Turn(_, age), Phase::Waiting { created }) => {
+                world.send(id, Request::Turn { sent, created, ends: sent - age + WAITER_TTL }, phase);
+            }
+            (Step::Refresh(_), Phase::Waiting { created }) => {
+                world.send(id, Request::Refresh { created, ends: sent + WAITER_TTL }, phase);
+            }
+            (Step::Refresh(_), Phase::Holding { created, .. }) => {
+                world.send(id, Request::Renew { sent, created }, phase);
+            }
+            (Step::Resend(_, Request::Fresh { sent, held_until, waits_until, .. }), _) => {
+                world.faults -= 1;
+                let request = Request::Fresh { sent, held_until, waits_until, copy: true };
+                world.send(id, request, Phase::Trying { resent: !self.is(Mutant::TrustsResentRequest) });
+            }
+            (Step::TimeOut(_), _) => {
+                world.faults -= 1;
+                world.send(id, Request::Persist, Phase::Persisting);
+            }
+            (Step::End(_), Phase::Holding { settled: true, .. }) => {
+                world.covered.insert(SETTLED);
+                world.send(id, Request::Delete, Phase::Ending);
+            }
+            (Step::End(_), _) => {
+                world.faults -= u8::from(!matches!(phase, Phase::Holding { .. }));
+                world.send(id, Request::Release, Phase::Ending);
+            }
+            _ => {}
+        }
+    }
+
+    fn receive(&self, world: &mut World, id: u8, reply: Reply) {
+        let phase = world.clients[usize::from(id)].phase;
+        let holding =
+            |created, sent, ttl, settled| Phase::Holding { created, until: holds_until(sent, ttl), settled };
+        world.clients[usize::from(id)].phase = match (phase, reply) {
+            (Phase::Trying { resent: true }, _) => {
+                return world.send(id, Request::Persist, Phase::Persisting);
+            }
+            (Phase::Trying { .. }, Reply::Granted { created, sent }) => holding(created, sent, TTL, true),
+            (Phase::Trying { .. }, Reply::Queued { created }) => Phase::Waiting { created },
+            (Phase::Persisting, Reply::Persisted) => {
+                return world.send(id, Request::Repeat, Phase::Repeating);
+            }
+            (Phase::Repeating, Reply::Repeated { created, ends }) => {
+                world.covered.insert(RECOVERED);
+                holding(created, 0, ends, false)
+            }
+            (Phase::Waiting { created }, Reply::Turn { sent }) => {
+                world.covered.insert(HANDED_OFF);
+                holding(created, sent, SHORT_GRANT, false)
+            }
+            (Phase::Holding { created, settled, .. }, Reply::Renewed { sent }) => {
+                holding(created, sent, TTL, settled)
+            }
+            (Phase::Repeating, Reply::Spent) | (Phase::Ending, Reply::Ended) => Phase::Done,
+            _ => phase,
+        };
+    }
+}
+
+impl Model for SharedLeases {
+    type State = World;
+    type Action = Event;
+
+    fn init_states(&self) -> Vec<World> {
+        vec![World {
+            time: WINDOW + 1,
+            server: Server::default(),
+            clients: vec![Client { phase: Phase::Idle, requests: 0, active: 0 }; self.clients.into()],
+            requests: BTreeSet::new(),
+            replies: BTreeSet::new(),
+            faults: self.faults,
+            covered: BTreeSet::new(),
+        }]
+    }
+
+    fn actions(&self, world: &World, actions: &mut Vec<Event>) {
+        let mut events = Vec::new();
+        events.extend((world.time < self.horizon).then_some(Step::Tick));
+        events.extend(world.replies.iter().map(|&(id, reply)| Step::Receive(id, reply)));
+        events.extend(self.is(Mutant::RepeatsNameInBatch).then_some(Step::ExecuteTogether));
+        let may_fail = world.faults > 0;
+        for &(id, request) in &world.requests {
+            events.push(Step::Execute(id, request));
+            if may_fail && matches!(world.clients[usize::from(id)].phase, Phase::Trying { .. }) {
+                events.push(Step::Resend(id, request));
+            }
+        }
+        let ages = 0..=WINDOW + u8::from(self.is(Mutant::UsesOldLease));
+        for (id, client) in (0..).zip(&world.clients) {
+            let may_repeat = client.requests < self.requests;
+            match client.phase {
+                Phase::Idle => events.extend(ages.clone().map(|age| Step::Acquire(id, age))),
+                Phase::Trying { .. } if may_fail => events.extend([Step::TimeOut(id), Step::End(id)]),
+                Phase::Waiting { .. } => {
+                    if may_repeat {
+                        events.extend(ages.clone().map(|age| Step::Turn(id, age)).chain([Step::Refresh(id)]));
+                    }
+                    events.extend(may_fail.then_some(Step::End(id)));
+                }
+                Phase::Holding { .. } => {
+                    events.extend(may_repeat.then_some(Step::Refresh(id)).into_iter().chain([Step::End(id)]));
+                }
+                _ => {}
+            }
+        }
+        actions.extend(events.into_iter().map(Event));
+    }
+
+    fn next_state(&self, world: &World, Event(event): Event) -> Option<World> {
+        let mut world = world.clone();
+        match event {
+            Step::Tick => {
+                world.time += 1;
+                world.server.expire(world.time);
+            }
+            Step::Execute(id, request) => {
+                world.requests.remove(&(id, request));
+                let was_empty = world.server.keys.is_empty();
+                let reply = world.server.execute(self, world.time, id, request, was_empty);
+                world.replies.extend(reply.map(|reply| (id, reply)));
+            }
+            Step::ExecuteTogether => {
+                let was_empty = world.server.keys.is_empty();
+                let is_fresh = |(_, request): &(u8, Request)| matches!(request, Request::Fresh { .. });
+                let batch: BTreeSet<_>;
+                (batch, world.requests) = world.requests.into_iter().partition(is_fresh);
+                for (id, request) in batch {
+                    let reply = world.server.execute(self, world.time, id, request, was_empty);
+                    world.replies.extend(reply.map(|reply| (id, reply)));
+                }
+            }
+            Step::Receive(id, reply) => {
+                world.replies.remove(&(id, reply));
+                self.receive(&mut world, id, reply);
+            }
+            Step::Acquire(id, _)
+            | Step::Turn(id, _)
+            | Step::Refresh(id)
+            | Step::Resend(id, _)
+            | Step::TimeOut(id)
+            | Step::End(id) => self.act(&mut world, id, event),
+        }
+        Some(world)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always("one holds it", |_, world: &World| world.holders() <= 1),
+            Property::always("a holder's key lasts as long as its lease", |_, world: &World| {
+                (0..).zip(&world.clients).all(|(id, client)| match client.phase {
+                    Phase::Holding { until, .. } if at(world.time) < until => {
+                        world.server.keys.iter().any(|key| key.id == id && until <= at(key.ends))
+                    }
+                    _ => true,
+                })
+            }),
+            Property::always("tokens rise", |_, world: &World| !world.server.token_fell),
+            Property::always("ended claims stay gone", |_, world: &World| {
+                world.server.keys.iter().all(|key| world.clients[usize::from(key.id)].phase != Phase::Done)
+            }),
+            Property::always("a silent waiter's entry expires", |_, world: &World| {
+                let mut entries = world.server.keys.iter().filter(|key| !key.granted);
+                entries.all(|key| key.ends <= world.clients[usize::from(key.id)].active + WAITER_TTL)
+            }),
+            Property::sometimes(SETTLED, |_, world: &World| world.covered.contains(SETTLED)),
+            Property::sometimes(HANDED_OFF, |_, world: &World| world.covered.contains(HANDED_OFF)),
+            Property::sometimes(RECOVERED, |_, world: &World| world.covered.contains(RECOVERED)),
+        ]
+    }
+}
