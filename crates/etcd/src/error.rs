@@ -37,6 +37,8 @@ pub(crate) enum Category {
     Compacted,
     /// The stored data exceeds a limit on what this client reads.
     TooLarge,
+    /// The transaction exceeds the cluster's limit on operations.
+    TooManyOperations,
 }
 
 /// The classification of server errors whose message contains `pattern`.
@@ -184,7 +186,7 @@ const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         pattern: "too many operations",
         kind: StoreErrorKind::Protocol,
-        category: Category::Other,
+        category: Category::TooManyOperations,
         effect: NONE,
         message: "the transaction has too many operations for this cluster",
         help: "raise its --max-txn-ops",
@@ -254,6 +256,11 @@ impl Failure {
     pub(crate) fn is_transport(&self) -> bool {
         let status = self.source.as_ref().and_then(|source| source.downcast_ref::<Status>());
         status.is_some_and(|status| !status.message().starts_with("etcdserver:"))
+    }
+
+    /// Whether the cluster received the request and did not execute it.
+    pub(crate) fn is_refusal(&self) -> bool {
+        !self.is_unknown() && self.category != Category::NotConnected
     }
 
     /// Whether the cluster has no space left.

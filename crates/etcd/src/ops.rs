@@ -5,5 +5,6 @@ mod confirm;
 mod cooldown;
 pub(crate) mod inspect;
 pub(crate) mod list;
+pub(crate) mod persist;
 pub(crate) mod release;
 pub(crate) mod renew;

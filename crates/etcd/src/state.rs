@@ -1,13 +1,13 @@
 //! Lock state: the queue as read from the cluster, and this client's own claims and waiters.
 
 pub(crate) mod claims;
+mod hints;
+pub(crate) mod leases;
 pub(crate) mod queue;
-pub(crate) mod tombstones;
 pub(crate) mod waiters;
 
 use std::collections::btree_set;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 
 use leasehold_core::store_support::Listings;
 use leasehold_core::{Clock, Error, LockName, Op, Result as StoreResult};
@@ -17,7 +17,8 @@ use crate::conn::Connection;
 use crate::error::Failure;
 use crate::schema::keys::LockKeys;
 use crate::state::claims::LocalClaims;
-use crate::state::tombstones::TombstoneLeases;
+use crate::state::hints::{BatchLimit, Contention};
+use crate::state::leases::SharedLeases;
 use crate::state::waiters::Waiters;
 
 /// What the operations of one store share.
@@ -26,9 +27,9 @@ pub(crate) struct Context {
     pub(crate) conn: Arc<Connection>,
     pub(crate) waiters: Arc<Waiters>,
     pub(crate) claims: LocalClaims,
-    pub(crate) tombstones: TombstoneLeases,
-    /// The number of consecutive claims that found an empty queue.
-    pub(crate) empty_streak: AtomicUsize,
+    pub(crate) leases: SharedLeases,
+    pub(crate) contention: Contention,
+    pub(crate) batch_limit: BatchLimit,
     pub(crate) listings: Listings<btree_set::IntoIter<LockName>>,
     pub(crate) clock: Clock,
 }
@@ -36,10 +37,17 @@ pub(crate) struct Context {
 impl Context {
     pub(crate) fn new(settings: Settings, clock: Clock) -> StoreResult<Self> {
         let conn = Arc::new(Connection::new(&settings)?);
-        let waiters = Arc::new(Waiters::new(&settings.prefix));
-        let (claims, tombstones) = (LocalClaims::default(), TombstoneLeases::default());
-        let (empty_streak, listings) = (AtomicUsize::new(0), Listings::default());
-        Ok(Self { settings, conn, waiters, claims, tombstones, empty_streak, listings, clock })
+        Ok(Self {
+            waiters: Arc::new(Waiters::new(&settings.prefix)),
+            claims: LocalClaims::default(),
+            leases: SharedLeases::new(conn.clone(), clock.clone()),
+            contention: Contention::default(),
+            batch_limit: BatchLimit::default(),
+            listings: Listings::default(),
+            settings,
+            conn,
+            clock,
+        })
     }
 
     pub(crate) fn keys(&self, name: &LockName) -> LockKeys {

@@ -8,19 +8,21 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Expiry, Fencing,
-    Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Op, Owner, Queueing, Reach, Record,
-    RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreUrl,
-    SuspectedLoss, TokenSource, Wake, Watch,
+    Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner, Queueing,
+    Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot, Store,
+    StoreUrl, SuspectedLoss, TokenSource, Wake, Watch,
 };
 
 use crate::config::Settings;
 use crate::doctor::{baseline, checkup, greet, ping};
 use crate::ledger::{append_record, create_marker, delete_marker, read_markers, read_records};
 use crate::ops::acquire::batch::submit_batch;
-use crate::ops::acquire::submit_claim;
+use crate::ops::acquire::fresh::submit_fresh;
+use crate::ops::acquire::{ClaimRequest, submit_claim};
 use crate::ops::inspect::read_snapshot;
 use crate::ops::list::list_names;
-use crate::ops::release::{end_cooldowns, release_claim};
+use crate::ops::persist::persist_claim;
+use crate::ops::release::{end_cooldowns, release_claim, release_settled};
 use crate::ops::renew::renew_lease;
 use crate::state::Context;
 use crate::watch::{wait_for_change, wait_for_end, wait_for_turn};
@@ -77,10 +79,16 @@ impl Store for EtcdStore {
     }
 
     async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        let outcome = submit_claim(&self.0, claim, allowance)
-            .await
-            .map_err(self.0.error_for(Op::Claim, Some(&claim.name)))?;
-        outcome.map_err(|rejection| rejection.into_error(&self.0.settings.label, claim))
+        let request = ClaimRequest { allowance, ..ClaimRequest::new(&self.0, claim) };
+        request.public_result(&self.0, submit_claim(&self.0, &request).await)
+    }
+
+    async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
+        submit_fresh(&self.0, claims, on_result).await;
+    }
+
+    async fn persist(&self, claim: &Claim) -> Result<()> {
+        persist_claim(&self.0, claim).await.map_err(self.0.error_for(Op::Claim, Some(&claim.name)))
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
@@ -107,6 +115,10 @@ impl Store for EtcdStore {
         release_claim(&self.0, name, id, &release_mode)
             .await
             .map_err(self.0.error_for(Op::Release, Some(name)))
+    }
+
+    async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
+        release_settled(&self.0, leases, on_result).await;
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {

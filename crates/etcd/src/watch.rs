@@ -1,5 +1,7 @@
-//! Waits for a lock to change. One etcd watch per client delivers the events for all locks.
+//! Waits for a lock to change. An exclusive waiter watches its predecessor, and one watch per client delivers the
+//! events for everything else.
 
+mod predecessor;
 pub(crate) mod stream;
 
 use std::time::Duration;
@@ -12,7 +14,8 @@ use crate::schema::value::ClaimValue;
 use crate::state::Context;
 use crate::state::queue::{read_queue, read_queue_for_claim};
 use crate::state::waiters::{Waiter, WaiterState};
-use crate::watch::stream::open_watch;
+use crate::watch::predecessor::follow;
+use crate::watch::stream::{open_watch, start_watch};
 
 /// The poll interval for holders and observers, as a fallback for the watch.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -22,11 +25,25 @@ pub(crate) async fn wait_for_turn(cx: &Context, keys: &LockKeys, id: ClaimId) ->
     let Context { waiters, clock, .. } = cx;
     // The queue entry expires unless the caller resubmits its claim by then.
     let deadline = clock.now().after(WAITER_TTL);
-    open_watch(cx).await?;
+    start_watch(cx);
     loop {
         match waiters.state(&keys.queue, id) {
             None | Some(WaiterState::Ready { .. }) => return Ok(()),
-            Some(WaiterState::Stale { own, mode }) => {
+            Some(WaiterState::Stale { own, mode, predecessor, notify }) => {
+                if let Some(predecessor) = predecessor
+                    && let Ok(_permit) = waiters.followers.try_acquire()
+                {
+                    tokio::select! {
+                        first = follow(&cx.conn, &predecessor) => if first? {
+                            waiters.set_ready(&keys.queue, id, true);
+                            return Ok(());
+                        },
+                        () = notify.notified() => continue,
+                        () = clock.sleep_until(deadline) => return Ok(()),
+                    }
+                } else {
+                    open_watch(cx).await?;
+                }
                 let view = read_queue(&cx.conn, keys).await?;
                 let position_of = |key: &Vec<u8>| view.entries.iter().position(|entry| entry.key == *key);
                 let ahead = match own.as_ref().map(position_of) {
@@ -35,6 +52,7 @@ pub(crate) async fn wait_for_turn(cx: &Context, keys: &LockKeys, id: ClaimId) ->
                     Some(None) => return Ok(()),
                 };
                 if view.no_cooldown() && admit(&view.modes(ahead), mode) == Verdict::Admit {
+                    waiters.set_ready(&keys.queue, id, ahead == 0);
                     return Ok(());
                 }
                 waiters.register(&keys.queue, id, Waiter::new(&view, own, ahead, mode));

@@ -100,7 +100,7 @@ impl Connection {
     }
 
     /// Grants a lease. Returns `None` and changes nothing if the id already exists.
-    pub(crate) async fn grant_new(&self, id: i64, ttl: Duration) -> Result<Option<EtcdLease>> {
+    async fn grant_new(&self, id: i64, ttl: Duration) -> Result<Option<EtcdLease>> {
         let message = LeaseGrantRequest { ttl: whole_seconds(ttl).max(1), id };
         let call = self.call(message, |channel, request| {
             Box::pin(async move { LeaseClient::new(channel).lease_grant(request).await })
@@ -255,6 +255,16 @@ impl TxnResult {
         match self.responses.next().and_then(|response| response.response) {
             Some(OpResponse::ResponseRange(range)) => Ok(range.kvs),
             _ => Err(Failure::malformed("a transaction has no range result")),
+        }
+    }
+
+    /// Returns the result of the next operation, which is a nested transaction.
+    pub(crate) fn nested(&mut self) -> Result<Self> {
+        match self.responses.next().and_then(|response| response.response) {
+            Some(OpResponse::ResponseTxn(txn)) => {
+                Ok(Self { succeeded: txn.succeeded, responses: txn.responses.into_iter(), ..*self })
+            }
+            _ => Err(Failure::malformed("a transaction has no nested result")),
         }
     }
 

@@ -3,7 +3,7 @@
 use crate::conn::proto::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::conn::proto::range_request::{SortOrder, SortTarget};
 use crate::conn::proto::request_op::Request as OpRequest;
-use crate::conn::proto::{Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp};
+use crate::conn::proto::{Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 
 /// Requires that the key does not exist.
 pub(crate) fn absent(key: &[u8]) -> Compare {
@@ -90,4 +90,9 @@ pub(crate) fn delete_range(first: &[u8], end: &[u8]) -> RequestOp {
 pub(crate) fn delete(key: &[u8]) -> RequestOp {
     let request = DeleteRangeRequest { key: key.to_vec(), prev_kv: true, ..DeleteRangeRequest::default() };
     RequestOp { request: Some(OpRequest::RequestDeleteRange(request)) }
+}
+
+/// Builds an operation that runs a transaction. Its conditions see the state before the outermost one.
+pub(crate) fn nested(txn: TxnRequest) -> RequestOp {
+    RequestOp { request: Some(OpRequest::RequestTxn(txn)) }
 }

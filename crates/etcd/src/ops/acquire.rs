@@ -2,37 +2,39 @@
 //! true.
 
 pub(crate) mod batch;
-mod optimistic;
+pub(crate) mod fresh;
 
 use std::time::Duration;
 
 use leasehold_core::store_support::{claim_status, mode_conflict};
 use leasehold_core::{
-    BootTime, Claim, ClaimStatus, Grant, QueuePolicy, Rejection, SHORT_GRANT, State, StoreErrorKind, Verdict,
-    WAITER_TTL, admit, fault,
+    BootTime, Claim, ClaimStatus, Grant, LockDelay, Op, QueuePolicy, Rejection, Result as StoreResult,
+    SHORT_GRANT, State, StoreErrorKind, Verdict, WAITER_TTL, admit, fault,
 };
 
 use crate::conn::client::{EtcdLease, is_confirmed};
 use crate::conn::proto::{Compare, TxnRequest};
-use crate::conn::txn::{absent, created_at, none_created_after, put};
-use crate::error::{Category, Failure, Result};
-use crate::ops::acquire::optimistic::{count_empty_queue, try_optimistic};
+use crate::conn::txn::{absent, created_at, none_created_after, none_created_before, put};
+use crate::error::{Failure, Result};
 use crate::ops::confirm::{confirmed_ttl, refresh_and_confirm};
 use crate::ops::cooldown::{no_new_cooldown, prepare_deferred_cooldowns, revoke_deferred_leases};
 use crate::schema::keys::{ClaimKeys, LockKeys};
 use crate::schema::value::ClaimValue;
 use crate::state::Context;
-use crate::state::claims::{LocalGrant, Position};
+use crate::state::claims::{EntryLease, LocalGrant, Position};
+use crate::state::leases::{WAITER_WINDOW, tombstone_ttl};
 use crate::state::queue::{
     QueueView, active_cooldown, read_queue_for_claim, read_queue_ops, token_from_revision,
 };
-use crate::state::tombstones::tombstone_ttl;
-use crate::state::waiters::Waiter;
+use crate::state::waiters::{Waiter, WaiterState};
 use crate::watch::stream::start_watch;
 
 /// How many times a claim is evaluated again after concurrent changes to the queue. Queued claims cannot be
 /// overtaken, so only a non-waiting claim under heavy contention can reach this limit.
 const MAX_ATTEMPTS: usize = 16;
+
+/// A claim's status, or the reason why it is not accepted.
+pub(crate) type Outcome = Result<ClaimStatus, Rejection>;
 
 /// The context of a claim request in progress.
 pub(crate) struct ClaimRequest<'a> {
@@ -61,82 +63,130 @@ impl<'a> ClaimRequest<'a> {
             allowance: Duration::ZERO,
         }
     }
+
+    /// Converts the request's result to the one that the caller gets.
+    pub(crate) fn public_result(&self, cx: &Context, outcome: Result<Outcome>) -> StoreResult<ClaimStatus> {
+        let outcome = outcome.map_err(cx.error_for(Op::Claim, Some(&self.claim.name)))?;
+        outcome.map_err(|rejection| rejection.into_error(&cx.settings.label, self.claim))
+    }
 }
 
 /// Submits or resubmits a claim and returns its status.
-pub(crate) async fn submit_claim(
-    cx: &Context,
-    claim: &Claim,
-    allowance: Duration,
-) -> Result<Result<ClaimStatus, Rejection>> {
-    let request = ClaimRequest { allowance, ..ClaimRequest::new(cx, claim) };
+pub(crate) async fn submit_claim(cx: &Context, request: &ClaimRequest<'_>) -> Result<Outcome> {
+    let ClaimRequest { claim, keys, own, .. } = request;
     let Context { conn, claims, .. } = cx;
     let known = claims.get(claim.id);
+    let waiting = known.as_ref().filter(|local| local.granted.is_none());
     // Resubmitting a claim refreshes its queue entry.
-    let mut refreshed_lease: Option<EtcdLease> = None;
-    let mut view = match try_optimistic(cx, &request, known.as_ref()).await? {
-        Some(Step::Done(status)) => return Ok(Ok(status)),
-        Some(Step::Retry(Some(view))) => view,
-        _ if known.as_ref().is_some_and(|local| local.has_waiter_lease && local.granted.is_none()) => {
-            let (refreshed, view) = tokio::join!(
-                conn.keep_alive(request.own.waiter_lease),
-                read_queue_for_claim(conn, &request.keys, &request.own)
-            );
+    let mut refreshed_lease = None;
+    let step = match waiting.and_then(|local| local.position) {
+        Some(position) => resume_at(cx, request, position, &mut refreshed_lease).await?,
+        None => Step::Retry(None),
+    };
+    let view = match step {
+        Step::Done(status) => return Ok(Ok(status)),
+        Step::Retry(Some(view)) => view,
+        Step::Retry(None) if waiting.is_some_and(|local| local.has_waiter_lease) => {
+            let (refreshed, view) =
+                tokio::join!(conn.keep_alive(own.waiter_lease), read_queue_for_claim(conn, keys, own));
             refreshed_lease = refreshed?;
             view?
         }
-        _ => read_queue_for_claim(conn, &request.keys, &request.own).await?,
+        Step::Retry(None) => read_queue_for_claim(conn, keys, own).await?,
     };
     if known.is_none() {
-        count_empty_queue(cx, &view);
+        cx.contention.record(!view.entries.is_empty() || !view.no_cooldown());
     }
+    evaluate(cx, request, view, refreshed_lease).await
+}
+
+/// Takes a waiter's next step without reading the queue first, if the watch shows what that step is. A wrong
+/// guess only costs time, because the write is conditional and reads the queue.
+async fn resume_at(
+    cx: &Context,
+    request: &ClaimRequest<'_>,
+    position: Position,
+    refreshed_lease: &mut Option<EtcdLease>,
+) -> Result<Step> {
+    let ClaimRequest { claim, keys, started, .. } = request;
+    if position.mode != claim.share || claim.aftermath != LockDelay::NONE {
+        return Ok(Step::Retry(None));
+    }
+    match (cx.waiters.state(&keys.queue, claim.id), position.lease) {
+        (_, EntryLease::Own { refreshed, .. })
+            if started.since(refreshed) > WAITER_WINDOW && !fault!("etcd_turn_by_an_old_place") =>
+        {
+            Ok(Step::Retry(None))
+        }
+        (Some(WaiterState::Ready { first: true }), _) => {
+            let first = none_created_before(&keys.queue, &keys.end, position.created);
+            acquire_queued(cx, request, &QueueView::default(), Some(first), position).await
+        }
+        (Some(WaiterState::Ready { .. }), _) | (_, EntryLease::Own { .. }) => Ok(Step::Retry(None)),
+        (_, EntryLease::Shared) => enqueue(cx, request, Some(position.created), refreshed_lease).await,
+    }
+}
+
+/// Applies the admission rule to `view` and acts on the result, until the claim's status is known.
+/// `refreshed_lease` is a waiting lease that this request has already obtained or refreshed.
+async fn evaluate(
+    cx: &Context,
+    request: &ClaimRequest<'_>,
+    mut view: QueueView,
+    mut refreshed_lease: Option<EtcdLease>,
+) -> Result<Outcome> {
+    let ClaimRequest { claim, keys, own, started, .. } = request;
+    let Context { conn, claims, .. } = cx;
     for _ in 0..MAX_ATTEMPTS {
-        let found = view.find_claim(&request.own, claim.id)?;
-        let (ahead, queued_at) = match found {
+        let (ahead, position) = match view.find_claim(own, claim.id)? {
             Some((_, entry, value)) if value.is_granted() && value.mode == claim.share => {
-                return Ok(Ok(repeat_grant(cx, &request, entry.lease, entry.created).await?));
+                return Ok(Ok(repeat_grant(cx, request, entry.lease, entry.created).await?));
             }
-            Some((index, entry, value)) => {
-                if value.mode != claim.share {
-                    return Ok(Err(Rejection::OtherShare { stands: value.mode }));
-                }
-                if refreshed_lease.is_none() {
-                    refreshed_lease = conn.keep_alive(request.own.waiter_lease).await?;
+            Some((_, _, value)) if value.mode != claim.share => {
+                return Ok(Err(Rejection::OtherShare { stands: value.mode }));
+            }
+            Some((index, entry, _)) => {
+                refreshed_lease = refreshed_lease.filter(|lease| lease.id == entry.lease);
+                let mut lease = EntryLease::Shared;
+                if entry.lease == own.waiter_lease {
                     if refreshed_lease.is_none() {
-                        view = read_queue_for_claim(conn, &request.keys, &request.own).await?;
-                        continue;
+                        refreshed_lease = conn.keep_alive(own.waiter_lease).await?;
                     }
+                    let Some(EtcdLease { term, .. }) = refreshed_lease else {
+                        view = read_queue_for_claim(conn, keys, own).await?;
+                        continue;
+                    };
+                    lease = EntryLease::Own { refreshed: *started, term };
                 }
-                (index, Some(entry.created))
+                (index, Some(Position { mode: claim.share, created: entry.created, lease }))
             }
             None if view.has_tombstone => return Ok(Ok(claim_status(claim.id, State::Spent))),
             None => (view.entries.len(), None),
         };
         let modes = view.modes(ahead);
         if let Some(rejection) = mode_conflict(&modes, claim.share) {
-            if queued_at.is_some() {
+            if position.is_some() {
                 // The conflicting claim arrived just before this one. A rejected claim must not stay in
                 // the queue.
-                withdraw(cx, &request).await?;
+                withdraw(cx, request).await?;
             }
             return Ok(Err(rejection));
         }
-        let admitted = admit(&modes, claim.share) == Verdict::Admit;
-        let next = match queued_at {
-            Some(created) if admitted && view.no_cooldown() => {
-                let term = refreshed_lease.and_then(|lease| lease.term);
-                acquire_queued(cx, &request, &view, None, created, term).await?
+        let admitted = admit(&modes, claim.share) == Verdict::Admit && view.no_cooldown();
+        let next = match position {
+            Some(position) if admitted => acquire_queued(cx, request, &view, None, position).await?,
+            None if admitted => acquire_free(cx, request, &view).await?,
+            None if claim.turn != QueuePolicy::Now => {
+                enqueue(cx, request, None, &mut refreshed_lease).await?
             }
-            None if admitted && view.no_cooldown() => acquire_free(cx, &request, &view).await?,
-            None if claim.turn != QueuePolicy::Now => enqueue(cx, &request, &mut refreshed_lease).await?,
+            Some(Position { created, .. }) if refreshed_lease.is_none() => {
+                enqueue(cx, request, Some(created), &mut refreshed_lease).await?
+            }
             _ => {
-                if let Some((created, EtcdLease { term, .. })) = queued_at.zip(refreshed_lease) {
-                    claims.set_position(
-                        claim.id,
-                        Position { mode: claim.share, created, refreshed: request.started, term },
-                    );
+                if let Some(position) = position {
+                    claims.set_position(claim.id, position);
                 }
-                return Ok(Ok(register_waiter(cx, &request, &view, queued_at.is_some(), ahead).await?));
+                return Ok(Ok(register_waiter(cx, request, &view, position.is_some(), ahead).await?));
             }
         };
         match next {
@@ -144,7 +194,7 @@ pub(crate) async fn submit_claim(
             Step::Retry(Some(next)) => view = next,
             Step::Retry(None) => {
                 refreshed_lease = None;
-                view = read_queue_for_claim(conn, &request.keys, &request.own).await?;
+                view = read_queue_for_claim(conn, keys, own).await?;
             }
         }
     }
@@ -169,28 +219,21 @@ async fn register_waiter(
     Ok(claim_status(claim.id, state))
 }
 
-/// Adds the claim to the queue and returns the resulting view.
+/// Adds the claim to the queue on its own waiting lease, or moves the entry that was `created` at that revision
+/// to this lease. Returns the resulting view.
 async fn enqueue(
     cx: &Context,
     request: &ClaimRequest<'_>,
+    created: Option<i64>,
     refreshed_lease: &mut Option<EtcdLease>,
 ) -> Result<Step> {
     let ClaimRequest { claim, keys, own, .. } = request;
-    let Context { conn, claims, .. } = cx;
+    let Context { conn, claims, leases, .. } = cx;
     // Record the lease before creating it, so that it is revoked even if the caller is cancelled.
     claims.update(claim.id, |local| local.has_waiter_lease = true);
     let etcd_lease = conn.grant(own.waiter_lease, WAITER_TTL.max(request.allowance)).await?;
-    let read_ops = read_queue_ops(keys, &own.tombstone);
-    let put_entry = put(&own.key, ClaimValue::waiting(claim).to_bytes(), etcd_lease.id);
-    let txn = TxnRequest {
-        compare: vec![absent(&own.key), absent(&own.tombstone)],
-        success: std::iter::once(put_entry).chain(read_ops.clone()).collect(),
-        failure: read_ops,
-    };
-    let mut result = match conn.txn(txn).await {
-        Ok(result) => result,
-        Err(failure) if failure.category() == Category::LeaseNotFound => return Ok(Step::Retry(None)),
-        Err(failure) => return Err(failure),
+    let Some(mut result) = leases.txn(enqueue_txn(request, created, etcd_lease.id)).await? else {
+        return Ok(Step::Retry(None));
     };
     if result.succeeded {
         result.skip();
@@ -199,33 +242,30 @@ async fn enqueue(
     QueueView::parse(keys, &mut result).map(|view| Step::Retry(Some(view)))
 }
 
+/// Builds the transaction that writes a queue entry and reads the queue. Every grant to a waiter writes the
+/// tombstone, so a late copy cannot overwrite one.
+fn enqueue_txn(request: &ClaimRequest<'_>, created: Option<i64>, lease: i64) -> TxnRequest {
+    let ClaimRequest { claim, keys, own, .. } = request;
+    let read_ops = read_queue_ops(keys, &own.tombstone);
+    let put_entry = put(&own.key, ClaimValue::waiting(claim).to_bytes(), lease);
+    TxnRequest {
+        compare: vec![created_at(&own.key, created.unwrap_or(0)), absent(&own.tombstone)],
+        success: std::iter::once(put_entry).chain(read_ops.clone()).collect(),
+        failure: read_ops,
+    }
+}
+
 /// Acquires a free lock, on the condition that no key has been added since `view` was read. Removed keys
 /// do not matter, because they cannot make the lock unavailable.
 async fn acquire_free(cx: &Context, request: &ClaimRequest<'_>, view: &QueueView) -> Result<Step> {
-    let ClaimRequest { claim, own, .. } = request;
-    let Context { conn, claims, tombstones, clock, .. } = cx;
+    let ClaimRequest { claim, keys, own, .. } = request;
+    let Context { conn, claims, leases, .. } = cx;
     claims.update(claim.id, |local| local.has_lease = true);
     // The tombstone lease is cached for later claims. A client's first claim requests both leases
     // concurrently.
-    let (etcd_lease, tombstone_lease) = tokio::join!(
-        conn.grant(own.lease, claim.ttl),
-        tombstones.lease(conn, clock, tombstone_ttl(claim.ttl))
-    );
-    let (etcd_lease, _) = (etcd_lease?, tombstone_lease?);
-    acquire_with_lease(cx, request, view, etcd_lease).await
-}
-
-/// Like `acquire_free`, with the etcd lease already granted.
-pub(crate) async fn acquire_with_lease(
-    cx: &Context,
-    request: &ClaimRequest<'_>,
-    view: &QueueView,
-    etcd_lease: EtcdLease,
-) -> Result<Step> {
-    let ClaimRequest { claim, keys, own, .. } = request;
-    let Context { conn, claims, tombstones, clock, .. } = cx;
-    let EtcdLease { id: lease, mut ttl, term, .. } = etcd_lease;
-    let tombstone_lease = tombstones.lease(conn, clock, tombstone_ttl(claim.ttl)).await?;
+    let (etcd_lease, tombstone_lease) =
+        tokio::join!(conn.grant(own.lease, claim.ttl), leases.for_tombstone(tombstone_ttl(claim.ttl)));
+    let (EtcdLease { id: lease, mut ttl, term, .. }, tombstone_lease) = (etcd_lease?, tombstone_lease?);
     let deferred = prepare_deferred_cooldowns(cx, claim, keys, own, lease, ttl).await?;
     let value = ClaimValue::waiting(claim).granted();
     let txn = TxnRequest {
@@ -243,7 +283,7 @@ pub(crate) async fn acquire_with_lease(
             .collect(),
         failure: read_queue_ops(keys, &own.tombstone),
     };
-    let Some(mut result) = tombstones.txn(conn, txn).await? else { return Ok(Step::Retry(None)) };
+    let Some(mut result) = leases.txn(txn).await? else { return Ok(Step::Retry(None)) };
     if result.succeeded {
         if !is_confirmed(term, result.term) {
             let Some(confirmed) = refresh_and_confirm(conn, own, own.lease, result.revision).await? else {
@@ -251,7 +291,7 @@ pub(crate) async fn acquire_with_lease(
             };
             ttl = confirmed;
         }
-        let granted = record_grant(cx, request, result.revision, ttl, false, value)?;
+        let granted = record_grant(cx, request, result.revision, ttl, false, lease)?;
         return Ok(Step::Done(claim_status(claim.id, State::Granted(granted))));
     }
     let view = QueueView::parse(keys, &mut result)?;
@@ -267,35 +307,38 @@ pub(crate) async fn acquire_with_lease(
 /// Acquires the lock for a waiter whose turn has come, on the condition that its queue entry still
 /// exists. Having no claim ahead is not enough, because its own key may have expired. `assumed` is an
 /// extra condition for state that was assumed instead of read.
-pub(crate) async fn acquire_queued(
+async fn acquire_queued(
     cx: &Context,
     request: &ClaimRequest<'_>,
     view: &QueueView,
     assumed: Option<Compare>,
-    created: i64,
-    term: Option<u64>,
+    position: Position,
 ) -> Result<Step> {
+    let created = position.created;
     let ClaimRequest { claim, keys, own, .. } = request;
-    let Context { conn, claims, tombstones, clock, .. } = cx;
+    let Context { conn, claims, leases, .. } = cx;
     let value = ClaimValue::waiting(claim).granted();
     if fault!("etcd_turn_not_confirmed") {
-        let granted = record_grant(cx, request, created, SHORT_GRANT, true, value)?;
+        let granted = record_grant(cx, request, created, SHORT_GRANT, true, own.waiter_lease)?;
         return Ok(Step::Done(claim_status(claim.id, State::Granted(granted))));
     }
     // The waiter may die right after its grant, so it keeps the short lease until its first renewal. On a
     // slow link that lease would expire before the renewal, so the grant gets the full TTL at once.
     let short = request.allowance.is_zero();
-    let full = async {
-        if short {
-            return Ok(None);
-        }
-        claims.update(claim.id, |local| local.has_lease = true);
-        conn.grant(own.lease, claim.ttl).await.map(Some)
+    let lease = async {
+        let EtcdLease { id, ttl, term, .. } = match position.lease {
+            _ if !short => {
+                claims.update(claim.id, |local| local.has_lease = true);
+                conn.grant(own.lease, claim.ttl).await?
+            }
+            // The entry's lease may be about to expire, so the key moves to the current one.
+            EntryLease::Shared => leases.for_waiter().await?,
+            EntryLease::Own { term, .. } => return Ok((own.waiter_lease, WAITER_TTL, term)),
+        };
+        Result::Ok((id, ttl, term))
     };
-    let (tombstone_lease, full) = tokio::join!(tombstones.lease(conn, clock, tombstone_ttl(claim.ttl)), full);
-    let tombstone_lease = tombstone_lease?;
-    let (lease, ttl, term) =
-        full?.map_or((own.waiter_lease, WAITER_TTL, term), |full| (full.id, full.ttl, full.term));
+    let (tombstone_lease, lease) = tokio::join!(leases.for_tombstone(tombstone_ttl(claim.ttl)), lease);
+    let (tombstone_lease, (lease, ttl, term)) = (tombstone_lease?, lease?);
     let deferred = prepare_deferred_cooldowns(cx, claim, keys, own, lease, ttl).await?;
     let mut compare = vec![created_at(&own.key, created), absent(&own.tombstone)];
     compare.extend(no_new_cooldown(keys, view).into_iter().chain(assumed));
@@ -303,7 +346,7 @@ pub(crate) async fn acquire_queued(
         vec![put(&own.key, value.to_bytes(), lease), put(&own.tombstone, Vec::new(), tombstone_lease)];
     success.extend(deferred.puts);
     let txn = TxnRequest { compare, success, failure: read_queue_ops(keys, &own.tombstone) };
-    let Some(mut result) = tombstones.txn(conn, txn).await? else { return Ok(Step::Retry(None)) };
+    let Some(mut result) = leases.txn(txn).await? else { return Ok(Step::Retry(None)) };
     if result.succeeded {
         // The lease was refreshed after the request started, so the TTL can count from that start.
         if !is_confirmed(term, result.term) && refresh_and_confirm(conn, own, lease, created).await?.is_none()
@@ -311,27 +354,26 @@ pub(crate) async fn acquire_queued(
             return Ok(Step::Retry(None));
         }
         let ttl = if short { SHORT_GRANT.min(claim.ttl.max(Duration::from_millis(1))) } else { ttl };
-        let granted = record_grant(cx, request, created, ttl, true, value)?;
-        claims.update(claim.id, |local| local.granted.iter_mut().for_each(|granted| granted.short = short));
+        let granted = record_grant(cx, request, created, ttl, true, lease)?;
         return Ok(Step::Done(claim_status(claim.id, State::Granted(granted))));
     }
     QueueView::parse(keys, &mut result).map(|view| Step::Retry(Some(view)))
 }
 
-/// Records a grant. Fails if the cluster's revision has gone backwards.
-pub(crate) fn record_grant(
+/// Records a grant whose key is on the etcd lease `lease`. Fails if the cluster's revision has gone backwards.
+fn record_grant(
     cx: &Context,
     request: &ClaimRequest<'_>,
     created: i64,
     ttl: Duration,
-    short: bool,
-    value: ClaimValue,
+    was_queued: bool,
+    lease: i64,
 ) -> Result<Grant> {
     let ClaimRequest { claim, keys, own, started, highest_seen, .. } = request;
     let Context { conn, claims, waiters, .. } = cx;
     // A waiter's token can legitimately be older than revisions seen since, so check the cluster's
     // revision instead.
-    let rolled_back = if short { conn.revision() < conn.highest() } else { created <= *highest_seen };
+    let rolled_back = if was_queued { conn.revision() < conn.highest() } else { created <= *highest_seen };
     let Some(token) = token_from_revision(created).filter(|_| !rolled_back) else {
         return Err(Failure::new(
             StoreErrorKind::Protocol,
@@ -342,11 +384,18 @@ pub(crate) fn record_grant(
         .help("tokens would decrease: stop the clients that use them, or restore with --bump-revision")
         .unknown());
     };
-    let until = started.after(ttl);
-    let granted = LocalGrant { created, since: *started, until, short, value };
+    let must_move = lease != own.lease;
+    let granted = LocalGrant {
+        created,
+        since: *started,
+        until: started.after(ttl),
+        must_move,
+        fresh: must_move && !was_queued,
+        value: ClaimValue::waiting(claim).granted(),
+    };
     claims.update(claim.id, |local| local.granted = Some(granted));
     waiters.unregister(&keys.queue, &own.key, claim.id);
-    waiters.track_held(&own.key);
+    waiters.track_held(&own.key, conn.revision());
     start_watch(cx);
     Ok(Grant { token, tokens: 1, ttl })
 }
@@ -365,7 +414,7 @@ async fn repeat_grant(
         // ask the cluster.
         Some((created, left)) if !left.is_zero() => (created, left),
         _ => match confirmed_ttl(&cx.conn, own, lease, created).await? {
-            Some(left) => (created, if lease == own.waiter_lease { left.min(SHORT_GRANT) } else { left }),
+            Some(left) => (created, if lease == own.lease { left } else { left.min(SHORT_GRANT) }),
             None => return Ok(claim_status(claim.id, State::Spent)),
         },
     };
@@ -376,7 +425,7 @@ async fn repeat_grant(
     Ok(claim_status(claim.id, State::Granted(grant)))
 }
 
-/// Removes the queue entry of a rejected claim.
+/// Removes the queue entry of a rejected claim. It has its own lease, because an exclusive claim fits any queue.
 async fn withdraw(cx: &Context, request: &ClaimRequest<'_>) -> Result<()> {
     cx.conn.revoke(request.own.waiter_lease).await?;
     cx.claims.forget(request.claim.id);
@@ -384,7 +433,7 @@ async fn withdraw(cx: &Context, request: &ClaimRequest<'_>) -> Result<()> {
 }
 
 /// The result of one step of a claim.
-pub(crate) enum Step {
+enum Step {
     /// The claim's status is known.
     Done(ClaimStatus),
     /// Evaluate the claim again, with this view or a newly read one.

@@ -42,7 +42,7 @@ pub(crate) async fn prepare_deferred_cooldowns(
     }
     claims.update(claim.id, |local| local.has_deferred_leases = true);
     if !delay.is_zero() {
-        let short = lease == own.waiter_lease;
+        let short = lease != own.lease;
         let id = if short { own.short_delay_lease } else { own.delay_lease };
         let etcd_lease = conn.grant(id, ttl + delay).await?;
         deferred.put(

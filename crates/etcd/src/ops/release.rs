@@ -1,10 +1,13 @@
-//! Releases: write the tombstone, revoke the claim's etcd leases, and optionally start a cooldown.
+//! Releases: write the tombstone, revoke the claim's etcd leases, and optionally start a cooldown. A settled
+//! first attempt has neither a tombstone nor a lease, so its release only deletes the key.
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use leasehold_core::store_support::encode_cooldown;
 use leasehold_core::{
-    ClaimId, LockName, MAX_DURATION, Note, Owner, Release, ReleaseMode, StoreErrorKind, TOMBSTONE_TTL, fault,
+    ClaimId, LockName, MAX_DURATION, Note, OnResult, Op, Owner, Release, ReleaseMode, StoreErrorKind,
+    TOMBSTONE_TTL, fault,
 };
 
 use crate::conn::proto::{KeyValue, TxnRequest};
@@ -40,6 +43,57 @@ pub(crate) async fn release_claim(
     Ok(outcome)
 }
 
+/// A lease and its index in the caller's batch.
+type Indexed<'a> = (usize, &'a (LockName, ClaimId));
+
+/// Releases leases whose claims are not in flight, with one transaction for those that are only a key.
+pub(crate) async fn release_settled(
+    cx: &Context,
+    leases: &[(LockName, ClaimId)],
+    on_result: OnResult<'_, Release>,
+) {
+    let (together, alone): (Vec<Indexed<'_>>, Vec<_>) =
+        leases.iter().enumerate().partition(|(_, (_, id))| cx.claims.is_only_a_key(*id));
+    let batches = together.chunks(cx.batch_limit.get().max(1)).map(|batch| delete_keys(cx, batch, on_result));
+    tokio::join!(join_all(batches), release_each(cx, &alone, on_result));
+}
+
+async fn release_each(cx: &Context, batch: &[Indexed<'_>], on_result: OnResult<'_, Release>) {
+    join_all(batch.iter().map(|&(index, (name, id))| async move {
+        let released = release_claim(cx, name, *id, &ReleaseMode::Open).await;
+        on_result(index, released.map_err(cx.error_for(Op::Release, Some(name))));
+    }))
+    .await;
+}
+
+async fn delete_keys(cx: &Context, batch: &[Indexed<'_>], on_result: OnResult<'_, Release>) {
+    let deletes = batch.iter().map(|(_, (name, id))| {
+        let keys = cx.keys(name);
+        let own = keys.for_claim(*id);
+        cx.waiters.unregister(&keys.queue, &own.key, *id);
+        delete(&own.key)
+    });
+    let txn = TxnRequest { success: deletes.collect(), ..TxnRequest::default() };
+    let mut result = cx.conn.txn(txn).await;
+    if let Some(refusal) = result.as_ref().err().filter(|failure| failure.is_refusal()) {
+        if refusal.category() == Category::TooManyOperations {
+            cx.batch_limit.refused(batch.len());
+        }
+        return release_each(cx, batch, on_result).await;
+    }
+    for &(index, (name, id)) in batch {
+        let released = result.as_mut().map_err(|failure| failure.clone()).and_then(|result| {
+            let deleted = result.deleted()?.pop();
+            if deleted.is_none() && result.retried {
+                return Err(Failure::lost_reply());
+            }
+            cx.claims.forget(*id);
+            Ok(outcome_of(&deleted, *id))
+        });
+        on_result(index, released.map_err(cx.error_for(Op::Release, Some(name))));
+    }
+}
+
 /// Deletes the cooldown keys that `by` started. Waiters see that through their watch.
 pub(crate) async fn end_cooldowns(cx: &Context, name: &LockName, by: &Owner) -> Result<bool> {
     let conn = &cx.conn;
@@ -67,10 +121,10 @@ async fn release_without_cooldown(
     own: &ClaimKeys,
     id: ClaimId,
 ) -> Result<Release> {
-    let Context { conn, tombstones, clock, .. } = cx;
+    let Context { conn, leases, .. } = cx;
     let mut full = false;
     for _ in 0..MAX_ATTEMPTS {
-        let tombstone = match tombstones.lease(conn, clock, TOMBSTONE_TTL).await {
+        let tombstone = match leases.for_tombstone(TOMBSTONE_TTL).await {
             _ if full => None,
             Ok(lease) => Some(put(&own.tombstone, Vec::new(), lease)),
             // A full cluster rejects new keys but accepts deletions, so release without a tombstone.
@@ -96,7 +150,7 @@ async fn release_without_cooldown(
                 }
                 return Ok(outcome_of(&result.deleted()?.into_iter().next(), id));
             }
-            Err(failure) if failure.category() == Category::LeaseNotFound => tombstones.forget().await,
+            Err(failure) if failure.category() == Category::LeaseNotFound => leases.forget(),
             Err(failure) if failure.is_full() && !full => full = true,
             Err(failure) => return Err(failure),
         }
@@ -113,7 +167,7 @@ async fn release_with_cooldown(
     lasting: Duration,
     note: &Note,
 ) -> Result<Option<Release>> {
-    let Context { conn, tombstones, clock, .. } = cx;
+    let Context { conn, leases, .. } = cx;
     for _ in 0..MAX_ATTEMPTS {
         let view = read_queue_for_claim(conn, keys, own).await?;
         let Some((_, QueueEntry { modified, .. }, value)) = view.find_claim(own, id)? else {
@@ -123,7 +177,7 @@ async fn release_with_cooldown(
             return Ok(None);
         }
         let mut compare = vec![modified_at(&own.key, *modified)];
-        let tombstone = tombstones.lease(conn, clock, TOMBSTONE_TTL).await?;
+        let tombstone = leases.for_tombstone(TOMBSTONE_TTL).await?;
         let (first, end) = keys.deferred_range(own);
         let mut success =
             vec![delete_range(&first, &end), delete(&own.key), put(&own.tombstone, Vec::new(), tombstone)];
@@ -155,7 +209,7 @@ async fn release_with_cooldown(
             // The cooldown may have been written under the new lease, which must not be revoked.
             Ok(result) if result.retried => return Err(Failure::lost_reply()),
             Ok(_) => {}
-            Err(failure) if failure.category() == Category::LeaseNotFound => tombstones.forget().await,
+            Err(failure) if failure.category() == Category::LeaseNotFound => leases.forget(),
             Err(failure) => return Err(failure),
         }
         if let Some(lease) = lease {

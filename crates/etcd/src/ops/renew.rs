@@ -20,8 +20,8 @@ use crate::schema::keys::ClaimKeys;
 use crate::schema::value::ClaimValue;
 use crate::state::Context;
 use crate::state::claims::LocalGrant;
+use crate::state::leases::tombstone_ttl;
 use crate::state::queue::{read_queue_for_claim, token_from_revision};
-use crate::state::tombstones::tombstone_ttl;
 
 pub(crate) async fn renew_lease(cx: &Context, renew: &Renew) -> StoreResult<Renewal> {
     let Renew { claim, tenure, .. } = renew;
@@ -59,13 +59,14 @@ async fn extend_lease(cx: &Context, renew: &Renew, own: &ClaimKeys) -> Result<Op
     }
     let held = sent.since(known.since);
     let value = known.value.clone().renewed(tenure, held);
-    let known_short = known.short;
-    let Some(ttl) = keep_alive_and_confirm(cx, renew, own, known_short, &value).await? else {
+    let moves = known.must_move;
+    let had_waiter_lease = moves && claims.get(claim.id).is_none_or(|local| local.has_waiter_lease);
+    let Some(ttl) = keep_alive_and_confirm(cx, renew, own, moves, &value).await? else {
         return Ok(None);
     };
-    let granted = LocalGrant { until: sent.after(ttl), short: false, value, ..known };
+    let granted = LocalGrant { until: sent.after(ttl), must_move: false, value, ..known };
     claims.update(claim.id, |local| local.granted = Some(granted));
-    if known_short {
+    if had_waiter_lease {
         // The key has moved to the full lease and kept its create revision, so the old lease has no keys.
         conn.revoke(own.waiter_lease).await?;
         if claim.aftermath != LockDelay::NONE {
@@ -82,28 +83,29 @@ async fn keep_alive_and_confirm(
     cx: &Context,
     renew: &Renew,
     own: &ClaimKeys,
-    short: bool,
+    moves: bool,
     value: &ClaimValue,
 ) -> Result<Option<Duration>> {
     let Renew { claim, .. } = renew;
     let Context { conn, claims, .. } = cx;
     let keys = cx.keys(&claim.name);
+    // Moving the key must not shorten the grant, even if another process asks for a shorter TTL.
+    let ttl = claim.ttl.max(value.ttl);
     for _ in 0..MAX_CONFIRM_ATTEMPTS {
         // Extend the lock delay first, so that it outlives the lease even if a later step fails.
-        let max_ttl = claim.ttl.max(WAITER_TTL);
-        let deferred = extend_deferred_cooldowns(cx, claim, &keys, own, max_ttl).await?;
-        let refreshed = if short {
-            // The first renewal replaces the short lease with one that has the full TTL.
+        let deferred = extend_deferred_cooldowns(cx, claim, &keys, own, ttl.max(WAITER_TTL)).await?;
+        let refreshed = if moves {
+            // The first renewal replaces a waiting or shared lease with the claim's holding lease.
             claims.update(claim.id, |local| local.has_lease = true);
-            Some(conn.grant(own.lease, claim.ttl).await?)
+            Some(conn.grant(own.lease, ttl).await?)
         } else {
             conn.keep_alive(own.lease).await?
         };
         let Some(refreshed) = refreshed else { return confirm_lost(conn, renew, own).await };
-        if fault!("etcd_renewed_by_keep_alive") && !short {
+        if fault!("etcd_renewed_by_keep_alive") && !moves {
             return Ok(Some(refreshed.ttl));
         }
-        let result = confirm_renewal(cx, renew, own, value.to_bytes(), deferred.puts).await?;
+        let result = confirm_renewal(cx, renew, own, moves, value.to_bytes(), deferred.puts).await?;
         if !result.succeeded {
             conn.revoke(own.lease).await?;
             return Ok(None);
@@ -123,9 +125,16 @@ async fn read_grant(cx: &Context, renew: &Renew, own: &ClaimKeys) -> Result<Opti
     if !value.is_granted() {
         return Ok(None);
     }
-    let short = entry.lease == own.waiter_lease;
+    let must_move = entry.lease != own.lease;
     let since = now.before(value.held);
-    Ok(Some(LocalGrant { created: entry.created, since, until: now, short, value: value.clone() }))
+    Ok(Some(LocalGrant {
+        created: entry.created,
+        since,
+        until: now,
+        must_move,
+        fresh: false,
+        value: value.clone(),
+    }))
 }
 
 /// Checks that this tenure's key exists and updates its value. Always writes, because old etcd versions
@@ -134,15 +143,17 @@ async fn confirm_renewal(
     cx: &Context,
     renew: &Renew,
     own: &ClaimKeys,
+    moves: bool,
     value: Vec<u8>,
     deferred: Vec<RequestOp>,
 ) -> Result<TxnResult> {
-    let Context { conn, tombstones, clock, .. } = cx;
+    let Context { conn, leases, .. } = cx;
     let Renew { claim, tenure, .. } = renew;
     let compare = vec![created_at(&own.key, tenure.token.as_i64())];
-    let tombstone_lease = match tombstones.lease(conn, clock, tombstone_ttl(claim.ttl)).await {
+    let tombstone_lease = match leases.for_tombstone(tombstone_ttl(claim.ttl)).await {
         Ok(tombstone_lease) => Some(tombstone_lease),
-        Err(failure) if failure.is_full() => None,
+        // A full cluster accepts no put, so it can renew only a key that is on the refreshed lease.
+        Err(failure) if failure.is_full() && !moves => None,
         Err(failure) => return Err(failure),
     };
     let success = tombstone_lease.map(|tombstone_lease| {
@@ -154,9 +165,11 @@ async fn confirm_renewal(
     let txn = TxnRequest { compare: compare.clone(), success, failure: vec![get(single_key(&own.key))] };
     match conn.txn(txn).await {
         Ok(result) => Ok(result),
-        Err(failure) if (failure.is_full() && !full) || failure.category() == Category::LeaseNotFound => {
+        Err(failure)
+            if (failure.is_full() && !full && !moves) || failure.category() == Category::LeaseNotFound =>
+        {
             if failure.category() == Category::LeaseNotFound {
-                tombstones.forget().await;
+                leases.forget();
             }
             let success = noop_write(own);
             let result = conn.txn(TxnRequest { compare, success, ..TxnRequest::default() }).await?;

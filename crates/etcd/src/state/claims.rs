@@ -24,15 +24,29 @@ pub(crate) struct LocalClaim {
     pub(crate) granted: Option<LocalGrant>,
 }
 
+impl LocalClaim {
+    /// Returns whether the claim is known to wait, or to hold the lock on its own lease.
+    pub(crate) fn is_ordinary(&self) -> bool {
+        self.granted.as_ref().map_or(self.position.is_some(), |granted| !granted.must_move)
+    }
+}
+
 /// A waiter's queue entry.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Position {
     pub(crate) mode: LockMode,
     pub(crate) created: i64,
-    /// A time just before its lease was last granted or refreshed. `term` is set if only the leader confirmed
-    /// that.
-    pub(crate) refreshed: BootTime,
-    pub(crate) term: Option<u64>,
+    pub(crate) lease: EntryLease,
+}
+
+/// The etcd lease of a queue entry.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum EntryLease {
+    /// A shared lease, which cannot be refreshed. The key moves to another lease instead.
+    Shared,
+    /// The claim's waiting lease, granted or refreshed just after `refreshed`. `term` is set if only the leader
+    /// confirmed that.
+    Own { refreshed: BootTime, term: Option<u64> },
 }
 
 /// A granted claim.
@@ -43,8 +57,10 @@ pub(crate) struct LocalGrant {
     pub(crate) since: BootTime,
     /// When the grant expires unless it is renewed.
     pub(crate) until: BootTime,
-    /// Whether the key still uses the short waiting lease.
-    pub(crate) short: bool,
+    /// Whether the key still uses a waiting or shared lease, which a renewal must replace with the holding lease.
+    pub(crate) must_move: bool,
+    /// Whether a first attempt was granted, and wrote no tombstone.
+    pub(crate) fresh: bool,
     pub(crate) value: ClaimValue,
 }
 
@@ -81,6 +97,21 @@ impl LocalClaims {
         if let Some(local) = self.lock().get_mut(&id) {
             local.position = Some(position);
         }
+    }
+
+    /// Records that a granted claim's key has moved to its holding lease, if that lease was requested.
+    pub(crate) fn set_moved(&self, id: ClaimId) {
+        if let Some(LocalClaim { has_lease: true, granted: Some(granted), .. }) = self.lock().get_mut(&id) {
+            granted.must_move = false;
+        }
+    }
+
+    /// Returns whether deleting its key is all that it takes to release a claim.
+    pub(crate) fn is_only_a_key(&self, id: ClaimId) -> bool {
+        let all = self.lock();
+        all.get(&id).is_some_and(|local| {
+            !local.has_lease && local.granted.as_ref().is_some_and(|granted| granted.fresh)
+        })
     }
 
     pub(crate) fn forget(&self, id: ClaimId) {

@@ -2,14 +2,15 @@
 //!
 //! etcd serves a watch that starts at a past revision from a 100 ms loop, which would limit a lock to ten
 //! handoffs per second. The watch therefore starts at the current revision, and anything read before it
-//! opened is read again.
+//! opened is read again. It wakes the process for every release under the prefix, so it is open only while
+//! something needs it.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use leasehold_core::{ClaimId, LockMode, SuspectedLoss, Verdict, admit, fault};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinHandle;
 
 use crate::conn::Connection;
@@ -23,6 +24,15 @@ const MAX_RECENT_EVENTS: usize = 8192;
 /// How many unqueued claims stay registered in case their callers wait. They are never released, so the
 /// number must be bounded.
 const MAX_UNQUEUED: usize = 256;
+
+/// How many waiters may each watch their predecessor. For more, the watch on the prefix is cheaper.
+const MAX_FOLLOWERS: usize = 8;
+
+/// A lease that is released within this time does not need the watch.
+const HOLD_GRACE: Duration = Duration::from_millis(100);
+
+/// How long the watch stays open after its last use, at least.
+const LINGER: Duration = Duration::from_secs(5);
 
 /// A waiter's local copy of what blocks it.
 #[derive(Debug, Clone)]
@@ -64,6 +74,13 @@ impl Waiter {
         }
     }
 
+    /// Returns the last claim ahead, if this waiter cannot be admitted until that one is gone.
+    fn predecessor(&self) -> Option<Predecessor> {
+        let (key, _) = self.ahead.last()?;
+        (self.own.is_some() && self.mode == LockMode::EXCLUSIVE && self.cooldowns.is_empty())
+            .then(|| Predecessor { key: key.clone(), read_at: self.revision, ahead: self.ahead.len() })
+    }
+
     fn apply(&mut self, queue: &[u8], event: &KeyEvent) {
         let KeyEvent { key, revision: _, deleted } = event;
         match classify_cooldown_key(queue, key) {
@@ -92,6 +109,25 @@ impl Waiter {
     }
 }
 
+/// The claim that an exclusive waiter stands behind.
+#[derive(Debug)]
+pub(crate) struct Predecessor {
+    pub(crate) key: Vec<u8>,
+    /// The revision at which it existed.
+    pub(crate) read_at: i64,
+    /// The number of claims ahead of the waiter, including this one.
+    pub(crate) ahead: usize,
+}
+
+/// A key that this client holds.
+#[derive(Debug)]
+struct HeldKey {
+    /// The cluster's revision at the grant.
+    revision: i64,
+    /// Whether it was already held at the last check.
+    seen: bool,
+}
+
 /// A watch event for one key.
 #[derive(Debug, Clone)]
 pub(crate) struct KeyEvent {
@@ -109,7 +145,9 @@ struct Registry {
     /// The subscribers to all events of a queue or key.
     subscribers: HashMap<Vec<u8>, Vec<Arc<Notify>>>,
     /// The keys of the claims that this client holds.
-    held: HashSet<Vec<u8>>,
+    held: HashMap<Vec<u8>, HeldKey>,
+    /// Whether the watch was asked for since the last check.
+    requested: bool,
     recent: VecDeque<KeyEvent>,
     /// Events up to this revision may be missing from `recent`.
     evicted_through: i64,
@@ -138,6 +176,12 @@ pub(crate) struct Waiters {
     since: watch::Sender<Option<i64>>,
     /// Whether the watch includes puts as well as deletions.
     pub(crate) include_puts: watch::Sender<bool>,
+    /// Fires when the watch is asked for.
+    on_request: Notify,
+    /// Fires when a key becomes held.
+    on_hold: Notify,
+    /// One permit for each waiter that may watch its predecessor.
+    pub(crate) followers: Semaphore,
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -149,6 +193,9 @@ impl Waiters {
             registry: Mutex::default(),
             since,
             include_puts,
+            on_request: Notify::new(),
+            on_hold: Notify::new(),
+            followers: Semaphore::new(MAX_FOLLOWERS),
             task: Mutex::default(),
         }
     }
@@ -166,8 +213,51 @@ impl Waiters {
         }
     }
 
-    /// Waits until the watch is established.
+    /// Waits until the watch is asked for, or a key has been held for a while. If keys are held, returns the
+    /// revision after which the watch must start, so that it misses no deletion of theirs.
+    pub(crate) async fn needed(&self) -> Option<i64> {
+        let requested = async {
+            while !self.lock().requested {
+                self.on_request.notified().await;
+            }
+        };
+        let held = async {
+            while !self.lock().held.values_mut().any(|key| std::mem::replace(&mut key.seen, true)) {
+                tokio::time::sleep(HOLD_GRACE).await;
+                if self.lock().held.is_empty() {
+                    self.on_hold.notified().await;
+                }
+            }
+        };
+        tokio::select! {
+            () = requested => {}
+            () = held => {}
+        }
+        self.lock().held.values().map(|key| key.revision).min()
+    }
+
+    /// Waits until nothing needs the watch, and treats it as closed from then on.
+    pub(crate) async fn unneeded(&self) {
+        loop {
+            tokio::time::sleep(LINGER).await;
+            let mut registry = self.lock();
+            let requested = std::mem::take(&mut registry.requested);
+            if !requested && registry.held.is_empty() && registry.subscribers.is_empty() {
+                self.since.send_replace(None);
+                registry.recent = VecDeque::new();
+                for waiter in registry.by_queue.values_mut().flat_map(HashMap::values_mut) {
+                    waiter.stale = true;
+                    waiter.notify.notify_one();
+                }
+                return;
+            }
+        }
+    }
+
+    /// Asks for the watch, and waits until it is established.
     pub(crate) async fn established(&self, timeout: Duration) -> Result<()> {
+        self.lock().requested = true;
+        self.on_request.notify_one();
         let mut since = self.since.subscribe();
         match tokio::time::timeout(timeout, since.wait_for(Option::is_some)).await {
             Ok(Ok(_)) => Ok(()),
@@ -225,9 +315,25 @@ impl Waiters {
         let waiter = registry.by_queue.get(queue)?.get(&id)?;
         Some(match waiter {
             Waiter { ready: true, .. } => WaiterState::Ready { first: waiter.ahead.is_empty() },
-            Waiter { stale: true, .. } => WaiterState::Stale { own: waiter.own.clone(), mode: waiter.mode },
+            Waiter { stale: true, .. } => WaiterState::Stale {
+                own: waiter.own.clone(),
+                mode: waiter.mode,
+                predecessor: waiter.predecessor(),
+                notify: waiter.notify.clone(),
+            },
             _ => WaiterState::Waiting(waiter.notify.clone()),
         })
+    }
+
+    /// Ends a waiter's wait. `first` is true if no claim is left ahead.
+    pub(crate) fn set_ready(&self, queue: &[u8], id: ClaimId, first: bool) {
+        if let Some(waiter) = self.lock().by_queue.get_mut(queue).and_then(|waiters| waiters.get_mut(&id)) {
+            if first {
+                waiter.ahead.clear();
+            }
+            waiter.ready = true;
+            waiter.notify.notify_one();
+        }
     }
 
     pub(crate) fn unregister(&self, queue: &[u8], key: &[u8], id: ClaimId) {
@@ -236,9 +342,10 @@ impl Waiters {
         registry.held.remove(key);
     }
 
-    /// Records that this client holds `key`, so that its deletion is reported as a possible loss.
-    pub(crate) fn track_held(&self, key: &[u8]) {
-        self.lock().held.insert(key.to_vec());
+    /// Records that this client holds `key` at `revision`, so that its deletion is reported as a possible loss.
+    pub(crate) fn track_held(&self, key: &[u8], revision: i64) {
+        self.lock().held.insert(key.to_vec(), HeldKey { revision, seen: false });
+        self.on_hold.notify_one();
     }
 
     /// Subscribes to all future events of a queue or of one key.
@@ -265,8 +372,8 @@ impl Waiters {
     /// Dispatches a watch event to holders, subscribers and waiters.
     pub(crate) fn dispatch(&self, conn: &Connection, event: KeyEvent) {
         let mut registry = self.lock();
-        let Registry { by_queue, unqueued: _, subscribers, held, recent, evicted_through } = &mut *registry;
-        if event.deleted && held.remove(&event.key) {
+        let Registry { by_queue, subscribers, held, recent, evicted_through, .. } = &mut *registry;
+        if event.deleted && held.remove(&event.key).is_some() {
             conn.suspect_loss(SuspectedLoss::Cut);
         }
         let notify_subscribers = |topic: &[u8]| {
@@ -297,8 +404,8 @@ impl Waiters {
 pub(crate) enum WaiterState {
     /// The wait is over. `first` is true if no claim is left ahead.
     Ready { first: bool },
-    /// The queue must be read again.
-    Stale { own: Option<Vec<u8>>, mode: LockMode },
+    /// The watch on the prefix does not cover the waiter. It must watch its predecessor, or read the queue again.
+    Stale { own: Option<Vec<u8>>, mode: LockMode, predecessor: Option<Predecessor>, notify: Arc<Notify> },
     /// The wait continues. The `Notify` fires when it may be over.
     Waiting(Arc<Notify>),
 }
@@ -430,10 +537,10 @@ mod tests {
         let (waiters, conn) = (Waiters::new("lock/"), connection());
         waiters.opened(10);
         let id = ClaimId::from_bytes([1; 16]);
-        waiters.track_held(b"lock/a/9");
+        waiters.track_held(b"lock/a/9", 10);
         waiters.unregister(b"lock/a/", b"lock/a/9", id);
         waiters.dispatch(&conn, deleted("lock/a/9", 11));
-        waiters.track_held(b"lock/a/9");
+        waiters.track_held(b"lock/a/9", 10);
         let suspected = tokio::time::timeout(Duration::from_millis(10), conn.suspected_loss()).await;
         assert!(suspected.is_err(), "the lock was released");
         waiters.dispatch(&conn, deleted("lock/a/9", 12));

@@ -1,10 +1,13 @@
-//! Runs the watch stream: opens it, detects when it goes silent, and resumes it from the last revision.
+//! Runs the watch on the prefix: opens it when needed, detects when it goes silent, and resumes it from the last revision.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Backoff, SuspectedLoss};
+use leasehold_core::{Backoff, StoreErrorKind, SuspectedLoss};
+use tokio::sync::oneshot;
 use tonic::metadata::MetadataValue;
+use tonic::transport::Channel;
+use tonic::{Status, Streaming};
 
 use crate::conn::Connection;
 use crate::conn::client::{responds, single_request};
@@ -25,7 +28,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_KEY_BYTES: usize = 2048;
 const RECONNECT: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
-/// Starts the watch task, unless it is already running.
+/// Starts the task that opens the watch when it is needed, unless it is already running.
 pub(crate) fn start_watch(cx: &Context) {
     cx.waiters.ensure_watch(|| tokio::spawn(run(cx.conn.clone(), cx.waiters.clone())));
 }
@@ -38,11 +41,22 @@ pub(crate) async fn open_watch(cx: &Context) -> Result<()> {
 
 /// Runs the watch until the task is aborted.
 async fn run(conn: Arc<Connection>, waiters: Arc<Waiters>) {
-    tokio::join!(warn_about_known_bugs(&conn), reconnect_forever(&conn, &waiters));
+    let watch = async {
+        loop {
+            let after = waiters.needed().await;
+            if let Some(revision) = after {
+                waiters.opened(revision);
+            }
+            tokio::select! {
+                () = reconnect_forever(&conn, &waiters, after.map(|revision| revision + 1)) => {}
+                () = waiters.unneeded() => {}
+            }
+        }
+    };
+    tokio::join!(warn_about_known_bugs(&conn), watch);
 }
 
-async fn reconnect_forever(conn: &Connection, waiters: &Waiters) {
-    let mut next = None;
+async fn reconnect_forever(conn: &Connection, waiters: &Waiters, mut next: Option<i64>) {
     let mut retries: u32 = 0;
     let mut include_puts = waiters.include_puts.subscribe();
     loop {
@@ -100,27 +114,42 @@ async fn run_stream(
         start_revision: next.unwrap_or(0),
         progress_notify: true,
         filters: filter.into_iter().map(Into::into).collect(),
+        prev_kv: false,
     };
-    let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    let (requests, _open) = single_request(create);
-    let (channel, mut request, member) = conn.prepare_stream(requests).await?;
-    // With this header, a member that loses its leader closes the stream instead of going silent.
-    request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
-    let mut client = WatchClient::new(channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
-    let close_with = |status: Option<&tonic::Status>| {
-        let failure = conn.stream_error(member, status);
-        if !has_unreadable_events(&failure) {
-            conn.fail_over(member);
-        }
-        failure
-    };
-    let opened = tokio::time::timeout(conn.timeout(), client.watch(request)).await;
-    let mut stream = match opened {
-        Ok(Ok(stream)) => stream.into_inner(),
-        Ok(Err(status)) => return Err(close_with(Some(&status))),
-        Err(_) => return Err(close_with(None)),
-    };
+    let mut stream = WatchStream::open(conn, create).await?;
     loop {
+        let message = stream.next().await?;
+        handle_response(conn, waiters, next, message)?;
+    }
+}
+
+/// A stream with one watch, which ends when it is dropped.
+pub(super) struct WatchStream<'a> {
+    conn: &'a Connection,
+    channel: Channel,
+    member: usize,
+    responses: Streaming<WatchResponse>,
+    _open: oneshot::Sender<()>,
+}
+
+impl<'a> WatchStream<'a> {
+    pub(super) async fn open(conn: &'a Connection, create: WatchCreateRequest) -> Result<Self> {
+        let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let (requests, _open) = single_request(create);
+        let (channel, mut request, member) = conn.prepare_stream(requests).await?;
+        // With this header, a member that loses its leader closes the stream instead of going silent.
+        request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+        let mut client = WatchClient::new(channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
+        match tokio::time::timeout(conn.timeout(), client.watch(request)).await {
+            Ok(Ok(response)) => Ok(Self { conn, channel, member, responses: response.into_inner(), _open }),
+            Ok(Err(status)) => Err(broken(conn, member, Some(&status))),
+            Err(_) => Err(broken(conn, member, None)),
+        }
+    }
+
+    /// Waits for the next response. Fails if the stream ends, or its connection goes silent.
+    async fn next(&mut self) -> Result<WatchResponse> {
+        let Self { conn, channel, member, responses, .. } = self;
         let silent = async {
             loop {
                 tokio::time::sleep(IDLE_TIMEOUT).await;
@@ -130,14 +159,33 @@ async fn run_stream(
             }
         };
         tokio::select! {
-            message = stream.message() => match message {
-                Ok(Some(message)) => handle_response(conn, waiters, next, message)?,
-                Ok(None) => return Err(close_with(None)),
-                Err(status) => return Err(close_with(Some(&status))),
+            message = responses.message() => match message {
+                Ok(Some(message)) => Ok(message),
+                Ok(None) => Err(broken(conn, *member, None)),
+                Err(status) => Err(broken(conn, *member, Some(&status))),
             },
-            () = silent => return Err(close_with(None)),
+            () = silent => Err(broken(conn, *member, None)),
         }
     }
+
+    /// Like [`next`](Self::next), but also fails if the server cancels the watch.
+    pub(super) async fn next_uncancelled(&mut self) -> Result<WatchResponse> {
+        let message = self.next().await?;
+        if message.canceled { Err(cancelled(&message.cancel_reason)) } else { Ok(message) }
+    }
+}
+
+/// Returns the error for a stream that ended with `status` or went silent, and leaves a member that is at fault.
+fn broken(conn: &Connection, member: usize, status: Option<&Status>) -> Failure {
+    let failure = conn.stream_error(member, status);
+    if !has_unreadable_events(&failure) {
+        conn.fail_over(member);
+    }
+    failure
+}
+
+fn cancelled(reason: &str) -> Failure {
+    Failure::new(StoreErrorKind::Unavailable, format!("the watch ended: {reason}"))
 }
 
 fn handle_response(
@@ -160,10 +208,7 @@ fn handle_response(
         if compact_revision > 0 || cancel_reason.contains("compacted") {
             *next = None;
         }
-        return Err(Failure::new(
-            leasehold_core::StoreErrorKind::Unavailable,
-            format!("the watch ended: {cancel_reason}"),
-        ));
+        return Err(cancelled(&cancel_reason));
     }
     let revision = header.map_or(0, |header| header.revision);
     if created {

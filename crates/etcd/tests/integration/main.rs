@@ -2,8 +2,10 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod faults;
+mod fresh;
 mod limits;
 mod mock;
 mod proxy;
 mod round_trips;
 mod tls;
+mod watches;

@@ -1,10 +1,12 @@
 //! Request counts: each acquisition takes two claim requests, regardless of the number of waiters.
 
 use leasehold_conformance::direct::{claim, count_queue_requests, end, granted, soon, waits};
-use leasehold_core::{Claim, Clock, LockMode, Note, QueuePolicy, ReleaseMode, State, Store, WAITER_TTL};
+use leasehold_core::{Clock, LockMode, State, Store, WAITER_TTL};
 use leasehold_etcd::EtcdStore;
-use leasehold_harness::servers::etcd::{Etcd, requests, url};
+use leasehold_harness::servers::etcd::{Etcd, keys_from, requests, url};
 use leasehold_harness::servers::or_skip;
+
+use crate::fresh::{cycle, fresh_one, settle, token};
 
 const WAITERS: usize = 32;
 
@@ -30,35 +32,41 @@ async fn semaphore_waiter_claims_twice() {
 }
 
 #[tokio::test]
-async fn optimistic_claim_skips_the_read_and_never_gets_a_busy_lock() {
+async fn batch_of_free_locks_takes_one_transaction_each_way() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
-    let open = || EtcdStore::open_with(&url(&server).parse().unwrap(), Clock::frozen()).unwrap();
-    let (store, other) = (open(), open());
-    let (held, in_cooldown, spent) = (claim("held"), claim("shut"), claim("spent"));
-    for one in [&held, &in_cooldown, &spent] {
-        granted(&other, one).await;
+    let store = EtcdStore::open_with(&url(&server).parse().unwrap(), Clock::frozen()).unwrap();
+    cycle(&store, 1).await;
+    for size in [1, 64, 1] {
+        let before = requests(&server).unwrap();
+        cycle(&store, size).await;
+        assert_eq!(requests(&server).unwrap() - before, 2, "{size} locks");
     }
-    other
-        .release(
-            &in_cooldown.name,
-            in_cooldown.id,
-            ReleaseMode::Closed { lasting: in_cooldown.ttl, note: Note::NONE },
-        )
-        .await
-        .unwrap();
-    end(&other, &spent).await;
-    for refused in [claim("held"), claim("shut"), spent] {
-        let mut count = 0;
-        for free in (0..10).map(|_| claim("free")) {
-            let before = requests(&server).unwrap();
-            granted(&store, &free).await;
-            count = requests(&server).unwrap() - before;
-            end(&store, &free).await;
-        }
-        assert_eq!(count, 2, "one lease grant and one transaction");
-        let state = store.claim(&Claim { turn: QueuePolicy::Now, ..refused }).await.unwrap().state;
-        assert!(!matches!(state, State::Granted(_)), "{state:?}");
-    }
+    assert_eq!(keys_from(&server, "lock/").unwrap(), [""; 0], "no tombstone is written");
+}
+
+#[tokio::test]
+async fn handoff_takes_three_writes_on_shared_leases() {
+    let Some(server) = or_skip(Etcd::default().start()) else { return };
+    let clock = Clock::frozen();
+    let store = EtcdStore::open_with(&url(&server).parse().unwrap(), clock.clone()).unwrap();
+    let requests_for_handoff = async || {
+        let (held, waiter) = (claim("job"), claim("job"));
+        let before = requests(&server).unwrap();
+        clock.advance(WAITER_TTL / 2);
+        token(fresh_one(&store, &held).await);
+        let status = fresh_one(&store, &waiter).await.unwrap();
+        assert!(matches!(status.state, State::Waiting { .. }), "{status:?}");
+        settle(&store, &[held]).await.remove(0).unwrap();
+        soon("the waiter is woken", store.changed(&waiter.name, &status.cursor)).await.unwrap();
+        granted(&store, &waiter).await;
+        end(&store, &waiter).await;
+        requests(&server).unwrap() - before
+    };
+    // The leases for tombstones are granted meanwhile.
+    requests_for_handoff().await;
+    // Two shared leases, two writes for the holder, three for the waiter, and at most one read for its watch.
+    let count = requests_for_handoff().await;
+    assert!(count <= 8, "{count} requests");
 }
 
 #[tokio::test]

@@ -4,11 +4,14 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use leasehold_conformance::direct::claim;
 use leasehold_core::{Check, Clock, Code, Doctor, Error, Health, LockName, Store};
 use leasehold_etcd::EtcdStore;
 use leasehold_harness::servers::certificates::{CertificateKind, Certificates, HOST, authority};
 use leasehold_harness::servers::etcd::{Etcd, query};
 use leasehold_harness::servers::{Port, or_skip, require};
+
+use crate::fresh::{cycle, fresh_one};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -178,6 +181,9 @@ async fn minimal_permissions_suffice_and_login_is_repeated_after_a_restart() {
     // Runs every operation that a lock needs and leaves no key behind.
     let name = LockName::parse("job").unwrap();
     assert!(store.bare(&name).await.unwrap().is_some());
+    cycle(&store, 2).await;
+    let outside = EtcdStore::open(&format!("etcd://me:hunter2@{at}/other{long_timeout}").parse().unwrap());
+    assert_eq!(fresh_one(&outside.unwrap(), &claim("job")).await.unwrap_err().code(), Code::DENIED);
     let checks: Vec<Check> = store.checkup().await;
     assert!(checks.iter().all(|check| check.health != Health::Failed), "{checks:?}");
     // A restart invalidates all logins.

@@ -18,8 +18,8 @@ use crate::ops::confirm::{confirmed_ttl, refresh_and_confirm};
 use crate::ops::cooldown::{no_new_cooldown, prepare_deferred_cooldowns, revoke_deferred_leases};
 use crate::schema::value::ClaimValue;
 use crate::state::Context;
+use crate::state::leases::tombstone_ttl;
 use crate::state::queue::{QueueView, active_cooldown, read_queue_ops, token_from_revision};
-use crate::state::tombstones::tombstone_ttl;
 use crate::state::waiters::Waiter;
 
 const MAX_ATTEMPTS: usize = 8;
@@ -133,7 +133,7 @@ async fn commit_batch(
     plans: &[(Plan, i64)],
     guards: &[Vec<Compare>],
 ) -> Result<Option<BatchResult>> {
-    let Context { conn, claims, tombstones, clock, .. } = cx;
+    let Context { conn, claims, leases, .. } = cx;
     let is_new = |plan: &Plan| !matches!(plan, Plan::Held { .. });
     let grants = requests.iter().zip(plans).map(|(request, (plan, _))| async move {
         if !is_new(plan) {
@@ -144,7 +144,7 @@ async fn commit_batch(
     });
     let grants = futures_util::future::join_all(grants).await.into_iter().collect::<Result<Vec<_>>>()?;
     let longest = requests.iter().map(|request| request.claim.ttl).max().unwrap_or_default();
-    let tombstone_lease = tombstones.lease(conn, clock, tombstone_ttl(longest)).await?;
+    let tombstone_lease = leases.for_tombstone(tombstone_ttl(longest)).await?;
     let (mut compare, mut success) = (Vec::new(), Vec::new());
     for (((request, (plan, revision)), granted), guards) in
         requests.iter().zip(plans).zip(&grants).zip(guards)
@@ -173,7 +173,7 @@ async fn commit_batch(
         success.extend(prepare_deferred_cooldowns(cx, claim, keys, own, own.lease, ttl).await?.puts);
     }
     let txn = TxnRequest { compare, success, ..TxnRequest::default() };
-    let Some(result) = tombstones.txn(conn, txn).await? else { return Ok(None) };
+    let Some(result) = leases.txn(txn).await? else { return Ok(None) };
     if !result.succeeded {
         for (request, (plan, _)) in requests.iter().zip(plans) {
             if is_new(plan) && !fault!("etcd_lease_stays") {
@@ -198,17 +198,12 @@ async fn commit_batch(
                     return Ok(None);
                 };
                 conn.revoke(request.own.waiter_lease).await?;
-                let grant =
-                    record_grant(cx, request, *created, ttl, true, ClaimValue::waiting(claim).granted())?;
-                // The grant already has a lease with the full TTL.
-                claims
-                    .update(claim.id, |local| local.granted.iter_mut().for_each(|grant| grant.short = false));
-                grant
+                record_grant(cx, request, *created, ttl, true, etcd_lease.id)?
             }
             (_, Some(etcd_lease)) => {
                 let confirmed = granted_ttl(conn, request, etcd_lease, result.revision, result.term).await?;
                 let Some(ttl) = confirmed else { return Ok(None) };
-                record_grant(cx, request, result.revision, ttl, false, ClaimValue::waiting(claim).granted())?
+                record_grant(cx, request, result.revision, ttl, false, etcd_lease.id)?
             }
             (_, None) => return Err(Failure::malformed("a lease was not granted")),
         };

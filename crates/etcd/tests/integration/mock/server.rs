@@ -188,6 +188,7 @@ impl Inner {
         let header = self.header();
         let response = match op.request.unwrap() {
             Op::RequestRange(range) => OpResponse::ResponseRange(self.range(&range)),
+            Op::RequestTxn(_) => panic!("the mock runs no nested transaction"),
             Op::RequestPut(put) => {
                 self.put(put.key, put.value, put.lease);
                 OpResponse::ResponsePut(PutResponse { header, prev_kv: None })

@@ -1,0 +1,151 @@
+//! First attempts: one transaction takes every free lock of a batch and joins the queues of the others. The keys
+//! use shared leases, and a grant leaves no tombstone.
+
+use std::collections::HashSet;
+
+use futures_util::future::{join_all, try_join_all};
+use leasehold_core::store_support::claim_status;
+use leasehold_core::{Claim, ClaimStatus, LockDelay, LockMode, OnResult, QueuePolicy, State};
+
+use crate::conn::client::{EtcdLease, TxnResult};
+use crate::conn::proto::TxnRequest;
+use crate::conn::txn::{absent, nested, none_created_after, put};
+use crate::error::{Category, Failure, Result};
+use crate::ops::acquire::{ClaimRequest, Outcome, enqueue_txn, evaluate, record_grant, submit_claim};
+use crate::schema::value::ClaimValue;
+use crate::state::Context;
+use crate::state::queue::{QueueView, read_queue_ops};
+
+/// A claim and its index in the caller's batch.
+type Indexed<'a> = (usize, &'a Claim);
+
+pub(crate) async fn submit_fresh(cx: &Context, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
+    let (limit, contended) = (cx.batch_limit.get(), cx.contention.is_likely());
+    let mut names = HashSet::new();
+    let (together, alone): (Vec<Indexed<'_>>, Vec<_>) = claims.iter().enumerate().partition(|(_, claim)| {
+        // A read is the cheaper way to find a lock busy. etcd evaluates all conditions before any write, so it
+        // would grant two claims for one name.
+        limit > 0
+            && claim.aftermath == LockDelay::NONE
+            && (!contended || queues_blindly(claim))
+            && names.insert(&claim.name)
+    });
+    let batches = together.chunks(limit.max(1)).map(|batch| submit_together(cx, batch, contended, on_result));
+    tokio::join!(join_all(batches), submit_each(cx, &alone, on_result));
+}
+
+/// Returns whether a claim waits behind any other, so that it can join a queue without reading it.
+fn queues_blindly(claim: &Claim) -> bool {
+    claim.share == LockMode::EXCLUSIVE && claim.turn != QueuePolicy::Now
+}
+
+async fn submit_each(cx: &Context, batch: &[Indexed<'_>], on_result: OnResult<'_, ClaimStatus>) {
+    join_all(batch.iter().map(|&(index, claim)| async move {
+        let request = ClaimRequest::new(cx, claim);
+        on_result(index, request.public_result(cx, submit_claim(cx, &request).await));
+    }))
+    .await;
+}
+
+async fn submit_together(
+    cx: &Context,
+    batch: &[Indexed<'_>],
+    contended: bool,
+    on_result: OnResult<'_, ClaimStatus>,
+) {
+    let requests: Vec<_> = batch.iter().map(|(_, claim)| ClaimRequest::new(cx, claim)).collect();
+    let each = batch.iter().map(|(index, _)| *index).zip(&requests);
+    match write(cx, &requests, contended).await {
+        Ok(Some(attempts)) => {
+            join_all(each.zip(attempts).map(|((index, request), attempt)| async move {
+                on_result(index, request.public_result(cx, finish(cx, request, attempt).await));
+            }))
+            .await;
+        }
+        Ok(None) => Box::pin(submit_each(cx, batch, on_result)).await,
+        Err(failure) => {
+            each.for_each(|(index, request)| {
+                on_result(index, request.public_result(cx, Err(failure.clone())))
+            });
+        }
+    }
+}
+
+/// One claim's part of the transaction.
+struct Attempt {
+    result: TxnResult,
+    holder_lease: EtcdLease,
+    /// Set if the claim was to join the queue of a busy lock.
+    waiter_lease: Option<EtcdLease>,
+}
+
+/// Runs the transaction. Returns `None` if the cluster refused it, which may be due to one claim or to their
+/// number.
+async fn write(cx: &Context, requests: &[ClaimRequest<'_>], contended: bool) -> Result<Option<Vec<Attempt>>> {
+    let Context { conn, leases, .. } = cx;
+    let (holder_leases, waiter_lease) = tokio::try_join!(
+        try_join_all(requests.iter().map(|request| leases.for_holder(request.claim.ttl))),
+        async { if contended { leases.for_waiter().await.map(Some) } else { Ok(None) } }
+    )?;
+    let each = requests.iter().zip(&holder_leases);
+    let txn = TxnRequest {
+        compare: Vec::new(),
+        success: each.map(|(request, lease)| nested(claim_txn(request, *lease, waiter_lease))).collect(),
+        // Never executed. etcd 3.4 checks neither permissions nor its quota for nested writes, but does for these.
+        failure: requests.iter().map(|request| put(&request.own.key, Vec::new(), 0)).collect(),
+    };
+    let mut result = match conn.txn(txn).await {
+        // The first copy may still be in flight, and only a tombstone stops it.
+        Ok(result) if result.retried => return Err(Failure::lost_reply()),
+        Ok(result) => result,
+        Err(failure) if failure.is_refusal() => {
+            match failure.category() {
+                Category::LeaseNotFound => leases.forget(),
+                Category::TooManyOperations => cx.batch_limit.refused(requests.len()),
+                _ => {}
+            }
+            return Ok(None);
+        }
+        Err(failure) => return Err(failure),
+    };
+    let attempt = |holder_lease| Ok(Attempt { result: result.nested()?, holder_lease, waiter_lease });
+    holder_leases.into_iter().map(attempt).collect::<Result<_>>().map(Some)
+}
+
+/// Builds the transaction that takes a lock without keys. Otherwise it joins the queue or reads it.
+fn claim_txn(
+    request: &ClaimRequest<'_>,
+    holder_lease: EtcdLease,
+    waiter_lease: Option<EtcdLease>,
+) -> TxnRequest {
+    let ClaimRequest { claim, keys, own, .. } = request;
+    TxnRequest {
+        compare: vec![none_created_after(&keys.queue, &keys.end, 0), absent(&own.tombstone)],
+        success: vec![put(&own.key, ClaimValue::waiting(claim).granted().to_bytes(), holder_lease.id)],
+        failure: match waiter_lease {
+            Some(lease) => vec![nested(enqueue_txn(request, None, lease.id))],
+            None => read_queue_ops(keys, &own.tombstone),
+        },
+    }
+}
+
+/// Records a grant, or continues with the claim as an ordinary one.
+async fn finish(cx: &Context, request: &ClaimRequest<'_>, attempt: Attempt) -> Result<Outcome> {
+    let Attempt { mut result, holder_lease, waiter_lease } = attempt;
+    let id = request.claim.id;
+    cx.contention.record(!result.succeeded);
+    if result.succeeded {
+        let grant = record_grant(cx, request, result.revision, holder_lease.ttl, false, holder_lease.id)?;
+        return Ok(Ok(claim_status(id, State::Granted(grant))));
+    }
+    if waiter_lease.is_some() {
+        result = result.nested()?;
+        if result.succeeded {
+            result.skip();
+            // The claim is known from now on, and has no lease of its own to revoke.
+            cx.claims.update(id, |_| {});
+        }
+    }
+    let view = QueueView::parse(&request.keys, &mut result)?;
+    Box::pin(evaluate(cx, request, view, waiter_lease)).await
+}

@@ -1,0 +1,48 @@
+//! What this client has learned about the cluster and its locks. A wrong hint only costs time.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// After this many consecutive claims found an empty queue, the next one expects the same.
+const MIN_EMPTY_STREAK: usize = 8;
+/// By default etcd allows 128 operations in a transaction, and counts nested ones on top of their parent's.
+const MAX_BATCH: usize = 64;
+
+/// The number of consecutive claims that found an empty queue.
+#[derive(Debug, Default)]
+pub(crate) struct Contention(AtomicUsize);
+
+impl Contention {
+    /// Records whether a new claim found keys in its queue.
+    pub(crate) fn record(&self, busy: bool) {
+        if busy {
+            self.0.store(0, Ordering::Relaxed);
+        } else {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn is_likely(&self) -> bool {
+        self.0.load(Ordering::Relaxed) < MIN_EMPTY_STREAK
+    }
+}
+
+/// How many locks one transaction may acquire or release. It can fall to zero.
+#[derive(Debug)]
+pub(crate) struct BatchLimit(AtomicUsize);
+
+impl Default for BatchLimit {
+    fn default() -> Self {
+        Self(AtomicUsize::new(MAX_BATCH))
+    }
+}
+
+impl BatchLimit {
+    pub(crate) fn get(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Records that a batch of this size exceeded the cluster's `--max-txn-ops`.
+    pub(crate) fn refused(&self, size: usize) {
+        self.0.fetch_min(size / 2, Ordering::Relaxed);
+    }
+}
