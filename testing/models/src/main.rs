@@ -107,7 +107,7 @@ fn check_etcd(budget: &Budget) -> bool {
     passed &=
         budget.walk("etcd", "three clients on shared leases, at random", SharedLeases::large(), &required);
     for mutant in shared::Mutant::ALL {
-        passed &= budget.detects(mutant, SharedLeases::small(Some(mutant)));
+        passed &= budget.detects(mutant, SharedLeases::for_mutant(mutant));
     }
     passed
 }

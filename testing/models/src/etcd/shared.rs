@@ -25,6 +25,8 @@ const WAITER_TTL: u8 = 2;
 const SHORT_GRANT: u8 = 1;
 /// How long a shared lease takes new keys.
 const WINDOW: u8 = 1;
+/// The initial time, at which a lease can already be older than its window.
+const START: u8 = WINDOW + 1;
 
 /// A deliberate protocol bug that the model checker must detect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -77,7 +79,7 @@ pub struct SharedLeases {
 }
 
 impl SharedLeases {
-    /// Returns a two-client configuration for breadth-first search, which also exposes every mutant.
+    /// Returns a two-client configuration for breadth-first search.
     #[must_use]
     pub fn small(mutant: Option<Mutant>) -> Self {
         Self { clients: 2, requests: 2, faults: 1, horizon: 6, mutant }
@@ -87,6 +89,18 @@ impl SharedLeases {
     #[must_use]
     pub fn large() -> Self {
         Self { clients: 3, requests: 4, faults: 3, horizon: 12, mutant: None }
+    }
+
+    /// Returns a configuration that exposes a mutant quickly.
+    #[must_use]
+    pub fn for_mutant(mutant: Mutant) -> Self {
+        let base = Self::small(Some(mutant));
+        match mutant {
+            Mutant::RefreshesSharedLease => Self { clients: 3, faults: 0, horizon: START + 1, ..base },
+            Mutant::MovesWithoutTombstoneCheck => Self { requests: 3, faults: 0, horizon: START, ..base },
+            Mutant::GrantKeepsOldLease => Self { faults: 0, horizon: START + 1, ..base },
+            _ => base,
+        }
     }
 
     fn is(&self, mutant: Mutant) -> bool {
@@ -257,7 +271,7 @@ impl Model for SharedLeases {
 
     fn init_states(&self) -> Vec<World> {
         vec![World {
-            time: WINDOW + 1,
+            time: START,
             server: Server::default(),
             clients: vec![Client { phase: Phase::Idle, requests: 0, active: 0 }; self.clients.into()],
             requests: BTreeSet::new(),

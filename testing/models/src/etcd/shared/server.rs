@@ -122,7 +122,9 @@ impl Server {
             Request::Refresh { created, ends } => {
                 let allowed = time < ends && (!is_spent || model.is(Mutant::MovesWithoutTombstoneCheck));
                 let old = self.keys[created_at(created).filter(|_| allowed)?];
-                let shares = |key: &Key| key.ends == old.ends && model.is(Mutant::RefreshesSharedLease);
+                let shares = |key: &Key| {
+                    !key.granted && key.ends == old.ends && model.is(Mutant::RefreshesSharedLease)
+                };
                 self.keys
                     .iter_mut()
                     .filter(|key| key.id == id || shares(key))
