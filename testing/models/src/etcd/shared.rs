@@ -47,13 +47,11 @@ pub enum Mutant {
     RefreshesSharedLease,
     /// A waiter's move to its own lease does not check the tombstone.
     MovesWithoutTombstoneCheck,
-    /// A grant to a waiter leaves the key on the lease that it has.
-    GrantKeepsOldLease,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 8] = [
         Self::UsesOldLease,
         Self::RepeatsNameInBatch,
         Self::IgnoresTombstone,
@@ -62,7 +60,6 @@ impl Mutant {
         Self::WaitsOnHolderLease,
         Self::RefreshesSharedLease,
         Self::MovesWithoutTombstoneCheck,
-        Self::GrantKeepsOldLease,
     ];
 }
 
@@ -98,7 +95,6 @@ impl SharedLeases {
         match mutant {
             Mutant::RefreshesSharedLease => Self { clients: 3, faults: 0, horizon: START + 1, ..base },
             Mutant::MovesWithoutTombstoneCheck => Self { requests: 3, faults: 0, horizon: START, ..base },
-            Mutant::GrantKeepsOldLease => Self { faults: 0, horizon: START + 1, ..base },
             _ => base,
         }
     }

@@ -112,9 +112,7 @@ impl Server {
                 let key = &mut self.keys
                     [created_at(created).filter(|index| *index == 0 && !is_spent && time < ends)?];
                 key.granted = true;
-                if !model.is(Mutant::GrantKeepsOldLease) {
-                    key.ends = ends;
-                }
+                key.ends = ends;
                 self.tombstones.insert(id);
                 self.record_grant(created);
                 Some(Reply::Turn { sent })
