@@ -4,6 +4,7 @@ mod acl;
 pub(crate) mod client;
 pub(crate) mod connector;
 mod heartbeat;
+pub(crate) mod multi_read;
 pub(crate) mod pool;
 mod purpose;
 pub(crate) mod relay;
@@ -11,7 +12,7 @@ pub(crate) mod relay;
 use std::fmt;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use leasehold_core::{BootTime, Claim, Clock, RoundTrip};
@@ -29,7 +30,7 @@ pub(crate) struct Session {
     pub(crate) lifetime: Duration,
     /// The maximum TTL reported for its leases.
     max_lease_ttl: Duration,
-    /// Whether this is the waiter session, which has only queue entries and no leases.
+    /// Whether this is the waiter session, which has only queue entries and short grants.
     pub(crate) waiters_only: bool,
     timeout: Duration,
     round_trip: Arc<RoundTrip>,
@@ -79,13 +80,31 @@ impl Session {
         let _ = end.wait_for(|ended| *ended).await;
     }
 
+    fn heartbeats(&self) -> MutexGuard<'_, Heartbeats> {
+        self.heartbeats.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records that a request sent at `sent` has just been answered. Any request is a heartbeat.
+    pub(crate) fn record_heartbeat(&self, sent: BootTime) {
+        self.heartbeats().answered(sent, self.clock.now());
+    }
+
+    /// Records a successful write that was sent at `sent`.
+    pub(crate) fn record_write(&self, sent: BootTime) {
+        self.heartbeats().confirm_by_write(sent);
+    }
+
+    /// Returns the time until which the recorded writes prove that the session lives.
+    pub(crate) fn proven_until(&self) -> BootTime {
+        self.heartbeats().counted_from().after(self.lifetime)
+    }
+
     /// Records a successful write that was sent at `sent`, and returns the session's minimum remaining time
     /// from `started`.
     pub(crate) fn remaining_after_write(&self, sent: BootTime, started: BootTime) -> Duration {
-        let counted_from =
-            self.heartbeats.lock().unwrap_or_else(PoisonError::into_inner).confirm_by_write(sent);
+        self.record_write(sent);
         // The session may have been created after `started`, so cap the result.
-        counted_from.after(self.lifetime).since(started).min(self.max_lease_ttl)
+        self.proven_until().since(started).min(self.max_lease_ttl)
     }
 
     /// Returns the TTL that a lease really gets, because the server caps sessions at `maxSessionTimeout`. The

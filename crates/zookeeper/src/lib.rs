@@ -14,9 +14,9 @@
 //!   `InterProcessMutex`, so both share one queue. The node with the lowest number holds the lock, and its
 //!   czxid is the token.
 //! - **Tokens increase.** The client rejects a token that is not higher than one it has seen.
-//! - **Grants and renewals are writes**, so a server that is partitioned from the ensemble cannot grant or
-//!   renew a lease. A session's remaining time is counted from the last heartbeat that the leader is known to
-//!   have received.
+//! - **Every lease rests on a write**, so a server that is partitioned from the ensemble cannot extend it. A
+//!   session's remaining time is counted from the last heartbeat that the leader is known to have received. A
+//!   grant after a brief wait uses what is left of that time, and is short until its first renewal.
 //! - **Waiters are notified.** A waiter watches only the node that blocks it, and submits its claim twice
 //!   regardless of the number of waiters.
 //! - **Lost responses are recovered.** A node whose creation was not confirmed is found by its claim id, and

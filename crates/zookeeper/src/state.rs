@@ -15,6 +15,7 @@ use leasehold_core::{Clock, Error, LockName, Op};
 use tokio::task::AbortHandle;
 
 use crate::config::Settings;
+use crate::conn::multi_read::MultiRead;
 use crate::conn::pool::SessionPool;
 use crate::error::Failure;
 use crate::schema::paths::Paths;
@@ -27,6 +28,7 @@ pub(crate) struct Context {
     pub(crate) label: String,
     pub(crate) paths: Paths,
     pub(crate) sessions: SessionPool,
+    pub(crate) multi_read: MultiRead,
     pub(crate) claims: LocalClaims,
     pub(crate) listings: Listings<Candidates>,
     pub(crate) checked: CheckedSizes,
@@ -47,6 +49,7 @@ impl Context {
             label: settings.label,
             paths,
             sessions,
+            multi_read: MultiRead::default(),
             claims: LocalClaims::default(),
             listings: Listings::default(),
             checked: CheckedSizes::default(),

@@ -11,7 +11,7 @@ use crate::conn::Session;
 use crate::error::Result;
 use crate::state::Context;
 use crate::state::claims::LocalClaim;
-use crate::state::queue::{QueueView, active_cooldown, read_queue, read_queue_synced};
+use crate::state::queue::{active_cooldown, read_queue, read_queue_synced};
 use crate::state::relocate::move_to_waiter_session;
 use crate::state::size::check_size;
 
@@ -33,19 +33,19 @@ async fn watch_blockers(cx: &Context, name: &LockName, id: ClaimId) -> Result<()
     if !move_to_waiter_session(cx, id).await? {
         return Ok(());
     }
-    let Some(LocalClaim { session, mode, node, .. }) = cx.claims.get(id) else { return Ok(()) };
-    let queue = cx.paths.queue(name);
-    // Checking for cooldowns takes two more requests, so do it only near the front of the queue.
-    let mut near_front = false;
+    let Some(LocalClaim { session, mode, node, queue, blocker, .. }) = cx.claims.get(id) else {
+        return Ok(());
+    };
+    // The claim has just read the queue.
+    if let Some(blocker) = blocker {
+        wait_for_node(cx, &session, &format!("{queue}/{blocker}"), POLL_INTERVAL).await?;
+    }
     loop {
         if session.has_ended() {
             return Ok(());
         }
-        let view = if near_front {
-            read_queue(cx, &session, name).await?
-        } else {
-            QueueView::parse(&queue, Ok(session.children(&queue).await?), Err(Error::NoNode))?
-        };
+        // A deleted node may only have moved, so an event never replaces this read.
+        let view = read_queue(cx, &session, name).await?;
         let ahead = match view.position_of(id) {
             Some(ahead) => ahead,
             // The queue entry is gone.
@@ -53,27 +53,19 @@ async fn watch_blockers(cx: &Context, name: &LockName, id: ClaimId) -> Result<()
             None => view.entries.len(),
         };
         if let Some((cooldown, path)) = active_cooldown(cx, &session, &view).await? {
-            let (stat, watcher) = session.call(session.client().check_and_watch_stat(&path)).await?;
-            if stat.is_some() {
-                wait_for_event(cx, &session, watcher, cooldown.left).await;
-            }
+            wait_for_node(cx, &session, &path, cooldown.left).await?;
             continue;
         }
         match admit(&view.modes(ahead), mode) {
-            Verdict::Admit if !near_front => near_front = true,
             Verdict::Admit => {
                 let first = node.filter(|_| ahead == 0 && mode == LockMode::EXCLUSIVE).map(|node| node.token);
                 let _ = cx.claims.update(id, |local| local.first = first);
                 return Ok(());
             }
             Verdict::Behind(at) => {
-                near_front = ahead == 1;
                 let blocker = if fault!("zookeeper_watches_the_first") { 0 } else { at };
                 let path = format!("{queue}/{}", view.entries[blocker].node);
-                let (stat, watcher) = session.call(session.client().check_and_watch_stat(&path)).await?;
-                if stat.is_some() {
-                    wait_for_event(cx, &session, watcher, POLL_INTERVAL).await;
-                }
+                wait_for_node(cx, &session, &path, POLL_INTERVAL).await?;
             }
             Verdict::Crowded => {
                 let watched = session.client().list_and_watch_children(&queue);
@@ -94,7 +86,8 @@ async fn watch_blockers(cx: &Context, name: &LockName, id: ClaimId) -> Result<()
 
 /// Waits until a claim no longer holds the lock.
 pub(crate) async fn wait_for_end(cx: &Context, name: &LockName, id: ClaimId) -> Result<()> {
-    let (session, node) = match cx.claims.get(id) {
+    let own = |local: LocalClaim| Some((local.session.clone(), local.paths().last()?.clone()));
+    let (mut session, mut path) = match cx.claims.get(id) {
         Some(LocalClaim { session, node: Some(node), .. }) => (session, node.path),
         _ => {
             let session = cx.sessions.any().await?;
@@ -104,14 +97,14 @@ pub(crate) async fn wait_for_end(cx: &Context, name: &LockName, id: ClaimId) -> 
             (session, node)
         }
     };
-    while !session.has_ended() {
-        let (stat, watcher) = session.call(session.client().check_and_watch_stat(&node)).await?;
-        if stat.is_none() {
-            break;
+    loop {
+        while !session.has_ended() && wait_for_node(cx, &session, &path, POLL_INTERVAL).await? {}
+        // Follow the node if a renewal has moved it.
+        match cx.claims.get(id).and_then(own) {
+            Some((to, next)) if next != path || to.id() != session.id() => (session, path) = (to, next),
+            _ => return Ok(()),
         }
-        wait_for_event(cx, &session, watcher, POLL_INTERVAL).await;
     }
-    Ok(())
 }
 
 /// Waits until the lock's state differs from `version`.
@@ -154,6 +147,15 @@ pub(crate) async fn wait_for_change(cx: &Context, name: &LockName, version: u64)
         let _ = cx.clock.within(left.min(POLL_INTERVAL), any).await;
     }
     Ok(())
+}
+
+/// Waits until a node changes, for at most `timeout`. Returns `false` at once if it does not exist.
+async fn wait_for_node(cx: &Context, session: &Session, path: &str, timeout: Duration) -> Result<bool> {
+    let (stat, watcher) = session.call(session.client().check_and_watch_stat(path)).await?;
+    if stat.is_some() {
+        wait_for_event(cx, session, watcher, timeout).await;
+    }
+    Ok(stat.is_some())
 }
 
 /// Waits until the watch fires, the session ends, or it is time to poll.

@@ -19,7 +19,7 @@ use leasehold_models::table::{
     self, GRANT_FOUND_BY_RETRY, GRANTED_AFTER_CRASH, GRANTED_TWICE, REWOUND, Table, WRITE_FENCED,
 };
 use leasehold_models::zookeeper::{
-    self, ADOPTED, EXPIRED, GRANTED_TO_WAITER, MOVED, REAPED, RENEWED, TAKEN_OVER, ZooKeeper,
+    self, ADOPTED, EXPIRED, GRANTED_SHORT, GRANTED_TO_WAITER, MOVED, REAPED, RENEWED, TAKEN_OVER, ZooKeeper,
 };
 
 /// Checks the models and their mutants.
@@ -81,11 +81,13 @@ fn check_quorum(budget: &Budget) -> bool {
 
 fn check_zookeeper(budget: &Budget) -> bool {
     let mut passed = budget.search("zookeeper", "two servers, two clients", ZooKeeper::small(None));
-    let required = [GRANTED_TO_WAITER, ADOPTED, RENEWED, MOVED, EXPIRED, REAPED];
+    let required = [GRANTED_TO_WAITER, GRANTED_SHORT, ADOPTED, RENEWED, MOVED, EXPIRED, REAPED];
     let large = "three servers, three clients, at random";
     passed &= budget.walk("zookeeper", large, ZooKeeper::large(None), &required);
     let takeovers = "lease takeovers, at random";
     passed &= budget.walk("zookeeper", takeovers, ZooKeeper::with_takeovers(None), &[TAKEN_OVER]);
+    passed &=
+        budget.walk("zookeeper", "a short grant, at random", ZooKeeper::with_short_grant(), &[TAKEN_OVER]);
     for mutant in zookeeper::Mutant::ALL {
         passed &= budget.detects(mutant, ZooKeeper::for_mutant(mutant));
     }

@@ -7,6 +7,7 @@
 mod client;
 mod config;
 mod ensemble;
+mod short_grant;
 mod takeover;
 
 use leasehold_core::BootTime;
@@ -30,6 +31,8 @@ pub const MOVED: &str = "a session moves to another server before its request is
 pub const EXPIRED: &str = "a holder is notified that its session expired";
 /// Coverage property: another session takes over a lease.
 pub const TAKEN_OVER: &str = "another session takes over a lease";
+/// Coverage property: a waiter is granted the lock without a write.
+pub const GRANTED_SHORT: &str = "a waiter is granted the lock without a write";
 /// Coverage property: the lock's directory is recreated between two grants.
 pub const REAPED: &str = "the lock's directory is recreated between two grants";
 
@@ -143,6 +146,12 @@ pub enum Event {
     Watch(u8),
     /// The first client in the queue confirms its node with a quorum.
     Confirm(u8),
+    /// The first client in the queue takes the lock without a write.
+    GrantShort(u8),
+    /// A client makes a write to learn how long its session lives.
+    Prove(u8),
+    /// A client starts the first renewal of another client's short grant.
+    Move(u8, u8),
     /// A client looks for its own node.
     Search(u8),
     /// A client renews its lease.
@@ -294,6 +303,7 @@ impl ZooKeeper {
         if !client.replies.is_empty() {
             events.push(Event::Read(number));
         }
+        self.short_grant_events(world, number, events);
         match &client.phase {
             Phase::Idle => {
                 if client.claims < self.claims {
@@ -394,6 +404,9 @@ impl Model for ZooKeeper {
             Property::always("abandoned claims are released", |_, world: &World| !world.has_orphan()),
             Property::always("waiters are notified", |_, world: &World| !world.has_missed_wakeup()),
             Property::sometimes(GRANTED_TO_WAITER, |_, world: &World| world.coverage.waited),
+            Property::sometimes(GRANTED_SHORT, |_, world: &World| {
+                world.clients.iter().any(|client| client.short)
+            }),
             Property::sometimes(ADOPTED, |_, world: &World| world.coverage.adopted),
             Property::sometimes(RENEWED, |_, world: &World| world.coverage.renewed),
             Property::sometimes(MOVED, |_, world: &World| world.coverage.moved),
@@ -452,6 +465,9 @@ impl ZooKeeper {
             Event::ReadQueue(client) => self.read_queue(world, client),
             Event::Watch(client) => self.watch(world, client),
             Event::Confirm(client) => self.confirm(world, client),
+            Event::GrantShort(client) => self.grant_short(world, client),
+            Event::Prove(client) => self.prove(world, client),
+            Event::Move(client, other) => self.start_move(world, client, other),
             Event::Search(client) => self.search(world, client),
             Event::Renew(client) => self.renew(world, client),
             Event::StartTakeover(client, other) => self.start_takeover(world, client, other),

@@ -38,8 +38,17 @@ impl Heartbeats {
         Self { lag, counted_from: started, unconfirmed: VecDeque::new() }
     }
 
+    /// Returns the time from which the session's timeout counts.
+    pub(crate) fn counted_from(&self) -> BootTime {
+        self.counted_from
+    }
+
     /// Records a successful heartbeat.
     pub(crate) fn answered(&mut self, sent: BootTime, answered: BootTime) {
+        // Skip most requests of a busy session, which would displace those that are old enough to confirm.
+        if self.unconfirmed.back().is_some_and(|(last, _)| sent.since(*last) < self.lag / 4) {
+            return;
+        }
         self.unconfirmed.push_back((sent, answered));
         // Bound the list, because a read-only client may run for months without a write.
         if self.unconfirmed.len() > MAX_TRACKED {
@@ -83,6 +92,13 @@ mod tests {
         assert_eq!(heartbeats.confirm_by_write(at(1400)), at(0), "a write must not count as its own proof");
         assert_eq!(heartbeats.confirm_by_write(at(1511)), at(1000));
         assert_eq!(heartbeats.confirm_by_write(at(9000)), at(1300));
+    }
+
+    #[test]
+    fn frequent_requests_are_confirmed_too() {
+        let mut heartbeats = Heartbeats::new(at(0), LAG);
+        (1..=10_000).for_each(|millis| heartbeats.answered(at(millis), at(millis)));
+        assert!((at(9375)..=at(9500)).contains(&heartbeats.confirm_by_write(at(10_000))));
     }
 
     #[test]

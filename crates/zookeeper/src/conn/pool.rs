@@ -40,7 +40,8 @@ type Slot = Arc<tokio::sync::Mutex<Option<PooledSession>>>;
 /// The session pool of one store.
 pub(crate) struct SessionPool {
     pub(crate) connector: Connector,
-    dedicated: bool,
+    /// Whether each claim has its own session.
+    pub(crate) dedicated: bool,
     inherits_acl: bool,
     tick: Duration,
     root: String,
@@ -257,7 +258,7 @@ fn connected(slot: &Slot) -> Option<Arc<Session>> {
 }
 
 /// Sends a session's heartbeats and detects disconnects and expiry. The waiter session relies on the client
-/// library's pings instead, and losing it does not warn holders.
+/// library's pings and on its reads of queues instead, and losing it does not warn holders.
 async fn run_heartbeats(session: Arc<Session>, root: String, loss: Arc<LossSignal>) {
     let interval = (session.lifetime / HEARTBEATS_PER_TIMEOUT).max(MIN_HEARTBEAT_INTERVAL);
     let mut states = session.client.state_watcher();
@@ -268,9 +269,8 @@ async fn run_heartbeats(session: Arc<Session>, root: String, loss: Arc<LossSigna
         loop {
             let sent = session.clock.now();
             if session.client.check_stat(&root).await.is_ok() {
-                let answered = session.clock.now();
-                session.round_trip.record(answered.since(sent));
-                session.heartbeats.lock().unwrap_or_else(PoisonError::into_inner).answered(sent, answered);
+                session.round_trip.record(session.clock.now().since(sent));
+                session.record_heartbeat(sent);
             }
             session.clock.sleep_until(sent.after(interval)).await;
         }

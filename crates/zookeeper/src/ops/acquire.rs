@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::{Either, TryFutureExt as _, join5};
+use futures_util::future::{Either, TryFutureExt as _, join};
 use leasehold_core::store_support::{claim_status, mode_conflict};
 use leasehold_core::{
     BootTime, Claim, ClaimId, ClaimStatus, Grant, LockName, QueuePolicy, Rejection, State, StoreErrorKind,
@@ -18,14 +18,16 @@ use crate::conn::Session;
 use crate::error::{Failure, Result};
 use crate::ops::acquire::no_wait::{MAX_SEQUENCE_RACES, create_with_number, read_queue_and_next_number};
 use crate::ops::cooldown::write_deferred_cooldown;
-use crate::ops::expire::start_expiry_task;
+use crate::ops::expire::{delete_own_nodes, start_expiry_task};
 use crate::ops::release::delete_claim_nodes;
+use crate::ops::short_grant::short_grant_end;
 use crate::schema::node::{MAX_QUEUE_LENGTH, node_prefix};
 use crate::schema::value::ClaimValue;
 use crate::state::Context;
 use crate::state::claims::{LocalClaim, LocalGrant, Node};
 use crate::state::queue::{
-    QueueView, active_cooldown, build_view, read_queue, read_queue_after_write, token_from_zxid, token_of,
+    QueueView, active_cooldown, read_queue, read_queue_after_write, read_queue_and_tombstone,
+    token_from_zxid, token_of,
 };
 use crate::state::relocate::{move_claim, move_to_waiter_session};
 use crate::state::size::check_size;
@@ -50,6 +52,10 @@ pub(crate) async fn submit_claim(
     allowance: Duration,
 ) -> Result<Result<ClaimStatus, Rejection>> {
     cx.slow_link.store(!allowance.is_zero(), Ordering::Relaxed);
+    if cx.multi_read.count_claim() {
+        let cx = cx.clone();
+        tokio::spawn(async move { cx.multi_read.probe(&cx.sessions.connector).await });
+    }
     let outcome = evaluate(cx, claim).await;
     // Restart the queue entry's timer, so that a slow request does not use up the caller's time to
     // resubmit.
@@ -80,6 +86,7 @@ async fn evaluate(cx: &Arc<Context>, claim: &Claim) -> Result<Result<ClaimStatus
             Some(local) if local.session.has_ended() => {
                 // The node is removed with its session, so a granted lease is lost.
                 if local.granted.is_some() {
+                    delete_own_nodes(cx, claim.id, &local).await?;
                     mark_spent(cx, claim);
                 } else {
                     delete_orphans(cx, &claim.name, claim.id).await?;
@@ -143,10 +150,7 @@ async fn enqueue(
     number: Option<u32>,
     started: BootTime,
 ) -> Result<Step> {
-    let paths = &cx.paths;
-    let queue = paths.queue(&claim.name);
-    let (tombstone, cooldown) = (paths.tombstone(claim.id), paths.cooldown(&claim.name));
-    let deferred = paths.deferred_cooldowns(&claim.name);
+    let queue = cx.paths.queue(&claim.name);
     let path = format!("{queue}/{}", node_prefix(claim.id, claim.share));
     let create_mode = CreateMode::EphemeralSequential.with_acls(session.acls());
     let sent = cx.clock.now();
@@ -158,13 +162,9 @@ async fn enqueue(
         Some(number) => Either::Left(create_with_number(session, &path, number, &data)?),
         None => Either::Right(client.create(&path, &data, &create_mode).map_ok(|(stat, _)| Some(stat))),
     };
-    let tombstone = client.check_stat(&tombstone);
-    let children = client.list_children(&queue);
-    let cooldown = client.get_data(&cooldown);
-    let deferred = client.list_children(&deferred);
-    let responses = async { Ok::<_, Error>(join5(created, tombstone, children, cooldown, deferred).await) };
-    let (created, tombstone, children, cooldown, deferred) = session.call(responses).await?;
-    let stat = match created {
+    let read = read_queue_and_tombstone(cx, session, &claim.name, Some(claim.id));
+    let (created, read) = join(session.try_call(created), read).await;
+    let stat = match created? {
         Ok(Some(stat)) => stat,
         Ok(None) => return start_over(cx, claim),
         Err(Error::NoNode) => {
@@ -174,8 +174,8 @@ async fn enqueue(
         }
         Err(error) => return Err(error.into()),
     };
-    let has_tombstone = tombstone?.is_some() && !fault!("zookeeper_no_tombstone");
-    let view = build_view(cx, session, &claim.name, children, cooldown, deferred).await?;
+    session.record_write(sent);
+    let (view, has_tombstone) = read?;
     // If an earlier attempt with a lost response created a node, that node comes first and is the claim's
     // position.
     let Some(ahead) = view.position_of(claim.id) else {
@@ -183,13 +183,12 @@ async fn enqueue(
         return start_over(cx, claim);
     };
     let path = format!("{queue}/{}", view.entries[ahead].node);
-    let node_count = view.entries.iter().filter(|entry| entry.belongs_to(claim.id)).count();
-    if has_tombstone {
+    if has_tombstone && !fault!("zookeeper_no_tombstone") {
         delete_claim_nodes(cx, session, &claim.name, &view, claim.id).await?;
         mark_spent(cx, claim);
         return Ok(Step::Done(claim_status(claim.id, State::Spent)));
     }
-    if node_count > 1 {
+    if view.positions_of(claim.id).count() > 1 {
         return adopt(cx, claim, session, None, &view).await;
     }
     let node = Node { path, token: token_from_zxid(stat.czxid)? };
@@ -256,7 +255,7 @@ async fn resubmit(cx: &Context, claim: &Claim, local: &LocalClaim, started: Boot
         return Ok(Step::Rejected(Rejection::OtherShare { stands: local.mode }));
     }
     if local.granted.is_some() {
-        return repeat_grant(cx, claim, session, node, started).await;
+        return repeat_grant(cx, claim, local, node, started).await;
     }
     if local.first == Some(node.token) {
         return acquire_queued(cx, claim, session, node, started).await;
@@ -276,7 +275,7 @@ async fn resubmit(cx: &Context, claim: &Claim, local: &LocalClaim, started: Boot
     acquire_queued(cx, claim, session, node, started).await
 }
 
-/// Grants the lock to a waiter that appears to be unblocked.
+/// Grants the lock to a waiter that a listing has shown to be unblocked.
 async fn acquire_queued(
     cx: &Context,
     claim: &Claim,
@@ -284,6 +283,9 @@ async fn acquire_queued(
     node: &Node,
     started: BootTime,
 ) -> Result<Step> {
+    if let Some(until) = short_grant_end(cx, claim, session, started) {
+        return Ok(grant_until(cx, claim, node, until, started));
+    }
     if session.waiters_only && !fault!("zookeeper_turn_not_confirmed") {
         return acquire_by_move(cx, claim, session, node, started).await;
     }
@@ -358,7 +360,8 @@ async fn status_in_other_session(
     Ok(Step::Done(claim_status(claim.id, State::Granted(grant))))
 }
 
-/// Returns what blocks a claim with `ahead` entries before it, or `None` if it can be admitted.
+/// Returns what blocks a claim with `ahead` entries before it, or `None` if it can be admitted. Records the node to
+/// watch.
 async fn blocked_by(
     cx: &Context,
     session: &Session,
@@ -377,13 +380,14 @@ async fn blocked_by(
         )
         .help("reduce the number of waiters: a longer queue would exceed the server's response size limit"));
     }
-    let state = if let Some((cooldown, _)) = active_cooldown(cx, session, view).await? {
-        State::Closed(cooldown)
-    } else if admit(&modes, claim.share) == Verdict::Admit {
-        return Ok(None);
-    } else {
-        State::Waiting { ahead: u32::try_from(ahead).ok(), retry_after: None }
+    let waiting = State::Waiting { ahead: u32::try_from(ahead).ok(), retry_after: None };
+    let (state, blocker) = match (active_cooldown(cx, session, view).await?, admit(&modes, claim.share)) {
+        (Some((cooldown, _)), _) => (State::Closed(cooldown), None),
+        (None, Verdict::Admit) => return Ok(None),
+        (None, Verdict::Behind(at)) => (waiting, Some(view.entries[at].node.clone())),
+        (None, Verdict::Crowded) => (waiting, None),
     };
+    let _ = cx.claims.update(claim.id, |local| local.blocker = blocker);
     Ok(Some(Step::Done(claim_status(claim.id, state))))
 }
 
@@ -401,34 +405,42 @@ async fn record_grant(
     if ttl.is_zero() {
         return Err(Failure::session_may_have_expired());
     }
-    let granted = LocalGrant { until: started.after(ttl), tenure: 1, note: claim.note.clone() };
-    if !cx.claims.grant(claim.id, granted) {
-        return Ok(Step::Retry);
+    Ok(grant_until(cx, claim, &node, started.after(ttl), started))
+}
+
+fn grant_until(cx: &Context, claim: &Claim, node: &Node, until: BootTime, started: BootTime) -> Step {
+    if !cx.claims.grant(claim.id, LocalGrant { until, tenure: 1, note: claim.note.clone() }) {
+        return Step::Retry;
     }
-    let grant = Grant { token: node.token, tokens: 1, ttl };
-    Ok(Step::Done(claim_status(claim.id, State::Granted(grant))))
+    let grant = Grant { token: node.token, tokens: 1, ttl: until.since(started) };
+    Step::Done(claim_status(claim.id, State::Granted(grant)))
 }
 
 /// Repeats an existing grant with its remaining TTL.
 async fn repeat_grant(
     cx: &Context,
     claim: &Claim,
-    session: &Session,
+    local: &LocalClaim,
     node: &Node,
     started: BootTime,
 ) -> Result<Step> {
-    let known = cx.claims.get(claim.id).and_then(|local| local.granted);
-    let left = known.map(|granted| granted.until.since(started)).unwrap_or_default();
-    if left.is_zero() {
-        // The lease has expired but its session is alive, so nothing else would remove the node.
-        session.delete(&node.path).await?;
+    let left = local.granted.as_ref().map(|granted| granted.until.since(started)).unwrap_or_default();
+    for path in local.paths() {
+        if !left.is_zero() && local.session.quorum_exists(path).await? {
+            let grant = Grant { token: node.token, tokens: 1, ttl: left };
+            return Ok(Step::Done(claim_status(claim.id, State::Granted(grant))));
+        }
     }
-    if left.is_zero() || !session.quorum_exists(&node.path).await? {
-        mark_spent(cx, claim);
+    // A renewal has begun to move the node meanwhile.
+    if cx.claims.get(claim.id).is_some_and(|now| !now.paths().eq(local.paths())) {
         return Ok(Step::Retry);
     }
-    let grant = Grant { token: node.token, tokens: 1, ttl: left };
-    Ok(Step::Done(claim_status(claim.id, State::Granted(grant))))
+    if left.is_zero() {
+        // The lease has expired but its session is alive, so nothing else would remove the node.
+        delete_own_nodes(cx, claim.id, local).await?;
+    }
+    mark_spent(cx, claim);
+    Ok(Step::Retry)
 }
 
 /// Deletes any nodes that a waiter's expired session left behind. They must never be adopted.

@@ -10,7 +10,6 @@ use std::time::Duration;
 use leasehold_core::{ClaimId, TOMBSTONE_TTL, fault};
 use tokio::time::sleep;
 
-use crate::conn::Session;
 use crate::error::Result;
 use crate::schema::node::is_node_of;
 use crate::state::Context;
@@ -41,31 +40,32 @@ async fn remove_expired(cx: &Context) {
     }
 }
 
-async fn remove_claim(cx: &Context, id: ClaimId, local: LocalClaim) -> Result<()> {
-    let LocalClaim { session: last, from, node, granted, sent, queue, .. } = local;
-    let lifetime = last.lifetime;
-    let is_alive = |session: &Arc<Session>| !session.has_ended();
-    // If the outcome of a move is unknown, the node may still belong to the previous session.
-    if let Some(session) = Some(last).filter(is_alive).or(from.filter(is_alive)) {
-        if let Some(node) = &node {
-            session.delete(&node.path).await?;
-        } else if sent {
-            // The response was lost. Find the node by id, after a write that ensures the server is up to
-            // date.
-            session.quorum_exists(cx.paths.root()).await?;
-            for node in session.children(&queue).await? {
-                if is_node_of(&node, id) {
-                    session.delete(&format!("{queue}/{node}")).await?;
-                }
+/// Deletes the node of a claim, unless it ends with its session anyway.
+pub(crate) async fn delete_own_nodes(cx: &Context, id: ClaimId, local: &LocalClaim) -> Result<()> {
+    let Some(session) = local.live_session() else { return Ok(()) };
+    for path in local.paths() {
+        session.delete(path).await?;
+    }
+    if local.node.is_none() && local.sent {
+        // The response was lost. Find the node by id, after a write that ensures the server is up to date.
+        session.quorum_exists(cx.paths.root()).await?;
+        for node in session.children(&local.queue).await? {
+            if is_node_of(&node, id) {
+                session.delete(&format!("{}/{node}", local.queue)).await?;
             }
         }
     }
+    Ok(())
+}
+
+async fn remove_claim(cx: &Context, id: ClaimId, local: LocalClaim) -> Result<()> {
+    delete_own_nodes(cx, id, &local).await?;
     if cx.claims.expiring(id).is_none() {
         // The lease lived on in another process, and this client has taken it back.
         return Ok(());
     }
-    if granted.is_some() {
-        cx.claims.end(id, cx.clock.now(), lifetime + TOMBSTONE_TTL);
+    if local.granted.is_some() {
+        cx.claims.end(id, cx.clock.now(), local.session.lifetime + TOMBSTONE_TTL);
     }
     cx.claims.finish_expiry(id);
     cx.sessions.forget(id);

@@ -33,21 +33,26 @@ pub(crate) async fn release_claim(
     release_mode: &ReleaseMode,
 ) -> Result<Release> {
     let local = cx.claims.get(id);
-    let known = local.as_ref().is_some_and(|local| local.node.is_some() && !local.session.has_ended());
     // Prefer the claim's own session. It orders requests, so no earlier request of the claim can take
     // effect later.
-    let session = match &local {
-        Some(local) if !local.session.has_ended() => local.session.clone(),
-        _ => cx.sessions.any().await?,
+    let own = local.as_ref().and_then(LocalClaim::live_session).cloned();
+    let known = own.is_some() && local.as_ref().is_some_and(|local| local.node.is_some());
+    let session = match own {
+        Some(session) => session,
+        None => cx.sessions.any().await?,
     };
     let ttl = session.lifetime.max(TOMBSTONE_TTL);
     cx.claims.end(id, cx.clock.now(), ttl + ENDED_ID_TTL);
     let ended = match local {
-        Some(LocalClaim { node: Some(node), granted, has_deferred, .. }) if known => {
-            let held = granted.is_some();
-            let deferred = has_deferred.then(|| cx.paths.deferred_cooldown(name, id));
-            let deleted =
-                release_node(cx, &session, name, &node.path, deferred.as_deref(), held, release_mode).await?;
+        Some(local) if known => {
+            let held = local.granted.is_some();
+            let deferred = local.has_deferred.then(|| cx.paths.deferred_cooldown(name, id));
+            let mut deleted = false;
+            for path in local.paths() {
+                deleted = deleted
+                    || release_node(cx, &session, name, path, deferred.as_deref(), held, release_mode)
+                        .await?;
+            }
             outcome_of(deleted, held)
         }
         local => release_by_lookup(cx, &session, name, id, local.is_some(), release_mode).await?,
@@ -70,25 +75,27 @@ async fn release_by_lookup(
         // Write the tombstone before reading, so that a claim in flight either sees it or is seen.
         write_tombstone(cx, session, id).await?;
     }
-    let view = read_queue_after_write(cx, session, name).await?;
-    let position = match view.position_of(id) {
-        None if !ours => foreign_position(cx, session, name, &view, id).await?,
-        position => position,
-    };
-    let Some(position) = position else { return Ok(Release::NotHeld) };
-    let held = !view.has_cooldown_node()
-        && admit(&view.modes(position), view.entries[position].mode) == Verdict::Admit;
-    let path = format!("{}/{}", cx.paths.queue(name), view.entries[position].node);
-    let deferred = cx.paths.deferred_cooldown(name, id);
-    let has_deferred = session.call(session.client().check_stat(&deferred)).await?.is_some();
-    let deleted =
-        release_node(cx, session, name, &path, has_deferred.then_some(&*deferred), held, release_mode)
-            .await?;
-    // Delete any duplicates created by retries after a lost response.
-    let rest =
-        QueueView { entries: view.entries.iter().skip(position + 1).cloned().collect(), ..view.clone() };
-    delete_claim_nodes(cx, session, name, &rest, id).await?;
-    Ok(outcome_of(deleted, held))
+    for _ in 0..MAX_ATTEMPTS {
+        let view = read_queue_after_write(cx, session, name).await?;
+        let position = match view.position_of(id) {
+            None if !ours => foreign_position(cx, session, name, &view, id).await?,
+            position => position,
+        };
+        let Some(position) = position else { return Ok(Release::NotHeld) };
+        let held = !view.has_cooldown_node()
+            && admit(&view.modes(position), view.entries[position].mode) == Verdict::Admit;
+        let path = format!("{}/{}", cx.paths.queue(name), view.entries[position].node);
+        let deferred = cx.paths.deferred_cooldown(name, id);
+        let deferred = session.stat(&deferred).await?.map(|_| &*deferred);
+        // If the node is gone, it may have moved, so look again.
+        if release_node(cx, session, name, &path, deferred, held, release_mode).await? {
+            // Delete any duplicates created by retries after a lost response.
+            let rest = QueueView { entries: view.entries[position + 1..].to_vec(), ..view };
+            delete_claim_nodes(cx, session, name, &rest, id).await?;
+            return Ok(outcome_of(true, held));
+        }
+    }
+    Err(Failure::new(StoreErrorKind::Unavailable, "the queue changed on every attempt").unknown())
 }
 
 /// Deletes a node and its deferred cooldown. If a holder asks for a cooldown, starts it in the same

@@ -13,6 +13,7 @@ use crate::conn::Session;
 use crate::error::{Failure, Result};
 use crate::ops::cooldown::write_deferred_cooldown;
 use crate::ops::expire::start_expiry_task;
+use crate::ops::short_grant::move_short_grant;
 use crate::schema::value::ClaimValue;
 use crate::state::Context;
 use crate::state::claims::{LocalClaim, LocalGrant, Node};
@@ -35,19 +36,20 @@ pub(crate) async fn renew_lease(cx: &Arc<Context>, renew: &Renew) -> StoreResult
 async fn extend_lease(cx: &Arc<Context>, renew: &Renew) -> Result<Option<Duration>> {
     let Renew { claim, tenure, .. } = renew;
     let started = cx.clock.now();
-    let (session, node, granted) = match cx.claims.get(claim.id) {
-        Some(LocalClaim { session, node: Some(node), granted: Some(granted), .. }) => {
-            (session, node, granted)
-        }
-        // A waiter has no lease to renew.
-        Some(_) => return Ok(None),
-        None => return take_over(cx, renew, started, None).await,
-    };
+    let Some(local) = cx.claims.get(claim.id) else { return take_over(cx, renew, started, None).await };
+    // A waiter has no lease to renew.
+    let LocalClaim { session, node: Some(node), granted: Some(granted), .. } = local else { return Ok(None) };
     if node.token != tenure.token {
         return Ok(None);
     }
     if session.has_ended() {
         return take_back_or_lose(cx, renew, started, &session).await;
+    }
+    if session.waiters_only {
+        return match move_short_grant(cx, renew, &node, granted.until, started).await? {
+            None => take_back_or_lose(cx, renew, started, &session).await,
+            ttl => Ok(ttl),
+        };
     }
     if !claim.aftermath.delay.is_zero() {
         write_deferred_cooldown(cx, &session, claim).await?;

@@ -28,7 +28,7 @@ pub(crate) fn node_prefix(id: ClaimId, mode: LockMode) -> String {
         LockMode::SHARED => "-s".to_owned(),
         mode => format!("-{}.{}", mode.take(), mode.of()),
     };
-    format!("{PROTECTED}{}{mode_suffix}{LOCK}", guid(id))
+    format!("{}{mode_suffix}{LOCK}", claim_prefix(id))
 }
 
 /// Returns the path for a node that moves to another session. It keeps its sequence number but gets a new
@@ -91,7 +91,12 @@ impl QueueEntry {
 
 /// Returns whether a node name belongs to claim `id`.
 pub(crate) fn is_node_of(node: &str, id: ClaimId) -> bool {
-    node.strip_prefix(PROTECTED).is_some_and(|rest| rest.starts_with(&guid(id)))
+    node.starts_with(&claim_prefix(id))
+}
+
+/// Returns the text with which all node names of claim `id` start.
+pub(crate) fn claim_prefix(id: ClaimId) -> String {
+    format!("{PROTECTED}{}", guid(id))
 }
 
 /// Parses the lock mode from a node name written by [`node_prefix`].

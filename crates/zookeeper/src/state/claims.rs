@@ -23,6 +23,10 @@ pub(crate) struct LocalClaim {
     pub(crate) mode: LockMode,
     /// The node, once it is known to exist.
     pub(crate) node: Option<Node>,
+    /// The session and path to which a short grant is moving, while the outcome is unknown.
+    pub(crate) moving: Option<(Arc<Session>, String)>,
+    /// The name of the node that blocked the claim when it was last submitted, if one node did.
+    pub(crate) blocker: Option<String>,
     /// The node's data, if this client submitted the claim.
     pub(crate) value: Option<ClaimValue>,
     /// The node's token, if this exclusive claim was seen first in the queue with no cooldown active. That
@@ -53,6 +57,8 @@ impl LocalClaim {
             mode,
             node,
             value,
+            moving: None,
+            blocker: None,
             first: None,
             granted,
             submitted_at,
@@ -60,6 +66,21 @@ impl LocalClaim {
             has_deferred: false,
             position_guard,
         }
+    }
+
+    /// Returns the paths that the node may have. Delete them in this order: once the first is gone, no move in
+    /// flight can create the second.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &String> {
+        self.node.iter().map(|node| &node.path).chain(self.moving.iter().map(|(_, path)| path))
+    }
+
+    /// Returns a session that may own the node and has not ended. There can be two during a move.
+    pub(crate) fn live_session(&self) -> Option<&Arc<Session>> {
+        let to = self.moving.as_ref().map(|(to, _)| to);
+        [Some(&self.session), self.from.as_ref(), to]
+            .into_iter()
+            .flatten()
+            .find(|session| !session.has_ended())
     }
 
     /// Returns whether the lease or the queue entry has expired.

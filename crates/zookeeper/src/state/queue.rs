@@ -2,13 +2,13 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use futures_util::future::join3;
+use futures_util::future::{OptionFuture, join4};
 use leasehold_core::{ClaimId, Cooldown, LockMode, LockName, Token, fault};
-use zookeeper_client::{Error, Stat};
+use zookeeper_client::{Error, MultiReadResult, Stat};
 
 use crate::conn::Session;
 use crate::error::{Failure, Result};
-use crate::schema::node::QueueEntry;
+use crate::schema::node::{QueueEntry, claim_prefix};
 use crate::schema::paths::parse_guid;
 use crate::schema::value::ClaimValue;
 use crate::state::Context;
@@ -67,7 +67,13 @@ impl QueueView {
     }
 
     pub(crate) fn position_of(&self, id: ClaimId) -> Option<usize> {
-        self.entries.iter().position(|entry| entry.belongs_to(id))
+        self.positions_of(id).next()
+    }
+
+    /// Returns the positions of a claim's nodes. Retries after a lost response can leave more than one.
+    pub(crate) fn positions_of(&self, id: ClaimId) -> impl Iterator<Item = usize> {
+        let prefix = claim_prefix(id);
+        (0..self.entries.len()).filter(move |position| self.entries[*position].node.starts_with(&prefix))
     }
 
     /// Returns the lock modes of the first `ahead` entries.
@@ -92,32 +98,111 @@ impl QueueView {
 /// earlier responses on this session.
 pub(crate) async fn read_queue(cx: &Context, session: &Session, name: &LockName) -> Result<QueueView> {
     check_size(cx, session, name).await?;
-    let (queue, cooldown) = (cx.paths.queue(name), cx.paths.cooldown(name));
-    // Send in this order, so that a lock released into a cooldown is never seen as free.
-    let deferred = cx.paths.deferred_cooldowns(name);
-    let children = session.client().list_children(&queue);
-    let cooldown = session.client().get_data(&cooldown);
-    let deferred = session.client().list_children(&deferred);
-    let read = async { Ok::<_, Error>(join3(children, cooldown, deferred).await) };
-    let (children, cooldown, deferred) = session.call(read).await?;
-    build_view(cx, session, name, children, cooldown, deferred).await
+    Ok(read_queue_and_tombstone(cx, session, name, None).await?.0)
 }
 
-/// Builds a view from these responses, which must have been requested in this order.
-pub(crate) async fn build_view(
+/// Like `read_queue`, but without the size check. Also returns whether claim `id` has a tombstone.
+pub(crate) async fn read_queue_and_tombstone(
     cx: &Context,
     session: &Session,
     name: &LockName,
-    children: Result<Vec<String>, Error>,
+    id: Option<ClaimId>,
+) -> Result<(QueueView, bool)> {
+    let reads = Reads {
+        tombstone: id.map(|id| cx.paths.tombstone(id)),
+        queue: cx.paths.queue(name),
+        cooldown: cx.paths.cooldown(name),
+        deferred: cx.paths.deferred_cooldowns(name),
+    };
+    let sent = cx.clock.now();
+    let responses = session.call(reads.send(cx, session)).await?;
+    let mut view = QueueView::parse(&reads.queue, responses.queue, responses.cooldown)?;
+    session.record_heartbeat(sent);
+    if let Some(cooldown) = &mut view.cooldown {
+        cooldown.path = reads.cooldown;
+    }
+    read_deferred_cooldowns(cx, session, name, responses.deferred, &mut view).await?;
+    Ok((view, responses.has_tombstone))
+}
+
+/// The paths to read for one view. They are read in this order, so that a lock released into a cooldown is never
+/// seen as free.
+struct Reads {
+    tombstone: Option<String>,
+    queue: String,
+    cooldown: String,
+    deferred: String,
+}
+
+struct Responses {
+    has_tombstone: bool,
+    queue: Result<Vec<String>, Error>,
     cooldown: Result<(Vec<u8>, Stat), Error>,
     deferred: Result<Vec<String>, Error>,
-) -> Result<QueueView> {
-    let mut view = QueueView::parse(&cx.paths.queue(name), children, cooldown)?;
-    if let Some(cooldown) = &mut view.cooldown {
-        cooldown.path = cx.paths.cooldown(name);
+}
+
+impl Reads {
+    async fn send(&self, cx: &Context, session: &Session) -> Result<Responses, Error> {
+        if cx.multi_read.is_enabled() {
+            match self.send_as_one(session).await.inspect_err(|error| cx.multi_read.disable(error)) {
+                Err(Error::Unimplemented) => {}
+                responses => return responses,
+            }
+        }
+        let client = session.client();
+        let (tombstone, queue, cooldown, deferred) = join4(
+            OptionFuture::from(self.tombstone.as_ref().map(|path| client.check_stat(path))),
+            client.list_children(&self.queue),
+            client.get_data(&self.cooldown),
+            client.list_children(&self.deferred),
+        )
+        .await;
+        Ok(Responses { has_tombstone: tombstone.transpose()?.flatten().is_some(), queue, cooldown, deferred })
     }
-    read_deferred_cooldowns(cx, session, name, deferred, &mut view).await?;
-    Ok(view)
+
+    async fn send_as_one(&self, session: &Session) -> Result<Responses, Error> {
+        let mut reader = session.client().new_multi_reader();
+        if let Some(tombstone) = &self.tombstone {
+            reader.add_get_data(tombstone)?;
+        }
+        reader.add_get_children(&self.queue)?;
+        reader.add_get_data(&self.cooldown)?;
+        reader.add_get_children(&self.deferred)?;
+        let mut results = reader.commit().await?.into_iter();
+        let has_tombstone = match self.tombstone.as_ref().map(|_| data_of(results.next())) {
+            None | Some(Err(Error::NoNode)) => false,
+            // Another login's tombstone cannot be read.
+            Some(Ok(_) | Err(Error::NoAuth)) => true,
+            Some(Err(error)) => return Err(error),
+        };
+        Ok(Responses {
+            has_tombstone,
+            queue: children_of(results.next()),
+            cooldown: data_of(results.next()),
+            deferred: children_of(results.next()),
+        })
+    }
+}
+
+fn data_of(result: Option<MultiReadResult>) -> Result<(Vec<u8>, Stat), Error> {
+    match result {
+        Some(MultiReadResult::Data { data, stat }) => Ok((data, stat)),
+        other => Err(error_of(other)),
+    }
+}
+
+fn children_of(result: Option<MultiReadResult>) -> Result<Vec<String>, Error> {
+    match result {
+        Some(MultiReadResult::Children { children }) => Ok(children),
+        other => Err(error_of(other)),
+    }
+}
+
+fn error_of(result: Option<MultiReadResult>) -> Error {
+    match result {
+        Some(MultiReadResult::Error { err }) => err,
+        _ => Error::UnexpectedError("a response does not match its read request".to_owned()),
+    }
 }
 
 /// Like `read_queue`, but calls `sync` first so that the server catches up with its leader.

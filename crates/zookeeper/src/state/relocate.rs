@@ -3,7 +3,7 @@
 //! A session's timeout is fixed at creation, and an ephemeral node lives as long as its session. A lease
 //! needs its full TTL, but a dead waiter with that timeout would block the queue for just as long. Waiters
 //! therefore use a separate, short session, and move to the session for their TTL in the operation that
-//! grants the lock.
+//! grants the lock, or in the first renewal of a short grant.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -26,6 +26,16 @@ pub(crate) async fn replace_node(
     value: &ClaimValue,
 ) -> Result<Option<String>> {
     let Some(next) = moved_path(path) else { return Ok(None) };
+    Ok(replace_node_with(session, path, &next, value).await?.then_some(next))
+}
+
+/// Like `replace_node`, with the new path given. Returns `false` if the old node is gone.
+pub(crate) async fn replace_node_with(
+    session: &Session,
+    path: &str,
+    next: &str,
+    value: &ClaimValue,
+) -> Result<bool> {
     let mut multi = session.client().new_multi_writer();
     if fault!("zookeeper_takes_over_apart") {
         session.delete(path).await?;
@@ -33,10 +43,10 @@ pub(crate) async fn replace_node(
         multi.add_delete(path, None)?;
     }
     let ephemeral = CreateMode::Ephemeral.with_acls(session.acls());
-    multi.add_create(&next, &value.to_bytes(), &ephemeral)?;
+    multi.add_create(next, &value.to_bytes(), &ephemeral)?;
     match session.try_call(multi.commit()).await? {
-        Ok(_) => Ok(Some(next)),
-        Err(MultiWriteError::OperationFailed { source: Error::NoNode, .. }) => Ok(None),
+        Ok(_) => Ok(true),
+        Err(MultiWriteError::OperationFailed { source: Error::NoNode, .. }) => Ok(false),
         Err(MultiWriteError::OperationFailed { source, .. } | MultiWriteError::RequestFailed { source }) => {
             Err(source.into())
         }
@@ -86,6 +96,7 @@ pub(crate) async fn move_claim(
     let value = ClaimValue { token: Some(node.token), ..value };
     let sent = cx.clock.now();
     let Some(path) = replace_node(to, &node.path, &value).await? else { return Ok(None) };
+    to.record_write(sent);
     let node = Node { path, token: node.token };
     let still_tracked = cx.claims.update(id, |local| {
         (local.node, local.from) = (Some(node.clone()), None);

@@ -4,6 +4,7 @@
 mod foreign_rwlock;
 mod lock_delay;
 mod lost_watch;
+mod short_grant;
 mod takeover;
 mod waiter_session;
 
@@ -14,6 +15,7 @@ use futures_util::future::try_join_all;
 use leasehold_conformance::direct::{TIMEOUT, claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
     Claim, ClaimId, Clock, QueuePolicy, Release, ReleaseMode, Renewal, State, Store, SuspectedLoss,
+    WAITER_TTL,
 };
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::zookeeper::{Ensemble, ZooKeeper, url};
@@ -314,13 +316,17 @@ async fn isolated_member_does_not_renew() {
 async fn isolated_member_does_not_grant() {
     let Some(cluster) = IsolatableFollower::start() else { return };
     let leader = cluster.ensemble.leader().unwrap();
-    let (store, other) = (open(&cluster.url()), open(&url_of(cluster.ensemble.servers[leader].address())));
+    let clock = Clock::frozen();
+    let store = ZooKeeperStore::open_with(&cluster.url().parse().unwrap(), clock.clone()).unwrap();
+    let other = open(&url_of(cluster.ensemble.servers[leader].address()));
     let (held, waiter) = (claim("job"), claim("job"));
     granted(&other, &held).await;
     let cursor = waits(&store, &waiter).await;
     assert_eq!(end(&other, &held).await, Release::Released);
     // Wait until the follower has seen the release.
     soon("the waiter is woken", store.changed(&waiter.name, &cursor)).await.unwrap();
+    // Too little of the waiter session's proven life is left for a grant without a write.
+    clock.advance(WAITER_TTL * 3 / 4);
     cluster.isolate();
     let error = store.claim(&waiter).await.expect_err("an isolated member must not grant");
     assert!(error.outcome_unknown(), "{error}");

@@ -132,6 +132,12 @@ pub struct Client {
     pub recent_touch: Option<u8>,
     /// When the client last touched its session.
     pub touched: Option<u8>,
+    /// The latest touch of this session that a write has confirmed.
+    pub proven: u8,
+    /// Whether the claim was granted without a write. It is then renewed only by a move.
+    pub short: bool,
+    /// Whether the takeover is the move of a short grant.
+    pub moves: bool,
     /// Unread responses.
     pub replies: VecDeque<Reply>,
     /// The client's current phase.
@@ -203,11 +209,10 @@ impl Client {
         }
     }
 
-    /// Fires the client's watch if this change to the queue deleted the watched node.
+    /// Fires the client's watch if this change to the queue deleted or replaced the watched node.
     pub(super) fn fire_watch(&mut self, before: &[Node], now: &[Node]) {
         let Phase::Waiting { stage: Stage::Watching(ahead), .. } = self.phase else { return };
-        let exists = |queue: &[Node]| queue.iter().any(|node| node.id == ahead);
-        if exists(before) && !exists(now) {
+        if before.iter().any(|node| node.id == ahead && !now.contains(node)) {
             self.replies.push_back(Reply::NodeDeleted);
         }
     }
@@ -249,7 +254,8 @@ impl ZooKeeper {
     pub(super) fn open(&self, world: &mut World, client: u8, server: u8) {
         let number = u8::try_from(world.sessions.len()).unwrap_or(u8::MAX);
         world.sessions.push(Session { owner: server, expires_at: world.time + self.timeout, open: true });
-        world.clients[usize::from(client)].session = Some(number);
+        let me = &mut world.clients[usize::from(client)];
+        (me.session, me.proven) = (Some(number), world.time);
         self.on_connected(world, client, server);
     }
 
@@ -315,7 +321,7 @@ impl ZooKeeper {
 
     pub(super) fn acquire(&self, world: &mut World, client: u8) {
         let me = &mut world.clients[usize::from(client)];
-        me.claims += 1;
+        (me.claims, me.short) = (me.claims + 1, false);
         let id = (client, me.claims);
         me.phase = Phase::Creating(id);
         self.send(world, client, Write::Create(id));
@@ -410,7 +416,7 @@ impl ZooKeeper {
     pub(super) fn may_renew(&self, world: &World, client: u8) -> bool {
         let me = &world.clients[usize::from(client)];
         let Phase::Holding { base, renewing: false, .. } = me.phase else { return false };
-        me.renewals < self.renewals && self.base(world, client).is_some_and(|now| now > base)
+        !me.short && me.renewals < self.renewals && self.base(world, client).is_some_and(|now| now > base)
     }
 
     /// Handles the next response.
@@ -430,11 +436,11 @@ impl ZooKeeper {
             }
             Some(Reply::NodeDeleted) => {
                 if let Phase::Waiting { stage, .. } = &mut me.phase {
-                    *stage = Stage::ReadQueue;
+                    *stage = if self.is(Mutant::GrantsOnEvent) { Stage::First } else { Stage::ReadQueue };
                 }
             }
             Some(Reply::Done { zxid, base, write, ok, mine, ahead }) => {
-                me.zxid = me.zxid.max(zxid);
+                (me.zxid, me.proven) = (me.zxid.max(zxid), me.proven.max(base));
                 let base = if self.is(Mutant::CountsFromReply) { time } else { base };
                 self.handle_response(world, client, (zxid, base, write, ok), mine, ahead);
             }
@@ -542,7 +548,7 @@ impl ZooKeeper {
         }
     }
 
-    fn grant(&self, world: &mut World, client: u8, zxid: u8, base: u8, node: Node) {
+    pub(super) fn grant(&self, world: &mut World, client: u8, zxid: u8, base: u8, node: Node) {
         let until = holds_until(base, self.timeout);
         if at(world.time) >= until {
             self.release(world, client);

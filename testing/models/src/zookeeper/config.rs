@@ -23,8 +23,12 @@ pub enum Mutant {
     SearchesByRead,
     /// The token is the node's sequence number.
     TokenIsSequence,
-    /// A waiter is granted the lock without a quorum check that its node exists.
+    /// A grant without a write counts from a touch that no write has confirmed.
     ConfirmsByRead,
+    /// A waiter is granted the lock when the watched node is deleted, without reading the queue.
+    GrantsOnEvent,
+    /// A short grant moves to a session that may end before the grant does.
+    MovesToUnproven,
     /// A node is watched without checking that it still exists.
     WatchesFromNow,
     /// A takeover deletes and recreates the node in separate steps.
@@ -37,7 +41,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 16] = [
         Self::RenewsByRead,
         Self::CountsOwnSending,
         Self::CountsUnripe,
@@ -48,6 +52,8 @@ impl Mutant {
         Self::SearchesByRead,
         Self::TokenIsSequence,
         Self::ConfirmsByRead,
+        Self::GrantsOnEvent,
+        Self::MovesToUnproven,
         Self::WatchesFromNow,
         Self::TakesOverApart,
         Self::TakesOverWhatIsGone,
@@ -157,6 +163,12 @@ impl ZooKeeper {
         }
     }
 
+    /// Returns a configuration that starts with a short grant, which a third client may move. For random walks.
+    #[must_use]
+    pub fn with_short_grant() -> Self {
+        Self { setup: second_has_short_grant(), servers: 2, claims: 2, ..Self::with_takeovers(None) }
+    }
+
     /// Returns the smallest configuration that exposes a mutant, so that it is detected quickly.
     #[must_use]
     pub fn for_mutant(mutant: Mutant) -> Self {
@@ -196,6 +208,15 @@ impl ZooKeeper {
                 let setup = [first_holds(), second_watches()].concat();
                 Self { claims: 2, partitions: 1, horizon: 6, setup, ..base }
             }
+            Mutant::GrantsOnEvent => {
+                let setup = [first_holds(), second_watches()].concat();
+                Self { clients: 3, sessions: 3, takeovers: 1, horizon: 1, setup, ..base }
+            }
+            Mutant::MovesToUnproven => {
+                let moves = vec![Event::Move(2, 1), Event::Process(0), Event::Tick, Event::Tick];
+                let setup = [second_has_short_grant(), moves].concat();
+                Self { clients: 3, claims: 2, sessions: 3, takeovers: 1, horizon: 5, setup, ..base }
+            }
             Mutant::WatchesFromNow => Self { horizon: 3, ..base },
             // The third client is ready to take over the first one's lease, and the second to acquire the
             // lock.
@@ -217,4 +238,15 @@ fn second_watches() -> Vec<Event> {
     let enqueued =
         vec![Event::Acquire(1), Event::Process(1), Event::Apply(1), Event::Apply(1), Event::Read(1)];
     [enqueued, vec![Event::Watch(1)]].concat()
+}
+
+/// Returns the events that pass the lock to the second client without a write. The third client's session is not
+/// touched meanwhile.
+fn second_has_short_grant() -> Vec<Event> {
+    let touch = |client| vec![Event::Touch(client), Event::Read(client)];
+    let tick = || vec![Event::Tick, Event::Process(0), Event::Process(1)];
+    let released =
+        vec![Event::Release(0), Event::Process(0), Event::Apply(0), Event::Apply(0), Event::Read(0)];
+    let granted = vec![Event::Apply(1), Event::Read(1), Event::ReadQueue(1), Event::GrantShort(1)];
+    [first_holds(), tick(), touch(0), touch(1), tick(), second_watches(), released, granted].concat()
 }

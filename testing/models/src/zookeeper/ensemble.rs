@@ -169,9 +169,10 @@ impl World {
     /// Returns whether any client counts this claim's validity from later than `base`.
     fn has_later_base(&self, claim: Id, base: u8) -> bool {
         let later = |txn: &Txn| match *txn {
-            Txn::Done { base: other, write, ok: true, .. } if other > base => match write {
+            Txn::Done { base: other, conn, write, ok: true, .. } if other > base => match write {
                 Write::Create(id) | Write::Check(id, _) | Write::TakeOver(id, _) => id == claim,
-                Write::Delete(..) | Write::Recreate(_) | Write::Sync => false,
+                Write::Sync => conn.0 == claim.0,
+                Write::Delete(..) | Write::Recreate(_) => false,
             },
             _ => false,
         };
@@ -227,8 +228,11 @@ impl ZooKeeper {
                         nodes.iter().any(|node| node.is(id, Some(node_zxid)))
                     }
                 };
-                if let (Write::TakeOver(id, _), true) = (write, ok) {
-                    world.stalled |= world.has_later_base(id, base);
+                if let (Write::TakeOver(id, node_zxid), true) = (write, ok) {
+                    // The known limit of takeovers does not excuse the move of a short grant.
+                    let is_move = world.clients[usize::from(conn.0)].moves
+                        && nodes.iter().any(|node| node.czxid == node_zxid);
+                    world.stalled |= !is_move && world.has_later_base(id, base);
                 }
                 world.log.push(Txn::Done { session, conn, base, write, ok });
             }

@@ -25,8 +25,9 @@ impl ZooKeeper {
     pub(super) fn start_takeover(&self, world: &mut World, client: u8, other: u8) {
         let Some(node) = self.takeover_target(world, client, other) else { return };
         world.budget.takeovers -= 1;
-        world.clients[usize::from(client)].phase =
-            Phase::TakingOver { id: node.id, node, until: None, in_flight: false };
+        let me = &mut world.clients[usize::from(client)];
+        (me.short, me.moves) = (false, false);
+        me.phase = Phase::TakingOver { id: node.id, node, until: None, in_flight: false };
         self.take_over(world, client);
     }
 

@@ -46,7 +46,7 @@ async fn drop_watch_events(target: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>)
 }
 
 /// Reads the next packet, including its length prefix.
-async fn packet(from: &mut (impl AsyncRead + Unpin)) -> Option<Vec<u8>> {
+pub(super) async fn packet(from: &mut (impl AsyncRead + Unpin)) -> Option<Vec<u8>> {
     let length = from.read_u32().await.ok()?;
     let mut packet = vec![0; 4 + usize::try_from(length).ok()?];
     packet[..4].copy_from_slice(&length.to_be_bytes());

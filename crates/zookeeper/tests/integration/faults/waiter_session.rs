@@ -1,5 +1,5 @@
-//! A waiter's queue node belongs to a short session that expires soon after its process dies. On grant it
-//! moves to a session that matches the TTL.
+//! A waiter's queue node belongs to a short session that expires soon after its process dies. On grant, or
+//! at the first renewal, it moves to a session that matches the TTL.
 
 use std::time::Duration;
 
