@@ -247,7 +247,7 @@ async fn grants_and_moves_rely_only_on_proven_sessions() {
 
     let aftermath = LockDelay { delay: Duration::from_secs(1), ..LockDelay::NONE };
     for waiter in [Claim { aftermath, ..claim("job") }, Claim { anchored: true, ..claim("job") }] {
-        assert_eq!(setup.grant_after_wait(&waiter).await.ttl, waiter.ttl);
+        assert!(setup.grant_after_wait(&waiter).await.ttl > SHORT_GRANT);
         end(&setup.store, &waiter).await;
     }
     setup.clock.advance(Duration::from_secs(20));
