@@ -84,11 +84,6 @@ impl Session {
         self.heartbeats.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records that a request sent at `sent` has just been answered. Any request is a heartbeat.
-    pub(crate) fn record_heartbeat(&self, sent: BootTime) {
-        self.heartbeats().answered(sent, self.clock.now());
-    }
-
     /// Records a successful write that was sent at `sent`.
     pub(crate) fn record_write(&self, sent: BootTime) {
         self.heartbeats().confirm_by_write(sent);

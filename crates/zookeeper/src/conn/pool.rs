@@ -14,7 +14,7 @@ use zookeeper_client::{Acls, Client, SessionState};
 use crate::config::Settings;
 use crate::conn::Session;
 use crate::conn::connector::Connector;
-use crate::conn::heartbeat::{HEARTBEATS_PER_TIMEOUT, Heartbeats};
+use crate::conn::heartbeat::{HEARTBEATS_PER_TIMEOUT, Heartbeats, WAITER_HEARTBEATS_PER_TIMEOUT};
 use crate::conn::purpose::Purpose;
 use crate::error::{Failure, Result};
 use crate::schema::paths::Paths;
@@ -257,20 +257,19 @@ fn connected(slot: &Slot) -> Option<Arc<Session>> {
     (session.client.state() == SessionState::SyncConnected).then_some(session)
 }
 
-/// Sends a session's heartbeats and detects disconnects and expiry. The waiter session relies on the client
-/// library's pings and on its reads of queues instead, and losing it does not warn holders.
+/// Sends a session's heartbeats and detects disconnects and expiry. Losing the waiter session does not warn holders,
+/// because its grants are about to be renewed anyway.
 async fn run_heartbeats(session: Arc<Session>, root: String, loss: Arc<LossSignal>) {
-    let interval = (session.lifetime / HEARTBEATS_PER_TIMEOUT).max(MIN_HEARTBEAT_INTERVAL);
+    let count = if session.waiters_only { WAITER_HEARTBEATS_PER_TIMEOUT } else { HEARTBEATS_PER_TIMEOUT };
+    let interval = (session.lifetime / count).max(MIN_HEARTBEAT_INTERVAL);
     let mut states = session.client.state_watcher();
     let heartbeating = async {
-        if session.waiters_only {
-            std::future::pending::<()>().await;
-        }
         loop {
             let sent = session.clock.now();
             if session.client.check_stat(&root).await.is_ok() {
-                session.round_trip.record(session.clock.now().since(sent));
-                session.record_heartbeat(sent);
+                let answered = session.clock.now();
+                session.round_trip.record(answered.since(sent));
+                session.heartbeats().answered(sent, answered);
             }
             session.clock.sleep_until(sent.after(interval)).await;
         }

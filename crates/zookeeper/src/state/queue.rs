@@ -114,10 +114,8 @@ pub(crate) async fn read_queue_and_tombstone(
         cooldown: cx.paths.cooldown(name),
         deferred: cx.paths.deferred_cooldowns(name),
     };
-    let sent = cx.clock.now();
     let responses = session.call(reads.send(cx, session)).await?;
     let mut view = QueueView::parse(&reads.queue, responses.queue, responses.cooldown)?;
-    session.record_heartbeat(sent);
     if let Some(cooldown) = &mut view.cooldown {
         cooldown.path = reads.cooldown;
     }

@@ -204,8 +204,12 @@ impl ZooKeeper {
                 Self { clients: 1, sessions: 1, disconnects: 1, horizon: 2, ..base }
             }
             Mutant::TokenIsSequence => Self { horizon: 3, ..base },
+            // The second client is first in the queue of a server that is then cut off.
             Mutant::ConfirmsByRead => {
-                let setup = [first_holds(), second_watches()].concat();
+                let cut_off = vec![Event::Partition(1), Event::Tick];
+                let setup = [first_holds(), second_watches(), second_is_first(), cut_off, touch(0), touch(1)];
+                let setup =
+                    [&setup.concat()[..], &[Event::Tick, Event::Process(0), Event::Process(0)]].concat();
                 Self { claims: 2, partitions: 1, horizon: 6, setup, ..base }
             }
             Mutant::GrantsOnEvent => {
@@ -243,10 +247,17 @@ fn second_watches() -> Vec<Event> {
 /// Returns the events that pass the lock to the second client without a write. The third client's session is not
 /// touched meanwhile.
 fn second_has_short_grant() -> Vec<Event> {
-    let touch = |client| vec![Event::Touch(client), Event::Read(client)];
     let tick = || vec![Event::Tick, Event::Process(0), Event::Process(1)];
-    let released =
-        vec![Event::Release(0), Event::Process(0), Event::Apply(0), Event::Apply(0), Event::Read(0)];
-    let granted = vec![Event::Apply(1), Event::Read(1), Event::ReadQueue(1), Event::GrantShort(1)];
-    [first_holds(), tick(), touch(0), touch(1), tick(), second_watches(), released, granted].concat()
+    let granted = vec![Event::GrantShort(1)];
+    [first_holds(), tick(), touch(0), touch(1), tick(), second_watches(), second_is_first(), granted].concat()
+}
+
+/// Returns the events by which the first client releases the lock and the second notices.
+fn second_is_first() -> Vec<Event> {
+    let released = [Event::Release(0), Event::Process(0), Event::Apply(0), Event::Apply(0), Event::Read(0)];
+    [&released[..], &[Event::Apply(1), Event::Read(1), Event::ReadQueue(1)]].concat()
+}
+
+fn touch(client: u8) -> Vec<Event> {
+    vec![Event::Touch(client), Event::Read(client)]
 }
