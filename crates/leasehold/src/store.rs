@@ -3,3 +3,4 @@
 pub(crate) mod leftovers;
 pub(crate) mod open;
 pub(crate) mod quorum;
+pub(crate) mod unbatched;

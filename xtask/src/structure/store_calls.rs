@@ -6,16 +6,16 @@ use crate::sources::{self, Files};
 const LIBRARY: &str = "crates/leasehold/src/";
 /// Each store method, and the files that may call it. Primitives go through the engine instead.
 const CALLERS: &[(&str, &[&str])] = &[
-    ("claim", &["engine/acquire.rs", "engine/convert.rs", "engine/trial.rs"]),
+    ("claim", &["engine/acquire.rs", "engine/convert.rs", "engine/trial.rs", "client/direct.rs"]),
     ("claim_fresh", &["engine/acquire.rs", "engine/acquire/first.rs"]),
     ("release_settled", &["engine/release.rs"]),
     ("claim_all", &["engine/acquire_all.rs"]),
     ("changed", &["engine/retry.rs", "engine/trial.rs"]),
     ("renew", &["engine/renew/task.rs", "engine/renew/transfer.rs", "engine/acquire.rs", "engine/trial.rs"]),
-    ("release", &["engine/release.rs", "engine/trial.rs"]),
+    ("release", &["engine/release.rs", "engine/trial.rs", "client/direct.rs"]),
 ];
 /// Stores that wrap other stores, and so forward every call.
-const WRAPPERS: &[&str] = &["store/quorum", "sim/fault_store.rs"];
+const WRAPPERS: &[&str] = &["store/quorum", "store/unbatched.rs", "sim/fault_store.rs"];
 /// The only file that may name a store crate.
 const OPEN: &str = "store/open.rs";
 

@@ -111,7 +111,7 @@ impl Client {
             Some(Some(Err(_))) | None => (ending.renewal.record, ending.repeated) = (Record::Missing, true),
         }
         // A closed client drops the reply, which tells the caller.
-        drop(self.run(move |engine| ending.release(engine, ReleaseMode::Open, Some(reply))));
+        drop(self.run(move |engine| ending.send(engine, ReleaseMode::Open, Some(reply))));
         Some(response)
     }
 

@@ -8,13 +8,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::future::join_all;
 use leasehold_core::{
     BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Ledger, LockName,
     OnResult, Op, Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, StoreError,
     StoreErrorKind, SuspectedLoss, Token,
 };
 use tokio::sync::watch;
+
+use crate::store::unbatched;
 
 /// A fault to inject into a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -265,8 +266,7 @@ impl Store for Wire {
 
     /// Sends each claim as an ordinary request, so that faults and counts do not depend on how claims are batched.
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
-        let each = claims.iter().enumerate();
-        join_all(each.map(|(index, claim)| async move { on_result(index, self.claim(claim).await) })).await;
+        unbatched::claim_each(self, claims, on_result).await;
     }
 
     /// Takes no fault and is not counted: those apply to the claim that follows.
@@ -303,10 +303,7 @@ impl Store for Wire {
 
     /// Sends each release as an ordinary request.
     async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
-        join_all(leases.iter().enumerate().map(|(index, (name, id))| async move {
-            on_result(index, self.release(name, *id, ReleaseMode::Open).await);
-        }))
-        .await;
+        unbatched::release_each(self, leases, on_result).await;
     }
 
     /// Returns `None`, because direct requests would bypass the faults.

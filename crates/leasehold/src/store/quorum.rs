@@ -25,12 +25,14 @@ use async_trait::async_trait;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use leasehold_core::quorum::majority;
 use leasehold_core::{
-    BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, ConfigError, Cursor, Doctor,
-    Expiry, Fencing, Ledger, LockModeSupport, LockName, Op, Owner, Queueing, Reach, Release, ReleaseMode,
-    Renew, Renewal, Result, Snapshot, Store, SuspectedLoss, TokenSource, Unsupported, Wake,
+    BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, ConfigError, Cursor, Direct,
+    Doctor, Expiry, Fencing, Ledger, LockModeSupport, LockName, OnResult, Op, Owner, Queueing, Reach,
+    Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, SuspectedLoss, TokenSource, Unsupported,
+    Wake,
 };
 use tokio::sync::watch;
 
+use crate::store::unbatched;
 use broadcast::{Report, node_request};
 use node::{LockCache, Node};
 use spent::Spent;
@@ -280,6 +282,23 @@ impl Store for Quorum {
     async fn claim_with_allowance(&self, claim: &Claim, _: Duration) -> Result<ClaimStatus> {
         // A quorum keeps no queue.
         self.claim(claim).await
+    }
+
+    /// Every claim keeps its tombstone, because a slow node may receive it after the quorum has answered.
+    async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
+        unbatched::claim_each(self, claims, on_result).await;
+    }
+
+    async fn persist(&self, _: &Claim) -> Result<()> {
+        Ok(())
+    }
+
+    async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
+        unbatched::release_each(self, leases, on_result).await;
+    }
+
+    fn direct(&self) -> Option<&dyn Direct> {
+        None
     }
 
     async fn claim_all(&self, _: &[Claim]) -> Result<BatchResult> {

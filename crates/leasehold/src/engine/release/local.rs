@@ -24,7 +24,7 @@ pub(crate) fn release(
     reply: Option<oneshot::Sender<Result<()>>>,
 ) {
     match engine.watchdog.remove(&lease) {
-        Some(renewal) => Ending::new(lease, renewal, &engine.settings.queues).release(engine, mode, reply),
+        Some(renewal) => Ending::new(lease, renewal, &engine.settings.queues).send(engine, mode, reply),
         None => send_reply(engine, reply, Err(Lost::new(LostReason::Released).into())),
     }
 }
@@ -53,7 +53,7 @@ impl Ending {
     }
 
     /// Releases the lease in the store, and then lets the next local waiter proceed.
-    pub(crate) fn release(
+    pub(crate) fn send(
         mut self,
         engine: &Rc<Engine>,
         mode: ReleaseMode,
