@@ -11,7 +11,7 @@ const CALLERS: &[(&str, &[&str])] = &[
     ("release_settled", &["engine/release.rs"]),
     ("claim_all", &["engine/acquire_all.rs"]),
     ("changed", &["engine/retry.rs", "engine/trial.rs"]),
-    ("renew", &["engine/renew/task.rs", "engine/renew/transfer.rs", "engine/acquire.rs", "engine/trial.rs"]),
+    ("renew", &["engine/renew/task.rs", "engine/renew/transfer.rs", "engine/trial.rs"]),
     ("release", &["engine/release.rs", "engine/trial.rs", "client/direct.rs"]),
 ];
 /// Stores that wrap other stores, and so forward every call.

@@ -20,7 +20,7 @@ use self::grant::Granted;
 use crate::engine::Engine;
 use crate::engine::options;
 use crate::engine::release::{self, ReleaseOutcome};
-use crate::engine::renew::Record;
+use crate::engine::renew::{self, Record};
 use crate::engine::retry::Retry;
 use crate::engine::wait_queue::{Stage, WaitQueue, Waiter};
 use crate::telemetry::event::Event;
@@ -238,14 +238,8 @@ impl Attempt<'_> {
     /// Renews a short grant before its waiter gets it. A successful renewal proves that the grant still held, even if
     /// its time had run out by this host's clock. Returns `None` if the claim must be sent again.
     async fn confirm(&mut self, grant: Grant) -> Option<Ended> {
-        let (engine, name) = (self.engine, &self.claim.name);
-        let (sent, deadline) = (engine.clock.now(), engine.settings.timeout);
-        let batch = [Renew::first(&self.claim, grant.token)];
-        let renew = async {
-            let response = engine.store.renew(&batch).await.pop();
-            response.unwrap_or_else(|| Err(engine.no_response(Op::Renew, Some(name), deadline)))
-        };
-        match engine.call(Op::Renew, Some(name), deadline, renew).await {
+        let (engine, sent) = (self.engine, self.engine.clock.now());
+        match renew::once(engine, &Renew::first(&self.claim, grant.token)).await {
             Ok(Renewal::Kept { ttl, server_time }) => {
                 engine.claims.record_server_time(server_time);
                 Some(self.granted(sent, Grant { ttl, ..grant }, 1))

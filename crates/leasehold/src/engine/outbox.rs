@@ -9,6 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use leasehold_core::{Error, LockName, OnResult, Op, Result, StoreError};
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 use crate::engine::Engine;
@@ -110,7 +111,7 @@ impl Engine {
             on_result(index, result);
         };
         // The store's future must be `Send`, so it cannot call into the engine.
-        let results = Mutex::new(Vec::with_capacity(requests.len()));
+        let results = Mutex::new(SmallVec::<[_; 1]>::with_capacity(requests.len()));
         let lock = || results.lock().unwrap_or_else(PoisonError::into_inner);
         let outcome = {
             let collect = |index: usize, result: Result<T>| lock().push((index, result));

@@ -69,6 +69,13 @@ impl CleanupTracker {
         done
     }
 
+    /// Like [`track`](Self::track), for work that process exit also waits for, as it does for releases.
+    pub(crate) async fn track_until_exit(&self, work: impl Future<Output = ()>) {
+        self.releases.update(|count| count + 1);
+        self.track(work).await;
+        self.releases.update(|count| count - 1);
+    }
+
     /// Waits until no work is in progress.
     pub(crate) async fn idle(&self) {
         while self.in_progress.get() > 0 {

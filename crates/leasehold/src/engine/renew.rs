@@ -20,7 +20,7 @@ use crate::engine::{options, panics};
 
 pub(crate) use data_loss::watch_data_loss;
 pub(crate) use task::{lose, run};
-pub(crate) use transfer::{adopt, begin_transfer, persist};
+pub(crate) use transfer::{adopt, begin_transfer, once, persist};
 
 /// Renewals due within this window are batched into one wake-up and one round trip.
 const BATCH_WINDOW: Duration = Duration::from_millis(10);
@@ -76,6 +76,11 @@ impl RenewalState {
             occupies_name: false,
             transferring: false,
         }
+    }
+
+    /// Returns whether the lease was granted after a wait for less than its TTL, and has not been renewed since.
+    pub(crate) fn is_short_grant(&self, lease: &LeaseInner) -> bool {
+        self.renewals == 0 && self.granted < lease.ttl()
     }
 
     /// Rebuilds the claim of a lease.

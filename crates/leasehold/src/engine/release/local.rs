@@ -4,12 +4,12 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use leasehold_core::{BootTime, Error, Lost, LostReason, Release, ReleaseMode, Result};
+use leasehold_core::{BootTime, Error, Lost, LostReason, Release, ReleaseMode, Renew, Result};
 use tokio::sync::oneshot;
 
 use crate::engine::Engine;
 use crate::engine::release::{PendingRelease, ReleaseOutcome};
-use crate::engine::renew::{Record, RenewalState};
+use crate::engine::renew::{self, Record, RenewalState};
 use crate::engine::state::LeaseInner;
 use crate::engine::wait_queue::WaitQueue;
 use crate::engine::wait_queue::registry::QueueRegistry;
@@ -108,13 +108,24 @@ impl Ending {
 }
 
 /// Stops renewing a lease without releasing it. It lasts until its TTL expires, unless another process
-/// continues it with its ticket.
+/// continues it with its ticket. A short grant is first extended to that TTL.
 pub(crate) fn keep(engine: &Rc<Engine>, lease: &LeaseInner) {
     let Some(renewal) = engine.watchdog.remove(lease) else { return };
     lease.end(LostReason::Released);
-    if renewal.record != Record::Kept {
-        let (owned, claim) = (engine.clone(), renewal.claim(lease));
-        engine.spawn(async move { drop(owned.cleanup.track(owned.persist(&claim)).await) });
+    let is_short = renewal.is_short_grant(lease);
+    if is_short || renewal.record != Record::Kept {
+        let (owned, claim, tenure) = (engine.clone(), renewal.claim(lease), lease.tenure());
+        engine.spawn(async move {
+            let finish = async {
+                // A failure only makes the lease end sooner, which nobody is left to be told.
+                if is_short {
+                    drop(renew::once(&owned, &Renew { claim: Arc::new(claim), tenure, renewals: 0 }).await);
+                } else {
+                    drop(owned.persist(&claim).await);
+                }
+            };
+            owned.cleanup.track_until_exit(finish).await;
+        });
     }
     if renewal.occupies_name {
         engine.vacate(&lease.name);

@@ -11,6 +11,16 @@ use crate::engine::options::{self, Limits};
 use crate::engine::retry;
 use crate::engine::state::LeaseInner;
 
+/// Sends one renewal for a claim that the watchdog does not track.
+pub(crate) async fn once(engine: &Engine, renew: &Renew) -> Result<Renewal> {
+    let (name, timeout) = (Some(&renew.claim.name), engine.settings.timeout);
+    let request = async {
+        let response = engine.store.renew(std::slice::from_ref(renew)).await.pop();
+        response.unwrap_or_else(|| Err(engine.no_response(Op::Renew, name, timeout)))
+    };
+    engine.call(Op::Renew, name, timeout, request).await
+}
+
 /// Adopts a lease that was acquired elsewhere: renews it immediately and registers it with the watchdog.
 pub(crate) async fn adopt(engine: &Rc<Engine>, claim: Claim, tenure: Tenure) -> Result<Arc<LeaseInner>> {
     let renew = Renew { claim: Arc::new(claim), tenure: tenure.clone(), renewals: 0 };
@@ -68,7 +78,8 @@ pub(crate) fn begin_transfer(
 /// a lease.
 pub(crate) async fn persist(engine: &Engine, lease: &LeaseInner) -> Result<()> {
     let claim = engine.watchdog.update(lease, |renewal| {
-        (renewal.record != Record::Kept).then(|| {
+        // A store may keep a short grant in a cheaper form too.
+        (renewal.record != Record::Kept || renewal.is_short_grant(lease)).then(|| {
             renewal.record = Record::Missing;
             renewal.claim(lease)
         })

@@ -154,3 +154,20 @@ async fn a_late_renewal_does_not_reach_the_next_lease_in_its_slot() {
     sim.advance(ms(1500)).await;
     assert!(second.check().is_ok() && second.remaining() < short - ms(1500), "{second:?}");
 }
+
+#[tokio::test]
+async fn a_lease_that_is_kept_after_a_wait_lasts_for_its_ttl() {
+    let (sim, ttl) = (Sim::new(), Duration::from_secs(60));
+    let (client, other) = (sim.client(), sim.host("other"));
+    let held = other.lock("x").acquire().await.unwrap();
+    let lock = client.lock("x").ttl(ttl);
+    let mut waiting = pin!(lock.acquire());
+    assert!(waiting.as_mut().now_or_never().is_none());
+    sim.advance(ms(10)).await;
+    held.release().await.unwrap();
+    let lease = sim.until(waiting).await.unwrap();
+    assert!(lease.remaining() < ttl / 2, "a grant after a wait is short");
+    lease.keep();
+    sim.advance(ttl / 2).await;
+    assert!(!is_free(&other, "x").await);
+}
