@@ -37,7 +37,7 @@ impl Client {
             && options.max_hold.is_none()
             && options.lock_delay == LockDelay::NONE;
         let claims = &self.settings.claims;
-        let claim = Claim { not_after: claims.not_after(), ..claims.claim(options, 1).ok()? };
+        let claim = Claim { not_after: claims.not_after(), ..claims.new_claim(options, 1).ok()? };
         (plain && options.allows_fresh_claim() && self.capabilities.check(&claim).is_ok()).then_some(claim)
     }
 

@@ -108,7 +108,7 @@ async fn acquire_for(
 
 /// Creates the claim for the waiters of a local queue.
 fn new_claim(engine: &Engine, queue: &WaitQueue, head: &Waiter) -> Result<Claim> {
-    let mut claim = engine.claims.claim(&head.options, queue.tokens_to_reserve())?;
+    let mut claim = engine.claims.new_claim(&head.options, queue.tokens_to_reserve())?;
     let capabilities = engine.store.capabilities();
     // After local handoffs, this process claims again before other processes hear of the release, and would
     // starve them. Go to the back of the store's queue.

@@ -247,7 +247,7 @@ impl Attempt<'_> {
     }
 
     fn new_claims(&mut self) -> Result<()> {
-        let claims = self.batch.options.iter().map(|options| self.engine.claims.claim(options, 1));
+        let claims = self.batch.options.iter().map(|options| self.engine.claims.new_claim(options, 1));
         self.claims = claims.collect::<Result<_>>()?;
         self.submitted = false;
         Ok(())

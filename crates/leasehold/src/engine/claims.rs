@@ -34,7 +34,7 @@ impl ClaimFactory {
     }
 
     /// Creates a claim with a new id.
-    pub(crate) fn claim(&self, options: &AcquireOptions, tokens: u32) -> Result<Claim> {
+    pub(crate) fn new_claim(&self, options: &AcquireOptions, tokens: u32) -> Result<Claim> {
         Ok(Claim {
             name: options.name.clone(),
             id: ClaimId::random()?,

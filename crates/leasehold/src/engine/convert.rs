@@ -404,7 +404,7 @@ impl<'a> Conversion<'a> {
         if !self.attempted.is_cancelled() {
             return engine.no_response(Op::Claim, Some(name), engine.clock.now().since(self.started));
         }
-        let id = engine.watchdog.claim(self.lease).map(|claim| claim.id);
+        let id = engine.watchdog.claim_of(self.lease).map(|claim| claim.id);
         let inspected =
             engine.call(Op::Inspect, Some(name), engine.latency.lookup(), engine.store.inspect(name)).await;
         let busy = match inspected {

@@ -84,7 +84,7 @@ impl RenewalState {
     }
 
     /// Rebuilds the claim of a lease.
-    pub(crate) fn claim(&self, lease: &LeaseInner) -> Claim {
+    pub(crate) fn to_claim(self, lease: &LeaseInner) -> Claim {
         let (name, share) = (lease.name.clone(), lease.mode());
         Claim { name, id: self.claim_id, share, reshape: self.reshape, ..lease.terms.claim.clone() }
     }
@@ -256,8 +256,8 @@ impl Watchdog {
     }
 
     /// Returns the current claim of a lease.
-    pub(crate) fn claim(&self, lease: &LeaseInner) -> Option<Claim> {
-        self.update(lease, |renewal| renewal.claim(lease))
+    pub(crate) fn claim_of(&self, lease: &LeaseInner) -> Option<Claim> {
+        self.update(lease, |renewal| renewal.to_claim(lease))
     }
 
     /// Returns the lease's claim with the next sequence number. Among requests that change the mode, the
@@ -265,7 +265,7 @@ impl Watchdog {
     pub(crate) fn next_claim(&self, lease: &LeaseInner) -> Option<Claim> {
         self.update(lease, |renewal| {
             renewal.reshape += u32::from(!fault!("shrinks_late"));
-            renewal.claim(lease)
+            renewal.to_claim(lease)
         })
     }
 
@@ -281,7 +281,7 @@ impl Watchdog {
 
     /// Returns the claim and tenure that another process needs to continue the lease.
     pub(crate) fn credentials(&self, lease: &LeaseInner) -> Option<(Claim, Tenure)> {
-        Some((self.claim(lease)?, lease.tenure()))
+        Some((self.claim_of(lease)?, lease.tenure()))
     }
 
     /// Returns the live leases for which `wanted` is true, with their modes. Yields during a long scan so

@@ -92,7 +92,7 @@ impl<'a> Trial<'a> {
     }
 
     fn new_claim(&self, mode: LockMode) -> Result<Claim> {
-        self.engine.claims.claim(&AcquireOptions { mode, ..self.options.clone() }, 1)
+        self.engine.claims.new_claim(&AcquireOptions { mode, ..self.options.clone() }, 1)
     }
 
     /// Sends a claim until it is granted, for at most the client's timeout.

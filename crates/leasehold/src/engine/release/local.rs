@@ -114,7 +114,7 @@ pub(crate) fn keep(engine: &Rc<Engine>, lease: &LeaseInner) {
     lease.end(LostReason::Released);
     let is_short = renewal.is_short_grant(lease);
     if is_short || renewal.record != Record::Kept {
-        let (owned, claim, tenure) = (engine.clone(), renewal.claim(lease), lease.tenure());
+        let (owned, claim, tenure) = (engine.clone(), renewal.to_claim(lease), lease.tenure());
         engine.spawn(async move {
             let finish = async {
                 // A failure only makes the lease end sooner, which nobody is left to be told.

@@ -107,7 +107,7 @@ fn check_lease(engine: &Engine, key: Key, now: BootTime) -> Due {
     if !entry.in_flight && entry.renew_at <= now.after(BATCH_WINDOW) && !fault!("renew_on_user_thread") {
         if entry.lease.should_renew(granted / 2) {
             (entry.in_flight, entry.loss_suspected) = (true, false);
-            let (claim, renewals) = (Arc::new(entry.renewal.claim(&entry.lease)), entry.renewal.renewals);
+            let (claim, renewals) = (Arc::new(entry.renewal.to_claim(&entry.lease)), entry.renewal.renewals);
             let granted = if fault!("short_grant_forgotten") { claim.ttl } else { granted };
             due = Due::Renew(Renew { claim, tenure: entry.lease.tenure(), renewals }, granted);
         } else {

@@ -60,7 +60,7 @@ pub(crate) fn begin_transfer(
     let released = || Error::from(Lost::new(LostReason::Released));
     let renewal = engine.watchdog.remove(lease).ok_or_else(released)?;
     let renewal = RenewalState { transferring: true, ..renewal };
-    let (claim, tenure, until) = (renewal.claim(lease), lease.tenure(), lease.until());
+    let (claim, tenure, until) = (renewal.to_claim(lease), lease.tenure(), lease.until());
     if !fault!("giver_believes_on") {
         lease.end(LostReason::Superseded);
     }
@@ -81,7 +81,7 @@ pub(crate) async fn persist(engine: &Engine, lease: &LeaseInner) -> Result<()> {
         // A store may keep a short grant in a cheaper form too.
         (renewal.record != Record::Kept || renewal.is_short_grant(lease)).then(|| {
             renewal.record = Record::Missing;
-            renewal.claim(lease)
+            renewal.to_claim(lease)
         })
     });
     if let Some(claim) = claim.flatten() {
