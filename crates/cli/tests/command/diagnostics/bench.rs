@@ -40,7 +40,8 @@ fn ctrl_c_prints_partial_results_on_redis() {
     let env = TestEnv::uninitialized_sqlite();
     let args = ["bench", "--clients", "8", "--for", "10m", "--store", &url(&server)];
     let mut running = Running::spawn(env.leasehold(args));
-    wait_until("bench has acquired locks", || !keys(&server, "lh:*").is_empty());
+    // The first grant creates the token counter.
+    wait_until("bench has acquired locks", || !keys(&server, "leasehold:tokens").is_empty());
     running.signal("INT");
     wait_until("the process exits", || !running.is_running());
     let output = running.output();
