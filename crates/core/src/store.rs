@@ -11,9 +11,8 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::future::join_all;
 
-use crate::store_support::{cursor_at, name_at};
+use crate::store_support::{claim_each, cursor_at, name_at, release_each};
 use crate::{
     BatchResult, Claim, ClaimId, ClaimStatus, Cursor, LockName, Owner, Release, ReleaseMode, Renew, Renewal,
     Result, Snapshot, Unsupported,
@@ -148,8 +147,7 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// Each claim without a result may be queued or held. [`release`](Self::release) it, or
     /// [`persist`](Self::persist) it and repeat it with `claim`. The same applies after an error.
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
-        let each = claims.iter().enumerate();
-        join_all(each.map(|(index, claim)| async move { on_result(index, self.claim(claim).await) })).await;
+        claim_each(self, claims, on_result).await;
     }
 
     /// Turns a claim from [`claim_fresh`](Self::claim_fresh) into an ordinary one. Call it before the id is sent
@@ -227,10 +225,7 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// Each lease without a result may or may not have been released; call `release`. The same applies after an
     /// error.
     async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
-        join_all(leases.iter().enumerate().map(|(index, (name, id))| async move {
-            on_result(index, self.release(name, *id, ReleaseMode::Open).await);
-        }))
-        .await;
+        release_each(self, leases, on_result).await;
     }
 
     /// Returns the store's connection for blocking callers, if it has one. The default is `None`.

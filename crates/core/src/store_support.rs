@@ -11,6 +11,7 @@ mod names;
 pub mod row_limits;
 pub mod shell;
 mod tls;
+mod unbatched;
 
 pub use crate::define_failure;
 pub use crate::error::ServerFull;
@@ -25,3 +26,4 @@ pub use names::{PAGE_SIZE, cursor_at, escape, hex_id, is_listed, name_at, unesca
 #[cfg(feature = "tls")]
 pub use tls::{Loaded, TlsClient, explain_tls, speaks_tls};
 pub use tls::{TlsOptions, Verify, client_identity};
+pub use unbatched::{claim_each, release_each};

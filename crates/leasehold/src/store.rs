@@ -3,4 +3,3 @@
 pub(crate) mod leftovers;
 pub(crate) mod open;
 pub(crate) mod quorum;
-pub(crate) mod unbatched;

@@ -15,7 +15,7 @@ const CALLERS: &[(&str, &[&str])] = &[
     ("release", &["engine/release.rs", "engine/trial.rs", "client/direct.rs"]),
 ];
 /// Stores that wrap other stores, and so forward every call.
-const WRAPPERS: &[&str] = &["store/quorum", "store/unbatched.rs", "sim/fault_store.rs"];
+const WRAPPERS: &[&str] = &["store/quorum", "sim/fault_store.rs"];
 /// The only file that may name a store crate.
 const OPEN: &str = "store/open.rs";
 

@@ -8,14 +8,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::{
     BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Ledger, LockName,
     OnResult, Op, Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, StoreError,
     StoreErrorKind, SuspectedLoss, Token,
 };
 use tokio::sync::watch;
-
-use crate::store::unbatched;
 
 /// A fault to inject into a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -266,7 +265,7 @@ impl Store for Wire {
 
     /// Sends each claim as an ordinary request, so that faults and counts do not depend on how claims are batched.
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
-        unbatched::claim_each(self, claims, on_result).await;
+        claim_each(self, claims, on_result).await;
     }
 
     /// Takes no fault and is not counted: those apply to the claim that follows.
@@ -303,7 +302,7 @@ impl Store for Wire {
 
     /// Sends each release as an ordinary request.
     async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
-        unbatched::release_each(self, leases, on_result).await;
+        release_each(self, leases, on_result).await;
     }
 
     /// Returns `None`, because direct requests would bypass the faults.

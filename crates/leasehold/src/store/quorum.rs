@@ -24,6 +24,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use leasehold_core::quorum::majority;
+use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::{
     BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, ConfigError, Cursor, Direct,
     Doctor, Expiry, Fencing, Ledger, LockModeSupport, LockName, OnResult, Op, Owner, Queueing, Reach,
@@ -32,7 +33,6 @@ use leasehold_core::{
 };
 use tokio::sync::watch;
 
-use crate::store::unbatched;
 use broadcast::{Report, node_request};
 use node::{LockCache, Node};
 use spent::Spent;
@@ -286,7 +286,7 @@ impl Store for Quorum {
 
     /// Every claim keeps its tombstone, because a slow node may receive it after the quorum has answered.
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
-        unbatched::claim_each(self, claims, on_result).await;
+        claim_each(self, claims, on_result).await;
     }
 
     async fn persist(&self, _: &Claim) -> Result<()> {
@@ -294,7 +294,7 @@ impl Store for Quorum {
     }
 
     async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
-        unbatched::release_each(self, leases, on_result).await;
+        release_each(self, leases, on_result).await;
     }
 
     fn direct(&self) -> Option<&dyn Direct> {

@@ -7,12 +7,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::future::join_all;
 use leasehold::{
     Capabilities, Clock, Event, Expiry, Leasehold, LockName, MemoryStore, Observer, Op, Result, Snapshot,
     Store, StoreError, StoreErrorKind, Unsupported,
 };
 use leasehold::{Marker, MarkerKind, MarkerOutcome, Record, RecordId};
+use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::{
     BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Direct, Doctor, Grant, Ledger, OnResult, QueuePolicy,
     Release, ReleaseMode, Renew, Renewal, ServerTime, State, SuspectedLoss,
@@ -250,8 +250,7 @@ impl Store for FaultyStore {
 
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
         self.log("claim_fresh", claims.len());
-        let each = claims.iter().enumerate();
-        join_all(each.map(async |(index, claim)| on_result(index, Store::claim(self, claim).await))).await;
+        claim_each(self, claims, on_result).await;
     }
 
     async fn persist(&self, _: &Claim) -> Result<()> {
@@ -261,10 +260,7 @@ impl Store for FaultyStore {
 
     async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
         self.log("release_settled", leases.len());
-        let release = async |(index, (name, id)): (usize, &(LockName, ClaimId))| {
-            on_result(index, Store::release(self, name, *id, ReleaseMode::Open).await);
-        };
-        join_all(leases.iter().enumerate().map(release)).await;
+        release_each(self, leases, on_result).await;
     }
 
     fn direct(&self) -> Option<&dyn Direct> {
