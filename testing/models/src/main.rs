@@ -124,6 +124,8 @@ fn check_table(budget: &Budget) -> bool {
     let steady = "three clients, and a clock that steps by no more than the margin, at random";
     passed &=
         budget.walk("table", steady, Table::steady(), &[GRANTED_TWICE, table::RENEWED, GRANT_FOUND_BY_RETRY]);
+    let races = [table::JOINED_PAST_HANDOFF, table::HANDED_OFF_PAST_CHANGE];
+    passed &= budget.walk("table", "joins and handoffs that race, at random", Table::contended(), &races);
     for mutant in table::Mutant::ALL {
         passed &= budget.detects(mutant, Table::for_mutant(mutant));
     }

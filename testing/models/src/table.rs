@@ -5,6 +5,7 @@
 
 mod client;
 mod config;
+mod contended;
 mod server;
 mod shortcuts;
 mod truth;
@@ -39,6 +40,10 @@ pub const GRANTED_AFTER_CRASH: &str = "a lease is granted after a holder or wait
 pub const GRANTED_BY_STATEMENT: &str = "one statement grants a first attempt";
 /// Coverage property: a waiter accepts a grant from a notification.
 pub const HANDED_OFF: &str = "a waiter accepts a grant from a notification";
+/// Coverage property: a join commits although a handoff came after its snapshot.
+pub const JOINED_PAST_HANDOFF: &str = "a join commits although a handoff came after its snapshot";
+/// Coverage property: a handoff commits although the queue changed after its snapshot.
+pub const HANDED_OFF_PAST_CHANGE: &str = "a handoff commits although the queue changed after its snapshot";
 
 /// Coverage flags: the situations reached so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -57,6 +62,10 @@ pub struct Coverage {
     pub granted_by_statement: bool,
     /// A waiter accepted a grant from a notification.
     pub handed_off: bool,
+    /// A join committed although a handoff came after its snapshot.
+    pub joined_past_handoff: bool,
+    /// A handoff committed although the queue changed after its snapshot.
+    pub handed_off_past_change: bool,
 }
 
 /// A fault budget.
@@ -160,6 +169,10 @@ pub enum Event {
     StartStatement(usize),
     /// That statement commits or declines.
     EndStatement(usize),
+    /// A join or a handoff reads its snapshot.
+    TakeSnapshot(usize),
+    /// That statement gets the row lock, and commits or declines.
+    EndContended(usize),
     /// A waiter's refresh reads the rows without locking them.
     Peek(usize),
     /// A notification arrives.
@@ -248,12 +261,16 @@ impl Table {
             if self.has_shortcuts && world.may_peek(request) {
                 events.push(Event::Peek(index));
             }
+            if self.may_take_snapshot(world, request) {
+                events.push(Event::TakeSnapshot(index));
+            }
             match request.stage {
+                Stage::Snapshot { .. } if may_lock_row => events.push(Event::EndContended(index)),
                 Stage::Fresh => events.push(Event::StartStatement(index)),
                 Stage::Running { .. } => events.push(Event::EndStatement(index)),
                 Stage::Sent if self.reads_before_locking() => events.push(Event::ReadEarly(index)),
                 Stage::Sent | Stage::ReadEarly(..) if may_lock_row => events.push(Event::LockRow(index)),
-                Stage::Sent | Stage::ReadEarly(..) => {}
+                Stage::Sent | Stage::ReadEarly(..) | Stage::Snapshot { .. } => {}
                 Stage::Locked(..) => events.push(Event::Commit(index)),
                 Stage::Answered(..) => events.push(Event::Respond(index)),
             }
@@ -348,6 +365,11 @@ impl Table {
             }
             Event::StartStatement(index) => self.start_statement(world, index),
             Event::EndStatement(index) => self.end_statement(world, index),
+            Event::TakeSnapshot(index) => {
+                let (read, rows) = (world.read(), Box::new(world.rows.clone()));
+                world.requests[index].stage = Stage::Snapshot { read, rows, is_outdated: false };
+            }
+            Event::EndContended(index) => self.end_contended(world, index),
             Event::Peek(index) => world.peek(index),
             Event::Notify(index) => self.notify(world, index),
             Event::LockRow(index) => self.lock_row(world, index),
@@ -457,6 +479,10 @@ impl Model for Table {
             Property::sometimes(GRANTED_TWICE, |_, world: &World| world.granted.len() > 1),
             Property::sometimes(GRANTED_BY_STATEMENT, |_, world: &World| world.coverage.granted_by_statement),
             Property::sometimes(HANDED_OFF, |_, world: &World| world.coverage.handed_off),
+            Property::sometimes(JOINED_PAST_HANDOFF, |_, world: &World| world.coverage.joined_past_handoff),
+            Property::sometimes(HANDED_OFF_PAST_CHANGE, |_, world: &World| {
+                world.coverage.handed_off_past_change
+            }),
             Property::sometimes(RENEWED, |_, world: &World| world.coverage.renewed),
             Property::sometimes(REWOUND, |_, world: &World| world.coverage.rewound),
             Property::sometimes(GRANT_FOUND_BY_RETRY, |_, world: &World| world.coverage.found),

@@ -67,11 +67,15 @@ pub enum Mutant {
     OldHandoffAccepted,
     /// A release grants the lock although a waiter's entry shows that the clock has stepped back.
     HandoffNotRewound,
+    /// A join does not check that only handoffs came after its snapshot.
+    JoinUnchecked,
+    /// A handoff does not check that no token was issued after its snapshot.
+    HandoffUnchecked,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 29] = [
+    pub const ALL: [Self; 31] = [
         Self::ClientsClock,
         Self::ClockBeforeWait,
         Self::RowsBeforeWait,
@@ -101,6 +105,8 @@ impl Mutant {
         Self::HandoffUncapped,
         Self::OldHandoffAccepted,
         Self::HandoffNotRewound,
+        Self::JoinUnchecked,
+        Self::HandoffUnchecked,
     ];
 }
 
@@ -246,6 +252,19 @@ impl Table {
                 let world = waiting(&[&third, &refresh, &release, &DONE[1..]]);
                 Self { faults: FaultBudget { steps: 1, ..NO_FAULTS }, ..world }
             }
+            Mutant::JoinUnchecked => {
+                let setup = second_waits()[..4].to_vec();
+                Self { faults: FaultBudget { cancels: 1, ..NO_FAULTS }, setup, ..fresh }
+            }
+            Mutant::HandoffUnchecked => {
+                // The lease expires while its release waits for the row lock. After a backward step, only
+                // the counter shows the new grant.
+                let refresh = [&[second, Event::Retry(1)][..], &DONE].concat();
+                let stall =
+                    [Event::Release(0), Event::TakeSnapshot(0), Event::AdvanceTime(1000), Event::Retry(1)];
+                let world = waiting(&[&refresh, &refresh, &stall, &[Event::LockRow(1), Event::Commit(1)]]);
+                Self { faults: FaultBudget { steps: 1, ..NO_FAULTS }, ..world }
+            }
             Mutant::ClientsClock | Mutant::CountsFromReply => from_start,
             Mutant::RowsBeforeWait | Mutant::NoRowNoWait => from_start,
             Mutant::ClockBeforeWait => Self { clients: 3, renewals: 1, ..base },
@@ -285,8 +304,16 @@ impl Table {
         }
     }
 
+    /// Returns a configuration in which a holder is releasing, another client waits and a third arrives.
+    #[must_use]
+    pub fn contended() -> Self {
+        let setup =
+            [second_waits(), vec![Event::AdvanceTime(1000), Event::Release(0), Event::Acquire(3)]].concat();
+        Self { clients: 4, horizon: 5000, setup, ..Self::large(None) }
+    }
+
     pub(super) fn uses_shortcuts(&self, client: u8) -> bool {
-        self.has_shortcuts && client < 2
+        self.has_shortcuts && client != 2
     }
 
     pub(super) fn is(&self, mutant: Mutant) -> bool {

@@ -122,6 +122,15 @@ pub enum Stage {
         /// Whether the lock's version has changed since.
         is_outdated: bool,
     },
+    /// A join or a handoff has read its snapshot, and waits for the row lock.
+    Snapshot {
+        /// The clock reading.
+        read: Reading,
+        /// The snapshot.
+        rows: Box<Rows>,
+        /// Whether anything but a handoff has changed the queue since.
+        is_outdated: bool,
+    },
     /// In flight, or waiting for the row lock.
     Sent,
     /// Waiting for the row lock, having read the clock and rows too early.
@@ -152,7 +161,7 @@ impl Request {
 
     /// Returns whether it is in a transaction or statement, which is far shorter than the life of an unused row.
     fn has_started(&self) -> bool {
-        matches!(self.stage, Stage::Locked(..) | Stage::Running { .. })
+        matches!(self.stage, Stage::Locked(..) | Stage::Running { .. } | Stage::Snapshot { .. })
     }
 
     fn is_answered(&self) -> bool {
@@ -175,7 +184,7 @@ impl World {
     /// Aborts transactions that have been idle for too long.
     pub(super) fn abort_idle_transactions(&mut self) {
         let time = self.time;
-        let is_idle = |stage: &Stage| matches!(stage, Stage::Locked(read, _) | Stage::Running { read, .. } if time > read.time + IDLE_TIMEOUT);
+        let is_idle = |stage: &Stage| matches!(stage, Stage::Locked(read, _) | Stage::Running { read, .. } | Stage::Snapshot { read, .. } if time > read.time + IDLE_TIMEOUT);
         self.requests.retain(|request| !is_idle(&request.stage));
     }
 
@@ -315,7 +324,7 @@ impl Table {
         if !was_queued && is_queued(&rows.queue, id) {
             world.record_join(id, operation, read);
         }
-        if rows.queue.version != 0 {
+        if rows.queue.version != 0 || steps_back {
             world.raise_version();
         }
         rows.offers.retain(|id, _| is_waiting(&rows.queue, *id));

@@ -31,6 +31,16 @@ pub struct Queued {
 impl World {
     /// Raises the lock's version. Only a running statement can tell, so it is marked instead.
     pub(super) fn raise_version(&mut self) {
+        self.outdate_grants();
+        for request in &mut self.requests {
+            if let Stage::Snapshot { is_outdated, .. } = &mut request.stage {
+                *is_outdated = true;
+            }
+        }
+    }
+
+    /// Raises the version as a handoff does, which a join ignores.
+    pub(super) fn outdate_grants(&mut self) {
         for request in &mut self.requests {
             if let Stage::Running { is_outdated, .. } = &mut request.stage {
                 *is_outdated = true;

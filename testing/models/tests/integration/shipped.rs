@@ -38,11 +38,20 @@ fn a_quorum_counts_soundly() {
     assert!(budget().walk("quorum", "three nodes, two clients, at random", Quorum::small(None), &[]));
 }
 
+#[test]
+fn joins_and_handoffs_that_race_are_sound() {
+    assert!(budget().with_max_steps(50_000).walk("table", "races, at random", Table::contended(), &[]));
+}
+
 /// The situations that expose these mutants are too rare for the large configuration.
 #[test]
 fn a_release_grants_soundly_where_its_mutants_fail() {
-    use Mutant::{HandoffCountsFromNotice, HandoffNotRewound, HandoffUncapped, OldHandoffAccepted};
-    for mutant in [HandoffCountsFromNotice, HandoffUncapped, OldHandoffAccepted, HandoffNotRewound] {
+    use Mutant::{
+        HandoffCountsFromNotice, HandoffNotRewound, HandoffUncapped, HandoffUnchecked, OldHandoffAccepted,
+    };
+    for mutant in
+        [HandoffCountsFromNotice, HandoffUncapped, OldHandoffAccepted, HandoffNotRewound, HandoffUnchecked]
+    {
         let correct = Table { mutant: None, ..Table::for_mutant(mutant) };
         assert!(budget().with_max_steps(20_000).walk(
             "table",
