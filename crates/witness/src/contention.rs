@@ -21,6 +21,8 @@ const INSPECT_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_STOP_ATTEMPTS: u32 = 50;
 /// The extra delay that a dead waiter's queue entry can cause, whatever the TTL.
 const DEAD_WAITER_DELAY: Duration = Duration::from_secs(2);
+/// The longest life of a dead waiter's entry. A waiter whose claims are slow asks for more than the usual time.
+const SLOW_WAITER_TTL: Duration = Duration::from_secs(20);
 
 /// The parameters of a contention test.
 #[derive(Debug, Clone)]
@@ -365,10 +367,10 @@ async fn inspect(client: &Leasehold, name: &str) -> Result<Snapshot, BoxError> {
     }
 }
 
-/// Returns how many holders and waiters remain after the leases of dead processes should have expired.
+/// Returns how many holders and waiters remain after the entries of dead processes should have expired.
 async fn orphans(client: &Leasehold, test: &ContentionTest) -> Result<usize, BoxError> {
     let clock = client.clock();
-    let end = clock.now().after(test.ttl * 2 + DEAD_WAITER_DELAY);
+    let end = clock.now().after(test.most_after_death() + SLOW_WAITER_TTL);
     loop {
         let snapshot = inspect(client, &test.name).await?;
         let left = snapshot.holders.len() + snapshot.waiters.len();

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use leasehold::Leasehold;
-use leasehold_core::Clock;
+use leasehold_conformance::direct::{claim, end, granted};
+use leasehold_core::{Claim, Clock, QueuePolicy, Store as _};
 use leasehold_harness::servers::consensus::{Consensus, ConsensusKind};
 use leasehold_harness::servers::database::Database;
 use leasehold_harness::servers::or_skip;
-use leasehold_harness::workloads::contention::run_until_conclusive;
+use leasehold_harness::workloads::contention::{run_on, run_until_conclusive};
+use leasehold_postgres::PostgresStore;
 use leasehold_witness::contention::ContentionTest;
 
 /// The duration in TTLs.
@@ -43,6 +45,21 @@ async fn killed_and_frozen_clients_on_mariadb_never_overlap_or_leak() {
 #[tokio::test]
 async fn killed_and_frozen_clients_on_mysql_never_overlap_or_leak() {
     on_sql(Database::MySql).await;
+}
+
+/// On a busy machine claims are slow, so waiters ask for entries that outlast the usual two seconds.
+#[tokio::test]
+async fn entry_of_a_slow_waiter_that_died_is_not_a_leak() {
+    let Some(server) = or_skip(Database::Postgres.start(&[], false)) else { return };
+    let url = Database::Postgres.url(server.address());
+    let store = PostgresStore::open(&format!("{url}?timeout=30s").parse().unwrap()).unwrap();
+    let (held, dead) = (claim("fight"), Claim { turn: QueuePolicy::Any, ..claim("fight") });
+    granted(&store, &held).await;
+    store.claim_with_allowance(&dead, Duration::from_secs(3)).await.unwrap();
+    end(&store, &held).await;
+    let plan = plan(true, 0, Duration::ZERO, Duration::ZERO, Duration::ZERO);
+    let result = run_on(Some(&url), &plan, tempfile::tempdir().unwrap().path()).await.unwrap();
+    assert_eq!(result.orphans, 0);
 }
 
 pub(crate) async fn on_sqlite(processes: u32, ttl: Duration) {
@@ -81,21 +98,25 @@ async fn until_empty(leaked: impl Fn() -> Vec<String>) {
     }
 }
 
-async fn contend(store: Option<String>, processes: u32, hold: Duration, ttl: Duration, calm: Duration) {
-    let plan = ContentionTest {
+fn plan(is_remote: bool, processes: u32, hold: Duration, ttl: Duration, calm: Duration) -> ContentionTest {
+    ContentionTest {
         name: "fight".to_owned(),
         processes,
         lasting: ttl * DURATION_TTLS,
         ttl,
         hold,
-        rest: if store.is_some() { ttl / 5 } else { Duration::ZERO },
+        rest: if is_remote { ttl / 5 } else { Duration::ZERO },
         fair: false,
         disturbed: true,
         // On a busy machine a request to a server can time out. The history is checked either way.
-        patient: store.is_some(),
+        patient: is_remote,
         calm,
         seed: 1,
-    };
+    }
+}
+
+async fn contend(store: Option<String>, processes: u32, hold: Duration, ttl: Duration, calm: Duration) {
+    let plan = plan(store.is_some(), processes, hold, ttl, calm);
     let folder = tempfile::tempdir().unwrap();
     let store = store.unwrap_or_else(|| format!("sqlite:{}", folder.path().join("locks.db").display()));
     for (result, report) in run_until_conclusive(&[], &store, &plan, plan.least()).await.unwrap() {
