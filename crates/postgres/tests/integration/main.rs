@@ -5,6 +5,7 @@ mod advisory;
 mod deployments;
 mod faults;
 mod handoff;
+mod migration;
 mod round_trips;
 mod shedlock;
 mod shortcuts;
