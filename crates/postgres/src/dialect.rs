@@ -25,10 +25,9 @@ pub(crate) const SHORTCUTS: Shortcuts = Shortcuts {
     join: include_str!("shortcuts/join.sql"),
     hand_off: include_str!("shortcuts/hand_off.sql"),
     begin: "BEGIN ISOLATION LEVEL READ COMMITTED",
-    // The settings are evaluated before the row is locked. A bitmap scan would visit the index entries of all earlier
-    // holders until the next vacuum, because only a plain index scan marks them as dead.
+    // The settings are evaluated before the row is locked.
     lock: "SELECT set_config('idle_in_transaction_session_timeout', '1000', true),
-                  set_config('lock_timeout', '1000', true), set_config('enable_bitmapscan', 'off', true)
+                  set_config('lock_timeout', '1000', true)
            FROM {t}name WHERE name = $1 FOR UPDATE",
     durable: durable!(),
 };

@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
-    Claim, ClaimId, Clock, Cursor, QueuePolicy, Release, Renewal, SHORT_GRANT, State, Store as _,
+    Claim, ClaimId, Clock, Cursor, Note, QueuePolicy, Release, ReleaseMode, Renewal, SHORT_GRANT, State,
+    Store as _,
 };
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::Server;
 use leasehold_harness::servers::postgres::query;
 use leasehold_postgres::PostgresStore;
 
-use crate::shortcuts::{fresh, start, statements, token};
+use crate::shortcuts::{fresh, race, start, statements, token};
 
 /// Starts a server on which the claims that meet `condition` last ten minutes, however slow the machine is.
 async fn start_keeping(condition: &str) -> Option<(Server, PostgresStore)> {
@@ -161,4 +162,100 @@ async fn release_grants_only_what_the_waiter_would_get() {
         assert!(granted(&client, &next).await.get() > seen, "{change}");
         (held, releaser) = (next, &client);
     }
+}
+
+/// Stops the statements whose text contains `words` after they have taken their snapshot, for [`race`].
+fn gate(server: &Server, words: &str) {
+    let gate = format!(
+        "CREATE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0 AS $$ BEGIN
+             IF current_query() LIKE '%{words}%' THEN PERFORM pg_advisory_xact_lock_shared(1); END IF; RETURN NULL; END $$;
+         CREATE TRIGGER gate BEFORE UPDATE ON leasehold_name EXECUTE FUNCTION gate()"
+    );
+    query(server, &gate).unwrap();
+}
+
+/// Asserts that the queue consists of these claims, and that only the first holds the lock.
+fn assert_queue(server: &Server, claims: &[&Claim]) {
+    let stored = "SELECT encode(id, 'hex'), token IS NOT NULL FROM leasehold_claim ORDER BY place";
+    let line = |(index, claim): (usize, &&Claim)| {
+        format!("{:032x}|{}", u128::from_be_bytes(claim.id.to_bytes()), if index == 0 { 't' } else { 'f' })
+    };
+    let expected: Vec<_> = claims.iter().enumerate().map(line).collect();
+    assert_eq!(query(server, stored).unwrap(), expected.join("\n"));
+}
+
+#[tokio::test]
+async fn handoff_notices_what_happened_after_its_snapshot() {
+    let Some((server, store)) = start_keeping("true").await else { return };
+    let [first, second, cancelled, third, fourth, gone, fifth] = [(); 7].map(|()| fair());
+    granted(&store, &first).await;
+    let (other, _proxy) = listening(&server).await;
+    gate(&server, "AS own_place");
+    // Repeating a claim makes the store its listener, and shows it the waiters.
+    let adopt = async |claim| {
+        granted(&store, claim).await;
+        statements(&server);
+    };
+
+    queue(&server, &other, &second).await;
+    adopt(&first).await;
+    let join = async { drop(queue(&server, &other, &cancelled).await) };
+    assert_eq!(race(&server, end(&store, &first), join).await, Release::Released);
+    assert!(statements(&server).starts_with("1|"), "a join must not outdate the statement");
+    assert_queue(&server, &[&second, &cancelled]);
+
+    queue(&server, &other, &third).await;
+    adopt(&second).await;
+    let cancel = async { _ = end(&other, &cancelled).await };
+    assert_eq!(race(&server, end(&store, &second), cancel).await, Release::Released);
+    assert_queue(&server, &[&third]);
+
+    queue(&server, &other, &fourth).await;
+    adopt(&third).await;
+    let token = std::cell::Cell::new(None);
+    let force = async {
+        // This mode takes a full transaction, which the gate lets pass.
+        let mode = ReleaseMode::Closed { lasting: Duration::ZERO, note: Note::NONE };
+        other.release(&third.name, third.id, mode).await.unwrap();
+        token.set(Some(granted(&other, &fourth).await));
+    };
+    assert_eq!(race(&server, end(&store, &third), force).await, Release::NotHeld);
+    assert_eq!(
+        query(&server, "SELECT token FROM leasehold_claim").unwrap(),
+        token.get().unwrap().to_string()
+    );
+
+    queue(&server, &other, &gone).await;
+    adopt(&fourth).await;
+    end(&other, &gone).await;
+    let join = async { drop(queue(&server, &other, &fifth).await) };
+    assert_eq!(race(&server, end(&store, &fourth), join).await, Release::Released);
+    assert!(statements(&server).starts_with("1|"), "the statement must be repeated behind the row lock");
+    assert_queue(&server, &[&fifth]);
+}
+
+#[tokio::test]
+async fn join_notices_what_happened_after_its_snapshot() {
+    let Some((server, store)) = start_keeping("true").await else { return };
+    let [first, second, third, cancelled, late, early] = [(); 6].map(|()| fair());
+    granted(&store, &first).await;
+    let [(client, _proxy), (other, _other_proxy)] = [listening(&server).await, listening(&server).await];
+    gate(&server, "AS began");
+    queue(&server, &other, &second).await;
+    granted(&store, &first).await;
+
+    let hand_off = async { _ = end(&store, &first).await };
+    race(&server, fresh(&client, &third), hand_off).await.unwrap();
+    assert_queue(&server, &[&second, &third]);
+
+    let cancel = async { _ = end(&store, &cancelled).await };
+    race(&server, fresh(&client, &cancelled), cancel).await.unwrap();
+    assert_queue(&server, &[&second, &third]);
+
+    let join = async { drop(waits(&other, &early).await) };
+    let status = race(&server, fresh(&client, &late), join).await.unwrap();
+    // A client whose last three responses were slow makes no offer, and then joins first.
+    let is_last = matches!(status.state, State::Waiting { ahead: Some(3), .. });
+    let [one, last] = if is_last { [&early, &late] } else { [&late, &early] };
+    assert_queue(&server, &[&second, &third, one, last]);
 }

@@ -1,8 +1,10 @@
 //! First attempts and settled releases, which take one statement for a whole batch.
 
+use std::cell::Cell;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
     Claim, ClaimStatus, Note, Owner, Release, ReleaseMode, Result, ServerTime, State, Store as _, Token,
@@ -43,7 +45,7 @@ pub(crate) async fn start() -> Option<(Server, PostgresStore)> {
 pub(crate) fn statements(server: &Server) -> String {
     let sql = "WITH taken AS (DELETE FROM audit RETURNING *)
                SELECT count(*) FILTER (WHERE is_shortcut), count(*) FILTER (WHERE NOT is_shortcut)
-               FROM (SELECT DISTINCT *, statement LIKE '%WITH clock%' AS is_shortcut FROM taken) statements";
+               FROM (SELECT DISTINCT *, statement LIKE '--%' AS is_shortcut FROM taken) statements";
     query(server, sql).unwrap()
 }
 
@@ -109,17 +111,20 @@ async fn batch_takes_one_statement_each_way_behind_a_pooler() {
     assert_two_statements_per_batch(&server, &open(&pgbouncer::url(&pooler))).await;
 }
 
-/// Runs `meanwhile` after the statement of `request` has taken its snapshot, and before it locks any row.
-async fn race<T>(
+/// Runs `meanwhile` after the statement of `request` has taken its snapshot, and before it locks any row. If the request
+/// uses no such statement, it runs afterwards.
+pub(crate) async fn race<T>(
     server: &Server,
     request: impl Future<Output = T>,
     meanwhile: impl Future<Output = ()>,
 ) -> T {
     let db = connect(server).await;
     db.batch_execute("SELECT pg_advisory_lock(1)").await.unwrap();
+    let is_done = Cell::new(false);
+    let request = request.inspect(|_| is_done.set(true));
     let other = async {
         let stopped = "SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted";
-        while db.query_opt(stopped, &[]).await.unwrap().is_none() {
+        while !is_done.get() && db.query_opt(stopped, &[]).await.unwrap().is_none() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         meanwhile.await;

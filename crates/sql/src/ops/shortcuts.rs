@@ -52,6 +52,15 @@ impl ShortcutState {
     }
 }
 
+/// What a statement for a contended lock did.
+enum Outcome {
+    Done(Response),
+    /// It needs a full transaction.
+    Declined,
+    /// It did nothing, probably because the queue changed after its snapshot.
+    Outdated,
+}
+
 impl<D: Database> Context<D> {
     /// Returns the shortcuts, if they are worth trying.
     pub(crate) fn usable_shortcuts(&self) -> Option<&ShortcutState> {
@@ -108,22 +117,27 @@ impl<D: Database> Context<D> {
     }
 
     async fn join(&self, shortcuts: &ShortcutState, claim: &Claim, offer: Offer) -> Result<Option<Response>> {
-        let batch = shortcuts.queries.join(claim, offer);
-        let Some(mut row) = self.send(shortcuts, Priority::Normal, &batch, 2).await?.pop() else {
-            return Ok(None);
+        let decode = |row: Option<Row>| {
+            let Some(mut row) = row else { return Ok(Outcome::Declined) };
+            let (now, ahead): (u64, u32) = (row.count()?, row.count()?);
+            if ahead == 0 {
+                shortcuts.contended.set(&claim.name, Contention::None);
+                return Ok(Outcome::Declined);
+            }
+            let (first_end, suits, is_held): (u64, _, _) = (row.count()?, row.int()? != 0, row.int()? != 0);
+            shortcuts
+                .contended
+                .set(&claim.name, if suits { Contention::Handoffs } else { Contention::Mixed });
+            let Some(last_token) = row.maybe_int()?.map(i64::unsigned_abs) else {
+                return Ok(if is_held && now < first_end { Outcome::Outdated } else { Outcome::Declined });
+            };
+            let retry_after = Duration::from_micros(first_end.saturating_sub(now));
+            let state = State::Waiting { ahead: Some(ahead), retry_after: Some(retry_after) };
+            let (status, valid_for) = (status(claim, state, now), retry_after.min(MAX_WAITER_POLL));
+            Ok(Outcome::Done(Response::Claimed(Box::new(Ok(TimedStatus { status, valid_for, last_token })))))
         };
-        let (now, ahead): (u64, u32) = (row.count()?, row.count()?);
-        if ahead == 0 {
-            shortcuts.contended.set(&claim.name, Contention::None);
-            return Ok(None);
-        }
-        let (first_end, suits): (u64, _) = (row.count()?, row.int()? != 0);
-        shortcuts.contended.set(&claim.name, if suits { Contention::Handoffs } else { Contention::Mixed });
-        let retry_after = Duration::from_micros(first_end.saturating_sub(now));
-        let state = State::Waiting { ahead: Some(ahead), retry_after: Some(retry_after) };
-        let Some(last_token) = row.maybe_int()?.map(i64::unsigned_abs) else { return Ok(None) };
-        let (status, valid_for) = (status(claim, state, now), retry_after.min(MAX_WAITER_POLL));
-        Ok(Some(Response::Claimed(Box::new(Ok(TimedStatus { status, valid_for, last_token })))))
+        let statement = || shortcuts.queries.join(claim, offer);
+        self.send_contended(shortcuts, Priority::Normal, &claim.name, statement, decode).await
     }
 
     async fn hand_off(
@@ -132,14 +146,36 @@ impl<D: Database> Context<D> {
         name: &LockName,
         id: ClaimId,
     ) -> Result<Option<Response>> {
-        let batch = shortcuts.queries.hand_off(name, id);
-        let Some(mut row) = self.send(shortcuts, Priority::Urgent, &batch, 2).await?.pop() else {
-            return Ok(None);
+        let decode = |row: Option<Row>| {
+            let Some(mut row) = row else { return Ok(Outcome::Outdated) };
+            if row.int()? == 0 {
+                shortcuts.contended.set(name, Contention::None);
+            }
+            Ok(Outcome::Done(self.released(id)))
         };
-        if row.int()? == 0 {
-            shortcuts.contended.set(name, Contention::None);
+        let statement = || shortcuts.queries.hand_off(name, id);
+        self.send_contended(shortcuts, Priority::Urgent, name, statement, decode).await
+    }
+
+    /// Sends a statement alone, which costs the server much less than a transaction. If another client outdates its
+    /// snapshot, sends it again behind the row lock.
+    async fn send_contended(
+        &self,
+        shortcuts: &ShortcutState,
+        priority: Priority,
+        name: &LockName,
+        statement: impl Fn() -> Statement,
+        decode: impl Fn(Option<Row>) -> Result<Outcome>,
+    ) -> Result<Option<Response>> {
+        let mut outcome = decode(self.send(shortcuts, priority, &[statement()], 0).await?.pop())?;
+        if matches!(outcome, Outcome::Outdated) && self.usable_shortcuts().is_some() {
+            let batch = shortcuts.queries.under_row_lock(name, statement());
+            outcome = decode(self.send(shortcuts, priority, &batch, 2).await?.pop())?;
         }
-        Ok(Some(self.released(id)))
+        Ok(match outcome {
+            Outcome::Done(response) => Some(response),
+            Outcome::Declined | Outcome::Outdated => None,
+        })
     }
 
     /// Ends a wait on a lease that a statement has released. Its listener is this client's.

@@ -12,7 +12,7 @@ use crate::schema::rows::{encode_policy, micros, number};
 use crate::schema::statement::{Statement, Value};
 
 /// The SQL of the shortcuts, in PostgreSQL's syntax. Each does what the queue state machine would, or nothing. Each
-/// writes only if the lock's `version` is still the one that it read with the queue. `$1` is the listener id.
+/// checks under the lock's row lock that its snapshot is still good enough. `$1` is the listener id.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct Shortcuts {
@@ -26,7 +26,7 @@ pub struct Shortcuts {
     pub hand_off: &'static str,
     /// Begins a transaction.
     pub begin: &'static str,
-    /// Waits for the row of the lock `$1`, so that the version cannot change under the next statement.
+    /// Waits for the row of the lock `$1`, so that the queue cannot change under the next statement.
     pub lock: &'static str,
     /// What `{durable}` expands to: an expression that makes the commit wait for the disk.
     pub durable: &'static str,
@@ -51,7 +51,6 @@ impl ShortcutQueries {
             ("{durable}", sql.durable.to_owned()),
             ("{later}", dialect.later.to_owned()),
             ("{exclusive}", LockMode::EXCLUSIVE.take().to_string()),
-            ("{max_entries}", MAX_QUEUE_ENTRIES.to_string()),
             ("{waiter_ttl}", WAITER_TTL.as_micros().to_string()),
             ("{short_grant}", SHORT_GRANT.as_micros().to_string()),
             ("{tombstone_ttl}", TOMBSTONE_TTL.as_micros().to_string()),
@@ -80,20 +79,20 @@ impl ShortcutQueries {
         self.statement(&self.release, arrays(leases.map(|(name, id)| lease_values(name, id))))
     }
 
-    pub(crate) fn join(&self, claim: &Claim, offer: Offer) -> [Statement; 4] {
-        let values = claim_values(claim).into_iter().chain([offer.key.into()]);
-        self.under_row_lock(&claim.name, self.statement(&self.join, values))
+    pub(crate) fn join(&self, claim: &Claim, offer: Offer) -> Statement {
+        self.statement(&self.join, claim_values(claim).into_iter().chain([offer.key.into(), max_entries()]))
     }
 
-    pub(crate) fn hand_off(&self, name: &LockName, id: ClaimId) -> [Statement; 4] {
-        self.under_row_lock(name, self.statement(&self.hand_off, lease_values(name, id)))
+    pub(crate) fn hand_off(&self, name: &LockName, id: ClaimId) -> Statement {
+        self.statement(&self.hand_off, lease_values(name, id).into_iter().chain([max_entries()]))
     }
 
     fn statement(&self, text: &Arc<str>, values: impl IntoIterator<Item = Value>) -> Statement {
         Statement::new(text, [self.listener_id.clone()].into_iter().chain(values).collect())
     }
 
-    fn under_row_lock(&self, name: &LockName, statement: Statement) -> [Statement; 4] {
+    /// Returns a transaction that runs `statement` with a snapshot that is newer than the row lock.
+    pub(crate) fn under_row_lock(&self, name: &LockName, statement: Statement) -> [Statement; 4] {
         [
             Statement::new(&self.begin, Vec::new()),
             Statement::new(&self.lock, vec![name.as_str().into()]),
@@ -101,6 +100,12 @@ impl ShortcutQueries {
             Statement::new(&self.commit, Vec::new()),
         ]
     }
+}
+
+/// Returns the limit of a queue's scan. As a parameter, it makes a prepared plan use a plain index scan, which marks
+/// the index entries of earlier holders as dead. A bitmap scan would visit them all until the next vacuum.
+fn max_entries() -> Value {
+    number(MAX_QUEUE_ENTRIES as u64)
 }
 
 fn lease_values(name: &LockName, id: ClaimId) -> [Value; 2] {
