@@ -14,10 +14,11 @@ use leasehold_core::{
 
 use crate::conn::client::{EtcdLease, is_confirmed};
 use crate::conn::proto::{Compare, TxnRequest};
-use crate::conn::txn::{absent, created_at, none_created_after, none_created_before, put};
+use crate::conn::txn::{absent, created_at, get, modified_at, none_created_after, none_created_before, put};
 use crate::error::{Failure, Result};
 use crate::ops::confirm::{confirmed_ttl, refresh_and_confirm};
 use crate::ops::cooldown::{no_new_cooldown, prepare_deferred_cooldowns, revoke_deferred_leases};
+use crate::ops::handoff::{ACCEPT_WINDOW, Front, front_range};
 use crate::schema::keys::{ClaimKeys, LockKeys};
 use crate::schema::value::ClaimValue;
 use crate::state::Context;
@@ -75,12 +76,12 @@ impl<'a> ClaimRequest<'a> {
 pub(crate) async fn submit_claim(cx: &Context, request: &ClaimRequest<'_>) -> Result<Outcome> {
     let ClaimRequest { claim, keys, own, .. } = request;
     let Context { conn, claims, .. } = cx;
-    let known = claims.get(claim.id);
+    let (known, joined) = (claims.get(claim.id), claims.take_expected_grant(claim.id));
     let waiting = known.as_ref().filter(|local| local.granted.is_none());
     // Resubmitting a claim refreshes its queue entry.
     let mut refreshed_lease = None;
     let step = match waiting.and_then(|local| local.position) {
-        Some(position) => resume_at(cx, request, position, &mut refreshed_lease).await?,
+        Some(position) => resume_at(cx, request, position, joined, &mut refreshed_lease).await?,
         None => Step::Retry(None),
     };
     let view = match step {
@@ -101,14 +102,16 @@ pub(crate) async fn submit_claim(cx: &Context, request: &ClaimRequest<'_>) -> Re
 }
 
 /// Takes a waiter's next step without reading the queue first, if the watch shows what that step is. A wrong
-/// guess only costs time, because the write is conditional and reads the queue.
+/// guess only costs time, because the write is conditional and reads the queue. `joined` is set if a release is
+/// likely to have granted the lock.
 async fn resume_at(
     cx: &Context,
     request: &ClaimRequest<'_>,
     position: Position,
+    joined: Option<BootTime>,
     refreshed_lease: &mut Option<EtcdLease>,
 ) -> Result<Step> {
-    let ClaimRequest { claim, keys, started, .. } = request;
+    let ClaimRequest { claim, keys, own, started, .. } = request;
     if position.mode != claim.share || claim.aftermath != LockDelay::NONE {
         return Ok(Step::Retry(None));
     }
@@ -119,12 +122,50 @@ async fn resume_at(
             Ok(Step::Retry(None))
         }
         (Some(WaiterState::Ready { first: true }), _) => {
+            if let Some(joined) = joined
+                && let Some(step) = accept_grant(cx, request, position, joined).await?
+            {
+                return Ok(step);
+            }
             let first = none_created_before(&keys.queue, &keys.end, position.created);
-            acquire_queued(cx, request, &QueueView::default(), Some(first), position).await
+            let conditions = vec![absent(&own.tombstone), first];
+            acquire_queued(cx, request, &QueueView::default(), conditions, position).await
         }
         (Some(WaiterState::Ready { .. }), _) | (_, EntryLease::Own { .. }) => Ok(Step::Retry(None)),
         (_, EntryLease::Shared) => enqueue(cx, request, Some(position.created), refreshed_lease).await,
     }
+}
+
+/// Accepts the grant that the predecessor's release wrote. Returns `None` if there is none.
+///
+/// A stale read is enough: the grant is committed, and the key cannot expire before its lease does.
+async fn accept_grant(
+    cx: &Context,
+    request: &ClaimRequest<'_>,
+    position: Position,
+    joined: BootTime,
+) -> Result<Option<Step>> {
+    let ClaimRequest { claim, keys, own, started, allowance, .. } = request;
+    let found = cx.conn.range_from_member(front_range(keys)).await?;
+    let Some(Front { own: entry, next }) = found.and_then(|found| Front::parse(own, found)) else {
+        return Ok(None);
+    };
+    let is_granted = entry.value.is_some_and(|value| value.id == claim.id && value.is_granted());
+    if !is_granted || entry.created != position.created || own.owns_lease(entry.lease) {
+        return Ok(None);
+    }
+    if started.since(joined) > ACCEPT_WINDOW || !allowance.is_zero() {
+        let unchanged = vec![modified_at(&own.key, entry.modified)];
+        return acquire_queued(cx, request, &QueueView::default(), unchanged, position).await.map(Some);
+    }
+    let granted = record_grant(cx, request, entry.created, short_ttl(claim), true, entry.lease)?;
+    cx.claims.update(claim.id, |local| local.next = next);
+    Ok(Some(Step::Done(claim_status(claim.id, State::Granted(granted)))))
+}
+
+/// Returns the TTL of a grant to a waiter on a fast link.
+fn short_ttl(claim: &Claim) -> Duration {
+    SHORT_GRANT.min(claim.ttl.max(Duration::from_millis(1)))
 }
 
 /// Applies the admission rule to `view` and acts on the result, until the claim's status is known.
@@ -140,7 +181,21 @@ async fn evaluate(
     for _ in 0..MAX_ATTEMPTS {
         let (ahead, position) = match view.find_claim(own, claim.id)? {
             Some((_, entry, value)) if value.is_granted() && value.mode == claim.share => {
-                return Ok(Ok(repeat_grant(cx, request, entry.lease, entry.created).await?));
+                let waiting = claims.get(claim.id).filter(|local| local.granted.is_none());
+                let position = waiting.and_then(|local| local.position).filter(|position| {
+                    matches!(position.lease, EntryLease::Shared) && !own.owns_lease(entry.lease)
+                });
+                let Some(position) = position else {
+                    return Ok(Ok(repeat_grant(cx, request, entry.lease, entry.created).await?));
+                };
+                // A release has granted the lock to this waiter, whose lease may be about to expire.
+                let unchanged = vec![modified_at(&own.key, entry.modified)];
+                view = match acquire_queued(cx, request, &view, unchanged, position).await? {
+                    Step::Done(status) => return Ok(Ok(status)),
+                    Step::Retry(Some(next)) => next,
+                    Step::Retry(None) => read_queue_for_claim(conn, keys, own).await?,
+                };
+                continue;
             }
             Some((_, _, value)) if value.mode != claim.share => {
                 return Ok(Err(Rejection::OtherShare { stands: value.mode }));
@@ -174,7 +229,9 @@ async fn evaluate(
         }
         let admitted = admit(&modes, claim.share) == Verdict::Admit && view.no_cooldown();
         let next = match position {
-            Some(position) if admitted => acquire_queued(cx, request, &view, None, position).await?,
+            Some(position) if admitted => {
+                acquire_queued(cx, request, &view, vec![absent(&own.tombstone)], position).await?
+            }
             None if admitted => acquire_free(cx, request, &view).await?,
             None if claim.turn != QueuePolicy::Now => {
                 enqueue(cx, request, None, &mut refreshed_lease).await?
@@ -305,13 +362,13 @@ async fn acquire_free(cx: &Context, request: &ClaimRequest<'_>, view: &QueueView
 }
 
 /// Acquires the lock for a waiter whose turn has come, on the condition that its queue entry still
-/// exists. Having no claim ahead is not enough, because its own key may have expired. `assumed` is an
-/// extra condition for state that was assumed instead of read.
+/// exists. Having no claim ahead is not enough, because its own key may have expired. `conditions` must
+/// stop a late copy of the request, and cover any state that was assumed instead of read.
 async fn acquire_queued(
     cx: &Context,
     request: &ClaimRequest<'_>,
     view: &QueueView,
-    assumed: Option<Compare>,
+    conditions: Vec<Compare>,
     position: Position,
 ) -> Result<Step> {
     let created = position.created;
@@ -340,11 +397,16 @@ async fn acquire_queued(
     let (tombstone_lease, lease) = tokio::join!(leases.for_tombstone(tombstone_ttl(claim.ttl)), lease);
     let (tombstone_lease, (lease, ttl, term)) = (tombstone_lease?, lease?);
     let deferred = prepare_deferred_cooldowns(cx, claim, keys, own, lease, ttl).await?;
-    let mut compare = vec![created_at(&own.key, created), absent(&own.tombstone)];
-    compare.extend(no_new_cooldown(keys, view).into_iter().chain(assumed));
+    let mut compare = vec![created_at(&own.key, created)];
+    compare.extend(no_new_cooldown(keys, view).into_iter().chain(conditions));
     let mut success =
         vec![put(&own.key, value.to_bytes(), lease), put(&own.tombstone, Vec::new(), tombstone_lease)];
     success.extend(deferred.puts);
+    // A waiter that has left its shared lease is in a slow queue, which gains little from a grant on release.
+    let reads_next = matches!(position.lease, EntryLease::Shared);
+    if reads_next {
+        success.insert(0, get(front_range(keys)));
+    }
     let txn = TxnRequest { compare, success, failure: read_queue_ops(keys, &own.tombstone) };
     let Some(mut result) = leases.txn(txn).await? else { return Ok(Step::Retry(None)) };
     if result.succeeded {
@@ -353,8 +415,10 @@ async fn acquire_queued(
         {
             return Ok(Step::Retry(None));
         }
-        let ttl = if short { SHORT_GRANT.min(claim.ttl.max(Duration::from_millis(1))) } else { ttl };
+        let ttl = if short { short_ttl(claim) } else { ttl };
+        let front = if reads_next { Front::parse(own, result.read()?) } else { None };
         let granted = record_grant(cx, request, created, ttl, true, lease)?;
+        claims.update(claim.id, |local| local.next = front.and_then(|front| front.next));
         return Ok(Step::Done(claim_status(claim.id, State::Granted(granted))));
     }
     QueueView::parse(keys, &mut result).map(|view| Step::Retry(Some(view)))

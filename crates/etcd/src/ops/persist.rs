@@ -25,7 +25,7 @@ pub(crate) async fn persist_claim(cx: &Context, claim: &Claim) -> Result<()> {
         )?;
         let found = view.find_claim(&own, claim.id)?;
         let write = match found {
-            Some((_, entry, _)) if [own.lease, own.waiter_lease].contains(&entry.lease) => return Ok(()),
+            Some((_, entry, _)) if own.owns_lease(entry.lease) => return Ok(()),
             Some((_, _, value)) if value.is_granted() => {
                 claims.update(claim.id, |local| local.has_lease = true);
                 put(&own.key, value.to_bytes(), conn.grant(own.lease, value.ttl).await?.id)

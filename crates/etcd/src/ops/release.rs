@@ -13,6 +13,7 @@ use leasehold_core::{
 use crate::conn::proto::{KeyValue, TxnRequest};
 use crate::conn::txn::{absent, delete, delete_range, modified_at, present, put};
 use crate::error::{Category, Failure, Result};
+use crate::ops::handoff::grant_to;
 use crate::schema::keys::{ClaimKeys, LockKeys};
 use crate::schema::value::ClaimValue;
 use crate::state::Context;
@@ -121,16 +122,19 @@ async fn release_without_cooldown(
     own: &ClaimKeys,
     id: ClaimId,
 ) -> Result<Release> {
-    let Context { conn, leases, .. } = cx;
-    let mut full = false;
+    let Context { conn, claims, leases, .. } = cx;
+    let (mut full, mut next) = (false, claims.take_next(id));
     for _ in 0..MAX_ATTEMPTS {
-        let tombstone = match leases.for_tombstone(TOMBSTONE_TTL).await {
+        let tombstone_lease = match leases.for_tombstone(TOMBSTONE_TTL).await {
             _ if full => None,
-            Ok(lease) => Some(put(&own.tombstone, Vec::new(), lease)),
+            Ok(lease) => Some(lease),
             // A full cluster rejects new keys but accepts deletions, so release without a tombstone.
             Err(failure) if failure.is_full() => None,
             Err(failure) => return Err(failure),
         };
+        let grant = next.take().zip(tombstone_lease).and_then(|(next, lease)| grant_to(keys, &next, lease));
+        let grants = grant.is_some();
+        let tombstone = tombstone_lease.map(|lease| put(&own.tombstone, Vec::new(), lease));
         let tombstone = tombstone.filter(|_| !fault!("etcd_no_tombstone"));
         let (first, end) = keys.deferred_range(own);
         // Delete the deferred cooldowns only if the claim's key exists. If it has already expired, they
@@ -138,7 +142,7 @@ async fn release_without_cooldown(
         let deletes = [delete_range(&first, &end), delete(&own.key)].into_iter();
         let txn = TxnRequest {
             compare: vec![present(&own.key)],
-            success: deletes.chain(tombstone.clone()).collect(),
+            success: deletes.chain(tombstone.clone()).chain(grant).collect(),
             failure: tombstone.into_iter().collect(),
         };
         match conn.txn(txn).await {
@@ -152,6 +156,8 @@ async fn release_without_cooldown(
             }
             Err(failure) if failure.category() == Category::LeaseNotFound => leases.forget(),
             Err(failure) if failure.is_full() && !full => full = true,
+            // The grant is optional, and may exceed the cluster's limit on operations.
+            Err(failure) if failure.is_refusal() && grants => {}
             Err(failure) => return Err(failure),
         }
     }

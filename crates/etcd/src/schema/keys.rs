@@ -46,6 +46,13 @@ pub(crate) struct ClaimKeys {
     pub(crate) at_least_lease: i64,
 }
 
+impl ClaimKeys {
+    /// Returns whether `lease` is the claim's holding or waiting lease, and not a shared one.
+    pub(crate) fn owns_lease(&self, lease: i64) -> bool {
+        lease == self.lease || lease == self.waiter_lease
+    }
+}
+
 impl LockKeys {
     pub(crate) fn new(prefix: &str, name: &LockName) -> Self {
         let name = escape(name.as_str());

@@ -61,13 +61,13 @@ pub(crate) async fn cycle(store: &EtcdStore, count: usize) {
 }
 
 /// Returns the etcd lease of the first key of a lock.
-fn lease_of(server: &Server, name: &str) -> i64 {
+pub(crate) fn lease_of(server: &Server, name: &str) -> i64 {
     let [key, end] = ["/", "0"].map(|suffix| encode_base64(&format!("lock/{name}{suffix}")));
     let stored = query(server, "/v3/kv/range", &format!(r#"{{"key":"{key}","range_end":"{end}"}}"#)).unwrap();
     stored.split("\"lease\":\"").nth(1).unwrap().split_once('"').unwrap().0.parse().unwrap()
 }
 
-fn revoke(server: &Server, lease: i64) {
+pub(crate) fn revoke(server: &Server, lease: i64) {
     query(server, "/v3/lease/revoke", &format!(r#"{{"ID":"{lease}"}}"#)).unwrap();
 }
 

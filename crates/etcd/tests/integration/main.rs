@@ -3,6 +3,7 @@
 
 mod faults;
 mod fresh;
+mod handoff;
 mod limits;
 mod mock;
 mod proxy;

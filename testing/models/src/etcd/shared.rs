@@ -10,13 +10,15 @@ use std::collections::BTreeSet;
 use leasehold_core::BootTime;
 use stateright::{Model, Property};
 
-use self::server::{Reply, Request, Server};
+use self::server::{Key, Reply, Request, Server};
 use crate::clock::{at, holds_until};
 
 /// Coverage property: a first attempt is granted, and released without a tombstone.
 pub const SETTLED: &str = "a lease is released without a tombstone";
 /// Coverage property: a waiter on a shared lease is granted the lock.
 pub const HANDED_OFF: &str = "a waiter on a shared lease is granted the lock";
+/// Coverage property: a release grants the lock to a waiter, which accepts it without a write.
+pub const GRANTED_ON_RELEASE: &str = "a waiter accepts a grant without a write";
 /// Coverage property: a grant whose reply was lost is persisted and repeated.
 pub const RECOVERED: &str = "a grant is recovered after an unknown outcome";
 
@@ -47,11 +49,15 @@ pub enum Mutant {
     RefreshesSharedLease,
     /// A waiter's move to its own lease does not check the tombstone.
     MovesWithoutTombstoneCheck,
+    /// A release grants the lock to the last waiter instead of the next.
+    GrantsToLastWaiter,
+    /// A waiter accepts a grant without a write, although its entry is about to expire.
+    AcceptsOnOldEntry,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 10] = [
         Self::UsesOldLease,
         Self::RepeatsNameInBatch,
         Self::IgnoresTombstone,
@@ -60,6 +66,8 @@ impl Mutant {
         Self::WaitsOnHolderLease,
         Self::RefreshesSharedLease,
         Self::MovesWithoutTombstoneCheck,
+        Self::GrantsToLastWaiter,
+        Self::AcceptsOnOldEntry,
     ];
 }
 
@@ -95,6 +103,8 @@ impl SharedLeases {
         match mutant {
             Mutant::RefreshesSharedLease => Self { clients: 3, faults: 0, horizon: START + 1, ..base },
             Mutant::MovesWithoutTombstoneCheck => Self { requests: 3, faults: 0, horizon: START, ..base },
+            Mutant::GrantsToLastWaiter => Self { clients: 3, requests: 1, faults: 0, horizon: START, ..base },
+            Mutant::AcceptsOnOldEntry => Self { requests: 1, faults: 0, ..base },
             _ => base,
         }
     }
@@ -115,6 +125,8 @@ enum Phase {
     Repeating,
     Waiting {
         created: u8,
+        /// The end of the entry's shared lease, until a request may have moved the key.
+        ends: Option<u8>,
     },
     Holding {
         created: u8,
@@ -158,6 +170,12 @@ enum Step {
     Acquire(u8, u8),
     /// A waiter asks for its turn, on a shared lease of this age.
     Turn(u8, u8),
+    /// A waiter reads its key. A stale read is a reply that arrives late.
+    Read(u8),
+    /// A waiter that a release has granted the lock moves its key to a shared lease of this age.
+    Move(u8, u8),
+    /// A holder releases the lock and grants it to the waiter that it sees behind it.
+    HandOver(u8, Key),
     /// A waiter or holder moves its key to its own lease, or refreshes that.
     Refresh(u8),
     /// The connection sends a first attempt again.
@@ -181,6 +199,10 @@ impl World {
         self.requests.insert((id, request));
     }
 
+    fn is_reading(&self, id: u8) -> bool {
+        self.replies.iter().any(|(to, reply)| *to == id && matches!(reply, Reply::Handed { .. }))
+    }
+
     fn holders(&self) -> usize {
         let holds =
             |client: &&Client| matches!(client.phase, Phase::Holding { until, .. } if at(self.time) < until);
@@ -191,7 +213,7 @@ impl World {
 impl SharedLeases {
     fn act(&self, world: &mut World, id: u8, event: Step) {
         let (sent, phase) = (world.time, world.clients[usize::from(id)].phase);
-        let is_repeat = matches!(event, Step::Turn(..) | Step::Refresh(_));
+        let is_repeat = matches!(event, Step::Turn(..) | Step::Move(..) | Step::Refresh(_));
         world.clients[usize::from(id)].requests += u8::from(is_repeat);
         match (event, phase) {
             (Step::Acquire(_, age), _) => {
@@ -201,12 +223,24 @@ impl SharedLeases {
                 let request = Request::Fresh { sent, held_until, waits_until, copy: false };
                 world.send(id, request, Phase::Trying { resent: false });
             }
-            (Step::Turn(_, age), Phase::Waiting { created }) => {
-                world.send(id, Request::Turn { sent, created, ends: sent - age + WAITER_TTL }, phase);
+            (Step::Turn(_, age), Phase::Waiting { created, .. }) => {
+                let request = Request::Turn { sent, created, ends: sent - age + WAITER_TTL };
+                world.send(id, request, Phase::Waiting { created, ends: None });
             }
-            (Step::Refresh(_), Phase::Waiting { created }) => {
-                world.send(id, Request::Refresh { created, ends: sent + WAITER_TTL }, phase);
+            (Step::Refresh(_), Phase::Waiting { created, .. }) => {
+                let request = Request::Refresh { created, ends: sent + WAITER_TTL };
+                world.send(id, request, Phase::Waiting { created, ends: None });
             }
+            (Step::Read(_), Phase::Waiting { created, .. }) => {
+                world.clients[usize::from(id)].phase = Phase::Waiting { created, ends: None };
+                world.replies.insert((id, Reply::Handed { sent }));
+            }
+            (Step::Move(_, age), Phase::Waiting { created, .. }) => {
+                let Some(seen) = world.server.granted_key(id) else { return };
+                let request = Request::Move { sent, seen, ends: sent - age + WAITER_TTL };
+                world.send(id, request, Phase::Waiting { created, ends: None });
+            }
+            (Step::HandOver(_, next), _) => world.send(id, Request::HandOver { next }, Phase::Ending),
             (Step::Refresh(_), Phase::Holding { created, .. }) => {
                 world.send(id, Request::Renew { sent, created }, phase);
             }
@@ -240,7 +274,9 @@ impl SharedLeases {
                 return world.send(id, Request::Persist, Phase::Persisting);
             }
             (Phase::Trying { .. }, Reply::Granted { created, sent }) => holding(created, sent, TTL, true),
-            (Phase::Trying { .. }, Reply::Queued { created }) => Phase::Waiting { created },
+            (Phase::Trying { .. }, Reply::Queued { created, ends }) => {
+                Phase::Waiting { created, ends: Some(ends) }
+            }
             (Phase::Persisting, Reply::Persisted) => {
                 return world.send(id, Request::Repeat, Phase::Repeating);
             }
@@ -248,7 +284,11 @@ impl SharedLeases {
                 world.covered.insert(RECOVERED);
                 holding(created, 0, ends, false)
             }
-            (Phase::Waiting { created }, Reply::Turn { sent }) => {
+            (Phase::Waiting { created, .. }, Reply::Handed { sent }) => {
+                world.covered.insert(GRANTED_ON_RELEASE);
+                holding(created, sent, SHORT_GRANT, false)
+            }
+            (Phase::Waiting { created, .. }, Reply::Turn { sent }) => {
                 world.covered.insert(HANDED_OFF);
                 holding(created, sent, SHORT_GRANT, false)
             }
@@ -295,7 +335,15 @@ impl Model for SharedLeases {
             match client.phase {
                 Phase::Idle => events.extend(ages.clone().map(|age| Step::Acquire(id, age))),
                 Phase::Trying { .. } if may_fail => events.extend([Step::TimeOut(id), Step::End(id)]),
-                Phase::Waiting { .. } => {
+                // Its requests are sequential, and the read is answered.
+                Phase::Waiting { .. } if world.is_reading(id) => {}
+                Phase::Waiting { ends, .. } => {
+                    if world.server.granted_key(id).is_some() {
+                        let lasts =
+                            |ends| world.time + SHORT_GRANT <= ends || self.is(Mutant::AcceptsOnOldEntry);
+                        events.extend(ends.is_some_and(lasts).then_some(Step::Read(id)));
+                        events.extend(ages.clone().filter(|_| may_repeat).map(|age| Step::Move(id, age)));
+                    }
                     if may_repeat {
                         events.extend(ages.clone().map(|age| Step::Turn(id, age)).chain([Step::Refresh(id)]));
                     }
@@ -303,6 +351,7 @@ impl Model for SharedLeases {
                 }
                 Phase::Holding { .. } => {
                     events.extend(may_repeat.then_some(Step::Refresh(id)).into_iter().chain([Step::End(id)]));
+                    events.extend(world.server.successor(self, id).map(|next| Step::HandOver(id, next)));
                 }
                 _ => {}
             }
@@ -339,6 +388,9 @@ impl Model for SharedLeases {
             }
             Step::Acquire(id, _)
             | Step::Turn(id, _)
+            | Step::Read(id)
+            | Step::Move(id, _)
+            | Step::HandOver(id, _)
             | Step::Refresh(id)
             | Step::Resend(id, _)
             | Step::TimeOut(id)
@@ -368,6 +420,9 @@ impl Model for SharedLeases {
             }),
             Property::sometimes(SETTLED, |_, world: &World| world.covered.contains(SETTLED)),
             Property::sometimes(HANDED_OFF, |_, world: &World| world.covered.contains(HANDED_OFF)),
+            Property::sometimes(GRANTED_ON_RELEASE, |_, world: &World| {
+                world.covered.contains(GRANTED_ON_RELEASE)
+            }),
             Property::sometimes(RECOVERED, |_, world: &World| world.covered.contains(RECOVERED)),
         ]
     }

@@ -14,7 +14,7 @@ use crate::error::{Category, Failure, Result};
 use crate::ops::acquire::{ClaimRequest, Outcome, enqueue_txn, evaluate, record_grant, submit_claim};
 use crate::schema::value::ClaimValue;
 use crate::state::Context;
-use crate::state::queue::{QueueView, read_queue_ops};
+use crate::state::queue::{QueueEntry, QueueView, read_queue_ops};
 
 /// A claim and its index in the caller's batch.
 type Indexed<'a> = (usize, &'a Claim);
@@ -140,12 +140,17 @@ async fn finish(cx: &Context, request: &ClaimRequest<'_>, attempt: Attempt) -> R
     }
     if waiter_lease.is_some() {
         result = result.nested()?;
-        if result.succeeded {
-            result.skip();
-            // The claim is known from now on, and has no lease of its own to revoke.
-            cx.claims.update(id, |_| {});
-        }
+    }
+    let joined = result.succeeded;
+    if joined {
+        result.skip();
     }
     let view = QueueView::parse(&request.keys, &mut result)?;
+    if joined {
+        // A predecessor that still waits will see this claim when it is granted the lock.
+        let expects_grant = view.entries.iter().nth_back(1).is_some_and(QueueEntry::is_waiting);
+        // The claim is known from now on, and has no lease of its own to revoke.
+        cx.claims.update(id, |local| local.expects_grant_since = expects_grant.then_some(request.started));
+    }
     Box::pin(evaluate(cx, request, view, waiter_lease)).await
 }

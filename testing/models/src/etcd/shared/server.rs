@@ -30,6 +30,16 @@ pub(super) enum Request {
         sent: u8,
         created: u8,
     },
+    /// Moves a key that a release has granted to a newer lease, if it is as it was `seen`.
+    Move {
+        sent: u8,
+        seen: Key,
+        ends: u8,
+    },
+    /// A release that also grants the lock to the `next` key, if that is unchanged.
+    HandOver {
+        next: Key,
+    },
     Persist,
     /// Repeats a persisted claim.
     Repeat,
@@ -42,7 +52,8 @@ pub(super) enum Request {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) enum Reply {
     Granted { created: u8, sent: u8 },
-    Queued { created: u8 },
+    Queued { created: u8, ends: u8 },
+    Handed { sent: u8 },
     Turn { sent: u8 },
     Renewed { sent: u8 },
     Persisted,
@@ -51,13 +62,15 @@ pub(super) enum Reply {
     Ended,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Key {
     pub(super) id: u8,
     created: u8,
     pub(super) granted: bool,
     /// The end of its lease.
     pub(super) ends: u8,
+    /// Whether it has been written since it was created or granted by a release.
+    moved: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
@@ -73,6 +86,18 @@ pub(super) struct Server {
 impl Server {
     pub(super) fn expire(&mut self, time: u8) {
         self.keys.retain(|key| time < key.ends);
+    }
+
+    /// Returns a client's key, if a release has granted it the lock.
+    pub(super) fn granted_key(&self, id: u8) -> Option<Key> {
+        self.keys.iter().copied().find(|key| key.id == id && key.granted && !key.moved)
+    }
+
+    /// Returns the key behind a holder's, if it is still on its shared lease.
+    pub(super) fn successor(&self, model: &SharedLeases, id: u8) -> Option<Key> {
+        let (first, rest) = self.keys.split_first()?;
+        let next = if model.is(Mutant::GrantsToLastWaiter) { rest.last() } else { rest.first() };
+        next.copied().filter(|next| first.id == id && !next.moved)
     }
 
     fn record_grant(&mut self, token: u8) {
@@ -101,9 +126,9 @@ impl Server {
                 }
                 self.revision += 1;
                 let created = self.revision;
-                self.keys.push(Key { id, created, granted, ends });
+                self.keys.push(Key { id, created, granted, ends, moved: false });
                 if !granted {
-                    return Some(Reply::Queued { created });
+                    return Some(Reply::Queued { created, ends });
                 }
                 self.record_grant(created);
                 Some(Reply::Granted { created, sent })
@@ -111,8 +136,7 @@ impl Server {
             Request::Turn { sent, created, ends } => {
                 let key = &mut self.keys
                     [created_at(created).filter(|index| *index == 0 && !is_spent && time < ends)?];
-                key.granted = true;
-                key.ends = ends;
+                (key.granted, key.ends, key.moved) = (true, ends, true);
                 self.tombstones.insert(id);
                 self.record_grant(created);
                 Some(Reply::Turn { sent })
@@ -126,19 +150,36 @@ impl Server {
                 self.keys
                     .iter_mut()
                     .filter(|key| key.id == id || shares(key))
-                    .for_each(|key| key.ends = ends);
+                    .for_each(|key| (key.ends, key.moved) = (ends, true));
                 None
+            }
+            Request::Move { sent, seen, ends } => {
+                let key = self.keys.iter_mut().find(|key| **key == seen && time < ends)?;
+                (key.ends, key.moved) = (ends, true);
+                Some(Reply::Turn { sent })
+            }
+            Request::HandOver { next } => {
+                if let Some(key) = self.keys.iter_mut().find(|key| own.is_some() && **key == next) {
+                    key.granted = true;
+                    self.tombstones.insert(next.id);
+                    self.record_grant(next.created);
+                }
+                self.execute(model, time, id, Request::Release, was_empty)
             }
             Request::Renew { sent, created } => {
                 // Every renewal refreshes the same lease, so a late one cannot shorten it.
                 let key = &mut self.keys[created_at(created).filter(|_| time < sent + TTL)?];
                 key.ends = if is_spent { key.ends.max(sent + TTL) } else { sent + TTL };
+                key.moved = true;
                 self.tombstones.insert(id);
                 Some(Reply::Renewed { sent })
             }
             Request::Persist => {
                 self.keys.retain(|key| key.id != id || key.granted);
-                self.keys.iter_mut().filter(|key| key.id == id).for_each(|key| key.ends = time + TTL);
+                self.keys
+                    .iter_mut()
+                    .filter(|key| key.id == id)
+                    .for_each(|key| (key.ends, key.moved) = (time + TTL, true));
                 self.tombstones.extend((!model.is(Mutant::PersistsWithoutTombstone)).then_some(id));
                 Some(Reply::Persisted)
             }
