@@ -16,8 +16,9 @@ use crate::conn::proto::lease_client::LeaseClient;
 use crate::conn::proto::maintenance_client::MaintenanceClient;
 use crate::conn::proto::response_op::Response as OpResponse;
 use crate::conn::proto::{
-    KeyValue, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, Member,
-    MemberListRequest, RangeRequest, RangeResponse, ResponseOp, StatusRequest, StatusResponse, TxnRequest,
+    DeleteRangeResponse, KeyValue, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest,
+    LeaseTimeToLiveRequest, Member, MemberListRequest, RangeRequest, RangeResponse, ResponseOp,
+    StatusRequest, StatusResponse, TxnRequest,
 };
 use crate::error::{Category, Failure, MAX_RESPONSE_BYTES, Result};
 
@@ -288,10 +289,24 @@ impl TxnResult {
         self.responses.next();
     }
 
+    /// Returns this result without those of its operations.
+    pub(crate) fn outcome(&self) -> Self {
+        Self { responses: Vec::new().into_iter(), ..*self }
+    }
+
     /// Returns the keys deleted by the next operation.
     pub(crate) fn deleted(&mut self) -> Result<Vec<KeyValue>> {
+        Ok(self.deletion()?.prev_kvs)
+    }
+
+    /// Returns whether the next operation deleted a key.
+    pub(crate) fn discarded(&mut self) -> Result<bool> {
+        Ok(self.deletion()?.deleted > 0)
+    }
+
+    fn deletion(&mut self) -> Result<DeleteRangeResponse> {
         match self.responses.next().and_then(|response| response.response) {
-            Some(OpResponse::ResponseDeleteRange(deleted)) => Ok(deleted.prev_kvs),
+            Some(OpResponse::ResponseDeleteRange(deleted)) => Ok(deleted),
             _ => Err(Failure::malformed("a transaction has no delete result")),
         }
     }

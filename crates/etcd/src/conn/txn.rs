@@ -92,6 +92,12 @@ pub(crate) fn delete(key: &[u8]) -> RequestOp {
     RequestOp { request: Some(OpRequest::RequestDeleteRange(request)) }
 }
 
+/// Builds an operation that deletes a key without reading it.
+pub(crate) fn discard(key: Vec<u8>) -> RequestOp {
+    let request = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
+    RequestOp { request: Some(OpRequest::RequestDeleteRange(request)) }
+}
+
 /// Builds an operation that runs a transaction. Its conditions see the state before the outermost one.
 pub(crate) fn nested(txn: TxnRequest) -> RequestOp {
     RequestOp { request: Some(OpRequest::RequestTxn(txn)) }

@@ -11,7 +11,7 @@ use leasehold_core::{
 };
 
 use crate::conn::proto::{KeyValue, TxnRequest};
-use crate::conn::txn::{absent, delete, delete_range, modified_at, present, put};
+use crate::conn::txn::{absent, delete, delete_range, discard, modified_at, present, put};
 use crate::error::{Category, Failure, Result};
 use crate::ops::handoff::grant_to;
 use crate::schema::keys::{ClaimKeys, LockKeys};
@@ -72,7 +72,7 @@ async fn delete_keys(cx: &Context, batch: &[Indexed<'_>], on_result: OnResult<'_
         let keys = cx.keys(name);
         let own = keys.for_claim(*id);
         cx.waiters.unregister(&keys.queue, &own.key, *id);
-        delete(&own.key)
+        discard(own.key)
     });
     let txn = TxnRequest { success: deletes.collect(), ..TxnRequest::default() };
     let mut result = cx.conn.txn(txn).await;
@@ -84,12 +84,12 @@ async fn delete_keys(cx: &Context, batch: &[Indexed<'_>], on_result: OnResult<'_
     }
     for &(index, (name, id)) in batch {
         let released = result.as_mut().map_err(|failure| failure.clone()).and_then(|result| {
-            let deleted = result.deleted()?.pop();
-            if deleted.is_none() && result.retried {
+            let deleted = result.discarded()?;
+            if !deleted && result.retried {
                 return Err(Failure::lost_reply());
             }
             cx.claims.forget(*id);
-            Ok(outcome_of(&deleted, *id))
+            Ok(if deleted { Release::Released } else { Release::NotHeld })
         });
         on_result(index, released.map_err(cx.error_for(Op::Release, Some(name))));
     }

@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// After this many consecutive claims found an empty queue, the next one expects the same.
 const MIN_EMPTY_STREAK: usize = 8;
+/// After this many, a batch expects all of its locks to be free. A wrong guess costs a round trip.
+const MIN_FREE_STREAK: usize = 128;
 /// By default etcd allows 128 operations in a transaction, and counts nested ones on top of their parent's.
 const MAX_BATCH: usize = 64;
 
@@ -23,6 +25,10 @@ impl Contention {
 
     pub(crate) fn is_likely(&self) -> bool {
         self.0.load(Ordering::Relaxed) < MIN_EMPTY_STREAK
+    }
+
+    pub(crate) fn is_rare(&self) -> bool {
+        self.0.load(Ordering::Relaxed) >= MIN_FREE_STREAK
     }
 }
 

@@ -74,15 +74,14 @@ pub(crate) fn revoke(server: &Server, lease: i64) {
 #[tokio::test]
 async fn batch_grants_each_free_lock_once_and_nothing_else() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
-    for expects_free_locks in [false, true] {
-        let store = open(&format!("{}/{expects_free_locks}", url(&server)));
+    // The form of the transaction depends on how many locks in a row were free.
+    for free_before in [0, 10, 200] {
+        let store = open(&format!("{}/{free_before}", url(&server)));
         let spent = claim("spent");
         granted(&store, &claim("busy")).await;
         granted(&store, &claim("tried")).await;
         end(&store, &spent).await;
-        if expects_free_locks {
-            cycle(&store, 10).await;
-        }
+        cycle(&store, free_before).await;
         let tried = Claim { turn: QueuePolicy::Now, ..claim("tried") };
         let claims = [claim("free"), claim("busy"), tried, spent, claim("twice"), claim("twice")];
         let states: Vec<_> =
@@ -96,6 +95,8 @@ async fn batch_grants_each_free_lock_once_and_nothing_else() {
         );
         assert_eq!(states[4..].iter().filter(|state| matches!(state, State::Granted(_))).count(), 1);
         assert!(store.inspect(&claims[2].name).await.unwrap().waiters.is_empty());
+        cycle(&store, free_before).await;
+        assert_eq!(fresh_one(&store, &claims[3]).await.unwrap().state, State::Spent);
     }
 }
 
@@ -175,7 +176,7 @@ async fn batches_fit_any_limit_on_operations() {
             return;
         };
         let store = open(&url(&server));
-        for count in [20, 20, 20, 20, 1, 1] {
+        for count in [20, 20, 20, 20, 1, 1, 60, 20, 20, 1] {
             cycle(&store, count).await;
         }
     }

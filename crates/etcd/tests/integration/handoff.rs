@@ -31,8 +31,9 @@ impl Queue {
             let cursor = fresh_one(&store, &waiter).await.unwrap().cursor;
             (waiter, cursor)
         };
-        let ((holder, _), waiters) = (join().await, [join().await, join().await]);
+        let ((holder, cursor), waiters) = (join().await, [join().await, join().await]);
         end(&store, &first).await;
+        soon("the first waiter is woken", store.changed(&holder.name, &cursor)).await.unwrap();
         let token = token(store.claim(&holder).await);
         Self { store, clock, holder, token, waiters }
     }

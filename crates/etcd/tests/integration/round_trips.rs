@@ -36,7 +36,7 @@ async fn batch_of_free_locks_takes_one_transaction_each_way() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let store = EtcdStore::open_with(&url(&server).parse().unwrap(), Clock::frozen()).unwrap();
     cycle(&store, 1).await;
-    for size in [1, 64, 1] {
+    for size in [1, 64, 1, 64, 64, 1] {
         let before = requests(&server).unwrap();
         cycle(&store, size).await;
         assert_eq!(requests(&server).unwrap() - before, 2, "{size} locks");

@@ -8,7 +8,7 @@ use leasehold_core::store_support::claim_status;
 use leasehold_core::{Claim, ClaimStatus, LockDelay, LockMode, OnResult, QueuePolicy, State};
 
 use crate::conn::client::{EtcdLease, TxnResult};
-use crate::conn::proto::TxnRequest;
+use crate::conn::proto::{Compare, RequestOp, TxnRequest};
 use crate::conn::txn::{absent, nested, none_created_after, put};
 use crate::error::{Category, Failure, Result};
 use crate::ops::acquire::{ClaimRequest, Outcome, enqueue_txn, evaluate, record_grant, submit_claim};
@@ -82,34 +82,62 @@ struct Attempt {
 /// Runs the transaction. Returns `None` if the cluster refused it, which may be due to one claim or to their
 /// number.
 async fn write(cx: &Context, requests: &[ClaimRequest<'_>], contended: bool) -> Result<Option<Vec<Attempt>>> {
-    let Context { conn, leases, .. } = cx;
+    let leases = &cx.leases;
     let (holder_leases, waiter_lease) = tokio::try_join!(
         try_join_all(requests.iter().map(|request| leases.for_holder(request.claim.ttl))),
         async { if contended { leases.for_waiter().await.map(Some) } else { Ok(None) } }
     )?;
     let each = requests.iter().zip(&holder_leases);
+    // One flat transaction costs etcd much less than a nested one for each lock.
+    if cx.contention.is_rare() {
+        let txn = TxnRequest {
+            compare: requests.iter().flat_map(is_free).collect(),
+            success: each.clone().map(|(request, lease)| take(request, *lease)).collect(),
+            failure: Vec::new(),
+        };
+        let Some(result) = send(cx, txn, requests.len()).await? else { return Ok(None) };
+        if result.succeeded {
+            let attempt = |holder_lease| Attempt { result: result.outcome(), holder_lease, waiter_lease };
+            return Ok(Some(holder_leases.into_iter().map(attempt).collect()));
+        }
+    }
     let txn = TxnRequest {
         compare: Vec::new(),
         success: each.map(|(request, lease)| nested(claim_txn(request, *lease, waiter_lease))).collect(),
         // Never executed. etcd 3.4 checks neither permissions nor its quota for nested writes, but does for these.
         failure: requests.iter().map(|request| put(&request.own.key, Vec::new(), 0)).collect(),
     };
-    let mut result = match conn.txn(txn).await {
-        // The first copy may still be in flight, and only a tombstone stops it.
-        Ok(result) if result.retried => return Err(Failure::lost_reply()),
-        Ok(result) => result,
-        Err(failure) if failure.is_refusal() => {
-            match failure.category() {
-                Category::LeaseNotFound => leases.forget(),
-                Category::TooManyOperations => cx.batch_limit.refused(requests.len()),
-                _ => {}
-            }
-            return Ok(None);
-        }
-        Err(failure) => return Err(failure),
-    };
+    let Some(mut result) = send(cx, txn, requests.len()).await? else { return Ok(None) };
     let attempt = |holder_lease| Ok(Attempt { result: result.nested()?, holder_lease, waiter_lease });
     holder_leases.into_iter().map(attempt).collect::<Result<_>>().map(Some)
+}
+
+/// Sends a transaction for `count` claims. Returns `None` if the cluster refused it.
+async fn send(cx: &Context, txn: TxnRequest, count: usize) -> Result<Option<TxnResult>> {
+    match cx.conn.txn(txn).await {
+        // The first copy may still be in flight, and only a tombstone stops it.
+        Ok(result) if result.retried => Err(Failure::lost_reply()),
+        Ok(result) => Ok(Some(result)),
+        Err(failure) if failure.is_refusal() => {
+            match failure.category() {
+                Category::LeaseNotFound => cx.leases.forget(),
+                Category::TooManyOperations => cx.batch_limit.refused(count),
+                _ => {}
+            }
+            Ok(None)
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Returns the conditions that the lock has no keys, and that the claim is not spent.
+fn is_free(ClaimRequest { keys, own, .. }: &ClaimRequest<'_>) -> [Compare; 2] {
+    [none_created_after(&keys.queue, &keys.end, 0), absent(&own.tombstone)]
+}
+
+/// Builds the operation that takes a free lock.
+fn take(ClaimRequest { claim, own, .. }: &ClaimRequest<'_>, lease: EtcdLease) -> RequestOp {
+    put(&own.key, ClaimValue::waiting(claim).granted().to_bytes(), lease.id)
 }
 
 /// Builds the transaction that takes a lock without keys. Otherwise it joins the queue or reads it.
@@ -118,10 +146,10 @@ fn claim_txn(
     holder_lease: EtcdLease,
     waiter_lease: Option<EtcdLease>,
 ) -> TxnRequest {
-    let ClaimRequest { claim, keys, own, .. } = request;
+    let ClaimRequest { keys, own, .. } = request;
     TxnRequest {
-        compare: vec![none_created_after(&keys.queue, &keys.end, 0), absent(&own.tombstone)],
-        success: vec![put(&own.key, ClaimValue::waiting(claim).granted().to_bytes(), holder_lease.id)],
+        compare: is_free(request).into(),
+        success: vec![take(request, holder_lease)],
         failure: match waiter_lease {
             Some(lease) => vec![nested(enqueue_txn(request, None, lease.id))],
             None => read_queue_ops(keys, &own.tombstone),
