@@ -17,7 +17,7 @@ use crate::conn::Connection;
 use crate::error::Failure;
 use crate::schema::keys::LockKeys;
 use crate::state::claims::LocalClaims;
-use crate::state::hints::{BatchLimit, Contention};
+use crate::state::hints::{BatchLimit, Contention, LongQueue};
 use crate::state::leases::SharedLeases;
 use crate::state::waiters::Waiters;
 
@@ -29,6 +29,7 @@ pub(crate) struct Context {
     pub(crate) claims: LocalClaims,
     pub(crate) leases: SharedLeases,
     pub(crate) contention: Contention,
+    pub(crate) long_queue: LongQueue,
     pub(crate) batch_limit: BatchLimit,
     pub(crate) listings: Listings<btree_set::IntoIter<LockName>>,
     pub(crate) clock: Clock,
@@ -42,6 +43,7 @@ impl Context {
             claims: LocalClaims::default(),
             leases: SharedLeases::new(conn.clone(), clock.clone()),
             contention: Contention::default(),
+            long_queue: LongQueue::default(),
             batch_limit: BatchLimit::default(),
             listings: Listings::default(),
             settings,

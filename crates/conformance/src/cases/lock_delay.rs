@@ -221,24 +221,31 @@ async fn c19_who_waits_goes_when_it_opens(ctx: &Context) -> Check {
         Ok(if let State::Closed(cooldown) = state { Some(cooldown.left) } else { None })
     };
     let left = ctx.eventually("the start of the lock delay", claim.ttl, in_cooldown).await?;
+    let ends = ctx.clock().now().after(left);
+    // The second waiter always asks first. It must not ask once the first holds the lock, because nothing renews
+    // that grant.
+    let ask = || async {
+        let state = ctx.two.claim(&second).await?.state;
+        ensure!(!matches!(state, State::Granted(_)), "the second waiter overtook the first: {state:?}");
+        Check::Ok(ctx.two.claim(&first).await?)
+    };
     // The wait refreshes no queue entry, so it covers only the end of the delay.
     let last = WAITER_TTL / 4;
-    ctx.advance_refreshing(left.saturating_sub(last), &ctx.two, &[&first, &second]).await?;
-    let status = ctx.two.claim(&first).await?;
+    let mut status = ask().await?;
+    while matches!(status.state, State::Closed(_)) && ctx.clock().now().after(last) < ends {
+        ctx.advance(ends.since(ctx.clock().now()).saturating_sub(last).min(WAITER_TTL / 8)).await;
+        status = ask().await?;
+    }
     if matches!(status.state, State::Closed(_)) {
         let wait = ctx.two.changed(&claim.name, &status.cursor);
         ends_within(ctx, "the end of a wait during a cooldown", last, wait).await?;
     } else {
         ensure!(!ctx.movable(), "the lock must still be in cooldown: {status:?}");
     }
-    let goes = || async {
-        // The second waiter always asks first.
-        let state = ctx.two.claim(&second).await?.state;
-        ensure!(!matches!(state, State::Granted(_)), "the second waiter overtook the first: {state:?}");
-        let state = ctx.two.claim(&first).await?.state;
-        Ok(matches!(state, State::Granted(_)).then_some(()))
-    };
-    ctx.eventually("the grant to the first waiter", ctx.cooldown(), goes).await?;
+    if !matches!(status.state, State::Granted(_)) {
+        let goes = || async { Ok(matches!(ask().await?.state, State::Granted(_)).then_some(())) };
+        ctx.eventually("the grant to the first waiter", ctx.cooldown(), goes).await?;
+    }
     ensure!(ctx.since(asked) >= all, "the cooldown ended after {:?}", ctx.since(asked));
     Ok(())
 }

@@ -38,6 +38,7 @@ const MAX_ATTEMPTS: usize = 16;
 pub(crate) type Outcome = Result<ClaimStatus, Rejection>;
 
 /// The context of a claim request in progress.
+#[derive(Clone)]
 pub(crate) struct ClaimRequest<'a> {
     pub(crate) claim: &'a Claim,
     pub(crate) keys: LockKeys,

@@ -1,11 +1,16 @@
 //! What this client has learned about the cluster and its locks. A wrong hint only costs time.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
+
+use leasehold_core::LockName;
 
 /// After this many consecutive claims found an empty queue, the next one expects the same.
 const MIN_EMPTY_STREAK: usize = 8;
 /// After this many, a batch expects all of its locks to be free. A wrong guess costs a round trip.
 const MIN_FREE_STREAK: usize = 128;
+/// A queue of this length is unlikely to be empty at this client's next claim.
+const MIN_LONG_QUEUE: usize = 4;
 /// By default etcd allows 128 operations in a transaction, and counts nested ones on top of their parent's.
 const MAX_BATCH: usize = 64;
 
@@ -29,6 +34,21 @@ impl Contention {
 
     pub(crate) fn is_rare(&self) -> bool {
         self.0.load(Ordering::Relaxed) >= MIN_FREE_STREAK
+    }
+}
+
+/// The lock whose queue this client joined last, if that queue was long.
+#[derive(Debug, Default)]
+pub(crate) struct LongQueue(Mutex<Option<LockName>>);
+
+impl LongQueue {
+    pub(crate) fn record(&self, name: &LockName, length: usize) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) =
+            (length >= MIN_LONG_QUEUE).then(|| name.clone());
+    }
+
+    pub(crate) fn is(&self, name: &LockName) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).as_ref() == Some(name)
     }
 }
 

@@ -8,7 +8,7 @@ use leasehold_etcd::EtcdStore;
 use leasehold_harness::servers::etcd::{Etcd, query, url};
 use leasehold_harness::servers::{Server, or_skip};
 
-use crate::fresh::{fresh_one, lease_of, revoke, token};
+use crate::fresh::{fresh_one, lease_of, revoke, settle, token};
 
 /// A holder that was granted the lock after waiting, and the two waiters that it saw behind it.
 struct Queue {
@@ -124,4 +124,19 @@ async fn release_fits_a_low_limit_on_operations() {
     let queue = Queue::new(&server).await;
     end(&queue.store, &queue.holder).await;
     granted(&queue.store, queue.woken(0).await).await;
+}
+
+#[tokio::test]
+async fn lock_that_had_a_long_queue_is_granted_with_the_full_ttl() {
+    let Some(server) = or_skip(Etcd::default().start()) else { return };
+    let Queue { store, holder, waiters: [(first, _), (second, _)], .. } = Queue::new(&server).await;
+    for gone in [second, first, holder] {
+        end(&store, &gone).await;
+    }
+    for _ in 0..2 {
+        let next = claim("job");
+        let state = fresh_one(&store, &next).await.unwrap().state;
+        assert!(matches!(state, State::Granted(grant) if grant.ttl >= next.ttl), "{state:?}");
+        assert_eq!(settle(&store, &[next]).await.remove(0).unwrap(), Release::Released);
+    }
 }

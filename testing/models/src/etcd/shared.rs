@@ -168,6 +168,8 @@ enum Step {
     Tick,
     /// A client sends its first attempt, on shared leases of this age.
     Acquire(u8, u8),
+    /// A client joins the queue even if it is empty, on a shared lease of this age.
+    Join(u8, u8),
     /// A waiter asks for its turn, on a shared lease of this age.
     Turn(u8, u8),
     /// A waiter reads its key. A stale read is a reply that arrives late.
@@ -216,10 +218,11 @@ impl SharedLeases {
         let is_repeat = matches!(event, Step::Turn(..) | Step::Move(..) | Step::Refresh(_));
         world.clients[usize::from(id)].requests += u8::from(is_repeat);
         match (event, phase) {
-            (Step::Acquire(_, age), _) => {
+            (Step::Acquire(_, age) | Step::Join(_, age), _) => {
                 let held_until = sent - age + TTL + WINDOW;
                 let waits_until =
                     if self.is(Mutant::WaitsOnHolderLease) { held_until } else { sent - age + WAITER_TTL };
+                let held_until = matches!(event, Step::Acquire(..)).then_some(held_until);
                 let request = Request::Fresh { sent, held_until, waits_until, copy: false };
                 world.send(id, request, Phase::Trying { resent: false });
             }
@@ -333,7 +336,9 @@ impl Model for SharedLeases {
         for (id, client) in (0..).zip(&world.clients) {
             let may_repeat = client.requests < self.requests;
             match client.phase {
-                Phase::Idle => events.extend(ages.clone().map(|age| Step::Acquire(id, age))),
+                Phase::Idle => {
+                    events.extend(ages.clone().flat_map(|age| [Step::Acquire(id, age), Step::Join(id, age)]))
+                }
                 Phase::Trying { .. } if may_fail => events.extend([Step::TimeOut(id), Step::End(id)]),
                 // Its requests are sequential, and the read is answered.
                 Phase::Waiting { .. } if world.is_reading(id) => {}
@@ -387,6 +392,7 @@ impl Model for SharedLeases {
                 self.receive(&mut world, id, reply);
             }
             Step::Acquire(id, _)
+            | Step::Join(id, _)
             | Step::Turn(id, _)
             | Step::Read(id)
             | Step::Move(id, _)

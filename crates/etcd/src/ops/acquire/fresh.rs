@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use futures_util::future::{join_all, try_join_all};
 use leasehold_core::store_support::claim_status;
-use leasehold_core::{Claim, ClaimStatus, LockDelay, LockMode, OnResult, QueuePolicy, State};
+use leasehold_core::{Claim, ClaimStatus, LockDelay, LockMode, OnResult, QueuePolicy, State, WAITER_TTL};
 
 use crate::conn::client::{EtcdLease, TxnResult};
 use crate::conn::proto::{Compare, RequestOp, TxnRequest};
@@ -74,7 +74,8 @@ async fn submit_together(
 /// One claim's part of the transaction.
 struct Attempt {
     result: TxnResult,
-    holder_lease: EtcdLease,
+    /// Set if the claim was to take a free lock.
+    holder_lease: Option<EtcdLease>,
     /// Set if the claim was to join the queue of a busy lock.
     waiter_lease: Option<EtcdLease>,
 }
@@ -84,15 +85,19 @@ struct Attempt {
 async fn write(cx: &Context, requests: &[ClaimRequest<'_>], contended: bool) -> Result<Option<Vec<Attempt>>> {
     let leases = &cx.leases;
     let (holder_leases, waiter_lease) = tokio::try_join!(
-        try_join_all(requests.iter().map(|request| leases.for_holder(request.claim.ttl))),
+        try_join_all(requests.iter().map(|ClaimRequest { claim, .. }| async {
+            // The test for a free lock scans the queue, including its deleted keys, and so does the read.
+            let only_joins = contended && cx.long_queue.is(&claim.name);
+            if only_joins { Ok(None) } else { leases.for_holder(claim.ttl).await.map(Some) }
+        })),
         async { if contended { leases.for_waiter().await.map(Some) } else { Ok(None) } }
     )?;
     let each = requests.iter().zip(&holder_leases);
     // One flat transaction costs etcd much less than a nested one for each lock.
-    if cx.contention.is_rare() {
+    if !contended && cx.contention.is_rare() {
         let txn = TxnRequest {
             compare: requests.iter().flat_map(is_free).collect(),
-            success: each.clone().map(|(request, lease)| take(request, *lease)).collect(),
+            success: each.clone().filter_map(|(request, lease)| Some(take(request, (*lease)?))).collect(),
             failure: Vec::new(),
         };
         let Some(result) = send(cx, txn, requests.len()).await? else { return Ok(None) };
@@ -143,13 +148,16 @@ fn take(ClaimRequest { claim, own, .. }: &ClaimRequest<'_>, lease: EtcdLease) ->
 /// Builds the transaction that takes a lock without keys. Otherwise it joins the queue or reads it.
 fn claim_txn(
     request: &ClaimRequest<'_>,
-    holder_lease: EtcdLease,
+    holder_lease: Option<EtcdLease>,
     waiter_lease: Option<EtcdLease>,
 ) -> TxnRequest {
     let ClaimRequest { keys, own, .. } = request;
+    if let (None, Some(lease)) = (holder_lease, waiter_lease) {
+        return enqueue_txn(request, None, lease.id);
+    }
     TxnRequest {
         compare: is_free(request).into(),
-        success: vec![take(request, holder_lease)],
+        success: holder_lease.into_iter().map(|lease| take(request, lease)).collect(),
         failure: match waiter_lease {
             Some(lease) => vec![nested(enqueue_txn(request, None, lease.id))],
             None => read_queue_ops(keys, &own.tombstone),
@@ -161,12 +169,13 @@ fn claim_txn(
 async fn finish(cx: &Context, request: &ClaimRequest<'_>, attempt: Attempt) -> Result<Outcome> {
     let Attempt { mut result, holder_lease, waiter_lease } = attempt;
     let id = request.claim.id;
-    cx.contention.record(!result.succeeded);
-    if result.succeeded {
-        let grant = record_grant(cx, request, result.revision, holder_lease.ttl, false, holder_lease.id)?;
+    let taken = holder_lease.filter(|_| result.succeeded);
+    cx.contention.record(taken.is_none());
+    if let Some(lease) = taken {
+        let grant = record_grant(cx, request, result.revision, lease.ttl, false, lease.id)?;
         return Ok(Ok(claim_status(id, State::Granted(grant))));
     }
-    if waiter_lease.is_some() {
+    if holder_lease.and(waiter_lease).is_some() {
         result = result.nested()?;
     }
     let joined = result.succeeded;
@@ -175,10 +184,13 @@ async fn finish(cx: &Context, request: &ClaimRequest<'_>, attempt: Attempt) -> R
     }
     let view = QueueView::parse(&request.keys, &mut result)?;
     if joined {
+        cx.long_queue.record(&request.claim.name, view.entries.len());
         // A predecessor that still waits will see this claim when it is granted the lock.
         let expects_grant = view.entries.iter().nth_back(1).is_some_and(QueueEntry::is_waiting);
         // The claim is known from now on, and has no lease of its own to revoke.
         cx.claims.update(id, |local| local.expects_grant_since = expects_grant.then_some(request.started));
     }
-    Box::pin(evaluate(cx, request, view, waiter_lease)).await
+    // A claim that finds itself first has not waited, so its grant has the full TTL, as with an allowance.
+    let allowance = if joined && view.entries.len() == 1 { WAITER_TTL } else { request.allowance };
+    Box::pin(evaluate(cx, &ClaimRequest { allowance, ..request.clone() }, view, waiter_lease)).await
 }

@@ -7,10 +7,10 @@ use super::{Mutant, SharedLeases, TTL};
 /// A transaction. Times named `ends` or `until` are the end of the lease that it puts the key on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) enum Request {
-    /// A first attempt, which takes a free lock or joins the queue.
+    /// A first attempt, which takes a free lock if it has `held_until`, and otherwise joins the queue.
     Fresh {
         sent: u8,
-        held_until: u8,
+        held_until: Option<u8>,
         waits_until: u8,
         copy: bool,
     },
@@ -120,7 +120,8 @@ impl Server {
         let created_at = |created| index.filter(|_| own.is_some_and(|key| key.created == created));
         match request {
             Request::Fresh { sent, held_until, waits_until, .. } => {
-                let (granted, ends) = (was_empty, if was_empty { held_until } else { waits_until });
+                let held_until = held_until.filter(|_| was_empty);
+                let (granted, ends) = (held_until.is_some(), held_until.unwrap_or(waits_until));
                 if own.is_some() || ends <= time || (is_spent && !model.is(Mutant::IgnoresTombstone)) {
                     return None;
                 }
