@@ -105,9 +105,15 @@ fn check_etcd(budget: &Budget) -> bool {
         passed &= budget.detects(mutant, Etcd::for_mutant(mutant));
     }
     passed &= budget.search("etcd", "two clients on shared leases", SharedLeases::small(None));
-    let required = [shared::SETTLED, shared::HANDED_OFF, shared::GRANTED_ON_RELEASE, shared::RECOVERED];
+    let required = [shared::SETTLED, shared::HANDED_OFF, shared::RECOVERED];
     passed &=
         budget.walk("etcd", "three clients on shared leases, at random", SharedLeases::large(), &required);
+    passed &= budget.walk(
+        "etcd",
+        "a queue on shared leases, at random",
+        SharedLeases::queued(),
+        &[shared::GRANTED_ON_RELEASE],
+    );
     for mutant in shared::Mutant::ALL {
         passed &= budget.detects(mutant, SharedLeases::for_mutant(mutant));
     }

@@ -80,6 +80,8 @@ pub struct SharedLeases {
     /// Maximum timeouts, resent requests and cancellations.
     faults: u8,
     horizon: u8,
+    /// How many clients have had their first attempt answered in the initial state.
+    started: u8,
     mutant: Option<Mutant>,
 }
 
@@ -87,13 +89,19 @@ impl SharedLeases {
     /// Returns a two-client configuration for breadth-first search.
     #[must_use]
     pub fn small(mutant: Option<Mutant>) -> Self {
-        Self { clients: 2, requests: 2, faults: 1, horizon: 6, mutant }
+        Self { clients: 2, requests: 2, faults: 1, horizon: 6, started: 0, mutant }
     }
 
     /// Returns a three-client configuration for random walks.
     #[must_use]
     pub fn large() -> Self {
-        Self { clients: 3, requests: 4, faults: 3, horizon: 12, mutant: None }
+        Self { clients: 3, requests: 4, faults: 3, horizon: 12, started: 0, mutant: None }
+    }
+
+    /// Like [`large`](Self::large), but starts with a holder and two waiters.
+    #[must_use]
+    pub fn queued() -> Self {
+        Self { started: 3, ..Self::large() }
     }
 
     /// Returns a configuration that exposes a mutant quickly.
@@ -104,7 +112,7 @@ impl SharedLeases {
             Mutant::RefreshesSharedLease => Self { clients: 3, faults: 0, horizon: START + 1, ..base },
             Mutant::MovesWithoutTombstoneCheck => Self { requests: 3, faults: 0, horizon: START, ..base },
             Mutant::GrantsToLastWaiter => Self { clients: 3, requests: 1, faults: 0, horizon: START, ..base },
-            Mutant::AcceptsOnOldEntry => Self { requests: 1, faults: 0, ..base },
+            Mutant::AcceptsOnOldEntry => Self { requests: 1, faults: 0, started: 2, ..base },
             _ => base,
         }
     }
@@ -172,7 +180,7 @@ enum Step {
     Join(u8, u8),
     /// A waiter asks for its turn, on a shared lease of this age.
     Turn(u8, u8),
-    /// A waiter reads its key. A stale read is a reply that arrives late.
+    /// A waiter reads its key. The read may be stale, and show a grant whose key has expired.
     Read(u8),
     /// A waiter that a release has granted the lock moves its key to a shared lease of this age.
     Move(u8, u8),
@@ -309,7 +317,7 @@ impl Model for SharedLeases {
     type Action = Event;
 
     fn init_states(&self) -> Vec<World> {
-        vec![World {
+        let mut world = World {
             time: START,
             server: Server::default(),
             clients: vec![Client { phase: Phase::Idle, requests: 0, active: 0 }; self.clients.into()],
@@ -317,7 +325,16 @@ impl Model for SharedLeases {
             replies: BTreeSet::new(),
             faults: self.faults,
             covered: BTreeSet::new(),
-        }]
+        };
+        for id in 0..self.started {
+            self.act(&mut world, id, Step::Acquire(id, 0));
+            for (id, request) in std::mem::take(&mut world.requests) {
+                if let Some(reply) = world.server.execute(self, START, id, request, id == 0) {
+                    self.receive(&mut world, id, reply);
+                }
+            }
+        }
+        vec![world]
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Event>) {
@@ -343,11 +360,12 @@ impl Model for SharedLeases {
                 // Its requests are sequential, and the read is answered.
                 Phase::Waiting { .. } if world.is_reading(id) => {}
                 Phase::Waiting { ends, .. } => {
-                    if world.server.granted_key(id).is_some() {
-                        let lasts =
-                            |ends| world.time + SHORT_GRANT <= ends || self.is(Mutant::AcceptsOnOldEntry);
-                        events.extend(ends.is_some_and(lasts).then_some(Step::Read(id)));
-                        events.extend(ages.clone().filter(|_| may_repeat).map(|age| Step::Move(id, age)));
+                    let lasts = |ends| world.time + SHORT_GRANT <= ends || self.is(Mutant::AcceptsOnOldEntry);
+                    if world.server.handed.contains(&id) && ends.is_some_and(lasts) {
+                        events.push(Step::Read(id));
+                    }
+                    if may_repeat && world.server.granted_key(id).is_some() {
+                        events.extend(ages.clone().map(|age| Step::Move(id, age)));
                     }
                     if may_repeat {
                         events.extend(ages.clone().map(|age| Step::Turn(id, age)).chain([Step::Refresh(id)]));

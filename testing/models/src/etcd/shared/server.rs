@@ -78,6 +78,8 @@ pub(super) struct Server {
     /// The queue, in order of creation.
     pub(super) keys: Vec<Key>,
     tombstones: BTreeSet<u8>,
+    /// The clients that a release has granted the lock.
+    pub(super) handed: BTreeSet<u8>,
     revision: u8,
     last_token: u8,
     pub(super) token_fell: bool,
@@ -163,6 +165,7 @@ impl Server {
                 if let Some(key) = self.keys.iter_mut().find(|key| own.is_some() && **key == next) {
                     key.granted = true;
                     self.tombstones.insert(next.id);
+                    self.handed.insert(next.id);
                     self.record_grant(next.created);
                 }
                 self.execute(model, time, id, Request::Release, was_empty)
