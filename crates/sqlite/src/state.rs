@@ -57,6 +57,30 @@ impl Client {
         result.map_err(|failure| failure.into_error(op, Some(&name), &self.label))
     }
 
+    /// Like [`run_batched`](Self::run_batched), for many operations, which the worker receives at once.
+    pub(crate) async fn run_all<T: Send + 'static>(
+        &self,
+        op: Op,
+        operations: Vec<Operation<T>>,
+        on_result: impl Fn(usize, Result<T>),
+    ) {
+        let names: Vec<_> = operations.iter().map(|operation| operation.name.clone()).collect();
+        let report = |index: usize, result: error::Result<T>| {
+            on_result(
+                index,
+                result.map_err(|failure| failure.into_error(op, Some(&names[index]), &self.label)),
+            );
+        };
+        match self.check_not_forked().and_then(|()| self.worker.submit(operations)) {
+            Ok(responses) => {
+                for (index, response) in responses.enumerate() {
+                    report(index, response.await);
+                }
+            }
+            Err(failure) => (0..names.len()).for_each(|index| report(index, Err(failure.clone()))),
+        }
+    }
+
     /// Fails in a forked child, which has no worker thread.
     fn check_not_forked(&self) -> error::Result<()> {
         if std::process::id() == self.pid {

@@ -9,9 +9,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Expiry, Fencing,
-    Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Op, Owner, Queueing, Reach, Record,
-    RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreUrl,
-    SuspectedLoss, TokenSource, WaiterRegistry, Wake, Watch,
+    Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner, Queueing,
+    Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot, Store,
+    StoreUrl, SuspectedLoss, TokenSource, WaiterRegistry, Wake, Watch,
 };
 
 use crate::config::Settings;
@@ -128,6 +128,10 @@ impl Store for SqliteStore {
         acquire::claim(self.client(), claim, self.1).await
     }
 
+    async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
+        acquire::claim_fresh(self.client(), claims, self.1, on_result).await;
+    }
+
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         acquire::claim_all(self.client(), claims, self.1).await
     }
@@ -143,6 +147,10 @@ impl Store for SqliteStore {
 
     async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
         release::release(self.client(), name, id, mode).await
+    }
+
+    async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
+        release::release_settled(self.client(), leases, on_result).await;
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {

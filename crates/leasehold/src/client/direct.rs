@@ -36,9 +36,12 @@ impl Client {
         let plain = options.ttl >= inbox::MIN_TTL
             && options.max_hold.is_none()
             && options.lock_delay == LockDelay::NONE;
+        if !plain || !options.allows_fresh_claim() {
+            return None;
+        }
         let claims = &self.settings.claims;
         let claim = Claim { not_after: claims.not_after(), ..claims.new_claim(options, 1).ok()? };
-        (plain && options.allows_fresh_claim() && self.capabilities.check(&claim).is_ok()).then_some(claim)
+        self.capabilities.check(&claim).is_ok().then_some(claim)
     }
 
     /// Makes the first attempt of a lone waiter on this thread if possible, and otherwise starts it on the engine.

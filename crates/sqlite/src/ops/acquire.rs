@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use leasehold_core::store_support::{batch_result, queue_claim_status};
-use leasehold_core::{BatchResult, BatchState, Claim, ClaimId, ClaimStatus, Op, Queue, Rejection, Result};
+use leasehold_core::{
+    BatchResult, BatchState, Claim, ClaimId, ClaimStatus, OnResult, Op, Queue, Rejection, Result,
+};
 
 use crate::state::Client;
 use crate::state::db::WriteOptions;
@@ -19,7 +21,29 @@ pub(crate) enum Lifetime {
     Detached,
 }
 
+/// The queue's answer to a claim.
+type Submitted = std::result::Result<ClaimStatus, Rejection>;
+
 pub(crate) async fn claim(client: &Client, claim: &Claim, lifetime: Lifetime) -> Result<ClaimStatus> {
+    let status = client.run_batched(Op::Claim, operation(claim, lifetime)).await?;
+    status.map_err(|rejection| rejection.into_error(&client.label, claim))
+}
+
+pub(crate) async fn claim_fresh(
+    client: &Client,
+    claims: &[Claim],
+    lifetime: Lifetime,
+    on_result: OnResult<'_, ClaimStatus>,
+) {
+    let operations = claims.iter().map(|claim| operation(claim, lifetime)).collect();
+    let report = |index: usize, result: Result<Submitted>| {
+        let to_error = |rejection: Rejection| rejection.into_error(&client.label, &claims[index]);
+        on_result(index, result.and_then(|status| status.map_err(to_error)));
+    };
+    client.run_all(Op::Claim, operations, report).await;
+}
+
+fn operation(claim: &Claim, lifetime: Lifetime) -> Operation<Submitted> {
     let request = claim.clone();
     let work = move |tx: &mut Transaction<'_>| {
         let life = tx.life()?;
@@ -30,10 +54,7 @@ pub(crate) async fn claim(client: &Client, claim: &Claim, lifetime: Lifetime) ->
         })
     };
     let options = WriteOptions::for_claims([claim]);
-    let operation =
-        Operation { name: claim.name.clone(), options, needs_liveness: true, work: Box::new(work) };
-    let status = client.run_batched(Op::Claim, operation).await?;
-    status.map_err(|rejection: Rejection| rejection.into_error(&client.label, claim))
+    Operation { name: claim.name.clone(), options, needs_liveness: true, work: Box::new(work) }
 }
 
 pub(crate) async fn claim_all(client: &Client, claims: &[Claim], lifetime: Lifetime) -> Result<BatchResult> {

@@ -1,6 +1,6 @@
 //! Releases claims and ends cooldowns.
 
-use leasehold_core::{ClaimId, LockName, Op, Owner, Release, ReleaseMode, Result};
+use leasehold_core::{ClaimId, LockName, OnResult, Op, Owner, Release, ReleaseMode, Result};
 
 use crate::state::Client;
 use crate::state::db::WriteOptions;
@@ -25,6 +25,19 @@ pub(crate) async fn release(
             Operation { name: name.clone(), options, needs_liveness: false, work: Box::new(work) },
         )
         .await
+}
+
+pub(crate) async fn release_settled(
+    client: &Client,
+    leases: &[(LockName, ClaimId)],
+    on_result: OnResult<'_, Release>,
+) {
+    let operations = leases.iter().map(|(name, id)| {
+        let (request, id, options) = (name.clone(), *id, WriteOptions { durable: false, releases: true });
+        let work = move |tx: &mut Transaction<'_>| tx.release_settled(&request, id);
+        Operation { name: name.clone(), options, needs_liveness: false, work: Box::new(work) }
+    });
+    client.run_all(Op::Release, operations.collect(), on_result).await;
 }
 
 pub(crate) async fn end_cooldown(client: &Client, name: &LockName, by: &Owner) -> Result<bool> {

@@ -8,6 +8,9 @@ use crate::error::{Failure, Result};
 use crate::state::db::{Db, WriteOptions};
 use crate::state::transaction::Transaction;
 
+/// Maximum operations per transaction. More would block other processes for too long.
+pub(crate) const MAX_BATCH: usize = 64;
+
 /// The body of an operation. It may run again after a rollback.
 type Work<T> = Box<dyn FnMut(&mut Transaction<'_>) -> Result<T> + Send>;
 
@@ -21,9 +24,10 @@ pub(crate) struct Operation<T> {
 }
 
 impl<T: Send + 'static> Operation<T> {
-    /// Pairs the operation with the channel for its result.
-    pub(crate) fn with_reply(self, reply: oneshot::Sender<Result<T>>) -> impl BatchItem {
-        Pending { operation: self, output: None, reply }
+    /// Pairs the operation with a channel for its result.
+    pub(crate) fn into_item(self) -> (Box<dyn BatchItem>, oneshot::Receiver<Result<T>>) {
+        let (reply, response) = oneshot::channel();
+        (Box::new(Pending { operation: self, output: None, reply }), response)
     }
 }
 
@@ -77,8 +81,19 @@ impl<T: Send + 'static> BatchItem for Pending<T> {
 }
 
 impl Db {
-    /// Runs all operations in one transaction. If one of them makes it fail, runs each separately.
+    /// Runs the operations in order, in few transactions. Two operations on one lock get separate ones, so that
+    /// observers can see each.
     pub(crate) fn run_batched(&mut self, mut items: Vec<Box<dyn BatchItem>>) {
+        while !items.is_empty() {
+            let limit = items.len().min(MAX_BATCH);
+            let repeats = |at: &usize| items[..*at].iter().any(|earlier| earlier.name() == items[*at].name());
+            let rest = items.split_off((1..limit).find(repeats).unwrap_or(limit));
+            self.run_together(std::mem::replace(&mut items, rest));
+        }
+    }
+
+    /// Runs all operations in one transaction. If one of them makes it fail, runs each separately.
+    fn run_together(&mut self, mut items: Vec<Box<dyn BatchItem>>) {
         let done = self.try_batch(&mut items);
         let caused_by_one = |failure: &Failure| !failure.busy && !failure.is_unknown();
         let run_separately = items.len() > 1 && done.as_ref().is_err_and(caused_by_one);

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use leasehold_core::{Claim, ClaimId, Counter, LockName, Moment, Notification, Queue, QueueEntry, WaiterTag};
+use leasehold_core::{
+    Claim, ClaimId, Counter, LockName, Moment, Notification, Queue, QueueEntry, Release, ReleaseMode,
+    WaiterTag,
+};
 use rusqlite::Connection;
 
 use crate::conn::liveness::Liveness;
@@ -42,6 +45,18 @@ impl Transaction<'_> {
         let result = apply(&mut queue, self.at, &mut self.counter);
         self.save(name, &before, &queue)?;
         Ok(result)
+    }
+
+    /// Releases a lease without reading or writing its tombstone.
+    pub(crate) fn release_settled(&mut self, name: &LockName, id: ClaimId) -> Result<Release> {
+        self.update(name, None, |queue, at, _| {
+            let release = queue.release(at.boot, id, ReleaseMode::Open);
+            let all = std::mem::take(&mut queue.tombstones);
+            for (other, until) in all.iter().filter(|(other, _)| *other != id) {
+                queue.tombstones.bury(other, until);
+            }
+            release
+        })
     }
 
     /// Like `update`, for the queues of several locks.

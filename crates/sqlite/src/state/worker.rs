@@ -13,12 +13,10 @@ use crate::conn::file::Files;
 use crate::conn::retry::Cancelled;
 use crate::error::{Failure, Result};
 use crate::state::db::Db;
-use crate::state::group_commit::{BatchItem, Operation};
+use crate::state::group_commit::{BatchItem, MAX_BATCH, Operation};
 
 /// The idle time after which the thread runs a cleanup.
 const IDLE: Duration = Duration::from_secs(1);
-/// Maximum operations per transaction. More would block other processes for too long.
-const MAX_BATCH: usize = 64;
 /// The minimum number of writes that justifies waking up for an idle cleanup.
 const MIN_WRITES_FOR_CLEANUP: u32 = 64;
 
@@ -26,7 +24,7 @@ type Job = Box<dyn FnOnce(&mut Db) + Send>;
 
 enum Request {
     Run(Job),
-    Batch(Box<dyn BatchItem>),
+    Batch(Vec<Box<dyn BatchItem>>),
     /// Requests the identities of the files at the database's path. Does not count as activity.
     Files(oneshot::Sender<Result<Option<Files>>>),
     Close(oneshot::Sender<Result<()>>),
@@ -73,9 +71,20 @@ impl Worker {
 
     /// Runs an operation on one queue, in a transaction shared with concurrent operations.
     pub(crate) async fn run_batched<T: Send + 'static>(&self, operation: Operation<T>) -> Result<T> {
-        let (reply, response) = oneshot::channel();
-        self.requests.send(Request::Batch(Box::new(operation.with_reply(reply)))).map_err(|_| closed())?;
+        let (item, response) = operation.into_item();
+        self.requests.send(Request::Batch(vec![item])).map_err(|_| closed())?;
         self.reply(response).await
+    }
+
+    /// Queues operations, which share transactions with each other and with concurrent ones. Returns the future of each
+    /// result.
+    pub(crate) fn submit<T: Send + 'static>(
+        &self,
+        operations: Vec<Operation<T>>,
+    ) -> Result<impl Iterator<Item = impl Future<Output = Result<T>>>> {
+        let (items, responses): (Vec<_>, Vec<_>) = operations.into_iter().map(Operation::into_item).unzip();
+        self.requests.send(Request::Batch(items)).map_err(|_| closed())?;
+        Ok(responses.into_iter().map(|response| self.reply(response)))
     }
 
     /// Returns the identities of the files at the database's path, or `None` if they cannot be determined.
@@ -128,14 +137,10 @@ fn run_worker(mut db: Db, inbox: &mpsc::Receiver<Request>, closed: &AtomicBool) 
         match request {
             Ok(Request::Files(reply)) => drop(reply.send(Ok(Files::at(&db.settings.path).ok()))),
             Ok(Request::Run(job)) => job(&mut db),
-            Ok(Request::Batch(first)) => {
-                let mut items = vec![first];
+            Ok(Request::Batch(mut items)) => {
                 while items.len() < MAX_BATCH && next.is_none() {
                     match inbox.try_recv() {
-                        // Two operations on one lock get separate transactions, so observers can see each.
-                        Ok(Request::Batch(item)) if items.iter().all(|other| other.name() != item.name()) => {
-                            items.push(item);
-                        }
+                        Ok(Request::Batch(more)) => items.extend(more),
                         Ok(other) => next = Some(other),
                         Err(_) => break,
                     }

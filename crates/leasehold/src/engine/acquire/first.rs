@@ -87,8 +87,8 @@ pub(crate) async fn send(engine: Rc<Engine>, batch: Vec<LoneWaiter>) {
         let alone =
             !closing && reply.wake_on_abandon(&this_task) && !engine.settings.queues.has_queue(options);
         // The acquire loop also reports why a claim cannot be made.
-        match engine.claims.new_claim(options, 1) {
-            Ok(claim) if alone && capabilities.check(&claim).is_ok() => {
+        match alone.then(|| engine.claims.new_claim(options, 1)) {
+            Some(Ok(claim)) if capabilities.check(&claim).is_ok() => {
                 claims.push(Claim { not_after, ..claim });
                 members.push(Some(lone));
             }

@@ -13,23 +13,21 @@ use crate::engine::state::LeaseInner;
 
 /// Sends one renewal for a claim that the watchdog does not track.
 pub(crate) async fn once(engine: &Engine, renew: &Renew) -> Result<Renewal> {
-    let (name, timeout) = (Some(&renew.claim.name), engine.settings.timeout);
-    let request = async {
-        let response = engine.store.renew(std::slice::from_ref(renew)).await.pop();
-        response.unwrap_or_else(|| Err(engine.no_response(Op::Renew, name, timeout)))
-    };
-    engine.call(Op::Renew, name, timeout, request).await
+    engine.call(Op::Renew, Some(&renew.claim.name), engine.settings.timeout, send(engine, renew)).await
+}
+
+async fn send(engine: &Engine, renew: &Renew) -> Result<Renewal> {
+    let response = engine.store.renew(std::slice::from_ref(renew)).await.pop();
+    response.unwrap_or_else(|| {
+        Err(engine.no_response(Op::Renew, Some(&renew.claim.name), engine.settings.timeout))
+    })
 }
 
 /// Adopts a lease that was acquired elsewhere: renews it immediately and registers it with the watchdog.
 pub(crate) async fn adopt(engine: &Rc<Engine>, claim: Claim, tenure: Tenure) -> Result<Arc<LeaseInner>> {
     let renew = Renew { claim: Arc::new(claim), tenure: tenure.clone(), renewals: 0 };
-    let (name, timeout) = (Some(&renew.claim.name), engine.settings.timeout);
-    let request = || async {
-        let sent = engine.clock.now();
-        let response = engine.store.renew(std::slice::from_ref(&renew)).await.pop();
-        Ok((sent, response.unwrap_or_else(|| Err(engine.no_response(Op::Renew, name, timeout)))?))
-    };
+    let name = Some(&renew.claim.name);
+    let request = || async { Ok((engine.clock.now(), send(engine, &renew).await?)) };
     // After a process was stopped, its first request often fails on a dead connection or an expired session.
     let (sent, Renewal::Kept { ttl, server_time }) = retry::request(engine, Op::Renew, name, request).await?
     else {
