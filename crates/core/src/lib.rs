@@ -69,9 +69,9 @@ pub use status::{
     BatchResult, ClaimStatus, Entry, Grant, Release, ReleaseMode, Renew, Renewal, Snapshot, State, Tenure,
 };
 pub use store::{
-    Capabilities, Check, Direct, Doctor, Expiry, Fencing, Health, Ledger, LockModeSupport, MAX_DURATION,
-    Marker, MarkerKind, MarkerOutcome, OnResult, Queueing, Reach, Record, RecordId, RecordKind, Store,
-    SuspectedLoss, TokenSource, Wake,
+    Capabilities, Check, Direct, DirectReply, Doctor, Expiry, Fencing, Health, Ledger, LockModeSupport,
+    MAX_DURATION, Marker, MarkerKind, MarkerOutcome, OnResult, Queueing, Reach, Record, RecordId, RecordKind,
+    Store, SuspectedLoss, TokenSource, Wake,
 };
 pub use time::{Backoff, BootTime, Clock, RoundTrip, ServerTime, StopDeadlines, margin, valid_until};
 pub use token::{Cursor, Token};

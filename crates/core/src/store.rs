@@ -20,7 +20,7 @@ use crate::{
 
 pub use capabilities::{Capabilities, Expiry, Fencing, LockModeSupport, Queueing, Reach, TokenSource, Wake};
 pub use data_loss::SuspectedLoss;
-pub use direct::Direct;
+pub use direct::{Direct, DirectReply};
 pub use doctor::{Check, Doctor, Health};
 pub use ledger::{Ledger, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind};
 
@@ -228,7 +228,7 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
         release_each(self, leases, on_result).await;
     }
 
-    /// Returns the store's connection for blocking callers, if it has one. The default is `None`.
+    /// Returns the connections that callers may use from their own threads, if the store has any. The default is `None`.
     fn direct(&self) -> Option<&dyn Direct> {
         None
     }

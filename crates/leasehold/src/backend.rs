@@ -49,9 +49,9 @@
 
 pub use async_trait::async_trait;
 pub use leasehold_core::{
-    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Cooldown, Cursor, Direct, Doctor, Entry,
-    Expiry, Fencing, Grant, Ledger, LockDelay, LockMode, LockModeSupport, LockName, Moment, OnResult, Owner,
-    Queue, QueuePolicy, Queueing, Reach, Release, ReleaseMode, Renew, Renewal, SHORT_GRANT, ServerTime,
-    Snapshot, State, Store, SuspectedLoss, TOMBSTONE_TTL, Tenure, Token, TokenSource, Verdict, WAITER_TTL,
-    Wake, admit,
+    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Cooldown, Cursor, Direct, DirectReply,
+    Doctor, Entry, Expiry, Fencing, Grant, Ledger, LockDelay, LockMode, LockModeSupport, LockName, Moment,
+    OnResult, Owner, Queue, QueuePolicy, Queueing, Reach, Release, ReleaseMode, Renew, Renewal, SHORT_GRANT,
+    ServerTime, Snapshot, State, Store, SuspectedLoss, TOMBSTONE_TTL, Tenure, Token, TokenSource, Verdict,
+    WAITER_TTL, Wake, admit,
 };

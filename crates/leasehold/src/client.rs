@@ -22,7 +22,6 @@ use tokio::sync::oneshot;
 
 use crate::client::builder::Builder;
 use crate::config::{Config, Overrides};
-use crate::engine::acquire::first::LoneWaiter;
 use crate::engine::options::AcquireOptions;
 use crate::engine::panics;
 use crate::engine::release;
@@ -146,7 +145,7 @@ impl Client {
                 let started = if waiter.caller.task.is_blocking() {
                     self.acquire_direct(waiter)
                 } else {
-                    self.send(Command::Acquire(LoneWaiter::new(waiter)))
+                    self.acquire_early(waiter)
                 };
                 if started.is_err() && options.queues_locally() {
                     self.vacate(&options.name);

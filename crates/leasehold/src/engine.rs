@@ -11,6 +11,7 @@ pub(crate) mod claims;
 pub(crate) mod convert;
 pub(crate) mod deadlock;
 mod dispatch;
+pub(crate) mod early;
 mod exit;
 mod expiry;
 pub(crate) mod idle;
@@ -46,6 +47,7 @@ use self::acquire::first::{self, LoneWaiter};
 use self::claims::ClaimFactory;
 use self::deadlock::DeadlockDetector;
 use self::dispatch::Dispatcher;
+use self::early::{EarlyClaim, EarlyGate};
 use self::expiry::ExpiryTimer;
 use self::idle::IdleCounter;
 use self::inbox::Inbox;
@@ -58,12 +60,14 @@ use self::wait_queue::registry::QueueRegistry;
 use self::wait_queue::{TimedOutWaiter, WaitQueue, Waiter};
 use self::wake_batch::WakeBatch;
 use crate::telemetry::event::{Event, Observer};
-pub(crate) use tasks::stopped;
+pub(crate) use tasks::{call_panicked, stopped};
 
 /// A request to the engine from another thread or task.
 pub(crate) enum Command {
     /// Starts the acquire of a waiter that no other task of this client is ahead of.
     Acquire(LoneWaiter),
+    /// The same, for a waiter whose claim has been written already.
+    AcquireEarly(Box<(LoneWaiter, EarlyClaim)>),
     /// A waiter has joined this local queue and needs the engine.
     ServiceQueue(Arc<WaitQueue>),
     /// Delivers an event to the observers.
@@ -110,6 +114,7 @@ pub(crate) struct Settings {
     pub(crate) observers: Vec<Arc<dyn Observer>>,
     pub(crate) claims: Arc<ClaimFactory>,
     pub(crate) inbox: Arc<Inbox>,
+    pub(crate) early: Arc<EarlyGate>,
     /// The local wait queues.
     pub(crate) queues: Arc<QueueRegistry>,
     pub(crate) expiry: Arc<ExpiryTimer>,
@@ -202,6 +207,7 @@ async fn run(
         }
         engine.handle(command);
     }
+    engine.settings.early.close();
     // Later commands fail with "the client was closed" when their reply senders are dropped.
     commands.close();
     while let Ok(command) = commands.try_recv() {
@@ -272,11 +278,14 @@ impl Engine {
 
     fn execute(self: &Rc<Self>, command: Command) {
         // The command may concern a lease that is still in the inbox.
-        if !matches!(command, Command::Acquire(_) | Command::ServiceQueue(_)) {
+        if !matches!(command, Command::Acquire(_) | Command::AcquireEarly(_) | Command::ServiceQueue(_)) {
             self.empty_inbox();
         }
         match command {
             Command::Acquire(waiter) => first::start(self, waiter),
+            Command::AcquireEarly(early) => {
+                self.first_attempts.spawn(self, first::finish_early(self.clone(), *early))
+            }
             Command::ServiceQueue(queue) => self.service_queue(&queue),
             Command::Emit(event) => self.emit(&event),
             Command::Release { lease, mode, reply } => local::release(self, lease, mode, reply),

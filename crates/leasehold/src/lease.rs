@@ -314,8 +314,7 @@ impl Lease {
             None => return validity.map(drop).map_err(Into::into),
         };
         let blocking = poll_fn(|context| Poll::Ready(TaskId::of(context.waker()).is_blocking())).await;
-        let direct =
-            (blocking && mode == ReleaseMode::Open).then(|| self.client.release_direct(&self.shared));
+        let direct = (mode == ReleaseMode::Open).then(|| self.client.release_direct(&self.shared, blocking));
         let response = match direct.flatten() {
             None => self.client.release_lease(&self.shared, mode, true)?,
             response => response,

@@ -22,8 +22,10 @@ use leasehold_core::{BootTime, Clock, Error, LockName, Op, Result};
 pub(crate) use self::acquire::Submission;
 use self::list::LatestScan;
 use crate::config::Settings;
-use crate::conn::blocking::Lender;
+use crate::conn::blocking::Blocking;
 use crate::conn::dial::Dialer;
+use crate::conn::lender::Lender;
+use crate::conn::nonblocking::NonBlocking;
 use crate::conn::quorum::Quorum;
 use crate::conn::router::Router;
 use crate::error::{self, Failure};
@@ -44,7 +46,8 @@ pub(crate) struct Context {
     unanswered: Unanswered,
     /// Cleared for good once native renewals are refused, mostly miss, or meet a slow link.
     renews_natively: AtomicBool,
-    lender: Lender,
+    blocking: Arc<Lender<Blocking>>,
+    nonblocking: Arc<Lender<NonBlocking>>,
     /// Whether connections are plain sockets, without TLS or a custom dialer.
     has_plain_sockets: bool,
     latest_scan: LatestScan,
@@ -72,7 +75,8 @@ impl Context {
             contended: Contended::default(),
             unanswered: Unanswered::default(),
             renews_natively: AtomicBool::new(true),
-            lender: Lender::default(),
+            blocking: Arc::default(),
+            nonblocking: Arc::default(),
             latest_scan: LatestScan::default(),
             clock,
         })
@@ -81,7 +85,8 @@ impl Context {
     /// Closes all subscriptions and connections.
     pub(crate) async fn close(&self) {
         self.waiters.close();
-        self.lender.close();
+        self.blocking.close();
+        self.nonblocking.close();
         self.router.close().await;
     }
 

@@ -1,19 +1,38 @@
-//! Requests that a blocking caller sends from its own thread.
+//! Requests that a caller sends from its own thread.
 
+use std::pin::Pin;
 use std::time::Duration;
 
 use crate::{Claim, ClaimId, Grant, LockName, Release, Result, ServerTime};
 
-/// A connection that a store lends to one blocking caller at a time, which saves the hops to the engine's thread
-/// and back. It carries no renewals, so a stalled caller cannot delay them.
+/// The reply to a request that has been written. The engine polls it on its own thread. It yields `None` if the
+/// request had no effect. If it is dropped, the outcome is unknown.
+pub type DirectReply<T> = Pin<Box<dyn Future<Output = Option<Result<T>>> + Send>>;
+
+/// Connections that a store lends to one caller at a time, which saves hops to the engine's thread and back. They
+/// carry no renewals, so a stalled caller cannot delay them.
 ///
-/// Both methods block for at most about `timeout`, need no runtime, and never wait for another caller. They return
-/// `None` if the request had no effect and must go through the engine: the connection is in use or not open yet, or
-/// the case is not a simple one. After an error the outcome is unknown, and the engine takes over by the claim's id.
+/// No method needs a runtime or waits for another caller. Each returns `None` if the request had no effect and must go
+/// through the engine: the connection is in use or not open yet, or the case is not a simple one. After an error the
+/// outcome is unknown, and the engine takes over by the claim's id.
 pub trait Direct: Send + Sync {
-    /// Takes a free lock, like [`Store::claim_fresh`](crate::Store::claim_fresh). Never joins a queue.
+    /// Takes a free lock, like [`Store::claim_fresh`](crate::Store::claim_fresh). Never joins a queue. Blocks for at
+    /// most about `timeout`.
     fn claim(&self, claim: &Claim, timeout: Duration) -> Option<Result<(Grant, ServerTime)>>;
 
-    /// Releases a lease, like [`Store::release_settled`](crate::Store::release_settled).
+    /// Releases a lease, like [`Store::release_settled`](crate::Store::release_settled). Blocks for at most about
+    /// `timeout`.
     fn release(&self, name: &LockName, id: ClaimId, timeout: Duration) -> Option<Result<Release>>;
+
+    /// Like [`claim`](Self::claim), but only writes the request, and never blocks. The default returns `None`.
+    fn start_claim(&self, claim: &Claim) -> Option<DirectReply<(Grant, ServerTime)>> {
+        let _ = claim;
+        None
+    }
+
+    /// Like [`release`](Self::release), but only writes the request, and never blocks. The default returns `None`.
+    fn start_release(&self, name: &LockName, id: ClaimId) -> Option<DirectReply<Release>> {
+        let _ = (name, id);
+        None
+    }
 }

@@ -263,6 +263,7 @@ impl Builder {
             Settings {
                 claims: Arc::new(ClaimFactory::new(owner.clone(), clock.clone())),
                 inbox: Arc::default(),
+                early: Arc::default(),
                 clock,
                 owner,
                 timeout,

@@ -1,24 +1,26 @@
-//! Lets a blocking caller acquire and release a free lock on its own thread, over the store's [`Direct`] connection.
-//! The engine takes over in every other case, and does all renewals.
+//! Lets a caller acquire and release a free lock from its own thread, over the store's [`Direct`] connections. A
+//! blocking caller also reads the reply; for an async caller, the engine does. The engine takes over in every other
+//! case, and does all renewals.
 
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use leasehold_core::{Claim, Direct, Error, LockDelay, LockName, ReleaseMode, Result};
+use leasehold_core::{Claim, Direct, DirectReply, Error, LockDelay, LockName, Op, ReleaseMode, Result};
 use tokio::sync::oneshot;
 
 use crate::client::Client;
 use crate::engine::acquire::first::{self, LoneWaiter, SentClaim};
 use crate::engine::acquire::grant::Granted;
+use crate::engine::early::EarlyClaim;
 use crate::engine::options::AcquireOptions;
 use crate::engine::release::ReleaseOutcome;
 use crate::engine::release::local::Ending;
 use crate::engine::renew::Record;
 use crate::engine::state::LeaseInner;
 use crate::engine::wait_queue::Waiter;
-use crate::engine::{Command, Engine, inbox, panics};
+use crate::engine::{self, Command, Engine, inbox, panics};
 use crate::telemetry::event::Event;
 
 /// The longest that a direct request blocks. It is short, because the caller's own deadlines do not run meanwhile.
@@ -69,16 +71,38 @@ impl Client {
         self.run(move |engine| first::enqueue(engine, lone, Some(sent)))
     }
 
+    /// Writes the first attempt of a lone async waiter if possible, and passes the waiter to the engine.
+    pub(super) fn acquire_early(&self, waiter: Waiter) -> Result<()> {
+        let early = self.settings.early.enter().and_then(|guard| {
+            let (direct, _) = self.direct()?;
+            let (claim, sent) = (self.direct_claim(&waiter.options)?, self.clock().now());
+            let reply = self.start_request(Op::Claim, || direct.start_claim(&claim))?;
+            Some((guard, EarlyClaim { claim, sent, reply }))
+        });
+        let lone = LoneWaiter::new(waiter);
+        match early {
+            Some((_guard, early)) => self.send(Command::AcquireEarly(Box::new((lone, early)))),
+            None => self.send(Command::Acquire(lone)),
+        }
+    }
+
+    /// Calls `start`. After a panic, the request may have been written.
+    fn start_request<T: 'static>(
+        &self,
+        op: Op,
+        start: impl FnOnce() -> Option<DirectReply<T>>,
+    ) -> Option<DirectReply<T>> {
+        panics::contain(start).unwrap_or_else(|| {
+            let error = engine::call_panicked(op, None, &self.store_name);
+            Some(Box::pin(async { Some(Err(error)) }))
+        })
+    }
+
     fn deliver(&self, waiter: &Waiter, granted: &Granted<'_>) -> Result<()> {
         let (lease, renewal) = granted.lease(&self.settings.claims, &waiter.options, None);
         let queues = &self.settings.queues;
         queues.mark_held(&waiter.options);
-        if self
-            .settings
-            .inbox
-            .add(lease.clone(), renewal)
-            .ok_or_else(|| queues.rejection(&self.store_name))?
-        {
+        if self.settings.inbox.add(lease.clone(), renewal).map_err(|_| queues.rejection(&self.store_name))? {
             // An engine that takes no more commands empties the inbox as it shuts down.
             drop(self.send(Command::Run(Box::new(|engine| inbox::poll(engine).boxed_local()))));
         }
@@ -95,23 +119,34 @@ impl Client {
         Ok(())
     }
 
-    /// Releases a lease on this thread, if it is still in the inbox. The receiver gets the result.
-    pub(crate) fn release_direct(&self, lease: &Arc<LeaseInner>) -> Option<oneshot::Receiver<Result<()>>> {
+    /// Releases a lease from this thread, if it is still in the inbox. The receiver gets the result.
+    pub(crate) fn release_direct(
+        &self,
+        lease: &Arc<LeaseInner>,
+        blocking: bool,
+    ) -> Option<oneshot::Receiver<Result<()>>> {
         let (direct, timeout) = self.direct().filter(|_| lease.reason().is_none())?;
         let mut ending =
             Ending::new(lease.clone(), self.settings.inbox.remove(lease)?, &self.settings.queues);
         let (reply, response) = oneshot::channel();
-        match panics::contain(|| direct.release(&lease.name, ending.renewal.claim_id, timeout)) {
-            Some(Some(Ok(release))) => {
-                let outcome = Ok(ReleaseOutcome { release, repeated: false });
-                drop(reply.send(ending.result(outcome, |event| self.emit_direct(event))));
-                if ending.renewal.occupies_name {
-                    self.vacate(&lease.name);
+        let (name, id) = (&lease.name, ending.renewal.claim_id);
+        if blocking {
+            match panics::contain(|| direct.release(name, id, timeout)) {
+                Some(Some(Ok(release))) => {
+                    let outcome = Ok(ReleaseOutcome { release, repeated: false });
+                    drop(reply.send(ending.result(outcome, |event| self.emit_direct(event))));
+                    if ending.renewal.occupies_name {
+                        self.vacate(name);
+                    }
+                    return Some(response);
                 }
-                return Some(response);
+                Some(None) => {}
+                Some(Some(Err(_))) | None => {
+                    (ending.renewal.record, ending.repeated) = (Record::Missing, true)
+                }
             }
-            Some(None) => {}
-            Some(Some(Err(_))) | None => (ending.renewal.record, ending.repeated) = (Record::Missing, true),
+        } else {
+            ending.early = self.start_request(Op::Release, || direct.start_release(name, id));
         }
         // A closed client drops the reply, which tells the caller.
         drop(self.run(move |engine| ending.send(engine, ReleaseMode::Open, Some(reply))));

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 
 use self::allowance::ClaimLatency;
 use self::first::SentClaim;
-use self::grant::Granted;
+use self::grant::{Destination, Granted};
 use crate::engine::Engine;
 use crate::engine::options;
 use crate::engine::release::{self, ReleaseOutcome};
@@ -352,7 +352,8 @@ impl Attempt<'_> {
         while let Some(waiter) = queue.first_compatible(&self.head.options) {
             queue.leave(waiter.seq);
             queue.set_stage(Stage::Held);
-            if grant::deliver(engine, &waiter, &granted, queue.single.is_none().then_some(queue)) {
+            let destination = Destination::Watchdog(queue.single.is_none().then_some(queue));
+            if grant::deliver(engine, &waiter, &granted, destination) {
                 return Ended::Delivered;
             }
         }

@@ -1,7 +1,7 @@
-//! The leases that blocking callers have acquired on their own threads, until the watchdog takes them over.
+//! The leases that callers have claimed from their own threads, until the watchdog takes them over.
 //!
-//! The engine empties the inbox before each command and at a short interval. A lease that is released before then
-//! never wakes the engine's thread.
+//! The engine empties the inbox before each command and at a short interval. Until then, a lease can be
+//! released from its holder's thread too.
 
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -34,15 +34,16 @@ impl Inbox {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a lease. Returns whether the caller must have the engine start [`poll`], or `None` if it has shut down.
-    pub(crate) fn add(&self, lease: Arc<LeaseInner>, renewal: RenewalState) -> Option<bool> {
+    /// Adds a lease. Returns whether the caller must have the engine start [`poll`], or gives the renewal state
+    /// back if the engine has shut down.
+    pub(crate) fn add(&self, lease: Arc<LeaseInner>, renewal: RenewalState) -> Result<bool, RenewalState> {
         let mut state = self.lock();
         if state.closed {
-            return None;
+            return Err(renewal);
         }
         state.leases.push((lease, renewal));
         state.used = true;
-        Some(!std::mem::replace(&mut state.polled, true))
+        Ok(!std::mem::replace(&mut state.polled, true))
     }
 
     /// Removes a lease, unless the watchdog has taken it over.
@@ -54,6 +55,14 @@ impl Inbox {
 }
 
 impl Engine {
+    pub(super) fn add_to_inbox(self: &Rc<Self>, lease: Arc<LeaseInner>, renewal: RenewalState) {
+        match self.settings.inbox.add(lease.clone(), renewal) {
+            Ok(true) => drop(self.spawn(poll(self.clone()))),
+            Ok(false) => {}
+            Err(renewal) => self.watchdog.add(lease, renewal),
+        }
+    }
+
     /// Moves the leases of the inbox to the watchdog.
     pub(super) fn empty_inbox(&self) {
         let leases = std::mem::take(&mut self.settings.inbox.lock().leases);

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use leasehold_core::{Error, LockName, OnResult, Op, Result, StoreError};
 use smallvec::SmallVec;
 use tokio::sync::Notify;
@@ -53,14 +54,22 @@ impl<T: 'static> Outbox<T> {
             if !ready() && engine.clock.runs() {
                 engine.clock.within(MAX_DELAY, self.until(ready)).await;
             }
-            let (outbox, owned, batch) = (self.clone(), engine.clone(), self.take());
-            self.in_flight.update(|count| count + 1);
-            engine.spawn(async move {
-                send(owned, batch).await;
-                outbox.in_flight.update(|count| count - 1);
-                outbox.changed.notify_waiters();
-            });
+            self.spawn(&engine, send(engine.clone(), self.take()));
         }
+    }
+
+    /// Runs `batch` as a task, and counts it as in flight.
+    pub(super) fn spawn(self: &Rc<Self>, engine: &Engine, batch: impl Future<Output = ()> + 'static) {
+        let outbox = self.clone();
+        self.in_flight.update(|count| count + 1);
+        engine.spawn(batch.map(move |()| {
+            outbox.in_flight.update(|count| count - 1);
+            outbox.changed.notify_waiters();
+        }));
+    }
+
+    pub(super) fn in_flight(&self) -> usize {
+        self.in_flight.get()
     }
 
     /// Waits until no request is queued or in flight.

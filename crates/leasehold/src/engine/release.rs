@@ -12,8 +12,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use leasehold_core::{
-    Backoff, BootTime, Claim, ClaimId, Error, Expiry, LockName, OnResult, Op, Release, ReleaseMode, Result,
-    fault,
+    Backoff, BootTime, Claim, ClaimId, DirectReply, Error, Expiry, LockName, OnResult, Op, Release,
+    ReleaseMode, Result, fault,
 };
 use tokio::sync::{Notify, oneshot};
 
@@ -194,6 +194,15 @@ impl PendingRelease {
             if self.finish(&engine, response) {
                 return;
             }
+        }
+    }
+
+    /// Awaits the reply to a release that its caller has written, and then sends it again if necessary.
+    async fn finish_early(mut self, engine: Rc<Engine>, reply: DirectReply<Release>) {
+        let reply = async { reply.await.transpose() };
+        let response = engine.call(Op::Release, Some(&self.name), engine.settings.timeout, reply).await;
+        if !response.transpose().is_some_and(|response| self.finish(&engine, response)) {
+            Box::pin(self.send(engine, ReleaseMode::Open)).await;
         }
     }
 

@@ -43,14 +43,15 @@ impl Engine {
         name: Option<&LockName>,
         call: impl Future<Output = Result<T>>,
     ) -> impl Future<Output = Result<T>> {
-        AssertUnwindSafe(call).catch_unwind().map(move |outcome| {
-            outcome.unwrap_or_else(|_| {
-                let error = StoreError::new(StoreErrorKind::Unexpected, op, &self.store_name);
-                let error = error.saying("the call panicked").unknown();
-                Err(name.map_or(error.clone(), |name| error.about(name)).into())
-            })
-        })
+        let call = AssertUnwindSafe(call).catch_unwind();
+        call.map(move |outcome| outcome.unwrap_or_else(|_| Err(call_panicked(op, name, &self.store_name))))
     }
+}
+
+/// Returns the error for a call to the store that panicked.
+pub(crate) fn call_panicked(op: Op, name: Option<&LockName>, store: &str) -> Error {
+    let error = StoreError::new(StoreErrorKind::Unexpected, op, store).saying("the call panicked").unknown();
+    name.map_or(error.clone(), |name| error.about(name)).into()
 }
 
 /// Returns the error for a client that has stopped after a panic.

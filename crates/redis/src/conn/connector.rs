@@ -226,7 +226,7 @@ impl Connector {
     }
 
     /// Opens a socket without TLS and logs in. Returns it, detached from the runtime, with the server's `run_id`.
-    pub(crate) async fn open_blocking(&self) -> Result<(OwnedFd, Option<String>)> {
+    pub(crate) async fn open_plain(&self) -> Result<(OwnedFd, Option<String>)> {
         let attempt = |password: Option<Secret>| async move {
             let (socket, wire): (OwnedFd, Box<dyn Wire>) = match &self.addr {
                 ServerAddr::Unix(path) => {

@@ -8,9 +8,10 @@ use std::future::{pending, poll_fn};
 use std::rc::Rc;
 use std::task::Poll;
 
-use leasehold_core::{BootTime, Claim, ClaimStatus, Op, Result, State, fault};
+use leasehold_core::{BootTime, Claim, ClaimStatus, Cursor, OnResult, Op, Result, State, fault};
 
-use super::grant::{self, Granted};
+use super::grant::{self, Destination, Granted};
+use crate::engine::early::EarlyClaim;
 use crate::engine::renew::Record;
 use crate::engine::wait_queue::{TimedOutWaiter, Waiter};
 use crate::engine::{Engine, release};
@@ -77,6 +78,7 @@ pub(crate) fn enqueue(engine: &Rc<Engine>, mut lone: LoneWaiter, sent: Option<Se
 
 /// Sends one batch of first attempts.
 pub(crate) async fn send(engine: Rc<Engine>, batch: Vec<LoneWaiter>) {
+    engine.settings.early.set_concurrent(batch.len() > 1 || engine.first_attempts.in_flight() > 1);
     let this_task = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
     let (capabilities, not_after) = (engine.store.capabilities(), engine.claims.not_after());
     let (mut members, mut claims) = (Vec::with_capacity(batch.len()), Vec::with_capacity(batch.len()));
@@ -95,22 +97,48 @@ pub(crate) async fn send(engine: Rc<Engine>, batch: Vec<LoneWaiter>) {
             _ => enqueue(&engine, lone, None),
         }
     }
-    if claims.is_empty() {
-        return;
+    if !claims.is_empty() {
+        let call =
+            async |on_result: OnResult<'_, ClaimStatus>| engine.store.claim_fresh(&claims, on_result).await;
+        collect(&engine, (members, &claims), engine.clock.now(), Destination::Watchdog(None), call).await;
     }
-    let (members, sent) = (Members::new(members), engine.clock.now());
+}
+
+/// Awaits the reply to a claim that its caller has written. If that had no effect, sends the claim the usual way.
+pub(crate) async fn finish_early(engine: Rc<Engine>, (lone, early): (LoneWaiter, EarlyClaim)) {
+    let EarlyClaim { claim, sent, reply } = early;
+    poll_fn(|context| Poll::Ready(lone.waiter.reply.wake_on_abandon(context.waker()))).await;
+    let claims = [claim];
+    let call = async |on_result: OnResult<'_, ClaimStatus>| match reply.await {
+        Some(result) => {
+            let status = |(grant, at)| ClaimStatus {
+                state: State::Granted(grant),
+                cursor: Cursor::default(),
+                server_time: Some(at),
+            };
+            on_result(0, result.map(status));
+        }
+        None => engine.store.claim_fresh(&claims, on_result).await,
+    };
+    collect(&engine, (vec![Some(lone)], &claims), sent, Destination::Inbox, call).await;
+}
+
+/// Makes the call for these waiters' claims, and handles its results, their timeouts and their cancellation.
+async fn collect(
+    engine: &Rc<Engine>,
+    (members, claims): (Vec<Option<LoneWaiter>>, &[Claim]),
+    sent: BootTime,
+    destination: Destination<'_>,
+    call: impl AsyncFnOnce(OnResult<'_, ClaimStatus>),
+) {
+    let members = Members::new(members);
     let on_result = |index: usize, result| {
         let lone = members.borrow_mut()[index].take();
-        lone.into_iter()
-            .zip([result])
-            .for_each(|(lone, result)| settle(&engine, lone, &claims[index], sent, result));
+        if let Some(lone) = lone {
+            settle(engine, (lone, &claims[index]), sent, destination, result);
+        }
     };
-    let call = engine.call_batch(
-        Op::Claim,
-        (&claims, |claim| &claim.name),
-        async |on_result| engine.store.claim_fresh(&claims, on_result).await,
-        on_result,
-    );
+    let call = engine.call_batch(Op::Claim, (claims, |claim| &claim.name), call, on_result);
     let abandoned = poll_fn(|_| {
         if members.borrow().iter().flatten().any(LoneWaiter::is_waiting) {
             Poll::Pending
@@ -121,13 +149,13 @@ pub(crate) async fn send(engine: Rc<Engine>, batch: Vec<LoneWaiter>) {
     tokio::select! {
         biased;
         () = call => return,
-        () = time_out(&engine, &members) => {}
+        () = time_out(engine, &members) => {}
         () = abandoned => {}
         () = engine.closing.cancelled() => {}
     }
     for (lone, claim) in members.take().into_iter().zip(claims) {
         if let Some(lone) = lone {
-            enqueue(&engine, lone, Some(SentClaim { claim, response: None }));
+            enqueue(engine, lone, Some(SentClaim { claim: claim.clone(), response: None }));
         }
     }
 }
@@ -135,9 +163,9 @@ pub(crate) async fn send(engine: Rc<Engine>, batch: Vec<LoneWaiter>) {
 /// Handles the result of one first attempt.
 fn settle(
     engine: &Rc<Engine>,
-    mut lone: LoneWaiter,
-    claim: &Claim,
+    (mut lone, claim): (LoneWaiter, &Claim),
     sent: BootTime,
+    destination: Destination<'_>,
     result: Result<ClaimStatus>,
 ) {
     let sent = if fault!("validity_from_reply") { engine.clock.now() } else { sent };
@@ -146,7 +174,7 @@ fn settle(
         if lone.pending && grant.ttl >= claim.ttl && granted.is_valid(&engine.claims, &engine.clock) {
             engine.claims.record_server_time(server_time);
             engine.settings.queues.mark_held(&lone.waiter.options);
-            if grant::deliver(engine, &lone.waiter, &granted, None) {
+            if grant::deliver(engine, &lone.waiter, &granted, destination) {
                 lone.pending = false;
                 return;
             }

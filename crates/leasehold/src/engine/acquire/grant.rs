@@ -55,22 +55,38 @@ impl Granted<'_> {
     }
 }
 
+/// Where a new lease is registered.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Destination<'a> {
+    /// With the watchdog, and with the local queue to which it can be handed off.
+    Watchdog(Option<&'a Arc<WaitQueue>>),
+    /// In the inbox, from which its holder can release it directly.
+    Inbox,
+}
+
 /// Registers the lease and wakes its waiter. Returns `false`, and registers nothing, if the waiter has gone.
 pub(super) fn deliver(
     engine: &Rc<Engine>,
     waiter: &Waiter,
     granted: &Granted<'_>,
-    queue: Option<&Arc<WaitQueue>>,
+    destination: Destination<'_>,
 ) -> bool {
-    // A handoff needs a spare token.
-    let queue = queue.filter(|_| granted.grant.tokens > 1);
+    let queue = match destination {
+        // A handoff needs a spare token.
+        Destination::Watchdog(queue) => queue.filter(|_| granted.grant.tokens > 1),
+        Destination::Inbox => None,
+    };
     let (lease, renewal) = granted.lease(&engine.claims, &waiter.options, queue);
-    engine.watchdog.add(lease.clone(), renewal);
+    match destination {
+        Destination::Watchdog(_) => engine.watchdog.add(lease.clone(), renewal),
+        Destination::Inbox => engine.add_to_inbox(lease.clone(), renewal),
+    }
     if let Some(queue) = queue {
         queue.enable_handoffs(Handoff::new(&lease, &waiter.options, granted.grant, granted.sent));
     }
     let (now, until) = (lease.since, lease.until());
     let Some(waker) = waiter.reply.offer(|| lease.clone()) else {
+        engine.empty_inbox();
         engine.watchdog.remove(&lease);
         return false;
     };

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use leasehold_core::{BootTime, Error, Lost, LostReason, Release, ReleaseMode, Renew, Result};
+use leasehold_core::{BootTime, DirectReply, Error, Lost, LostReason, Release, ReleaseMode, Renew, Result};
 use tokio::sync::oneshot;
 
 use crate::engine::Engine;
@@ -30,7 +30,6 @@ pub(crate) fn release(
 }
 
 /// A lease that has ended for its holder, and has yet to be released in the store.
-#[derive(Debug)]
 pub(crate) struct Ending {
     lease: Arc<LeaseInner>,
     pub(crate) renewal: RenewalState,
@@ -39,6 +38,8 @@ pub(crate) struct Ending {
     ended_at: BootTime,
     /// Whether an earlier attempt may have released it.
     pub(crate) repeated: bool,
+    /// The reply to its release, if the holder has written that.
+    pub(crate) early: Option<DirectReply<Release>>,
 }
 
 impl Ending {
@@ -49,7 +50,7 @@ impl Ending {
         if renewal.occupies_name {
             queues.mark_releasing(&lease.name);
         }
-        Self { lease, renewal, lost, ended_at, repeated: false }
+        Self { lease, renewal, lost, ended_at, repeated: false, early: None }
     }
 
     /// Releases the lease in the store, and then lets the next local waiter proceed.
@@ -64,6 +65,7 @@ impl Ending {
         if self.lost.is_some() && std::mem::take(&mut self.renewal.occupies_name) {
             engine.vacate(&lease.name);
         }
+        let early = self.early.take();
         let settled = self.renewal.record == Record::Fresh && mode == ReleaseMode::Open;
         let (claim, expires) =
             ((&lease.name, self.renewal.claim_id, lease.ttl()), self.ended_at.after(lease.ttl()));
@@ -73,7 +75,9 @@ impl Ending {
                 engine.vacate(&self.lease.name);
             }
         });
-        if settled {
+        if let Some(reply) = early {
+            engine.spawn(pending.finish_early(engine.clone(), reply));
+        } else if settled {
             engine.settled_releases.push(pending);
         } else {
             engine.spawn(pending.send(engine.clone(), mode));

@@ -94,6 +94,11 @@ impl Drop for InFlight<'_> {
 }
 
 impl Connection {
+    /// Waits until a sentinel reports a different master.
+    pub(crate) async fn superseded(&self) {
+        self.target.superseded().await;
+    }
+
     pub(super) fn new(
         inner: MultiplexedConnection,
         target: Target,
