@@ -3,6 +3,15 @@
 if ARGV[1] ~= '' and string.sub(ARGV[5], 33, 33) ~= 'N' then
   local current, index, base = redis.pcall('GET', KEYS[1]), KEYS[2], string.sub(KEYS[2], 1, -2)
   local id, waiters_key, deadlines_key = string.sub(ARGV[5], 1, 32), base .. 'p', base .. 'u'
+  -- A lock that was freed for other libraries (see handoff.lua) goes to its first waiter, if that can be notified.
+  -- Overtaking it would cost both claims a run of admission.lua.
+  local function reaches_first_waiter()
+    local first = string.sub(redis.call('ZRANGE', waiters_key, '0', '0')[1] or '', 1, 32)
+    local channel = redis.call('HGET', index, 'c' .. first)
+    local kind = channel and string.sub(channel, 9, 9)
+    local receivers = channel and kind ~= '~' and kind ~= '{' and redis.pcall('PUBLISH', channel, first)
+    return type(receivers) == 'number' and receivers > 0
+  end
   local eligible, position, left = true, 0, nil
   if current then
     local ttl
@@ -37,7 +46,7 @@ if ARGV[1] ~= '' and string.sub(ARGV[5], 33, 33) ~= 'N' then
         end
         redis.call('SET', KEYS[4], last)
       end
-    elseif not queued and (current or string.sub(ARGV[5], 33, 33) == 'F') then
+    elseif not queued and (current or string.sub(ARGV[5], 33, 33) == 'F' or reaches_first_waiter()) then
       local last, next_expiry_in = redis.call('ZREVRANGE', waiters_key, '0', '0', 'WITHSCORES')[2], nil
       local joins
       if last then
