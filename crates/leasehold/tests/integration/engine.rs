@@ -5,6 +5,7 @@ mod common;
 mod deadlock;
 mod direct;
 mod doctor;
+mod early;
 mod election;
 mod exit;
 mod fallback;

@@ -1,6 +1,7 @@
 //! Integration tests of the SQLite store. Many re-execute this binary to act as another process.
 #![expect(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
 
+mod batches;
 mod child;
 mod cooldowns;
 mod faults;

@@ -14,8 +14,8 @@ use leasehold::{
 use leasehold::{Marker, MarkerKind, MarkerOutcome, Record, RecordId};
 use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::{
-    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Direct, Doctor, Grant, Ledger, OnResult, QueuePolicy,
-    Release, ReleaseMode, Renew, Renewal, ServerTime, State, SuspectedLoss,
+    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Direct, DirectReply, Doctor, Grant, Ledger, OnResult,
+    QueuePolicy, Release, ReleaseMode, Renew, Renewal, ServerTime, State, SuspectedLoss,
 };
 
 pub(crate) const TTL: Duration = Duration::from_millis(600);
@@ -142,7 +142,7 @@ impl FaultyStore {
         Self { batch_support: Mutex::new(batch_support), ..Self::new() }
     }
 
-    /// Creates a store that has a connection for blocking callers.
+    /// Creates a store that callers can use from their own threads.
     pub(crate) fn with_direct() -> Self {
         Self { has_direct: true, ..Self::new() }
     }
@@ -330,7 +330,31 @@ impl Store for FaultyStore {
     }
 }
 
+impl FaultyStore {
+    /// Executes a direct request now. After `Fault::Hang`, its reply never arrives.
+    fn start<T: Send + 'static>(
+        &self,
+        op: Op,
+        execute: impl FnOnce() -> Option<Result<T>>,
+    ) -> DirectReply<T> {
+        let hangs = self.peek_fault(op) == Some(Fault::Hang);
+        if hangs {
+            self.inject(op, Fault::None, 0);
+        }
+        let reply = execute();
+        if hangs { Box::pin(std::future::pending()) } else { Box::pin(async { reply }) }
+    }
+}
+
 impl Direct for FaultyStore {
+    fn start_claim(&self, claim: &Claim) -> Option<DirectReply<(Grant, ServerTime)>> {
+        Some(self.start(Op::Claim, || Direct::claim(self, claim, TTL)))
+    }
+
+    fn start_release(&self, name: &LockName, id: ClaimId) -> Option<DirectReply<Release>> {
+        Some(self.start(Op::Release, || Direct::release(self, name, id, TTL)))
+    }
+
     fn claim(&self, claim: &Claim, _: Duration) -> Option<Result<(Grant, ServerTime)>> {
         self.log("direct claim", 1);
         let claim = Claim { turn: QueuePolicy::Now, ..claim.clone() };

@@ -88,3 +88,31 @@ async fn default_waiter_is_handed_the_lock_unless_a_new_period_has_begun() {
         end(&store, &waiter).await;
     }
 }
+
+#[tokio::test]
+async fn newcomer_overtakes_the_waiter_of_a_freed_lock_only_if_that_is_gone() {
+    if let Some(reason) = skip_reason() {
+        return eprintln!("skipped: {reason}");
+    }
+    let server = Server::with_clock(&[]).unwrap();
+    let second = Clock::system().wall_micros() / 1_000_000 * 1_000_000;
+    for (name, is_gone) in [("present", false), ("gone", true)] {
+        let (store, other) = (store(&server, "?timeout=20s"), store(&server, "?timeout=20s"));
+        let (holder, waiter, newcomer) = (claim(name), claim(name), claim(name));
+        server.set_time(second + u64::from(is_gone) * 100_000);
+        granted(&store, &holder).await;
+        waits(&other, &waiter).await;
+        server.set_time(second + u64::from(is_gone) * 100_000 + 50_000);
+        end(&store, &holder).await;
+        if is_gone {
+            other.close().await.unwrap();
+            let subscribers = || command::<String>(&server, &["CLIENT", "LIST", "TYPE", "pubsub"]);
+            wait_until("the waiter has unsubscribed", || subscribers().is_empty()).await;
+            granted(&store, &newcomer).await;
+        } else {
+            waits(&store, &newcomer).await;
+            granted(&other, &waiter).await;
+        }
+        tokio::try_join!(store.close(), other.close()).unwrap();
+    }
+}
