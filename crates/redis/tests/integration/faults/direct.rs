@@ -47,7 +47,7 @@ async fn open_nonblocking_socket(store: &RedisStore) {
             Some(reply) => drop(reply.await.unwrap().unwrap()),
             None => drop(fresh_grants(store, &claims).await),
         }
-        end(store, &claims[0]).await;
+        settle(store, &claims).await.remove(0).unwrap();
         if is_open {
             return;
         }
