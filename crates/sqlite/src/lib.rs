@@ -63,4 +63,5 @@ mod state;
 mod store;
 mod watch;
 
+pub use state::fork::ForkPause;
 pub use store::SqliteStore;

@@ -21,6 +21,7 @@ use crate::schema::Schema;
 use crate::schema::time::HostTime;
 use crate::state::Client;
 use crate::state::db::Db;
+use crate::state::fork;
 use crate::state::worker::Worker;
 use crate::watch::Watcher;
 use crate::{doctor, ledger};
@@ -69,6 +70,7 @@ impl SqliteStore {
         let label = format!("sqlite:{}", settings.path.display());
         let registry = Arc::new(WaiterRegistry::default());
         let opened = HostTime::new(clock).and_then(|time| {
+            let _opening = fork::opening();
             let (db, created) = Db::open(settings.clone(), schema, time.clone(), registry.clone())?;
             let files = db.files;
             Ok((Worker::start(db)?, time, files, created))

@@ -127,6 +127,15 @@ impl Db {
         self.reopen()
     }
 
+    /// Closes the database during `work`. If it cannot be opened again, the next transaction retries that.
+    pub(crate) fn while_closed(&mut self, work: impl FnOnce()) {
+        if let Ok(placeholder) = Connection::open_in_memory() {
+            (self.connection, self.files) = (placeholder, None);
+        }
+        work();
+        let _ = self.reopen_if_replaced();
+    }
+
     fn reopen(&mut self) -> Result<()> {
         let opened = file::open(&self.settings, &self.time, self.schema)?;
         let Opened { connection, files, id, boot, run_dir, created: _ } = opened;

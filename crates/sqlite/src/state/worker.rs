@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use leasehold_core::Clock;
@@ -13,6 +12,7 @@ use crate::conn::file::Files;
 use crate::conn::retry::Cancelled;
 use crate::error::{Failure, Result};
 use crate::state::db::Db;
+use crate::state::fork::{self, Pausable, Pause, Registered};
 use crate::state::group_commit::{BatchItem, MAX_BATCH, Operation};
 
 /// The idle time after which the thread runs a cleanup.
@@ -27,17 +27,23 @@ enum Request {
     Batch(Vec<Box<dyn BatchItem>>),
     /// Requests the identities of the files at the database's path. Does not count as activity.
     Files(oneshot::Sender<Result<Option<Files>>>),
+    Pause(Pause),
     Close(oneshot::Sender<Result<()>>),
+}
+
+impl Pausable for mpsc::Sender<Request> {
+    fn pause(&self, pause: Pause) {
+        // A worker that has exited has no connection.
+        drop(self.send(Request::Pause(pause)));
+    }
 }
 
 /// A handle to the worker thread. The thread exits when this is dropped or closed.
 #[derive(Debug)]
 pub(crate) struct Worker {
-    requests: mpsc::Sender<Request>,
+    requests: Arc<mpsc::Sender<Request>>,
     /// Whether the worker was closed. Jobs that are still queued then, or sent later, never start.
     closed: Arc<AtomicBool>,
-    /// Never joined: `close` waits for a message instead.
-    _thread: Arc<JoinHandle<()>>,
 }
 
 impl Worker {
@@ -50,7 +56,10 @@ impl Worker {
         let thread = thread.spawn(move || run_worker(db, &inbox, &closed_flag)).map_err(|error| {
             Failure::new(leasehold_core::StoreErrorKind::Full, format!("cannot start a thread: {error}"))
         })?;
-        Ok(Self { requests, closed, _thread: Arc::new(thread) })
+        let requests = Arc::new(requests);
+        fork::workers()
+            .push(Registered { worker: Arc::<mpsc::Sender<Request>>::downgrade(&requests), thread });
+        Ok(Self { requests, closed })
     }
 
     /// Runs a job on the worker thread. The job still runs if the caller goes away, but then does not retry
@@ -147,6 +156,10 @@ fn run_worker(mut db: Db, inbox: &mpsc::Receiver<Request>, closed: &AtomicBool) 
                 }
                 db.run_batched(items);
             }
+            Ok(Request::Pause(Pause { paused, resume })) => db.while_closed(|| {
+                drop(paused);
+                _ = resume.recv();
+            }),
             Ok(Request::Close(reply)) => {
                 closed.store(true, Ordering::Release);
                 let _ = reply.send(db.close());

@@ -1,12 +1,13 @@
 //! Connects a client: the choice of server, TLS and the login.
 
 use std::sync::Arc;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold_core::store_support::{TlsClient, speaks_tls};
-use leasehold_core::{Clock, Endpoint, RoundTrip, Secret, StoreErrorKind};
+use leasehold_core::{Clock, Code, Endpoint, Process, RoundTrip, Secret, StoreErrorKind};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use zookeeper_client::{Client, SaslOptions};
@@ -42,6 +43,7 @@ impl Connector {
 
     /// Opens a session with the current password. If that fails, no request was sent.
     pub(crate) async fn connect(&self, options: zookeeper_client::Connector) -> Result<Client> {
+        check_not_forked()?;
         let options = options.with_fail_eagerly();
         let connected = match &self.login {
             None => self.connect_in_time(options).await,
@@ -125,4 +127,17 @@ impl Connector {
         };
         self.clock.within(self.timeout / 2, probe).await?
     }
+}
+
+/// Fails in a forked child of a process that has connected. The driver's sockets and timers use one reactor for the
+/// whole process, whose thread the child lacks.
+fn check_not_forked() -> Result<()> {
+    static FIRST: OnceLock<Process> = OnceLock::new();
+    if FIRST.get_or_init(Process::this).is_this() {
+        return Ok(());
+    }
+    let message = "this process is a fork of one that has used ZooKeeper";
+    Err(Failure::new(StoreErrorKind::Unexpected, message)
+        .code(Code::FORKED)
+        .help("make the first request after the fork, or start processes with spawn instead of fork"))
 }

@@ -1,0 +1,78 @@
+//! Closes the connections of all workers while the process forks.
+//!
+//! SQLite tracks its file locks in memory. A child that inherited an open connection would believe that it holds those
+//! locks, even on a connection of its own, and might find one of SQLite's mutexes locked forever.
+
+use std::sync::mpsc;
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
+use std::thread::JoinHandle;
+
+/// Read-locked while a database is being opened, and write-locked during a fork.
+static OPENING: RwLock<()> = RwLock::new(());
+/// The workers of this process. It is used only under `OPENING`.
+static WORKERS: Mutex<Vec<Registered>> = Mutex::new(Vec::new());
+
+/// Asks a worker to close its connection, drop `paused`, and wait until the sender of `resume` is dropped.
+pub(crate) struct Pause {
+    pub(crate) paused: mpsc::Sender<()>,
+    pub(crate) resume: mpsc::Receiver<()>,
+}
+
+/// The channel to a worker.
+pub(crate) trait Pausable: Send + Sync {
+    fn pause(&self, pause: Pause);
+}
+
+#[derive(Debug)]
+pub(crate) struct Registered {
+    /// Dead once the worker has been told to exit.
+    pub(crate) worker: Weak<dyn Pausable>,
+    pub(crate) thread: JoinHandle<()>,
+}
+
+/// Holds off a fork, until the database is open and its worker is registered.
+pub(crate) fn opening() -> RwLockReadGuard<'static, ()> {
+    OPENING.read().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub(crate) fn workers() -> MutexGuard<'static, Vec<Registered>> {
+    let mut workers = WORKERS.lock().unwrap_or_else(PoisonError::into_inner);
+    workers.retain(|registered| !registered.thread.is_finished());
+    workers
+}
+
+/// While this lives, no store of this process has its database open. Drop it in the parent after the fork.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct ForkPause {
+    resume: Vec<mpsc::Sender<()>>,
+    _opening: RwLockWriteGuard<'static, ()>,
+}
+
+impl ForkPause {
+    /// Waits until each worker has finished its transaction and closed its connection.
+    #[must_use]
+    pub fn begin() -> Self {
+        let opening = OPENING.write().unwrap_or_else(PoisonError::into_inner);
+        let (mut workers, mut resume, (paused, all_paused)) = (workers(), Vec::new(), mpsc::channel());
+        for registered in std::mem::take(&mut *workers) {
+            let Some(worker) = registered.worker.upgrade() else {
+                drop(registered.thread.join());
+                continue;
+            };
+            let (sender, receiver) = mpsc::channel();
+            worker.pause(Pause { paused: paused.clone(), resume: receiver });
+            resume.push(sender);
+            workers.push(registered);
+        }
+        drop(paused);
+        _ = all_paused.recv();
+        Self { resume, _opening: opening }
+    }
+
+    /// Forgets the parent's workers, whose threads do not exist in the child.
+    pub fn end_in_child(self) {
+        let inherited = std::mem::take(&mut *WORKERS.lock().unwrap_or_else(PoisonError::into_inner));
+        std::mem::forget((self.resume, inherited));
+    }
+}
