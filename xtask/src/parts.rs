@@ -3,6 +3,7 @@
 mod dependents;
 mod lints;
 mod programs;
+mod python;
 pub(crate) mod runner;
 
 use crate::context::{Session, Tier};
@@ -45,9 +46,11 @@ pub(crate) const PARTS: &[Part] = &[
     part("servers", Tier::Default, runner::servers, "Unpacks servers and tools under target/").per_store(),
     part("tests", Tier::Quick, runner::tests, "Unit, conformance, command and fault tests").per_store(),
     part("doctests", Tier::Default, programs::doctests, "The examples in the API documentation"),
+    part("python", Tier::Default, python::package, "pytest, ruff, mypy and stubtest for the Python package"),
     part("mutants", Tier::Default, mutants::run, "Each mutant fails its test for the expected reason"),
     part("versions", Tier::Full, runner::versions, "The default tests on the other server versions")
         .per_store(),
+    part("wheel", Tier::Full, python::wheel, "The Python tests after `pip install .` in a new environment"),
     part("dependents", Tier::Full, dependents::run, "The library compiles beside other users of SQLite"),
     part("peers", Tier::Full, lints::peers, "Lints for the benchmark's Go and Java programs"),
     part("models", Tier::Full, programs::models, "Model checking of the protocols"),

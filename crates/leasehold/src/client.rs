@@ -338,10 +338,18 @@ impl Leasehold {
     ///
     /// Same as [`connect`](Self::connect).
     pub async fn from_env() -> Result<Self> {
+        Self::configured(Self::builder(), None, None).await
+    }
+
+    pub(crate) async fn configured(
+        builder: Builder,
+        namespace: Option<String>,
+        timeout: Option<Duration>,
+    ) -> Result<Self> {
         let config = Config::load(Overrides::default())?;
         let store = config.store(None)?;
-        let builder = Self::builder().namespace(config.namespace().value).timeout(store.timeout.value);
-        let mut client = builder.open(store.url).await?;
+        let builder = builder.namespace(namespace.unwrap_or_else(|| config.namespace().value));
+        let mut client = builder.timeout(timeout.unwrap_or(store.timeout.value)).open(store.url).await?;
         if let Some(scope) = config.scope() {
             scope.value.check(client.capabilities().reach, client.store())?;
         }

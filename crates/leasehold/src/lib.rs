@@ -86,6 +86,9 @@ mod compat;
 
 pub mod backend;
 
+#[doc(hidden)]
+pub mod bindings;
+
 pub mod blocking;
 
 pub mod sim;

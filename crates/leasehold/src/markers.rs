@@ -22,6 +22,7 @@ use crate::config::OnceAfter;
 use crate::lease::Lease;
 
 /// One period of a run-once job, with the settings needed to read and write its marker.
+#[derive(Debug)]
 pub(crate) struct Slot {
     pub(crate) client: Leasehold,
     /// Includes the namespace.

@@ -23,6 +23,7 @@ mod soak_worker;
 mod torture;
 mod waiting;
 mod with_rslock;
+mod with_stores;
 mod with_zookeeper_client;
 
 use std::process::{ExitCode, Termination as _};
@@ -53,6 +54,7 @@ pub(crate) enum Command {
     Torture(torture::Arguments),
     Waiting(waiting::Arguments),
     WithRslock(with_rslock::Arguments),
+    WithStores(with_stores::Arguments),
     WithZookeeperClient(with_zookeeper_client::Arguments),
 }
 
@@ -80,6 +82,7 @@ impl Command {
             Self::Torture(arguments) => torture::run(arguments).report(),
             Self::Waiting(arguments) => waiting::run(arguments).report(),
             Self::WithRslock(arguments) => with_rslock::run(arguments).report(),
+            Self::WithStores(arguments) => with_stores::run(arguments).report(),
             Self::WithZookeeperClient(arguments) => with_zookeeper_client::run(arguments).report(),
         }
     }

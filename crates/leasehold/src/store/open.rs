@@ -7,6 +7,27 @@ use leasehold_core::{Clock, Code, ConfigError, MemoryStore, Result, Scheme, Stor
 #[cfg(feature = "redis")]
 use super::quorum::Quorum;
 
+/// Keeps the stores of this process ready for a `fork`, so that the child can connect again. Drop it in the parent.
+#[derive(Debug)]
+pub struct ForkPause(#[cfg(feature = "sqlite")] leasehold_sqlite::ForkPause);
+
+impl ForkPause {
+    /// Waits until the stores are ready.
+    #[must_use]
+    pub fn begin() -> Self {
+        Self(
+            #[cfg(feature = "sqlite")]
+            leasehold_sqlite::ForkPause::begin(),
+        )
+    }
+
+    /// Forgets the parent's stores.
+    pub fn end_in_child(self) {
+        #[cfg(feature = "sqlite")]
+        self.0.end_in_child();
+    }
+}
+
 #[cfg(test)]
 #[cfg(all(feature = "etcd", feature = "mysql", feature = "postgres"))]
 #[cfg(all(feature = "redis", feature = "sqlite", feature = "zookeeper"))]

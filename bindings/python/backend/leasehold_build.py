@@ -1,0 +1,46 @@
+"""The build backend: maturin, after putting the `leasehold` executable into the wheel's scripts directory.
+
+maturin builds either a module or an executable. An entry point would not do, because the CLI executes itself again.
+The setting `profile` names a Cargo profile for both: `pip install --config-settings profile=dev .`
+"""
+
+import json
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import maturin
+
+Settings = dict[str, Any] | None
+
+SCRIPTS = Path("target/wheel-data/scripts")
+"""Inside `tool.maturin.data` of pyproject.toml."""
+
+if sys.platform != "linux":
+    sys.exit("leasehold supports only Linux for now: install it in WSL or in a Linux container")
+
+SCRIPTS.mkdir(parents=True, exist_ok=True)
+
+build_sdist = maturin.build_sdist
+get_requires_for_build_sdist = maturin.get_requires_for_build_sdist
+get_requires_for_build_wheel = maturin.get_requires_for_build_wheel
+prepare_metadata_for_build_wheel = maturin.prepare_metadata_for_build_wheel
+
+
+def build_wheel(wheel_directory: str, config_settings: Settings = None, metadata_directory: str | None = None) -> str:
+    """Builds the executable, and then the wheel."""
+    if shutil.which("cargo") is None:
+        sys.exit("building leasehold needs Rust: install it from https://rustup.rs")
+    settings = dict(config_settings or {})
+    profile = ["--profile", settings.pop("profile", "release")]
+    command = ["cargo", "build", "--locked", "--package", "leasehold-cli", *profile]
+    build = subprocess.run(
+        [*command, "--message-format", "json-render-diagnostics"], stdout=subprocess.PIPE, check=True
+    )
+    artifacts = [json.loads(line) for line in build.stdout.splitlines()]
+    [executable] = [artifact["executable"] for artifact in artifacts if artifact.get("executable")]
+    shutil.copy(executable, SCRIPTS)
+    settings["maturin.build-args"] = [*maturin.get_maturin_pep517_args(settings), *profile]
+    return str(maturin.build_wheel(wheel_directory, settings, metadata_directory))

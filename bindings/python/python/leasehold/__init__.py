@@ -1,0 +1,71 @@
+"""Distributed locks with renewed leases and fencing tokens.
+
+::
+
+    import leasehold
+
+    client = leasehold.connect()
+    with client.lock("order:17") as lease:
+        ship(17, lease.token)
+
+`leasehold.aio` has the same API for asyncio.
+"""
+
+from leasehold import aio
+from leasehold._base import Duration, LockOptions
+from leasehold._fence import fence, fence_table
+from leasehold._native import VERSION
+from leasehold._sync.client import Client, RwLock, Scope, connect
+from leasehold._sync.election import Election, Term
+from leasehold._sync.lock import Lease, LeaseSet, Lock, OptionalLock
+from leasehold._sync.once import Once
+from leasehold.errors import (
+    Busy,
+    ConfigError,
+    ForkedLease,
+    LeaseholdError,
+    LeaseLost,
+    StaleToken,
+    StoreError,
+    TimedOut,
+    Unsupported,
+)
+from leasehold.info import AlreadyDone, BusyInfo, Cooldown, Entry, Holder, InProgress, Ran, Snapshot
+
+__version__ = VERSION
+
+__all__ = [
+    "AlreadyDone",
+    "Busy",
+    "BusyInfo",
+    "Client",
+    "ConfigError",
+    "Cooldown",
+    "Duration",
+    "Election",
+    "Entry",
+    "ForkedLease",
+    "Holder",
+    "InProgress",
+    "Lease",
+    "LeaseLost",
+    "LeaseSet",
+    "LeaseholdError",
+    "Lock",
+    "LockOptions",
+    "Once",
+    "OptionalLock",
+    "Ran",
+    "RwLock",
+    "Scope",
+    "Snapshot",
+    "StaleToken",
+    "StoreError",
+    "Term",
+    "TimedOut",
+    "Unsupported",
+    "aio",
+    "connect",
+    "fence",
+    "fence_table",
+]

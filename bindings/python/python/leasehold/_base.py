@@ -1,0 +1,247 @@
+"""What the blocking and the asyncio API share: everything that does not wait."""
+
+from __future__ import annotations
+
+import inspect
+import os
+import sys
+from collections.abc import Callable, Hashable
+from contextvars import ContextVar
+from datetime import timedelta
+from typing import TYPE_CHECKING, Generic, Literal, TypeAlias, TypedDict, TypeVar
+
+from leasehold import _native
+from leasehold._process import logger, start_logging
+from leasehold.errors import LeaseholdError, LeaseLost
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+Duration: TypeAlias = str | float | timedelta
+"""Text with a unit such as ``"30s"`` or ``"1h30m"``, a `timedelta`, or a number of seconds."""
+
+_T = TypeVar("_T")
+
+
+class LockOptions(TypedDict, total=False):
+    """The keyword arguments of every kind of lock.
+
+    Attributes:
+        ttl: How long the lock outlives a holder that dies. The default is 30 s, unless configured.
+        wait: How long to wait for the lock. The default is forever.
+        fair: Whether waiters are served strictly in order.
+        note: Text that `inspect` and ``leasehold status`` show.
+        max_hold: The time after which the lease is no longer renewed, and is reported lost.
+        at_least: How long after the acquire the lock stays unavailable, even if it is released sooner.
+    """
+
+    ttl: Duration | None
+    wait: Duration | None
+    fair: bool
+    note: str | None
+    max_hold: Duration | None
+    at_least: Duration | None
+
+
+class OnceOptions(TypedDict, total=False):
+    """The keyword arguments of `once` and `once_per`.
+
+    Attributes:
+        remember: How long a success is remembered.
+        ttl: The TTL of the job's lock.
+        tz: The time zone of the period, such as ``"Europe/Berlin"``.
+        wait: How long to wait for a run that is in progress elsewhere. The default is not to wait.
+    """
+
+    remember: Duration | None
+    ttl: Duration | None
+    tz: str | None
+    wait: Duration | None
+
+
+def new_client(url: str | None, namespace: str | None, timeout: Duration | None) -> _native.Client:
+    """Creates a client that has not connected yet."""
+    start_logging()
+    script = os.path.basename(sys.argv[0]) if getattr(sys, "argv", None) else ""
+    program = "".join(character if character.isprintable() else "?" for character in script[:128])
+    return _native.Client(url, namespace, timeout, "python" if program in ("", "-", "-c") else program)
+
+
+def semaphore_size(permits: int) -> int:
+    """Checks the size of a semaphore."""
+    if isinstance(permits, bool) or not isinstance(permits, int):
+        raise TypeError(f"permits must be an int, not {type(permits).__name__}")
+    if permits < 1:
+        raise ValueError(f"a semaphore needs at least one permit, not {permits}")
+    return permits
+
+
+class Held:
+    """The state of one lease or of several."""
+
+    __slots__ = ("_native",)
+
+    def __init__(self, native: _native.Lease) -> None:
+        self._native = native
+
+    @property
+    def remaining(self) -> float:
+        """The seconds for which the lease is certain to be valid, even if no renewal succeeds."""
+        return self._native.remaining
+
+    @property
+    def state(self) -> Literal["held", "endangered", "lost"]:
+        """``endangered`` while renewals fail, and ``lost`` once the lease has ended for any reason."""
+        return self._native.state
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {dict(self._native.tokens)} {self.state}>"
+
+
+class HeldOne(Held):
+    """The state of one lease."""
+
+    __slots__ = ()
+
+    @property
+    def name(self) -> str:
+        """The lock's name."""
+        return self._native.tokens[0][0]
+
+    @property
+    def token(self) -> int:
+        """The fencing token. It is greater than that of every earlier holder."""
+        return self._native.tokens[0][1]
+
+    def check(self) -> int:
+        """Returns the token, or raises `LeaseLost`. It reads only the local clock, so call it before each write."""
+        self._native.check()
+        return self.token
+
+
+class HeldMany(Held):
+    """The state of the leases of a multi-lock."""
+
+    __slots__ = ()
+
+    @property
+    def tokens(self) -> dict[str, int]:
+        """The fencing token of each lock, by name."""
+        return dict(self._native.tokens)
+
+    def check(self) -> dict[str, int]:
+        """Returns the tokens, or raises `LeaseLost` if any lease has ended."""
+        self._native.check()
+        return self.tokens
+
+
+class BaseTerm:
+    """The state of a leader's term."""
+
+    def __init__(self, native: _native.Term) -> None:
+        self._native = native
+
+    @property
+    def token(self) -> int:
+        """The fencing token. It is greater than that of every earlier term."""
+        return self._native.token
+
+    @property
+    def leading(self) -> bool:
+        """Whether to go on. It turns false for good, a little before another process can be elected."""
+        return self._native.leading
+
+    @property
+    def remaining(self) -> float:
+        """The seconds for which the term is certain to last."""
+        return self._native.remaining
+
+    def check(self) -> int:
+        """Returns the token, or raises `LeaseLost`."""
+        self._native.check()
+        return self.token
+
+
+class Entered(Generic[_T]):
+    """The open `with` blocks of one lock object, which threads or tasks may share."""
+
+    __slots__ = ("_blocks",)
+
+    def __init__(self) -> None:
+        self._blocks: dict[object, tuple[Hashable, _T]] = {}
+
+    def push(self, caller: Hashable, value: _T) -> None:
+        """Records a block."""
+        self._blocks[object()] = (caller, value)
+
+    def pop(self, caller: Hashable) -> _T:
+        """Ends the caller's innermost block. Some frameworks leave a block on another thread: that ends the oldest."""
+        while blocks := self._blocks.copy():
+            key = next((key for key in reversed(blocks) if blocks[key][0] == caller), next(iter(blocks)))
+            if (block := self._blocks.pop(key, None)) is not None:
+                return block[1]
+        raise RuntimeError("the lock was not entered")
+
+
+_scopes: ContextVar[tuple[BaseScope, ...]] = ContextVar("leasehold_scopes", default=())
+
+
+class BaseScope:
+    """A scope, which is its client's current one inside a `with` block."""
+
+    def __init__(self, client: _native.Client, label: str) -> None:
+        self._client = client
+        self._scope: _native.Scope | None = _native.Scope(label)
+
+    @classmethod
+    def _current(cls, client: _native.Client) -> Self | None:
+        ours = (scope for scope in reversed(_scopes.get()) if isinstance(scope, cls) and scope._client is client)
+        return next(ours, None)
+
+    def __enter__(self) -> Self:
+        _scopes.set((*_scopes.get(), self))
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        scopes = list(_scopes.get())
+        if self in scopes:
+            del scopes[-1 - scopes[::-1].index(self)]
+        _scopes.set(tuple(scopes))
+
+
+def report_end(failure: LeaseholdError, body_error: BaseException | None) -> None:
+    """Handles an error at the end of a block. Raises it only if it is a loss, and the body raised nothing."""
+    if not isinstance(failure, LeaseLost):
+        logger.warning("the lease could not be released, and ends with its TTL: %s", failure)
+    elif body_error is None:
+        raise failure
+    elif sys.version_info >= (3, 11):
+        body_error.add_note(f"leasehold: {failure}")
+    else:
+        logger.warning("%s", failure)
+
+
+def check_function(function: Callable[..., object], *, is_async: bool) -> None:
+    """Rejects a function whose body would run after its call, and so without the lock."""
+    if not callable(function):
+        raise TypeError(f"expected a function, not {type(function).__name__}")
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise TypeError("a generator runs after its call has returned: take the lock inside it, in a `with` block")
+    if inspect.iscoroutinefunction(function) and not is_async:
+        raise TypeError("an `async def` needs a client from `leasehold.aio`")
+
+
+def check_decorated_async(function: Callable[..., object]) -> None:
+    """Also rejects a plain function for an async decorator, because its callers would not await the wrapper."""
+    check_function(function, is_async=True)
+    if not inspect.iscoroutinefunction(function):
+        raise TypeError("a client from `leasehold.aio` decorates only an `async def`")
+
+
+def check_result(result: _T) -> _T:
+    """The same for a function whose kind a wrapper has hidden."""
+    if inspect.iscoroutine(result):
+        result.close()
+    elif not inspect.isgenerator(result) and not inspect.isasyncgen(result):
+        return result
+    raise TypeError(f"the function returned a {type(result).__name__}, whose body would run without the lock")

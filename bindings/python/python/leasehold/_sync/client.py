@@ -1,0 +1,148 @@
+"""The client."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, ParamSpec, TypeVar
+
+from leasehold import _base, _native
+from leasehold._base import Duration, LockOptions, OnceOptions
+from leasehold._sync.election import Election
+from leasehold._sync.lock import Lease, LeaseSet, Lock
+from leasehold._sync.once import Once
+from leasehold._sync.wait import wait
+from leasehold.errors import LeaseholdError
+from leasehold.info import Snapshot
+
+if TYPE_CHECKING:
+    from typing_extensions import Self, Unpack
+
+_P = ParamSpec("_P")
+_R = TypeVar("_R")
+
+
+def connect(url: str | None = None, *, namespace: str | None = None, timeout: Duration | None = None) -> Client:
+    """Creates a client. Keep one for the life of the program: threads and forked children can use it.
+
+    A store on a server is contacted by the first request.
+
+    Args:
+        url: The store's URL. Without it, the CLI's configuration applies, and then the embedded SQLite store.
+        namespace: A prefix for all lock names.
+        timeout: How long a request may keep failing before it raises `StoreError`.
+    """
+    client = _base.new_client(url, namespace, timeout)
+    wait(client.connect())
+    return Client(client)
+
+
+class _Locks:
+    _client: _native.Client
+    _scope: _native.Scope | None
+
+    def _lock(self, name: str, kind: str | int, options: LockOptions) -> Lock[Lease]:
+        return Lock(_native.Lock(self._client, self._scope, [name], kind, dict(options)), Lease)
+
+    def lock(self, name: str, **options: Unpack[LockOptions]) -> Lock[Lease]:
+        """Describes a lock with one holder at a time. See `LockOptions`."""
+        return self._lock(name, "mutex", options)
+
+    def rwlock(self, name: str, **options: Unpack[LockOptions]) -> RwLock:
+        """Describes a lock for many readers or one writer."""
+        return RwLock(self, name, options)
+
+    def semaphore(self, name: str, permits: int, **options: Unpack[LockOptions]) -> Lock[Lease]:
+        """Describes a lock with up to `permits` holders. All callers must give the same number."""
+        return self._lock(name, _base.semaphore_size(permits), options)
+
+
+class RwLock:
+    """A read-write lock. A waiting writer holds back new readers."""
+
+    def __init__(self, locks: _Locks, name: str, options: LockOptions) -> None:
+        self._locks = locks
+        self._name = name
+        self._options = options
+
+    def read(self, **options: Unpack[LockOptions]) -> Lock[Lease]:
+        """Describes the shared side."""
+        return self._locks._lock(self._name, "read", self._options | options)
+
+    def write(self, **options: Unpack[LockOptions]) -> Lock[Lease]:
+        """Describes the exclusive side."""
+        return self._locks._lock(self._name, "write", self._options | options)
+
+
+class Scope(_Locks, _base.BaseScope):
+    """An identity under which locks are re-entrant. Threads and tasks that share it do not exclude each other."""
+
+
+class Client(_Locks):
+    """A connection to a store, from `connect`."""
+
+    def __init__(self, client: _native.Client) -> None:
+        self._client = client
+        self._scope = None
+
+    def lock_all(self, *names: str, **options: Unpack[LockOptions]) -> Lock[LeaseSet]:
+        """Describes up to 64 locks that are acquired together or not at all, without risk of deadlock."""
+        return Lock(_native.Lock(self._client, None, names, "all", dict(options)), LeaseSet)
+
+    def scope(self, label: str = "scope") -> Scope:
+        """Returns the scope of the enclosing `with client.scope()` block, or else a new one."""
+        return Scope._current(self._client) or Scope(self._client, label)
+
+    def only_one(
+        self, name: str, **options: Unpack[LockOptions]
+    ) -> Callable[[Callable[_P, _R]], Callable[_P, _R | None]]:
+        """Returns a decorator. While the lock is busy, a call is skipped and returns `None`."""
+        lock = self.lock(name, **options)
+
+        def decorate(function: Callable[_P, _R]) -> Callable[_P, _R | None]:
+            _base.check_function(function, is_async=False)
+
+            @functools.wraps(function)
+            def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R | None:
+                with lock.if_free() as lease:
+                    return None if lease is None else _base.check_result(function(*args, **kwargs))
+
+            return locked
+
+        return decorate
+
+    def once(self, key: str, **options: Unpack[OnceOptions]) -> Once:
+        """Describes a job that runs once for this key. See `OnceOptions`."""
+        return Once(_native.Once(self._client, key, None, **options))
+
+    def once_per(self, period: str, name: str, **options: Unpack[OnceOptions]) -> Once:
+        """Describes a job that runs once in each period, such as ``"daily"``, as with ``leasehold run --once``."""
+        return Once(_native.Once(self._client, name, period, **options))
+
+    def election(self, name: str, *, ttl: Duration | None = None, note: str | None = None) -> Election:
+        """Describes an election. `inspect` shows its leader as the holder of `name`."""
+        return Election(_native.Election(self._client, name, ttl, note))
+
+    def inspect(self, name: str) -> Snapshot:
+        """Returns the holders, waiters and cooldown of a lock."""
+        return wait(self._client.inspect(name))
+
+    def list(self, prefix: str = "") -> Sequence[str]:
+        """Returns the sorted names of the locks that are held, waited for or in cooldown, without the namespace."""
+        return wait(self._client.list(prefix))
+
+    def close(self) -> None:
+        """Finishes pending releases and disconnects. Leases that are still held are left to their TTL."""
+        wait(self._client.close())
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        try:
+            self.close()
+        except LeaseholdError as failure:
+            _base.report_end(failure, error)
+
+    def __repr__(self) -> str:
+        return f"<Client {self._client.store or 'not connected in this process'}>"

@@ -1,0 +1,47 @@
+"""Leader election."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from leasehold import _base, _native
+from leasehold._base import Duration
+from leasehold._process import logger
+from leasehold._sync.wait import ends_within, wait
+from leasehold.errors import LeaseholdError, LeaseLost
+
+
+class Term(_base.BaseTerm):
+    """The time for which this process is the leader."""
+
+    def sleep(self, time: Duration) -> bool:
+        """Waits for `time`, or until the term ends. Returns `leading`."""
+        return not ends_within(self._native.ending(), _native.seconds(time)) and self.leading
+
+    def resign(self) -> None:
+        """Ends the term, so that another process can be elected. A second call does nothing."""
+        wait(self._native.resign())
+
+
+class Election:
+    """An election. Iterating over it waits for a term, and campaigns again after each."""
+
+    def __init__(self, native: _native.Election) -> None:
+        self._native = native
+
+    def campaign(self) -> Term:
+        """Waits until this process is elected, through any outage of the store."""
+        return Term(wait(self._native.campaign()))
+
+    def __iter__(self) -> Iterator[Term]:
+        while True:
+            term = self.campaign()
+            try:
+                yield term
+            finally:
+                try:
+                    term.resign()
+                except LeaseLost:
+                    pass
+                except LeaseholdError as failure:
+                    logger.warning("resigning failed, so the term ends with its TTL: %s", failure)

@@ -1,0 +1,161 @@
+"""Locks and leases."""
+
+from __future__ import annotations
+
+import functools
+import threading
+from collections.abc import Callable
+from types import TracebackType
+from typing import Generic, ParamSpec, TypeVar
+
+from leasehold import _base, _native
+from leasehold._base import Duration
+from leasehold._sync.wait import caller, ends_within
+from leasehold._sync.wait import wait as wait_for
+from leasehold.errors import LeaseholdError
+
+_P = ParamSpec("_P")
+_R = TypeVar("_R")
+
+
+class _LostEvent(threading.Event):
+    """An event that reads the lease's own state, so that no thread has to set it."""
+
+    def __init__(self, lease: _native.Lease) -> None:
+        super().__init__()
+        self._lease = lease
+
+    def is_set(self) -> bool:
+        return self._lease.state == "lost"
+
+    def wait(self, timeout: float | None = None) -> bool:
+        return self.is_set() or ends_within(self._lease.lost(), timeout)
+
+
+class _Held(_base.Held):
+    __slots__ = ()
+
+    @property
+    def lost(self) -> threading.Event:
+        """An event that is set when the lease ends, by a loss or by its release."""
+        return _LostEvent(self._native)
+
+    def ensure(self, validity: Duration) -> None:
+        """Renews the lease now if less than `validity` is left. Raises `LeaseLost` if it has ended."""
+        wait_for(self._native.ensure(validity))
+
+    def release(self, *, cooldown: Duration | None = None) -> None:
+        """Releases the lease, from any thread. A second call does nothing.
+
+        Args:
+            cooldown: How long the lock then stays unavailable.
+
+        Raises:
+            LeaseLost: The lease had already ended.
+            StoreError: The store did not confirm the release, which is retried in the background.
+        """
+        wait_for(self._native.release(cooldown))
+
+
+class Lease(_Held, _base.HeldOne):
+    """A held lock. It is renewed in the background until it is released or garbage collected."""
+
+    __slots__ = ()
+
+
+class LeaseSet(_Held, _base.HeldMany):
+    """The held locks of `Client.lock_all`. It is lost if any of them is."""
+
+    __slots__ = ()
+
+
+_L = TypeVar("_L", bound=_Held)
+
+
+def _end(lease: _Held | None, body_error: BaseException | None) -> None:
+    try:
+        if lease is not None:
+            lease.release()
+    except LeaseholdError as failure:
+        _base.report_end(failure, body_error)
+
+
+class Lock(Generic[_L]):
+    """The description of a lock. It does nothing until it is acquired, and threads may share it.
+
+    Use it in a `with` statement or as a decorator. Leaving the block raises `LeaseLost` if the lease was lost, unless
+    the body raised. A lock is not re-entrant, except in a `Scope`.
+    """
+
+    __slots__ = ("_entered", "_native", "_wrap")
+
+    def __init__(self, native: _native.Lock, wrap: Callable[[_native.Lease], _L]) -> None:
+        self._native = native
+        self._wrap = wrap
+        self._entered: _base.Entered[_L] = _base.Entered()
+
+    def acquire(self, wait: Duration | None = None) -> _L:
+        """Waits for the lock, by default as long as its own `wait`. Keep the lease: it is released when it is dropped.
+
+        Raises:
+            Busy: `wait` is 0 and the lock is not free.
+            TimedOut: The lock was not free within `wait`.
+            StoreError: The store failed for the client's timeout.
+        """
+        return self._wrap(wait_for(self._native.acquire(wait)))
+
+    def try_acquire(self) -> _L | None:
+        """Returns a lease if the lock is free, and otherwise `None`."""
+        lease = wait_for(self._native.try_acquire())
+        return None if lease is None else self._wrap(lease)
+
+    def if_free(self) -> OptionalLock[_L]:
+        """Returns a context manager that does not wait, and gives `None` if the lock is busy."""
+        return OptionalLock(self._native.try_acquire, self._wrap)
+
+    def fail_open(self) -> OptionalLock[_L]:
+        """Returns a context manager that gives `None` if the store is unreachable. The block then runs unprotected."""
+        return OptionalLock(self._native.acquire_or_fail_open, self._wrap)
+
+    def __enter__(self) -> _L:
+        lease = self.acquire()
+        self._entered.push(caller(), lease)
+        return lease
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        _end(self._entered.pop(caller()), error)
+
+    def __call__(self, function: Callable[_P, _R]) -> Callable[_P, _R]:
+        """Decorates a function, so that each call holds the lock."""
+        _base.check_function(function, is_async=False)
+
+        @functools.wraps(function)
+        def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R:
+            with self:
+                return _base.check_result(function(*args, **kwargs))
+
+        return locked
+
+
+class OptionalLock(Generic[_L]):
+    """A context manager whose block runs with a lease or with `None`."""
+
+    def __init__(
+        self, start: Callable[[], _native.Call[_native.Lease | None]], wrap: Callable[[_native.Lease], _L]
+    ) -> None:
+        self._start = start
+        self._wrap = wrap
+        self._entered: _base.Entered[_L | None] = _base.Entered()
+
+    def __enter__(self) -> _L | None:
+        native = wait_for(self._start())
+        lease = None if native is None else self._wrap(native)
+        self._entered.push(caller(), lease)
+        return lease
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        _end(self._entered.pop(caller()), error)

@@ -1,0 +1,58 @@
+"""Jobs that run once."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from typing import ParamSpec, TypeVar
+
+from leasehold import _base, _native
+from leasehold._sync.wait import wait
+from leasehold.errors import LeaseholdError
+from leasehold.info import AlreadyDone, InProgress, Ran
+
+_P = ParamSpec("_P")
+_R = TypeVar("_R")
+
+
+class Once:
+    """A job that one caller runs, however many ask for it. It can also decorate a function."""
+
+    def __init__(self, native: _native.Once) -> None:
+        self._native = native
+
+    def run(self, job: Callable[_P, _R], *args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | AlreadyDone | InProgress:
+        """Calls `job`, unless it is done or running. If it raises, it is not marked as done.
+
+        Raises:
+            LeaseLost: The job ran, but its lease was lost, so another caller may have run it too.
+            StoreError: The store failed, before the job or while it was being marked.
+        """
+        _base.check_function(job, is_async=False)
+        run = wait(self._native.begin())
+        if not isinstance(run, _native.OnceRun):
+            return run
+        try:
+            value = _base.check_result(job(*args, **kwargs))
+        except BaseException as error:
+            try:
+                wait(run.end(False))
+            except LeaseholdError as failure:
+                _base.report_end(failure, error)
+            raise
+        wait(run.end(True))
+        return Ran(value)
+
+    def forget(self) -> bool:
+        """Removes the mark, so that the job can run again. Returns whether there was one."""
+        return wait(self._native.forget())
+
+    def __call__(self, job: Callable[_P, _R]) -> Callable[_P, Ran[_R] | AlreadyDone | InProgress]:
+        """Decorates a function, so that each call goes through `run`."""
+        _base.check_function(job, is_async=False)
+
+        @functools.wraps(job)
+        def once(*args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | AlreadyDone | InProgress:
+            return self.run(functools.partial(job, *args, **kwargs))
+
+        return once

@@ -1,0 +1,22 @@
+"""The API for asyncio. A client is tied to no event loop, and cancelling any call leaves nothing in the store."""
+
+from leasehold.aio._client import Client, LockOptions, RwLock, Scope, connect
+from leasehold.aio._election import Election, Term
+from leasehold.aio._lock import Lease, LeaseSet, Lock, LostEvent, OptionalLock
+from leasehold.aio._once import Once
+
+__all__ = [
+    "Client",
+    "Election",
+    "Lease",
+    "LeaseSet",
+    "Lock",
+    "LockOptions",
+    "LostEvent",
+    "Once",
+    "OptionalLock",
+    "RwLock",
+    "Scope",
+    "Term",
+    "connect",
+]

@@ -1,0 +1,182 @@
+"""Locks and leases."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import sys
+from collections.abc import Awaitable, Callable, Coroutine
+from types import TracebackType
+from typing import Any, Generic, Literal, ParamSpec, TypeVar, get_args
+
+from leasehold import _base, _native
+from leasehold._base import Duration
+from leasehold.aio._wait import wait as wait_for
+from leasehold.errors import LeaseholdError, LeaseLost
+
+_P = ParamSpec("_P")
+_R = TypeVar("_R")
+
+OnLost = Literal["raise", "cancel"]
+_ON_LOST = get_args(OnLost)
+
+
+class LostEvent:
+    """Like an `asyncio.Event` that is set when a lease ends, by a loss or by its release."""
+
+    def __init__(self, lease: _native.Lease) -> None:
+        self._lease = lease
+
+    def is_set(self) -> bool:
+        """Returns whether the lease has ended."""
+        return self._lease.state == "lost"
+
+    async def wait(self) -> Literal[True]:
+        """Waits until the lease has ended."""
+        await wait_for(self._lease.lost())
+        return True
+
+
+class _Held(_base.Held):
+    __slots__ = ()
+
+    @property
+    def lost(self) -> LostEvent:
+        """An event that is set when the lease ends, by a loss or by its release."""
+        return LostEvent(self._native)
+
+    async def ensure(self, validity: Duration) -> None:
+        """Renews the lease now if less than `validity` is left. Raises `LeaseLost` if it has ended."""
+        await wait_for(self._native.ensure(validity))
+
+    async def release(self, *, cooldown: Duration | None = None) -> None:
+        """Releases the lease, as `leasehold.Lease.release` does. A cancelled release continues in the background."""
+        await wait_for(self._native.release(cooldown))
+
+
+class Lease(_Held, _base.HeldOne):
+    """A held lock. It is renewed, even while the loop is blocked, until it is released or garbage collected."""
+
+    __slots__ = ()
+
+
+class LeaseSet(_Held, _base.HeldMany):
+    """The held locks of `Client.lock_all`. It is lost if any of them is."""
+
+    __slots__ = ()
+
+
+_L = TypeVar("_L", bound=_Held)
+
+
+class _Block:
+    """An open `async with` block."""
+
+    __slots__ = ("_cancelled", "_lease", "_watcher")
+
+    def __init__(self, lease: _Held | None, on_lost: OnLost) -> None:
+        self._lease = lease
+        self._cancelled: asyncio.Task[object] | None = None
+        self._watcher: asyncio.Task[None] | None = None
+        if on_lost == "cancel" and lease is not None and (task := asyncio.current_task()) is not None:
+            self._watcher = asyncio.create_task(self._cancel_on_loss(lease, task))
+
+    async def _cancel_on_loss(self, lease: _Held, task: asyncio.Task[object]) -> None:
+        await lease.lost.wait()
+        try:
+            lease._native.check()
+        except LeaseLost as lost:
+            if lost.reason != "released" and task.cancel():
+                self._cancelled = task
+
+    async def end(self, body_error: BaseException | None) -> None:
+        if self._watcher is not None:
+            self._watcher.cancel()
+        if self._cancelled is not None:
+            # If somebody else has cancelled the task too, their cancellation goes on.
+            is_only_ours = sys.version_info < (3, 11) or self._cancelled.uncancel() == 0
+            if is_only_ours and isinstance(body_error, asyncio.CancelledError):
+                body_error = None
+        try:
+            if self._lease is not None:
+                await self._lease.release()
+        except LeaseholdError as failure:
+            _base.report_end(failure, body_error)
+
+
+class Lock(Generic[_L]):
+    """The description of a lock, as `leasehold.Lock` is. Use it with `async with`, or to decorate an `async def`."""
+
+    __slots__ = ("_entered", "_native", "_on_lost", "_wrap")
+
+    def __init__(self, native: _native.Lock, wrap: Callable[[_native.Lease], _L], on_lost: OnLost) -> None:
+        if on_lost not in _ON_LOST:
+            raise ValueError(f"on_lost must be 'raise' or 'cancel', not {on_lost!r}")
+        self._native = native
+        self._wrap = wrap
+        self._on_lost: OnLost = on_lost
+        self._entered: _base.Entered[_Block] = _base.Entered()
+
+    async def acquire(self, wait: Duration | None = None) -> _L:
+        """Waits for the lock, as `leasehold.Lock.acquire` does."""
+        return self._wrap(await wait_for(self._native.acquire(wait)))
+
+    async def try_acquire(self) -> _L | None:
+        """Returns a lease if the lock is free, and otherwise `None`."""
+        lease = await wait_for(self._native.try_acquire())
+        return None if lease is None else self._wrap(lease)
+
+    def if_free(self) -> OptionalLock[_L]:
+        """Returns a context manager that does not wait, and gives `None` if the lock is busy."""
+        return OptionalLock(self._native.try_acquire, self._wrap, self._on_lost)
+
+    def fail_open(self) -> OptionalLock[_L]:
+        """Returns a context manager that gives `None` if the store is unreachable. The block then runs unprotected."""
+        return OptionalLock(self._native.acquire_or_fail_open, self._wrap, self._on_lost)
+
+    async def __aenter__(self) -> _L:
+        lease = await self.acquire()
+        self._entered.push(asyncio.current_task(), _Block(lease, self._on_lost))
+        return lease
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        await self._entered.pop(asyncio.current_task()).end(error)
+
+    def __call__(self, function: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, _R]]:
+        """Decorates an `async def`, so that each call holds the lock."""
+        _base.check_decorated_async(function)
+
+        @functools.wraps(function)
+        async def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R:
+            async with self:
+                return _base.check_result(await function(*args, **kwargs))
+
+        return locked
+
+
+class OptionalLock(Generic[_L]):
+    """A context manager whose block runs with a lease or with `None`."""
+
+    def __init__(
+        self,
+        start: Callable[[], _native.Call[_native.Lease | None]],
+        wrap: Callable[[_native.Lease], _L],
+        on_lost: OnLost,
+    ) -> None:
+        self._start = start
+        self._wrap = wrap
+        self._on_lost: OnLost = on_lost
+        self._entered: _base.Entered[_Block] = _base.Entered()
+
+    async def __aenter__(self) -> _L | None:
+        native = await wait_for(self._start())
+        lease = None if native is None else self._wrap(native)
+        self._entered.push(asyncio.current_task(), _Block(lease, self._on_lost))
+        return lease
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        await self._entered.pop(asyncio.current_task()).end(error)

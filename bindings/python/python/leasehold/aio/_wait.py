@@ -1,0 +1,69 @@
+"""Waits for calls in an event loop. The engine wakes each loop through one file descriptor."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import weakref
+from typing import TypeVar
+
+from leasehold import _native
+from leasehold._process import check_fork
+
+_T = TypeVar("_T")
+
+_keys = itertools.count()
+
+
+class _Calls:
+    """The calls that wait in one loop."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.loop = loop
+        self.notifier = _native.Notifier()
+        self.waiting: dict[int, tuple[_native.Call[object], asyncio.Future[None]]] = {}
+
+
+class _Reader:
+    """The callback for the notifier. Only its loop refers to it, so it is deleted when the loop closes."""
+
+    def __init__(self, calls: _Calls) -> None:
+        self._calls = calls
+
+    def __call__(self) -> None:
+        for key in self._calls.notifier.take():
+            if (entry := self._calls.waiting.get(key)) is not None and not entry[1].done():
+                entry[1].set_result(None)
+
+    def __del__(self) -> None:
+        # The tasks of a closed loop never run again, so leave the queues that they wait in.
+        while self._calls.waiting:
+            self._calls.waiting.popitem()[1][0].cancel()
+
+
+_loops: weakref.WeakValueDictionary[int, _Calls] = weakref.WeakValueDictionary()
+"""By the loop's id, which is not reused while `_Calls` refers to the loop."""
+
+
+def _calls_of(loop: asyncio.AbstractEventLoop) -> _Calls:
+    calls = _loops.get(id(loop))
+    if calls is None:
+        calls = _loops[id(loop)] = _Calls(loop)
+        loop.add_reader(calls.notifier.fileno(), _Reader(calls))
+    return calls
+
+
+async def wait(call: _native.Call[_T]) -> _T:
+    """Returns the call's result. Only a running task takes the result, so a cancellation cannot lose it."""
+    check_fork()
+    loop, key = asyncio.get_running_loop(), next(_keys)
+    calls = _calls_of(loop)
+    try:
+        while isinstance(result := call.poll(calls.notifier, key), _native.Notifier):
+            woken = loop.create_future()
+            calls.waiting[key] = (call, woken)
+            await woken
+        return result
+    finally:
+        calls.waiting.pop(key, None)
+        call.cancel()

@@ -1,0 +1,67 @@
+"""Leasehold's exceptions. All can be pickled."""
+
+from typing import Literal
+
+from leasehold.info import BusyInfo
+
+LostReason = Literal["expired", "broken", "superseded", "store_forgot", "held_too_long", "released", "forked"]
+
+
+class LeaseholdError(Exception):
+    """The base class.
+
+    Attributes:
+        code: The CLI's error code, such as ``LH0012``. ``leasehold explain CODE`` describes it.
+        hint: What to do about the error, if there is advice.
+    """
+
+    code: str = ""
+    hint: str | None = None
+
+    def __init__(self, message: str = "", **fields: object) -> None:
+        super().__init__(message)
+        vars(self).update(fields)
+
+
+class Busy(LeaseholdError):
+    """The lock is not free. `busy` says who has it."""
+
+    busy: BusyInfo
+
+
+class TimedOut(Busy):
+    """The lock was still not free at the end of the wait."""
+
+
+class LeaseLost(LeaseholdError):
+    """The lease has ended, so another process may hold the lock. The loss is permanent."""
+
+    reason: LostReason
+
+
+class ForkedLease(LeaseLost):
+    """A forked child used a lease of its parent."""
+
+
+class StoreError(LeaseholdError):
+    """The store is unreachable, or refused a request.
+
+    Attributes:
+        retryable: Whether the same call may succeed later.
+        outcome_unknown: Whether the request may have been executed anyway.
+    """
+
+    retryable: bool = False
+    outcome_unknown: bool = False
+
+
+class Unsupported(LeaseholdError, ValueError):
+    """The store cannot do this, for example grant a TTL that long."""
+
+
+class ConfigError(LeaseholdError, ValueError):
+    """A URL, name, duration or setting is invalid, or the client is closed."""
+
+
+class StaleToken(LeaseholdError):
+    """A newer holder has already written to the protected resource."""

@@ -1,0 +1,129 @@
+//! An operation in progress. It advances only while Python polls it, and is cancelled when it is dropped.
+
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use leasehold::bindings::poll_blocking;
+use leasehold::{Lost, LostReason};
+use pyo3::prelude::*;
+
+use crate::convert::{ToPython, to_exception};
+use crate::notifier::{Notifier, Queue};
+use crate::process::Owned;
+
+/// How long a blocking wait goes without checking for signals.
+const SLICE: Duration = Duration::from_millis(50);
+
+type Output = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
+
+struct Running {
+    future: BoxFuture<'static, Output>,
+    /// The engine tells callers apart by their wakers, so a call keeps its own.
+    waker: Option<Waker>,
+}
+
+#[pyclass(frozen, module = "leasehold._native")]
+pub(crate) struct Call(Owned<Running>);
+
+impl Call {
+    pub(crate) fn new<T: ToPython>(
+        future: impl Future<Output = leasehold::Result<T>> + Send + 'static,
+    ) -> Self {
+        let output = |result: leasehold::Result<T>| -> Output {
+            Box::new(|py| result.map_err(|error| to_exception(py, &error))?.to_python(py))
+        };
+        Self(Owned::new(Running { future: future.map(output).boxed(), waker: None }))
+    }
+
+    fn take(&self, py: Python<'_>) -> PyResult<Running> {
+        self.0.take(py).ok_or_else(|| {
+            if self.0.is_inherited() {
+                return to_exception(py, &Lost::new(LostReason::Forked).into());
+            }
+            pyo3::exceptions::PyRuntimeError::new_err("the call has ended")
+        })
+    }
+}
+
+#[pymethods]
+impl Call {
+    /// Blocks until the result is ready, without the GIL. Raises `TimeoutError` after `timeout` seconds.
+    #[pyo3(signature = (timeout=None))]
+    fn wait(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<Py<PyAny>> {
+        let (mut future, parker) = (self.take(py)?.future, Arc::new(Parker::default()));
+        let (waker, clock) = (Waker::from(parker.clone()), leasehold::Clock::system());
+        let limit = timeout.and_then(|seconds| Duration::try_from_secs_f64(seconds.max(0.0)).ok());
+        let deadline = limit.map(|limit| clock.now().after(limit));
+        loop {
+            let slice = deadline.map_or(SLICE, |deadline| deadline.since(clock.now()).min(SLICE));
+            let polled = py.detach(|| {
+                let mut poll = || poll_blocking(future.as_mut(), &mut Context::from_waker(&waker));
+                match poll() {
+                    Poll::Pending if parker.wait(slice) => poll(),
+                    polled => polled,
+                }
+            });
+            if let Poll::Ready(output) = polled {
+                return output(py);
+            }
+            py.check_signals()?;
+            if slice.is_zero() {
+                return Err(pyo3::exceptions::PyTimeoutError::new_err(()));
+            }
+        }
+    }
+
+    /// Returns the result, or `notifier` itself if there is none yet. `notifier` then reports `key` when it is time to
+    /// poll again.
+    fn poll(&self, notifier: &Bound<'_, Notifier>, key: u64) -> PyResult<Py<PyAny>> {
+        let (py, mut running) = (notifier.py(), self.take(notifier.py())?);
+        let queue = || notifier.get().0.clone();
+        let waker = running.waker.get_or_insert_with(|| Arc::new(QueueWaker { queue: queue(), key }).into());
+        if let Poll::Ready(output) = running.future.poll_unpin(&mut Context::from_waker(waker)) {
+            return output(py);
+        }
+        *self.0.get(py) = Some(running);
+        Ok(notifier.clone().into_any().unbind())
+    }
+
+    fn cancel(&self, py: Python<'_>) {
+        drop(self.0.take(py));
+    }
+}
+
+#[derive(Debug, Default)]
+struct Parker {
+    woken: Mutex<bool>,
+    changed: Condvar,
+}
+
+impl Parker {
+    /// Returns whether it was woken in time.
+    fn wait(&self, timeout: Duration) -> bool {
+        let woken = self.woken.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = self.changed.wait_timeout_while(woken, timeout, |woken| !*woken);
+        std::mem::take(&mut waited.unwrap_or_else(PoisonError::into_inner).0)
+    }
+}
+
+impl Wake for Parker {
+    fn wake(self: Arc<Self>) {
+        *self.woken.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        self.changed.notify_one();
+    }
+}
+
+#[derive(Debug)]
+struct QueueWaker {
+    queue: Arc<Queue<u64>>,
+    key: u64,
+}
+
+impl Wake for QueueWaker {
+    fn wake(self: Arc<Self>) {
+        self.queue.push(self.key, usize::MAX);
+    }
+}

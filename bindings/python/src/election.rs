@@ -1,0 +1,108 @@
+//! Leader election.
+
+use std::time::Duration;
+
+use leasehold::bindings::next_term;
+use leasehold::{Lost, LostReason};
+use pyo3::prelude::*;
+
+use crate::call::Call;
+use crate::client::Client;
+use crate::convert::{check_name, converted_by_pyo3, optional_duration, to_exception};
+use crate::process::Owned;
+
+#[pyclass(frozen, module = "leasehold._native")]
+#[derive(Debug)]
+pub(crate) struct Election {
+    client: Py<Client>,
+    name: String,
+    ttl: Option<Duration>,
+    note: Option<String>,
+}
+
+#[pymethods]
+impl Election {
+    #[new]
+    fn new(
+        client: Bound<'_, Client>,
+        name: String,
+        ttl: Option<&Bound<'_, PyAny>>,
+        note: Option<String>,
+    ) -> PyResult<Self> {
+        check_name(client.py(), &name)?;
+        Ok(Self { client: client.unbind(), name, ttl: optional_duration(ttl)?, note })
+    }
+
+    /// Waits for a term, through any outage of the store.
+    fn campaign(&self, py: Python<'_>) -> Call {
+        let connection = self.client.get().connection(py);
+        let (name, ttl, note) = (self.name.clone(), self.ttl, self.note.clone());
+        Call::new(async move {
+            let election = connection.client().await?.election(name);
+            let election = ttl.into_iter().fold(election, leasehold::Election::ttl);
+            let term = next_term(&note.into_iter().fold(election, leasehold::Election::note)).await?;
+            Ok(Term { token: term.token().get(), term: Owned::new(term) })
+        })
+    }
+}
+
+#[pyclass(frozen, module = "leasehold._native")]
+#[derive(Debug)]
+pub(crate) struct Term {
+    #[pyo3(get)]
+    token: u64,
+    term: Owned<leasehold::Term>,
+}
+
+converted_by_pyo3!(Term);
+
+impl Term {
+    fn read<T>(&self, py: Python<'_>, read: impl FnOnce(&leasehold::Term) -> T) -> Result<T, Lost> {
+        if self.term.is_inherited() {
+            return Err(Lost::new(LostReason::Forked));
+        }
+        self.term.get(py).as_ref().map(read).ok_or(Lost::new(LostReason::Released))
+    }
+}
+
+#[pymethods]
+impl Term {
+    #[getter]
+    fn leading(&self, py: Python<'_>) -> bool {
+        self.read(py, |term| term.check().is_ok() && !term.cancelled().is_cancelled()).unwrap_or(false)
+    }
+
+    #[getter]
+    fn remaining(&self, py: Python<'_>) -> f64 {
+        self.read(py, leasehold::Term::remaining).unwrap_or_default().as_secs_f64()
+    }
+
+    fn check(&self, py: Python<'_>) -> PyResult<()> {
+        self.read(py, leasehold::Term::check)
+            .flatten()
+            .map(drop)
+            .map_err(|lost| to_exception(py, &lost.into()))
+    }
+
+    /// Returns a call that ends when the leader should stop.
+    fn ending(&self, py: Python<'_>) -> Call {
+        let cancelled = self.read(py, leasehold::Term::cancelled);
+        Call::new(async move {
+            if let Ok(cancelled) = cancelled {
+                cancelled.cancelled().await;
+            }
+            Ok(())
+        })
+    }
+
+    /// Ends the term. It does nothing a second time, or in a forked child.
+    fn resign(&self, py: Python<'_>) -> Call {
+        let term = self.term.take(py);
+        Call::new(async move {
+            match term {
+                Some(term) => term.resign().await,
+                None => Ok(()),
+            }
+        })
+    }
+}

@@ -1,0 +1,112 @@
+//! The leases that one acquire returned: one, or several for a multi-lock.
+
+use std::task::Waker;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{join_all, select_all, try_join_all};
+use leasehold::bindings::view;
+use leasehold::{Error, LeaseState, Lost, LostReason};
+use pyo3::prelude::*;
+
+use crate::call::Call;
+use crate::convert::{converted_by_pyo3, duration, optional_duration, to_exception};
+use crate::process::Owned;
+
+#[pyclass(frozen, module = "leasehold._native")]
+#[derive(Debug)]
+pub(crate) struct Lease {
+    /// Never empty. They are released if they are dropped here.
+    leases: Owned<Vec<leasehold::Lease>>,
+    tokens: Vec<(String, u64)>,
+    /// The engine knows the holder by the address of this waker, which therefore must not be reused.
+    _holder: Option<Waker>,
+}
+
+converted_by_pyo3!(Lease);
+
+impl Lease {
+    /// `names` are those that the caller gave, in the order of `leases`.
+    pub(crate) fn new(names: &[String], leases: Vec<leasehold::Lease>, holder: Option<Waker>) -> Self {
+        let tokens =
+            names.iter().zip(&leases).map(|(name, lease)| (name.clone(), lease.token().get())).collect();
+        Self { leases: Owned::new(leases), tokens, _holder: holder }
+    }
+
+    fn read<T>(&self, py: Python<'_>, read: impl FnOnce(&[leasehold::Lease]) -> T) -> Result<T, Lost> {
+        if self.leases.is_inherited() {
+            return Err(Lost::new(LostReason::Forked));
+        }
+        self.leases.get(py).as_deref().map(read).ok_or(Lost::new(LostReason::Released))
+    }
+
+    /// Returns handles that do not release the leases.
+    pub(crate) fn views(&self, py: Python<'_>) -> Result<Vec<leasehold::Lease>, Lost> {
+        self.read(py, |leases| leases.iter().map(view).collect())
+    }
+
+    fn validity(&self, py: Python<'_>) -> Result<(), Lost> {
+        self.read(py, |leases| leases.iter().try_for_each(|lease| lease.check().map(drop)))?
+    }
+}
+
+#[pymethods]
+impl Lease {
+    #[getter]
+    fn tokens(&self) -> Vec<(String, u64)> {
+        self.tokens.clone()
+    }
+
+    #[getter]
+    fn remaining(&self, py: Python<'_>) -> f64 {
+        let shortest = self.read(py, |leases| leases.iter().map(leasehold::Lease::remaining).min());
+        shortest.ok().flatten().unwrap_or_default().as_secs_f64()
+    }
+
+    #[getter]
+    fn state(&self, py: Python<'_>) -> &'static str {
+        let is_endangered = |lease: &leasehold::Lease| lease.state() == LeaseState::Endangered;
+        match self.validity(py).and_then(|()| self.read(py, |leases| leases.iter().any(is_endangered))) {
+            Ok(false) => "held",
+            Ok(true) => "endangered",
+            Err(_) => "lost",
+        }
+    }
+
+    fn check(&self, py: Python<'_>) -> PyResult<()> {
+        self.validity(py).map_err(|lost| to_exception(py, &lost.into()))
+    }
+
+    fn ensure(&self, py: Python<'_>, validity: &Bound<'_, PyAny>) -> PyResult<Call> {
+        let (validity, leases) = (duration(validity)?, self.views(py));
+        Ok(Call::new(async move {
+            try_join_all(leases?.iter().map(|lease| lease.ensure(validity))).await.map(drop)
+        }))
+    }
+
+    /// Returns a call that ends when a lease does.
+    fn lost(&self, py: Python<'_>) -> Call {
+        let leases = self.views(py);
+        Call::new(async move {
+            if let Ok(leases) = leases {
+                select_all(leases.iter().map(|lease| lease.lost().boxed())).await;
+            }
+            Ok(())
+        })
+    }
+
+    /// Releases the leases. It does nothing a second time.
+    #[pyo3(signature = (cooldown=None))]
+    fn release(&self, py: Python<'_>, cooldown: Option<&Bound<'_, PyAny>>) -> PyResult<Call> {
+        let cooldown = optional_duration(cooldown)?.unwrap_or_default();
+        let (is_inherited, leases) = (self.leases.is_inherited(), self.leases.take(py).unwrap_or_default());
+        Ok(Call::new(async move {
+            if is_inherited {
+                return Err(Lost::new(LostReason::Forked).into());
+            }
+            let releases = leases.into_iter().map(|lease| lease.release_with_cooldown(cooldown, ""));
+            let errors = join_all(releases).await.into_iter().filter_map(Result::err);
+            // A loss matters more to the caller than a failed release.
+            errors.min_by_key(|error| !matches!(error, Error::Lost(_))).map_or(Ok(()), Err)
+        }))
+    }
+}

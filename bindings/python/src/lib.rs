@@ -1,0 +1,54 @@
+//! `leasehold._native`: the Rust engine, as the Python package in `../python` uses it.
+//!
+//! Each operation returns a [`call::Call`], which the package waits for on a thread or in an event loop. No future holds
+//! a Python object, so the engine's threads never need the GIL.
+
+// Layers, from top to bottom. A module imports only from those below it.
+mod election;
+mod lock;
+mod once;
+mod sim;
+
+mod lease;
+
+mod client;
+
+mod call;
+
+mod convert;
+mod log;
+
+mod notifier;
+mod process;
+
+use leasehold_fence::{mysql, postgres, sqlite};
+use pyo3::prelude::*;
+
+#[pymodule(name = "_native")]
+fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    process::register_fork_handlers()?;
+    module.add_class::<call::Call>()?;
+    module.add_class::<client::Client>()?;
+    module.add_class::<client::Scope>()?;
+    module.add_class::<election::Election>()?;
+    module.add_class::<election::Term>()?;
+    module.add_class::<lease::Lease>()?;
+    module.add_class::<lock::Lock>()?;
+    module.add_class::<notifier::Notifier>()?;
+    module.add_class::<once::Once>()?;
+    module.add_class::<once::OnceRun>()?;
+    module.add_class::<sim::Sim>()?;
+    module.add_function(wrap_pyfunction!(convert::seconds, module)?)?;
+    module.add_function(wrap_pyfunction!(log::start_logging, module)?)?;
+    module.add_function(wrap_pyfunction!(log::take_log_records, module)?)?;
+    module.add_function(wrap_pyfunction!(process::keep_leases, module)?)?;
+    module.add("VERSION", env!("CARGO_PKG_VERSION"))?;
+    module.add("STALE_TOKEN_CODE", leasehold::Code::STALE_TOKEN.to_string())?;
+    let fences = [
+        ("mysql", (mysql::TABLE, mysql::SHOW_TOKEN)),
+        ("postgres", (postgres::TABLE, postgres::SHOW_TOKEN)),
+        ("sqlite", (sqlite::TABLE, sqlite::SHOW_TOKEN)),
+    ];
+    module.add("FENCE_SQL", std::collections::BTreeMap::from(fences))?;
+    module.add("MYSQL_HIGHEST_TOKEN", mysql::HIGHEST_TOKEN)
+}

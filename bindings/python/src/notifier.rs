@@ -1,0 +1,66 @@
+//! Wakes an event loop from any thread, through a file descriptor and without the GIL.
+
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use pyo3::prelude::*;
+use rustix::event::{EventfdFlags, eventfd};
+
+/// A queue whose descriptor is readable while it has items.
+#[derive(Debug)]
+pub(crate) struct Queue<T> {
+    items: Mutex<Vec<T>>,
+    descriptor: OwnedFd,
+}
+
+impl<T> Queue<T> {
+    pub(crate) fn new() -> std::io::Result<Self> {
+        let descriptor = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
+        Ok(Self { items: Mutex::default(), descriptor })
+    }
+
+    pub(crate) fn descriptor(&self) -> i32 {
+        self.descriptor.as_raw_fd()
+    }
+
+    /// Adds an item, unless the queue has `limit` already.
+    pub(crate) fn push(&self, item: T, limit: usize) {
+        let mut items = self.items.lock().unwrap_or_else(PoisonError::into_inner);
+        let was_empty = items.is_empty();
+        if items.len() < limit {
+            items.push(item);
+        }
+        drop(items);
+        if was_empty {
+            // This fails only if the counter is full, and then it is readable.
+            _ = rustix::io::write(&self.descriptor, &1_u64.to_ne_bytes());
+        }
+    }
+
+    pub(crate) fn take(&self) -> Vec<T> {
+        _ = rustix::io::read(&self.descriptor, &mut [0; 8]);
+        std::mem::take(&mut self.items.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+/// Reports which calls should be polled again.
+#[pyclass(frozen, module = "leasehold._native")]
+#[derive(Debug)]
+pub(crate) struct Notifier(pub(crate) Arc<Queue<u64>>);
+
+#[pymethods]
+impl Notifier {
+    #[new]
+    fn new() -> PyResult<Self> {
+        Ok(Self(Arc::new(Queue::new()?)))
+    }
+
+    fn fileno(&self) -> i32 {
+        self.0.descriptor()
+    }
+
+    /// Returns the keys of the calls that were woken.
+    fn take(&self) -> Vec<u64> {
+        self.0.take()
+    }
+}

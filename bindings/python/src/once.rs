@@ -1,0 +1,118 @@
+//! Jobs that run once. Python runs the job between `begin` and `end`.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use leasehold::bindings::{OnceAttempt, view};
+use leasehold::{Leasehold, Lost, LostReason, OnceOutcome};
+use pyo3::prelude::*;
+
+use crate::call::Call;
+use crate::client::Client;
+use crate::convert::{ToPython, check_name, info, optional_duration};
+use crate::lease::Lease;
+use crate::process::Owned;
+
+#[derive(Debug)]
+struct Description {
+    name: String,
+    period: Option<String>,
+    remember: Option<Duration>,
+    ttl: Option<Duration>,
+    tz: Option<String>,
+    wait: Option<Duration>,
+}
+
+impl Description {
+    fn once(&self, client: &Leasehold) -> leasehold::Once {
+        let Self { name, period, remember, ttl, tz, wait: _ } = self;
+        let once = period.as_ref().map_or_else(|| client.once(name), |period| client.once_per(period, name));
+        let once = remember.iter().fold(once, |once, time| once.remember(*time));
+        tz.iter().fold(ttl.iter().fold(once, |once, ttl| once.ttl(*ttl)), leasehold::Once::tz)
+    }
+}
+
+#[pyclass(frozen, module = "leasehold._native")]
+#[derive(Debug)]
+pub(crate) struct Once {
+    client: Py<Client>,
+    description: Arc<Description>,
+}
+
+#[pymethods]
+impl Once {
+    #[new]
+    #[pyo3(signature = (client, name, period, *, remember=None, ttl=None, tz=None, wait=None))]
+    fn new(
+        client: Bound<'_, Client>,
+        name: String,
+        period: Option<String>,
+        remember: Option<&Bound<'_, PyAny>>,
+        ttl: Option<&Bound<'_, PyAny>>,
+        tz: Option<String>,
+        wait: Option<&Bound<'_, PyAny>>,
+    ) -> PyResult<Self> {
+        check_name(client.py(), &name)?;
+        let (remember, ttl, wait) =
+            (optional_duration(remember)?, optional_duration(ttl)?, optional_duration(wait)?);
+        let description = Arc::new(Description { name, period, remember, ttl, tz, wait });
+        Ok(Self { client: client.unbind(), description })
+    }
+
+    /// The result is a `OnceRun` if the caller should run the job, and otherwise the outcome.
+    fn begin(&self, py: Python<'_>) -> Call {
+        let (connection, description) = (self.client.get().connection(py), self.description.clone());
+        Call::new(async move {
+            let once = description.once(connection.client().await?);
+            let begun = OnceAttempt::begin(once, description.wait).await?;
+            Ok(begun.map_continue(|attempt| OnceRun {
+                name: description.name.clone(),
+                attempt: Owned::new(attempt),
+            }))
+        })
+    }
+
+    fn forget(&self, py: Python<'_>) -> Call {
+        let (connection, description) = (self.client.get().connection(py), self.description.clone());
+        Call::new(async move { description.once(connection.client().await?).forget().await })
+    }
+}
+
+impl ToPython for ControlFlow<OnceOutcome<(), ()>, OnceRun> {
+    fn to_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        match self {
+            Self::Continue(run) => Ok(Py::new(py, run)?.into_any()),
+            Self::Break(OnceOutcome::AlreadyDone { by, age, .. }) => {
+                info(py, "AlreadyDone", (by, age.as_secs_f64()))
+            }
+            Self::Break(OnceOutcome::InProgress(busy)) => info(py, "InProgress", (busy.to_python(py)?,)),
+            Self::Break(OnceOutcome::Ran(_)) => info(py, "Ran", (py.None(),)),
+        }
+    }
+}
+
+/// The right to run a job. If it is dropped, the job counts as not done.
+#[pyclass(frozen, module = "leasehold._native")]
+#[derive(Debug)]
+pub(crate) struct OnceRun {
+    name: String,
+    attempt: Owned<OnceAttempt>,
+}
+
+#[pymethods]
+impl OnceRun {
+    /// A handle to the job's lease, which does not release it when it is dropped.
+    #[getter]
+    fn lease(&self, py: Python<'_>) -> Option<Lease> {
+        let lease = self.attempt.get(py).as_ref().map(|attempt| view(attempt.lease()));
+        lease.map(|lease| Lease::new(std::slice::from_ref(&self.name), vec![lease], None))
+    }
+
+    /// Marks the job as done if it succeeded under a valid lease, and releases the lease.
+    fn end(&self, py: Python<'_>, succeeded: bool) -> Call {
+        let reason = if self.attempt.is_inherited() { LostReason::Forked } else { LostReason::Released };
+        let attempt = self.attempt.take(py).ok_or(Lost::new(reason));
+        Call::new(async move { attempt?.end(succeeded).await })
+    }
+}

@@ -1,0 +1,74 @@
+import os
+import subprocess
+import sys
+import textwrap
+import time
+
+import pytest
+
+import leasehold
+
+TIMEOUT = 60
+
+
+@pytest.fixture(autouse=True)
+def isolated(tmp_path, monkeypatch):
+    """Keeps the user's configuration and default store out of the tests."""
+    for name in [name for name in os.environ if name.startswith("LEASEHOLD_") and "TEST" not in name]:
+        monkeypatch.delenv(name)
+    for name in ["HOME", "XDG_CONFIG_HOME", "XDG_STATE_HOME", "XDG_DATA_HOME", "XDG_RUNTIME_DIR"]:
+        monkeypatch.setenv(name, str(tmp_path))
+
+
+@pytest.fixture
+def url(tmp_path):
+    return f"sqlite:{tmp_path}/locks.db"
+
+
+@pytest.fixture
+def client(url):
+    with leasehold.connect(url) as client:
+        yield client
+
+
+@pytest.fixture
+def other(url):
+    """A second client, which stands for another process."""
+    with leasehold.connect(url) as client:
+        yield client
+
+
+@pytest.fixture
+def python(url):
+    """Starts a script that has `leasehold`, `os`, `sys`, `time` and `URL`, with its output in a pipe."""
+    processes = []
+
+    def start(script, store=url):
+        prelude = f"import leasehold, os, sys, time\nURL = {store!r}\n"
+        command = [sys.executable, "-u", "-c", prelude + textwrap.dedent(script)]
+        processes.append(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+        return processes[-1]
+
+    yield start
+    for process in processes:
+        with process:
+            process.kill()
+
+
+def output(process):
+    """Returns the words that a successful process printed."""
+    text, _ = process.communicate(timeout=TIMEOUT)
+    assert process.returncode == 0, text
+    return text.split()
+
+
+def until(condition):
+    deadline = time.monotonic() + TIMEOUT
+    while not condition():
+        assert time.monotonic() < deadline, "the condition never became true"
+        time.sleep(0.005)
+
+
+def is_free(client, name):
+    snapshot = client.inspect(name)
+    return not snapshot.holders and not snapshot.waiters

@@ -1,0 +1,109 @@
+"""Decorators and jobs that run once."""
+
+import asyncio
+import functools
+
+import pytest
+from conftest import is_free, output
+
+import leasehold
+from leasehold import AlreadyDone, InProgress, Ran
+
+
+def generator():
+    yield
+
+
+async def coroutine():
+    pass
+
+
+async def async_generator():
+    yield
+
+
+def decorators(client):
+    return [client.lock("x"), client.only_one("x"), client.once("x"), client.once_per("daily", "x")]
+
+
+def test_a_job_runs_once_and_a_failure_does_not_count(client, other):
+    job = client.once("report:2025-06-03", remember="3d", ttl="2m")
+    with pytest.raises(ZeroDivisionError):
+        job.run(lambda: 1 / 0)
+    nested = job.run(other.once("report:2025-06-03").run, pytest.fail, "it ran twice")
+    assert isinstance(nested.value, InProgress)
+    assert isinstance(job.run(pytest.fail, "it ran again"), AlreadyDone)
+    assert job.forget()
+    assert job.run(int, "7") == Ran(7)
+
+
+def test_a_daily_job_runs_again_the_next_day(leasehold_sim):
+    job = leasehold_sim.client().once_per("daily", "report", tz="UTC")(lambda: "done")
+    assert job() == Ran("done")
+    assert isinstance(job(), AlreadyDone)
+    leasehold_sim.advance("24h")
+    assert job() == Ran("done")
+
+
+def test_a_job_that_lost_its_lease_is_not_marked(leasehold_sim):
+    def job():
+        leasehold_sim.pause_renewals()
+        leasehold_sim.advance("2m")
+        leasehold_sim.heal()
+
+    with pytest.raises(leasehold.LeaseLost):
+        leasehold_sim.client().once("job", ttl="30s").run(job)
+    assert leasehold_sim.client("b").once("job").run(int) == Ran(0)
+
+
+def test_one_of_five_processes_runs_the_job(python):
+    script = """
+        job = leasehold.connect(URL).once("report")
+        sys.stdin.read()
+        job.run(print, "ran")
+    """
+    processes = [python(script) for _ in range(5)]
+    assert [word for process in processes for word in output(process)] == ["ran"]
+
+
+def test_decorators_hold_the_lock_during_the_call(client, other):
+    def add(a, *, b):
+        assert not is_free(other, "x")
+        return a + b
+
+    assert client.lock("x")(add)(1, b=2) == client.only_one("x")(add)(1, b=2) == 3
+    assert client.lock("x")(add).__name__ == "add"
+    with other.lock("x"):
+        assert client.only_one("x")(add)(1, b=2) is None
+
+
+@pytest.mark.parametrize("function", [generator, coroutine, async_generator])
+def test_a_body_that_would_run_after_the_call_is_refused(client, function):
+    for decorator in decorators(client):
+        for visible in [function, functools.partial(function)]:
+            with pytest.raises(TypeError):
+                decorator(visible)
+        with pytest.raises(TypeError):
+            decorator(lambda: function())()
+    assert client.once("x").run(int) == Ran(0)
+
+
+@pytest.mark.parametrize("function", [generator, async_generator, print])
+def test_async_decorators_take_only_coroutine_functions(leasehold_sim, function):
+    for decorator in decorators(leasehold_sim.aio_client()):
+        with pytest.raises(TypeError):
+            decorator(function)
+
+
+def test_async_decorators_hold_the_lock_while_the_body_runs(url, other):
+    async def body():
+        await asyncio.sleep(0)
+        return is_free(other, "x")
+
+    async def main():
+        async with await leasehold.aio.connect(url) as client:
+            results = [await decorator(body)() for decorator in decorators(client)]
+            assert results == [False, False, Ran(False), Ran(False)]
+            assert isinstance(await client.once("x").run(body), AlreadyDone)
+
+    asyncio.run(main())

@@ -1,0 +1,142 @@
+"""The GIL, signals, forks, greenlets and the interpreter's exit."""
+
+import ctypes
+import os
+import signal
+
+import pytest
+from conftest import TIMEOUT, is_free, output, until
+
+import leasehold
+
+FORKS = {"python": "os.fork", "c": "__import__('ctypes').PyDLL(None).fork"}
+
+
+@pytest.fixture
+def redis_url():
+    """A store in which a lease outlives its process."""
+    return next(url for url in os.environ["LEASEHOLD_TEST_URLS"].split() if url.startswith("redis"))
+
+
+def test_renewal_continues_while_a_thread_holds_the_gil(client, other):
+    with client.lock("x", ttl="2s") as lease:
+        assert ctypes.PyDLL(None).sleep(6) == 0
+        assert other.inspect("x").holders[0].token == lease.check()
+
+
+def test_ctrl_c_interrupts_a_wait(client, python):
+    with client.lock("x"):
+        waiter = python("""
+            import signal
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+            client = leasehold.connect(URL)
+            try:
+                client.lock("x").acquire()
+            except KeyboardInterrupt:
+                print("interrupted")
+            sys.stdin.read()
+        """)
+        until(lambda: client.inspect("x").waiters)
+        waiter.send_signal(signal.SIGINT)
+        assert waiter.stdout.readline() == "interrupted\n"
+        until(lambda: not client.inspect("x").waiters)
+    assert output(waiter) == []
+
+
+@pytest.mark.parametrize("fork", FORKS)
+def test_a_child_uses_the_client_but_not_the_leases_of_its_parent(python, fork):
+    parent = python(f"""
+        client = leasehold.connect(URL)
+        scope = client.scope()
+        lease, dropped = scope.lock("parent").acquire(), client.lock("dropped").acquire()
+        if {FORKS[fork]}() == 0:
+            del dropped
+            for use in [lease.check, lease.release, lambda: lease.ensure(1)]:
+                try:
+                    use()
+                except leasehold.ForkedLease:
+                    print("refused")
+            print(lease.state, scope.lock("parent").try_acquire())
+            with client.lock("child", ttl="2s"):
+                time.sleep(3)
+                print(client.inspect("child").holders[0].pid == os.getpid())
+            sys.exit()
+        print(os.wait()[1], *client.list(), lease.state)
+    """)
+    assert output(parent) == [*["refused"] * 3, "lost", "None", "True", "0", "dropped", "parent", "held"]
+
+
+def test_children_of_a_busy_parent_exclude_each_other(python, tmp_path):
+    """The forks hit the parent's SQLite transactions, and the children outlive the parent's connection."""
+    counter = tmp_path / "counter"
+    counter.write_text("0")
+    parent = python(f"""
+        import pathlib, threading
+        client, counter, stop = leasehold.connect(URL), pathlib.Path({str(counter)!r}), threading.Event()
+        def busy():
+            while not stop.is_set():
+                client.lock("busy").acquire().release()
+        thread = threading.Thread(target=busy)
+        thread.start()
+        for _ in range(12):
+            if os.fork() == 0:
+                for _ in range(20):
+                    with client.lock("counter"):
+                        counter.write_text(str(int(counter.read_text()) + 1))
+                os._exit(0)
+        stop.set()
+        thread.join()
+        client.close()
+        print(*(os.wait()[1] for _ in range(12)))
+    """)
+    assert output(parent) == ["0"] * 12
+    assert counter.read_text() == "240"
+
+
+@pytest.mark.parametrize("patch", ["", "from gevent import monkey; monkey.patch_all()"])
+def test_a_greenlet_that_waits_lets_the_holder_run(python, patch):
+    script = python(f"""
+        {patch}
+        import gevent
+        lock = leasehold.connect(URL).lock("x")
+        def work(name):
+            with lock as lease:
+                print(name, lease.lost.wait(0.05))
+                gevent.sleep(0.05)
+                print(name)
+        gevent.joinall([gevent.spawn(work, name) for name in "ab"], raise_error=True)
+    """)
+    assert output(script) == ["a", "False", "a", "b", "False", "b"]
+
+
+def test_exit_sends_releases(python, redis_url):
+    script = """
+        client = leasehold.connect(URL)
+        kept = client.lock("exit:global", ttl="1h").acquire()
+        client.lock("exit:dropped", ttl="1h").acquire()
+    """
+    assert output(python(script, redis_url)) == []
+    assert leasehold.connect(redis_url).list("exit:") == []
+
+
+def test_exit_leaves_the_lease_of_a_running_thread_and_does_not_wait_for_it(python, redis_url):
+    script = """
+        import threading
+        client = leasehold.connect(URL)
+        lease = client.lock("daemon", ttl="1h").acquire()
+        threading.Thread(target=time.sleep, args=(3600,), daemon=True).start()
+        threading.Thread(target=client.lock("daemon").acquire, daemon=True).start()
+    """
+    assert output(python(script, redis_url)) == []
+    assert not is_free(leasehold.connect(redis_url), "daemon")
+
+
+def test_a_killed_holder_frees_an_embedded_lock(client, python):
+    holder = python("""
+        lease = leasehold.connect(URL).lock("x", ttl="1h").acquire()
+        print("held")
+        sys.stdin.read()
+    """)
+    assert holder.stdout.readline() == "held\n"
+    holder.kill()
+    assert client.lock("x").acquire(TIMEOUT).token

@@ -1,0 +1,23 @@
+//! Runs a command while one server of each store is up. The tests of the language bindings use it.
+
+use std::process::{Command, ExitCode};
+
+use clap::ValueEnum as _;
+use leasehold_harness::BoxError;
+use leasehold_harness::servers::standalone::{Kind, Standalone};
+
+/// Runs a command with the stores' URLs in LEASEHOLD_TEST_URLS, separated by spaces.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    program: String,
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    arguments: Vec<String>,
+}
+
+pub(super) fn run(Arguments { program, arguments }: Arguments) -> Result<ExitCode, BoxError> {
+    let stores = Kind::value_variants().iter().map(|kind| Standalone::open(*kind, 16));
+    let stores: Vec<_> = stores.collect::<Result<_, _>>()?;
+    let urls: Vec<_> = stores.iter().map(Standalone::url).collect();
+    let status = Command::new(program).args(arguments).env("LEASEHOLD_TEST_URLS", urls.join(" ")).status()?;
+    Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}

@@ -1,0 +1,139 @@
+//! The parts that check the Python package.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::Result;
+use crate::command::{CommandLine, Exit};
+use crate::context::Session;
+use crate::servers::on_path;
+use crate::tally::Tally;
+
+const PACKAGE: &str = "bindings/python/python/leasehold";
+const REQUIREMENTS: &str = "bindings/python/requirements.txt";
+/// The selection of the part `build`, whose dependencies are therefore not compiled again.
+const BUILD: &str = "build --workspace --all-features --lib --bins --tests";
+/// Includes a build.
+const TIME_LIMIT: Duration = Duration::from_secs(1800);
+
+/// Lints the package, and tests it with the workspace's own build of the module and the executable.
+pub(super) fn package(session: &mut Session<'_>) -> Result<()> {
+    let (root, target) = (session.context.root(), session.context.target());
+    let (environment, site) = (target.join("python/venv"), target.join("python/site"));
+    if !prepare(session, &environment)? {
+        return Ok(());
+    }
+    if site.exists() {
+        std::fs::remove_dir_all(&site)?;
+    }
+    copy_tree(&root.join(PACKAGE), &site.join("leasehold"))?;
+    std::fs::copy(target.join("debug/libleasehold_python.so"), site.join("leasehold/_native.abi3.so"))?;
+    let python = |args: &str| {
+        let command = python(&environment, args).env("MYPY_CACHE_DIR", text(&target.join("python/mypy")));
+        command.env("PYTHONPATH", text(&site))
+    };
+    for lint in [
+        "-m ruff check --no-cache",
+        "-m ruff format --no-cache --diff",
+        "-m mypy",
+        "-m mypy.stubtest leasehold._native",
+    ] {
+        session.run_checked(&python(lint))?;
+    }
+    let pytest =
+        pytest(session, &environment).args(["-p", "leasehold._pytest_plugin", "-m", "not installed"]);
+    let executable = text(&target.join("debug/leasehold"));
+    run_tests(session, &pytest.env("PYTHONPATH", text(&site)).env("LEASEHOLD_TEST_EXECUTABLE", executable))
+}
+
+/// Installs the package as a user does, in a new environment outside the checkout, and tests that.
+pub(super) fn wheel(session: &mut Session<'_>) -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let environment = directory.path().join("venv");
+    let install = python(&environment, "-m pip install --quiet --config-settings profile=dev .");
+    // Cargo would replace the workspace's executable with one that has fewer features.
+    let install = install.env("CARGO_TARGET_DIR", text(&session.context.target().join("python/cargo")));
+    if prepare(session, &environment)? && session.run_checked(&install)? {
+        let pytest = pytest(session, &environment);
+        run_tests(
+            session,
+            &pytest.env("LEASEHOLD_TEST_EXECUTABLE", text(&environment.join("bin/leasehold"))),
+        )?;
+    }
+    Ok(())
+}
+
+/// Builds the workspace, and installs the pinned tools in a virtual environment. Returns whether all went well.
+fn prepare(session: &mut Session<'_>, environment: &Path) -> Result<bool> {
+    if !on_path("python3") {
+        session.skipped.push("python3 is not installed".to_owned());
+        return Ok(false);
+    }
+    let create = CommandLine::new("python3").args(["-m", "venv", &text(environment)]);
+    let install =
+        python(environment, "-m pip install --quiet --disable-pip-version-check --only-binary=:all:");
+    Ok(session.run_checked(&CommandLine::cargo(BUILD).timeout(TIME_LIMIT))?
+        && (environment.join("bin/pip").exists() || session.run_checked(&create)?)
+        && session.run_checked(&install.args(["--requirement", REQUIREMENTS]))?)
+}
+
+fn python(environment: &Path, args: &str) -> CommandLine {
+    CommandLine::new(&text(&environment.join("bin/python"))).args(args.split(' ')).timeout(TIME_LIMIT)
+}
+
+fn pytest(session: &Session<'_>, environment: &Path) -> CommandLine {
+    let harness: PathBuf = session.context.target().join("debug/leasehold-harness");
+    CommandLine::new(&text(&harness))
+        .args(["with-stores", &text(&environment.join("bin/python"))])
+        .args(["-m", "pytest", "--quiet", "-p", "no:cacheprovider"])
+        .env("PYTHONDONTWRITEBYTECODE", "1")
+        .prepend_path(session.context.tools().bin_dir())
+        .timeout(TIME_LIMIT)
+}
+
+fn run_tests(session: &mut Session<'_>, pytest: &CommandLine) -> Result<()> {
+    let outcome = session.capture(pytest)?;
+    let tally = tally(&outcome.output);
+    session.tally += tally;
+    if outcome.exit != Exit::Success || tally.passed == 0 || tally.skipped > 0 {
+        session.fail(pytest, "", &outcome.output);
+    }
+    Ok(())
+}
+
+/// Reads the counts in pytest's last line.
+fn tally(output: &str) -> Tally {
+    let words: Vec<_> = output.lines().last().unwrap_or_default().split([' ', ',']).collect();
+    let count = |label: &str| {
+        words.windows(2).find(|pair| pair[1] == label).and_then(|pair| pair[0].parse().ok()).unwrap_or(0)
+    };
+    Tally { passed: count("passed"), failed: count("failed"), skipped: count("skipped") }
+}
+
+fn copy_tree(from: &Path, to: &Path) -> Result<()> {
+    std::fs::create_dir_all(to)?;
+    for entry in std::fs::read_dir(from)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            copy_tree(&entry.path(), &to.join(entry.file_name()))?;
+        } else {
+            std::fs::copy(entry.path(), to.join(entry.file_name()))?;
+        }
+    }
+    Ok(())
+}
+
+fn text(path: &Path) -> String {
+    path.display().to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_the_counts_of_pytest() {
+        let counted = tally("1 passed\n2 failed, 30 passed, 4 skipped, 5 deselected in 6.10s\n");
+        assert_eq!(counted, Tally { passed: 30, failed: 2, skipped: 4 });
+    }
+}
