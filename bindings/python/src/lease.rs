@@ -19,14 +19,14 @@ pub(crate) struct Lease {
     leases: Owned<Vec<leasehold::Lease>>,
     tokens: Vec<(String, u64)>,
     /// The engine knows the holder by the address of this waker, which therefore must not be reused.
-    _holder: Option<Waker>,
+    _holder: Waker,
 }
 
 converted_by_pyo3!(Lease);
 
 impl Lease {
     /// `names` are those that the caller gave, in the order of `leases`.
-    pub(crate) fn new(names: &[String], leases: Vec<leasehold::Lease>, holder: Option<Waker>) -> Self {
+    pub(crate) fn new(names: &[String], leases: Vec<leasehold::Lease>, holder: Waker) -> Self {
         let tokens =
             names.iter().zip(&leases).map(|(name, lease)| (name.clone(), lease.token().get())).collect();
         Self { leases: Owned::new(leases), tokens, _holder: holder }
@@ -46,6 +46,15 @@ impl Lease {
 
     fn validity(&self, py: Python<'_>) -> Result<(), Lost> {
         self.read(py, |leases| leases.iter().try_for_each(|lease| lease.check().map(drop)))?
+    }
+}
+
+impl Drop for Lease {
+    /// After `if lock.try_acquire():`, the work would otherwise run without the lock and without a sign of that.
+    fn drop(&mut self) {
+        for lease in self.leases.dropped_value().into_iter().flatten().filter(|lease| lease.check().is_ok()) {
+            tracing::warn!(name = %lease.name(), "a lease was garbage collected, which releases it; keep it in a variable");
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! `leasehold._native`: the Rust engine, as the Python package in `../python` uses it.
 //!
-//! Each operation returns a [`call::Call`], which the package waits for on a thread or in an event loop. No future holds
+//! Each operation returns a `Call`, which the package waits for on a thread or in an event loop. No future holds
 //! a Python object, so the engine's threads never need the GIL.
 
 // Layers, from top to bottom. A module imports only from those below it.

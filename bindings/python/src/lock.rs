@@ -139,7 +139,7 @@ impl Lock {
                 lease?.map(|lease| vec![lease])
             };
             let holder = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
-            Ok(leases.map(|leases| Lease::new(&description.names, leases, Some(holder))))
+            Ok(leases.map(|leases| Lease::new(&description.names, leases, holder)))
         })
     }
 

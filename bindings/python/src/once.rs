@@ -4,14 +4,13 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::bindings::{OnceAttempt, view};
+use leasehold::bindings::OnceAttempt;
 use leasehold::{Leasehold, Lost, LostReason, OnceOutcome};
 use pyo3::prelude::*;
 
 use crate::call::Call;
 use crate::client::Client;
 use crate::convert::{ToPython, check_name, info, optional_duration};
-use crate::lease::Lease;
 use crate::process::Owned;
 
 #[derive(Debug)]
@@ -66,10 +65,7 @@ impl Once {
         Call::new(async move {
             let once = description.once(connection.client().await?);
             let begun = OnceAttempt::begin(once, description.wait).await?;
-            Ok(begun.map_continue(|attempt| OnceRun {
-                name: description.name.clone(),
-                attempt: Owned::new(attempt),
-            }))
+            Ok(begun.map_continue(|attempt| OnceRun { attempt: Owned::new(attempt) }))
         })
     }
 
@@ -96,19 +92,11 @@ impl ToPython for ControlFlow<OnceOutcome<(), ()>, OnceRun> {
 #[pyclass(frozen, module = "leasehold._native")]
 #[derive(Debug)]
 pub(crate) struct OnceRun {
-    name: String,
     attempt: Owned<OnceAttempt>,
 }
 
 #[pymethods]
 impl OnceRun {
-    /// A handle to the job's lease, which does not release it when it is dropped.
-    #[getter]
-    fn lease(&self, py: Python<'_>) -> Option<Lease> {
-        let lease = self.attempt.get(py).as_ref().map(|attempt| view(attempt.lease()));
-        lease.map(|lease| Lease::new(std::slice::from_ref(&self.name), vec![lease], None))
-    }
-
     /// Marks the job as done if it succeeded under a valid lease, and releases the lease.
     fn end(&self, py: Python<'_>, succeeded: bool) -> Call {
         let reason = if self.attempt.is_inherited() { LostReason::Forked } else { LostReason::Released };

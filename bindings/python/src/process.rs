@@ -60,6 +60,14 @@ impl<T> Owned<T> {
         if self.is_inherited() { None } else { self.get(py).take() }
     }
 
+    /// Returns the value, if dropping this will drop it.
+    pub(crate) fn dropped_value(&mut self) -> Option<&T> {
+        if self.is_inherited() || KEEP_LEASES.load(Ordering::SeqCst) {
+            return None;
+        }
+        self.value.get_mut().unwrap_or_else(PoisonError::into_inner).as_ref()
+    }
+
     pub(crate) fn is_inherited(&self) -> bool {
         !self.process.is_this()
     }
@@ -67,7 +75,7 @@ impl<T> Owned<T> {
 
 impl<T> Drop for Owned<T> {
     fn drop(&mut self) {
-        if self.is_inherited() || KEEP_LEASES.load(Ordering::SeqCst) {
+        if self.dropped_value().is_none() {
             std::mem::forget(std::mem::take(&mut self.value));
         }
     }

@@ -65,9 +65,10 @@ def test_another_thread_may_release_a_lease_or_leave_its_block(client):
     assert is_free(client, "x")
 
 
-def test_a_dropped_lease_is_released(client):
-    client.lock("x").acquire()
-    until(lambda: is_free(client, "x"))
+def test_a_dropped_lease_is_released_with_a_warning(client, caplog):
+    client.lock("dropped").acquire()
+    until(lambda: is_free(client, "dropped"))
+    until(lambda: "keep it in a variable name=dropped" in caplog.text)
 
 
 def test_releasing_inside_the_block_and_with_a_cooldown(client):

@@ -56,11 +56,6 @@ impl OnceAttempt {
         Ok(once.begin(wait).await?.map_continue(|(slot, run)| Self { once, slot, run }))
     }
 
-    /// Returns the job's lease.
-    pub fn lease(&self) -> &Lease {
-        self.run.lease()
-    }
-
     /// Marks a successful job as done, and releases its lock. Fails if the lease was lost.
     pub async fn end(self, succeeded: bool) -> Result<()> {
         self.run.check()?;

@@ -48,6 +48,8 @@ pub(crate) struct Context {
     renews_natively: AtomicBool,
     blocking: Arc<Lender<Blocking>>,
     nonblocking: Arc<Lender<NonBlocking>>,
+    /// The store's name, for replies that outlive their call.
+    label: Arc<str>,
     /// Whether connections are plain sockets, without TLS or a custom dialer.
     has_plain_sockets: bool,
     latest_scan: LatestScan,
@@ -68,6 +70,7 @@ impl Context {
             Router::new(&settings, dialer, quorum.clone(), &clock, waiters.clone()).map_err(to_error)?;
         Ok(Self {
             has_plain_sockets: dialer.0.is_none() && !settings.topology.is_encrypted(),
+            label: settings.label.as_str().into(),
             settings,
             router,
             quorum,

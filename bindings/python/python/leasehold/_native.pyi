@@ -91,8 +91,6 @@ class Lock:
 
 @final
 class OnceRun:
-    @property
-    def lease(self) -> Lease | None: ...
     def end(self, succeeded: bool) -> Call[None]: ...
 
 @final

@@ -113,7 +113,7 @@ impl Direct for Context {
     fn start_claim(&self, claim: &Claim) -> Option<DirectReply<(Grant, ServerTime)>> {
         let keys = self.direct_keys(claim)?;
         let reply = self.start_direct(&CLAIM_FREE, &|_| claim_call(claim, &keys))?;
-        let (claim, label) = (claim.clone(), self.settings.label.clone());
+        let (claim, label) = (claim.clone(), self.label.clone());
         Some(Box::pin(async move {
             let grant = reply.await?.and_then(|value| parse_grant(&claim, &keys, value));
             Some(grant.map_err(|failure| failure.into_error(Op::Claim, Some(&claim.name), &label)))
@@ -123,7 +123,7 @@ impl Direct for Context {
     fn start_release(&self, name: &LockName, id: ClaimId) -> Option<DirectReply<Release>> {
         let keys = self.keys(name).ok()?;
         let reply = self.start_direct(&RELEASE, &|rule| release_call(&keys, id, rule))?;
-        let (name, label) = (name.clone(), self.settings.label.clone());
+        let (name, label) = (name.clone(), self.label.clone());
         Some(Box::pin(async move {
             let release = reply.await?.and_then(parse_release);
             Some(release.map_err(|failure| failure.into_error(Op::Release, Some(&name), &label)))

@@ -81,12 +81,15 @@ async fn with_local_waiters(waits: usize) -> (Leasehold, Lease, Vec<JoinHandle<R
     let first = other.lock("x").acquire().await.unwrap();
     let lock = client.lock("x").ttl(ms(30_000));
     let mut waiters = Vec::new();
+    // A claim reserves tokens for a handoff only if other tasks have queued before it is sent.
+    let resume = block_engine(&client).await;
     for _ in 0..=waits {
         let lock = lock.clone();
         waiters.push(tokio::spawn(async move { lock.acquire().await }));
         // Make the tasks queue in spawn order.
         tokio::task::yield_now().await;
     }
+    resume.await;
     flush_engine(&client).await;
     first.release().await.unwrap();
     let lease = waiters.remove(0).await.unwrap().unwrap();
