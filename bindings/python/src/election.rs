@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use leasehold::bindings::next_term;
-use leasehold::{Lost, LostReason};
 use pyo3::prelude::*;
 
 use crate::call::Call;
@@ -56,29 +55,21 @@ pub(crate) struct Term {
 
 converted_by_pyo3!(Term);
 
-impl Term {
-    fn read<T>(&self, py: Python<'_>, read: impl FnOnce(&leasehold::Term) -> T) -> Result<T, Lost> {
-        if self.term.is_inherited() {
-            return Err(Lost::new(LostReason::Forked));
-        }
-        self.term.get(py).as_ref().map(read).ok_or(Lost::new(LostReason::Released))
-    }
-}
-
 #[pymethods]
 impl Term {
     #[getter]
     fn leading(&self, py: Python<'_>) -> bool {
-        self.read(py, |term| term.check().is_ok() && !term.cancelled().is_cancelled()).unwrap_or(false)
+        self.term.read(py, |term| term.check().is_ok() && !term.cancelled().is_cancelled()).unwrap_or(false)
     }
 
     #[getter]
     fn remaining(&self, py: Python<'_>) -> f64 {
-        self.read(py, leasehold::Term::remaining).unwrap_or_default().as_secs_f64()
+        self.term.read(py, leasehold::Term::remaining).unwrap_or_default().as_secs_f64()
     }
 
     fn check(&self, py: Python<'_>) -> PyResult<()> {
-        self.read(py, leasehold::Term::check)
+        self.term
+            .read(py, leasehold::Term::check)
             .flatten()
             .map(drop)
             .map_err(|lost| to_exception(py, &lost.into()))
@@ -86,7 +77,7 @@ impl Term {
 
     /// Returns a call that ends when the leader should stop.
     fn ending(&self, py: Python<'_>) -> Call {
-        let cancelled = self.read(py, leasehold::Term::cancelled);
+        let cancelled = self.term.read(py, leasehold::Term::cancelled);
         Call::new(async move {
             if let Ok(cancelled) = cancelled {
                 cancelled.cancelled().await;

@@ -32,20 +32,13 @@ impl Lease {
         Self { leases: Owned::new(leases), tokens, _holder: holder }
     }
 
-    fn read<T>(&self, py: Python<'_>, read: impl FnOnce(&[leasehold::Lease]) -> T) -> Result<T, Lost> {
-        if self.leases.is_inherited() {
-            return Err(Lost::new(LostReason::Forked));
-        }
-        self.leases.get(py).as_deref().map(read).ok_or(Lost::new(LostReason::Released))
-    }
-
     /// Returns handles that do not release the leases.
     pub(crate) fn views(&self, py: Python<'_>) -> Result<Vec<leasehold::Lease>, Lost> {
-        self.read(py, |leases| leases.iter().map(view).collect())
+        self.leases.read(py, |leases| leases.iter().map(view).collect())
     }
 
     fn validity(&self, py: Python<'_>) -> Result<(), Lost> {
-        self.read(py, |leases| leases.iter().try_for_each(|lease| lease.check().map(drop)))?
+        self.leases.read(py, |leases| leases.iter().try_for_each(|lease| lease.check().map(drop)))?
     }
 }
 
@@ -67,14 +60,15 @@ impl Lease {
 
     #[getter]
     fn remaining(&self, py: Python<'_>) -> f64 {
-        let shortest = self.read(py, |leases| leases.iter().map(leasehold::Lease::remaining).min());
+        let shortest = self.leases.read(py, |leases| leases.iter().map(leasehold::Lease::remaining).min());
         shortest.ok().flatten().unwrap_or_default().as_secs_f64()
     }
 
     #[getter]
     fn state(&self, py: Python<'_>) -> &'static str {
         let is_endangered = |lease: &leasehold::Lease| lease.state() == LeaseState::Endangered;
-        match self.validity(py).and_then(|()| self.read(py, |leases| leases.iter().any(is_endangered))) {
+        match self.validity(py).and_then(|()| self.leases.read(py, |leases| leases.iter().any(is_endangered)))
+        {
             Ok(false) => "held",
             Ok(true) => "endangered",
             Err(_) => "lost",

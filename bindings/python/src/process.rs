@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use leasehold::bindings::{ForkPause, Process};
+use leasehold::{Lost, LostReason};
 use pyo3::prelude::*;
 
 static KEEP_LEASES: AtomicBool = AtomicBool::new(false);
@@ -53,6 +54,14 @@ impl<T> Owned<T> {
     /// locked at a fork.
     pub(crate) fn get(&self, _gil: Python<'_>) -> MutexGuard<'_, Option<T>> {
         self.value.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reads a value that stands for a lease. Fails if it has been taken or belongs to another process.
+    pub(crate) fn read<R>(&self, py: Python<'_>, read: impl FnOnce(&T) -> R) -> Result<R, Lost> {
+        if self.is_inherited() {
+            return Err(Lost::new(LostReason::Forked));
+        }
+        self.get(py).as_ref().map(read).ok_or(Lost::new(LostReason::Released))
     }
 
     /// Takes the value, unless it has been taken or belongs to another process.

@@ -70,29 +70,48 @@ class LeaseSet(_Held, _base.HeldMany):
 
 
 _L = TypeVar("_L", bound=_Held)
+_E = TypeVar("_E", bound=_Held | None)
 
 
-def _end(lease: _Held | None, body_error: BaseException | None) -> None:
-    try:
-        if lease is not None:
-            lease.release()
-    except LeaseholdError as failure:
-        _base.report_end(failure, body_error)
+class _ContextManager(Generic[_E]):
+    """Holds what `_enter` returns for the length of a `with` block."""
+
+    __slots__ = ("_entered",)
+
+    def __init__(self) -> None:
+        self._entered: _base.Entered[_Held | None] = _base.Entered()
+
+    def _enter(self) -> _E:
+        raise NotImplementedError
+
+    def __enter__(self) -> _E:
+        lease = self._enter()
+        self._entered.push(caller(), lease)
+        return lease
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        try:
+            if (lease := self._entered.pop(caller())) is not None:
+                lease.release()
+        except LeaseholdError as failure:
+            _base.report_end(failure, error)
 
 
-class Lock(Generic[_L]):
+class Lock(_ContextManager[_L]):
     """The description of a lock. It does nothing until it is acquired, and threads may share it.
 
     Use it in a `with` statement or as a decorator. Leaving the block raises `LeaseLost` if the lease was lost, unless
     the body raised. A lock is not re-entrant, except in a `Scope`.
     """
 
-    __slots__ = ("_entered", "_native", "_wrap")
+    __slots__ = ("_native", "_wrap")
 
     def __init__(self, native: _native.Lock, wrap: Callable[[_native.Lease], _L]) -> None:
+        super().__init__()
         self._native = native
         self._wrap = wrap
-        self._entered: _base.Entered[_L] = _base.Entered()
 
     def acquire(self, wait: Duration | None = None) -> _L:
         """Waits for the lock, by default as long as its own `wait`. Keep the lease: it is released when it is dropped.
@@ -117,15 +136,8 @@ class Lock(Generic[_L]):
         """Returns a context manager that gives `None` if the store is unreachable. The block then runs unprotected."""
         return OptionalLock(self._native.acquire_or_fail_open, self._wrap)
 
-    def __enter__(self) -> _L:
-        lease = self.acquire()
-        self._entered.push(caller(), lease)
-        return lease
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
-    ) -> None:
-        _end(self._entered.pop(caller()), error)
+    def _enter(self) -> _L:
+        return self.acquire()
 
     def __call__(self, function: Callable[_P, _R]) -> Callable[_P, _R]:
         """Decorates a function, so that each call holds the lock."""
@@ -139,23 +151,16 @@ class Lock(Generic[_L]):
         return locked
 
 
-class OptionalLock(Generic[_L]):
+class OptionalLock(_ContextManager[_L | None]):
     """A context manager whose block runs with a lease or with `None`."""
 
     def __init__(
         self, start: Callable[[], _native.Call[_native.Lease | None]], wrap: Callable[[_native.Lease], _L]
     ) -> None:
+        super().__init__()
         self._start = start
         self._wrap = wrap
-        self._entered: _base.Entered[_L | None] = _base.Entered()
 
-    def __enter__(self) -> _L | None:
-        native = wait_for(self._start())
-        lease = None if native is None else self._wrap(native)
-        self._entered.push(caller(), lease)
-        return lease
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
-    ) -> None:
-        _end(self._entered.pop(caller()), error)
+    def _enter(self) -> _L | None:
+        lease = wait_for(self._start())
+        return None if lease is None else self._wrap(lease)

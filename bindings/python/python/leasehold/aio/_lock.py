@@ -67,6 +67,7 @@ class LeaseSet(_Held, _base.HeldMany):
 
 
 _L = TypeVar("_L", bound=_Held)
+_E = TypeVar("_E", bound=_Held | None)
 
 
 class _Block:
@@ -104,18 +105,40 @@ class _Block:
             _base.report_end(failure, body_error)
 
 
-class Lock(Generic[_L]):
-    """The description of a lock, as `leasehold.Lock` is. Use it with `async with`, or to decorate an `async def`."""
+class _ContextManager(Generic[_E]):
+    """Holds what `_enter` returns for the length of an `async with` block."""
 
-    __slots__ = ("_entered", "_native", "_on_lost", "_wrap")
+    __slots__ = ("_entered", "_on_lost")
 
-    def __init__(self, native: _native.Lock, wrap: Callable[[_native.Lease], _L], on_lost: OnLost) -> None:
+    def __init__(self, on_lost: OnLost) -> None:
         if on_lost not in _ON_LOST:
             raise ValueError(f"on_lost must be 'raise' or 'cancel', not {on_lost!r}")
-        self._native = native
-        self._wrap = wrap
         self._on_lost: OnLost = on_lost
         self._entered: _base.Entered[_Block] = _base.Entered()
+
+    async def _enter(self) -> _E:
+        raise NotImplementedError
+
+    async def __aenter__(self) -> _E:
+        lease = await self._enter()
+        self._entered.push(asyncio.current_task(), _Block(lease, self._on_lost))
+        return lease
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        await self._entered.pop(asyncio.current_task()).end(error)
+
+
+class Lock(_ContextManager[_L]):
+    """The description of a lock, as `leasehold.Lock` is. Use it with `async with`, or to decorate an `async def`."""
+
+    __slots__ = ("_native", "_wrap")
+
+    def __init__(self, native: _native.Lock, wrap: Callable[[_native.Lease], _L], on_lost: OnLost) -> None:
+        super().__init__(on_lost)
+        self._native = native
+        self._wrap = wrap
 
     async def acquire(self, wait: Duration | None = None) -> _L:
         """Waits for the lock, as `leasehold.Lock.acquire` does."""
@@ -134,15 +157,8 @@ class Lock(Generic[_L]):
         """Returns a context manager that gives `None` if the store is unreachable. The block then runs unprotected."""
         return OptionalLock(self._native.acquire_or_fail_open, self._wrap, self._on_lost)
 
-    async def __aenter__(self) -> _L:
-        lease = await self.acquire()
-        self._entered.push(asyncio.current_task(), _Block(lease, self._on_lost))
-        return lease
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
-    ) -> None:
-        await self._entered.pop(asyncio.current_task()).end(error)
+    async def _enter(self) -> _L:
+        return await self.acquire()
 
     def __call__(self, function: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, _R]]:
         """Decorates an `async def`, so that each call holds the lock."""
@@ -156,7 +172,7 @@ class Lock(Generic[_L]):
         return locked
 
 
-class OptionalLock(Generic[_L]):
+class OptionalLock(_ContextManager[_L | None]):
     """A context manager whose block runs with a lease or with `None`."""
 
     def __init__(
@@ -165,18 +181,10 @@ class OptionalLock(Generic[_L]):
         wrap: Callable[[_native.Lease], _L],
         on_lost: OnLost,
     ) -> None:
+        super().__init__(on_lost)
         self._start = start
         self._wrap = wrap
-        self._on_lost: OnLost = on_lost
-        self._entered: _base.Entered[_Block] = _base.Entered()
 
-    async def __aenter__(self) -> _L | None:
-        native = await wait_for(self._start())
-        lease = None if native is None else self._wrap(native)
-        self._entered.push(asyncio.current_task(), _Block(lease, self._on_lost))
-        return lease
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
-    ) -> None:
-        await self._entered.pop(asyncio.current_task()).end(error)
+    async def _enter(self) -> _L | None:
+        lease = await wait_for(self._start())
+        return None if lease is None else self._wrap(lease)
