@@ -69,16 +69,16 @@ impl Context {
             }
         };
         let mut results: Vec<Option<Result<Renewal>>> = vec![None; batch.len()];
-        let (plain, queued): (Vec<usize>, Vec<usize>) =
+        let (mut plain, mut queued): (Vec<usize>, Vec<usize>) =
             (0..batch.len()).partition(|at| is_plain(&batch[*at].claim));
-        self.renew_groups(rule, batch, &plain, &queued, &mut results).await;
-        // After an upgrade or downgrade, a lease may not be stored where its claim suggests, so try the other
-        // script.
-        let unresolved = |indices: Vec<usize>| -> Vec<usize> {
-            indices.into_iter().filter(|at| results[*at].is_none()).collect()
-        };
-        let (plain, queued) = (unresolved(plain), unresolved(queued));
-        self.renew_groups(rule, batch, &queued, &plain, &mut results).await;
+        // An upgrade or downgrade changes the form in which a lease is stored, possibly between two of these calls.
+        // Each script refers to the other only for the form that the other one handles, so this ends.
+        while !(plain.is_empty() && queued.is_empty()) {
+            self.renew_groups(rule, batch, &plain, &queued, &mut results).await;
+            std::mem::swap(&mut plain, &mut queued);
+            plain.retain(|at| results[*at].is_none());
+            queued.retain(|at| results[*at].is_none());
+        }
         results.into_iter().map(|reply| reply.unwrap_or(Ok(Renewal::Lost))).collect()
     }
 

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use leasehold_core::{Claim, Release, ReleaseMode, Store};
+use leasehold_harness::faults::proxy::{Fault, Mode, Proxy};
 
 use crate::faults::*;
 
@@ -35,6 +36,26 @@ async fn deleted_lease_is_lost_and_tokens_rise() {
             let _: () = command(&server, &["FLUSHALL"]);
         }
     }
+}
+
+#[tokio::test]
+async fn downgrade_between_the_requests_of_a_renewal_is_not_a_loss() {
+    let server = server!();
+    let proxy = Proxy::start(server.running().address(), 1).unwrap();
+    let renewer =
+        RedisStore::open(&format!("redis://{}?timeout=30s", proxy.address()).parse().unwrap()).unwrap();
+    let (store, writer) = (store(&server, ""), claim("x"));
+    let token = granted(&store, &writer).await;
+    let reader = Claim { share: LockMode::SHARED, reshape: 1, succeeds: Some(writer.id), ..writer };
+    // This connects, and loads the scripts for both forms.
+    assert_renewed(&renewer, &reader, token).await;
+    proxy.fail_at_request(1, Fault::Freeze);
+    let downgrade = async {
+        wait_until("the second request is held back", || !proxy.has_pending_fault()).await;
+        granted(&store, &reader).await;
+        proxy.set(Mode::Pass);
+    };
+    tokio::join!(assert_renewed(&renewer, &reader, token), downgrade);
 }
 
 #[tokio::test]
