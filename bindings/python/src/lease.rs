@@ -79,6 +79,19 @@ impl Lease {
         self.validity(py).map_err(|lost| to_exception(py, &lost.into()))
     }
 
+    #[getter]
+    fn deadline(&self, py: Python<'_>) -> Option<f64> {
+        let first = self.leases.read(py, |leases| leases.iter().filter_map(leasehold::Lease::deadline).min());
+        first.ok().flatten().map(|left| left.as_secs_f64())
+    }
+
+    fn set_deadline(&self, py: Python<'_>, after: Option<&Bound<'_, PyAny>>) -> PyResult<()> {
+        let after = optional_duration(after)?;
+        let set =
+            self.leases.read(py, |leases| leases.iter().try_for_each(|lease| lease.set_deadline(after)));
+        set.unwrap_or_else(|lost| Err(lost.into())).map_err(|error| to_exception(py, &error))
+    }
+
     fn ensure(&self, py: Python<'_>, validity: &Bound<'_, PyAny>) -> PyResult<Call> {
         let (validity, leases) = (duration(validity)?, self.views(py));
         Ok(Call::new(async move {

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::task::Waker;
 use std::time::Duration;
 
 use leasehold::bindings::OnceAttempt;
@@ -10,7 +11,8 @@ use pyo3::prelude::*;
 
 use crate::call::Call;
 use crate::client::Client;
-use crate::convert::{ToPython, check_name, info, optional_duration};
+use crate::convert::{ToPython, check_name, info, optional_duration, to_exception};
+use crate::lease::Lease;
 use crate::process::Owned;
 
 #[derive(Debug)]
@@ -97,6 +99,13 @@ pub(crate) struct OnceRun {
 
 #[pymethods]
 impl OnceRun {
+    /// Returns a handle that does not release the lease.
+    fn lease(&self, py: Python<'_>) -> PyResult<Lease> {
+        let lease =
+            self.attempt.read(py, OnceAttempt::lease).map_err(|lost| to_exception(py, &lost.into()))?;
+        Ok(Lease::new(&[lease.name().to_string()], vec![lease], Waker::noop().clone()))
+    }
+
     /// Marks the job as done if it succeeded under a valid lease, and releases the lease.
     fn end(&self, py: Python<'_>, succeeded: bool) -> Call {
         let reason = if self.attempt.is_inherited() { LostReason::Forked } else { LostReason::Released };

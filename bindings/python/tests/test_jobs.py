@@ -107,3 +107,11 @@ def test_async_decorators_hold_the_lock_while_the_body_runs(url, other):
             assert isinstance(await client.once("x").run(body), AlreadyDone)
 
     asyncio.run(main())
+
+
+def test_a_job_can_read_its_lease(client):
+    outcome = client.once("job").run_with_lease(lambda lease: (lease, lease.check(), client.inspect(lease.name)))
+    lease, token, snapshot = outcome.value
+    assert [holder.token for holder in snapshot.holders] == [token]
+    assert lease.state == "lost"
+    assert isinstance(client.once("job").run_with_lease(print), leasehold.AlreadyDone)

@@ -210,3 +210,16 @@ def test_a_leader_stops_when_it_is_cut_off(leasehold_sim):
     assert not term.leading
     with pytest.raises(leasehold.LeaseLost):
         term.check()
+
+
+def test_a_lease_is_released_at_its_deadline(client, other):
+    lease = client.lock("x").acquire()
+    assert lease.deadline is None
+    lease.set_deadline("14d")
+    assert 13 * 86400 < lease.deadline <= 14 * 86400
+    lease.set_deadline(None)
+    assert lease.deadline is None
+    lease.set_deadline(0.001)
+    with other.lock("x", wait="20s"), pytest.raises(leasehold.LeaseLost) as lost:
+        lease.set_deadline("1h")
+    assert lost.value.reason == "held_too_long"

@@ -56,6 +56,11 @@ impl OnceAttempt {
         Ok(once.begin(wait).await?.map_continue(|(slot, run)| Self { once, slot, run }))
     }
 
+    /// Returns a handle to the job's lease, which does not release it when it is dropped.
+    pub fn lease(&self) -> Lease {
+        self.run.lease().view()
+    }
+
     /// Marks a successful job as done, and releases its lock. Fails if the lease was lost.
     pub async fn end(self, succeeded: bool) -> Result<()> {
         self.run.check()?;

@@ -192,6 +192,12 @@ impl Client {
         self.settings.expiry.watch(shared);
     }
 
+    /// Makes the timers notice a lease's new deadline.
+    pub(crate) fn deadline_moved(&self, shared: &Arc<LeaseInner>) -> Result<()> {
+        self.settings.expiry.reschedule(shared);
+        self.send(Command::Recheck(vec![shared.clone()]))
+    }
+
     pub(crate) fn next_seq(&self) -> u64 {
         self.seq.fetch_add(1, Ordering::Relaxed)
     }

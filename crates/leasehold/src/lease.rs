@@ -2,6 +2,7 @@
 
 pub(crate) mod acquire;
 mod admin;
+mod deadline;
 pub(crate) mod refcount;
 pub(crate) mod set;
 pub(crate) mod span;
@@ -156,8 +157,9 @@ impl Lease {
         self.shared.ttl()
     }
 
-    /// Returns the time until expiry if no further renewal succeeds, or zero if the lease is lost. Uses the
-    /// boot clock, which keeps running while the machine is suspended.
+    /// Returns the time until expiry if no further renewal succeeds, or until the [deadline](Self::set_deadline) if that
+    /// is earlier, or zero if the lease is lost. Uses the boot clock, which keeps running while the machine is
+    /// suspended.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.shared.remaining()
@@ -189,7 +191,7 @@ impl Lease {
     /// - [`Error::Lost`](crate::Error::Lost) if the lease is lost.
     /// - [`Error::Store`](crate::Error::Store) if the renewal failed. The lease is still valid for
     ///   [`remaining`](Self::remaining).
-    /// - [`Error::Config`](crate::Error::Config) if the TTL is too short for `min_validity`.
+    /// - [`Error::Config`](crate::Error::Config) if the TTL or the deadline is too short for `min_validity`.
     ///
     /// # Cancel safety
     ///
@@ -198,6 +200,11 @@ impl Lease {
         self.check()?;
         if self.remaining() >= min_validity {
             return Ok(());
+        }
+        if let Some(left) = self.deadline().filter(|left| *left < min_validity) {
+            let message =
+                format!("cannot ensure {min_validity:?} of validity: the deadline is in {left:.1?}");
+            return Err(ConfigError::new(message).help("move the lease's deadline first").into());
         }
         let (reply, response) = oneshot::channel();
         self.client.send(Command::Ensure { lease: self.shared.clone(), reply })?;

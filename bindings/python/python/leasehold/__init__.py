@@ -12,7 +12,7 @@
 """
 
 from leasehold import aio
-from leasehold._base import Duration, LockOptions
+from leasehold._base import Duration, JobLease, LockOptions
 from leasehold._fence import fence, fence_table
 from leasehold._native import VERSION
 from leasehold._sync.client import Client, RwLock, Scope, connect
@@ -47,6 +47,7 @@ __all__ = [
     "ForkedLease",
     "Holder",
     "InProgress",
+    "JobLease",
     "Lease",
     "LeaseLost",
     "LeaseSet",

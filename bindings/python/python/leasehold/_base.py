@@ -94,6 +94,18 @@ class Held:
         """``endangered`` while renewals fail, and ``lost`` once the lease has ended for any reason."""
         return self._native.state
 
+    @property
+    def deadline(self) -> float | None:
+        """The seconds until the lease is released, if `set_deadline` has set that."""
+        return self._native.deadline
+
+    def set_deadline(self, after: Duration | None) -> None:
+        """Releases the lease this long from now, even if its holder is still working. It is renewed until then.
+
+        A later call moves the deadline, and `None` removes it. Raises `LeaseLost` if the lease has ended.
+        """
+        self._native.set_deadline(after)
+
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {dict(self._native.tokens)} {self.state}>"
 
@@ -117,6 +129,12 @@ class HeldOne(Held):
         """Returns the token, or raises `LeaseLost`. It reads only the local clock, so call it before each write."""
         self._native.check()
         return self.token
+
+
+class JobLease(HeldOne):
+    """The lease under which a `Once` runs its job. The `Once` releases it."""
+
+    __slots__ = ()
 
 
 class HeldMany(Held):

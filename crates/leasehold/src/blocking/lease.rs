@@ -43,6 +43,8 @@ impl Lease {
         look remaining() -> Duration;
         look state() -> LeaseState;
         look cancelled() -> CancellationToken;
+        look deadline() -> Option<Duration>;
+        call set_deadline(after: Option<Duration>) -> Result<()>;
         look share() -> LockMode;
         change upgrade() -> Result<Token>;
         change upgrade_within(timeout: Duration) -> Result<Token>;

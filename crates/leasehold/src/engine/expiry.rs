@@ -52,8 +52,19 @@ impl ExpiryTimer {
             let thread = std::thread::Builder::new().name("leasehold-timer".to_owned());
             state.started = thread.spawn(move || timer.run(&clock)).is_ok();
         }
-        if state.next_scan.is_none_or(|next| lease.until() < next) {
-            state.next_scan = Some(lease.until());
+        self.scan_by(&mut state, lease.valid_until());
+    }
+
+    /// Takes note of a lease's new deadline.
+    pub(crate) fn reschedule(&self, lease: &LeaseInner) {
+        if lease.is_listened_to() {
+            self.scan_by(&mut self.state(), lease.valid_until());
+        }
+    }
+
+    fn scan_by(&self, state: &mut State, at: BootTime) {
+        if state.next_scan.is_none_or(|next| at < next) {
+            state.next_scan = Some(at);
             self.changed.notify_one();
         }
     }
@@ -90,7 +101,7 @@ impl State {
         let (mut expired, mut next) = (Vec::new(), None::<BootTime>);
         self.leases.retain(|lease| {
             let Some(lease) = lease.upgrade() else { return false };
-            let until = lease.until();
+            let until = lease.valid_until();
             if until <= now {
                 expired.push(lease);
                 return false;

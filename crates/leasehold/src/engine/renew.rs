@@ -187,9 +187,13 @@ impl Entry {
         extended.unwrap_or_else(|| self.lease.extend(until))
     }
 
-    /// Returns the time of the next renewal, or the end of the maximum hold time if that is earlier.
+    /// Returns `at`, or the lease's deadline or the end of its maximum hold time if one is earlier.
+    fn limit(&self, at: BootTime) -> BootTime {
+        [self.lease.max_hold_end(), self.lease.deadline()].into_iter().flatten().fold(at, BootTime::min)
+    }
+
     fn next_check(&self) -> BootTime {
-        self.lease.max_hold_end().map_or(self.renew_at, |end| end.min(self.renew_at))
+        self.limit(self.renew_at)
     }
 }
 

@@ -57,14 +57,14 @@ pub(crate) async fn expire_remaining(engine: &Rc<Engine>) {
             let (name, token, remaining) = (lease.name.clone(), lease.token(), lease.remaining());
             engine.emit(&Event::Endangered { name, token, remaining });
         }
-        ends.insert((lease.until(), lease.id), lease);
+        ends.insert((lease.valid_until(), lease.id), lease);
     }
     while let Some(((end, id), lease)) = ends.pop_first() {
         // A lease that has already ended is not waited for.
-        engine.clock.sleep_until(end.min(lease.until())).await;
-        if engine.clock.now() < lease.until() {
+        engine.clock.sleep_until(end.min(lease.valid_until())).await;
+        if engine.clock.now() < lease.valid_until() {
             // A renewal that was in flight has extended it.
-            ends.insert((lease.until(), id), lease);
+            ends.insert((lease.valid_until(), id), lease);
         } else if lease.reason().is_none() {
             renew::lose(engine, &lease, LostReason::Expired);
         }

@@ -1,5 +1,6 @@
 //! The state that a lease shares with the engine: its expiry and its status.
 
+mod deadline;
 pub(crate) mod heartbeat;
 mod mode;
 pub(crate) mod status;
@@ -15,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::engine::deadlock::nesting::{Caller, Nesting, TaskId};
 use crate::engine::options::AcquireOptions;
+use crate::engine::state::deadline::Deadline;
 use crate::engine::state::heartbeat::Heartbeat;
 use crate::engine::state::mode::ModeState;
 use crate::engine::state::status::{LeaseState, PendingNotification, Status, StatusCell};
@@ -60,6 +62,7 @@ struct Extras {
     /// The scope and runs that enclosed the acquire.
     nesting: OnceLock<Arc<Nesting>>,
     mode_state: OnceLock<ModeState>,
+    deadline: Deadline,
 }
 
 /// The progress of an acquire of several locks, which this lease is part of.
@@ -162,8 +165,30 @@ impl LeaseInner {
         BootTime::from_nanos(self.until.load(Ordering::SeqCst))
     }
 
+    /// Returns the expiry, or the deadline if that is earlier.
+    pub(crate) fn valid_until(&self) -> BootTime {
+        let until = self.until();
+        self.deadline().map_or(until, |deadline| deadline.min(until))
+    }
+
     pub(crate) fn remaining(&self) -> Duration {
-        if self.is_forked() { Duration::ZERO } else { self.until().since(self.clock().now()) }
+        if self.is_forked() { Duration::ZERO } else { self.valid_until().since(self.clock().now()) }
+    }
+
+    /// Returns when the lease is to be released, if its holder has set that.
+    pub(crate) fn deadline(&self) -> Option<BootTime> {
+        self.extras.get()?.deadline.get()
+    }
+
+    pub(crate) fn is_past_deadline(&self) -> bool {
+        self.extras.get().is_some_and(|extras| extras.deadline.has_passed(self.clock()))
+    }
+
+    /// Moves the deadline to `after` from now, or removes it. The caller must notify the watchdog.
+    pub(crate) fn set_deadline(&self, after: Option<Duration>) -> Result<(), Lost> {
+        self.check()?;
+        let moved = self.extras().deadline.set(self.clock(), after);
+        if moved { Ok(()) } else { Err(self.end(LostReason::HeldTooLong)) }
     }
 
     pub(crate) fn is_forked(&self) -> bool {
@@ -175,6 +200,9 @@ impl LeaseInner {
     pub(crate) fn check(&self) -> Result<Token, Lost> {
         if self.is_forked() {
             return Err(Lost::new(LostReason::Forked));
+        }
+        if self.is_past_deadline() && self.deadline() <= Some(self.until()) {
+            return Err(self.end(LostReason::HeldTooLong));
         }
         if self.clock().now() >= self.until() {
             // If the lease already ended for another reason, that reason is kept.
@@ -281,6 +309,10 @@ impl LeaseInner {
     /// Records that a task listens for the loss of the lease, and returns whether it is the first.
     pub(crate) fn first_listener(&self) -> bool {
         !self.listened_to.swap(true, Ordering::SeqCst)
+    }
+
+    pub(crate) fn is_listened_to(&self) -> bool {
+        self.listened_to.load(Ordering::SeqCst)
     }
 
     /// Records the caller that acquired the lease.

@@ -2,6 +2,7 @@
 
 mod at_least;
 mod common;
+mod deadline;
 mod deadlock;
 mod direct;
 mod doctor;

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import ParamSpec, TypeVar
 
 from leasehold import _base, _native
+from leasehold._base import JobLease
 from leasehold._sync.wait import wait
 from leasehold.errors import LeaseholdError
 from leasehold.info import AlreadyDone, InProgress, Ran
@@ -29,11 +30,17 @@ class Once:
             StoreError: The store failed, before the job or while it was being marked.
         """
         _base.check_function(job, is_async=False)
+        return self.run_with_lease(lambda _: job(*args, **kwargs))
+
+    def run_with_lease(self, job: Callable[[JobLease], _R]) -> Ran[_R] | AlreadyDone | InProgress:
+        """Like `run`, for a job that takes its lease, to check it or to read its token."""
+        _base.check_function(job, is_async=False)
         run = wait(self._native.begin())
         if not isinstance(run, _native.OnceRun):
             return run
+        lease = JobLease(run.lease())
         try:
-            value = _base.check_result(job(*args, **kwargs))
+            value = _base.check_result(job(lease))
         except BaseException as error:
             try:
                 wait(run.end(False))

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, ParamSpec, TypeVar
 
 from leasehold import _base, _native
+from leasehold._base import JobLease
 from leasehold.aio._wait import wait
 from leasehold.errors import LeaseholdError
 from leasehold.info import AlreadyDone, InProgress, Ran
@@ -31,11 +32,17 @@ class Once:
             StoreError: The store failed, before the job or while it was being marked.
         """
         _base.check_function(job, is_async=True)
+        return await self.run_with_lease(lambda _: job(*args, **kwargs))
+
+    async def run_with_lease(self, job: Callable[[JobLease], Awaitable[_R]]) -> Ran[_R] | AlreadyDone | InProgress:
+        """Like `run`, for a job that takes its lease, to check it or to read its token."""
+        _base.check_function(job, is_async=True)
         run = await wait(self._native.begin())
         if not isinstance(run, _native.OnceRun):
             return run
+        lease = JobLease(run.lease())
         try:
-            value = _base.check_result(await job(*args, **kwargs))
+            value = _base.check_result(await job(lease))
         except BaseException as error:
             try:
                 await wait(run.end(False))

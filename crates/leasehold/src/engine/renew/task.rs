@@ -5,11 +5,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Error, LostReason, Op, Renew, Renewal, fault};
+use leasehold_core::{BootTime, Error, LostReason, Op, ReleaseMode, Renew, Renewal, fault};
 
 use super::{BATCH_WINDOW, Key};
 use crate::engine::Engine;
 use crate::engine::options;
+use crate::engine::release::local;
 use crate::engine::renew::timer::Timer;
 use crate::engine::state::LeaseInner;
 use crate::telemetry::event::Event;
@@ -39,6 +40,8 @@ enum Due {
     /// A renewal, with the lease's granted TTL.
     Renew(Renew, Duration),
     Lost,
+    /// A release, because its deadline has passed.
+    Release(Arc<LeaseInner>),
     Nothing,
 }
 
@@ -67,6 +70,7 @@ pub(crate) async fn run(engine: Rc<Engine>) {
                     }
                 }
                 Due::Lost => lose_entry(&engine, key, LostReason::Expired),
+                Due::Release(lease) => release_at_deadline(&engine, lease),
                 Due::Nothing => {}
             }
         }
@@ -82,12 +86,14 @@ fn check_lease(engine: &Engine, key: Key, now: BootTime) -> Due {
     let Some((entry, schedule)) = inner.entry(key).filter(|(entry, _)| !entry.lost) else {
         return Due::Nothing;
     };
+    if entry.lease.is_past_deadline() {
+        return Due::Release(entry.lease.clone());
+    }
     let until = entry.lease.until();
     if now >= until {
         return Due::Lost;
     }
-    let max_hold_end = entry.lease.max_hold_end();
-    if max_hold_end.is_some_and(|end| now >= end) {
+    if entry.lease.max_hold_end().is_some_and(|end| now >= end) {
         drop(inner);
         lose_entry(engine, key, LostReason::HeldTooLong);
         return Due::Nothing;
@@ -118,11 +124,21 @@ fn check_lease(engine: &Engine, key: Key, now: BootTime) -> Due {
     }
     let renew_at = if entry.in_flight { until } else { entry.renew_at };
     let warn_at = if failing && now < warn_at { warn_at } else { until };
-    let next = renew_at.min(warn_at).min(max_hold_end.unwrap_or(until));
+    let next = entry.limit(renew_at.min(warn_at).min(until));
     // Schedule a check even while a renewal is in flight: the request's timeout stops during suspend, but
     // this timer does not.
     schedule.plan(entry, Some(next));
     due
+}
+
+fn release_at_deadline(engine: &Rc<Engine>, lease: Arc<LeaseInner>) {
+    // An ended lease is not handed off, but its holder may just have done that.
+    drop(lease.check());
+    if engine.watchdog.update(&lease, |_| ()).is_none() {
+        return engine.watchdog.recheck(&[lease]);
+    }
+    lose(engine, &lease, LostReason::HeldTooLong);
+    local::release(engine, lease, ReleaseMode::Open, None);
 }
 
 /// Ends a lease for this reason, and notifies its holder, the observers and its local queue.
@@ -194,6 +210,9 @@ fn on_renewed(engine: &Engine, key: Key, sent: BootTime, ttl: Duration) {
     let until = options::valid_until(sent, ttl);
     let observed = engine.settings.is_observed().then(|| (entry.lease.clone(), entry.lease.remaining()));
     let extended = entry.extend(until, ttl);
+    if !extended.valid && entry.lease.is_past_deadline() {
+        return schedule.plan(entry, Some(engine.clock.now()));
+    }
     if !extended.valid {
         // The lease expired before the response arrived, and the holder may have acted on that.
         drop(inner);
