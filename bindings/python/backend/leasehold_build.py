@@ -20,6 +20,8 @@ SCRIPTS = Path("target/wheel-data/scripts")
 
 if sys.platform != "linux":
     sys.exit("leasehold supports only Linux for now: install it in WSL or in a Linux container")
+if shutil.which("cargo") is None:
+    sys.exit("building leasehold needs Rust: install it from https://rustup.rs")
 
 SCRIPTS.mkdir(parents=True, exist_ok=True)
 
@@ -31,8 +33,6 @@ prepare_metadata_for_build_wheel = maturin.prepare_metadata_for_build_wheel
 
 def build_wheel(wheel_directory: str, config_settings: Settings = None, metadata_directory: str | None = None) -> str:
     """Builds the executable, and then the wheel."""
-    if shutil.which("cargo") is None:
-        sys.exit("building leasehold needs Rust: install it from https://rustup.rs")
     settings = dict(config_settings or {})
     profile = ["--profile", settings.pop("profile", "release")]
     command = ["cargo", "build", "--locked", "--package", "leasehold-cli", *profile]

@@ -64,9 +64,10 @@ def output(process):
 
 def until(condition):
     deadline = time.monotonic() + TIMEOUT
-    while not condition():
+    while not (value := condition()):
         assert time.monotonic() < deadline, "the condition never became true"
         time.sleep(0.005)
+    return value
 
 
 def is_free(client, name):

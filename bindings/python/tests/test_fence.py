@@ -1,43 +1,157 @@
-"""Fencing on DB-API connections."""
+"""Fencing on the connections of drivers and frameworks."""
 
+import asyncio
 import contextlib
 import os
 import sqlite3
+import uuid
 from urllib.parse import urlsplit
 
+import django.conf
+import django.db
+import pg8000
 import psycopg
+import psycopg2
 import pymysql
 import pytest
+import sqlalchemy
+import sqlalchemy.ext.asyncio
+import sqlalchemy.orm
 
 import leasehold
 
+DRIVERS = {
+    "sqlite3": ("sqlite", sqlite3.connect),
+    "psycopg": ("postgres", lambda database, **login: psycopg.connect(dbname=database, **login)),
+    "psycopg2": ("postgres", psycopg2.connect),
+    "pg8000": ("postgres", pg8000.connect),
+    "pymysql": ("mysql", pymysql.connect),
+}
+ENGINES = {"sqlite": "sqlite", "postgres": "postgresql+psycopg", "mysql": "mysql+pymysql"}
 
-def connect(dialect):
-    if dialect == "sqlite":
-        return sqlite3.connect(":memory:")
-    url = urlsplit(next(url for url in os.environ["LEASEHOLD_TEST_URLS"].split() if url.startswith(dialect)))
-    login = {"host": url.hostname, "port": url.port, "user": url.username, "password": url.password or ""}
-    if dialect == "postgres":
-        return psycopg.connect(dbname=url.path[1:], **login)
-    return pymysql.connect(database=url.path[1:], **login)
+
+@pytest.fixture
+def resource():
+    return f"payment:'%s?é:{uuid.uuid4()}"
 
 
-@pytest.mark.parametrize("dialect", ["sqlite", "postgres", "mysql"])
-def test_only_a_lower_token_is_stale(dialect):
-    resource = "payment:'%s?é"
-    with contextlib.closing(connect(dialect)) as connection:
-        connection.cursor().execute(leasehold.fence_table(dialect))
-        for token in [5, 5, 2**53 - 1]:
-            leasehold.fence(connection, resource, token)
+@pytest.fixture
+def login(tmp_path):
+    """Returns the arguments of `connect` for a database that has the fence table."""
+
+    def login(dialect):
+        arguments = {"database": str(tmp_path / "shop.db")}
+        if dialect != "sqlite":
+            url = urlsplit(next(url for url in os.environ["LEASEHOLD_TEST_URLS"].split() if url.startswith(dialect)))
+            arguments = {"host": url.hostname, "port": url.port, "database": url.path[1:]}
+            arguments |= {"user": url.username, "password": url.password or ""}
+        connect = next(connect for kind, connect in DRIVERS.values() if kind == dialect)
+        with contextlib.closing(connect(**arguments)) as connection:
+            connection.cursor().execute(leasehold.fence_table(dialect))
             connection.commit()
-        with pytest.raises(leasehold.StaleToken) as stale:
-            leasehold.fence(connection, resource, 6)
-        leasehold.fence(connection, resource.upper(), 1)
+        return arguments
+
+    return login
+
+
+@pytest.fixture(params=DRIVERS)
+def connection(request, login):
+    dialect, connect = DRIVERS[request.param]
+    with contextlib.closing(connect(**login(dialect))) as connection:
+        yield connection
+
+
+@pytest.fixture(params=ENGINES)
+def engine(request, login):
+    arguments = login(request.param)
+    username = arguments.pop("user", None)
+    engine = sqlalchemy.create_engine(sqlalchemy.URL.create(ENGINES[request.param], username, **arguments))
+    yield engine
+    engine.dispose()
+
+
+def test_only_a_lower_committed_token_is_stale(connection, resource):
+    leasehold.fence(connection, resource, 9)
+    connection.rollback()
+    for token in [5, 5, 2**53 - 1]:
+        leasehold.fence(connection, resource, token)
+        connection.commit()
+    with pytest.raises(leasehold.StaleToken) as stale:
+        leasehold.fence(connection, resource, 6)
+    leasehold.fence(connection, resource.upper(), 1)
     assert stale.value.code == "LH0061"
 
 
+def test_autocommit_needs_an_open_transaction(connection, resource):
+    if isinstance(connection, sqlite3.Connection):
+        connection.isolation_level = None
+    elif callable(connection.autocommit):
+        connection.autocommit(True)
+    else:
+        connection.autocommit = True
+    with pytest.raises(ValueError, match="autocommit"):
+        leasehold.fence(connection, resource, 5)
+    connection.cursor().execute("BEGIN")
+    leasehold.fence(connection, resource, 5)
+
+
+def test_psycopg_with_a_pipeline_and_a_row_factory(login, resource):
+    with DRIVERS["psycopg"][1](**login("postgres"), row_factory=psycopg.rows.dict_row) as db, db.pipeline():
+        leasehold.fence(db, resource, 5)
+        with pytest.raises(leasehold.StaleToken):
+            leasehold.fence(db, resource, 4)
+
+
+def test_django(login, resource):
+    pymysql.install_as_MySQLdb()
+    databases = {"default": {}}
+    for dialect, backend in {"sqlite": "sqlite3", "postgres": "postgresql", "mysql": "mysql"}.items():
+        settings = {key.upper(): value for key, value in login(dialect).items()}
+        databases[dialect] = {"ENGINE": f"django.db.backends.{backend}", "NAME": settings.pop("DATABASE"), **settings}
+    django.conf.settings.configure(DATABASES=databases, LOGGING_CONFIG=None)
+    django.setup()
+    for alias in ENGINES:
+        # The type of `django.db.connection`.
+        with contextlib.closing(django.utils.connection.ConnectionProxy(django.db.connections, alias)) as connection:
+            with pytest.raises(ValueError, match="autocommit"):
+                leasehold.fence(connection, resource, 1)
+            with django.db.transaction.atomic(alias):
+                leasehold.fence(connection, resource, 5)
+            with pytest.raises(leasehold.StaleToken), django.db.transaction.atomic(alias):
+                leasehold.fence(connection, resource, 4)
+
+
+def test_sqlalchemy(engine, resource):
+    sessions = sqlalchemy.orm.sessionmaker(engine)
+    for token, connect in enumerate([engine.connect, sessions, lambda: sqlalchemy.orm.scoped_session(sessions)], 2):
+        with contextlib.closing(connect()) as connection:
+            leasehold.fence(connection, resource, 9)
+            connection.rollback()
+            leasehold.fence(connection, resource, token)
+            connection.commit()
+        with engine.begin() as connection, pytest.raises(leasehold.StaleToken):
+            leasehold.fence(connection, resource, token - 1)
+    autocommit = engine.execution_options(isolation_level="AUTOCOMMIT")
+    with autocommit.begin() as connection, pytest.raises(ValueError, match="autocommit"):
+        leasehold.fence(connection, resource, 5)
+    with pytest.raises(TypeError):
+        leasehold.fence(engine, resource, 5)
+
+
+def test_an_async_connection_is_refused(login, resource):
+    arguments = login("postgres")
+
+    async def main():
+        async with await psycopg.AsyncConnection.connect(dbname=arguments.pop("database"), **arguments) as db:
+            for connection in [db, sqlalchemy.ext.asyncio.AsyncSession()]:
+                with pytest.raises(TypeError, match="blocking"):
+                    leasehold.fence(connection, resource, 5)
+
+    asyncio.run(main())
+
+
 def test_bad_arguments():
-    with contextlib.closing(connect("sqlite")) as connection:
+    with contextlib.closing(sqlite3.connect(":memory:")) as connection:
         for arguments in [(connection.cursor(), "x", 1), (None, "x", 1), (connection, "x", "1")]:
             with pytest.raises(TypeError):
                 leasehold.fence(*arguments)

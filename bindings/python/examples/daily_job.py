@@ -1,0 +1,24 @@
+"""A job that runs once a day, however many processes or hosts start it.
+
+for i in 1 2 3 4 5; do python daily_job.py & done; wait
+"""
+
+import argparse
+
+import leasehold
+import ledger
+
+parser = argparse.ArgumentParser(description="Pays today's interest.")
+parser.add_argument("--tz", default="UTC", help="the time zone of the day")
+arguments = parser.parse_args()
+
+with leasehold.connect() as locks:
+    # With `wait`, the others stand by, and one takes over if the running process fails or dies.
+    today = locks.once_per("daily", "interest", tz=arguments.tz, wait="1h")
+    match today.run(ledger.deposit, account=17, amount=1):
+        case leasehold.Ran(balance):
+            print("paid, and the balance is", balance)
+        case leasehold.AlreadyDone(by):
+            print("already paid by", by)
+        case leasehold.InProgress():
+            raise SystemExit("another process is still paying after an hour")
