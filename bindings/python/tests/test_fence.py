@@ -147,6 +147,8 @@ def test_an_async_connection_is_refused(login, resource):
                 with pytest.raises(TypeError, match="blocking"):
                     leasehold.fence(connection, resource, 5)
 
+    with contextlib.closing(psycopg2.connect(**arguments, async_=True)) as db, pytest.raises(TypeError):
+        leasehold.fence(db, resource, 5)
     asyncio.run(main())
 
 

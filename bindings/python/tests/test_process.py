@@ -131,6 +131,25 @@ def test_exit_leaves_the_lease_of_a_running_thread_and_does_not_wait_for_it(pyth
     assert not is_free(leasehold.connect(redis_url), "daemon")
 
 
+def test_exit_survives_a_thread_that_was_cancelled_as_uwsgi_does(python):
+    script = """
+        import ctypes, threading
+        libc = ctypes.CDLL(None)
+        threading.stack_size(64 << 20)  # Too large for glibc's cache, so the end of a later thread unmaps it.
+        def run(target):
+            thread = threading.Thread(target=target, daemon=True)
+            thread.start()
+            while os.path.exists(f"/proc/self/task/{thread.native_id}"):
+                time.sleep(0.005)
+        def cancel():
+            threading.stack_size(1 << 20)
+            libc.pthread_exit(None)
+        run(cancel)
+        run(int)
+    """
+    assert output(python(script)) == []
+
+
 def test_a_killed_holder_frees_an_embedded_lock(client, python):
     holder = python("""
         lease = leasehold.connect(URL).lock("x", ttl="1h").acquire()

@@ -145,7 +145,8 @@ def _is_instance(value: object, module: str, *classes: str) -> bool:
 
 
 def _driver(connection: Any) -> tuple[Dialect, str]:
-    if hasattr(connection, "cursor") and not hasattr(connection, "__aenter__"):
+    is_async = hasattr(connection, "__aenter__") or getattr(connection, "async_", False)
+    if hasattr(connection, "cursor") and not is_async:
         for kind in type(connection).__mro__:
             if (driver := _DRIVERS.get(kind.__module__.partition(".")[0])) is not None:
                 return driver

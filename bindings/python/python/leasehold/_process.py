@@ -50,6 +50,7 @@ def _deliver() -> None:
 def _exit() -> None:
     _deliver()
     own = {threading.get_ident(), *(thread.ident for thread in _threads.values())}
-    if not own.issuperset(sys._current_frames()):
+    # It has a key for every thread. `_current_frames` reads their stacks, and crashes on those that uWSGI cancelled.
+    if not own.issuperset(sys._current_exceptions()):
         # The interpreter is about to drop objects that a daemon thread may still be working under.
         _native.keep_leases()
