@@ -6,3 +6,15 @@ mod metadata;
 mod recovery;
 pub(crate) mod retry;
 pub(crate) mod socket;
+#[cfg(target_os = "linux")]
+pub(crate) mod vfs;
+
+/// Other systems use SQLite's own VFS, with POSIX locks.
+#[cfg(not(target_os = "linux"))]
+pub(crate) mod vfs {
+    pub(crate) fn name() -> &'static str {
+        "unix"
+    }
+
+    pub(crate) fn close_in_forked_children() {}
+}

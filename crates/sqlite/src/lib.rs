@@ -19,6 +19,8 @@
 //! - **Markers and cooldowns** are synced to disk before the call returns, and survive a reboot. Leases do
 //!   not.
 //! - **Waiters are notified** through a socket rather than by polling.
+//! - **The program may open the files itself**, even with another copy of SQLite. On Linux the store uses open
+//!   file description locks, which closing another descriptor does not drop.
 //! - **Two versions that use one file** are either compatible, or the older one refuses the file. Two schemas
 //!   never coexist.
 //!
@@ -50,7 +52,7 @@
 //! A client needs write access to these files and to the directory that contains them. Any user with that
 //! access can break any lock. A database file that is world-writable or is a symbolic link is refused.
 #![cfg_attr(docsrs, feature(doc_cfg))]
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 mod config;
 mod conn;

@@ -15,7 +15,7 @@ use rustix::io::Errno;
 use crate::config::{Settings, with_suffix};
 use crate::conn::liveness::{RunDir, Sharing};
 use crate::conn::metadata::{Metadata, initialize};
-use crate::conn::retry;
+use crate::conn::{retry, vfs};
 use crate::error::{Failure, Result};
 use crate::schema::time::{HostTime, boot_id};
 use crate::schema::{APPLICATION_ID, Schema, random_id};
@@ -133,7 +133,7 @@ fn io(doing: String, error: &std::io::Error) -> Failure {
 }
 
 /// Stats a file without opening it. Closing any descriptor for the file would drop the POSIX locks that
-/// SQLite holds on it in this process.
+/// this process holds on it.
 fn lstat(path: &Path) -> Result<Option<Stat>> {
     match rustix::fs::lstat(path) {
         Ok(stat) => Ok(Some(stat)),
@@ -228,7 +228,7 @@ fn check_contents(path: &Path, size: i64) -> Result<()> {
     let uri = format!("file:{}?immutable=1", escaped(path));
     let flags =
         OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    let reader = Connection::open_with_flags(uri, flags)?;
+    let reader = Connection::open_with_flags_and_vfs(uri, flags, vfs::name())?;
     let found: rusqlite::Result<i32> = reader.query_row("PRAGMA application_id", [], |row| row.get(0));
     match found {
         Ok(APPLICATION_ID) => Ok(()),
@@ -256,7 +256,7 @@ fn connect(path: &Path) -> Result<Connection> {
         | OpenFlags::SQLITE_OPEN_NO_MUTEX
         | OpenFlags::SQLITE_OPEN_NOFOLLOW
         | OpenFlags::SQLITE_OPEN_EXRESCODE;
-    let connection = Connection::open_with_flags(path, flags)?;
+    let connection = Connection::open_with_flags_and_vfs(path, flags, vfs::name())?;
     connection.busy_timeout(std::time::Duration::ZERO)?;
     // Only an invalid argument fails, and rusqlite 0.32 returns no `Result`.
     let _ = connection.set_limit(Limit::SQLITE_LIMIT_LENGTH, MAX_VALUE_BYTES);

@@ -120,8 +120,8 @@ impl Db {
         {
             return Ok(());
         }
-        // SQLite shares one `-shm` among a process's connections to a file, so close the old connection
-        // first.
+        // SQLite's own VFS shares one `-shm` among a process's connections to a file, so close the old
+        // connection first.
         self.connection = Connection::open_in_memory()?;
         self.files = None;
         self.reopen()

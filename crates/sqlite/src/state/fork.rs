@@ -1,11 +1,13 @@
 //! Closes the connections of all workers while the process forks.
 //!
-//! SQLite tracks its file locks in memory. A child that inherited an open connection would believe that it holds those
-//! locks, even on a connection of its own, and might find one of SQLite's mutexes locked forever.
+//! A child might otherwise find a mutex of SQLite or of the VFS locked forever. Where SQLite's own VFS is used, the child
+//! would also believe that it holds the file locks of an inherited connection, even on a connection of its own.
 
 use std::sync::mpsc;
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 use std::thread::JoinHandle;
+
+use crate::conn::vfs;
 
 /// Read-locked while a database is being opened, and write-locked during a fork.
 static OPENING: RwLock<()> = RwLock::new(());
@@ -32,6 +34,7 @@ pub(crate) struct Registered {
 
 /// Holds off a fork, until the database is open and its worker is registered.
 pub(crate) fn opening() -> RwLockReadGuard<'static, ()> {
+    vfs::close_in_forked_children();
     OPENING.read().unwrap_or_else(PoisonError::into_inner)
 }
 

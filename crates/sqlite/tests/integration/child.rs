@@ -111,6 +111,20 @@ async fn run_role() {
             send_to_parent(&format!("{} {}", store.created(), grant.token));
             recv_from_parent();
         }
+        // Forks with the store open. Both processes then wait for the end of their input.
+        "fork" => {
+            let _store = open(path);
+            #[expect(unsafe_code, reason = "std has no fork")]
+            // SAFETY: the child only writes, reads and exits, which is safe after a fork.
+            unsafe {
+                if libc::fork() == 0 {
+                    let _ = rustix::io::write(std::os::fd::BorrowedFd::borrow_raw(1), b"\n> forked\n");
+                    libc::read(0, [0_u8].as_mut_ptr().cast(), 1);
+                    libc::_exit(0);
+                }
+            }
+            recv_from_parent();
+        }
         // Another program that keeps a transaction open.
         "hog" => {
             let hog = connection(path);

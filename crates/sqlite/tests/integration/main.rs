@@ -5,6 +5,8 @@ mod batches;
 mod child;
 mod cooldowns;
 mod faults;
+#[cfg(target_os = "linux")]
+mod file_locks;
 mod liveness;
 mod opening;
 mod support;
