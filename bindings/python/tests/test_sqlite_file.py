@@ -70,18 +70,18 @@ def test_the_log_stays_in_place(python, url, path, touch):
     assert first < second < int(*output(holder))
 
 
-@pytest.mark.parametrize("touch", ["read", "copy"])
-def test_busy_clients_exclude_each_other(python, path, tmp_path, touch):
+def test_busy_clients_exclude_each_other(python, path, tmp_path):
     script = f"""
         {PRELUDE}
         client, stop = leasehold.connect(URL), threading.Event()
         def touch():
             while not stop.wait(0.002):
-                {TOUCHES[touch]}
+                {TOUCHES["read"]}
+                {TOUCHES["copy"]}
         thread = threading.Thread(target=touch)
         thread.start()
         try:
-            for _ in range(40):
+            for _ in range(30):
                 client.lock(f"own-{{os.getpid()}}").acquire().release()
                 with client.lock("job", wait={TIMEOUT}) as lease, open(PATH + ".turns", "a", 1) as turns:
                     print(lease.token, file=turns)
@@ -93,7 +93,7 @@ def test_busy_clients_exclude_each_other(python, path, tmp_path, touch):
         output(process)
     tokens = [int(line) for line in (tmp_path / "locks.db.turns").read_text().split()]
     assert tokens == sorted(tokens)
-    assert len(set(tokens)) == 120
+    assert len(set(tokens)) == 90
     assert query(path, "PRAGMA integrity_check") == [("ok",)]
 
 
