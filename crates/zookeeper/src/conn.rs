@@ -6,8 +6,9 @@ pub(crate) mod connector;
 mod heartbeat;
 pub(crate) mod multi_read;
 pub(crate) mod pool;
+pub(crate) mod protocol;
 mod purpose;
-pub(crate) mod relay;
+pub(crate) mod tls;
 
 use std::fmt;
 use std::future::Future;
@@ -17,9 +18,9 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, Claim, Clock, RoundTrip};
 use tokio::sync::watch;
-use zookeeper_client::{Acl, Client, Error, Stat};
 
 use crate::conn::heartbeat::Heartbeats;
+use crate::conn::protocol::{Acl, Client, Error, Stat};
 use crate::error::{Failure, Result};
 use crate::schema::value::ClaimValue;
 
@@ -67,11 +68,11 @@ impl Session {
 
     /// Returns the session id.
     pub(crate) fn id(&self) -> i64 {
-        self.client.session_id().0
+        self.client.session_id()
     }
 
     pub(crate) fn has_ended(&self) -> bool {
-        self.ended.load(Ordering::Acquire) || self.client.state().is_terminated()
+        self.ended.load(Ordering::Acquire) || self.client.state().has_ended()
     }
 
     /// Waits until the session has ended.

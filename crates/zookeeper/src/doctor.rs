@@ -9,10 +9,10 @@ use leasehold_core::{
 };
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use zookeeper_client::CreateMode;
 
 use crate::config::Login;
-use crate::conn::relay::connect_tls;
+use crate::conn::protocol::CreateMode;
+use crate::conn::tls::connect_tls;
 use crate::error::Failure;
 use crate::schema::node::node_prefix;
 use crate::state::Context;
@@ -92,7 +92,7 @@ pub(crate) async fn baseline(cx: &Context, name: &LockName) -> Result<Option<&'s
         let path = format!("{queue}/{}", node_prefix(id, LockMode::EXCLUSIVE));
         let (_, number) = session.call(session.client().create(&path, b"", &mode)).await?;
         let alone = read_queue(cx, &session, name).await?.position_of(id) == Some(0);
-        session.delete(&format!("{path}{number}")).await?;
+        session.delete(&format!("{path}{number:010}")).await?;
         Ok::<_, Failure>(alone)
     };
     if acquired.await.map_err(&to_error)? {

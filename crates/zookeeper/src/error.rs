@@ -1,7 +1,10 @@
 //! The crate's internal error type, and the classification of ZooKeeper errors.
 
+mod request;
+
 use leasehold_core::StoreErrorKind;
 use leasehold_core::store_support::define_failure;
+pub(crate) use request::Error;
 
 define_failure! {
     /// A store error without the operation, lock name and store label, which the caller adds.
@@ -46,9 +49,9 @@ impl Failure {
     }
 }
 
-impl From<zookeeper_client::Error> for Failure {
-    fn from(error: zookeeper_client::Error) -> Self {
-        use zookeeper_client::Error as E;
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        use Error as E;
         let failure = match &error {
             E::NoAuth | E::InvalidAcl => {
                 Self::new(StoreErrorKind::Denied, "permission denied: a node's ACL does not allow this login")
@@ -61,7 +64,7 @@ impl From<zookeeper_client::Error> for Failure {
                 "check the user and password; SASL takes zookeeper://user@host?password_file=/path, and the \
                  digest scheme auth_file=",
             ),
-            E::NotReadOnly => {
+            E::ReadOnly => {
                 Self::new(StoreErrorKind::Unavailable, "this server is read-only: it has no leader")
                     .help(UNREACHABLE_HELP)
             }
@@ -70,19 +73,19 @@ impl From<zookeeper_client::Error> for Failure {
             E::Throttled => {
                 Self::new(StoreErrorKind::Unavailable, "the server is overloaded (request throttled)")
             }
-            E::NoHosts | E::Timeout => {
+            E::NoHosts => {
                 Self::new(StoreErrorKind::Unavailable, "no server could be reached").help(UNREACHABLE_HELP)
             }
             E::SessionMoved => Self::new(StoreErrorKind::Unavailable, "the session moved to another server"),
             E::SessionExpired => Self::new(StoreErrorKind::Unavailable, "the session has expired"),
             E::ClientClosed => Self::new(StoreErrorKind::Unavailable, "the connection is closed"),
-            E::ConnectionLoss | E::Custom(_) => {
+            E::ConnectionLoss => {
                 // A server also closes the connection when a message exceeds its size limit.
                 Self::new(StoreErrorKind::Unavailable, "the connection to the server was lost")
                     .help(UNREACHABLE_HELP)
                     .unknown()
             }
-            E::MarshallingError => {
+            E::TooLarge => {
                 Self::new(StoreErrorKind::Full, "a node or queue exceeds the response size limit")
                     .help("reduce the waiters per lock, or raise jute.maxbuffer on servers and clients")
             }
@@ -104,9 +107,9 @@ mod tests {
 
     #[test]
     fn connection_loss_has_an_unknown_outcome() {
-        let lost = Failure::from(zookeeper_client::Error::ConnectionLoss);
+        let lost = Failure::from(Error::ConnectionLoss);
         assert_eq!((lost.kind, lost.effect), (StoreErrorKind::Unavailable, Effect::Unknown));
-        assert_eq!(Failure::from(zookeeper_client::Error::NoAuth).effect, Effect::None);
-        assert!(Failure::from(zookeeper_client::Error::NoHosts).help.is_some());
+        assert_eq!(Failure::from(Error::NoAuth).effect, Effect::None);
+        assert!(Failure::from(Error::NoHosts).help.is_some());
     }
 }

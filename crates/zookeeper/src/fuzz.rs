@@ -4,8 +4,8 @@
 use std::collections::HashSet;
 
 use leasehold_core::{LockName, MarkerKind};
-use zookeeper_client::Stat;
 
+use crate::conn::protocol::Stat;
 use crate::schema::node::{QueueEntry, moved_path};
 use crate::schema::paths::{Paths, lock_name, parent};
 use crate::schema::value::ClaimValue;

@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use leasehold_core::{LockName, Marker, MarkerKind, MarkerOutcome, Record, RecordId, StoreErrorKind};
-use zookeeper_client::{CreateMode, Error, Permission, Stat};
 
 use crate::conn::Session;
 use crate::conn::client::{MAX_CHILDREN, check_children, check_data};
+use crate::conn::protocol::{CreateMode, Error, Permission, Stat};
 use crate::error::{Failure, Result};
 use crate::schema::paths::{lock_name, parent};
 use crate::state::Context;
@@ -45,7 +45,7 @@ pub(crate) async fn create_marker(cx: &Context, marker: &Marker) -> Result<Marke
             return Ok(MarkerOutcome::Already(Box::new(existing)));
         }
         // The marker has expired. Another client may delete it first.
-        drop(session.try_call(session.client().delete(&path, Some(stat.version))).await?);
+        let _ = session.try_call(session.client().delete(&path, Some(stat.version))).await?;
     }
     Err(Failure::new(StoreErrorKind::Unavailable, "the marker changed on every attempt"))
 }
@@ -73,7 +73,7 @@ pub(crate) async fn read_markers(cx: &Context, kind: MarkerKind, name: &LockName
             }
             None => {
                 let delete = session.client().delete(&path, Some(stat.version));
-                drop(session.try_call(delete).await?);
+                let _ = session.try_call(delete).await?;
             }
         }
     }
@@ -111,7 +111,7 @@ pub(crate) async fn append_record(cx: &Context, record: &Record) -> Result<Recor
         }
     }
     let (stat, number) = created?;
-    if number.into_i64() % PRUNE_EVERY == PRUNE_EVERY - 1 {
+    if number % PRUNE_EVERY == PRUNE_EVERY - 1 {
         let mut nodes = session.directory(&directory).await?;
         nodes.sort_unstable();
         let excess = nodes.len().saturating_sub(Record::MAX_PER_LOCK.into());
@@ -171,7 +171,7 @@ async fn list_or_remove(session: &Session, directory: &str) -> Result<Vec<String
     check_children(directory, &stat, MAX_CHILDREN)?;
     if stat.num_children == 0 {
         // The server refuses if a child has been added since, or if this login may only read.
-        drop(session.try_call(session.client().delete(directory, None)).await?);
+        let _ = session.try_call(session.client().delete(directory, None)).await?;
     }
     session.children(directory).await
 }

@@ -3,11 +3,10 @@
 
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use leasehold_core::{ClaimId, LockMode, LockName, Verdict, admit, fault};
-use zookeeper_client::{Error, OneshotWatcher};
 
 use crate::conn::Session;
+use crate::conn::protocol::{Error, Watcher};
 use crate::error::Result;
 use crate::state::Context;
 use crate::state::claims::LocalClaim;
@@ -131,7 +130,7 @@ pub(crate) async fn wait_for_change(cx: &Context, name: &LockName, version: u64)
         let ((_, queue), (_, cooldown)) = (stat?, cooldown?);
         let children = async {
             match children {
-                Ok((_, watcher)) => drop(watcher.changed().await),
+                Ok((_, watcher)) => watcher.changed().await,
                 // The directory does not exist. The stat watch reports its creation.
                 Err(_) => std::future::pending().await,
             }
@@ -139,8 +138,8 @@ pub(crate) async fn wait_for_change(cx: &Context, name: &LockName, version: u64)
         let any = async {
             tokio::select! {
                 () = children => {}
-                _ = queue.changed() => {}
-                _ = cooldown.changed() => {}
+                () = queue.changed() => {}
+                () = cooldown.changed() => {}
                 () = session.closed() => {}
             }
         };
@@ -159,10 +158,10 @@ async fn wait_for_node(cx: &Context, session: &Session, path: &str, timeout: Dur
 }
 
 /// Waits until the watch fires, the session ends, or it is time to poll.
-async fn wait_for_event(cx: &Context, session: &Session, watcher: OneshotWatcher, timeout: Duration) {
+async fn wait_for_event(cx: &Context, session: &Session, watcher: Watcher, timeout: Duration) {
     let any = async {
         tokio::select! {
-            () = watcher.changed().map(drop) => {}
+            () = watcher.changed() => {}
             () = session.closed() => {}
         }
     };

@@ -1,16 +1,16 @@
 //! The ACLs of new nodes, and the directories that all logins under one root have in common.
 
 use leasehold_core::StoreErrorKind;
-use zookeeper_client::{Acl, Acls, AuthId, CreateMode, Error, Permission};
 
 use crate::conn::Session;
+use crate::conn::protocol::{Acl, CreateMode, Error, Permission};
 use crate::error::{Failure, Result};
 use crate::schema::paths::parent;
 
 impl Session {
     /// Returns the ACL of this session's nodes.
-    pub(crate) fn acls(&self) -> Acls<'_> {
-        Acls::new(&self.acls)
+    pub(crate) fn acls(&self) -> &[Acl] {
+        &self.acls
     }
 
     /// Gives this session's nodes the ACL of the root, if it exists.
@@ -32,14 +32,13 @@ impl Session {
     /// anyone, the node is too, but only for the operations in `anyone`.
     pub(crate) async fn ensure_common(&self, path: &str, anyone: Permission) -> Result<()> {
         let (open, named): (Vec<_>, Vec<_>) =
-            self.root_acl().await?.into_iter().partition(|acl| *acl.auth_id() == AuthId::anyone());
+            self.root_acl().await?.into_iter().partition(Acl::is_for_anyone);
         let mut acls = self.acls.clone();
         acls.extend(named.into_iter().filter(|acl| !is_masked(acl)));
-        self.call(self.client.mkdir(parent(path), &CreateMode::Persistent.with_acls(Acls::new(&acls))))
-            .await?;
-        let allowed = open.iter().map(|acl| acl.permission() & anyone).filter(|may| *may != Permission::NONE);
-        acls.extend(allowed.map(|may| Acl::new(may, AuthId::anyone())));
-        self.call(self.client.mkdir(path, &CreateMode::Persistent.with_acls(Acls::new(&acls)))).await
+        self.call(self.client.mkdir(parent(path), &CreateMode::Persistent.with_acls(&acls))).await?;
+        let allowed = open.iter().map(|acl| acl.permission & anyone).filter(|may| *may != Permission::NONE);
+        acls.extend(allowed.map(Acl::anyone));
+        self.call(self.client.mkdir(path, &CreateMode::Persistent.with_acls(&acls))).await
     }
 
     /// Creates one lock's directory within a [common](Self::ensure_common) one. The servers delete it once its
@@ -55,7 +54,7 @@ impl Session {
     /// Returns no entries if the root does not exist or its ACL may not be read.
     async fn root_acl(&self) -> Result<Vec<Acl>> {
         match self.try_call(self.client.get_acl(&self.root)).await? {
-            Ok((acls, _)) => Ok(acls),
+            Ok(acls) => Ok(acls),
             Err(Error::NoNode | Error::NoAuth) => Ok(Vec::new()),
             Err(error) => Err(error.into()),
         }
@@ -64,5 +63,5 @@ impl Session {
 
 /// A server hides password hashes from a client without the admin permission.
 fn is_masked(acl: &Acl) -> bool {
-    acl.scheme() == "digest" && acl.id().ends_with(":x")
+    acl.scheme == "digest" && acl.id.ends_with(":x")
 }

@@ -1,8 +1,7 @@
 //! Requests for single nodes, with the usual handling of missing and existing nodes.
 
-use zookeeper_client::{CreateMode, CreateSequence, Error, MultiWriteError, Stat};
-
 use crate::conn::Session;
+use crate::conn::protocol::{CreateMode, Error, MultiWriteError, Stat};
 use crate::error::{Failure, Result};
 
 /// The maximum size of the data that is read from a node.
@@ -68,7 +67,7 @@ impl Session {
     /// could be answered by a partitioned server.
     pub(crate) async fn quorum_exists(&self, path: &str) -> Result<bool> {
         let mut check = self.client().new_multi_writer();
-        check.add_check_version(path, -1)?;
+        check.add_check_version(path, -1);
         match self.try_call(check.commit()).await? {
             Ok(_) => Ok(true),
             Err(MultiWriteError::OperationFailed { source: Error::NoNode, .. }) => Ok(false),
@@ -86,7 +85,7 @@ impl Session {
         data: &[u8],
         mode: CreateMode,
         make_directory: impl Future<Output = Result<()>>,
-    ) -> Result<Result<(Stat, CreateSequence), Error>> {
+    ) -> Result<Result<(Stat, i64), Error>> {
         let options = mode.with_acls(self.acls());
         let create = || self.try_call(self.client().create(path, data, &options));
         match create().await? {

@@ -1,19 +1,17 @@
 //! Connects a client: the choice of server, TLS and the login.
 
 use std::sync::Arc;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold_core::store_support::{TlsClient, speaks_tls};
-use leasehold_core::{Clock, Code, Endpoint, Process, RoundTrip, Secret, StoreErrorKind};
+use leasehold_core::{Clock, Endpoint, RoundTrip, Secret, StoreErrorKind};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use zookeeper_client::{Client, SaslOptions};
 
 use crate::config::{Login, Settings};
-use crate::conn::relay::Relay;
+use crate::conn::protocol::{Client, Dialer, SessionOptions};
 use crate::error::{Failure, Result};
 
 /// What is needed to reach the servers.
@@ -42,27 +40,23 @@ impl Connector {
     }
 
     /// Opens a session with the current password. If that fails, no request was sent.
-    pub(crate) async fn connect(&self, options: zookeeper_client::Connector) -> Result<Client> {
-        check_not_forked()?;
-        let options = options.with_fail_eagerly();
+    pub(crate) async fn connect(&self, options: SessionOptions) -> Result<Client> {
         let connected = match &self.login {
-            None => self.connect_in_time(options).await,
-            Some(Login::Digest(login)) => {
-                self.connect_in_time(options.with_auth("digest", login.expose().as_bytes())).await
-            }
             Some(Login::Sasl { user, password }) => {
-                let attempt = |password: Option<Secret>| {
-                    let password = password.as_ref().map_or("", Secret::expose).to_owned();
-                    self.connect_in_time(options.with_sasl(SaslOptions::digest_md5(user.clone(), password)))
+                let attempt = |current: Option<Secret>| {
+                    let password = current.unwrap_or_else(|| password.clone());
+                    self.connect_in_time(Some(Login::Sasl { user: user.clone(), password }), options)
                 };
                 Failure::log_in(Some(password), self.timeout, attempt).await
             }
+            login => self.connect_in_time(login.clone(), options).await,
         };
         connected.map_err(Failure::not_executed)
     }
 
-    async fn connect_in_time(&self, options: zookeeper_client::Connector) -> Result<Client> {
-        let mut first = std::pin::pin!(self.attempt(options.clone()));
+    async fn connect_in_time(&self, login: Option<Login>, options: SessionOptions) -> Result<Client> {
+        let dialer = Dialer { servers: self.servers.clone(), tls: self.tls.clone(), login };
+        let mut first = Box::pin(self.attempt(dialer.clone(), options));
         let mut connected = self.clock.within(self.timeout, first.as_mut()).await;
         if connected.is_none() {
             // The server may be silent, or the link slow: try again, and keep the first attempt going
@@ -70,7 +64,7 @@ impl Connector {
             let either = async {
                 tokio::select! {
                     connected = first => connected,
-                    connected = self.attempt(options) => connected,
+                    connected = Box::pin(self.attempt(dialer, options)) => connected,
                 }
             };
             connected = self.clock.within(self.timeout, either).await;
@@ -78,27 +72,16 @@ impl Connector {
         connected.unwrap_or_else(|| Err(Failure::timed_out()))
     }
 
-    async fn attempt(&self, options: zookeeper_client::Connector) -> Result<Client> {
-        let relay = self.tls.as_ref().map(|tls| Relay::start(&self.servers, tls)).transpose()?;
-        let addresses: Vec<String> = match &relay {
-            Some(relay) => relay.addresses().iter().map(ToString::to_string).collect(),
-            None => self.servers.iter().map(ToString::to_string).collect(),
-        };
+    async fn attempt(&self, dialer: Dialer, options: SessionOptions) -> Result<Client> {
         let started = self.clock.now();
-        match options.connect(&addresses.join(",")).await {
+        match Client::connect(dialer, options).await {
             Ok(client) => {
                 self.reached.store(true, Ordering::Relaxed);
                 // The handshake is followed by a ping.
                 self.round_trip.record(self.clock.now().since(started) / 2);
-                if let Some(relay) = relay {
-                    relay.serve(&client);
-                }
                 Ok(client)
             }
-            Err(error) => {
-                let failure = Failure::from(error);
-                let relay = relay.filter(|_| failure.kind() == StoreErrorKind::Unavailable);
-                let failure = relay.and_then(|relay| relay.failure()).unwrap_or(failure);
+            Err(failure) => {
                 if failure.kind() != StoreErrorKind::Unavailable || self.reached.load(Ordering::Relaxed) {
                     return Err(failure);
                 }
@@ -127,17 +110,4 @@ impl Connector {
         };
         self.clock.within(self.timeout / 2, probe).await?
     }
-}
-
-/// Fails in a forked child of a process that has connected. The driver's sockets and timers use one reactor for the
-/// whole process, whose thread the child lacks.
-fn check_not_forked() -> Result<()> {
-    static FIRST: OnceLock<Process> = OnceLock::new();
-    if FIRST.get_or_init(Process::this).is_this() {
-        return Ok(());
-    }
-    let message = "this process is a fork of one that has used ZooKeeper";
-    Err(Failure::new(StoreErrorKind::Unexpected, message)
-        .code(Code::FORKED)
-        .help("make the first request after the fork, or start processes with spawn instead of fork"))
 }

@@ -18,7 +18,7 @@ use leasehold_core::{BootTime, fault};
 
 /// The number of heartbeats per session timeout.
 pub(crate) const HEARTBEATS_PER_TIMEOUT: u32 = 12;
-/// The number for the waiter session. It is just enough to replace the client library's pings, which prove nothing.
+/// The number for the waiter session. It is just enough to replace the protocol's pings, which prove nothing.
 pub(crate) const WAITER_HEARTBEATS_PER_TIMEOUT: u32 = 8;
 /// The number of heartbeats to remember, which spans more than a session timeout.
 const MAX_TRACKED: usize = 4 * HEARTBEATS_PER_TIMEOUT as usize;

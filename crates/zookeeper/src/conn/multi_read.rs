@@ -5,9 +5,8 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use zookeeper_client::{Client, Error};
-
 use crate::conn::connector::Connector;
+use crate::conn::protocol::{Error, SessionOptions};
 
 /// The number of claims before the first probe. After a failure, the next comes at twice the count.
 const FIRST_PROBE: u64 = 32;
@@ -30,10 +29,11 @@ impl MultiRead {
     }
 
     pub(crate) async fn probe(&self, connector: &Connector) {
-        let Ok(client) = connector.connect(Client::connector()).await else { return };
+        let Ok(client) = connector.connect(SessionOptions::default()).await else { return };
         let mut reader = client.new_multi_reader();
+        reader.add_get_data("/zookeeper");
         // The node need not be readable: such errors are part of a successful response.
-        if reader.add_get_data("/zookeeper").is_ok() && reader.commit().await.is_ok() {
+        if reader.commit().await.is_ok() {
             self.enabled.store(true, Ordering::Relaxed);
         }
     }

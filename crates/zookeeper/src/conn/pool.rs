@@ -9,12 +9,12 @@ use std::time::Duration;
 use leasehold_core::{BootTime, ClaimId, Clock, SuspectedLoss};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
-use zookeeper_client::{Acls, Client, SessionState};
 
 use crate::config::Settings;
 use crate::conn::Session;
 use crate::conn::connector::Connector;
 use crate::conn::heartbeat::{HEARTBEATS_PER_TIMEOUT, Heartbeats, WAITER_HEARTBEATS_PER_TIMEOUT};
+use crate::conn::protocol::{Acl, Permission, SessionOptions, SessionState};
 use crate::conn::purpose::Purpose;
 use crate::error::{Failure, Result};
 use crate::schema::paths::Paths;
@@ -196,7 +196,7 @@ impl SessionPool {
     pub(crate) async fn probe_timeout(&self, lifetime: Duration) -> Result<Duration> {
         Ok(self
             .connector
-            .connect(Client::connector().with_session_timeout(lifetime))
+            .connect(SessionOptions { timeout: lifetime, detached: false })
             .await?
             .session_timeout())
     }
@@ -207,11 +207,10 @@ impl SessionPool {
         // freed.
         let max_lag = self.tick / 2 + PING_MARGIN;
         let wanted = purpose.lifetime(max_lag);
-        let client =
-            self.connector.connect(Client::connector().with_detached().with_session_timeout(wanted)).await?;
+        let client = self.connector.connect(SessionOptions { timeout: wanted, detached: true }).await?;
         let lifetime = client.session_timeout();
         let lag = (lifetime / 4).min(max_lag);
-        let acls = if self.connector.login.is_some() { Acls::creator_all() } else { Acls::anyone_all() };
+        let acl = if self.connector.login.is_some() { Acl::creator() } else { Acl::anyone(Permission::ALL) };
         let mut session = Session {
             client,
             lifetime,
@@ -224,7 +223,7 @@ impl SessionPool {
             ended: AtomicBool::new(false),
             end: watch::Sender::new(false),
             root: self.root.clone(),
-            acls: acls.to_vec(),
+            acls: vec![acl],
         };
         if self.inherits_acl {
             session.inherit_root_acl().await.map_err(Failure::not_executed)?;
@@ -254,7 +253,7 @@ impl PooledSession {
 
 fn connected(slot: &Slot) -> Option<Arc<Session>> {
     let session = slot.try_lock().ok()?.as_ref()?.session.clone();
-    (session.client.state() == SessionState::SyncConnected).then_some(session)
+    (session.client.state() == SessionState::Connected).then_some(session)
 }
 
 /// Sends a session's heartbeats and detects disconnects and expiry. Losing the waiter session does not warn holders,
@@ -262,7 +261,7 @@ fn connected(slot: &Slot) -> Option<Arc<Session>> {
 async fn run_heartbeats(session: Arc<Session>, root: String, loss: Arc<LossSignal>) {
     let count = if session.waiters_only { WAITER_HEARTBEATS_PER_TIMEOUT } else { HEARTBEATS_PER_TIMEOUT };
     let interval = (session.lifetime / count).max(MIN_HEARTBEAT_INTERVAL);
-    let mut states = session.client.state_watcher();
+    let mut states = session.client.states();
     let heartbeating = async {
         loop {
             let sent = session.clock.now();
@@ -280,20 +279,17 @@ async fn run_heartbeats(session: Arc<Session>, root: String, loss: Arc<LossSigna
         }
     };
     let watching = async {
-        loop {
-            match states.changed().await {
-                SessionState::SyncConnected => {}
-                state => {
-                    if state.is_terminated() {
-                        session.ended.store(true, Ordering::Release);
-                        session.end.send_replace(true);
-                        suspect_loss();
-                        return;
-                    }
-                    suspect_loss();
-                }
+        while states.changed().await.is_ok() {
+            let state = *states.borrow_and_update();
+            match state {
+                SessionState::Connected => {}
+                SessionState::Disconnected => suspect_loss(),
+                SessionState::Ended(_) => break,
             }
         }
+        session.ended.store(true, Ordering::Release);
+        session.end.send_replace(true);
+        suspect_loss();
     };
     tokio::select! {
         () = heartbeating => {}

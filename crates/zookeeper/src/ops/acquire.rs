@@ -12,9 +12,9 @@ use leasehold_core::{
     BootTime, Claim, ClaimId, ClaimStatus, Grant, LockName, QueuePolicy, Rejection, State, StoreErrorKind,
     TOMBSTONE_TTL, Verdict, admit, fault,
 };
-use zookeeper_client::{CreateMode, Error};
 
 use crate::conn::Session;
+use crate::conn::protocol::{CreateMode, Error};
 use crate::error::{Failure, Result};
 use crate::ops::acquire::no_wait::{MAX_SEQUENCE_RACES, create_with_number, read_queue_and_next_number};
 use crate::ops::cooldown::write_deferred_cooldown;
@@ -159,7 +159,7 @@ async fn enqueue(
     // A release of an unknown id writes a tombstone and then reads the queue. A claim does the opposite,
     // so at least one sees the other.
     let created = match number {
-        Some(number) => Either::Left(create_with_number(session, &path, number, &data)?),
+        Some(number) => Either::Left(create_with_number(session, &path, number, &data)),
         None => Either::Right(client.create(&path, &data, &create_mode).map_ok(|(stat, _)| Some(stat))),
     };
     let read = read_queue_and_tombstone(cx, session, &claim.name, Some(claim.id));

@@ -5,9 +5,9 @@
 //! atomically.
 
 use leasehold_core::{Claim, LockDelay, Note, fault};
-use zookeeper_client::{CreateMode, Error, MultiWriteError, Permission};
 
 use crate::conn::Session;
+use crate::conn::protocol::{CreateMode, Error, MultiWriteError, Permission};
 use crate::error::Result;
 use crate::schema::paths::parent;
 use crate::state::Context;
@@ -49,8 +49,8 @@ pub(crate) async fn write_deferred_cooldown(cx: &Context, session: &Session, cla
 /// Deletes a node and its deferred cooldown atomically.
 pub(crate) async fn delete_with_deferred(session: &Session, path: &str, deferred: &str) -> Result<bool> {
     let mut multi = session.client().new_multi_writer();
-    multi.add_delete(path, None)?;
-    multi.add_delete(deferred, None)?;
+    multi.add_delete(path, None);
+    multi.add_delete(deferred, None);
     match session.try_call(multi.commit()).await? {
         Ok(_) => Ok(true),
         Err(MultiWriteError::OperationFailed { index: 0, source: Error::NoNode }) => Ok(false),

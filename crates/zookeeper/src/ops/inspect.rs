@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use leasehold_core::store_support::foreign_owner;
 use leasehold_core::{ClaimId, Entry, LockMode, LockName, Note, Snapshot, Verdict, Watch, admit};
-use zookeeper_client::Stat;
 
 use crate::conn::Session;
+use crate::conn::protocol::Stat;
 use crate::error::Result;
 use crate::schema::node::QueueEntry;
 use crate::schema::value::ClaimValue;

@@ -4,9 +4,9 @@ use futures_util::future::{try_join, try_join_all};
 use leasehold_core::store_support::{PAGE_SIZE, cursor_at, name_at};
 use leasehold_core::{Cursor, LockName};
 use tokio::sync::OnceCell;
-use zookeeper_client::Error;
 
 use crate::conn::Session;
+use crate::conn::protocol::Error;
 use crate::error::Result;
 use crate::state::Context;
 use crate::state::cooldown::server_time;

@@ -7,9 +7,9 @@ use leasehold_core::{
     ClaimId, LockName, Note, Owner, Release, ReleaseMode, StoreErrorKind, TOMBSTONE_TTL, Verdict, admit,
     fault,
 };
-use zookeeper_client::{CreateMode, Error, MultiWriteError, Permission};
 
 use crate::conn::Session;
+use crate::conn::protocol::{CreateMode, Error, MultiWriteError, Permission};
 use crate::error::{Failure, Result};
 use crate::ops::cooldown::delete_with_deferred;
 use crate::ops::inspect::foreign_position;
@@ -153,12 +153,12 @@ async fn release_with_cooldown(
         let persistent = CreateMode::Persistent.with_acls(session.acls());
         let mut multi = session.client().new_multi_writer();
         match &view.cooldown {
-            Some(cooldown) => multi.add_set_data(&cooldown_path, &data, Some(cooldown.version))?,
-            None => multi.add_create(&cooldown_path, &data, &persistent)?,
+            Some(cooldown) => multi.add_set_data(&cooldown_path, &data, Some(cooldown.version)),
+            None => multi.add_create(&cooldown_path, &data, &persistent),
         }
-        multi.add_delete(path, None)?;
+        multi.add_delete(path, None);
         if let Some(deferred) = deferred {
-            multi.add_delete(deferred, None)?;
+            multi.add_delete(deferred, None);
         }
         match session.try_call(multi.commit()).await? {
             Ok(_) => return Ok(true),

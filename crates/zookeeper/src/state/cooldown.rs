@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use leasehold_core::store_support::encode_cooldown;
 use leasehold_core::{Cooldown, Note, Owner, encoding};
-use zookeeper_client::{Error, Permission, Stat};
 
 use crate::conn::Session;
+use crate::conn::protocol::{Error, Permission, Stat};
 use crate::error::{Failure, Result};
 use crate::state::Context;
 

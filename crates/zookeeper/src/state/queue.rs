@@ -4,9 +4,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use futures_util::future::{OptionFuture, join4};
 use leasehold_core::{ClaimId, Cooldown, LockMode, LockName, Token, fault};
-use zookeeper_client::{Error, MultiReadResult, Stat};
 
 use crate::conn::Session;
+use crate::conn::protocol::{Error, MultiReadResult, Stat};
 use crate::error::{Failure, Result};
 use crate::schema::node::{QueueEntry, claim_prefix};
 use crate::schema::paths::parse_guid;
@@ -27,7 +27,7 @@ pub(crate) struct QueueView {
 }
 
 impl QueueView {
-    /// Builds a view from the results of [`list_children`](zookeeper_client::Client::list_children) and of
+    /// Builds a view from the results of [`list_children`](crate::conn::protocol::Client::list_children) and of
     /// reading the cooldown node.
     pub(crate) fn parse(
         queue: &str,
@@ -161,11 +161,11 @@ impl Reads {
     async fn send_as_one(&self, session: &Session) -> Result<Responses, Error> {
         let mut reader = session.client().new_multi_reader();
         if let Some(tombstone) = &self.tombstone {
-            reader.add_get_data(tombstone)?;
+            reader.add_get_data(tombstone);
         }
-        reader.add_get_children(&self.queue)?;
-        reader.add_get_data(&self.cooldown)?;
-        reader.add_get_children(&self.deferred)?;
+        reader.add_get_children(&self.queue);
+        reader.add_get_data(&self.cooldown);
+        reader.add_get_children(&self.deferred);
         let mut results = reader.commit().await?.into_iter();
         let has_tombstone = match self.tombstone.as_ref().map(|_| data_of(results.next())) {
             None | Some(Err(Error::NoNode)) => false,
@@ -199,7 +199,7 @@ fn children_of(result: Option<MultiReadResult>) -> Result<Vec<String>, Error> {
 fn error_of(result: Option<MultiReadResult>) -> Error {
     match result {
         Some(MultiReadResult::Error { err }) => err,
-        _ => Error::UnexpectedError("a response does not match its read request".to_owned()),
+        _ => Error::Malformed,
     }
 }
 
@@ -305,7 +305,7 @@ pub(crate) async fn active_cooldown(
             None => {
                 // Ignore a rejection, because another client may have deleted or restarted the cooldown.
                 let delete = session.client().delete(&cooldown.path, Some(cooldown.version));
-                drop(session.try_call(delete).await?);
+                let _ = session.try_call(delete).await?;
             }
         }
     }

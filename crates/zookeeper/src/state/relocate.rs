@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use leasehold_core::{BootTime, ClaimId, WAITER_TTL, fault};
-use zookeeper_client::{CreateMode, Error, MultiWriteError};
 
 use crate::conn::Session;
+use crate::conn::protocol::{CreateMode, Error, MultiWriteError};
 use crate::error::Result;
 use crate::schema::node::moved_path;
 use crate::schema::value::ClaimValue;
@@ -40,10 +40,10 @@ pub(crate) async fn replace_node_with(
     if fault!("zookeeper_takes_over_apart") {
         session.delete(path).await?;
     } else {
-        multi.add_delete(path, None)?;
+        multi.add_delete(path, None);
     }
     let ephemeral = CreateMode::Ephemeral.with_acls(session.acls());
-    multi.add_create(next, &value.to_bytes(), &ephemeral)?;
+    multi.add_create(next, &value.to_bytes(), &ephemeral);
     match session.try_call(multi.commit()).await? {
         Ok(_) => Ok(true),
         Err(MultiWriteError::OperationFailed { source: Error::NoNode, .. }) => Ok(false),

@@ -7,6 +7,7 @@ mod lost_watch;
 mod short_grant;
 mod takeover;
 mod waiter_session;
+mod watches;
 
 use std::net::SocketAddr;
 use std::time::Duration;

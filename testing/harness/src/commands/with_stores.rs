@@ -6,7 +6,8 @@ use clap::ValueEnum as _;
 use leasehold_harness::BoxError;
 use leasehold_harness::servers::standalone::{Kind, Standalone};
 
-/// Runs a command with the stores' URLs in LEASEHOLD_TEST_URLS, separated by spaces.
+/// Runs a command with the stores' URLs in LEASEHOLD_TEST_URLS, separated by spaces, and the path of this
+/// program in LEASEHOLD_TEST_HARNESS.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     program: String,
@@ -18,6 +19,10 @@ pub(super) fn run(Arguments { program, arguments }: Arguments) -> Result<ExitCod
     let stores = Kind::value_variants().iter().map(|kind| Standalone::open(*kind, 16));
     let stores: Vec<_> = stores.collect::<Result<_, _>>()?;
     let urls: Vec<_> = stores.iter().map(Standalone::url).collect();
-    let status = Command::new(program).args(arguments).env("LEASEHOLD_TEST_URLS", urls.join(" ")).status()?;
+    let status = Command::new(program)
+        .args(arguments)
+        .env("LEASEHOLD_TEST_URLS", urls.join(" "))
+        .env("LEASEHOLD_TEST_HARNESS", std::env::current_exe()?)
+        .status()?;
     Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

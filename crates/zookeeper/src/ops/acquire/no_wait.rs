@@ -9,9 +9,9 @@
 
 use futures_util::future::{BoxFuture, join, join3};
 use leasehold_core::LockName;
-use zookeeper_client::{CreateMode, Error, MultiWriteError, Stat};
 
 use crate::conn::Session;
+use crate::conn::protocol::{CreateMode, Error, MultiWriteError, Stat};
 use crate::error::Result;
 use crate::state::Context;
 use crate::state::queue::{QueueView, read_queue};
@@ -50,13 +50,13 @@ pub(crate) fn create_with_number<'a>(
     node_prefix: &str,
     number: u32,
     data: &[u8],
-) -> Result<BoxFuture<'a, Result<Option<Stat>, Error>>> {
+) -> BoxFuture<'a, Result<Option<Stat>, Error>> {
     let path = format!("{node_prefix}{number:010}");
     let mut multi = session.client().new_multi_writer();
-    multi.add_create(node_prefix, data, &CreateMode::EphemeralSequential.with_acls(session.acls()))?;
-    multi.add_check_version(&path, -1)?;
+    multi.add_create(node_prefix, data, &CreateMode::EphemeralSequential.with_acls(session.acls()));
+    multi.add_check_version(&path, -1);
     let committed = multi.commit();
-    Ok(Box::pin(async move {
+    Box::pin(async move {
         // Many server versions return no stat for a node created in a multi-operation (ZOOKEEPER-4026).
         match join(committed, session.client().check_stat(&path)).await {
             (Ok(_), stat) => stat,
@@ -69,5 +69,5 @@ pub(crate) fn create_with_number<'a>(
                 _,
             ) => Err(source),
         }
-    }))
+    })
 }

@@ -1,0 +1,187 @@
+//! The handle of a session, and its requests for single nodes.
+
+use std::time::Duration;
+
+use futures_util::{FutureExt as _, TryFutureExt as _};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use crate::conn::protocol::driver::{Command, Driver, SessionState};
+use crate::conn::protocol::link::{Dialer, SessionOptions, Ticket};
+use crate::conn::protocol::node::{Acl, CreateOptions, Stat};
+use crate::conn::protocol::watches::{Key, Kind, Watcher};
+use crate::conn::protocol::wire::{Reader, Writer, op};
+use crate::error::{Error, Failure};
+
+/// The version that matches any node.
+pub(super) const ANY_VERSION: i32 = -1;
+
+/// The future result of a request. The request is sent even if this is never awaited.
+pub(crate) trait Response<T>: Future<Output = Result<T, Error>> + Send {}
+
+impl<T, F: Future<Output = Result<T, Error>> + Send> Response<T> for F {}
+
+/// A session. It sends requests in call order.
+pub(crate) struct Client {
+    id: i64,
+    timeout: Duration,
+    commands: mpsc::UnboundedSender<Command>,
+    state: watch::Receiver<SessionState>,
+}
+
+impl Client {
+    /// Creates a session, and spawns its task.
+    pub(crate) async fn connect(dialer: Dialer, options: SessionOptions) -> Result<Self, Failure> {
+        let mut ticket = Ticket::new(options.timeout);
+        let link = dialer.create(&mut ticket).await?;
+        let (sender, commands) = mpsc::unbounded_channel();
+        let state = watch::Sender::new(SessionState::Connected);
+        let client =
+            Self { id: ticket.id, timeout: ticket.timeout, commands: sender, state: state.subscribe() };
+        tokio::spawn(Driver { dialer, ticket, detached: options.detached, commands, state }.run(link));
+        Ok(client)
+    }
+
+    pub(crate) fn session_id(&self) -> i64 {
+        self.id
+    }
+
+    /// Returns the timeout that the server granted.
+    pub(crate) fn session_timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    pub(crate) fn state(&self) -> SessionState {
+        *self.state.borrow()
+    }
+
+    /// Returns a receiver of all changes since the session was created.
+    pub(crate) fn states(&self) -> watch::Receiver<SessionState> {
+        self.state.clone()
+    }
+
+    pub(crate) fn check_stat(&self, path: &str) -> impl Response<Option<Stat>> + use<> {
+        self.request(op::EXISTS, read(path, false), None, Stat::read).map(optional)
+    }
+
+    /// Watches for the node's creation, deletion or new data.
+    pub(crate) fn check_and_watch_stat(&self, path: &str) -> impl Response<(Option<Stat>, Watcher)> + use<> {
+        let (watch, watcher) = self.watch(Kind::Data, path);
+        let stat = self.request(op::EXISTS, read(path, true), Some(watch), Stat::read);
+        stat.map(optional).map_ok(|stat| (stat, watcher))
+    }
+
+    pub(crate) fn get_data(&self, path: &str) -> impl Response<(Vec<u8>, Stat)> + use<> {
+        self.request(op::GET_DATA, read(path, false), None, Stat::read_with_data)
+    }
+
+    pub(crate) fn get_acl(&self, path: &str) -> impl Response<Vec<Acl>> + use<> {
+        self.request(op::GET_ACL, Writer::default().bytes(path), None, |reader| reader.list(Acl::read))
+    }
+
+    pub(crate) fn list_children(&self, path: &str) -> impl Response<Vec<String>> + use<> {
+        self.request(op::GET_CHILDREN, read(path, false), None, children)
+    }
+
+    /// Watches for the node's deletion, and for new or deleted children.
+    pub(crate) fn list_and_watch_children(
+        &self,
+        path: &str,
+    ) -> impl Response<(Vec<String>, Watcher)> + use<> {
+        let (watch, watcher) = self.watch(Kind::Children, path);
+        self.request(op::GET_CHILDREN, read(path, true), Some(watch), children)
+            .map_ok(|names| (names, watcher))
+    }
+
+    /// Makes the server catch up with its leader.
+    pub(crate) fn sync(&self, path: &str) -> impl Response<()> + use<> {
+        self.request(op::SYNC, Writer::default().bytes(path), None, |_| Ok(()))
+    }
+
+    /// Returns the new node's stat, and its sequence number if it is sequential.
+    pub(crate) fn create(
+        &self,
+        path: &str,
+        data: &[u8],
+        options: &CreateOptions<'_>,
+    ) -> impl Response<(Stat, i64)> + use<> {
+        let ((op, body), prefix) = (options.request(path, data), path.len());
+        self.request(op, body, None, |reader| Ok((reader.text()?, Stat::read(reader)?))).map(move |created| {
+            let (path, stat) = created?;
+            match path.get(prefix..).ok_or(Error::Malformed)? {
+                "" => Ok((stat, 0)),
+                number => Ok((stat, number.parse().map_err(|_| Error::Malformed)?)),
+            }
+        })
+    }
+
+    /// Creates a node and its missing parents, all with the same options.
+    pub(crate) async fn mkdir(&self, path: &str, options: &CreateOptions<'_>) -> Result<(), Error> {
+        let mut missing = vec![path];
+        while let Some(path) = missing.last() {
+            match self.create(path, b"", options).await {
+                Ok(_) | Err(Error::NodeExists) => drop(missing.pop()),
+                Err(Error::NoNode) => match path.rsplit_once('/') {
+                    Some((parent, _)) if !parent.is_empty() => missing.push(parent),
+                    _ => return Err(Error::NoNode),
+                },
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn set_data(
+        &self,
+        path: &str,
+        data: &[u8],
+        version: Option<i32>,
+    ) -> impl Response<Stat> + use<> {
+        let body = Writer::default().bytes(path).bytes(data).int(version.unwrap_or(ANY_VERSION));
+        self.request(op::SET_DATA, body, None, Stat::read)
+    }
+
+    pub(crate) fn delete(&self, path: &str, version: Option<i32>) -> impl Response<()> + use<> {
+        let body = Writer::default().bytes(path).int(version.unwrap_or(ANY_VERSION));
+        self.request(op::DELETE, body, None, |_| Ok(()))
+    }
+
+    pub(super) fn request<T>(
+        &self,
+        op: i32,
+        body: Writer,
+        watch: Option<(Key, oneshot::Sender<()>)>,
+        parse: fn(&mut Reader<'_>) -> Result<T, Error>,
+    ) -> impl Response<T> + use<T> {
+        let (responder, response) = oneshot::channel();
+        let queued = self.commands.send(Command::Request { op, body, watch, responder });
+        let queued = queued.map_err(|_| match self.state() {
+            SessionState::Ended(error) => error,
+            _ => Error::ClientClosed,
+        });
+        async move {
+            queued?;
+            parse(&mut Reader(&response.await.map_err(|_| Error::ConnectionLoss)??))
+        }
+    }
+
+    fn watch(&self, kind: Kind, path: &str) -> ((Key, oneshot::Sender<()>), Watcher) {
+        let (key, (sender, fired)) = ((kind, path.to_owned()), oneshot::channel());
+        // A watcher must not keep the session open.
+        let (commands, unwatch) = (self.commands.downgrade(), Command::Unwatch(key.clone()));
+        let on_drop = move || drop(commands.upgrade().map(|commands| commands.send(unwatch)));
+        ((key, sender), Watcher::new(fired, on_drop))
+    }
+}
+
+/// Returns the body of a read request.
+pub(super) fn read(path: &str, watch: bool) -> Writer {
+    Writer::default().bytes(path).flag(watch)
+}
+
+pub(super) fn children(reader: &mut Reader<'_>) -> Result<Vec<String>, Error> {
+    reader.list(Reader::text)
+}
+
+fn optional(stat: Result<Stat, Error>) -> Result<Option<Stat>, Error> {
+    if stat == Err(Error::NoNode) { Ok(None) } else { stat.map(Some) }
+}

@@ -1,0 +1,59 @@
+//! Watches across a lost connection, and their removal. The clock is frozen, so no waiter polls.
+
+use std::time::Duration;
+
+use leasehold_core::{Clock, Store};
+use leasehold_harness::faults::proxy::{Mode, Proxy};
+use leasehold_harness::servers::Server;
+use leasehold_harness::servers::zookeeper::{query, url};
+use leasehold_zookeeper::ZooKeeperStore;
+
+use crate::faults::{claim, end, granted, or_skip, server_config, soon, url_of, waits};
+use crate::support::open;
+
+async fn until_watches(server: &Server, count: usize) {
+    soon("the server has the expected watches", async {
+        while !query(server, "wchs").unwrap().contains(&format!("Total watches:{count}")) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn waiter_sees_a_release_that_happened_without_a_connection() {
+    // The waiter's session must outlast the outage.
+    let Some(server) = or_skip(server_config().line("minSessionTimeout=60000").start()) else { return };
+    let proxy = Proxy::start(server.address(), 1).unwrap();
+    let store = open(&url(&server), "");
+    let proxied =
+        ZooKeeperStore::open_with(&url_of(proxy.address()).parse().unwrap(), Clock::frozen()).unwrap();
+    let (held, waiter) = (claim("job"), claim("job"));
+    granted(&store, &held).await;
+    let cursor = waits(&proxied, &waiter).await;
+    let release_unnoticed = async {
+        until_watches(&server, 1).await;
+        proxy.set(Mode::Refuse);
+        soon("the disconnect is reported", proxied.doubt()).await;
+        end(&store, &held).await;
+        proxy.set(Mode::Pass);
+    };
+    let (turn, ()) =
+        tokio::join!(soon("the waiter is woken", proxied.changed(&waiter.name, &cursor)), release_unnoticed);
+    turn.unwrap();
+    granted(&proxied, &waiter).await;
+}
+
+#[tokio::test]
+async fn cancelled_wait_leaves_no_watch_on_the_server() {
+    let Some(server) = or_skip(server_config().line("minSessionTimeout=60000").start()) else { return };
+    let store = ZooKeeperStore::open_with(&url(&server).parse().unwrap(), Clock::frozen()).unwrap();
+    let (held, waiter) = (claim("job"), claim("job"));
+    granted(&store, &held).await;
+    let cursor = waits(&store, &waiter).await;
+    tokio::select! {
+        turn = store.changed(&waiter.name, &cursor) => panic!("the wait ended: {turn:?}"),
+        () = until_watches(&server, 1) => {}
+    }
+    until_watches(&server, 0).await;
+}
