@@ -1,9 +1,11 @@
-"""Python beside the CLI, on every store."""
+"""Python beside Rust and the CLI, on every store."""
 
 import os
 import re
 import subprocess
 import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -13,12 +15,35 @@ import leasehold
 
 URLS = os.environ["LEASEHOLD_TEST_URLS"].split()
 EXECUTABLE = os.environ["LEASEHOLD_TEST_EXECUTABLE"]
+HARNESS = os.environ["LEASEHOLD_TEST_HARNESS"]
 ROOT = Path(__file__).parents[3]
 ROUNDS = 10
 
 
+def contend_in_rust(store, log):
+    """Locks with the Rust library, through a program that executes one command per line."""
+    pipe = subprocess.PIPE
+    with subprocess.Popen([HARNESS, "puppet", store], stdin=pipe, stdout=pipe, text=True) as process:
+
+        def ask(command, expected):
+            print(command, file=process.stdin, flush=True)
+            response = process.stdout.readline()
+            assert response.startswith(expected), response
+            return response
+
+        assert process.stdout.readline().startswith("ready")
+        for _ in range(ROUNDS):
+            token = re.search(r"token=(\d+)", ask("acquire shared 30000", "granted"))[1]
+            with log.open("a") as file:
+                print(token, file=file, flush=True)
+                time.sleep(0.005)
+                print(token, file=file)
+            ask("release", "released")
+        ask("close", "closed")
+
+
 @pytest.mark.parametrize("store", URLS, ids=lambda url: url.partition(":")[0])
-def test_threads_tasks_forks_and_the_cli_never_overlap(python, store, tmp_path):
+def test_threads_tasks_forks_rust_and_the_cli_never_overlap(python, store, tmp_path):
     log = tmp_path / "log"
     record = f"""
         import asyncio
@@ -28,8 +53,7 @@ def test_threads_tasks_forks_and_the_cli_never_overlap(python, store, tmp_path):
     """
     blocking = f"""{record}
         client = leasehold.connect(URL)
-        if not URL.startswith("zookeeper"):
-            client.inspect("shared")
+        client.inspect("shared")
         child = os.fork()
         for _ in range({ROUNDS}):
             with client.lock("shared") as lease:
@@ -53,31 +77,44 @@ def test_threads_tasks_forks_and_the_cli_never_overlap(python, store, tmp_path):
     processes = [python(script, store) for script in [blocking, tasks]]
     until(log.exists)
     job = 'echo $LEASE_TOKEN >> "$0"; sleep 0.005; echo $LEASE_TOKEN >> "$0"'
-    for _ in range(ROUNDS):
-        run = [EXECUTABLE, "run", "--store", store, "--wait", "60s", "shared", "--", "sh", "-c", job, log]
-        subprocess.run(run, check=True, timeout=TIMEOUT)
+    run = [EXECUTABLE, "run", "--store", store, "--wait", "60s", "shared", "--", "sh", "-c", job, log]
+    with ThreadPoolExecutor() as pool:
+        rust = pool.submit(contend_in_rust, store, log)
+        for _ in range(ROUNDS):
+            subprocess.run(run, check=True, timeout=TIMEOUT)
+        rust.result(TIMEOUT)
     for process in processes:
         output(process)
     tokens = [int(token) for token in log.read_text().split()]
     assert tokens[::2] == tokens[1::2] == sorted(set(tokens))
-    assert len(tokens) == 2 * 5 * ROUNDS
+    assert len(tokens) == 2 * 6 * ROUNDS
 
 
-def test_a_child_of_a_process_that_used_zookeeper_gets_a_clear_error(python):
+def test_parent_child_and_grandchild_have_their_own_zookeeper_sessions(python):
+    """Each renews after its child has ended. The grandchild just exits, and the child closes the client first."""
     script = """
         client = leasehold.connect(URL)
-        client.inspect("x")
-        if os.fork() == 0:
-            try:
-                client.lock("x").acquire()
-            except leasehold.StoreError as error:
-                print(error.code, error.retryable)
-        else:
-            os.wait()
-            print(client.lock("x").acquire().state)
+        for name in ["parent", "child", "grandchild"]:
+            lease = client.lock(name, ttl="5s").acquire()
+            if name == "grandchild":
+                break
+            if os.fork():
+                assert os.wait()[1] == 0
+                break
+        before = lease.remaining
+        while (now := lease.remaining) <= before:
+            lease.check()
+            before = now
+            time.sleep(0.01)
+        [holder] = client.inspect(name).holders
+        assert (holder.pid, holder.token) == (os.getpid(), lease.check())
+        assert client.scope().lock("parent").try_acquire() is None
+        print(name)
+        if name == "child":
+            client.close()
     """
     store = next(url for url in URLS if url.startswith("zookeeper"))
-    assert output(python(script, store)) == ["LH0140", "False", "held"]
+    assert output(python(script, store)) == ["grandchild", "child", "parent"]
 
 
 def test_the_cli_and_python_share_the_mark_of_a_job(client, url):
