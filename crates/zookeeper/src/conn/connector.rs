@@ -55,7 +55,8 @@ impl Connector {
     }
 
     async fn connect_in_time(&self, login: Option<Login>, options: SessionOptions) -> Result<Client> {
-        let dialer = Dialer { servers: self.servers.clone(), tls: self.tls.clone(), login };
+        let dialer =
+            Dialer { servers: self.servers.clone(), tls: self.tls.clone(), login, timeout: self.timeout };
         let mut first = Box::pin(self.attempt(dialer.clone(), options));
         let mut connected = self.clock.within(self.timeout, first.as_mut()).await;
         if connected.is_none() {

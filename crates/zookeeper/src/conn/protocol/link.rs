@@ -15,10 +15,6 @@ use crate::conn::protocol::wire::{Reader, Reply, Writer, op, xid};
 use crate::conn::tls::{connect_tls, tls_failure};
 use crate::error::{Error, Failure};
 
-/// The lower limit of [`Ticket::max_silence`] before a server has granted a timeout, which may be much longer than
-/// the requested one.
-const MIN_FIRST_SILENCE: Duration = Duration::from_millis(500);
-
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
@@ -55,8 +51,7 @@ impl Ticket {
 
     /// Returns how long a server may stay silent. That leaves time to try another before the session expires.
     pub(super) fn max_silence(&self) -> Duration {
-        let silence = self.timeout * 2 / 5;
-        if self.id == 0 { silence.max(MIN_FIRST_SILENCE) } else { silence }
+        self.timeout * 2 / 5
     }
 }
 
@@ -131,6 +126,8 @@ pub(crate) struct Dialer {
     pub(crate) servers: Vec<Endpoint>,
     pub(crate) tls: Option<TlsClient>,
     pub(crate) login: Option<Login>,
+    /// The request timeout. For a new session, each server may use at least its share of it.
+    pub(crate) timeout: Duration,
 }
 
 impl Dialer {
@@ -162,7 +159,10 @@ impl Dialer {
 
     /// Connects to one server, and creates or continues the ticket's session there.
     pub(super) async fn open(&self, server: &Endpoint, ticket: &mut Ticket) -> Result<Link, Broken> {
-        let stream = timeout(ticket.max_silence(), self.connect(server)).await;
+        let share =
+            if ticket.id == 0 { self.timeout.div_f64(self.servers.len() as f64) } else { Duration::ZERO };
+        let limit = ticket.max_silence().max(share);
+        let stream = timeout(limit, self.connect(server)).await;
         let mut link = Link { stream: stream.map_err(|_| Error::ConnectionLoss)??, input: Vec::new() };
         let millis = ticket.timeout.as_millis().try_into().unwrap_or(i32::MAX);
         let mut output = Vec::new();
@@ -177,8 +177,8 @@ impl Dialer {
             Some(Login::Sasl { .. }) => output.extend(sasl_request("")),
             None => {}
         }
-        accept_session(&link.exchange(&output, ticket.max_silence()).await?, ticket)?;
-        let limit = ticket.max_silence();
+        accept_session(&link.exchange(&output, limit).await?, ticket)?;
+        let limit = ticket.max_silence().max(share);
         if let Some(Login::Sasl { user, password }) = &self.login {
             finish_sasl(&mut link, user, password.expose(), limit).await?;
         }

@@ -33,6 +33,8 @@ async fn waiter_sees_a_release_that_happened_without_a_connection() {
     let cursor = waits(&proxied, &waiter).await;
     let release_unnoticed = async {
         until_watches(&server, 1).await;
+        // Responses come in order, so the waiter has received its own after this.
+        proxied.inspect(&held.name).await.unwrap();
         proxy.set(Mode::Refuse);
         soon("the disconnect is reported", proxied.doubt()).await;
         end(&store, &held).await;
