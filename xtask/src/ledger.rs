@@ -49,6 +49,7 @@ pub(crate) const PROVEN: &[Proven] = &[
 pub(crate) const MEASURED: &[&str] = &[
     "testing/bench/src/",
     "testing/bench/peers/",
+    "bindings/python/src/",
     "crates/leasehold/src/engine",
     "crates/redis/src/conn/link",
     "crates/redis/src/ops",

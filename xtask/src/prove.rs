@@ -262,9 +262,9 @@ impl Job {
         Ok(child.wait()?.success())
     }
 
-    /// Builds a package's binaries with the `quick` profile and returns the path of `program`.
-    pub(crate) fn build(&self, package: &str, program: &str) -> Result<PathBuf> {
-        self.build_with_profile("quick", package, program)
+    /// Builds the packages, which spaces separate, with the `quick` profile and returns the path of `program`.
+    pub(crate) fn build(&self, packages: &str, program: &str) -> Result<PathBuf> {
+        self.build_with_profile("quick", packages, program)
     }
 
     /// Builds a program with the release profile.
@@ -272,8 +272,9 @@ impl Job {
         self.build_with_profile("release", package, program)
     }
 
-    fn build_with_profile(&self, profile: &str, package: &str, program: &str) -> Result<PathBuf> {
-        let mut cargo = shell::cargo(&format!("build --quiet --profile {profile} -p {package} --bins"));
+    fn build_with_profile(&self, profile: &str, packages: &str, program: &str) -> Result<PathBuf> {
+        let mut cargo = shell::cargo(&format!("build --quiet --profile {profile}"));
+        cargo.args(packages.split(' ').flat_map(|package| ["--package", package]));
         shell::run(cargo.current_dir(self.root()))?;
         Ok(self.workspace.target_directory.join(profile).join(program))
     }

@@ -1,6 +1,7 @@
 //! The parts of the benchmark: what each runs, and the columns of its table.
 
 mod instructions;
+mod python;
 mod redis;
 mod stores;
 
@@ -31,6 +32,7 @@ const PARTS: &[Part] = &[
     Part { name: "hand-on", table: &HANDOFF, prefix: "", measure: redis::handoff },
     Part { name: "held", table: &HELD, prefix: "", measure: redis::held },
     Part { name: "instructions", table: &INSTRUCTIONS, prefix: "", measure: instructions::measure },
+    Part { name: "python", table: &PYTHON, prefix: "", measure: python::measure },
     Part { name: "sqlite", table: &STORES, prefix: "SQLite: ", measure: stores::sqlite },
     Part { name: "etcd", table: &STORES, prefix: "etcd: ", measure: stores::etcd },
     Part { name: "zookeeper", table: &STORES, prefix: "ZooKeeper: ", measure: stores::zookeeper },
@@ -81,6 +83,10 @@ const HELD: Table = Table {
 const INSTRUCTIONS: Table = Table {
     title: "Redis: server instructions per lock, 256 tasks",
     columns: &[("Redis 7.0", Many, |it| it.instructions), ("Redis 8.8", NewRedis, |it| it.instructions)],
+};
+const PYTHON: Table = Table {
+    title: "Python on Redis: a new name for each lock",
+    columns: &[("1 thread: locks/s", One, |it| it.rate), ("p50, µs", One, |it| it.p50), RATE, TAIL, CLIENT],
 };
 const STORES: Table = Table {
     title: "Other stores",

@@ -43,6 +43,8 @@ enum Program {
     OneThread(&'static str),
     /// A script in the `peers` directory.
     Script(Language, &'static str),
+    /// A subject of the script that can import the Python package.
+    Python(&'static str),
     /// A library of the Go program in `peers`.
     Go(&'static str),
     /// The Java program in `peers`.
@@ -92,6 +94,16 @@ pub const RSLOCK: Subject = multi_thread("rslock", "rslock");
 /// The lock of redis-py, with asyncio.
 pub const REDIS_PY: Subject =
     Subject { name: "redis-py, asyncio", program: Program::Script(Language::Python, "redis_py.py") };
+/// The lock of redis-py, on one thread.
+pub const REDIS_PY_BLOCKING: Subject = Subject { name: "redis-py", program: Program::Python("redis-py") };
+/// The Python package, on one thread.
+pub const PYTHON_BLOCKING: Subject = Subject { name: "**Leasehold**", program: Program::Python("blocking") };
+/// The Python package, with asyncio.
+pub const PYTHON_ASYNCIO: Subject =
+    Subject { name: "**Leasehold**, asyncio", program: Program::Python("asyncio") };
+/// The Python package's replacement for the lock of redis-py, on one thread.
+pub const PYTHON_REDIS_LOCK: Subject =
+    Subject { name: "**Leasehold**, `leasehold.redis.Lock`", program: Program::Python("replacement") };
 /// The package python-redis-lock, with a thread for each task.
 pub const REDIS_LOCK: Subject = Subject {
     name: "python-redis-lock, threads",
@@ -114,6 +126,7 @@ impl Subject {
             Program::MultiThread(what) => current_exe_command(&["play", what, url]),
             Program::OneThread(what) => current_exe_command(&["play", what, url, "--one-thread"]),
             Program::Script(language, file) => peers::script(language, file, url),
+            Program::Python(subject) => peers::python(subject, url),
             Program::Go(library) => peers::go(library, url),
             Program::Redisson => peers::redisson(url),
         }

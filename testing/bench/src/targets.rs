@@ -5,8 +5,8 @@ use crate::figures::Load::{Held, Many, NewRedis, One, Processes, Tasks, TwoProce
 use crate::metrics::{Metrics, format_number};
 use crate::subjects::{
     BASELINE, ETCD_LOCK, ETCD_PUT, HANDWRITTEN, HOLDER, LEASEHOLD, LEASEHOLD_ATTEMPT, LEASEHOLD_BLOCKING,
-    LEASEHOLD_FAIR, POLLING, RAW, RAW_REPLAY, REDISSON, REDSYNC, RSLOCK, RUEIDISLOCK, SQL_REPLAY, Subject,
-    ZOOKEEPER_RECIPE,
+    LEASEHOLD_FAIR, POLLING, PYTHON_ASYNCIO, PYTHON_BLOCKING, RAW, RAW_REPLAY, REDIS_PY, REDIS_PY_BLOCKING,
+    REDISSON, REDSYNC, RSLOCK, RUEIDISLOCK, SQL_REPLAY, Subject, ZOOKEEPER_RECIPE,
 };
 
 /// Computes a target's value from the results of its part.
@@ -91,7 +91,17 @@ pub(crate) const TARGETS: &[Target] = &[
         handoffs_over(all, POLLING)
     })
     .goal(2.0),
+    target("python", "Python, 256 asyncio tasks: rate / redis-py", Min(5.0), |all| {
+        all.ratio(Many, [PYTHON_ASYNCIO, REDIS_PY], |it| it.rate)
+    })
+    .goal(10.0),
     // The rest guard against regressions, and have no goal.
+    target("python", "Python, one thread: rate / redis-py", Min(1.0), |all| {
+        all.ratio(One, [PYTHON_BLOCKING, REDIS_PY_BLOCKING], |it| it.rate)
+    }),
+    target("python", "Python: memory growth over a million locks, in bytes per lock", Max(1.0), |all| {
+        all.get(Held, PYTHON_ASYNCIO, |it| it.memory)
+    }),
     target("pairs", "Redis, one task: rate of `acquire()` / `attempt()`", Min(0.97), |all| {
         all.ratio(One, [LEASEHOLD, LEASEHOLD_ATTEMPT], |it| it.rate)
     }),

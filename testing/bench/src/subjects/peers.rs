@@ -1,5 +1,7 @@
 //! Builds and starts the programs in the `peers` directory.
 
+use std::io::ErrorKind;
+use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -9,9 +11,30 @@ use leasehold_harness::servers::require;
 
 const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/peers/");
 
-pub(super) fn script(language: Language, file: &str, url: &str) -> Result<Command, BoxError> {
+pub(super) fn script(language: Language, file: &str, argument: &str) -> Result<Command, BoxError> {
     let mut command = interpreter(language).ok_or("not installed; `cargo xtask bench` downloads it")?;
-    command.arg(format!("{PEERS}{file}")).arg(url);
+    command.arg(format!("{PEERS}{file}")).arg(argument);
+    Ok(command)
+}
+
+/// Assembles the Python package from its source and from the module beside this executable, by linking to both.
+pub(super) fn python(subject: &str, url: &str) -> Result<Command, BoxError> {
+    let (site, module) =
+        (output("python")?, std::env::current_exe()?.with_file_name("libleasehold_python.so"));
+    let package = site.join("leasehold");
+    std::fs::create_dir_all(&package)?;
+    let link = |target, name| match symlink(target, package.join(name)) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+        linked => linked,
+    };
+    link(module, "_native.abi3.so".into())?;
+    for entry in std::fs::read_dir(format!("{PEERS}../../../bindings/python/python/leasehold"))? {
+        entry.and_then(|entry| link(entry.path(), entry.file_name()))?;
+    }
+    let mut command = script(Language::Python, "python_locks.py", subject)?;
+    let installed = command.get_envs().find(|(name, _)| *name == "PYTHONPATH").and_then(|(_, value)| value);
+    let path = std::env::join_paths(installed.into_iter().chain([site.as_os_str()]))?;
+    command.env("PYTHONPATH", path).arg(url);
     Ok(command)
 }
 
