@@ -62,7 +62,9 @@ class OnceOptions(TypedDict, total=False):
 def new_client(url: str | None, namespace: str | None, timeout: Duration | None) -> _native.Client:
     """Creates a client that has not connected yet."""
     start_logging()
-    script = os.path.basename(sys.argv[0]) if getattr(sys, "argv", None) else ""
+    directory, script = os.path.split(sys.argv[0] if getattr(sys, "argv", None) else "")
+    if script == "__main__.py":
+        script = os.path.basename(directory)
     program = "".join(character if character.isprintable() else "?" for character in script[:128])
     return _native.Client(url, namespace, timeout, "python" if program in ("", "-", "-c") else program)
 
