@@ -1,0 +1,26 @@
+"""The executable is in LEASEHOLD_TEST_EXECUTABLE, and one URL per store is in LEASEHOLD_TEST_URLS."""
+
+import pytest
+
+pytest.register_assert_rewrite("support", "api")
+
+from support import Processes  # noqa: E402
+
+
+@pytest.fixture
+def processes(tmp_path_factory):
+    """The test's `leasehold` processes. By default they share one SQLite file."""
+    with Processes(tmp_path_factory.mktemp("leasehold")) as processes:
+        yield processes
+
+
+@pytest.fixture
+def serve(processes):
+    """`serve(*flags, store=None)` starts a server on a free port, unless the flags have `--listen`."""
+    return processes.serve
+
+
+@pytest.fixture
+def cli(processes):
+    """`cli(*arguments, store=None)` runs the CLI, and returns a `CompletedProcess` with any exit code."""
+    return processes.run
