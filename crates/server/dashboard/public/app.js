@@ -1,0 +1,53 @@
+// Starts the dashboard, and renders the page that the URL names.
+
+import { h, patch } from "./dom.js";
+import { feed, freshness, poll, readHistory } from "./feed.js";
+import { onKey } from "./keys.js";
+import { doctorPage } from "./page-doctor.js";
+import { eventsPage } from "./page-events.js";
+import { hostPage, hostsPage } from "./page-hosts.js";
+import { jobsPage } from "./page-jobs.js";
+import { lockPage } from "./page-lock.js";
+import { locksPage } from "./page-locks.js";
+import { route } from "./route.js";
+import { PAGES, footer, header, signInPage, theme } from "./shell.js";
+import { empty } from "./widgets.js";
+
+const root = /** @type {HTMLElement} */ (document.getElementById("app"));
+
+/** @param {string} page @param {string} name */
+function content(page, name) {
+  const { overview, sample, tokenProblem } = feed;
+  if (tokenProblem) return signInPage();
+  if (overview && page === "doctor") return doctorPage(overview);
+  if (overview && page === "events") return eventsPage(overview);
+  if (!overview || !sample) return empty(freshness().stale ? "No data yet" : "Reading the store…");
+  const { locks } = sample;
+  if (page === "locks") return name ? lockPage(name, locks, overview) : locksPage(locks, overview);
+  if (page === "hosts") return name ? hostPage(name, locks, overview) : hostsPage(locks, overview);
+  if (page === "jobs") return jobsPage(locks);
+  return empty("There is no such page", h("a", { href: "#/locks" }, "Show the locks"));
+}
+
+function render() {
+  const { page, name } = route();
+  const { stale, word } = freshness();
+  const title = [stale && word, name || (Object.hasOwn(PAGES, page) && PAGES[page]), "Leasehold"].filter(Boolean).join(" · ");
+  if (document.title !== title) document.title = title;
+  document.documentElement.dataset.theme = theme();
+  patch(root, [header(), h("main", { key: `${page}/${name}`, class: `${page}-page`, "data-stale": stale }, content(page, name)), footer()]);
+}
+
+window.addEventListener("redraw", render);
+window.addEventListener("keydown", onKey);
+window.addEventListener("hashchange", () => {
+  render();
+  window.scrollTo(0, 0);
+  void readHistory();
+});
+document.addEventListener("visibilitychange", () => {
+  if (!document.hidden && !feed.tokenProblem) void poll();
+});
+setInterval(() => document.hidden || render(), 1000);
+render();
+void poll();

@@ -1,0 +1,73 @@
+// Decides what needs attention.
+
+import { elapsed, feed, now } from "./feed.js";
+import { HOUR, clock, count, duration, exact, hostOf, outcome, parse } from "./format.js";
+import { heldFor, isFailure, isLate, isOverdue, lastRun, leaseLeft, memo, sinceRenewal, waiting } from "./model.js";
+import { lockHref } from "./route.js";
+
+/** Most urgent first. */
+const KINDS = ["overdue", "suspect", "expired", "lost", "failed", "slow"];
+
+/** @param {LockRow} lock */
+export function problemsOf(lock) {
+  const failed = isFailure(lastRun(lock)) && (lastRun(lock)?.outcome === "lost" ? "lost" : "failed");
+  const found = [isOverdue(lock) && "overdue", lock.state, failed, lock.slow && "slow"];
+  return KINDS.filter((kind) => found.includes(kind));
+}
+
+/** Ranks a lock by its most urgent problem. @param {LockRow} lock */
+export function urgency(lock) {
+  const [worst] = problemsOf(lock);
+  return worst ? KINDS.length - KINDS.indexOf(worst) : 0;
+}
+
+export const troubled = memo((/** @type {LockRow[]} */ locks) =>
+  locks.filter(urgency).sort((a, b) => urgency(b) - urgency(a)));
+
+/** @param {LockRow} lock @param {string} kind */
+function explain(lock, kind) {
+  const [holder, run] = [lock.holders.find(isLate) ?? lock.holders[0], lastRun(lock)];
+  if (kind === "overdue") {
+    const late = `Overdue by ${duration(elapsed() - (lock.overdue_in_ms ?? 0))} (limit ${exact(lock.overdue_limit_ms)})`;
+    const last = lock.last_ok && `last success ${duration(now() - parse(lock.last_ok.ended_at))} ago`;
+    return `${late}; ${last ?? "no success on record"}.`;
+  }
+  if (kind === "suspect" && holder) {
+    const silent = `${holder.host} has not renewed for ${duration(sinceRenewal(holder))}`;
+    return `${silent}; the lease ends in ${duration(leaseLeft(holder))}.`;
+  }
+  if (kind === "expired" && holder) return `The lease of ${holder.host} expired without a release.`;
+  if (kind === "slow" && holder) {
+    return `Held by ${holder.host} for ${duration(heldFor(holder))}; it usually takes ${exact(lock.usual_ms)}.`;
+  }
+  if (!run) return "";
+  if (kind === "lost") return `The last run lost its lease on ${run.host} after ${exact(run.ms)}.`;
+  return `The last run failed on ${run.host} after ${exact(run.ms)} (${outcome(run)}).`;
+}
+
+/** @param {LockRow} lock @returns {Finding} */
+export function findingOf(lock) {
+  const kinds = problemsOf(lock);
+  const queue = waiting(lock) > 0 ? [`${count(waiting(lock), "client")} waiting.`] : [];
+  const text = [...kinds.map((kind) => explain(lock, kind)), ...queue].join(" ");
+  return { name: lock.name, href: lockHref(lock.name), kind: kinds[0], text };
+}
+
+/** Returns the first findings, most urgent first, and how many there are. @param {LockRow[]} locks @param {number} limit */
+export function findings(locks, limit) {
+  const checks = (feed.doctor?.checks ?? []).filter((check) => check.health === "failed");
+  const listed = new Set(troubled(locks).map((lock) => lock.name));
+  /** @type {Map<string, Finding>} */
+  const lost = new Map();
+  for (const { event, name, at, by, token } of feed.overview?.events ?? []) {
+    if (event !== "lost" || listed.has(name) || now() - parse(at) > HOUR) continue;
+    const text = `${hostOf(by)} lost ${token === null ? "its lease" : `token ${token}`} at ${clock(parse(at))} UTC.`;
+    lost.set(name, { name, href: lockHref(name), kind: "lost", text });
+  }
+  const first = [
+    ...checks.map(({ name, says }) => ({ name: `doctor: ${name}`, href: "#/doctor", kind: "failed", text: says })),
+    ...troubled(locks).slice(0, limit).map(findingOf),
+    ...[...lost.values()].reverse(),
+  ];
+  return { first: first.slice(0, limit), total: checks.length + listed.size + lost.size };
+}

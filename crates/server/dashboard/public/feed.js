@@ -1,0 +1,153 @@
+// Polls the server's shared sample, and decides how far the data can be trusted.
+
+import { ApiError, hasToken, messageOf, request, sentence, setToken } from "./api.js";
+import { redraw } from "./dom.js";
+import { duration, parse } from "./format.js";
+import { route } from "./route.js";
+
+const POLL_MS = 2000;
+const DOCTOR_POLL_MS = 20_000;
+/** A sample older than this is not live, and its countdowns stop. */
+const LIVE_MS = 8000;
+
+const initial = () => ({
+  /** @type {Overview | null} */
+  overview: null,
+  /** @type {Sample | null} */
+  sample: null,
+  /** @type {Doctor | null} */
+  doctor: null,
+  doctorError: "",
+  /** @type {{name: string, runs: Run[] | null, error: string} | null} */
+  history: null,
+  /** Why the last poll failed. */
+  failure: "",
+  /** @type {"" | "missing" | "rejected"} */
+  tokenProblem: "",
+});
+
+export const feed = initial();
+
+let serverAheadMs = 0;
+let answeredAt = 0;
+let doctorAskedAt = 0;
+let sampleKey = "";
+let timer = 0;
+/** Counts polls, so that the answers to a superseded one are ignored. */
+let generation = 0;
+
+/** Returns the time by the server's clock. */
+export const now = () => Date.now() + serverAheadMs;
+
+/** Polls now, and then regularly while the tab is visible. */
+export async function poll() {
+  clearTimeout(timer);
+  const mine = ++generation;
+  const current = () => mine === generation;
+  try {
+    await readSample(current);
+    if (!current()) return;
+    Object.assign(feed, { failure: "", tokenProblem: "" });
+    if (Date.now() - doctorAskedAt > (route().page === "doctor" ? POLL_MS : DOCTOR_POLL_MS)) void readDoctor();
+    void readHistory();
+  } catch (error) {
+    if (!current()) return;
+    if (error instanceof ApiError && error.status === 401) forget(hasToken() ? "rejected" : "missing");
+    else feed.failure = messageOf(error);
+  }
+  redraw();
+  if (!feed.tokenProblem && !document.hidden) timer = setTimeout(poll, POLL_MS);
+}
+
+/** @param {() => boolean} current */
+async function readSample(current) {
+  /** @type {Overview} */
+  const overview = await request("GET", "v1/overview");
+  if (!current()) return;
+  answeredAt = Date.now();
+  serverAheadMs = parse(overview.now) - answeredAt;
+  feed.overview = overview;
+  // A restarted server counts its samples from the beginning.
+  const key = `${overview.started_at} ${overview.sample?.id}`;
+  if (overview.sample && key !== sampleKey) {
+    const sample = await request("GET", "v1/overview/locks");
+    if (current()) [feed.sample, sampleKey] = [sample, key];
+  }
+}
+
+async function readDoctor() {
+  doctorAskedAt = Date.now();
+  try {
+    [feed.doctor, feed.doctorError] = [await request("GET", "v1/overview/doctor"), ""];
+  } catch (error) {
+    [feed.doctor, feed.doctorError] = [null, messageOf(error)];
+  }
+  redraw();
+}
+
+/** @type {Set<string>} */
+const historyRequests = new Set();
+
+/** Reads the runs of the lock whose page is open. */
+export async function readHistory() {
+  const { page, name } = route();
+  if (page !== "locks" || !name || historyRequests.has(name)) return;
+  const history = { name, runs: feed.history?.name === name ? feed.history.runs : null, error: "" };
+  historyRequests.add(name);
+  try {
+    history.runs = (await request("GET", `v1/overview/locks/${encodeURIComponent(name)}`)).runs;
+  } catch (error) {
+    history.error = messageOf(error);
+  }
+  historyRequests.delete(name);
+  if (route().name === name) feed.history = history;
+  redraw();
+}
+
+/** Drops the token and everything that was read with it. @param {"missing" | "rejected"} tokenProblem */
+function forget(tokenProblem) {
+  setToken("");
+  Object.assign(feed, initial(), { tokenProblem });
+  [sampleKey, doctorAskedAt] = ["", 0];
+}
+
+export function signOut() {
+  forget("missing");
+  redraw();
+  void poll();
+}
+
+/**
+ * Describes how current the data is. `stale` means that something is wrong; a large store is only sampled less often.
+ * @returns {{word: string, tone: Tone, stale: boolean, title?: string, text?: string}}
+ */
+export function freshness() {
+  const { overview, sample, failure } = feed;
+  const age = now() - parse(sample?.at);
+  const shown = sample ? ` The data below is ${duration(age)} old.` : "";
+  if (failure) {
+    const text = `${failure}${shown} Trying again.`;
+    return { word: "Disconnected", tone: "bad", stale: true, title: "No data from the server.", text };
+  }
+  if (overview?.error) {
+    const text = `${sentence(overview.error)}${shown}`;
+    return { word: "Store failing", tone: "bad", stale: true, title: "The server cannot read the store.", text };
+  }
+  if (!overview || !sample) return { word: "Connecting", tone: "idle", stale: false };
+  if (age <= LIVE_MS) return { word: "Live", tone: "good", stale: false };
+  const interval = overview.sample?.interval_ms ?? 0;
+  if (age > LIVE_MS + 1.5 * interval || Date.now() - answeredAt > 2 * LIVE_MS) {
+    const text = `${shown} Leases are shown as they were then.`;
+    return { word: `Stale ${duration(age)}`, tone: "warn", stale: true, title: "Waiting for a new sample.", text };
+  }
+  return { word: `Sampled ${duration(age)} ago`, tone: "warn", stale: false };
+}
+
+/** Returns how far to advance the sample's durations: not at all, unless the data is live. */
+export function elapsed() {
+  const age = now() - parse(feed.sample?.at);
+  return age > 0 && age <= LIVE_MS && !feed.failure && !feed.overview?.error ? age : 0;
+}
+
+/** Returns the time that the page shows the locks at. */
+export const shownAt = () => parse(feed.sample?.at) + elapsed();

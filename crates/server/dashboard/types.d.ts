@@ -1,0 +1,156 @@
+// The server's JSON, and the types that several modules share. Times are RFC 3339.
+
+type Time = string;
+
+interface Holder {
+  id: string;
+  host: string;
+  user: string;
+  pid: number | null;
+  command: string;
+  note: string | null;
+  acquired_at: Time | null;
+  expires_at: Time | null;
+  ttl_ms: number | null;
+  left_ms: number | null;
+  renewals: number | null;
+}
+
+interface Waiter {
+  id: string;
+  host: string;
+  since: Time | null;
+  position: number;
+}
+
+interface Pause {
+  pattern: string;
+  by: string;
+  note: string | null;
+  until: Time | null;
+}
+
+interface RecentRun {
+  outcome: string;
+  exit_code: number | null;
+  ms: number | null;
+  host: string;
+}
+
+interface Run extends RecentRun {
+  started_at: Time | null;
+  ended_at: Time | null;
+  signal: number | null;
+  token: number | null;
+  waited_ms: number | null;
+  slot: string | null;
+  broken_by: string | null;
+  skipped_by: { host: string; times: number }[];
+}
+
+/** A lock in a sample. Durations are as of the sample's time. */
+interface LockRow {
+  name: string;
+  kind: "mutex" | "rwlock" | "semaphore" | null;
+  state: "free" | "paused" | "held" | "shared" | "cooling" | "suspect" | "expired";
+  reserved: boolean;
+  token: number | null;
+  holders: Holder[];
+  waiters: Waiter[];
+  once: { period: string; slot: string; done: boolean } | null;
+  last_ok: { ended_at: Time | null; host: string; ms: number } | null;
+  skips_since_ok: number | null;
+  is_job: boolean;
+  overdue_limit_ms: number | null;
+  overdue_in_ms: number | null;
+  usual_ms: number | null;
+  slow: boolean;
+  cooldown_ms: number | null;
+  paused: Pause | null;
+  /** Newest first. */
+  recent: RecentRun[];
+  queued_here: number;
+}
+
+interface Sample {
+  id: number | string;
+  at: Time;
+  locks: LockRow[];
+}
+
+interface LockEvent {
+  at: Time | null;
+  name: string;
+  event: string;
+  by: string;
+  token: number | null;
+  ms: number | null;
+  outcome: string | null;
+  note: string | null;
+}
+
+interface Overview {
+  now: Time;
+  started_at: Time;
+  version: string;
+  store: string;
+  namespace: string | null;
+  scope: string | null;
+  allow: string[];
+  user: string | null;
+  sample: { id: number | string; at: Time; interval_ms: number } | null;
+  error: string | null;
+  health: { p50_ms: number | null; p99_ms: number | null; errors_per_minute: number; clock_offset_ms: number | null };
+  handled: { acquired: number; refused: number; released: number; lost: number; waiting: number };
+  pauses: Pause[];
+  /** Oldest first. */
+  events: LockEvent[];
+}
+
+interface Doctor {
+  at: Time | null;
+  checks: { name: string; health: string; says: string; fix: string | null; code: string | null }[];
+}
+
+/** The meaning of a color. */
+type Tone = "good" | "info" | "warn" | "bad" | "pause" | "idle";
+
+/** Something that needs attention. */
+interface Finding {
+  name: string;
+  href: string;
+  /** A word that has a badge. */
+  kind: string;
+  text: string;
+}
+
+type Props = Record<string, unknown>;
+type VNode = { tag: string; props: Props; children: (VNode | string)[] };
+type Child = VNode | string | number | false | null | undefined | Child[];
+
+interface Column<Row> {
+  title: string;
+  /** Sets the column's width, and whether narrow screens show it. */
+  class: string;
+  cell: (row: Row) => Child;
+}
+
+interface Table<Row> {
+  /** The accessible name, which is unique on the page. */
+  label: string;
+  rows: Row[];
+  columns: Column<Row>[];
+  key: (row: Row) => string;
+  /** Returns what to show for a row that disappears while the order is frozen. */
+  gone?: (row: Row) => Row;
+  empty: Child;
+}
+
+/** A period in which one client held a lock, or an instant if `start` equals `end`. */
+interface Span {
+  start: number;
+  end: number;
+  host: string;
+  /** `running`, `suspect`, `skipped`, or how it ended. */
+  kind: string;
+}
