@@ -53,7 +53,12 @@ pub(crate) async fn release_claim(
                     || release_node(cx, &session, name, path, deferred.as_deref(), held, release_mode)
                         .await?;
             }
-            outcome_of(deleted, held)
+            if held && !deleted {
+                // Another process may have moved the node by renewing the lease.
+                release_by_lookup(cx, &session, name, id, true, release_mode).await?
+            } else {
+                outcome_of(deleted, held)
+            }
         }
         local => release_by_lookup(cx, &session, name, id, local.is_some(), release_mode).await?,
     };
