@@ -34,7 +34,7 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         {
             job.log(&format!("missing    {error}"))?;
         }
-        let program = job.build("leasehold-bench leasehold-python", "leasehold-bench")?;
+        let program = job.build("leasehold-bench leasehold-cli leasehold-python", "leasehold-bench")?;
         let mut command = Command::new(program);
         tools.add_to_path(&mut command)?;
         command.args(["--rounds", &args.rounds.to_string(), "--millis", &args.millis.to_string()]);

@@ -50,6 +50,7 @@ pub(crate) const MEASURED: &[&str] = &[
     "testing/bench/src/",
     "testing/bench/peers/",
     "bindings/python/src/",
+    "crates/server/src/",
     "crates/leasehold/src/engine",
     "crates/redis/src/conn/link",
     "crates/redis/src/ops",

@@ -1,6 +1,7 @@
 //! The parts of `cargo xtask test`, in the order in which they run.
 
 mod dependents;
+mod http;
 mod lints;
 mod programs;
 mod python;
@@ -47,10 +48,17 @@ pub(crate) const PARTS: &[Part] = &[
     part("tests", Tier::Quick, runner::tests, "Unit, conformance, command and fault tests").per_store(),
     part("doctests", Tier::Default, programs::doctests, "The examples in the API documentation"),
     part("python", Tier::Default, python::package, "pytest, ruff, mypy and stubtest for the Python package"),
+    part("http", Tier::Default, http::service, "`leasehold serve`, and eslint and tsc for its dashboard"),
     part("mutants", Tier::Default, mutants::run, "Each mutant fails its test for the expected reason"),
     part("versions", Tier::Full, runner::versions, "The default tests on the other server versions")
         .per_store(),
     part("wheel", Tier::Full, python::wheel, "The Python tests after `pip install .` in a new environment"),
+    part(
+        "http-full",
+        Tier::Full,
+        http::with_peers,
+        "The service with Chromium, proxies, promtool and Schemathesis",
+    ),
     part("dependents", Tier::Full, dependents::run, "The library compiles beside other users of SQLite"),
     part("peers", Tier::Full, lints::peers, "Lints for the benchmark's Go and Java programs"),
     part("models", Tier::Full, programs::models, "Model checking of the protocols"),

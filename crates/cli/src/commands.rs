@@ -17,6 +17,8 @@ pub(crate) mod release;
 pub(crate) mod renew;
 pub(crate) mod resume;
 pub(crate) mod run;
+#[cfg(feature = "serve")]
+pub(crate) mod serve;
 pub(crate) mod status;
 #[cfg(feature = "top")]
 pub(crate) mod top;

@@ -7,7 +7,6 @@ pub(crate) mod leases;
 pub(crate) mod missing_file;
 pub(crate) mod multi_store;
 pub(crate) mod observer;
-pub(crate) mod patterns;
 pub(crate) mod settings;
 pub(crate) mod store_activity;
 pub(crate) mod value_parsers;

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 use leasehold::{LockName, Record, RecordId, RecordKind};
+use leasehold_query::format::command_line;
+use leasehold_query::summary::History;
 
 use crate::cli::args::Cli;
 use crate::cli::{missing_separator, usage};
 use crate::commands::doctor::{crontab, shell_words};
-use crate::output::format::command_line;
 pub use crate::process::guard::fuzz::frames;
-use crate::query::summary::History;
 use crate::runner::control::server;
 
 /// The password to look for in URLs.

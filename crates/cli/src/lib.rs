@@ -1,7 +1,7 @@
 //! The `leasehold` command: runs a command on one of N servers.
 //!
 //! The modules are layers, and each imports only from those after it: `cli`, `commands`, `runner`, `process`,
-//! `query`, `context`, `output`, `sys`.
+//! `context`, `output`, `sys`.
 //!
 //! # What this command does not do
 //!
@@ -16,7 +16,6 @@ mod context;
 pub mod fuzz;
 mod output;
 mod process;
-mod query;
 mod runner;
 mod sys;
 

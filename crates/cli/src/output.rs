@@ -3,8 +3,6 @@
 pub(crate) mod checks;
 pub(crate) mod error;
 pub(crate) mod exit;
-pub(crate) mod format;
-pub(crate) mod json;
 pub(crate) mod log;
 pub(crate) mod printer;
 pub(crate) mod progress;

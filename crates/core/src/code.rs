@@ -100,6 +100,12 @@ codes! {
     PROMISE = 212;
     /// A crontab line does not do what it appears to.
     CRON = 301;
+    /// The HTTP service does not understand the request.
+    REQUEST = 400;
+    /// The HTTP service refuses the caller, its origin or the action.
+    FORBIDDEN = 403;
+    /// The HTTP service has reached one of its limits, or is stopping.
+    LIMIT = 429;
     /// A bug in Leasehold.
     BUG = 999;
 }

@@ -1,4 +1,7 @@
-//! What Leasehold's bindings for other languages need beyond the public API. It may change in any release.
+//! What Leasehold's bindings for other languages, and its HTTP service, need beyond the public API. It may change in any
+//! release.
+
+pub mod detached;
 
 use std::ops::ControlFlow;
 use std::pin::{Pin, pin};
@@ -6,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 pub use leasehold_core::Process;
-use leasehold_core::Result;
+use leasehold_core::{Check, Result};
 
 use crate::client::Leasehold;
 use crate::client::builder::Builder;
@@ -35,6 +38,13 @@ pub async fn connect_configured(
     timeout: Option<Duration>,
 ) -> Result<Leasehold> {
     Leasehold::configured(builder, namespace, timeout).await
+}
+
+/// Runs those checks of [`Leasehold::checkup`] that write nothing and do not scan the store.
+pub async fn read_only_checkup(client: &Leasehold, ttl: Duration) -> Result<Vec<Check>> {
+    let mut checks = client.check_link(ttl).await?;
+    checks.push(crate::doctor::check_scope(client.capabilities().reach));
+    Ok(checks)
 }
 
 /// Waits for a term as [`Election::lead`] does, with retries while the store fails.

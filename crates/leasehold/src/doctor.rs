@@ -52,16 +52,7 @@ impl Leasehold {
     /// # });
     /// ```
     pub async fn checkup(&self, ttl: Duration) -> Result<Vec<Check>> {
-        let mut checks =
-            vec![Check::ok("reachable", self.store_request(|store| greet(store).boxed()).await?)];
-        let clock = self.clock().clone();
-        match self.sample(clock).await {
-            Ok(samples) => {
-                let trips = RoundTrips::of(&samples);
-                checks.extend([trips.check(), trips.check_ttl(ttl), check_clock(&samples, self.reach())]);
-            }
-            Err(error) => checks.push(Check::untold("round_trip", &error)),
-        }
+        let mut checks = self.check_link(ttl).await?;
         checks.extend(self.try_features().await?);
         let own = |store: Arc<dyn Store>| {
             async move {
@@ -75,6 +66,21 @@ impl Leasehold {
         checks.extend(self.with_store(own).await?);
         checks.push(check_case(self.list("").await));
         checks.push(check_scope(self.reach()));
+        Ok(checks)
+    }
+
+    /// Checks reachability, latency and clock skew.
+    pub(crate) async fn check_link(&self, ttl: Duration) -> Result<Vec<Check>> {
+        let mut checks =
+            vec![Check::ok("reachable", self.store_request(|store| greet(store).boxed()).await?)];
+        let clock = self.clock().clone();
+        match self.sample(clock).await {
+            Ok(samples) => {
+                let trips = RoundTrips::of(&samples);
+                checks.extend([trips.check(), trips.check_ttl(ttl), check_clock(&samples, self.reach())]);
+            }
+            Err(error) => checks.push(Check::untold("round_trip", &error)),
+        }
         Ok(checks)
     }
 
@@ -311,7 +317,7 @@ fn check_case(names: Result<Vec<LockName>>) -> Check {
     Check::ok(NAME, format!("{live}, no two that differ only by case"))
 }
 
-fn check_scope(reach: Reach) -> Check {
+pub(crate) fn check_scope(reach: Reach) -> Check {
     let says = match reach {
         Reach::Process => "process: the locks are visible only in this process",
         Reach::Host => "host: locks of this machine only",

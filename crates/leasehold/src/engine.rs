@@ -10,6 +10,7 @@ pub(crate) mod acquire_all;
 pub(crate) mod claims;
 pub(crate) mod convert;
 pub(crate) mod deadlock;
+pub(crate) mod detached;
 mod dispatch;
 pub(crate) mod early;
 mod exit;

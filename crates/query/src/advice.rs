@@ -5,9 +5,9 @@ use std::time::Duration;
 use leasehold::config::exact;
 use leasehold::{Leasehold, LockName};
 
-use crate::output::format::humanize;
-use crate::query::ledger;
-use crate::query::runs::{runs, success_durations};
+use crate::format::humanize;
+use crate::ledger;
+use crate::runs::{runs, success_durations};
 
 const fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -16,7 +16,7 @@ const fn seconds(seconds: u64) -> Duration {
 /// Typical jobs: maximum duration, suggested TTL and description. A longer TTL survives a longer store
 /// outage, but blocks other runs for longer if the machine dies. Either failure can cost as much as the job
 /// itself.
-pub(crate) const JOBS: &[(Duration, Duration, &str)] = &[
+pub const JOBS: &[(Duration, Duration, &str)] = &[
     (seconds(1), seconds(5), "a cache refresh, under a second"),
     (seconds(20), seconds(30), "a short task, a few seconds"),
     (seconds(90), seconds(5 * 60), "a report, about a minute"),
@@ -36,14 +36,14 @@ const RECORDS_TO_READ: usize = 200;
 
 /// Returns the durations of recent successful runs, shortest first. Returns none if the history is
 /// unreadable.
-pub(crate) async fn recent_success_durations(client: &Leasehold, name: &LockName) -> Vec<Duration> {
+pub async fn recent_success_durations(client: &Leasehold, name: &LockName) -> Vec<Duration> {
     let records = ledger::records(client, name, RECORDS_TO_READ).await.unwrap_or_default();
     success_durations(&runs(&records, &[], 0))
 }
 
 /// Suggested settings, derived from the durations of successful runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Advice {
+pub struct Advice {
     runs: usize,
     /// The 99th percentile of the durations.
     p99: Duration,
@@ -52,7 +52,7 @@ pub(crate) struct Advice {
 }
 
 impl Advice {
-    pub(crate) fn of(durations: &[Duration]) -> Option<Self> {
+    pub fn of(durations: &[Duration]) -> Option<Self> {
         let p99 = *durations.get((durations.len() * 99).div_ceil(100).checked_sub(1)?)?;
         let ttl = JOBS.iter().find(|(max, ..)| p99 <= *max).map(|(_, ttl, _)| *ttl)?;
         let hang_threshold = p99.saturating_mul(HANG_FACTOR).as_secs_f64().ceil() as u64;
@@ -62,7 +62,7 @@ impl Advice {
     }
 
     /// Formats the suggestion for `status`.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         let Self { runs, p99, ttl, at_most } = self;
         let (took, ttl, at_most) = (humanize(*p99), exact(*ttl), exact(*at_most));
         format!("99% of {runs} successful runs took at most {took}: use --ttl {ttl} --at-most {at_most}")
@@ -70,7 +70,7 @@ impl Advice {
 
     /// Formats the suggestion for `--dry-run`, with the number of past runs that `at_most` would have
     /// stopped.
-    pub(crate) fn text_with_limit(&self, durations: &[Duration], at_most: Option<Duration>) -> String {
+    pub fn text_with_limit(&self, durations: &[Duration], at_most: Option<Duration>) -> String {
         let cut_short = at_most.map_or(0, |max| durations.iter().filter(|took| **took > max).count());
         match at_most {
             Some(max) if cut_short > 0 => {
@@ -83,7 +83,7 @@ impl Advice {
 }
 
 /// Returns the table for `leasehold explain ttl`.
-pub(crate) fn table() -> String {
+pub fn table() -> String {
     let row = |(_, ttl, job): &(Duration, Duration, &str)| format!("  --ttl {:5}  {job}\n", exact(*ttl));
     JOBS.iter().map(row).collect()
 }

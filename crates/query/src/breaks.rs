@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use leasehold::{Leasehold, LockName, Record, RecordId, RecordKind, Token};
+use leasehold::{Leasehold, LockName, Owner, Record, RecordId, RecordKind, Token};
 use serde_json::{Value, json};
 
-use crate::output::format::{humanize, sanitize};
-use crate::query::ledger;
+use crate::format::{humanize, sanitize};
+use crate::ledger;
 
 /// The longest time spent on finding out who broke a lease.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Describes who broke the lease with this token and why, if that was recorded.
-pub(crate) async fn broken_by(client: &Leasehold, name: &LockName, token: Token) -> Option<String> {
+pub async fn broken_by(client: &Leasehold, name: &LockName, token: Token) -> Option<String> {
     let records = tokio::time::timeout(LOOKUP_TIMEOUT, ledger::records(client, name, ledger::MAX_RECORDS))
         .await
         .ok()?
@@ -22,7 +22,7 @@ pub(crate) async fn broken_by(client: &Leasehold, name: &LockName, token: Token)
 }
 
 /// Describes who last ended a cooldown, if these records include that.
-pub(crate) fn last_ended_cooldown(records: &[(RecordId, Record)]) -> Option<String> {
+pub fn last_ended_cooldown(records: &[(RecordId, Record)]) -> Option<String> {
     let (age, text) = breaks(records).find(|(_, text)| text["cooldown_ms"].is_u64())?;
     Some(format!("a cooldown was ended {} ago by {}", humanize(age), who_and_why(&text)))
 }
@@ -42,15 +42,15 @@ fn who_and_why(text: &Value) -> String {
     sanitize(&format!("{}@{}{note}", field("user"), field("host")))
 }
 
-/// Records that this client broke a lease.
-pub(crate) async fn record(
+/// Records that `by` broke a lease.
+pub async fn record(
     client: &Leasehold,
+    by: &Owner,
     name: &LockName,
     token: Token,
     holder: &str,
     note: Option<&str>,
 ) -> leasehold::Result<()> {
-    let by = client.owner();
     let text = json!({
         "event": "broken", "token": token.get(), "holder": holder, "user": by.user, "host": by.host,
         "note": note,

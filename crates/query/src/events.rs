@@ -12,9 +12,9 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::output::format::{humanize, millis, sanitize, time_of_day};
-use crate::output::json::{FencingToken, Time, V1, Version, display_json_name};
-use crate::query::runs::{RunOutcome, runs};
+use crate::format::{humanize, millis, sanitize, time_of_day};
+use crate::json::{FencingToken, Time, V1, Version, display_json_name};
+use crate::runs::{RunOutcome, runs};
 
 /// How long to wait for a run's record after its release, in microseconds.
 const RECORD_WAIT_MICROS: u64 = 1_000_000;
@@ -27,7 +27,7 @@ const MAX_FREED: usize = 10_000;
 /// The kind of event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum EventKind {
+pub enum EventKind {
     /// The lock was already held when the watch began, or a reserved lock is now in use.
     Held,
     /// A client acquired the lock.
@@ -54,27 +54,27 @@ display_json_name!(EventKind);
 
 /// An event on one lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Event {
+pub struct Event {
     /// The time on the watcher's wall clock, in microseconds.
-    pub(crate) at: u64,
-    pub(crate) name: String,
-    pub(crate) kind: EventKind,
+    pub at: u64,
+    pub name: String,
+    pub kind: EventKind,
     /// The client concerned, as `host/pid/tag`.
-    pub(crate) by: String,
-    pub(crate) token: Option<u64>,
+    pub by: String,
+    pub token: Option<u64>,
     /// How long the lock was held, free or not renewed.
-    pub(crate) duration: Option<Duration>,
+    pub duration: Option<Duration>,
     /// The run's outcome or skip reason, as stored in its record.
-    pub(crate) outcome: Option<String>,
-    pub(crate) exit_code: Option<i64>,
+    pub outcome: Option<String>,
+    pub exit_code: Option<i64>,
     /// Human-readable details.
-    pub(crate) note: Option<String>,
+    pub note: Option<String>,
     /// The holder has only reserved the lock, and waits for another.
-    pub(crate) reserved: bool,
+    pub reserved: bool,
 }
 
 impl Event {
-    pub(crate) fn new(at: u64, name: &str, kind: EventKind, by: &str) -> Self {
+    pub fn new(at: u64, name: &str, kind: EventKind, by: &str) -> Self {
         let (name, by) = (name.to_owned(), by.to_owned());
         Self {
             at,
@@ -95,7 +95,7 @@ impl Event {
     }
 
     /// Formats the event as a line of text. Pads the lock name to `width` columns.
-    pub(crate) fn text(&self, width: usize) -> String {
+    pub fn text(&self, width: usize) -> String {
         let Self { at, name, kind, by, token, duration, note, .. } = self;
         let at = time_of_day(*at).unwrap_or_default();
         let who = by.rsplit_once('/').map_or(by.as_str(), |(who, _)| who);
@@ -119,7 +119,7 @@ impl Event {
 
 /// One event. Events are printed one per line, in order.
 #[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct WatchEvent {
+pub struct WatchEvent {
     v: Version,
     /// When the event happened, by the watcher's clock.
     at: Option<Time>,
@@ -162,6 +162,12 @@ struct TrackedLease {
     missing_since: Option<u64>,
 }
 
+impl TrackedLease {
+    fn new(by: String, token: Option<u64>, since: u64) -> Self {
+        Self { by, token, since, suspect: false, reserved: false, missing_since: None }
+    }
+}
+
 /// Notes that the end of a lease was reported.
 #[derive(Debug, Clone, Copy)]
 struct ReportedEnd {
@@ -175,7 +181,7 @@ type Key = (String, Result<u64, String>);
 
 /// The state of a watch.
 #[derive(Debug, Default)]
-pub(crate) struct EventTracker {
+pub struct EventTracker {
     leases: BTreeMap<Key, TrackedLease>,
     /// When each lock was released.
     freed: BTreeMap<String, u64>,
@@ -187,7 +193,7 @@ pub(crate) struct EventTracker {
 
 impl EventTracker {
     /// Processes the current holders of a lock.
-    pub(crate) fn observe(&mut self, name: &str, holders: &[Entry], now: u64) {
+    pub fn observe(&mut self, name: &str, holders: &[Entry], now: u64) {
         let key = |entry: &Entry| {
             let token = entry.token.map(leasehold::Token::get);
             (name.to_owned(), token.ok_or_else(|| entry.owner.id()))
@@ -196,15 +202,8 @@ impl EventTracker {
             let suspect = entry.renewed > entry.ttl / 2;
             let since = before(now, entry.age);
             let lease = self.leases.entry(key(entry)).or_insert_with(|| {
-                let token = entry.token.map(leasehold::Token::get);
-                let lease = TrackedLease {
-                    by: entry.owner.id(),
-                    token,
-                    since,
-                    suspect: false,
-                    reserved: false,
-                    missing_since: None,
-                };
+                let lease =
+                    TrackedLease::new(entry.owner.id(), entry.token.map(leasehold::Token::get), since);
                 let mut event = Event::of(&lease, since, name, EventKind::Acquired);
                 event.note = entry.note.text().map(|note| format!("{note:?}"));
                 if self.primed {
@@ -224,18 +223,38 @@ impl EventTracker {
             }
         }
         let present: BTreeSet<Key> = holders.iter().map(key).collect();
-        for (_, lease) in self.leases.iter_mut().filter(|(key, _)| key.0 == name && !present.contains(key)) {
+        let of_name = self.leases.range_mut((name.to_owned(), Ok(0))..).take_while(|(key, _)| key.0 == name);
+        for (_, lease) in of_name.filter(|(key, _)| !present.contains(key)) {
             lease.missing_since.get_or_insert(now);
         }
     }
 
+    /// Processes a lease that this process has acquired, which may be too short for any snapshot to show.
+    pub fn acquired(&mut self, name: &str, token: u64, by: String, at: u64) {
+        let key = (name.to_owned(), Ok(token));
+        if !self.reported.contains_key(&key) && !self.leases.contains_key(&key) {
+            let lease = TrackedLease::new(by, Some(token), at);
+            self.pending.push(Event::of(&lease, at, name, EventKind::Acquired));
+            self.leases.insert(key, lease);
+        }
+    }
+
+    /// Processes a lease that this process has released.
+    pub fn released(&mut self, name: &str, token: u64, at: u64) {
+        let key = (name.to_owned(), Ok(token));
+        if let Some(lease) = self.leases.remove(&key) {
+            self.end(name, &lease, at, EventKind::Released, |event| event);
+            self.reported.insert(key, ReportedEnd { at, has_outcome: false });
+        }
+    }
+
     /// Returns whether this holder is new, or was last seen to have only reserved the lock.
-    pub(crate) fn may_be_reserved(&self, name: &str, token: u64) -> bool {
+    pub fn may_be_reserved(&self, name: &str, token: u64) -> bool {
         self.leases.get(&(name.to_owned(), Ok(token))).is_none_or(|lease| lease.reserved)
     }
 
     /// Notes which other lock, if any, a holder from the latest [`observe`](Self::observe) is waiting for.
-    pub(crate) fn reservation(&mut self, name: &str, token: u64, waiting_for: Option<&str>, now: u64) {
+    pub fn reservation(&mut self, name: &str, token: u64, waiting_for: Option<&str>, now: u64) {
         let Some(lease) = self.leases.get_mut(&(name.to_owned(), Ok(token))) else { return };
         match (std::mem::replace(&mut lease.reserved, waiting_for.is_some()), waiting_for) {
             (false, Some(other)) => {
@@ -254,7 +273,7 @@ impl EventTracker {
     }
 
     /// Processes a history record.
-    pub(crate) fn record(&mut self, name: &str, id: RecordId, record: &Record, now: u64) {
+    pub fn record(&mut self, name: &str, id: RecordId, record: &Record, now: u64) {
         let at = before(now, record.age);
         let text: Value = serde_json::from_str(&record.text).unwrap_or(Value::Null);
         match record.kind {
@@ -294,14 +313,7 @@ impl EventTracker {
         }
         let lease = self.leases.remove(&key).unwrap_or_else(|| {
             // The run began and ended between two snapshots.
-            let lease = TrackedLease {
-                by: record.by.clone(),
-                token: run.token,
-                since: before(at, took),
-                suspect: false,
-                reserved: false,
-                missing_since: None,
-            };
+            let lease = TrackedLease::new(record.by.clone(), run.token, before(at, took));
             let duration = self.freed.remove(name).map(|freed| span(freed, lease.since));
             self.pending
                 .push(Event { duration, ..Event::of(&lease, lease.since, name, EventKind::Acquired) });
@@ -336,17 +348,17 @@ impl EventTracker {
     }
 
     /// Returns the locks that were held in their last snapshot.
-    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+    pub fn names(&self) -> impl Iterator<Item = &str> {
         self.leases.keys().map(|(name, _)| name.as_str())
     }
 
     /// Queues an event from another source.
-    pub(crate) fn add(&mut self, event: Event) {
+    pub fn add(&mut self, event: Event) {
         self.pending.push(event);
     }
 
     /// Returns the events that are ready to report, in order.
-    pub(crate) fn take_ready(&mut self, now: u64) -> Vec<Event> {
+    pub fn take_ready(&mut self, now: u64) -> Vec<Event> {
         self.primed = true;
         let late = |lease: &TrackedLease| {
             lease.missing_since.is_some_and(|missing_since| missing_since + RECORD_WAIT_MICROS <= now)

@@ -8,7 +8,7 @@ use leasehold::config::redact;
 use leasehold::shell;
 
 /// Formats a measured duration: `0.4s`, `12s`, `3m12s`, `29h05m`, `5d03h`.
-pub(crate) fn humanize(duration: Duration) -> String {
+pub fn humanize(duration: Duration) -> String {
     let seconds = duration.as_secs();
     match seconds {
         // Round down, so that 9.96 s does not become `10.0s`.
@@ -21,37 +21,37 @@ pub(crate) fn humanize(duration: Duration) -> String {
 }
 
 /// Formats a duration in clock style: `0:14`, `3:12`, `2:10:00`.
-pub(crate) fn hms(duration: Duration) -> String {
+pub fn hms(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let (hours, minutes, seconds) = (seconds / 3600, seconds % 3600 / 60, seconds % 60);
     if hours == 0 { format!("{minutes}:{seconds:02}") } else { format!("{hours}:{minutes:02}:{seconds:02}") }
 }
 
 /// Returns whole milliseconds, for JSON output.
-pub(crate) fn millis(duration: Duration) -> u64 {
+pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Formats a time as RFC 3339 in UTC with millisecond precision. Returns `None` if it is out of range.
-pub(crate) fn utc(micros: u64) -> Option<String> {
+pub fn utc(micros: u64) -> Option<String> {
     let millis = i64::try_from(micros / 1000).ok()?;
     Timestamp::from_millisecond(millis).ok().map(|time| time.to_string())
 }
 
 /// Formats a UTC time to the second: `2025-06-03 16:10:05Z`.
-pub(crate) fn utc_seconds(micros: u64) -> Option<String> {
+pub fn utc_seconds(micros: u64) -> Option<String> {
     let seconds = i64::try_from(micros / 1_000_000).ok()?;
     Timestamp::from_second(seconds).ok().map(|time| time.strftime("%Y-%m-%d %H:%M:%SZ").to_string())
 }
 
 /// Formats a UTC time to the minute: `2025-06-03 16:10Z`.
-pub(crate) fn utc_minutes(micros: u64) -> Option<String> {
+pub fn utc_minutes(micros: u64) -> Option<String> {
     let seconds = i64::try_from(micros / 1_000_000).ok()?;
     Timestamp::from_second(seconds).ok().map(|time| time.strftime("%Y-%m-%d %H:%MZ").to_string())
 }
 
 /// Formats an age: `just now`, `9 minutes ago`, `yesterday`.
-pub(crate) fn ago(age: Duration) -> String {
+pub fn ago(age: Duration) -> String {
     let minutes = age.as_secs() / 60;
     let (number, unit) = match minutes {
         0 => return "just now".to_owned(),
@@ -64,13 +64,13 @@ pub(crate) fn ago(age: Duration) -> String {
 }
 
 /// Formats the UTC time of day to the millisecond.
-pub(crate) fn time_of_day(micros: u64) -> Option<String> {
+pub fn time_of_day(micros: u64) -> Option<String> {
     let millis = i64::try_from(micros / 1000).ok()?;
     Timestamp::from_millisecond(millis).ok().map(|time| time.strftime("%H:%M:%S%.3f").to_string())
 }
 
 /// Formats a store for display. A SQLite store is shown as its path, with `~` for the home directory.
-pub(crate) fn store(url: &str) -> String {
+pub fn store(url: &str) -> String {
     let Some(path) = url.strip_prefix("sqlite:") else { return url.to_owned() };
     let home = std::env::var("HOME").ok().filter(|home| home.len() > 1);
     match home.and_then(|home| path.strip_prefix(&home)?.strip_prefix('/').map(str::to_owned)) {
@@ -80,28 +80,28 @@ pub(crate) fn store(url: &str) -> String {
 }
 
 /// Shell-quotes a word if necessary.
-pub(crate) fn quoted(word: &OsStr) -> String {
+pub fn quoted(word: &OsStr) -> String {
     shell::quoted(&word.to_string_lossy())
 }
 
 /// Formats a command line. Redacts URL passwords, because the text ends up in mails and logs.
-pub(crate) fn command_line<'a>(words: impl IntoIterator<Item = &'a OsStr>) -> String {
+pub fn command_line<'a>(words: impl IntoIterator<Item = &'a OsStr>) -> String {
     let shown = |word: &OsStr| quoted(redact(&word.to_string_lossy()).as_ref());
     words.into_iter().map(shown).collect::<Vec<_>>().join(" ")
 }
 
 /// Replaces control characters with `?`, so that untrusted text cannot control the terminal.
-pub(crate) fn sanitize(text: &str) -> String {
+pub fn sanitize(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '?' } else { c }).collect()
 }
 
 /// Like [`sanitize`], but keeps newlines and tabs. Every message and all data pass through this when printed.
-pub(crate) fn sanitize_lines(text: &str) -> String {
+pub fn sanitize_lines(text: &str) -> String {
     text.chars().map(|c| if c.is_control() && !matches!(c, '\n' | '\t') { '?' } else { c }).collect()
 }
 
 /// Formats an ordinal: `1st`, `2nd`, `3rd`, `4th`.
-pub(crate) fn ordinal(number: u32) -> String {
+pub fn ordinal(number: u32) -> String {
     let ending = match (number % 10, number % 100) {
         (_, 11..=13) => "th",
         (1, _) => "st",
@@ -113,7 +113,7 @@ pub(crate) fn ordinal(number: u32) -> String {
 }
 
 /// Returns the host part of `host/pid/tag`.
-pub(crate) fn host_of(id: &str) -> &str {
+pub fn host_of(id: &str) -> &str {
     id.split('/').next().unwrap_or(id)
 }
 

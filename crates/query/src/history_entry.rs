@@ -4,13 +4,13 @@ use leasehold::LockName;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::output::format::millis;
-use crate::output::json::{FencingToken, Time, V1, Version};
-use crate::query::runs::{Run, RunOutcome};
+use crate::format::millis;
+use crate::json::{FencingToken, Time, V1, Version};
+use crate::runs::{Run, RunOutcome};
 
 /// One run. Runs are printed one per line, newest first.
 #[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct HistoryEntry {
+pub struct HistoryEntry {
     v: Version,
     /// The lock name, without its namespace.
     name: String,
@@ -49,7 +49,7 @@ struct SkipCount {
 }
 
 impl HistoryEntry {
-    pub(crate) fn new(name: &LockName, run: &Run) -> Self {
+    pub fn new(name: &LockName, run: &Run) -> Self {
         let took = run.took.filter(|_| !run.is_running());
         let ended = took.map(|took| run.started.saturating_add(millis(took).saturating_mul(1000)));
         let skips = run.skipped.iter().cloned();

@@ -5,10 +5,10 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::output::format::utc;
+use crate::format::utc;
 
 /// Formats a value as compact JSON with sorted keys.
-pub(crate) fn to_string(value: &impl Serialize) -> String {
+pub fn to_string(value: &impl Serialize) -> String {
     // Only a map with non-string keys fails to serialize, and no output type has one.
     let mut value = serde_json::to_value(value).unwrap_or_default();
     value.sort_all_objects();
@@ -25,11 +25,13 @@ pub(crate) fn to_string(value: &impl Serialize) -> String {
 }
 
 /// Like [`to_string`], with a trailing newline.
-pub(crate) fn line(value: &impl Serialize) -> String {
+pub fn line(value: &impl Serialize) -> String {
     to_string(value) + "\n"
 }
 
 /// Implements `Display` for an enum with its JSON names, so that text and JSON output agree.
+#[doc(hidden)]
+#[macro_export]
 macro_rules! display_json_name {
     ($name:ty) => {
         impl std::fmt::Display for $name {
@@ -39,24 +41,24 @@ macro_rules! display_json_name {
         }
     };
 }
-pub(crate) use display_json_name;
+pub use display_json_name;
 
 /// The version of the output format.
 #[derive(Debug, Clone, Copy, Serialize, JsonSchema)]
 #[schemars(extend("const" = 1))]
-pub(crate) struct Version(i32);
+pub struct Version(i32);
 
 /// The current version.
-pub(crate) const V1: Version = Version(1);
+pub const V1: Version = Version(1);
 
 /// A time in RFC 3339 format, in UTC.
 #[derive(Debug, Clone, Default, Serialize, JsonSchema)]
 #[schemars(extend("format" = "date-time"))]
-pub(crate) struct Time(String);
+pub struct Time(String);
 
 impl Time {
     /// Converts wall-clock microseconds. Returns `None` if the time is out of range.
-    pub(crate) fn from_micros(micros: u64) -> Option<Self> {
+    pub fn from_micros(micros: u64) -> Option<Self> {
         utc(micros).map(Self)
     }
 }
@@ -64,7 +66,7 @@ impl Time {
 /// The fencing token.
 #[derive(Debug, Clone, Copy, Serialize, JsonSchema)]
 #[schemars(extend("maximum" = 1_u64 << 53))]
-pub(crate) struct FencingToken(pub(crate) u64);
+pub struct FencingToken(pub u64);
 
 impl From<leasehold::Token> for FencingToken {
     fn from(token: leasehold::Token) -> Self {
@@ -75,7 +77,7 @@ impl From<leasehold::Token> for FencingToken {
 /// An error code, which `leasehold explain` describes.
 #[derive(Debug, Clone, Serialize, JsonSchema)]
 #[schemars(extend("pattern" = "^LH[0-9]{4}$"))]
-pub(crate) struct ErrorCode(String);
+pub struct ErrorCode(String);
 
 impl From<leasehold::Code> for ErrorCode {
     fn from(code: leasehold::Code) -> Self {

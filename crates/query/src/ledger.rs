@@ -13,7 +13,8 @@ use leasehold::{
 };
 use serde_json::Value;
 
-use crate::query::summary::{History, WINDOW};
+use crate::format::millis;
+use crate::summary::{History, WINDOW};
 
 /// Each host raises the overdue warning at most once in this interval.
 const OVERDUE_INTERVAL: Duration = Duration::from_secs(3600);
@@ -21,36 +22,36 @@ const OVERDUE_INTERVAL: Duration = Duration::from_secs(3600);
 type LedgerFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
 
 /// Returns the name with its namespace prefix, as stored.
-pub(crate) fn full_name(client: &Leasehold, name: &LockName) -> Result<LockName, NameError> {
+pub fn full_name(client: &Leasehold, name: &LockName) -> Result<LockName, NameError> {
     name.within(client.namespace())
 }
 
 /// Returns the name under which this namespace's pauses are stored.
-pub(crate) fn pauses_name(client: &Leasehold) -> Result<LockName, NameError> {
+pub fn pauses_name(client: &Leasehold) -> Result<LockName, NameError> {
     LockName::parse(Marker::PAUSES)?.within(client.namespace())
 }
 
 /// The pause, markers and history of one lock.
 #[derive(Debug, Default)]
-pub(crate) struct LedgerState {
+pub struct LedgerState {
     /// The matching pause that ends last.
-    pub(crate) paused: Option<Marker>,
+    pub paused: Option<Marker>,
     /// The marker of the requested slot.
-    pub(crate) done: Option<Marker>,
+    pub done: Option<Marker>,
     /// All `--once` markers of the lock, newest first. Empty unless requested.
-    pub(crate) markers: Vec<Marker>,
+    pub markers: Vec<Marker>,
     /// Empty unless requested.
-    pub(crate) history: History,
+    pub history: History,
 }
 
 /// Query that returns a [`LedgerState`].
-#[derive(Clone)]
-pub(crate) struct ReadState {
-    pub(crate) name: LockName,
-    pub(crate) short_name: String,
-    pub(crate) pauses: LockName,
-    pub(crate) markers: bool,
-    pub(crate) history: bool,
+#[derive(Debug, Clone)]
+pub struct ReadState {
+    pub name: LockName,
+    pub short_name: String,
+    pub pauses: LockName,
+    pub markers: bool,
+    pub history: bool,
 }
 
 impl AsyncLedger<LedgerState> for ReadState {
@@ -67,10 +68,10 @@ impl AsyncLedger<LedgerState> for ReadState {
 }
 
 /// Query for the history, and optionally the markers, of many locks at once. It does not read pauses.
-#[derive(Clone)]
-pub(crate) struct ReadStates {
-    pub(crate) names: Arc<[LockName]>,
-    pub(crate) markers: bool,
+#[derive(Debug, Clone)]
+pub struct ReadStates {
+    pub names: Arc<[LockName]>,
+    pub markers: bool,
 }
 
 impl AsyncLedger<Vec<LedgerState>> for ReadStates {
@@ -99,14 +100,14 @@ async fn read_history(ledger: &dyn Ledger, name: &LockName) -> Result<History> {
 }
 
 /// Returns the pause of this lock that ends last.
-pub(crate) fn longest_pause<'a>(pauses: &'a [Marker], name: &str) -> Option<&'a Marker> {
+pub fn longest_pause<'a>(pauses: &'a [Marker], name: &str) -> Option<&'a Marker> {
     let matches = |marker: &&Marker| Pattern::parse(&marker.key).is_ok_and(|pattern| pattern.matches(name));
     pauses.iter().filter(matches).max_by_key(|marker| marker.lasting)
 }
 
 /// Reads the pause and the marker of `slot`. With `with_history`, also reads all markers and the history.
 /// Without a slot, a store that has no ledger gives an empty result.
-pub(crate) async fn read_state(
+pub async fn read_state(
     client: &Leasehold,
     name: &LockName,
     slot: Option<&PeriodSlot>,
@@ -128,14 +129,14 @@ pub(crate) async fn read_state(
 }
 
 /// Maximum number of records that a store retains per lock.
-pub(crate) const MAX_RECORDS: usize = Record::MAX_PER_LOCK as usize;
+pub const MAX_RECORDS: usize = Record::MAX_PER_LOCK as usize;
 
 /// Query for the newest records of one lock, or of all locks.
-#[derive(Clone)]
-pub(crate) struct ListRecords {
-    pub(crate) name: Option<LockName>,
-    pub(crate) after: RecordId,
-    pub(crate) limit: usize,
+#[derive(Debug, Clone)]
+pub struct ListRecords {
+    pub name: Option<LockName>,
+    pub after: RecordId,
+    pub limit: usize,
 }
 
 impl AsyncLedger<Vec<(RecordId, Record)>> for ListRecords {
@@ -145,17 +146,13 @@ impl AsyncLedger<Vec<(RecordId, Record)>> for ListRecords {
 }
 
 /// Returns the newest `limit` records of a lock, oldest first.
-pub(crate) async fn records(
-    client: &Leasehold,
-    name: &LockName,
-    limit: usize,
-) -> Result<Vec<(RecordId, Record)>> {
+pub async fn records(client: &Leasehold, name: &LockName, limit: usize) -> Result<Vec<(RecordId, Record)>> {
     let name = Some(full_name(client, name)?);
     client.read_ledger(ListRecords { name, after: RecordId(0), limit }).await
 }
 
 /// Records an event other than a finished or skipped run.
-pub(crate) async fn record_event(client: &Leasehold, name: &LockName, text: &Value) -> Result<()> {
+pub async fn record_event(client: &Leasehold, name: &LockName, text: &Value) -> Result<()> {
     let (name, by, text) = (full_name(client, name)?, client.owner().id(), text.to_string());
     let record = Record { kind: RecordKind::Event, name, by, text, age: Duration::ZERO };
     client.with_ledger(WriteRecord(record)).await
@@ -170,7 +167,8 @@ impl AsyncLedger<()> for WriteRecord {
 }
 
 /// Query that writes a marker, or returns the existing one.
-pub(crate) struct WriteMarker(pub(crate) Marker);
+#[derive(Debug)]
+pub struct WriteMarker(pub Marker);
 
 impl AsyncLedger<MarkerOutcome> for WriteMarker {
     fn run(self, ledger: &dyn Ledger) -> LedgerFuture<'_, MarkerOutcome> {
@@ -179,10 +177,11 @@ impl AsyncLedger<MarkerOutcome> for WriteMarker {
 }
 
 /// Query that deletes a marker and returns whether it existed.
-pub(crate) struct DeleteMarker {
-    pub(crate) kind: MarkerKind,
-    pub(crate) name: LockName,
-    pub(crate) key: String,
+#[derive(Debug)]
+pub struct DeleteMarker {
+    pub kind: MarkerKind,
+    pub name: LockName,
+    pub key: String,
 }
 
 impl AsyncLedger<bool> for DeleteMarker {
@@ -192,10 +191,10 @@ impl AsyncLedger<bool> for DeleteMarker {
 }
 
 /// Query for the current markers of a lock.
-#[derive(Clone)]
-pub(crate) struct ListMarkers {
-    pub(crate) kind: MarkerKind,
-    pub(crate) name: LockName,
+#[derive(Debug, Clone)]
+pub struct ListMarkers {
+    pub kind: MarkerKind,
+    pub name: LockName,
 }
 
 impl AsyncLedger<Vec<Marker>> for ListMarkers {
@@ -206,24 +205,25 @@ impl AsyncLedger<Vec<Marker>> for ListMarkers {
 
 /// Query that records how a run ended and checks whether the lock is overdue. A clone can retry it without
 /// writing the record twice.
-#[derive(Clone)]
-pub(crate) struct RecordOutcome {
-    pub(crate) kind: RecordKind,
-    pub(crate) name: LockName,
-    pub(crate) by: String,
-    pub(crate) host: String,
+#[derive(Debug, Clone)]
+pub struct RecordOutcome {
+    pub kind: RecordKind,
+    pub name: LockName,
+    pub by: String,
+    pub host: String,
     /// A JSON object.
-    pub(crate) text: Value,
+    pub text: Value,
     /// The `--overdue` limit, if set.
-    pub(crate) limit: Option<Duration>,
+    pub limit: Option<Duration>,
     /// The newest record before the first attempt to write.
-    pub(crate) after: Arc<OnceLock<RecordId>>,
+    pub after: Arc<OnceLock<RecordId>>,
 }
 
 /// The data for an overdue warning.
-pub(crate) struct Overdue {
-    pub(crate) limit: Duration,
-    pub(crate) history: History,
+#[derive(Debug)]
+pub struct Overdue {
+    pub limit: Duration,
+    pub history: History,
 }
 
 impl AsyncLedger<Option<Overdue>> for RecordOutcome {
@@ -233,6 +233,9 @@ impl AsyncLedger<Option<Overdue>> for RecordOutcome {
             let mut records = ledger.records(Some(&name), RecordId(0), WINDOW).await?;
             let after = *after.get_or_init(|| records.last().map(|(id, _)| *id).unwrap_or_default());
             if !records.iter().any(|(id, record)| *id > after && record.kind == kind && record.by == by) {
+                if let Some(limit) = limit {
+                    text["overdue_ms"] = millis(limit).into();
+                }
                 text["so_far"] = History::of(&records).to_json();
                 let text = text.to_string();
                 let record = Record { kind, name: name.clone(), by: by.clone(), text, age: Duration::ZERO };

@@ -1,16 +1,38 @@
-//! Reads lock state, markers and history from the store, and derives what the commands show.
+//! Reads lock state, markers and history from a store, and derives what the CLI and the HTTP service show.
+//!
+//! This crate is internal to those two, and may change in any release. Its JSON output does not.
 
-pub(crate) mod advice;
-pub(crate) mod breaks;
-pub(crate) mod events;
-pub(crate) mod history_entry;
-pub(crate) mod ledger;
-pub(crate) mod listing;
-pub(crate) mod lock_status;
-pub(crate) mod once;
-pub(crate) mod pauses;
-pub(crate) mod reservation;
-pub(crate) mod runs;
-pub(crate) mod summary;
-pub(crate) mod view;
-pub(crate) mod watcher;
+#[doc(hidden)]
+pub mod advice;
+#[doc(hidden)]
+pub mod breaks;
+#[doc(hidden)]
+pub mod events;
+#[doc(hidden)]
+pub mod format;
+#[doc(hidden)]
+pub mod history_entry;
+#[doc(hidden)]
+pub mod json;
+#[doc(hidden)]
+pub mod ledger;
+#[doc(hidden)]
+pub mod listing;
+#[doc(hidden)]
+pub mod lock_status;
+#[doc(hidden)]
+pub mod once;
+#[doc(hidden)]
+pub mod patterns;
+#[doc(hidden)]
+pub mod pauses;
+#[doc(hidden)]
+pub mod reservation;
+#[doc(hidden)]
+pub mod runs;
+#[doc(hidden)]
+pub mod summary;
+#[doc(hidden)]
+pub mod view;
+#[doc(hidden)]
+pub mod watcher;

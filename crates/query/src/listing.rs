@@ -6,15 +6,14 @@ use std::cmp::Reverse;
 use std::str::FromStr;
 use std::time::Duration;
 
-use leasehold::{ConfigError, Leasehold, Snapshot};
+use leasehold::{Code, ConfigError, Leasehold, Snapshot};
 
-pub(crate) use self::read::{Listing, Request, names};
-use crate::context::value_parsers::invalid_choice;
-use crate::output::format::{self, ago, hms, humanize};
-use crate::query::ledger::LedgerState;
-use crate::query::once::Once;
-use crate::query::pauses;
-use crate::query::view::{self, State, ledger_rows};
+pub use self::read::{Listing, ReadError, Request, names, names_in_history, pauses};
+use crate::format::{self, ago, hms, humanize};
+use crate::ledger::LedgerState;
+use crate::once::Once;
+use crate::pauses::paused_by;
+use crate::view::{self, State, ledger_rows};
 
 /// A lock is stale once it has been held this many times its usual duration, plus `STALE_SLACK`.
 const STALE_FACTOR: u32 = 3;
@@ -23,7 +22,7 @@ const STALE_SLACK: Duration = Duration::from_secs(5);
 
 /// The sort order of `list`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum SortOrder {
+pub enum SortOrder {
     Held,
     Left,
     Wait,
@@ -40,18 +39,21 @@ impl FromStr for SortOrder {
             "left" => Ok(Self::Left),
             "wait" => Ok(Self::Wait),
             "name" => Ok(Self::Name),
-            _ => Err(invalid_choice(text, "write held, left, wait or name")),
+            _ => Err(ConfigError::new(format!("invalid value {text:?}"))
+                .code(Code::VALUE)
+                .help("write held, left, wait or name")),
         }
     }
 }
 
 /// A lock's snapshot, with its pause, markers and history.
-pub(crate) struct ListedLock {
-    pub(crate) snapshot: Snapshot,
-    pub(crate) ledger_state: LedgerState,
-    pub(crate) once: Option<Once>,
+#[derive(Debug)]
+pub struct ListedLock {
+    pub snapshot: Snapshot,
+    pub ledger_state: LedgerState,
+    pub once: Option<Once>,
     /// The lock that its holder still waits for, if this one is only reserved.
-    pub(crate) waiting_for: Option<String>,
+    pub waiting_for: Option<String>,
 }
 
 impl ListedLock {
@@ -69,20 +71,24 @@ impl ListedLock {
     /// Returns who paused the lock or started its cooldown, and how long ago if that is known.
     fn blocked_by(&self) -> Option<(String, Option<Duration>)> {
         let Self { snapshot, ledger_state, .. } = self;
-        let paused = ledger_state.paused.as_ref().map(|marker| (pauses::paused_by(marker), Some(marker.age)));
+        let paused = ledger_state.paused.as_ref().map(|marker| (paused_by(marker), Some(marker.age)));
         paused.or(snapshot.closed.as_ref().map(|closed| (closed.by.host.clone(), None)))
     }
 }
 
 /// Returns whether a renewal is late or the lock has been held far longer than usual.
-pub(crate) fn is_stale(snapshot: &Snapshot, usual: Option<Duration>) -> bool {
+pub fn is_stale(snapshot: &Snapshot, usual: Option<Duration>) -> bool {
+    matches!(State::of(snapshot), State::Suspect | State::Expired) || is_slow(snapshot, usual)
+}
+
+/// Returns whether the lock has been held far longer than usual.
+pub fn is_slow(snapshot: &Snapshot, usual: Option<Duration>) -> bool {
     let limit = usual.map(|usual| usual * STALE_FACTOR + STALE_SLACK);
-    matches!(State::of(snapshot), State::Suspect | State::Expired)
-        || limit.is_some_and(|limit| snapshot.holders.iter().any(|entry| entry.age > limit))
+    limit.is_some_and(|limit| snapshot.holders.iter().any(|entry| entry.age > limit))
 }
 
 /// Sorts the locks. They arrive in name order, which the stable sort keeps for ties.
-pub(crate) fn sort(locks: &mut [ListedLock], order: SortOrder) {
+pub fn sort(locks: &mut [ListedLock], order: SortOrder) {
     match order {
         SortOrder::Name => {}
         SortOrder::Held => locks.sort_by_key(|lock| Reverse(lock.held())),
@@ -92,7 +98,7 @@ pub(crate) fn sort(locks: &mut [ListedLock], order: SortOrder) {
 }
 
 /// Returns the table cells for a lock.
-pub(crate) fn row(client: &Leasehold, lock: &ListedLock) -> [String; 9] {
+pub fn row(client: &Leasehold, lock: &ListedLock) -> [String; 9] {
     let ListedLock { snapshot, ledger_state, .. } = lock;
     let entry = snapshot.holders.first();
     let first = entry.and_then(|entry| view::holder(client, entry));

@@ -2,20 +2,19 @@
 
 use std::time::Duration;
 
-use leasehold::{Clock, Entry, Leasehold, LockMode, Snapshot};
+use leasehold::{Clock, Entry, Leasehold, LockMode, Reach, Snapshot};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::context::connect::Source;
-use crate::output::format::millis;
-use crate::output::json::{FencingToken, Time, V1, Version};
-use crate::query::ledger::LedgerState;
-use crate::query::once::Once;
-use crate::query::view::{self, Scope, State};
+use crate::format::millis;
+use crate::json::{FencingToken, Time, V1, Version};
+use crate::ledger::LedgerState;
+use crate::once::Once;
+use crate::view::{self, Scope, State};
 
 /// The status of one lock. Every key is always present, and unknown values are null.
 #[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct LockStatus {
+pub struct LockStatus {
     v: Version,
     /// The lock name, without its namespace.
     name: String,
@@ -113,7 +112,7 @@ struct LastSuccess {
 }
 
 impl LockStatus {
-    pub(crate) fn new(
+    pub fn new(
         client: &Leasehold,
         snapshot: &Snapshot,
         ledger_state: &LedgerState,
@@ -150,8 +149,8 @@ impl LockStatus {
     }
 
     /// Names this store instead of the client's.
-    pub(crate) fn in_source(self, source: &Source) -> Self {
-        Self { scope: view::scope(source.reach), store: source.store.clone(), ..self }
+    pub fn in_store(self, store: &str, reach: Reach) -> Self {
+        Self { scope: view::scope(reach), store: store.to_owned(), ..self }
     }
 }
 

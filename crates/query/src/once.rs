@@ -7,35 +7,40 @@ use leasehold::config::{LockSettings, OnceAfter, Origin, Setting};
 use leasehold::markers::{OnceSpec, PeriodSlot};
 use leasehold::{ConfigError, Period, Zone};
 
-use crate::output::error::Failure;
-use crate::output::exit;
+/// An invalid period or time zone.
+#[derive(Debug)]
+pub struct InvalidOnce {
+    pub error: ConfigError,
+    /// The setting that has it, unless the caller gave it.
+    pub origin: Option<Origin>,
+}
 
 /// The effective `--once` settings.
 #[derive(Debug)]
-pub(crate) struct Once {
-    pub(crate) spec: OnceSpec,
-    pub(crate) zone: Zone,
-    pub(crate) after: OnceAfter,
+pub struct Once {
+    pub spec: OnceSpec,
+    pub zone: Zone,
+    pub after: OnceAfter,
     /// The marker's lifetime, if it is not the slot's default.
-    pub(crate) keep: Option<Duration>,
+    pub keep: Option<Duration>,
 }
 
 impl Once {
     /// Returns the requested period and its time zone, if any.
-    pub(crate) fn new(
+    pub fn new(
         period: Option<Period>,
         tz: Option<String>,
         file: &LockSettings,
-    ) -> Result<Option<Self>, Failure> {
+    ) -> Result<Option<Self>, InvalidOnce> {
         Self::of(period.map(OnceSpec::from), tz, file)
     }
 
     /// Like [`new`](Self::new), but also accepts a key.
-    pub(crate) fn of(
+    pub fn of(
         spec: Option<OnceSpec>,
         tz: Option<String>,
         file: &LockSettings,
-    ) -> Result<Option<Self>, Failure> {
+    ) -> Result<Option<Self>, InvalidOnce> {
         let spec: OnceSpec = match (spec, &file.once) {
             (Some(spec), _) => spec,
             (None, Some(setting)) => {
@@ -45,7 +50,7 @@ impl Once {
             (None, None) => return Ok(None),
         };
         let zone = match (tz, &file.tz) {
-            (Some(name), _) => name.parse()?,
+            (Some(name), _) => name.parse().map_err(|error| InvalidOnce { error, origin: None })?,
             (None, Some(setting)) => {
                 setting.value.parse().map_err(|error| invalid_setting(setting, error))?
             }
@@ -55,15 +60,12 @@ impl Once {
     }
 
     /// Returns the slot that contains this wall-clock time.
-    pub(crate) fn slot(&self, wall_micros: u64) -> PeriodSlot {
+    pub fn slot(&self, wall_micros: u64) -> PeriodSlot {
         self.spec.slot(wall_micros, &self.zone)
     }
 }
 
-fn invalid_setting(setting: &Setting<String>, error: ConfigError) -> Failure {
-    let exit = if matches!(setting.origin, Origin::File { .. }) { exit::CONFIG } else { exit::USAGE };
-    let mut failure =
-        Failure::new(error.code, exit, format!("{} {}: {}", setting.origin, setting.value, error.message));
-    failure.hint = error.help;
-    failure
+fn invalid_setting(setting: &Setting<String>, mut error: ConfigError) -> InvalidOnce {
+    error.message = format!("{} {}: {}", setting.origin, setting.value, error.message);
+    InvalidOnce { error, origin: Some(setting.origin.clone()) }
 }

@@ -3,7 +3,7 @@
 use leasehold::config::Pattern;
 
 /// Whether some name matches both patterns.
-pub(crate) fn overlap(a: &str, b: &str) -> bool {
+pub fn overlap(a: &str, b: &str) -> bool {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
     // `rest[i][j]`: whether `a[i..]` and `b[j..]` overlap.
     let mut rest = vec![vec![false; b.len() + 2]; a.len() + 2];
@@ -20,12 +20,12 @@ pub(crate) fn overlap(a: &str, b: &str) -> bool {
     rest[0][0]
 }
 
-pub(crate) fn is_name(pattern: &Pattern) -> bool {
+pub fn is_name(pattern: &Pattern) -> bool {
     pattern.prefix() == pattern.as_str()
 }
 
 /// Returns whether some name may match both patterns.
-pub(crate) fn may_overlap(one: &Pattern, other: &Pattern) -> bool {
+pub fn may_overlap(one: &Pattern, other: &Pattern) -> bool {
     match (is_name(one), is_name(other)) {
         (_, true) => one.matches(other.as_str()),
         (true, _) => other.matches(one.as_str()),

@@ -1,32 +1,75 @@
-//! Describes pause markers.
+//! Writes and describes pause markers.
 
 use std::time::Duration;
 
-use leasehold::{Clock, Marker};
-use serde_json::Value;
+use leasehold::config::Pattern;
+use leasehold::{Clock, Error, ErrorDetail, Leasehold, Marker, MarkerKind, MarkerOutcome, Note, Owner};
+use serde_json::{Value, json};
 
-use crate::output::format::{millis, sanitize, utc_minutes};
+use crate::format::{millis, sanitize, utc_minutes};
+use crate::ledger::{self, DeleteMarker, WriteMarker};
+
+/// A pause that could not be written.
+#[derive(Debug)]
+pub struct WriteFailed {
+    pub error: Error,
+    /// The state that the pause is in.
+    pub effect: &'static str,
+}
+
+impl WriteFailed {
+    fn new(error: Error, if_unknown: &'static str) -> Self {
+        Self { effect: if error.outcome_unknown() { if_unknown } else { "nothing was changed" }, error }
+    }
+}
+
+/// Writes a pause, replacing an earlier one with the same pattern.
+pub async fn write(
+    client: &Leasehold,
+    by: &Owner,
+    pattern: &Pattern,
+    duration: Duration,
+    note: &Note,
+) -> Result<(), WriteFailed> {
+    let uncertain = |error| WriteFailed::new(error, "it may or may not be paused; run this again");
+    let text = json!({"v": 1, "by": format!("{}@{}", by.user, by.host), "note": note.text()}).to_string();
+    let name = ledger::pauses_name(client).map_err(|error| uncertain(error.into()))?;
+    let (kind, key) = (MarkerKind::Pause, pattern.as_str().to_owned());
+    let delete = DeleteMarker { kind, name: name.clone(), key: key.clone() };
+    let marker = Marker { kind, name, key, by: by.id(), text, lasting: duration, age: Duration::ZERO };
+    if client.with_ledger(WriteMarker(marker.clone())).await.map_err(uncertain)? == MarkerOutcome::Made {
+        return Ok(());
+    }
+    // A majority of a quorum's nodes is enough to store the new pause.
+    if let Err(error) = client.with_ledger(delete).await
+        && error.detail() != Some(&ErrorDetail::MissedNodes)
+    {
+        return Err(WriteFailed::new(error, "the earlier pause may have ended; run this again"));
+    }
+    let effect = "the earlier pause has ended, and the new one may be missing; run this again";
+    client.with_ledger(WriteMarker(marker)).await.map(drop).map_err(|error| WriteFailed { error, effect })
+}
 
 /// Describes a pause: `paused until .. by alice@web-1 ("..")`.
-pub(crate) fn describe(marker: &Marker, clock: &Clock) -> String {
+pub fn describe(marker: &Marker, clock: &Clock) -> String {
     let note = note(marker).map_or_else(String::new, |note| format!(" ({note:?})"));
     sanitize(&format!("paused until {} by {}{note}", until(marker.lasting, clock), paused_by(marker)))
 }
 
 /// Returns who created the pause: `alice@web-1`.
-pub(crate) fn paused_by(marker: &Marker) -> String {
+pub fn paused_by(marker: &Marker) -> String {
     let text: Value = serde_json::from_str(&marker.text).unwrap_or(Value::Null);
     text["by"].as_str().unwrap_or(&marker.by).to_owned()
 }
 
 /// Returns the pause's note, if any.
-pub(crate) fn note(marker: &Marker) -> Option<String> {
+pub fn note(marker: &Marker) -> Option<String> {
     let text: Value = serde_json::from_str(&marker.text).ok()?;
     text["note"].as_str().map(str::to_owned)
 }
 
 /// Formats the end of a pause by this host's clock: `16:10Z`, with the date unless it is today.
-pub(crate) fn until(remaining: Duration, clock: &Clock) -> String {
+pub fn until(remaining: Duration, clock: &Clock) -> String {
     let now = clock.wall_micros();
     let end = utc_minutes(now.saturating_add(millis(remaining).saturating_mul(1000))).unwrap_or_default();
     let today = utc_minutes(now).unwrap_or_default();

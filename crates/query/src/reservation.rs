@@ -10,9 +10,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leasehold::{Busy, Leasehold, LockMode, LockName, Note, Snapshot};
 
-use crate::context::leases::HIDDEN_PREFIX;
-use crate::output::format::sanitize;
-use crate::query::view;
+use crate::format::sanitize;
+use crate::view::{self, HIDDEN_PREFIX};
 
 const TTL: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -20,7 +19,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs `wait`, and meanwhile lets others see that this client is waiting for all of `names`.
-pub(crate) async fn announce<T>(client: &Leasehold, names: &[LockName], wait: impl Future<Output = T>) -> T {
+pub async fn announce<T>(client: &Leasehold, names: &[LockName], wait: impl Future<Output = T>) -> T {
     let allowed = &client.capabilities().ttl;
     let lock = client.lock(format!("{HIDDEN_PREFIX}{}", client.owner().id()));
     let lock = lock.ttl(TTL.clamp(*allowed.start(), *allowed.end())).note(note(names));
@@ -49,12 +48,12 @@ fn note(names: &[LockName]) -> String {
 }
 
 /// The lock that this lock's holder is still waiting for, if it has only reserved this one.
-pub(crate) async fn waiting_for(client: &Leasehold, snapshot: &Snapshot) -> Option<String> {
+pub async fn waiting_for(client: &Leasehold, snapshot: &Snapshot) -> Option<String> {
     missing(client, &exclusive_holder(snapshot)?).await
 }
 
 /// Like [`waiting_for`] for each lock, with one lookup per owner. `hidden` has all hidden leases, if they are known.
-pub(crate) async fn waiting_for_each(
+pub async fn waiting_for_each(
     client: &Leasehold,
     snapshots: &[&Snapshot],
     hidden: Option<&BTreeSet<String>>,
@@ -81,7 +80,7 @@ fn exclusive_holder(snapshot: &Snapshot) -> Option<String> {
 }
 
 /// Describes who has reserved a busy lock, if it is only reserved.
-pub(crate) async fn explain(client: &Leasehold, busy: &Busy) -> Option<String> {
+pub async fn explain(client: &Leasehold, busy: &Busy) -> Option<String> {
     let holder = busy.holder.as_ref()?;
     let other = missing(client, &holder.id).await?;
     let name = view::short_name(client, busy.name.as_str());

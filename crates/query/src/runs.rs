@@ -6,13 +6,14 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use leasehold::{Entry, Record, RecordId, RecordKind};
+use leasehold::{Entry, Leasehold, LockName, Record, RecordId, RecordKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::output::format::millis;
-use crate::output::json::display_json_name;
+use crate::format::{millis, sanitize};
+use crate::json::display_json_name;
+use crate::{ledger, reservation};
 
 /// Tolerance for comparing ages. Some stores report whole seconds, and a command starts slightly after its
 /// lease.
@@ -20,10 +21,13 @@ const AGE_TOLERANCE: Duration = Duration::from_secs(2);
 /// Every store retains records at least this long, up to [the record limit](Record::MAX_PER_LOCK).
 const MIN_RETENTION: Duration = Duration::from_secs(24 * 3600);
 
+/// The exit code of a run that `--at-most` has stopped.
+const AT_MOST_EXIT_CODE: u8 = 124;
+
 /// The outcome of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum RunOutcome {
+pub enum RunOutcome {
     /// The command exited with 0.
     Ok,
     /// The command exited with another code, or was ended by a signal.
@@ -58,36 +62,36 @@ impl RunOutcome {
 
 /// A finished or running run.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Run {
+pub struct Run {
     /// The id of its record, which increases in order of completion.
     id: RecordId,
     /// How long ago the run began.
     age_at_start: Duration,
     /// The start time on its host's wall clock, in microseconds.
-    pub(crate) started: u64,
-    pub(crate) host: String,
-    pub(crate) took: Option<Duration>,
-    pub(crate) outcome: RunOutcome,
-    pub(crate) code: Option<i64>,
-    pub(crate) signal: Option<i64>,
-    pub(crate) token: Option<u64>,
-    pub(crate) waited: Option<Duration>,
-    pub(crate) slot: Option<String>,
+    pub started: u64,
+    pub host: String,
+    pub took: Option<Duration>,
+    pub outcome: RunOutcome,
+    pub code: Option<i64>,
+    pub signal: Option<i64>,
+    pub token: Option<u64>,
+    pub waited: Option<Duration>,
+    pub slot: Option<String>,
     /// Who broke its lease: `user@host`.
-    pub(crate) broken_by: Option<String>,
+    pub broken_by: Option<String>,
     /// The lock that the run is still waiting for. It has only reserved this one, and its command has not
     /// started.
-    pub(crate) waiting_for: Option<String>,
+    pub waiting_for: Option<String>,
     /// The hosts that skipped because of this run, with counts.
-    pub(crate) skipped: Vec<(String, u64)>,
+    pub skipped: Vec<(String, u64)>,
 }
 
 impl Run {
-    pub(crate) fn is_running(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         self.outcome == RunOutcome::Running
     }
 
-    pub(crate) fn ok(&self) -> bool {
+    pub fn ok(&self) -> bool {
         self.outcome == RunOutcome::Ok
     }
 
@@ -96,14 +100,14 @@ impl Run {
     }
 
     /// Returns the outcome for display.
-    pub(crate) fn outcome_text(&self) -> String {
+    pub fn outcome_text(&self) -> String {
         if let Some(other) = &self.waiting_for {
             return format!("reserved (waiting for {other})");
         }
         match (&self.outcome, self.code, self.signal) {
             (RunOutcome::Failed, Some(code), _) => format!("exit {code}"),
             (RunOutcome::Failed, None, Some(signal)) => format!("signal {signal}"),
-            (RunOutcome::AtMost, ..) => format!("at-most ({})", crate::output::exit::AT_MOST),
+            (RunOutcome::AtMost, ..) => format!("at-most ({AT_MOST_EXIT_CODE})"),
             (RunOutcome::Broken, ..) => format!("broken by {}", self.broken_by.as_deref().unwrap_or("?")),
             (outcome, ..) => outcome.to_string().replace('_', " "),
         }
@@ -173,9 +177,25 @@ fn before(now: u64, age: Duration) -> u64 {
     now.saturating_sub(millis(age).saturating_mul(1000))
 }
 
+/// Reads the runs of a lock, newest first. Also returns their records.
+pub async fn read(
+    client: &Leasehold,
+    name: &LockName,
+) -> leasehold::Result<(Vec<Run>, Vec<(RecordId, Record)>)> {
+    // Take the snapshot first, so that a run that ends in between appears in both rather than in neither.
+    let snapshot = client.inspect(name).await?;
+    let records = ledger::records(client, name, ledger::MAX_RECORDS).await?;
+    let mut runs = runs(&records, &snapshot.holders, client.clock().wall_micros());
+    if let Some(run) = runs.iter_mut().find(|run| run.is_running()) {
+        run.waiting_for = reservation::waiting_for(client, &snapshot).await.as_deref().map(sanitize);
+    }
+    runs.reverse();
+    Ok((runs, records))
+}
+
 /// Returns the runs found in a lock's records and current holders, oldest first. `now` is the wall clock in
 /// microseconds.
-pub(crate) fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -> Vec<Run> {
+pub fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -> Vec<Run> {
     let (mut runs, mut skips, mut seen) = (Vec::new(), Vec::new(), Vec::new());
     let (mut known, mut broken, mut recorded) = (HashSet::new(), HashMap::new(), HashSet::new());
     for (id, record) in records {
@@ -264,7 +284,7 @@ fn skip_cause(runs: &[Run], id: RecordId, age: Duration, skip: &Value) -> Option
 }
 
 /// Returns the durations of the successful runs, shortest first.
-pub(crate) fn success_durations(runs: &[Run]) -> Vec<Duration> {
+pub fn success_durations(runs: &[Run]) -> Vec<Duration> {
     let mut durations: Vec<_> = runs.iter().filter(|run| run.ok()).filter_map(|run| run.took).collect();
     durations.sort_unstable();
     durations
@@ -272,7 +292,6 @@ pub(crate) fn success_durations(runs: &[Run]) -> Vec<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use leasehold::LockName;
     use serde_json::json;
 
     use super::*;

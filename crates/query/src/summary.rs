@@ -9,11 +9,11 @@ use std::time::Duration;
 use leasehold::{Record, RecordId, RecordKind};
 use serde_json::{Value, json};
 
-use crate::output::format::millis;
+use crate::format::millis;
 
 /// Number of recent records to read. Concurrent writers miss each other's records, and this window recovers
 /// them unless more than this many write at once.
-pub(crate) const WINDOW: usize = 32;
+pub const WINDOW: usize = 32;
 /// Number of successful runs used for the median.
 const MEDIAN_RUNS: usize = 9;
 /// Number of recent runs to show.
@@ -23,20 +23,20 @@ const MAX_HOSTS: usize = 64;
 
 /// An entry in the list of recent runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct PastRun {
-    pub(crate) outcome: String,
-    pub(crate) code: Option<u64>,
-    pub(crate) ms: u64,
-    pub(crate) host: String,
+pub struct PastRun {
+    pub outcome: String,
+    pub code: Option<u64>,
+    pub ms: u64,
+    pub host: String,
 }
 
 impl PastRun {
-    pub(crate) fn ok(&self) -> bool {
+    pub fn ok(&self) -> bool {
         self.outcome == "ok"
     }
 
     /// Returns the outcome for display: `failed`, `lost`, `not started`, `at-most`.
-    pub(crate) fn outcome_text(&self) -> String {
+    pub fn outcome_text(&self) -> String {
         // Spelled like the flag that caused it.
         if self.outcome == "at_most" { "at-most".to_owned() } else { self.outcome.replace('_', " ") }
     }
@@ -44,32 +44,36 @@ impl PastRun {
 
 /// A successful run.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct SuccessfulRun {
+pub struct SuccessfulRun {
     /// How long ago it ended.
-    pub(crate) ago: Duration,
-    pub(crate) host: String,
-    pub(crate) ms: u64,
+    pub ago: Duration,
+    pub host: String,
+    pub ms: u64,
 }
 
 /// The summary of a lock's past runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct History {
+pub struct History {
     upto: RecordId,
     /// The age of the lock's first record.
-    pub(crate) first_ago: Option<Duration>,
-    pub(crate) ok: Option<SuccessfulRun>,
+    pub first_ago: Option<Duration>,
+    pub ok: Option<SuccessfulRun>,
     /// The number of skips since the last successful run. `hosts` lists the hosts that skipped.
-    pub(crate) skips: u64,
-    pub(crate) hosts: Vec<String>,
+    pub skips: u64,
+    pub hosts: Vec<String>,
     /// Durations of the last successful runs in milliseconds, newest first.
     success_ms: Vec<u64>,
     /// Recent runs, newest first.
-    pub(crate) recent: Vec<PastRun>,
+    pub recent: Vec<PastRun>,
+    /// The `--overdue` limit in the newest of the recent records that has one.
+    pub overdue_limit: Option<Duration>,
+    /// Whether a recent record is that of a `--once` job.
+    pub has_slot: bool,
 }
 
 impl History {
     /// Builds the summary from a lock's most recent records, given oldest first.
-    pub(crate) fn of(records: &[(RecordId, Record)]) -> Self {
+    pub fn of(records: &[(RecordId, Record)]) -> Self {
         let texts = records.iter().map(|(id, record)| {
             (*id, record, serde_json::from_str::<Value>(&record.text).unwrap_or(Value::Null))
         });
@@ -81,6 +85,9 @@ impl History {
             history.add(record.kind, text, record.age);
             history.upto = *id;
         }
+        let limit = texts.iter().rev().find_map(|(.., text)| text["overdue_ms"].as_u64());
+        history.overdue_limit = limit.map(Duration::from_millis);
+        history.has_slot = texts.iter().any(|(.., text)| text["slot"].is_string());
         // If the store reports ages in whole seconds, each embedded summary loses up to one second.
         history.first_ago = history.first_ago.max(records.first().map(|(_, oldest)| oldest.age));
         history
@@ -116,20 +123,20 @@ impl History {
     }
 
     /// Returns the median duration of the last successful runs.
-    pub(crate) fn median_duration(&self) -> Option<Duration> {
+    pub fn median_duration(&self) -> Option<Duration> {
         let mut success_ms = self.success_ms.clone();
         success_ms.sort_unstable();
         success_ms.get(success_ms.len().saturating_sub(1) / 2).copied().map(Duration::from_millis)
     }
 
     /// Returns the time since the last successful run, or since the first record if there was none.
-    pub(crate) fn since_last_success(&self) -> Option<Duration> {
+    pub fn since_last_success(&self) -> Option<Duration> {
         self.ok.as_ref().map(|success_ms| success_ms.ago).or(self.first_ago)
     }
 
     /// Serializes the summary for embedding in a record.
-    pub(crate) fn to_json(&self) -> Value {
-        let Self { upto, first_ago, ok, skips, hosts, success_ms, recent } = self;
+    pub fn to_json(&self) -> Value {
+        let Self { upto, first_ago, ok, skips, hosts, success_ms, recent, .. } = self;
         let ok = ok.as_ref().map(|SuccessfulRun { ago, host, ms }| json!([millis(*ago), host, ms]));
         let recent =
             recent.iter().map(|PastRun { outcome, code, ms, host }| json!([outcome, code, ms, host]));
@@ -169,6 +176,7 @@ impl History {
             hosts: texts(&value["hosts"]),
             success_ms: value["good_ms"].as_array().into_iter().flatten().filter_map(Value::as_u64).collect(),
             recent: value["recent"].as_array().into_iter().flatten().filter_map(past).collect(),
+            ..Self::default()
         })
     }
 }

@@ -1,21 +1,20 @@
 //! A lock as the read-only commands show it: its state, scope and name.
 
-pub(crate) mod ledger_rows;
+pub mod ledger_rows;
 
 use leasehold::markers::PeriodSlot;
 use leasehold::{Clock, Entry, Holder, Leasehold, LockMode, Marker, Reach, Snapshot};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::context::leases;
-use crate::output::json::display_json_name;
-use crate::query::ledger::LedgerState;
-use crate::query::once::Once;
+use crate::json::display_json_name;
+use crate::ledger::LedgerState;
+use crate::once::Once;
 
 /// The state of a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum State {
+pub enum State {
     /// Not held.
     Free,
     /// Not held, and paused.
@@ -35,7 +34,7 @@ pub(crate) enum State {
 display_json_name!(State);
 
 impl State {
-    pub(crate) fn of(snapshot: &Snapshot) -> Self {
+    pub fn of(snapshot: &Snapshot) -> Self {
         let holders = &snapshot.holders;
         match holders.first() {
             None if snapshot.closed.is_some() => Self::Cooling,
@@ -49,7 +48,7 @@ impl State {
     }
 
     /// Returns the state including pauses. A paused lock that is still held shows as held.
-    pub(crate) fn with(snapshot: &Snapshot, ledger_state: &LedgerState) -> Self {
+    pub fn with(snapshot: &Snapshot, ledger_state: &LedgerState) -> Self {
         match Self::of(snapshot) {
             Self::Free | Self::Cooling if ledger_state.paused.is_some() => Self::Paused,
             state => state,
@@ -58,7 +57,7 @@ impl State {
 
     /// Returns the state for display. States that need attention are uppercase, so that they stand out
     /// without color.
-    pub(crate) fn label(self) -> String {
+    pub fn label(self) -> String {
         match self {
             Self::Paused | Self::Suspect | Self::Expired => self.to_string().to_uppercase(),
             _ => self.to_string(),
@@ -69,7 +68,7 @@ impl State {
 /// How far the store's locks reach.
 #[derive(Debug, Clone, Copy, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Scope {
+pub enum Scope {
     Process,
     Host,
     Fleet,
@@ -78,7 +77,7 @@ pub(crate) enum Scope {
 display_json_name!(Scope);
 
 /// Returns the scope for a store's reach.
-pub(crate) const fn scope(reach: Reach) -> Scope {
+pub const fn scope(reach: Reach) -> Scope {
     match reach {
         Reach::Process => Scope::Process,
         Reach::Host => Scope::Host,
@@ -87,15 +86,15 @@ pub(crate) const fn scope(reach: Reach) -> Scope {
 }
 
 /// Why a lease on ZooKeeper can be shorter than `--ttl`.
-pub(crate) const TTL_CAP: &str = "ZooKeeper limits a TTL to the server's maxSessionTimeout";
+pub const TTL_CAP: &str = "ZooKeeper limits a TTL to the server's maxSessionTimeout";
 
 /// Whether the store may grant a shorter TTL than was requested: see [`TTL_CAP`].
-pub(crate) fn caps_ttl(client: &Leasehold) -> bool {
+pub fn caps_ttl(client: &Leasehold) -> bool {
     client.store().starts_with("zookeeper")
 }
 
 /// Strips the namespace from a name.
-pub(crate) fn short_name<'a>(client: &Leasehold, name: &'a str) -> &'a str {
+pub fn short_name<'a>(client: &Leasehold, name: &'a str) -> &'a str {
     let namespace = client.namespace();
     if namespace.is_empty() {
         name
@@ -104,22 +103,31 @@ pub(crate) fn short_name<'a>(client: &Leasehold, name: &'a str) -> &'a str {
     }
 }
 
+/// The start of a hidden lease's name. The owner id follows.
+pub const HIDDEN_PREFIX: &str = "lh:waiting:";
+
+/// Whether this name, with or without a namespace, is that of a hidden lease.
+pub fn is_hidden(name: &str) -> bool {
+    name.contains(HIDDEN_PREFIX)
+}
+
 /// Strips the namespace from a name. Returns `None` for other namespaces and for internal locks.
-pub(crate) fn visible_name<'a>(client: &Leasehold, name: &'a str) -> Option<&'a str> {
+pub fn visible_name<'a>(client: &Leasehold, name: &'a str) -> Option<&'a str> {
     let short = short_name(client, name);
     let in_namespace = client.namespace().is_empty() || short.len() < name.len();
-    (in_namespace && !short.starts_with("lh:") && !leases::is_hidden(short)).then_some(short)
+    (in_namespace && !short.starts_with("lh:") && !is_hidden(short)).then_some(short)
 }
 
 /// The current slot of a lock's period, and its marker.
-pub(crate) struct Slot {
-    pub(crate) period: String,
-    pub(crate) slot: String,
-    pub(crate) done: Option<Marker>,
+#[derive(Debug)]
+pub struct Slot {
+    pub period: String,
+    pub slot: String,
+    pub done: Option<Marker>,
 }
 
 /// Returns the current slot, using the configured period or else that of the newest marker.
-pub(crate) fn slot(ledger_state: &LedgerState, once: Option<&Once>) -> Option<Slot> {
+pub fn slot(ledger_state: &LedgerState, once: Option<&Once>) -> Option<Slot> {
     let wall = Clock::system().wall_micros();
     let slot = match once {
         Some(once) => once.slot(wall),
@@ -130,11 +138,11 @@ pub(crate) fn slot(ledger_state: &LedgerState, once: Option<&Once>) -> Option<Sl
 }
 
 /// Returns whether a holder is a third-party client, which has no token or owner details.
-pub(crate) fn is_foreign(holder: &Entry) -> bool {
+pub fn is_foreign(holder: &Entry) -> bool {
     holder.token.is_none()
 }
 
 /// Converts an entry to a `Holder`, if it is one.
-pub(crate) fn holder(client: &Leasehold, entry: &Entry) -> Option<Holder> {
+pub fn holder(client: &Leasehold, entry: &Entry) -> Option<Holder> {
     Holder::of(entry, client.owner())
 }

@@ -5,29 +5,30 @@ use std::collections::{BTreeMap, BTreeSet};
 use leasehold::config::Pattern;
 use leasehold::{Clock, Code, Error, Leasehold, LockName, MarkerKind, Record, RecordId, Snapshot};
 
-use crate::context::patterns::{is_name, may_overlap};
-use crate::output::format::millis;
-use crate::query::events::{Event, EventKind, EventTracker};
-use crate::query::ledger::{self, ListMarkers, ListRecords};
-use crate::query::{listing, pauses, reservation, view};
+use crate::events::{Event, EventKind, EventTracker};
+use crate::format::millis;
+use crate::ledger::{self, ListMarkers, ListRecords};
+use crate::patterns::{is_name, may_overlap};
+use crate::{listing, pauses, reservation, view};
 
 /// Maximum number of new records to read per lock and poll. Some stores read them all to find the new ones.
 const RECORDS_PER_POLL: usize = 100;
 
 /// The locks to watch, and their store.
-pub(crate) struct Watcher<'a> {
-    pub(crate) client: &'a Leasehold,
-    pub(crate) patterns: &'a [Pattern],
-    pub(crate) clock: Clock,
+#[derive(Debug)]
+pub struct Watcher<'a> {
+    pub client: &'a Leasehold,
+    pub patterns: &'a [Pattern],
+    pub clock: Clock,
 }
 
 impl<'a> Watcher<'a> {
-    pub(crate) fn new(client: &'a Leasehold, patterns: &'a [Pattern]) -> Self {
+    pub fn new(client: &'a Leasehold, patterns: &'a [Pattern]) -> Self {
         Self { client, patterns, clock: Clock::system() }
     }
 
     /// Inspects the matching locks in use, the locks requested by name, and those in `known`.
-    pub(crate) async fn inspect_all(
+    pub async fn inspect_all(
         &self,
         known: &BTreeSet<String>,
     ) -> leasehold::Result<BTreeMap<String, Snapshot>> {
@@ -58,8 +59,8 @@ impl<'a> Watcher<'a> {
 
 /// What has been reported so far.
 #[derive(Debug, Default)]
-pub(crate) struct WatchState {
-    events: EventTracker,
+pub struct WatchState {
+    pub events: EventTracker,
     records: RecordCursor,
     /// The active pauses and their creators.
     paused: BTreeMap<String, String>,
@@ -67,7 +68,7 @@ pub(crate) struct WatchState {
 
 impl WatchState {
     /// Returns the events since the last call. The first call reports the current holders and pauses.
-    pub(crate) async fn poll(&mut self, watcher: &Watcher<'_>) -> leasehold::Result<Vec<Event>> {
+    pub async fn poll(&mut self, watcher: &Watcher<'_>) -> leasehold::Result<Vec<Event>> {
         self.prepare(watcher).await?;
         let known = self.events.names().map(str::to_owned).collect();
         let locks = watcher.inspect_all(&known).await?;
@@ -75,7 +76,7 @@ impl WatchState {
     }
 
     /// Sets the record cursor before the first snapshot, so that every run that ends after it is reported.
-    pub(crate) async fn prepare(&mut self, watcher: &Watcher<'_>) -> leasehold::Result<()> {
+    pub async fn prepare(&mut self, watcher: &Watcher<'_>) -> leasehold::Result<()> {
         if !self.records.primed {
             self.records.read(watcher).await?;
         }
@@ -83,7 +84,7 @@ impl WatchState {
     }
 
     /// Like [`poll`](Self::poll), for a caller that has read the matching locks after [`prepare`](Self::prepare).
-    pub(crate) async fn events_of(
+    pub async fn events_of(
         &mut self,
         watcher: &Watcher<'_>,
         mut locks: BTreeMap<String, Snapshot>,

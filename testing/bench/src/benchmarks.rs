@@ -1,5 +1,6 @@
 //! The parts of the benchmark: what each runs, and the columns of its table.
 
+mod http;
 mod instructions;
 mod python;
 mod redis;
@@ -33,6 +34,7 @@ const PARTS: &[Part] = &[
     Part { name: "held", table: &HELD, prefix: "", measure: redis::held },
     Part { name: "instructions", table: &INSTRUCTIONS, prefix: "", measure: instructions::measure },
     Part { name: "python", table: &PYTHON, prefix: "", measure: python::measure },
+    Part { name: "http", table: &HTTP, prefix: "", measure: http::measure },
     Part { name: "sqlite", table: &STORES, prefix: "SQLite: ", measure: stores::sqlite },
     Part { name: "etcd", table: &STORES, prefix: "etcd: ", measure: stores::etcd },
     Part { name: "zookeeper", table: &STORES, prefix: "ZooKeeper: ", measure: stores::zookeeper },
@@ -87,6 +89,14 @@ const INSTRUCTIONS: Table = Table {
 const PYTHON: Table = Table {
     title: "Python on Redis: a new name for each lock",
     columns: &[("1 thread: locks/s", One, |it| it.rate), ("p50, µs", One, |it| it.p50), RATE, TAIL, CLIENT],
+};
+const HTTP: Table = Table {
+    title: "`leasehold serve` on Redis",
+    columns: &[
+        ("64 connections: requests/s", Many, |it| it.rate * 2.0),
+        ("p99 of two requests, ms", Many, |it| it.p99 / 1000.0),
+        ("10,000 waiting requests: MB", Held, |it| it.memory / 1e6),
+    ],
 };
 const STORES: Table = Table {
     title: "Other stores",

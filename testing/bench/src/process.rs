@@ -27,14 +27,20 @@ impl SubjectProcess {
     ///
     /// Returns an error if the process fails to start or connect.
     pub fn start(name: &str, command: &mut Command) -> Result<Self, BoxError> {
+        match Self::spawn(name, command)? {
+            (process, line) if line == "ready" => Ok(process),
+            (_, other) => Err(format!("{name}: {other}").into()),
+        }
+    }
+
+    /// Starts a process, and returns it with its first line of output.
+    pub(crate) fn spawn(name: &str, command: &mut Command) -> Result<(Self, String), BoxError> {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let stdin = child.stdin.take().ok_or("no standard input")?;
         let stdout = BufReader::new(child.stdout.take().ok_or("no standard output")?);
         let mut process = Self { name: name.to_owned(), child, stdin, stdout };
-        match process.read_line()?.as_str() {
-            "ready" => Ok(process),
-            other => Err(format!("{name}: {other}").into()),
-        }
+        let line = process.read_line()?;
+        Ok((process, line))
     }
 
     fn read_line(&mut self) -> Result<String, BoxError> {

@@ -4,6 +4,7 @@ mod baseline;
 mod etcd;
 mod handwritten;
 mod holder;
+mod http;
 mod library;
 mod peers;
 mod plain;
@@ -89,6 +90,10 @@ pub const POLLING: Subject = one_thread("a polled row", "polling");
 pub const SQL_REPLAY: Subject = one_thread("the same statements, unbatched", "repeating");
 /// Leasehold, holding many locks.
 pub const HOLDER: Subject = one_thread("**Leasehold**", "holder");
+/// Acquire and release requests to `leasehold serve`.
+pub const HTTP_LOCKS: Subject = one_thread("acquire and release", "http-locks");
+/// Health checks of the same server.
+pub const HTTP_HEALTH: Subject = one_thread("`/healthz`", "http-health");
 /// The crate `rslock`.
 pub const RSLOCK: Subject = multi_thread("rslock", "rslock");
 /// The lock of redis-py, with asyncio.
@@ -170,6 +175,8 @@ pub fn run_subject(what: &str, url: &str, one_thread: bool) -> Result<(), BoxErr
         "polling" => run(&runtime, runtime.block_on(polling::Polling::open(url))?),
         "by-hand" => run(&runtime, runtime.block_on(handwritten::Handwritten::open(url))?),
         "repeating" => run(&runtime, runtime.block_on(replay::Replay::open(url))?),
+        "http-locks" => run(&runtime, http::Http { address: url.to_owned(), locks: true }),
+        "http-health" => run(&runtime, http::Http { address: url.to_owned(), locks: false }),
         "rslock" => run(&runtime, third_party::Rslock::open(url)),
         other => Err(format!("unknown subject {other}").into()),
     }

@@ -4,9 +4,10 @@ use crate::figures::Figures;
 use crate::figures::Load::{Held, Many, NewRedis, One, Processes, Tasks, TwoProcesses};
 use crate::metrics::{Metrics, format_number};
 use crate::subjects::{
-    BASELINE, ETCD_LOCK, ETCD_PUT, HANDWRITTEN, HOLDER, LEASEHOLD, LEASEHOLD_ATTEMPT, LEASEHOLD_BLOCKING,
-    LEASEHOLD_FAIR, POLLING, PYTHON_ASYNCIO, PYTHON_BLOCKING, RAW, RAW_REPLAY, REDIS_PY, REDIS_PY_BLOCKING,
-    REDISSON, REDSYNC, RSLOCK, RUEIDISLOCK, SQL_REPLAY, Subject, ZOOKEEPER_RECIPE,
+    BASELINE, ETCD_LOCK, ETCD_PUT, HANDWRITTEN, HOLDER, HTTP_HEALTH, HTTP_LOCKS, LEASEHOLD,
+    LEASEHOLD_ATTEMPT, LEASEHOLD_BLOCKING, LEASEHOLD_FAIR, POLLING, PYTHON_ASYNCIO, PYTHON_BLOCKING, RAW,
+    RAW_REPLAY, REDIS_PY, REDIS_PY_BLOCKING, REDISSON, REDSYNC, RSLOCK, RUEIDISLOCK, SQL_REPLAY, Subject,
+    ZOOKEEPER_RECIPE,
 };
 
 /// Computes a target's value from the results of its part.
@@ -95,7 +96,14 @@ pub(crate) const TARGETS: &[Target] = &[
         all.ratio(Many, [PYTHON_ASYNCIO, REDIS_PY], |it| it.rate)
     })
     .goal(10.0),
+    target("http", "HTTP, 64 connections: lock requests / `/healthz` requests", Min(0.25), |all| {
+        all.ratio(Many, [HTTP_LOCKS, HTTP_HEALTH], |it| it.rate)
+    })
+    .goal(0.5),
     // The rest guard against regressions, and have no goal.
+    target("http", "HTTP: the server's memory with 10,000 waiting requests, in MB", Max(300.0), |all| {
+        all.get(Held, HTTP_LOCKS, |it| it.memory / 1e6)
+    }),
     target("python", "Python, one thread: rate / redis-py", Min(1.0), |all| {
         all.ratio(One, [PYTHON_BLOCKING, REDIS_PY_BLOCKING], |it| it.rate)
     }),

@@ -6,7 +6,16 @@ use crate::sources::{self, Files};
 const LIBRARY: &str = "crates/leasehold/src/";
 /// Each store method, and the files that may call it. Primitives go through the engine instead.
 const CALLERS: &[(&str, &[&str])] = &[
-    ("claim", &["engine/acquire.rs", "engine/convert.rs", "engine/trial.rs", "client/direct.rs"]),
+    (
+        "claim",
+        &[
+            "engine/acquire.rs",
+            "engine/convert.rs",
+            "engine/detached.rs",
+            "engine/trial.rs",
+            "client/direct.rs",
+        ],
+    ),
     ("claim_fresh", &["engine/acquire.rs", "engine/acquire/first.rs"]),
     ("release_settled", &["engine/release.rs"]),
     ("claim_all", &["engine/acquire_all.rs"]),

@@ -90,6 +90,10 @@ pub(crate) enum Command {
     #[cfg(feature = "top")]
     #[command(after_help = crate::commands::top::TOP_HELP)]
     Top(crate::commands::top::TopArgs),
+    /// Serve locks over HTTP, with metrics and a dashboard
+    #[cfg(feature = "serve")]
+    #[command(after_help = crate::commands::serve::SERVE_HELP)]
+    Serve(crate::commands::serve::ServeArgs),
     /// Break another holder's lease (asks first)
     #[command(after_help = BREAK_HELP)]
     Break(BreakArgs),

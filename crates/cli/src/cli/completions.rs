@@ -13,6 +13,7 @@ use clap_complete::{Generator, Shell};
 use clap_complete_nushell::Nushell;
 use leasehold::config::Pattern;
 use leasehold::{ConfigError, Scheme};
+use leasehold_query::{listing, view};
 
 use crate::cli::args::Cli;
 use crate::cli::missing_separator::Flags;
@@ -22,7 +23,6 @@ use crate::context::value_parsers::invalid_choice;
 use crate::context::{connect, settings};
 use crate::output::exit;
 use crate::output::printer::{Printer, print};
-use crate::query::{listing, view};
 
 const BASH: &str = include_str!("../../completions/leasehold.bash");
 const ZSH: &str = include_str!("../../completions/leasehold.zsh");

@@ -109,6 +109,8 @@ fn dispatch(cli: Cli, argv: &[OsString], printer: Printer) -> Result<u8, Failure
         Command::Watch(args) => block_on(watch::watch(args, &global, printer)),
         #[cfg(feature = "top")]
         Command::Top(args) => block_on(top::top(args, &global, printer)),
+        #[cfg(feature = "serve")]
+        Command::Serve(args) => block_on(crate::commands::serve::serve(args, &global, printer)),
         Command::Status(args) => block_on(status::status(args, &global, printer)),
         Command::Pause(args) => block_on(pause::pause(args, &global, printer)),
         Command::Resume(args) => block_on(resume::resume(args, &global, printer)),

@@ -7,9 +7,9 @@ use std::ffi::{OsStr, OsString};
 
 use clap::{Arg, Command};
 use leasehold::Code;
+use leasehold_query::format::command_line;
 
 use crate::output::error::Failure;
-use crate::output::format::command_line;
 
 /// The subcommands that run a command.
 const SUBCOMMANDS: [&str; 3] = ["run", "lead", "elect"];

@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use leasehold_query::events::WatchEvent;
+use leasehold_query::history_entry::HistoryEntry;
+use leasehold_query::lock_status::LockStatus;
 use schemars::generate::SchemaSettings;
 use schemars::transform::{RecursiveTransform, RestrictFormats};
 use schemars::{JsonSchema, Schema};
@@ -25,9 +28,6 @@ use crate::commands::torture::verdict::TortureOutput;
 use crate::commands::watch::UntilOutput;
 use crate::output::error::ErrorOutput;
 use crate::output::printer::WarningOutput;
-use crate::query::events::WatchEvent;
-use crate::query::history_entry::HistoryEntry;
-use crate::query::lock_status::LockStatus;
 use crate::runner::report::json::RunReport;
 
 /// Returns the name and contents of each schema file.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use clap::Args;
 use leasehold::config::exact;
 use leasehold::{Clock, Code, ConfigError, Error, Leasehold, Result};
+use leasehold_query::format;
 use tokio::task::JoinSet;
 
 use self::results::{Row, text, to_json};
@@ -17,8 +18,8 @@ use crate::context::global::Global;
 use crate::context::value_parsers::duration_within;
 use crate::context::{connect, settings};
 use crate::output::error::Failure;
+use crate::output::exit;
 use crate::output::printer::{Printer, print};
-use crate::output::{exit, format};
 use crate::sys::signals;
 
 /// More clients would measure this machine rather than the store.

@@ -8,6 +8,10 @@ use std::path::Path;
 
 use clap::Args;
 use leasehold::{Code, ConfigError, Entry, Leasehold, LockName, Note, Owner, Scheme, Snapshot, Token};
+use leasehold_query::breaks::record;
+use leasehold_query::format::{hms, humanize, sanitize};
+use leasehold_query::json::{self, FencingToken, V1, Version};
+use leasehold_query::view;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -15,11 +19,7 @@ use crate::context::global::Global;
 use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{hms, humanize, sanitize};
-use crate::output::json::{self, FencingToken, V1, Version};
 use crate::output::printer::{Printer, print};
-use crate::query::breaks::record;
-use crate::query::view;
 use crate::sys::procfs;
 
 pub(crate) const BREAK_HELP: &str = "\
@@ -138,7 +138,8 @@ impl Breaker<'_> {
         let Some(holder) = broken.map_err(failed)? else {
             return Err(self.stale_token(Some(token), &self.inspect().await?));
         };
-        let recorded = self.record_suffix(record(client, name, token, &holder.id, self.note.text()).await);
+        let recorded = self
+            .record_suffix(record(client, client.owner(), name, token, &holder.id, self.note.text()).await);
         if printer.json {
             print(&json::line(&BreakOutput {
                 v: V1,

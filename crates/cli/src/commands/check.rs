@@ -6,6 +6,9 @@ use std::time::Duration;
 use clap::Args;
 use leasehold::Error;
 use leasehold::config::parse_duration;
+use leasehold_query::format::{humanize, millis};
+use leasehold_query::json::{self, FencingToken, V1, Version};
+use leasehold_query::view;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -13,10 +16,7 @@ use crate::context::connect;
 use crate::context::global::Global;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{humanize, millis};
-use crate::output::json::{self, FencingToken, V1, Version};
 use crate::output::printer::{Printer, print};
-use crate::query::view;
 use crate::runner::control::lease_check::{MinRemaining, ask_outer_run};
 use crate::runner::script_lease::ScriptLease;
 

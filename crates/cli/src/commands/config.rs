@@ -6,15 +6,16 @@ use std::fmt::Display;
 use clap::{Args, Subcommand};
 use leasehold::config::{Config, Descendants, OnFail, OnLost, OnPaused, OnceAfter, Origin, Setting, exact};
 use leasehold::{Period, Zone};
+use leasehold_query::format;
+use leasehold_query::json::{self, V1, Version};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::Failure;
-use crate::output::json::{self, V1, Version};
+use crate::output::exit;
 use crate::output::printer::{Printer, print};
-use crate::output::{exit, format};
 use crate::runner::plan;
 
 #[derive(Debug, Clone, Args)]

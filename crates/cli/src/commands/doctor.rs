@@ -10,6 +10,8 @@ use std::sync::Arc;
 use clap::Args;
 use leasehold::config::{Config, Origin};
 use leasehold::{Check, Code, Health, Leasehold, Reach};
+use leasehold_query::format::{self, sanitize};
+use leasehold_query::json::{self, V1, Version};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -19,8 +21,6 @@ use crate::context::{connect, missing_file, settings};
 use crate::output::checks::{CheckResult, format_checks};
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{self, sanitize};
-use crate::output::json::{self, V1, Version};
 use crate::output::printer::{Printer, print};
 use crate::runner::plan;
 

@@ -2,11 +2,11 @@
 
 use clap::Args;
 use leasehold::Code;
+use leasehold_query::advice;
 
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::print;
-use crate::query::advice;
 
 /// One section for each code, under a heading `# LHxxxx: what it is`.
 const CODES: &str = include_str!("../../explain/codes.md");

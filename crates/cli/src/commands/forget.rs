@@ -6,6 +6,10 @@ use std::str::FromStr;
 use clap::Args;
 use leasehold::markers::{self, OnceSpec};
 use leasehold::{Clock, MarkerKind};
+use leasehold_query::format::sanitize;
+use leasehold_query::json::{self, V1, Version};
+use leasehold_query::ledger::{self, ListMarkers};
+use leasehold_query::once::Once;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -14,11 +18,7 @@ use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::sanitize;
-use crate::output::json::{self, V1, Version};
 use crate::output::printer::{Printer, print};
-use crate::query::ledger::{self, ListMarkers};
-use crate::query::once::Once;
 
 pub(crate) const FORGET_HELP: &str = "\
 Examples:

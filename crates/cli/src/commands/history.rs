@@ -5,20 +5,20 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::{Clock, Code, ConfigError, Record};
+use leasehold::{Code, ConfigError, Record};
+use leasehold_query::breaks;
+use leasehold_query::format::{hms, humanize, utc_seconds};
+use leasehold_query::history_entry::HistoryEntry;
+use leasehold_query::json;
+use leasehold_query::runs::{self, Run, success_durations};
 
 use crate::context::connect::{self, NOTHING_SHOWN, open_read_only};
 use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{hms, humanize, sanitize, utc_seconds};
-use crate::output::json;
 use crate::output::printer::{Printer, print};
 use crate::output::table::columns;
-use crate::query::history_entry::HistoryEntry;
-use crate::query::runs::{Run, runs, success_durations};
-use crate::query::{breaks, ledger, reservation};
 
 pub(crate) const HISTORY_HELP: &str = "\
 Runs are listed newest first, as are the bars that show their durations. A store keeps the last 1000
@@ -48,16 +48,8 @@ pub(crate) async fn history(args: HistoryArgs, global: &Global, printer: Printer
     let name = settings::name(&args.name, global.raw_name)?;
     let config = settings::config(global)?;
     let (client, source) = open_read_only(&config, Some(name.as_str()), printer).await?;
-    let failed = |error: &leasehold::Error| connect::failure(error, NOTHING_SHOWN, false);
-    // Take the snapshot first, so that a run that ends in between appears in both rather than in neither.
-    let snapshot = client.inspect(&name).await.map_err(|error| failed(&error))?;
-    let records =
-        ledger::records(&client, &name, ledger::MAX_RECORDS).await.map_err(|error| failed(&error))?;
-    let mut runs = runs(&records, &snapshot.holders, Clock::system().wall_micros());
-    if let Some(run) = runs.iter_mut().find(|run| run.is_running()) {
-        run.waiting_for = reservation::waiting_for(&client, &snapshot).await.as_deref().map(sanitize);
-    }
-    runs.reverse();
+    let read = runs::read(&client, &name).await;
+    let (runs, records) = read.map_err(|error| connect::failure(&error, NOTHING_SHOWN, false))?;
     let shown = &runs[..runs.len().min(args.runs)];
     if printer.json {
         print(&shown.iter().map(|run| json::line(&HistoryEntry::new(&name, run))).collect::<String>());

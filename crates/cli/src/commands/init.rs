@@ -5,6 +5,7 @@ use std::str::FromStr;
 use clap::Args;
 use leasehold::{Code, ConfigError, Scheme};
 use leasehold_fence::{mysql, postgres, sqlite};
+use leasehold_query::json::{self, V1, Version};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -12,7 +13,6 @@ use crate::context::global::Global;
 use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::json::{self, V1, Version};
 use crate::output::printer::{Printer, print};
 
 pub(crate) const INIT_HELP: &str = "\

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use leasehold::config::{Descendants, exact};
 use leasehold::{Code, Leasehold, Queueing};
+use leasehold_query::format::humanize;
 
 use self::args::{BackoffRange, LeadArgs, Restart};
 use self::hooks::Hooks;
@@ -18,7 +19,6 @@ use crate::context::observer::ClientObserver;
 use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::humanize;
 use crate::output::log::Log;
 use crate::output::printer::Printer;
 use crate::process::guard::orphans;

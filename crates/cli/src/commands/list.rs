@@ -6,6 +6,10 @@ use std::str::FromStr;
 use clap::Args;
 use leasehold::config::Pattern;
 use leasehold::{ConfigError, Leasehold, Owner};
+use leasehold_query::listing::{ListedLock, Listing, Request, SortOrder, is_stale, row, sort};
+use leasehold_query::lock_status::LockStatus;
+use leasehold_query::view;
+use leasehold_query::{format, json};
 
 use crate::context::connect::{self, open_read_only, select_store};
 use crate::context::global::Global;
@@ -14,10 +18,7 @@ use crate::context::value_parsers::invalid_choice;
 use crate::output::error::Failure;
 use crate::output::printer::{Printer, print};
 use crate::output::table::columns;
-use crate::output::{exit, format, json, progress};
-use crate::query::listing::{ListedLock, Listing, Request, SortOrder, is_stale, row, sort};
-use crate::query::lock_status::LockStatus;
-use crate::query::view;
+use crate::output::{exit, progress};
 
 pub(crate) const LIST_HELP: &str = "\
 Examples:
@@ -88,7 +89,8 @@ pub(crate) async fn list(args: ListArgs, global: &Global, printer: Printer) -> R
         Some((read, all)) => format!("reading locks: {read} of {all}"),
     };
     let read = Listing::read(&client, &config, &request, |read, all| counts.set(Some((read, all))));
-    let Listing { mut locks, total, unreadable } = progress::show(printer, describe, read).await?;
+    let Listing { mut locks, total, unreadable } =
+        progress::show(printer, describe, read).await.map_err(connect::listing_failure)?;
     unreadable.iter().for_each(|error| printer.warn(error));
     locks.retain(|lock| is_selected(lock, &args, client.owner()));
     sort(&mut locks, args.sort.unwrap_or_default());

@@ -5,22 +5,20 @@ use std::time::Duration;
 use clap::Args;
 use leasehold::config::{Pattern, parse_duration};
 use leasehold::markers::eviction_warning;
-use leasehold::{Clock, Code, ConfigError, Leasehold, LockName, Marker, MarkerKind, MarkerOutcome, Note};
+use leasehold::{Clock, Code, ConfigError, Leasehold, LockName, Note};
+use leasehold_query::format::{hms, millis, sanitize};
+use leasehold_query::json::{self, Time, V1, Version};
+use leasehold_query::pauses::{self, until};
+use leasehold_query::{listing, view};
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::json;
 
-use crate::context::connect::{self, write_failure};
+use crate::context::connect;
 use crate::context::global::Global;
 use crate::context::multi_store::{self, store_lines};
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{hms, millis, sanitize};
-use crate::output::json::{self, Time, V1, Version};
 use crate::output::printer::{Printer, print};
-use crate::query::ledger::{self, DeleteMarker, WriteMarker};
-use crate::query::pauses::until;
-use crate::query::{listing, view};
 
 pub(crate) const PAUSE_HELP: &str = "\
 While a lock is paused, run skips its command and exits with 0. A current holder may finish.
@@ -74,7 +72,8 @@ pub(crate) async fn pause(args: PauseArgs, global: &Global, printer: Printer) ->
     let (clock, shown) = (Clock::system(), pattern.as_str());
     let ends = clock.now().after(duration);
     let pause_in = async |client: &Leasehold| -> Result<Paused, Failure> {
-        write_pause(client, &pattern, duration, &note).await?;
+        let written = pauses::write(client, client.owner(), &pattern, duration, &note).await;
+        written.map_err(|failed| connect::failure(&failed.error, failed.effect, false))?;
         if let Some(warning) = eviction_warning(client, "pause").await {
             printer.warn(format_args!("{shown} may run while paused: {}", sanitize(&warning)));
         }
@@ -110,46 +109,6 @@ pub(crate) async fn pause(args: PauseArgs, global: &Global, printer: Printer) ->
         print(&text);
     }
     Ok(exit::OK)
-}
-
-/// Writes the pause, replacing an earlier one with the same pattern.
-async fn write_pause(
-    client: &Leasehold,
-    pattern: &Pattern,
-    duration: Duration,
-    note: &Note,
-) -> Result<(), Failure> {
-    let owner = client.owner();
-    let text = json!({"v": 1, "by": format!("{}@{}", owner.user, owner.host), "note": note.text()});
-    let (kind, name, key) = (MarkerKind::Pause, ledger::pauses_name(client)?, pattern.as_str().to_owned());
-    let delete = DeleteMarker { kind, name: name.clone(), key: key.clone() };
-    let marker = Marker {
-        kind,
-        name,
-        key,
-        by: owner.id(),
-        text: text.to_string(),
-        lasting: duration,
-        age: Duration::ZERO,
-    };
-    let written = client.with_ledger(WriteMarker(marker.clone())).await;
-    if written.map_err(|error| write_failure(&error, "it may or may not be paused; run this again"))?
-        == MarkerOutcome::Made
-    {
-        return Ok(());
-    }
-    // A majority of a quorum's nodes is enough to store the new pause.
-    if let Err(error) = client.with_ledger(delete).await
-        && error.detail() != Some(&leasehold::ErrorDetail::MissedNodes)
-    {
-        return Err(write_failure(&error, "the earlier pause may have ended; run this again"));
-    }
-    let effect = "the earlier pause has ended, and the new one may be missing; run this again";
-    client
-        .with_ledger(WriteMarker(marker))
-        .await
-        .map(drop)
-        .map_err(|error| connect::failure(&error, effect, false))
 }
 
 /// Returns the known locks that a wildcard pattern matches.

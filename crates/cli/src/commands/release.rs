@@ -4,12 +4,12 @@ use std::ffi::OsString;
 
 use clap::Args;
 use leasehold::Error;
+use leasehold_query::format::humanize;
 
 use crate::context::connect;
 use crate::context::global::Global;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::humanize;
 use crate::output::printer::Printer;
 use crate::runner::script_lease::ScriptLease;
 

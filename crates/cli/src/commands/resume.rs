@@ -3,6 +3,10 @@
 use clap::Args;
 use leasehold::config::Pattern;
 use leasehold::{Clock, Leasehold, Marker, MarkerKind};
+use leasehold_query::format::sanitize;
+use leasehold_query::json::{self, V1, Version};
+use leasehold_query::ledger::{self, DeleteMarker, ListMarkers};
+use leasehold_query::pauses::describe;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -11,11 +15,7 @@ use crate::context::global::Global;
 use crate::context::multi_store::{self, store_lines};
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::sanitize;
-use crate::output::json::{self, V1, Version};
 use crate::output::printer::{Printer, print};
-use crate::query::ledger::{self, DeleteMarker, ListMarkers};
-use crate::query::pauses::describe;
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ResumeArgs {

@@ -6,20 +6,20 @@ use std::time::Duration;
 use clap::Args;
 use leasehold::config::exact;
 use leasehold::{Clock, Entry, Leasehold, Snapshot};
+use leasehold_query::advice::{self, Advice};
+use leasehold_query::format::{self, hms, humanize, sanitize};
+use leasehold_query::json;
+use leasehold_query::lock_status::LockStatus;
+use leasehold_query::once::Once;
+use leasehold_query::view::{self, State, ledger_rows};
+use leasehold_query::{ledger, reservation};
 
 use crate::context::connect::{self, NOTHING_SHOWN, Source, open_read_only};
 use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::{Failure, format_rows_at};
 use crate::output::exit;
-use crate::output::format::{self, hms, humanize, sanitize};
-use crate::output::json;
 use crate::output::printer::{Printer, print};
-use crate::query::advice::{self, Advice};
-use crate::query::lock_status::LockStatus;
-use crate::query::once::Once;
-use crate::query::view::{self, State, ledger_rows};
-use crate::query::{ledger, reservation};
 
 pub(crate) const STATUS_HELP: &str = "\
 Exit code: 0 held · 1 free · 2 paused (-q prints nothing)
@@ -59,7 +59,7 @@ pub(crate) async fn status(args: StatusArgs, global: &Global, printer: Printer) 
         // With `-q`, the exit code is the only output.
     } else if printer.json {
         let status = LockStatus::new(&client, &snapshot, &ledger_state, once.as_ref(), waiting_for.is_some());
-        print(&json::line(&status.in_source(&source)));
+        print(&json::line(&status.in_store(&source.store, source.reach)));
     } else {
         let limit = rules.overdue.map(|limit| limit.value);
         let mut extra_rows = Vec::new();

@@ -8,6 +8,11 @@ use std::time::Duration;
 use clap::Args;
 use leasehold::config::{Config, Pattern};
 use leasehold::{Clock, Code, Leasehold};
+use leasehold_query::events::{self, EventKind};
+use leasehold_query::format;
+use leasehold_query::listing::{self, ListedLock, Listing, Request};
+use leasehold_query::view::{self, State};
+use leasehold_query::watcher::{WatchState, Watcher};
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyModifiers};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -17,12 +22,8 @@ use crate::context::followed::FollowedStore;
 use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::Failure;
+use crate::output::exit;
 use crate::output::printer::Printer;
-use crate::output::{exit, format};
-use crate::query::events::{self, EventKind};
-use crate::query::listing::{self, ListedLock, Listing, Request};
-use crate::query::view::{self, State};
-use crate::query::watcher::{WatchState, Watcher};
 use crate::sys::signals;
 
 pub(crate) const TOP_HELP: &str = "\
@@ -99,7 +100,9 @@ impl RefreshLoop<'_> {
         drop(state.prepare(&watcher).await);
         let request =
             Request { patterns: self.patterns, with_free: false, with_markers: false, with_total: false };
-        let Listing { locks, .. } = Listing::read(client, self.config, &request, |_, _| ()).await?;
+        let Listing { locks, .. } = Listing::read(client, self.config, &request, |_, _| ())
+            .await
+            .map_err(crate::context::connect::listing_failure)?;
         let snapshots = locks.iter().map(|lock| lock.snapshot.clone());
         let snapshots = snapshots.map(|lock| (view::short_name(client, lock.name.as_str()).to_owned(), lock));
         let events = state.events_of(&watcher, snapshots.collect()).await;

@@ -13,6 +13,7 @@ use clap::Args;
 pub(crate) use contender::main;
 use leasehold::config::exact;
 use leasehold::{Code, ConfigError, Leasehold, Reach};
+use leasehold_query::format;
 use leasehold_witness::BoxError;
 use leasehold_witness::contender::ContenderArgs;
 use leasehold_witness::contention::{self, ContentionTest};
@@ -23,8 +24,8 @@ use crate::context::global::Global;
 use crate::context::value_parsers::duration_within;
 use crate::context::{connect, settings};
 use crate::output::error::Failure;
+use crate::output::exit;
 use crate::output::printer::{Printer, print};
-use crate::output::{exit, format};
 use crate::sys::signals;
 
 /// Contention needs two processes. More than 1024 would stress this machine rather than the store.

@@ -8,25 +8,25 @@ use std::time::Duration;
 use clap::Args;
 use leasehold::config::{Config, Pattern, exact, parse_duration};
 use leasehold::{BootTime, Clock, Code, ConfigError, Error, LockName, Period, Snapshot};
+use leasehold_query::events::WatchEvent;
+use leasehold_query::format::millis;
+use leasehold_query::json::{self, V1, Version};
+use leasehold_query::ledger;
+use leasehold_query::once::Once;
+use leasehold_query::patterns::is_name;
+use leasehold_query::view::State;
+use leasehold_query::watcher::{WatchState, Watcher};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::context::connect::{self, NOTHING_SHOWN, in_one_store};
 use crate::context::followed::FollowedStore;
 use crate::context::global::Global;
-use crate::context::patterns::is_name;
 use crate::context::settings;
 use crate::context::value_parsers::invalid_choice;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::millis;
-use crate::output::json::{self, V1, Version};
 use crate::output::printer::{Printer, print, try_print};
-use crate::query::events::WatchEvent;
-use crate::query::ledger;
-use crate::query::once::Once;
-use crate::query::view::State;
-use crate::query::watcher::{WatchState, Watcher};
 
 pub(crate) const WATCH_HELP: &str = "\
 Events:

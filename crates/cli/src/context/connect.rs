@@ -7,11 +7,13 @@ use leasehold::config::{Config, Pattern, Scope, StoreChoice, exact};
 use leasehold::{
     Builder, Clock, Code, Error, ErrorDetail, Leasehold, Reach, Result, Scheme, StoreError, StoreErrorKind,
 };
+use leasehold_query::format;
+use leasehold_query::listing::ReadError;
+use leasehold_query::patterns;
 
 use crate::context::observer::ClientObserver;
-use crate::context::{missing_file, patterns, settings, store_activity};
+use crate::context::{missing_file, settings, store_activity};
 use crate::output::error::Failure;
-use crate::output::format;
 use crate::output::printer::Printer;
 
 pub(crate) const NOTHING_SHOWN: &str = "the state of the locks is unknown";
@@ -38,7 +40,8 @@ pub(crate) async fn open_to_lock(
     observer: &Arc<ClientObserver>,
     printer: Printer,
 ) -> Result<Leasehold> {
-    open_for(config, choice, observer, printer, program.is_some(), |builder| {
+    open_for(config, choice, printer, program.is_some(), |builder| {
+        let builder = builder.observer(observer.clone());
         let builder = if may_wait { builder.few_connections() } else { builder };
         match program {
             Some(program) => builder.program(program),
@@ -68,14 +71,24 @@ pub(crate) async fn open_with(
     printer: Printer,
     customize: impl FnOnce(Builder) -> Builder,
 ) -> Result<Leasehold> {
-    open_for(config, choice, observer, printer, false, customize).await
+    open_for(config, choice, printer, false, |builder| customize(builder.observer(observer.clone()))).await
+}
+
+/// Like [`open_with`], for a client with so many requests that an observer would slow it down.
+#[cfg(feature = "serve")]
+pub(crate) async fn open_unobserved(
+    config: &Config,
+    choice: &StoreChoice,
+    printer: Printer,
+    customize: impl FnOnce(Builder) -> Builder,
+) -> Result<Leasehold> {
+    open_for(config, choice, printer, false, customize).await
 }
 
 /// Opens the store. `runs_command` says whether a command will run under one of its locks.
 async fn open_for(
     config: &Config,
     choice: &StoreChoice,
-    observer: &Arc<ClientObserver>,
     printer: Printer,
     runs_command: bool,
     customize: impl FnOnce(Builder) -> Builder,
@@ -87,8 +100,7 @@ async fn open_for(
     let builder = Leasehold::builder()
         .namespace(config.namespace().value)
         .timeout(choice.timeout.value)
-        .clock(Clock::system())
-        .observer(observer.clone());
+        .clock(Clock::system());
     let builder = customize(builder);
     printer.debug(format_args!(
         "store {choice} (from {}), timeout {}",
@@ -178,6 +190,14 @@ pub(crate) fn failure(error: &Error, effect: &str, during_run: bool) -> Failure 
         failure = failure.also("--store-down skip|run      skips the command, or runs it without the lock");
     }
     failure
+}
+
+/// Converts the error of a listing.
+pub(crate) fn listing_failure(error: ReadError) -> Failure {
+    match error {
+        ReadError::Store(error) => failure(&error, NOTHING_SHOWN, false),
+        ReadError::Setting(invalid) => invalid.into(),
+    }
 }
 
 /// Formats one line per node error.

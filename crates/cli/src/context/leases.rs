@@ -13,9 +13,6 @@ use serde_json::Value;
 const RENEWAL_RETRIES: u32 = 3;
 const RENEWAL_DELAY: Duration = Duration::from_millis(50);
 
-/// The start of a hidden lease's name. The owner id follows.
-pub(crate) const HIDDEN_PREFIX: &str = "lh:waiting:";
-
 /// One or more leases, handled as a unit.
 #[derive(Debug)]
 pub(crate) struct Leases {
@@ -192,9 +189,4 @@ impl Drop for Resumed {
     fn drop(&mut self) {
         self.0.drain(..).for_each(Lease::keep);
     }
-}
-
-/// Whether this name, with or without a namespace, is that of a hidden lease.
-pub(crate) fn is_hidden(name: &str) -> bool {
-    name.contains(HIDDEN_PREFIX)
 }

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use leasehold::config::{Config, Pattern, StoreChoice};
 use leasehold::{ConfigError, Leasehold};
+use leasehold_query::format;
+use leasehold_query::patterns::overlap;
 
 use crate::context::connect::{self, NOTHING_DONE};
 use crate::context::global::Global;
 use crate::context::observer::ClientObserver;
-use crate::context::patterns::overlap;
 use crate::context::settings;
 use crate::output::error::Failure;
-use crate::output::format;
 use crate::output::printer::Printer;
 
 /// Runs `work` in each store, and returns the stores and their results. A store that fails does not stop the others:

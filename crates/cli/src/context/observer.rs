@@ -3,9 +3,10 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use leasehold::{Error, Event, Observer};
+use leasehold_query::format::{self, humanize, millis};
+use leasehold_query::view;
 
-use crate::context::{connect, leases, store_activity};
-use crate::output::format::{self, humanize, millis};
+use crate::context::{connect, store_activity};
 use crate::output::printer::Printer;
 
 /// The observer of one client.
@@ -50,7 +51,7 @@ impl Observer for ClientObserver {
             | Event::Acquired { name, .. }
             | Event::Renewed { name, .. }
             | Event::RenewalFailed { name, .. }
-                if leases::is_hidden(name.as_str()) => {}
+                if view::is_hidden(name.as_str()) => {}
             Event::Waiting { ahead, name } => {
                 self.lock().ahead = *ahead;
                 let ahead = ahead.map_or_else(|| "some".to_owned(), |ahead| ahead.to_string());

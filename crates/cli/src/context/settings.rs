@@ -4,10 +4,10 @@ use std::ffi::OsStr;
 
 use leasehold::config::{Config, LogTo, Origin, Overrides, Setting, StoreChoice};
 use leasehold::{Code, LockName};
+use leasehold_query::format;
 
 use crate::context::global::{self, Color, Global};
 use crate::output::error::Failure;
-use crate::output::format;
 use crate::output::log::Log;
 use crate::output::printer::Printer;
 

@@ -1,11 +1,10 @@
 //! Formats the checks of `doctor` and `torture` as text and JSON.
 
 use leasehold::{Check, Health};
+use leasehold_query::format::sanitize;
+use leasehold_query::json::ErrorCode;
 use schemars::JsonSchema;
 use serde::Serialize;
-
-use crate::output::format::sanitize;
-use crate::output::json::ErrorCode;
 
 /// Minimum width of the column of labels.
 const LABEL_WIDTH: usize = 20;

@@ -2,13 +2,15 @@
 
 use std::fmt::Write as _;
 
+use leasehold::config::Origin;
 use leasehold::{Code, ConfigError, Error, NameError, StoreErrorKind};
+use leasehold_query::format::sanitize_lines;
+use leasehold_query::json::{self, ErrorCode, Time, V1, Version};
+use leasehold_query::once::InvalidOnce;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::output::exit::{self, ExitKind};
-use crate::output::format::sanitize_lines;
-use crate::output::json::{self, ErrorCode, Time, V1, Version};
 
 /// The column where the text of a row starts, unless a label is longer.
 const COLUMN: usize = 9;
@@ -160,6 +162,17 @@ impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
         let exit = config_exit_code(&error);
         Self { hint: error.help, ..Self::new(error.code, exit, error.message) }
+    }
+}
+
+impl From<InvalidOnce> for Failure {
+    fn from(InvalidOnce { error, origin }: InvalidOnce) -> Self {
+        let failure = Self::from(error);
+        match origin {
+            None => failure,
+            Some(Origin::File { .. }) => Self { exit: exit::CONFIG, ..failure },
+            Some(_) => Self { exit: exit::USAGE, ..failure },
+        }
     }
 }
 

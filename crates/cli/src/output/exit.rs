@@ -1,9 +1,8 @@
 //! Exit codes, with the descriptions that `leasehold explain exit-codes` prints.
 
+use leasehold_query::json::display_json_name;
 use schemars::JsonSchema;
 use serde::Serialize;
-
-use crate::output::json::display_json_name;
 
 /// The name of the exit code, as listed by `leasehold explain exit-codes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]

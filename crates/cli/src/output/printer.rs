@@ -7,13 +7,13 @@
 use std::fmt::Display;
 use std::io::Write as _;
 
+use leasehold_query::format::sanitize_lines;
+use leasehold_query::json::{self, Time, V1, Version};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::sanitize_lines;
-use crate::output::json::{self, Time, V1, Version};
 use crate::output::log::{Log, Message, Severity};
 
 /// A warning from any command: one object per line on stderr.

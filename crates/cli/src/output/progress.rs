@@ -3,7 +3,8 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use crate::output::format::hms;
+use leasehold_query::format::hms;
+
 use crate::output::printer::Printer;
 
 /// The time between frames, and before the first, so that quick work does not flicker.

@@ -1,8 +1,7 @@
 //! Table output for the read-only commands.
 
+use leasehold_query::format::sanitize;
 use unicode_width::UnicodeWidthStr as _;
-
-use crate::output::format::sanitize;
 
 /// Numeric columns, which are right-aligned.
 const NUMERIC_COLUMNS: [&str; 3] = ["WAIT", "TOKEN", "WAITED"];

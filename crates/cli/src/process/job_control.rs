@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use leasehold::{Leasehold, LostReason};
+use leasehold_query::format::humanize;
 
 use crate::context::leases::Leases;
-use crate::output::format::humanize;
 use crate::process::child::Child;
 use crate::process::deadlines::StopDeadlines;
 use crate::process::guard::{GuardRequest, LeaseTransfer};

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use leasehold::config::{Descendants, OnLost, exact};
 use leasehold::{BootTime, Clock, LostReason};
+use leasehold_query::format::humanize;
 pub(crate) use state::State;
 
 use crate::context::observer::ClientObserver;
 use crate::output::exit;
-use crate::output::format::humanize;
 use crate::output::printer::Printer;
 use crate::process::child::{Child, ChildEvent, KillScope};
 use crate::process::deadlines::{StopDeadlines, grace_after_loss};

@@ -12,18 +12,19 @@ use leasehold::{
     BootTime, Busy, Clock, Code, Error, Leasehold, LockName, LostReason, Marker, Op, RecordKind, Result,
     StoreError, StoreErrorKind,
 };
+use leasehold_query::format;
+use leasehold_query::ledger::{self, LedgerState, RecordOutcome};
+use leasehold_query::once::Once;
+use leasehold_query::pauses;
+use leasehold_query::summary::History;
 use serde_json::json;
 
 use crate::context::connect;
 use crate::context::leases::Leases;
 use crate::output::error::Failure;
+use crate::output::exit;
 use crate::output::printer::Printer;
-use crate::output::{exit, format};
 use crate::process::supervisor::Ended;
-use crate::query::ledger::{self, LedgerState, RecordOutcome};
-use crate::query::once::Once;
-use crate::query::pauses;
-use crate::query::summary::History;
 use crate::runner::overdue;
 use crate::runner::plan::Plan;
 use crate::runner::report::json::RunReport;

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use leasehold::config::{Config, StoreChoice};
 use leasehold::{Code, LockName, Scheme, StoreUrl};
+use leasehold_query::format::sanitize;
 use serde_json::{Value, json};
 
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::sanitize;
 use crate::runner::control::client::{self, Request};
 use crate::runner::plan::Plan;
 use crate::runner::script_lease::exports;

@@ -2,11 +2,11 @@
 
 use leasehold::config::exact;
 use leasehold::{Busy, Clock, Code, LockName};
+use leasehold_query::format::{command_line, humanize, sanitize, utc_seconds};
+use leasehold_query::ledger::Overdue;
 
 use crate::output::error::format_rows;
-use crate::output::format::{command_line, humanize, sanitize, utc_seconds};
 use crate::output::printer::Printer;
-use crate::query::ledger::Overdue;
 use crate::runner::plan::Plan;
 
 /// Prints the warning.
@@ -97,7 +97,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::query::summary::{History, PastRun, SuccessfulRun};
+    use leasehold_query::summary::{History, PastRun, SuccessfulRun};
 
     #[test]
     fn host_in_the_suggested_command_is_only_a_host() {

@@ -12,13 +12,14 @@ use leasehold::config::{
     Wait, exact,
 };
 use leasehold::{Busy, Code, LockMode, LockName, Note};
+use leasehold_query::format;
 
 use self::options::Options;
 use crate::context::global::Global;
 use crate::context::settings;
 use crate::context::value_parsers::MIN_TTL;
 use crate::output::error::Failure;
-use crate::output::{exit, format};
+use crate::output::exit;
 use crate::process::deadlines;
 use crate::runner::args::{Nested, RunArgs};
 use crate::runner::wait;

@@ -11,12 +11,12 @@ use leasehold::{
     AsyncLedger, BootTime, Cooldown, Entry, Leasehold, Ledger, LockMode, LockName, RecordId, RecordKind,
     Result, Snapshot, Token,
 };
+use leasehold_query::breaks;
+use leasehold_query::summary::WINDOW;
 use serde_json::Value;
 
 use crate::output::printer::Printer;
 use crate::process::deadlines;
-use crate::query::breaks;
-use crate::query::summary::WINDOW;
 use crate::runner::acquire;
 use crate::runner::plan::{Plan, lock_mode};
 
@@ -120,7 +120,7 @@ async fn end_lease(
     printer.info(format_args!(
         "ended the lease of {holder} on {name} (token {token}); waiting for its command to stop"
     ));
-    if let Err(error) = breaks::record(client, name, token, &holder.id, Some(NOTE)).await {
+    if let Err(error) = breaks::record(client, client.owner(), name, token, &holder.id, Some(NOTE)).await {
         printer.warn(format_args!("{name}: ended a lease, but cannot record that in the history: {error}"));
     }
     Ok(true)

@@ -8,14 +8,14 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use leasehold::{BootTime, Busy, Clock, Code, RecordKind};
+use leasehold_query::format::{millis, utc};
+use leasehold_query::json::display_json_name;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{millis, utc};
-use crate::output::json::display_json_name;
 use crate::process::supervisor::StopReason;
 
 // History records store the names of both enums.

@@ -15,6 +15,8 @@ use std::sync::Arc;
 
 use leasehold::config::{OnBusy, Origin, StoreDown};
 use leasehold::{BootTime, Busy, Clock, Error, Leasehold, Lost};
+use leasehold_query::format::{self, humanize};
+use leasehold_query::reservation;
 use tracing::Instrument as _;
 
 use self::errors::bug;
@@ -24,14 +26,12 @@ use crate::context::leases::Leases;
 use crate::context::observer::ClientObserver;
 use crate::output::error::{Failure, format_rows};
 use crate::output::exit;
-use crate::output::format::{self, humanize};
 use crate::output::log::Log;
 use crate::output::printer::Printer;
 use crate::process::child::Child;
 use crate::process::deadlines::StopDeadlines;
 use crate::process::guard::Guard;
 use crate::process::supervisor::Ended;
-use crate::query::reservation;
 use crate::runner::acquire::retry_while_full;
 use crate::runner::bookkeeping::Bookkeeper;
 use crate::runner::capture::OutputCapture;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use leasehold::config::{Config, StoreChoice};
 use leasehold::{Builder, Code, Error, Lease, Leasehold, LockName, Token};
+use leasehold_query::breaks;
 
 use self::exports::Exported;
 use crate::context::global::Global;
@@ -17,7 +18,6 @@ use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::log::Log;
 use crate::output::printer::Printer;
-use crate::query::breaks;
 
 const STATE_UNKNOWN: &str = "the state of the lease is unknown; it expires unless it is renewed";
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use leasehold::config::{Wait, exact};
 use leasehold::{BootTime, Clock, Op, Result, StoreError, StoreErrorKind};
+use leasehold_query::format::humanize;
 
 use crate::context::store_activity::{SILENT_AFTER, bounded, last_outage};
-use crate::output::format::humanize;
 use crate::runner::plan::Plan;
 
 /// Lets the library's own deadline expire first, because its error is more specific.

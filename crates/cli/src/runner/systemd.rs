@@ -5,8 +5,8 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
 use leasehold::{Leasehold, Snapshot};
+use leasehold_query::format::sanitize;
 
-use crate::output::format::sanitize;
 use crate::runner::plan::Plan;
 
 /// The sd_notify variables. They are removed from the command's environment, because this process is the

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use leasehold::config::{OnBusy, Wait, exact};
 use leasehold::{BootTime, Busy, Clock, Code, Entry, Error, Holder, Leasehold, Snapshot};
+use leasehold_query::format::{hms, humanize, ordinal, sanitize};
 
 use crate::context::leases::Leases;
 use crate::context::observer::ClientObserver;
 use crate::context::store_activity;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{hms, humanize, ordinal, sanitize};
 use crate::output::printer::Printer;
 use crate::runner::plan::Plan;
 use crate::runner::replace;

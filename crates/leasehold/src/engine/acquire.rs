@@ -1,6 +1,6 @@
 //! The acquire loop: submits a claim, waits for its turn, and repeats until the claim is granted.
 
-mod allowance;
+pub(super) mod allowance;
 pub(crate) mod first;
 pub(crate) mod grant;
 

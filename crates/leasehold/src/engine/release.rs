@@ -130,12 +130,20 @@ pub(crate) fn start(
     expires: BootTime,
 ) -> oneshot::Receiver<Result<ReleaseOutcome>> {
     let (reply, receiver) = oneshot::channel();
-    // The receiver may be gone: a dropped lease is released anyway.
-    let pending = PendingRelease::new(engine, (&claim.name, claim.id, claim.ttl), expires, |_, outcome| {
-        drop(reply.send(outcome));
-    });
-    engine.spawn(pending.send(engine.clone(), mode));
+    start_by_id(engine, (&claim.name, claim.id, claim.ttl), (mode, expires), reply);
     receiver
+}
+
+/// Like [`start`], for the claim with this name, id and TTL.
+pub(crate) fn start_by_id(
+    engine: &Rc<Engine>,
+    claim: (&LockName, ClaimId, Duration),
+    (mode, expires): (ReleaseMode, BootTime),
+    reply: oneshot::Sender<Result<ReleaseOutcome>>,
+) {
+    // The receiver may be gone: a dropped lease is released anyway.
+    let pending = PendingRelease::new(engine, claim, expires, |_, outcome| drop(reply.send(outcome)));
+    engine.spawn(pending.send(engine.clone(), mode));
 }
 
 /// Receives the result of a release, or an error if the store keeps failing until the timeout.

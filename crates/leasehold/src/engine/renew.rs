@@ -20,7 +20,7 @@ use crate::engine::{options, panics};
 
 pub(crate) use data_loss::watch_data_loss;
 pub(crate) use task::{lose, run};
-pub(crate) use transfer::{adopt, begin_transfer, once, persist};
+pub(crate) use transfer::{adopt, begin_transfer, once, persist, with_retries};
 
 /// Renewals due within this window are batched into one wake-up and one round trip.
 const BATCH_WINDOW: Duration = Duration::from_millis(10);

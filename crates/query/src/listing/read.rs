@@ -8,73 +8,114 @@ use leasehold::{Code, Error, Leasehold, LockName, Marker, MarkerKind, Record, Re
 use serde_json::Value;
 
 use super::ListedLock;
-use crate::context::connect::{self, NOTHING_SHOWN};
-use crate::context::leases;
-use crate::context::patterns::is_name;
-use crate::output::error::Failure;
-use crate::query::ledger::{self, LedgerState, ListMarkers, ListRecords, ReadStates};
-use crate::query::once::Once;
-use crate::query::{reservation, view};
+use crate::ledger::{self, LedgerState, ListMarkers, ListRecords, ReadStates};
+use crate::once::{InvalidOnce, Once};
+use crate::patterns::is_name;
+use crate::{reservation, view};
 
 /// How many locks are read at once. It bounds the memory that their history records take.
 const BATCH_SIZE: usize = 500;
 
 /// What to read.
-pub(crate) struct Request<'a> {
+#[derive(Debug)]
+pub struct Request<'a> {
     /// Names and patterns. None means every lock.
-    pub(crate) patterns: &'a [Pattern],
+    pub patterns: &'a [Pattern],
     /// Whether to include free locks that appear in the history.
-    pub(crate) with_free: bool,
+    pub with_free: bool,
     /// Whether to read the `--once` markers.
-    pub(crate) with_markers: bool,
+    pub with_markers: bool,
     /// Whether to count the locks that do not match, if a scan is needed anyway.
-    pub(crate) with_total: bool,
+    pub with_total: bool,
 }
 
 /// The matching locks.
-pub(crate) struct Listing {
+#[derive(Debug)]
+pub struct Listing {
     /// In name order.
-    pub(crate) locks: Vec<ListedLock>,
+    pub locks: Vec<ListedLock>,
     /// The number of locks found, whether or not they match.
-    pub(crate) total: usize,
+    pub total: usize,
     /// The errors of the names that hold foreign data.
-    pub(crate) unreadable: Vec<Error>,
+    pub unreadable: Vec<Error>,
+}
+
+/// Why the locks could not be read.
+#[derive(Debug)]
+pub enum ReadError {
+    Store(Error),
+    Setting(InvalidOnce),
+}
+
+impl From<Error> for ReadError {
+    fn from(error: Error) -> Self {
+        Self::Store(error)
+    }
+}
+
+/// The locks to read, by their full names.
+struct Selection<'a> {
+    known: BTreeSet<LockName>,
+    /// Names that are listed only if they are in use.
+    exact: BTreeSet<LockName>,
+    pauses: Vec<Marker>,
+    /// All hidden leases, if a full scan has shown them.
+    hidden: Option<&'a BTreeSet<String>>,
 }
 
 impl Listing {
     /// Reads the locks. Calls `progress` with the number that were read and the number to read.
-    pub(crate) async fn read(
+    pub async fn read(
         client: &Leasehold,
         config: &Config,
         request: &Request<'_>,
         progress: impl Fn(usize, usize),
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, ReadError> {
         let Request { patterns, with_free, with_markers, with_total } = *request;
-        let failed = |error: Error| connect::failure(&error, NOTHING_SHOWN, false);
         let prefix = scan_prefix(patterns).map(|prefix| if with_total { "" } else { prefix });
-        let (mut known, hidden) = find(client, prefix, with_free).await.map_err(failed)?;
+        let (mut known, hidden) = find(client, prefix, with_free).await?;
         let total = known.len();
         // Only a full scan shows which holders have announced a wait.
         let hidden = Some(&hidden).filter(|_| prefix == Some(""));
-        let pauses = pauses(client).await.map_err(failed)?;
-        // A lock that is paused by its exact name may never have been used.
-        let is_exact = |key: &&str| Pattern::parse(key).is_ok_and(|pattern| is_name(&pattern));
-        let paused = pauses.iter().map(|marker| marker.key.as_str()).filter(is_exact);
-        known.extend(paused.filter_map(|name| full_name(client, name)));
+        let pauses = pauses(client).await?;
+        known.extend(paused_names(client, &pauses));
         known.retain(|full| is_selected(patterns, view::short_name(client, full.as_str())));
         let exact =
             patterns.iter().filter(|_| prefix.is_none()).filter_map(|name| full_name(client, name.as_str()));
         let exact: BTreeSet<_> =
             exact.filter(|full| view::visible_name(client, full.as_str()).is_some()).collect();
-        let names: Vec<&LockName> = known.union(&exact).collect();
+        let selection = Selection { known, exact, pauses, hidden };
+        Ok(Self { total, ..Self::read_selection(client, config, selection, with_markers, progress).await? })
+    }
 
-        let mut listing = Self { locks: Vec::with_capacity(names.len()), total, unreadable: Vec::new() };
+    /// Reads the locks with these full names, and those that are paused by name, with their markers. It does not scan.
+    pub async fn of(
+        client: &Leasehold,
+        config: &Config,
+        mut known: BTreeSet<LockName>,
+        pauses: Vec<Marker>,
+    ) -> Result<Self, ReadError> {
+        known.extend(paused_names(client, &pauses));
+        let selection = Selection { known, exact: BTreeSet::new(), pauses, hidden: None };
+        Self::read_selection(client, config, selection, true, |_, _| ()).await
+    }
+
+    async fn read_selection(
+        client: &Leasehold,
+        config: &Config,
+        Selection { known, exact, pauses, hidden }: Selection<'_>,
+        with_markers: bool,
+        progress: impl Fn(usize, usize),
+    ) -> Result<Self, ReadError> {
+        let names: Vec<&LockName> = known.union(&exact).collect();
+        let mut listing =
+            Self { locks: Vec::with_capacity(names.len()), total: names.len(), unreadable: Vec::new() };
         for (index, batch) in names.chunks(BATCH_SIZE).enumerate() {
             progress(index * BATCH_SIZE, names.len());
             let short: Vec<_> = batch.iter().map(|full| view::short_name(client, full.as_str())).collect();
             let query = ReadStates { names: batch.iter().copied().cloned().collect(), markers: with_markers };
             let (snapshots, states) =
-                try_join(client.inspect_many(&short), read_states(client, query)).await.map_err(failed)?;
+                try_join(client.inspect_many(&short), read_states(client, query)).await?;
             for (((full, name), snapshot), mut ledger_state) in
                 batch.iter().zip(short).zip(snapshots).zip(states)
             {
@@ -87,11 +128,11 @@ impl Listing {
                     }
                     // The store cannot have a lock of this name.
                     Err(Error::Name(_) | Error::Unsupported(_)) if !known.contains(*full) => continue,
-                    Err(error) => return Err(failed(error)),
+                    Err(error) => return Err(error.into()),
                 };
                 if known.contains(*full) || is_in_use(&snapshot) {
                     ledger_state.paused = ledger::longest_pause(&pauses, name).cloned();
-                    let once = Once::new(None, None, &config.lock(name))?;
+                    let once = Once::new(None, None, &config.lock(name)).map_err(ReadError::Setting)?;
                     listing.locks.push(ListedLock { snapshot, ledger_state, once, waiting_for: None });
                 }
             }
@@ -104,11 +145,7 @@ impl Listing {
 }
 
 /// Returns the full names of the matching locks in use. With `with_free`, adds locks that appear in the history.
-pub(crate) async fn names(
-    client: &Leasehold,
-    patterns: &[Pattern],
-    with_free: bool,
-) -> Result<BTreeSet<LockName>> {
+pub async fn names(client: &Leasehold, patterns: &[Pattern], with_free: bool) -> Result<BTreeSet<LockName>> {
     let (mut names, _) = find(client, Some(common_prefix(patterns)), with_free).await?;
     names.retain(|full| is_selected(patterns, view::short_name(client, full.as_str())));
     Ok(names)
@@ -125,14 +162,26 @@ async fn find(
         names.extend(client.list(prefix).await?);
     }
     let short = names.iter().map(|full| view::short_name(client, full.as_str()));
-    let hidden = short.filter(|name| leases::is_hidden(name)).map(str::to_owned).collect();
+    let hidden = short.filter(|name| view::is_hidden(name)).map(str::to_owned).collect();
     if with_free {
-        let newest = ListRecords { name: None, after: RecordId(0), limit: ledger::MAX_RECORDS };
-        let records = or_empty(client.read_ledger(newest).await)?;
-        names.extend(records.into_iter().flat_map(|(_, record)| names_in(record)));
+        names.extend(names_in_history(client, ledger::MAX_RECORDS).await?);
     }
     names.retain(|full| view::visible_name(client, full.as_str()).is_some());
     Ok((names, hidden))
+}
+
+/// Returns the full names of the visible locks in the newest `limit` history records.
+pub async fn names_in_history(client: &Leasehold, limit: usize) -> Result<BTreeSet<LockName>> {
+    let records = or_empty(client.read_ledger(ListRecords { name: None, after: RecordId(0), limit }).await)?;
+    let names = records.into_iter().flat_map(|(_, record)| names_in(record));
+    Ok(names.filter(|full| view::visible_name(client, full.as_str()).is_some()).collect())
+}
+
+/// Returns the full names of the locks that are paused by their exact name. They may never have been used.
+fn paused_names(client: &Leasehold, pauses: &[Marker]) -> Vec<LockName> {
+    let is_exact = |key: &&str| Pattern::parse(key).is_ok_and(|pattern| is_name(&pattern));
+    let paused = pauses.iter().map(|marker| marker.key.as_str()).filter(is_exact);
+    paused.filter_map(|name| full_name(client, name)).collect()
 }
 
 /// Returns the locks that a record shows to have been used.
@@ -172,7 +221,8 @@ fn full_name(client: &Leasehold, name: &str) -> Option<LockName> {
     ledger::full_name(client, &LockName::parse(name).ok()?).ok()
 }
 
-async fn pauses(client: &Leasehold) -> Result<Vec<Marker>> {
+/// Returns the current pauses of the namespace.
+pub async fn pauses(client: &Leasehold) -> Result<Vec<Marker>> {
     let query = ListMarkers { kind: MarkerKind::Pause, name: ledger::pauses_name(client)? };
     or_empty(client.read_ledger(query).await)
 }

@@ -5,14 +5,14 @@ use std::time::Duration;
 use leasehold::config::exact;
 use leasehold::{Clock, Marker, Snapshot};
 
-use crate::output::format::{host_of, humanize, millis, utc_seconds};
-use crate::query::ledger::LedgerState;
-use crate::query::once::Once;
-use crate::query::summary::PastRun;
-use crate::query::{pauses, view};
+use crate::format::{host_of, humanize, millis, utc_seconds};
+use crate::ledger::LedgerState;
+use crate::once::Once;
+use crate::summary::PastRun;
+use crate::{pauses, view};
 
 /// Returns the additional rows of `status`.
-pub(crate) fn rows(
+pub fn rows(
     ledger_state: &LedgerState,
     once: Option<&Once>,
     limit: Option<Duration>,
@@ -70,7 +70,7 @@ fn format_run(run: &PastRun) -> String {
 }
 
 /// Returns the pause or cooldown note of a lock with no holder.
-pub(crate) fn note(snapshot: &Snapshot, ledger_state: &LedgerState) -> Option<String> {
+pub fn note(snapshot: &Snapshot, ledger_state: &LedgerState) -> Option<String> {
     if let Some(marker) = &ledger_state.paused {
         return pauses::note(marker).map(|note| format!("{note:?}"));
     }

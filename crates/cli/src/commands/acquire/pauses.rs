@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use leasehold::config::Origin;
 use leasehold::{BootTime, Code, Leasehold, Marker};
+use leasehold_query::format;
+use leasehold_query::{ledger, pauses};
 
 use super::NOT_ACQUIRED;
 use crate::context::global::Global;
 use crate::context::{connect, settings};
 use crate::output::error::Failure;
+use crate::output::exit;
 use crate::output::printer::Printer;
-use crate::output::{exit, format};
-use crate::query::{ledger, pauses};
 use crate::runner::plan::Plan;
 use crate::runner::store_timeout;
 

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use leasehold::config::exact;
+use leasehold_query::format::{self, millis};
+use leasehold_query::json::{self, V1, Version};
 use schemars::JsonSchema;
 use serde::Serialize;
-
-use crate::output::format::{self, millis};
-use crate::output::json::{self, V1, Version};
 
 /// The measurements for one concurrency level.
 #[derive(Debug, Default)]

@@ -1,16 +1,16 @@
 //! `leasehold break` on a lock with no holder: ends its cooldown.
 
 use leasehold::{Code, Cooldown};
+use leasehold_query::format::{humanize, millis, sanitize};
+use leasehold_query::json::{self, V1};
+use leasehold_query::ledger;
 use serde_json::json;
 
 use super::{BreakOutput, Breaker};
 use crate::context::connect;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{humanize, millis, sanitize};
-use crate::output::json::{self, V1};
 use crate::output::printer::print;
-use crate::query::ledger;
 
 impl Breaker<'_> {
     pub(super) async fn end_cooldown(&self, cooldown: &Cooldown, confirm: bool) -> Result<u8, Failure> {

@@ -106,7 +106,10 @@ fn wait_for_exit(started: io::Result<Option<Child>>, name: &OsStr) -> u8 {
     match status {
         Ok(status) => status.map_or(exit::OK, exit::from_status),
         Err(error) => {
-            crate::output::printer::print_error(&format!("{}: {error}", crate::output::format::quoted(name)));
+            crate::output::printer::print_error(&format!(
+                "{}: {error}",
+                leasehold_query::format::quoted(name)
+            ));
             if error.kind() == io::ErrorKind::NotFound { exit::NOT_FOUND } else { exit::NOT_EXECUTABLE }
         }
     }

@@ -4,19 +4,19 @@ use std::time::Duration;
 
 use leasehold::config::{Config, OnBusy, OnPaused, exact};
 use leasehold::{BootTime, Busy, Clock, Leasehold, LockMode, Result, Unsupported};
+use leasehold_query::advice::{self, Advice};
+use leasehold_query::format::{self, host_of, humanize, sanitize};
+use leasehold_query::json::{self, V1, Version};
+use leasehold_query::ledger::{self, LedgerState};
+use leasehold_query::pauses;
+use leasehold_query::view::{self, State};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::context::connect::{self, Source};
 use crate::output::error::format_rows;
-use crate::output::format::{self, host_of, humanize, sanitize};
-use crate::output::json::{self, V1, Version};
 use crate::output::printer::{Printer, print};
 use crate::process::deadlines::StopDeadlines;
-use crate::query::advice::{self, Advice};
-use crate::query::ledger::{self, LedgerState};
-use crate::query::pauses;
-use crate::query::view::{self, State};
 use crate::runner::plan::{Plan, lock_mode};
 
 /// The library's margin for clock drift.

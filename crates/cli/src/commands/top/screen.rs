@@ -2,17 +2,17 @@
 
 use std::collections::VecDeque;
 
+use leasehold_query::events::Event;
+use leasehold_query::format::{sanitize, time_of_day};
+use leasehold_query::listing::SortOrder;
+use leasehold_query::view::State;
 use ratatui::Frame;
 use ratatui::crossterm::event::KeyCode;
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::Line;
 use ratatui::widgets::Paragraph;
 
-use crate::output::format::{sanitize, time_of_day};
 use crate::output::table::columns;
-use crate::query::events::Event;
-use crate::query::listing::SortOrder;
-use crate::query::view::State;
 
 /// Maximum number of events to keep; more than a large screen can show.
 const MAX_EVENTS: usize = 200;
@@ -163,7 +163,7 @@ mod tests {
     use ratatui::backend::TestBackend;
 
     use super::*;
-    use crate::query::events::EventKind;
+    use leasehold_query::events::EventKind;
 
     fn render(screen: &Screen) -> Vec<String> {
         let mut terminal = Terminal::new(TestBackend::new(80, 24)).unwrap();

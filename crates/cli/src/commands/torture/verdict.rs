@@ -5,14 +5,14 @@ use std::time::Duration;
 use leasehold::config::exact;
 use leasehold::{Check, Code, Health};
 use leasehold_history::{Report, Violation, check_history};
+use leasehold_query::format::{self, humanize, millis};
+use leasehold_query::json::{self, V1, Version};
 use leasehold_witness::contention::{ContentionResult, ContentionTest};
 use leasehold_witness::latency::takeovers;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::output::checks::{CheckResult, format_checks};
-use crate::output::format::{self, humanize, millis};
-use crate::output::json::{self, V1, Version};
 
 /// Minimum number of contended grants for a conclusive mutual exclusion check.
 const MIN_CONTENDED: u64 = 20;

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use leasehold::config::{Config, Overrides};
 use leasehold::{BootTime, Leasehold, LockName, Token};
+use leasehold_query::format;
+use leasehold_query::ledger;
 use serde_json::json;
 use tokio::runtime::Runtime;
 
 use super::protocol::LeaseTransfer;
 use crate::context::leases::Leases;
-use crate::output::format;
-use crate::query::ledger;
 
 /// Timeout for closing the client.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

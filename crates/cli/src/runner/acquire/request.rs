@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use leasehold::config::{OnFail, Wait};
 use leasehold::{Leasehold, Lock, LockAll, LockMode, LockName, Note, Result};
+use leasehold_query::reservation;
 
 use super::remaining;
 use crate::context::leases::Leases;
-use crate::query::reservation;
 use crate::runner::plan::Plan;
 
 /// The parameters of a lease request.

@@ -5,13 +5,13 @@ use std::time::Duration;
 use leasehold::config::{OnFail, OnceAfter, exact};
 use leasehold::markers::{self, SlotMarker, Written};
 use leasehold::{Error, Leasehold, Marker, Op, Period, Result, StoreError, StoreErrorKind, Token, Zone};
+use leasehold_query::format::{self, host_of};
+use leasehold_query::ledger;
 
 use super::Bookkeeper;
 use crate::context::leases::Leases;
 use crate::output::exit;
-use crate::output::format::{self, host_of};
 use crate::output::printer::Printer;
-use crate::query::ledger;
 use crate::runner::report::Skipped;
 
 /// Prints a warning if it is dropped unfinished, as happens when a signal ends a retry.

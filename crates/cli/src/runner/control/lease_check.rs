@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use leasehold::Code;
+use leasehold_query::format::{humanize, millis};
 use serde_json::{Value, json};
 
 use super::client::{self, Request};
@@ -11,7 +12,6 @@ use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{humanize, millis};
 use crate::output::printer::Printer;
 use crate::runner::script_lease::ScriptLease;
 

@@ -1,9 +1,8 @@
 //! The JSON responses of the control socket.
 
+use leasehold_query::json::{ErrorCode, FencingToken, V1, Version};
 use schemars::JsonSchema;
 use serde::Serialize;
-
-use crate::output::json::{ErrorCode, FencingToken, V1, Version};
 
 /// The body of a response.
 #[derive(Debug, Serialize, JsonSchema)]

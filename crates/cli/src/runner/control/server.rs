@@ -16,6 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::LeaseState;
+use leasehold_query::format::millis;
+use leasehold_query::json::{self, V1};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
@@ -25,8 +27,6 @@ use super::client;
 use super::response::{ConfirmedLease, LeaseResponse, RenewalError, Response, State};
 use crate::context::leases::Leases;
 use crate::output::error::Failure;
-use crate::output::format::millis;
-use crate::output::json::{self, V1};
 use crate::process::job_control::LeaseCell;
 use crate::runner::plan::Plan;
 use crate::sys::procfs;

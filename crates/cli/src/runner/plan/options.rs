@@ -7,9 +7,9 @@ use clap::Args;
 use leasehold::config::{LockSettings, OnFail, OnPaused, OnceAfter, Setting, parse_duration};
 use leasehold::markers::OnceSpec;
 use leasehold::{Code, ConfigError, Zone};
+use leasehold_query::once::Once;
 
 use crate::output::error::Failure;
-use crate::query::once::Once;
 use crate::runner::report::destination::Report;
 
 /// The scheduling and reporting flags.

@@ -5,11 +5,11 @@ use std::io::{self, Write as _};
 use std::os::fd::OwnedFd;
 
 use leasehold::Code;
+use leasehold_query::json;
 use rustix::fs::{OFlags, fcntl_getfl};
 
 use super::json::RunReport;
 use crate::output::error::Failure;
-use crate::output::json;
 use crate::sys::ffi;
 
 /// An open report destination.

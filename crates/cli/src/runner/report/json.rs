@@ -1,12 +1,12 @@
 //! The JSON object that `run --report` writes.
 
+use leasehold_query::format::millis;
+use leasehold_query::json::{ErrorCode, FencingToken, Time, V1, Version};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{Outcome, RunInfo, Skipped};
 use crate::output::error::Failure;
-use crate::output::format::millis;
-use crate::output::json::{ErrorCode, FencingToken, Time, V1, Version};
 
 /// The report of one run. Every key is always present, and unknown values are null.
 #[derive(Debug, Serialize, JsonSchema)]

@@ -1,13 +1,13 @@
 //! The requests that follow the outcome of a run. On a silent store they share one `--timeout`.
 
 use leasehold::{BootTime, Error, Leasehold, Token};
+use leasehold_query::breaks;
 
 use super::Run;
 use crate::context::leases::Leases;
 use crate::context::{connect, store_activity};
 use crate::output::error::Failure;
 use crate::output::printer::Printer;
-use crate::query::breaks;
 use crate::runner::args::Nested;
 use crate::runner::replace;
 use crate::runner::report::Skipped;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use leasehold::{Clock, Scheme};
+use leasehold_query::format::{self, millis};
 
 use crate::context::leases::Leases;
-use crate::output::format::{self, millis};
 use crate::output::printer::Printer;
 use crate::process::job_control::LeaseCell;
 use crate::runner::control::server::{ControlSocket, LeaseView};

@@ -5,10 +5,10 @@ use std::io;
 use std::time::Duration;
 
 use leasehold::{Code, LockName, Token};
+use leasehold_query::format::{self, humanize};
 
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{self, humanize};
 
 pub(super) fn lost_failure(name: &LockName, token: Option<Token>, ran: Duration, reason: &str) -> Failure {
     let token = token.map_or_else(String::new, |token| format!(" (token {token})"));

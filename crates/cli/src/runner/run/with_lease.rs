@@ -4,6 +4,7 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use leasehold::{Error, Lease, Leasehold, Reach, Token};
+use leasehold_query::format::{self, humanize};
 
 use super::errors::lost_failure;
 use super::{CommandResult, NOT_RUN, Run};
@@ -11,7 +12,6 @@ use crate::context::leases::Leases;
 use crate::context::{connect, store_activity};
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{self, humanize};
 use crate::output::log::Log;
 use crate::process::supervisor::StopReason;
 use crate::sys::signals::Signals;

@@ -18,20 +18,20 @@ const MARGIN: u32 = 12;
 
 /// The durations of the last two answered claims.
 #[derive(Debug, Default)]
-pub(super) struct ClaimLatency {
+pub(crate) struct ClaimLatency {
     last: Duration,
     previous: Option<Duration>,
     measured: bool,
 }
 
 impl ClaimLatency {
-    pub(super) fn record(&mut self, took: Duration) {
+    pub(crate) fn record(&mut self, took: Duration) {
         self.previous = self.measured.then_some(self.last);
         (self.last, self.measured) = (took, true);
     }
 
     /// Returns the lifetime to request for a queue entry and a grant, or `None` on a fast link.
-    pub(super) fn allowance(&self) -> Option<Duration> {
+    pub(crate) fn allowance(&self) -> Option<Duration> {
         let (took, threshold) = match self.previous {
             Some(previous) => (self.last.min(previous), SLOW),
             None => (self.last, SLOW_FIRST),
@@ -40,7 +40,7 @@ impl ClaimLatency {
     }
 
     /// Returns whether a grant with this much time left can safely wait for its first renewal.
-    pub(super) fn leaves_margin(&self, left: Duration) -> bool {
+    pub(crate) fn leaves_margin(&self, left: Duration) -> bool {
         // The last claim alone is not representative: a store may answer it from a notification.
         left > self.last.max(self.previous.unwrap_or_default()).saturating_mul(MARGIN)
     }

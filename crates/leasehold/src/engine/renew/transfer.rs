@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use leasehold_core::{Claim, Error, Lost, LostReason, Op, Renew, Renewal, Result, Tenure, fault};
+use leasehold_core::{BootTime, Claim, Error, Lost, LostReason, Op, Renew, Renewal, Result, Tenure, fault};
 
 use super::{Record, RenewalState};
 use crate::engine::Engine;
@@ -23,14 +23,17 @@ async fn send(engine: &Engine, renew: &Renew) -> Result<Renewal> {
     })
 }
 
+/// Like [`once`], with retries. Also returns when the successful request was sent.
+pub(crate) async fn with_retries(engine: &Engine, renew: &Renew) -> Result<(BootTime, Renewal)> {
+    let request = || async { Ok((engine.clock.now(), send(engine, renew).await?)) };
+    retry::request(engine, Op::Renew, Some(&renew.claim.name), request).await
+}
+
 /// Adopts a lease that was acquired elsewhere: renews it immediately and registers it with the watchdog.
 pub(crate) async fn adopt(engine: &Rc<Engine>, claim: Claim, tenure: Tenure) -> Result<Arc<LeaseInner>> {
     let renew = Renew { claim: Arc::new(claim), tenure: tenure.clone(), renewals: 0 };
-    let name = Some(&renew.claim.name);
-    let request = || async { Ok((engine.clock.now(), send(engine, &renew).await?)) };
     // After a process was stopped, its first request often fails on a dead connection or an expired session.
-    let (sent, Renewal::Kept { ttl, server_time }) = retry::request(engine, Op::Renew, name, request).await?
-    else {
+    let (sent, Renewal::Kept { ttl, server_time }) = with_retries(engine, &renew).await? else {
         return Err(Lost::new(LostReason::StoreForgot).into());
     };
     if engine.closing.is_cancelled() {

@@ -3,8 +3,9 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use leasehold_query::format::command_line;
+
 use super::{Problem, problem};
-use crate::output::format::command_line;
 
 /// Returns the problems of the file at `path`, which has this `text` and is called `shown` in messages.
 /// `owner` is the user id that must own it, if it is a system crontab.

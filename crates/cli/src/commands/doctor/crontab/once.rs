@@ -3,10 +3,10 @@
 use leasehold::config::{Config, LockSettings, Overrides, exact};
 use leasehold::markers::first_skipped_firing;
 use leasehold::{Clock, Period, Zone};
+use leasehold_query::once::Once;
 
 use super::{Invocation, Parser, Problem, parse};
 use crate::commands::doctor::shell_words::Word;
-use crate::query::once::Once;
 
 /// The variables of a crontab that decide time zones.
 #[derive(Debug, Clone, Default)]

@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use leasehold::config::Config;
 use leasehold::{Builder, Clock, Code, Entry, Lease, Leasehold, LockName, Lost, LostReason};
+use leasehold_query::breaks;
+use leasehold_query::format::{self, sanitize};
 
 use super::{has_flag, warn_about_ignored_flags};
 use crate::context::connect;
@@ -15,11 +17,9 @@ use crate::context::global::Global;
 use crate::context::observer::ClientObserver;
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::output::format::{self, sanitize};
 use crate::output::printer::Printer;
 use crate::process::deadlines::StopDeadlines;
 use crate::process::supervisor::StopReason;
-use crate::query::breaks;
 use crate::runner::args::Nested;
 use crate::runner::plan::Plan;
 use crate::runner::run::errors::lost_failure;

@@ -1,0 +1,141 @@
+//! Decides who may call the server, and what each caller may do.
+
+pub(crate) mod origin;
+mod token_file;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::{HeaderMap, StatusCode, header};
+use leasehold::config::Pattern;
+use leasehold::{Code, ConfigError};
+use leasehold_query::patterns::is_name;
+use tokio::sync::watch;
+
+use self::token_file::{Token, Tokens};
+use crate::options::Log;
+use crate::problem::{Problem, Result};
+
+const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
+
+/// What a token allows on a name. Each right includes the ones before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Right {
+    Read,
+    Lock,
+    Admin,
+}
+
+/// The bearer tokens of a server, if it needs any.
+#[derive(Debug)]
+pub(crate) struct Access {
+    file: Option<PathBuf>,
+    tokens: watch::Sender<Tokens>,
+}
+
+impl Access {
+    pub(crate) fn open(file: Option<PathBuf>, log: &dyn Log) -> Result<Self, ConfigError> {
+        let tokens = file.as_deref().map(Tokens::read).transpose()?.unwrap_or_default();
+        if let Some(file) = file.as_ref().filter(|file| token_file::is_public(file)) {
+            log.warn(&format!("{} is readable by all users; run chmod o-r on it", file.display()));
+        }
+        Ok(Self { file, tokens: watch::Sender::new(tokens) })
+    }
+
+    /// Keeps reading the file, so that tokens can be added and revoked without a restart.
+    pub(crate) async fn reload(&self, log: &dyn Log) {
+        let Some(file) = &self.file else { return };
+        let mut last_error = None;
+        loop {
+            tokio::time::sleep(RELOAD_INTERVAL).await;
+            let replace =
+                |read| self.tokens.send_if_modified(|tokens| std::mem::replace(tokens, read) != *tokens);
+            let error = Tokens::read(file).map(replace).err().map(|error| error.message);
+            if let Some(error) = error.as_ref().filter(|_| error != last_error) {
+                log.warn(&format!("the previous tokens stay in use: {error}"));
+            }
+            last_error = error;
+        }
+    }
+
+    /// Returns a receiver that is notified when the tokens change.
+    pub(crate) fn reloads(&self) -> watch::Receiver<impl Send + Sync + use<>> {
+        self.tokens.subscribe()
+    }
+
+    /// Identifies the sender of a request.
+    pub(crate) fn caller(&self, headers: &HeaderMap) -> Result<Caller> {
+        let authorization = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
+        let bearer = authorization.and_then(|value| value.split_once(' '));
+        let secret = bearer
+            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
+            .map(|(_, secret)| secret.trim());
+        self.find(secret.map(token_file::digest))
+    }
+
+    /// Returns the current rights of a caller whose request is still open.
+    pub(crate) fn refresh(&self, caller: &Caller) -> Result<Caller> {
+        self.find(caller.0.as_ref().map(|token| token.digest))
+    }
+
+    fn find(&self, digest: Option<[u8; 32]>) -> Result<Caller> {
+        if self.file.is_none() {
+            return Ok(Caller(None));
+        }
+        let token = digest.and_then(|digest| self.tokens.borrow().get(&digest));
+        token.map(|token| Caller(Some(token))).ok_or_else(|| {
+            Problem::new(StatusCode::UNAUTHORIZED, Code::FORBIDDEN, "the request has no valid token")
+                .hint("send the header `Authorization: Bearer SECRET`")
+        })
+    }
+}
+
+/// The sender of a request. It has no token if the server needs none.
+#[derive(Debug, Clone)]
+pub(crate) struct Caller(Option<Arc<Token>>);
+
+impl Caller {
+    /// Returns the name of the caller's token.
+    pub(crate) fn user(&self) -> Option<&str> {
+        self.0.as_ref().map(|token| token.name.as_str())
+    }
+
+    /// Returns bytes that differ between tokens, and that other callers do not know.
+    pub(crate) fn identity(&self) -> &[u8] {
+        self.0.as_ref().map_or(&[], |token| &token.digest)
+    }
+
+    fn has(&self, right: Right, matches: impl Fn(&Pattern) -> bool) -> bool {
+        self.0
+            .as_ref()
+            .is_none_or(|token| token.rights.iter().any(|(own, pattern)| *own >= right && matches(pattern)))
+    }
+
+    pub(crate) fn may_read(&self, name: &str) -> bool {
+        self.has(Right::Read, |pattern| pattern.matches(name))
+    }
+
+    /// Returns whether the caller may read any lock that a pause with this pattern affects.
+    pub(crate) fn may_see_pause(&self, paused: &str) -> bool {
+        self.has(Right::Read, |pattern| leasehold_query::patterns::overlap(pattern.as_str(), paused))
+    }
+
+    pub(crate) fn require(&self, right: Right, name: &str) -> Result<()> {
+        if self.has(right, |pattern| pattern.matches(name)) { Ok(()) } else { Err(denied(right, name)) }
+    }
+
+    /// Requires a right on every name that `names` matches.
+    pub(crate) fn require_all(&self, right: Right, names: &Pattern) -> Result<()> {
+        // A `*` covers any wildcard, but a `?` would also match the character `*`.
+        let covers =
+            |own: &Pattern| own.matches(names.as_str()) && (is_name(names) || !own.as_str().contains('?'));
+        if self.has(right, covers) { Ok(()) } else { Err(denied(right, names.as_str())) }
+    }
+}
+
+fn denied(right: Right, name: &str) -> Problem {
+    let right = format!("{right:?}").to_lowercase();
+    Problem::forbidden(format!("this token has no {right} right on {name}"))
+        .hint(format!("add a pattern to `{right}` in the server's auth file"))
+}

@@ -1,0 +1,165 @@
+//! Acquires, renews and releases leases for clients. Only the store knows which leases exist.
+
+mod acquire;
+mod gates;
+pub(crate) mod handle;
+mod job;
+pub(crate) mod leader;
+pub(crate) mod request;
+
+use std::sync::{Arc, OnceLock};
+
+use leasehold::bindings::detached::{self, Validity};
+use leasehold::config::Config;
+use leasehold::{
+    Error, Expiry, Leasehold, LockModeSupport, LockName, LostReason, Marker, Queueing, Reach, StoreUrl,
+    Unsupported,
+};
+use leasehold_query::listing;
+
+pub(crate) use self::acquire::Acquired;
+use self::gates::Gates;
+use self::handle::Handle;
+use crate::options::Log;
+use crate::problem::{Problem, Result};
+use crate::shared_read::SharedRead;
+use crate::stats::Stats;
+
+#[derive(Debug)]
+pub(crate) struct Leases {
+    client: Leasehold,
+    /// The configuration and the server's store, if a rule puts some locks into another store.
+    routing: Option<(Arc<Config>, StoreUrl)>,
+    stats: Arc<Stats>,
+    log: Arc<dyn Log>,
+    gates: Gates,
+    pauses: SharedRead<leasehold::Result<Arc<[Marker]>>>,
+    /// The longest TTL in milliseconds, once the store has cut one short.
+    ttl_cap: OnceLock<u64>,
+}
+
+impl Leases {
+    pub(crate) fn new(
+        client: Leasehold,
+        (config, url): (&Arc<Config>, &StoreUrl),
+        stats: Arc<Stats>,
+        log: Arc<dyn Log>,
+    ) -> Self {
+        let routing = (!config.rule_stores().is_empty()).then(|| (config.clone(), url.clone()));
+        let (gates, pauses, ttl_cap) = Default::default();
+        Self { client, routing, stats, log, gates, pauses, ttl_cap }
+    }
+
+    fn has_sessions(&self) -> bool {
+        self.client.capabilities().expiry == Expiry::Session
+    }
+
+    /// Returns whether a claim that one server has sent is the same claim when another sends it.
+    fn shares_claims(&self) -> bool {
+        !self.has_sessions() && self.client.capabilities().queueing != Queueing::Never
+    }
+
+    /// Describes what the service cannot do on this store.
+    pub(crate) fn limits(&self) -> Vec<&'static str> {
+        let store = self.client.capabilities();
+        let limits = [
+            (store.reach == Reach::Process, "leases end with this server, and no other server shares them"),
+            (store.reach == Reach::Host, "only servers on this machine share its leases"),
+            (
+                self.has_sessions(),
+                "a ttl is rounded up to whole seconds, and cannot exceed the store's longest session",
+            ),
+            (!self.shares_claims(), "Idempotency-Key is refused"),
+            (store.queueing == Queueing::Never, "fair is refused"),
+            (store.shares == LockModeSupport::Exclusive, "shared and slots are refused"),
+            (self.routing.is_some(), "locks that the configuration puts into another store are refused"),
+        ];
+        limits.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()
+    }
+
+    /// Refuses a name that the CLI would look for in another store.
+    pub(crate) fn check_store(&self, name: &str) -> Result<()> {
+        match &self.routing {
+            Some((config, url)) if !config.store(Some(name)).is_ok_and(|choice| choice.url == *url) => {
+                let what = format!("{name} here: the configuration puts it into another store");
+                Err(Error::from(Unsupported::new(what).help("use a server that was started with that store"))
+                    .into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Reads the pauses. Concurrent callers share a read, but never one that began before their call.
+    pub(crate) async fn pauses(&self) -> Result<Arc<[Marker]>> {
+        let (clock, read) =
+            (self.client.clock(), || async { listing::pauses(&self.client).await.map(Arc::from) });
+        Ok(self.pauses.get(clock, clock.now(), read).await?)
+    }
+
+    /// Renews a lease for the TTL that the store has for it. Also returns the token that the store has.
+    pub(crate) async fn renew(
+        &self,
+        name: &LockName,
+        handle: &Handle,
+    ) -> Result<(leasehold::Token, Validity)> {
+        let renewed = detached::renew(&self.client, name, handle.id).await;
+        self.stats.renewed(name, handle.token, renewed.as_ref().map(|(entry, _)| entry.left));
+        let (entry, validity) = renewed?;
+        Ok((entry.token.unwrap_or(handle.token), validity))
+    }
+
+    /// Waits until a lease is due, and renews it. Retries until it has expired.
+    pub(crate) async fn renew_when_due(
+        &self,
+        name: &LockName,
+        handle: &Handle,
+        last: Validity,
+    ) -> Result<Validity> {
+        let clock = self.client.clock();
+        let renew = async {
+            let mut due = last.renew_at();
+            loop {
+                clock.sleep_until(due).await;
+                match self.renew(name, handle).await {
+                    Err(problem) if !problem.is_lost() => due = clock.now().after(last.ttl / 20),
+                    result => return result,
+                }
+            }
+        };
+        let renewed = clock.within(last.until().since(clock.now()), renew).await;
+        // The client may have acted on the expiry, so a late success does not count.
+        let Some(renewed) = renewed.filter(|_| clock.now() < last.until()) else {
+            self.stats.lost(name.clone(), handle.token, LostReason::Expired);
+            return Err(Problem::lost("the lease could not be renewed in time"));
+        };
+        Ok(renewed?.1)
+    }
+
+    /// Releases a lease. If the client says whether its job `succeeded`, that is recorded too.
+    pub(crate) async fn release(
+        &self,
+        name: &LockName,
+        handle: &Handle,
+        succeeded: Option<bool>,
+    ) -> Result<()> {
+        match succeeded {
+            Some(succeeded) => self.finish_job(name, handle, succeeded).await,
+            None if handle.once.is_some() => {
+                Err(Problem::invalid("the release of a once lease must say whether the job succeeded")
+                    .hint("add ?succeeded=true or ?succeeded=false"))
+            }
+            None => self.release_claim(name, handle).await,
+        }
+    }
+
+    pub(crate) async fn release_claim(&self, name: &LockName, handle: &Handle) -> Result<()> {
+        let released = detached::release(&self.client, name, handle.id).await;
+        self.stats.released(name, handle.token, &released);
+        Ok(released?)
+    }
+
+    /// Returns the number of this server's requests that wait behind another of its requests for this lock.
+    pub(crate) fn queued(&self, name: &str) -> usize {
+        self.gates.queued(name)
+    }
+}

@@ -1,0 +1,19 @@
+//! The HTTP service of `leasehold serve`: locks, metrics and the dashboard.
+//!
+//! A server keeps no lease state. Each lease is known only to the store, so any server can renew or release it.
+//!
+//! This crate is internal to the CLI, and may change in any release. Its routes and their JSON do not.
+
+mod access;
+mod leases;
+mod monitor;
+mod net;
+mod options;
+mod problem;
+mod routes;
+mod server;
+mod shared_read;
+mod stats;
+
+pub use options::{Action, Address, Log, Options};
+pub use server::Server;

@@ -1,0 +1,135 @@
+//! Samples the store for the dashboard, the metrics and the event stream. One task reads for all viewers, and only while
+//! there are any. It writes nothing.
+
+pub(crate) mod health;
+pub(crate) mod prometheus;
+pub(crate) mod sample;
+mod sampler;
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use leasehold::config::Config;
+use leasehold::{BootTime, Leasehold};
+use leasehold_query::events::Event;
+use tokio::sync::{Notify, broadcast, watch};
+
+use self::health::Health;
+use self::sample::Sample;
+use crate::leases::Leases;
+use crate::problem::Problem;
+use crate::stats::Stats;
+
+/// How long sampling goes on after the last request for its results.
+const LINGER: Duration = Duration::from_secs(600);
+/// How long such a request waits for the first sample.
+const FIRST_SAMPLE_WAIT: Duration = Duration::from_secs(5);
+const KEPT_EVENTS: usize = 1000;
+
+/// The latest sample, and the failure of the attempt after it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Latest {
+    pub(crate) sample: Option<Arc<Sample>>,
+    pub(crate) failure: Option<Problem>,
+}
+
+/// The events of one sample, or why there was none.
+pub(crate) type Update = Result<Arc<[Event]>, Problem>;
+
+#[derive(Debug)]
+pub(crate) struct Monitor {
+    client: Leasehold,
+    config: Arc<Config>,
+    leases: Arc<Leases>,
+    stats: Arc<Stats>,
+    pub(crate) health: Health,
+    last_demand: Mutex<Option<BootTime>>,
+    demanded: Notify,
+    latest: watch::Sender<Latest>,
+    updates: broadcast::Sender<Update>,
+    recent: Mutex<VecDeque<Event>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Monitor {
+    pub(crate) fn new(
+        client: Leasehold,
+        config: Arc<Config>,
+        leases: Arc<Leases>,
+        stats: Arc<Stats>,
+    ) -> Self {
+        let health = Health::new(client.clone(), stats.clone());
+        let (last_demand, demanded, latest, recent) = Default::default();
+        let updates = broadcast::Sender::new(16);
+        Self { client, config, leases, stats, health, last_demand, demanded, latest, updates, recent }
+    }
+
+    /// Keeps the sampler running.
+    pub(crate) fn demand(&self) {
+        *lock(&self.last_demand) = Some(self.client.clock().now());
+        self.demanded.notify_one();
+    }
+
+    fn is_demanded(&self) -> bool {
+        lock(&self.last_demand).is_some_and(|last| self.client.clock().now().since(last) < LINGER)
+    }
+
+    /// Returns the latest sample. If the sampler was idle, waits a little for its first.
+    pub(crate) async fn latest(&self) -> Latest {
+        self.demand();
+        let mut latest = self.latest.subscribe();
+        let first = async {
+            drop(latest.wait_for(|latest| latest.sample.is_some() || latest.failure.is_some()).await)
+        };
+        self.client.clock().within(FIRST_SAMPLE_WAIT, first).await;
+        self.latest.borrow().clone()
+    }
+
+    pub(crate) fn subscribe(&self) -> broadcast::Receiver<Update> {
+        self.updates.subscribe()
+    }
+
+    /// Returns the newest `limit` events that are `wanted`, oldest first.
+    pub(crate) fn recent_events(&self, limit: usize, wanted: impl Fn(&Event) -> bool) -> Vec<Event> {
+        let mut events: Vec<_> =
+            lock(&self.recent).iter().rev().filter(|event| wanted(event)).take(limit).cloned().collect();
+        events.reverse();
+        events
+    }
+
+    pub(crate) async fn run(&self) {
+        loop {
+            while !self.is_demanded() {
+                self.demanded.notified().await;
+            }
+            tokio::select! {
+                () = self.sample_while_demanded() => {}
+                () = self.health.keep_probing() => {}
+            }
+            self.latest.send_replace(Latest::default());
+        }
+    }
+
+    fn publish(&self, result: Result<(Sample, Vec<Event>), Problem>) {
+        let update = match result {
+            Ok((sample, events)) => {
+                let mut recent = lock(&self.recent);
+                recent.extend(events.iter().cloned());
+                let excess = recent.len().saturating_sub(KEPT_EVENTS);
+                recent.drain(..excess);
+                self.latest.send_replace(Latest { sample: Some(Arc::new(sample)), failure: None });
+                Ok(events.into())
+            }
+            Err(problem) => {
+                self.latest.send_modify(|latest| latest.failure = Some(problem.clone()));
+                Err(problem)
+            }
+        };
+        // There may be no subscriber.
+        drop(self.updates.send(update));
+    }
+}

@@ -1,0 +1,144 @@
+//! The store's health: its latency, errors and clock, and the checks of `doctor` that write nothing.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use leasehold::config::DEFAULT_TTL;
+use leasehold::markers::eviction_warning;
+use leasehold::{BootTime, Check, Code, Leasehold};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::lock;
+use crate::problem::{Problem, Result};
+use crate::shared_read::SharedRead;
+use crate::stats::Stats;
+
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The period over which probes are summarized, and for which a checkup is kept.
+const WINDOW: Duration = Duration::from_secs(60);
+const MAX_PROBES: usize = 600;
+/// An unused lock name. Inspecting it costs one round trip on any store.
+const PROBE_NAME: &str = "leasehold-doctor";
+
+#[derive(Debug)]
+struct Probe {
+    at: BootTime,
+    took: Duration,
+    /// How far the store's clock is ahead, in microseconds, if it has one.
+    result: Result<Option<i64>>,
+}
+
+/// The probes of the last minute.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Summary {
+    p50_ms: Option<f64>,
+    p99_ms: Option<f64>,
+    errors_per_minute: usize,
+    /// How far the store's clock is ahead of the server's.
+    pub(super) clock_offset_ms: Option<f64>,
+}
+
+/// The wall-clock time of a checkup, and its results.
+pub(crate) type Checkup = (u64, Arc<[Check]>);
+
+#[derive(Debug)]
+pub(crate) struct Health {
+    client: Leasehold,
+    stats: Arc<Stats>,
+    probes: Mutex<VecDeque<Probe>>,
+    reachable: SharedRead<Result<()>>,
+    checkup: SharedRead<Checkup>,
+    last_checkup: Mutex<Option<Checkup>>,
+}
+
+impl Health {
+    pub(super) fn new(client: Leasehold, stats: Arc<Stats>) -> Self {
+        let (probes, reachable, checkup, last_checkup) = Default::default();
+        Self { client, stats, probes, reachable, checkup, last_checkup }
+    }
+
+    pub(super) async fn keep_probing(&self) {
+        loop {
+            // The probe records its own failure.
+            if self.probe().await.is_ok() {
+                self.checkup().await;
+            }
+            tokio::time::sleep(PROBE_INTERVAL).await;
+        }
+    }
+
+    /// Asks the store now. Concurrent callers share a request.
+    pub(crate) async fn probe(&self) -> Result<()> {
+        let clock = self.client.clock();
+        let ask = || async {
+            let (at, wall) = (clock.now(), clock.wall_micros());
+            let snapshot = self.client.inspect(PROBE_NAME).await;
+            let took = clock.now().since(at);
+            self.stats.probed(took, snapshot.as_ref().err().cloned());
+            let middle = (wall + took.as_micros() as u64 / 2).cast_signed();
+            let result = snapshot
+                .map(|snapshot| snapshot.server_time.map(|time| time.as_micros().cast_signed() - middle));
+            let result = result.map_err(Problem::from);
+            let mut probes = lock(&self.probes);
+            probes.push_back(Probe { at, took, result: result.clone() });
+            while probes.len() > MAX_PROBES
+                || probes.front().is_some_and(|oldest| at.since(oldest.at) > WINDOW)
+            {
+                probes.pop_front();
+            }
+            result.map(drop)
+        };
+        self.reachable.get(clock, clock.now(), ask).await
+    }
+
+    /// Returns the failure of the latest probe.
+    pub(crate) fn failure(&self) -> Option<Problem> {
+        lock(&self.probes).back()?.result.clone().err()
+    }
+
+    pub(crate) fn summary(&self) -> Summary {
+        let probes = lock(&self.probes);
+        let mut answered: Vec<_> =
+            probes.iter().filter_map(|probe| Some((probe.took, *probe.result.as_ref().ok()?))).collect();
+        answered.sort_unstable();
+        let quantile = |percent: usize| {
+            answered.get(answered.len() * percent / 100).map(|(took, _)| took.as_secs_f64() * 1000.0)
+        };
+        Summary {
+            p50_ms: quantile(50),
+            p99_ms: quantile(99),
+            errors_per_minute: probes.len() - answered.len(),
+            // The fastest probe has the smallest error.
+            clock_offset_ms: answered.first().and_then(|(_, ahead)| Some((*ahead)? as f64 / 1000.0)),
+        }
+    }
+
+    /// Returns the results of a checkup from the last minute.
+    pub(crate) async fn checkup(&self) -> Checkup {
+        let (client, clock) = (&self.client, self.client.clock());
+        let check = || async {
+            let checks = leasehold::bindings::read_only_checkup(client, DEFAULT_TTL).await;
+            let mut checks = checks.unwrap_or_else(|error| vec![Check::failed_by("reachable", &error)]);
+            let eviction = eviction_warning(client, "locks and markers").await;
+            checks.extend(eviction.map(|says| {
+                Check::warning("eviction", Code::EVICTION, says, "set maxmemory-policy noeviction")
+            }));
+            let checkup = (clock.wall_micros(), checks.into());
+            lock(&self.last_checkup).insert(checkup).clone()
+        };
+        // A failure should not outlast the outage by a minute.
+        let age = if self.failing_checks() > 0 { PROBE_INTERVAL } else { WINDOW };
+        self.checkup.get(clock, clock.now().before(age), check).await
+    }
+
+    pub(super) fn failing_checks(&self) -> usize {
+        let checkup = lock(&self.last_checkup);
+        checkup
+            .iter()
+            .flat_map(|(_, checks)| checks.iter())
+            .filter(|check| check.health == leasehold::Health::Failed)
+            .count()
+    }
+}

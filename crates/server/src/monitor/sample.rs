@@ -1,0 +1,190 @@
+//! One reading of all locks, in the form that the dashboard and the metrics need.
+
+use std::time::Duration;
+
+use leasehold::Marker;
+use leasehold_query::format::millis;
+use leasehold_query::json::Time;
+use leasehold_query::listing::{ListedLock, ReadError, is_slow};
+use leasehold_query::lock_status::LockStatus;
+use leasehold_query::pauses;
+use leasehold_query::view::{self, State};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::Monitor;
+use crate::problem::Problem;
+
+#[derive(Debug)]
+pub(crate) struct Sample {
+    /// When it was read, in wall-clock microseconds. This is also its id.
+    pub(crate) at: u64,
+    /// The pause before the next one.
+    pub(crate) interval: Duration,
+    /// The name and the JSON of each [`SampledLock`], which is serialized once for all viewers.
+    pub(crate) locks: Vec<(String, String)>,
+    pub(crate) pauses: Vec<Pause>,
+    pub(super) jobs: Vec<Job>,
+    pub(super) held: usize,
+    pub(super) waiting: usize,
+    pub(super) suspect: usize,
+}
+
+/// A lock that has `once` or `overdue`.
+#[derive(Debug)]
+pub(super) struct Job {
+    pub(super) name: String,
+    /// In wall-clock microseconds.
+    pub(super) last_success: Option<u64>,
+    pub(super) skips: u64,
+    /// When it is overdue unless it succeeds, in wall-clock microseconds.
+    pub(super) overdue_at: Option<u64>,
+}
+
+/// A lock in a sample. Durations are as of the sample's time.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct SampledLock {
+    #[serde(flatten)]
+    status: LockStatus,
+    /// Whether it has `once` or `overdue`.
+    is_job: bool,
+    /// The longest time allowed since its last success.
+    overdue_limit_ms: Option<u64>,
+    /// The time until it is overdue, which is negative from then on.
+    overdue_in_ms: Option<i64>,
+    /// The median duration of its recent successful runs.
+    usual_ms: Option<u64>,
+    /// Whether it has been held far longer than that.
+    slow: bool,
+    /// The time left of its cooldown.
+    cooldown_ms: Option<u64>,
+    paused: Option<Pause>,
+    /// Its last runs, newest first.
+    recent: Vec<RecentRun>,
+    /// The requests that wait in this server, in addition to `waiters`.
+    queued_here: usize,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct RecentRun {
+    outcome: String,
+    exit_code: Option<u64>,
+    ms: u64,
+    host: String,
+}
+
+/// A pause.
+#[derive(Debug, Clone, Serialize, JsonSchema)]
+pub(crate) struct Pause {
+    pub(crate) pattern: String,
+    by: String,
+    note: Option<String>,
+    until: Option<Time>,
+}
+
+impl Pause {
+    fn new(marker: &Marker, now: u64) -> Self {
+        let until = Time::from_micros(now.saturating_add(micros(marker.lasting)));
+        Self { pattern: marker.key.clone(), by: pauses::paused_by(marker), note: pauses::note(marker), until }
+    }
+}
+
+pub(crate) fn micros(duration: Duration) -> u64 {
+    millis(duration).saturating_mul(1000)
+}
+
+impl From<ReadError> for Problem {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Store(error) => error.into(),
+            ReadError::Setting(invalid) => {
+                Self::unavailable(format!("the server's configuration is invalid: {}", invalid.error))
+            }
+        }
+    }
+}
+
+impl Monitor {
+    fn overdue_limit(&self, lock: &ListedLock) -> Option<Duration> {
+        let configured =
+            self.config.lock(view::short_name(&self.client, lock.snapshot.name.as_str())).overdue;
+        configured.map(|limit| limit.value).or(lock.ledger_state.history.overdue_limit)
+    }
+
+    pub(super) fn is_job(&self, lock: &ListedLock) -> bool {
+        let ledger = &lock.ledger_state;
+        lock.once.is_some()
+            || ledger.history.has_slot
+            || !ledger.markers.is_empty()
+            || self.overdue_limit(lock).is_some()
+    }
+
+    pub(super) fn new_sample(
+        &self,
+        locks: &[ListedLock],
+        pauses: &[Marker],
+        (at, interval): (u64, Duration),
+    ) -> Sample {
+        let pauses = pauses.iter().map(|marker| Pause::new(marker, at)).collect();
+        let mut sample = Sample {
+            at,
+            interval,
+            locks: Vec::new(),
+            pauses,
+            jobs: Vec::new(),
+            held: 0,
+            waiting: 0,
+            suspect: 0,
+        };
+        for lock in locks {
+            let ListedLock { snapshot, ledger_state, once, waiting_for } = lock;
+            let (name, history) =
+                (view::short_name(&self.client, snapshot.name.as_str()), &ledger_state.history);
+            let (limit, is_job, queued_here) =
+                (self.overdue_limit(lock), self.is_job(lock), self.leases.queued(name));
+            let overdue_at = limit.zip(history.since_last_success());
+            let overdue_at = overdue_at
+                .map(|(limit, since)| at.saturating_sub(micros(since)).saturating_add(micros(limit)));
+            if is_job {
+                let last_success = history.ok.as_ref().map(|run| at.saturating_sub(micros(run.ago)));
+                sample.jobs.push(Job {
+                    name: name.to_owned(),
+                    last_success,
+                    skips: history.skips,
+                    overdue_at,
+                });
+            }
+            sample.held += usize::from(!snapshot.holders.is_empty());
+            sample.waiting += snapshot.waiters.len();
+            sample.suspect += usize::from(matches!(State::of(snapshot), State::Suspect | State::Expired));
+            let recent = history.recent.iter().cloned();
+            let sampled = SampledLock {
+                status: LockStatus::new(
+                    &self.client,
+                    snapshot,
+                    ledger_state,
+                    once.as_ref(),
+                    waiting_for.is_some(),
+                ),
+                is_job,
+                overdue_limit_ms: limit.map(millis),
+                overdue_in_ms: overdue_at.map(|due| (due / 1000).cast_signed() - (at / 1000).cast_signed()),
+                usual_ms: history.median_duration().map(millis),
+                slow: is_slow(snapshot, history.median_duration()),
+                cooldown_ms: snapshot.closed.as_ref().map(|cooldown| millis(cooldown.left)),
+                paused: ledger_state.paused.as_ref().map(|marker| Pause::new(marker, at)),
+                recent: recent
+                    .map(|run| RecentRun {
+                        outcome: run.outcome,
+                        exit_code: run.code,
+                        ms: run.ms,
+                        host: run.host,
+                    })
+                    .collect(),
+                queued_here,
+            };
+            sample.locks.push((name.to_owned(), serde_json::to_string(&sampled).unwrap_or_default()));
+        }
+        sample
+    }
+}

@@ -1,0 +1,112 @@
+//! Reads the store in a loop, and pauses in proportion to the time that this takes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use leasehold::config::Pattern;
+use leasehold::{BootTime, LockName};
+use leasehold_query::events::Event;
+use leasehold_query::ledger;
+use leasehold_query::listing::{self, ListedLock, Listing};
+use leasehold_query::view::{self, State};
+use leasehold_query::watcher::{WatchState, Watcher};
+
+use super::Monitor;
+use super::sample::Sample;
+use crate::problem::Result;
+use crate::stats::Change;
+
+/// The pause after a scan or a sample, as a multiple of its duration. Each keeps the store busy for at most 2% of the time.
+const PAUSE_FACTOR: u32 = 50;
+const MIN_PAUSE: Duration = Duration::from_secs(1);
+/// A read that met an outage says nothing about the cost of the next, so its pause is limited.
+const MAX_PAUSE: Duration = Duration::from_secs(300);
+/// How many history records are searched for jobs when sampling starts.
+const FIRST_RECORDS: usize = 20_000;
+/// The most free locks that are remembered for their history. Jobs come first.
+const MAX_FREE_LOCKS: usize = 5000;
+
+#[derive(Default)]
+struct Sampler {
+    /// The full names of the locks to read.
+    names: BTreeSet<LockName>,
+    next_scan: Option<BootTime>,
+    watch: WatchState,
+}
+
+fn pause_after(took: Duration) -> Duration {
+    took.saturating_mul(PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE)
+}
+
+impl Monitor {
+    pub(super) async fn sample_while_demanded(&self) {
+        let mut sampler = Sampler::default();
+        // These are from before anybody was looking.
+        drop(self.stats.take_changes());
+        while self.is_demanded() {
+            let result = self.sample(&mut sampler).await;
+            let pause = result.as_ref().map_or(MIN_PAUSE, |(sample, _)| sample.interval);
+            self.publish(result);
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    async fn sample(&self, sampler: &mut Sampler) -> Result<(Sample, Vec<Event>)> {
+        let (client, clock) = (&self.client, self.client.clock());
+        let everything = [Pattern::parse("*")?];
+        let watcher = Watcher::new(client, &everything);
+        // This also waits out a reconnect, which should not count as the cost of a read.
+        let pauses = listing::pauses(client).await?;
+        sampler.watch.prepare(&watcher).await?;
+        if sampler.next_scan.is_none_or(|next| clock.now() >= next) {
+            if sampler.next_scan.is_none() {
+                // Without these, only jobs that have not run lately are missing.
+                sampler
+                    .names
+                    .extend(listing::names_in_history(client, FIRST_RECORDS).await.unwrap_or_default());
+            }
+            let began = clock.now();
+            sampler.names.extend(listing::names(client, &[], true).await?);
+            sampler.next_scan = Some(clock.now().after(pause_after(clock.now().since(began))));
+        }
+        // Before the snapshots, so that those are newer.
+        for Change { name, token, at, holder } in self.stats.take_changes() {
+            match holder {
+                Some(holder) => sampler.watch.events.acquired(name.as_str(), token.get(), holder, at),
+                None => sampler.watch.events.released(name.as_str(), token.get(), at),
+            }
+        }
+        let held = sampler
+            .watch
+            .events
+            .names()
+            .filter_map(|name| ledger::full_name(client, &LockName::parse(name).ok()?).ok());
+        sampler.names.extend(held);
+
+        let (began, at) = (clock.now(), clock.wall_micros());
+        let Listing { mut locks, .. } =
+            Listing::of(client, &self.config, sampler.names.clone(), pauses.clone()).await?;
+        let short_name = |lock: &ListedLock| view::short_name(client, lock.snapshot.name.as_str()).to_owned();
+        let snapshots = locks.iter().map(|lock| (short_name(lock), lock.snapshot.clone())).collect();
+        let events = sampler.watch.events_of(&watcher, snapshots).await?;
+        let interval = pause_after(clock.now().since(began));
+        self.drop_unused(&mut locks);
+        sampler.names = locks.iter().map(|lock| lock.snapshot.name.clone()).collect();
+        Ok((self.new_sample(&locks, &pauses, (at, interval)), events))
+    }
+
+    /// Removes the free locks that have no history, and those with history beyond a limit.
+    fn drop_unused(&self, locks: &mut Vec<ListedLock>) {
+        let mut free = 0;
+        locks.retain(|lock| {
+            let is_free = State::with(&lock.snapshot, &lock.ledger_state) == State::Free
+                && lock.snapshot.waiters.is_empty();
+            if !is_free {
+                return true;
+            }
+            let has_history = lock.ledger_state.history.first_ago.is_some();
+            free += usize::from(has_history);
+            has_history && free <= if self.is_job(lock) { 2 * MAX_FREE_LOCKS } else { MAX_FREE_LOCKS }
+        });
+    }
+}

@@ -1,0 +1,116 @@
+//! The settings of a server.
+
+use std::fmt;
+use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::time::Duration;
+
+use leasehold::{Code, ConfigError, LockName};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// The settings of a server.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// Where to listen.
+    pub address: Address,
+    /// The bearer tokens. Without them, every caller has every right.
+    pub auth_file: Option<PathBuf>,
+    /// The PEM files of the certificate chain and its key.
+    pub tls: Option<(PathBuf, PathBuf)>,
+    /// Further names under which clients and pages may reach the server.
+    pub hosts: Vec<String>,
+    /// The administrative actions that are enabled.
+    pub actions: Vec<Action>,
+    /// The elections in which the server takes part.
+    pub elections: Vec<LockName>,
+    /// The TTL of a leader's term.
+    pub election_ttl: Duration,
+    /// Whether names that are not plain can be locked.
+    pub raw_names: bool,
+    /// The limit of open connections.
+    pub max_connections: usize,
+    /// The limit of waiting requests and streams.
+    pub max_waiters: usize,
+    /// How long a connection may take to send the headers of its next request.
+    pub header_timeout: Duration,
+}
+
+impl Options {
+    /// Returns the address, if other machines may be able to reach it.
+    pub(crate) fn public_address(&self) -> Option<SocketAddr> {
+        let Address::Tcp(address) = self.address else { return None };
+        Some(address).filter(|address| !address.ip().to_canonical().is_loopback())
+    }
+
+    /// Checks that the options are safe.
+    ///
+    /// # Errors
+    ///
+    /// Fails if other machines could take locks without a token.
+    pub fn check(&self) -> Result<(), ConfigError> {
+        let Some(address) = self.public_address().filter(|_| self.auth_file.is_none()) else { return Ok(()) };
+        let error = ConfigError::new(format!("listening on {address} needs --auth-file")).code(Code::VALUE);
+        Err(error.help("without tokens, anybody who reaches the port could take locks"))
+    }
+}
+
+/// An address to listen on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Address {
+    /// A TCP port.
+    Tcp(SocketAddr),
+    /// A Unix socket.
+    Unix(PathBuf),
+}
+
+impl FromStr for Address {
+    type Err = ConfigError;
+
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        if let Some(path) = text.strip_prefix("unix:").filter(|path| !path.is_empty()) {
+            return Ok(Self::Unix(path.into()));
+        }
+        let address = text.to_socket_addrs().ok().and_then(|found| found.min_by_key(SocketAddr::is_ipv6));
+        address.map(Self::Tcp).ok_or_else(|| {
+            ConfigError::new("expected an address and a port")
+                .code(Code::VALUE)
+                .help("write 127.0.0.1:7070, [::]:7070 or unix:/run/leasehold/http.sock")
+        })
+    }
+}
+
+/// An administrative action.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Action {
+    /// Ending another holder's lease.
+    Break,
+    /// Pausing and resuming locks.
+    Pause,
+}
+
+leasehold_query::display_json_name!(Action);
+
+impl FromStr for Action {
+    type Err = ConfigError;
+
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        [Self::Break, Self::Pause].into_iter().find(|action| action.to_string() == text.trim()).ok_or_else(
+            || {
+                ConfigError::new(format!("invalid value {text:?}"))
+                    .code(Code::VALUE)
+                    .help("write break, pause or break,pause")
+            },
+        )
+    }
+}
+
+/// Receives the server's messages for its operator. They contain no secrets.
+pub trait Log: fmt::Debug + Send + Sync {
+    /// Reports a fact.
+    fn notice(&self, text: &str);
+    /// Reports a problem.
+    fn warn(&self, text: &str);
+}

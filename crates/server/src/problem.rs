@@ -1,0 +1,195 @@
+//! Errors as `application/problem+json` (RFC 9457).
+
+use axum::Json;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use leasehold::{Busy, Code, ConfigError, Error, Holder, LockName, NameError};
+use leasehold_query::format::millis;
+use leasehold_query::json::{ErrorCode, FencingToken};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+pub(crate) type Result<T, E = Problem> = std::result::Result<T, E>;
+
+/// A request that failed.
+#[derive(Debug, Clone)]
+pub(crate) struct Problem(pub(crate) Box<ProblemDetails>);
+
+/// Why a request failed.
+#[derive(Debug, Clone, Serialize, JsonSchema)]
+pub(crate) struct ProblemDetails {
+    r#type: &'static str,
+    title: &'static str,
+    pub(crate) status: u16,
+    /// A description for people.
+    pub(crate) detail: String,
+    code: ErrorCode,
+    /// How to fix the problem.
+    hint: Option<String>,
+    /// Whether the same request may succeed later.
+    retryable: bool,
+    /// The lock, without its namespace.
+    name: Option<String>,
+    /// Why the lock was not granted.
+    pub(crate) reason: Option<Refusal>,
+    /// Who holds the lock, if that is known.
+    holder: Option<HolderDetails>,
+}
+
+/// Why a lock was not granted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Refusal {
+    /// Another client holds it, or is ahead in the queue.
+    Held,
+    /// It is in cooldown.
+    Cooldown,
+    /// It is paused.
+    Paused,
+    /// The job has already succeeded in this period.
+    Done,
+}
+
+/// The holder of a lock.
+#[derive(Debug, Clone, Serialize, JsonSchema)]
+struct HolderDetails {
+    /// The holder, as `host/pid/tag`.
+    id: String,
+    host: String,
+    user: String,
+    note: Option<String>,
+    token: FencingToken,
+    /// How long it has held the lock.
+    held_ms: u64,
+    /// The time left on its lease.
+    left_ms: u64,
+}
+
+impl Problem {
+    pub(crate) fn new(status: StatusCode, code: Code, detail: impl Into<String>) -> Self {
+        Self(Box::new(ProblemDetails {
+            r#type: "about:blank",
+            title: status.canonical_reason().unwrap_or_default(),
+            status: status.as_u16(),
+            detail: detail.into(),
+            code: code.into(),
+            hint: None,
+            retryable: matches!(status.as_u16(), 408 | 429 | 503),
+            name: None,
+            reason: None,
+            holder: None,
+        }))
+    }
+
+    pub(crate) fn invalid(detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, Code::REQUEST, detail)
+    }
+
+    pub(crate) fn forbidden(detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::FORBIDDEN, Code::FORBIDDEN, detail)
+    }
+
+    pub(crate) fn unavailable(detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, Code::LIMIT, detail)
+    }
+
+    pub(crate) fn stopping() -> Self {
+        Self::unavailable("the server is stopping").hint("send the request again, or to another server")
+    }
+
+    pub(crate) fn lost(detail: impl Into<String>) -> Self {
+        let hint = "another client may hold the lock now: stop, and acquire a new lease before continuing";
+        Self::new(StatusCode::GONE, Code::LOST, detail).hint(hint)
+    }
+
+    /// Says that a lock was not granted, at once or within a wait.
+    pub(crate) fn refused(reason: Refusal, has_waited: bool, detail: impl Into<String>) -> Self {
+        let mut problem =
+            Self::new(StatusCode::CONFLICT, if has_waited { Code::TIMED_OUT } else { Code::BUSY }, detail);
+        (problem.0.reason, problem.0.retryable) = (Some(reason), reason != Refusal::Done);
+        problem
+    }
+
+    pub(crate) fn busy(busy: &Busy, has_waited: bool) -> Self {
+        let reason =
+            if busy.holder.is_none() && busy.closed.is_some() { Refusal::Cooldown } else { Refusal::Held };
+        // All requests of a server look like one client to the library.
+        let mut busy = busy.clone();
+        busy.holder.iter_mut().for_each(|holder| holder.is_you = false);
+        let mut problem = Self::refused(reason, has_waited, busy.to_string());
+        problem.0.holder = busy.holder.map(|Holder { id, host, user, note, token, held, left, .. }| {
+            let (note, token) = (note.text().map(str::to_owned), token.into());
+            HolderDetails { id, host, user, note, token, held_ms: millis(held), left_ms: millis(left) }
+        });
+        problem
+    }
+
+    pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
+        self.0.hint = Some(hint.into());
+        self
+    }
+
+    pub(crate) fn about(mut self, name: &LockName) -> Self {
+        self.0.name = Some(name.to_string());
+        self
+    }
+
+    /// Names the field of the request that the problem concerns.
+    pub(crate) fn in_field(mut self, field: &str) -> Self {
+        self.0.detail = format!("{field}: {}", self.0.detail);
+        self
+    }
+
+    pub(crate) fn is_lost(&self) -> bool {
+        self.0.status == StatusCode::GONE
+    }
+}
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        let status = match &error {
+            Error::Busy(busy) => return Self::busy(busy, false),
+            Error::TimedOut { busy, .. } => return Self::busy(busy, true),
+            Error::Lost(_) => return Self::lost("the lease has expired, was released, or was broken"),
+            // The caller must not take a wrong number of slots for a busy lock or for an outage.
+            _ if error.code() == Code::DISAGREES => StatusCode::BAD_REQUEST,
+            Error::Store(_) => StatusCode::SERVICE_UNAVAILABLE,
+            _ => StatusCode::BAD_REQUEST,
+        };
+        let mut problem = Self::new(status, error.code(), error.to_string());
+        (problem.0.hint, problem.0.retryable) = (error.help(), error.is_retryable());
+        problem
+    }
+}
+
+impl From<ConfigError> for Problem {
+    fn from(error: ConfigError) -> Self {
+        Error::from(error).into()
+    }
+}
+
+impl From<NameError> for Problem {
+    fn from(error: NameError) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, error.code(), error.to_string()).hint(error.help())
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let status = StatusCode::from_u16(self.0.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let mut response = (status, Json(self.0)).into_response();
+        let mut set = |name, value| response.headers_mut().insert(name, HeaderValue::from_static(value));
+        set(header::CONTENT_TYPE, "application/problem+json");
+        if matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
+            set(header::RETRY_AFTER, "1");
+        }
+        if status == StatusCode::TOO_MANY_REQUESTS {
+            // An idle connection would take a place that a renewal may need.
+            set(header::CONNECTION, "close");
+        }
+        if status == StatusCode::UNAUTHORIZED {
+            set(header::WWW_AUTHENTICATE, "Bearer");
+        }
+        response
+    }
+}

@@ -1,0 +1,191 @@
+//! Breaking a lease, pausing and resuming. Each needs `--allow` and the admin right, and is recorded and logged.
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::Response;
+use leasehold::config::{Pattern, exact};
+use leasehold::{Code, Error, LockName, Marker, MarkerKind, Note, Owner, Token};
+use leasehold_query::json::{FencingToken, Time};
+use leasehold_query::ledger::{self, DeleteMarker};
+use leasehold_query::{breaks, pauses};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::call::{Call, answer};
+use crate::access::Right;
+use crate::leases::request::{duration, parse_label, parse_note};
+use crate::monitor::sample::micros;
+use crate::options::Action;
+use crate::problem::{Problem, Result};
+
+/// The lease to break.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct BreakOptions {
+    /// Its fencing token, so that a newer lease is not broken by mistake.
+    token: u64,
+    /// The reason.
+    note: Option<String>,
+    /// The person who asks.
+    by: Option<String>,
+}
+
+/// The lease that was broken.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct Broken {
+    name: String,
+    token: FencingToken,
+    /// Its holder, as `host/pid/tag`.
+    holder: String,
+}
+
+/// The options of a pause.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct PauseOptions {
+    /// How long it lasts.
+    #[schemars(example = &"2h")]
+    r#for: String,
+    /// The reason.
+    note: Option<String>,
+    /// The person who asks.
+    by: Option<String>,
+}
+
+/// The options of ending a pause.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ResumeOptions {
+    /// The reason.
+    note: Option<String>,
+    /// The person who asks.
+    by: Option<String>,
+}
+
+/// The pause that was created.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct Paused {
+    paused: String,
+    until: Option<Time>,
+}
+
+/// The result of ending a pause.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct Resumed {
+    resumed: String,
+    /// Whether a pause with this exact pattern existed.
+    was_paused: bool,
+}
+
+/// Who acts, and why.
+struct Actor {
+    owner: Owner,
+    note: Note,
+}
+
+impl Call {
+    fn check_allowed(&self, action: Action) -> Result<()> {
+        if !self.app.options.actions.contains(&action) {
+            let hint = format!("start it with --allow {action}");
+            return Err(Problem::forbidden(format!("this server does not allow {action}")).hint(hint));
+        }
+        self.query([]).map(drop)
+    }
+
+    fn actor(&self, by: Option<String>, note: Option<String>) -> Result<Actor> {
+        let mut owner = self.owner();
+        // Anybody can give any name, so the token's name stays.
+        owner.user = match (by.map(|by| parse_label("by", &by)).transpose()?, self.caller.user()) {
+            (Some(by), Some(token)) => format!("{by} ({token})"),
+            (by, _) => by.unwrap_or(owner.user),
+        };
+        Ok(Actor { owner, note: parse_note(note.as_deref())? })
+    }
+
+    fn log(&self, Actor { owner, note }: &Actor, what: &str) {
+        let note = note.text().map_or_else(String::new, |note| format!(": {note:?}"));
+        self.app.log.notice(&format!("{}@{} {what}{note}", owner.user, owner.host));
+    }
+
+    fn warn_if_unrecorded(&self, recorded: leasehold::Result<()>) {
+        if let Err(error) = recorded {
+            self.app.log.warn(&format!("that may be missing from the history: {error}"));
+        }
+    }
+
+    fn pause_pattern(&self) -> Result<Pattern> {
+        self.check_allowed(Action::Pause)?;
+        LockName::parse(&self.segment)?;
+        let pattern = Pattern::parse(&self.segment)?;
+        self.caller.require_all(Right::Admin, &pattern)?;
+        self.app.leases.check_store(pattern.as_str()).map(|()| pattern)
+    }
+
+    /// A pause's marker ends with it, so its start and end are also written to the history.
+    async fn record_pause(
+        &self,
+        event: &str,
+        pattern: &Pattern,
+        Actor { owner, note }: &Actor,
+    ) -> Result<()> {
+        let text = json!({"event": event, "pattern": pattern.as_str(), "user": owner.user, "host": owner.host, "note": note.text()});
+        self.warn_if_unrecorded(
+            ledger::record_event(&self.app.client, &LockName::parse(Marker::PAUSES)?, &text).await,
+        );
+        Ok(())
+    }
+}
+
+pub(super) async fn break_lease(call: Call) -> Result<Response> {
+    let (name, client) = (call.name(Right::Admin)?, &call.app.client);
+    let result = async {
+        call.check_allowed(Action::Break)?;
+        let BreakOptions { token, note, by } = call.json(r#"{"token":51,"note":"the host is gone"}"#)?;
+        let actor = call.actor(by, note)?;
+        let token =
+            Token::new(token).ok_or_else(|| Problem::invalid("token: this is not a fencing token"))?;
+        let Some(holder) = client.break_lease(&name, token).await? else {
+            let detail = format!("no lease on {name} has the token {token}");
+            return Err(
+                Problem::new(StatusCode::CONFLICT, Code::STALE_TOKEN, detail).hint("look at the lock again")
+            );
+        };
+        call.app.stats.broke();
+        call.log(&actor, &format!("broke {name} (token {token}, held by {})", holder.id));
+        call.warn_if_unrecorded(
+            breaks::record(client, &actor.owner, &name, token, &holder.id, actor.note.text()).await,
+        );
+        Ok(Json(Broken { name: name.to_string(), token: token.into(), holder: holder.id }))
+    };
+    Ok(answer(&name, result.await))
+}
+
+pub(super) async fn pause(call: Call) -> Result<Json<Paused>> {
+    let (pattern, client) = (call.pause_pattern()?, &call.app.client);
+    let PauseOptions { r#for, note, by } = call.json(r#"{"for":"2h","note":"migration"}"#)?;
+    let (length, actor) = (duration("for", &r#for)?, call.actor(by, note)?);
+    if length.is_zero() {
+        return Err(Problem::invalid("for: a pause must be longer than 0"));
+    }
+    let until = Time::from_micros(client.clock().wall_micros().saturating_add(micros(length)));
+    let written = pauses::write(client, &actor.owner, &pattern, length, &actor.note).await;
+    written.map_err(|failed| Problem::from(failed.error).hint(failed.effect))?;
+    call.log(&actor, &format!("paused {} for {}", pattern.as_str(), exact(length)));
+    call.record_pause("paused", &pattern, &actor).await?;
+    Ok(Json(Paused { paused: pattern.as_str().to_owned(), until }))
+}
+
+pub(super) async fn resume(call: Call) -> Result<Json<Resumed>> {
+    let (pattern, client) = (call.pause_pattern()?, &call.app.client);
+    let ResumeOptions { note, by } = call.json(r#"{"note":"done"}"#)?;
+    let (actor, key) = (call.actor(by, note)?, pattern.as_str().to_owned());
+    let name = ledger::pauses_name(client).map_err(Error::from)?;
+    let was_paused =
+        client.with_ledger(DeleteMarker { kind: MarkerKind::Pause, name, key: key.clone() }).await?;
+    if was_paused {
+        call.log(&actor, &format!("resumed {key}"));
+        call.record_pause("resumed", &pattern, &actor).await?;
+    }
+    Ok(Json(Resumed { resumed: key, was_paused }))
+}

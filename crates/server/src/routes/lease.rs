@@ -1,0 +1,200 @@
+//! Acquiring, renewing and releasing a lease, and asking for leadership.
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::Response;
+use leasehold::bindings::detached::Validity;
+use leasehold::{BootTime, Code, LockName, Token};
+use leasehold_query::format::millis;
+use leasehold_query::json::FencingToken;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::App;
+use super::call::{Call, answer, parse_bool};
+use crate::access::Right;
+use crate::leases::Acquired;
+use crate::leases::handle::Handle;
+use crate::leases::request::Request;
+use crate::problem::{Problem, Refusal, Result};
+
+/// A lease that is held.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct Held {
+    /// The lock, without its namespace.
+    name: String,
+    token: FencingToken,
+    /// How long the lease is valid, counted from when the client sent the request, plus `waited_ms`.
+    left_ms: u64,
+    /// The time from the request's arrival until the store was asked for the last time.
+    waited_ms: u64,
+}
+
+impl Held {
+    pub(super) fn new(name: &LockName, token: Token, validity: Validity, received: BootTime) -> Self {
+        let (left_ms, waited_ms) =
+            (millis(validity.until().since(validity.sent)), millis(validity.sent.since(received)));
+        Self { name: name.to_string(), token: token.into(), left_ms, waited_ms }
+    }
+}
+
+/// A new lease.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct Granted {
+    #[serde(flatten)]
+    held: Held,
+    /// The secret for the header `Lease`. It is opaque.
+    lease: String,
+    /// The period or key of a once lease.
+    slot: Option<String>,
+}
+
+impl Granted {
+    pub(super) fn new(request: &Request, Acquired { handle, validity, slot }: &Acquired) -> Self {
+        let held = Held::new(&request.name, handle.token, *validity, request.received);
+        Self { held, lease: handle.encode(), slot: slot.clone() }
+    }
+}
+
+/// A lease or a term, as of the request.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct Valid {
+    /// The lock, without its namespace.
+    name: String,
+    token: FencingToken,
+    /// How long it is valid, counted from when the client sent the request.
+    left_ms: u64,
+}
+
+/// The options of a release.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ReleaseOptions {
+    /// Whether the job succeeded. It is required for a once lease, and records a run in the history.
+    succeeded: Option<bool>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NoOptions {}
+
+/// Parses an acquire or a hold.
+pub(super) fn parse_request(call: &Call, name: &LockName) -> Result<Request> {
+    call.query([])?;
+    call.app.leases.request(name.clone(), call.json(r#"{"ttl":"30s","wait":"5s"}"#)?, call.owner())
+}
+
+pub(super) async fn acquire(call: Call) -> Result<Response> {
+    let name = call.name(Right::Lock)?;
+    let request = parse_request(&call, &name).and_then(|mut request| {
+        let key = call.header("idempotency-key")?;
+        key.map(|key| call.app.leases.set_key(&mut request, key.as_bytes(), &call.caller)).transpose()?;
+        Ok(request)
+    });
+    // A waiting request keeps only what it needs.
+    let Call { app, caller, .. } = { call };
+    let result = async {
+        let request = request?;
+        let acquired = acquire_within_limits(&app, request, || {
+            app.access.refresh(&caller)?.require(Right::Lock, name.as_str())
+        });
+        Ok((StatusCode::CREATED, Json(acquired.await?)))
+    };
+    Ok(answer(&name, result.await))
+}
+
+async fn acquire_within_limits(
+    app: &App,
+    mut request: Request,
+    check_rights: impl Fn() -> Result<()>,
+) -> Result<Granted> {
+    let place = (!request.wait.is_zero()).then(|| app.waiter_place()).transpose();
+    // A free lock needs no place.
+    let wait = if place.is_ok() { request.wait } else { Default::default() };
+    request.wait = wait;
+    let result = tokio::select! {
+        biased;
+        result = app.leases.acquire(&request) => result,
+        problem = until_refused(app, check_rights), if !wait.is_zero() => Err(problem),
+    };
+    match (result, place) {
+        (Err(problem), Err(full)) if problem.0.reason.is_some_and(|reason| reason != Refusal::Done) => {
+            Err(full)
+        }
+        (result, _) => Ok(Granted::new(&request, &result?)),
+    }
+}
+
+/// Completes when an open request must end, because the server is stopping or the caller has lost its rights.
+pub(super) async fn until_refused(app: &App, check_rights: impl Fn() -> Result<()>) -> Problem {
+    let mut reloads = app.access.reloads();
+    loop {
+        if let Err(problem) = check_rights() {
+            return problem;
+        }
+        tokio::select! {
+            () = app.stopping.cancelled() => return Problem::stopping(),
+            _ = reloads.changed() => {}
+        }
+    }
+}
+
+fn handle(call: &Call) -> Result<Handle> {
+    Handle::parse(call.header("lease")?.and_then(|value| value.to_str().ok()).unwrap_or_default())
+}
+
+pub(super) async fn renew(call: Call) -> Result<Response> {
+    let name = call.name(Right::Lock)?;
+    let result = async {
+        let unchangeable =
+            |problem: Problem| problem.hint("a renewal has no options: it gives the ttl of the acquire");
+        call.query([]).map_err(unchangeable)?;
+        call.json::<NoOptions>("{}").map_err(unchangeable)?;
+        let (token, validity) = call.app.leases.renew(&name, &handle(&call)?).await?;
+        let left_ms = millis(validity.until().since(validity.sent));
+        Ok(Json(Valid { name: name.to_string(), token: token.into(), left_ms }))
+    };
+    Ok(answer(&name, result.await))
+}
+
+pub(super) async fn release(call: Call) -> Result<Response> {
+    let name = call.name(Right::Lock)?;
+    let result = async {
+        let [in_query] = call.query(["succeeded"])?;
+        let ReleaseOptions { succeeded } = call.json(r#"{"succeeded":true}"#)?;
+        let succeeded = match (succeeded, parse_bool("succeeded", in_query.as_deref())?) {
+            (Some(one), Some(other)) if one != other => {
+                return Err(Problem::invalid("the body and the query disagree"));
+            }
+            (one, other) => one.or(other),
+        };
+        let (app, name, handle) = (call.app.clone(), name.clone(), handle(&call)?);
+        let release = async move { app.leases.release(&name, &handle, succeeded).await };
+        if succeeded.is_none() {
+            return release.await.map(|()| StatusCode::NO_CONTENT);
+        }
+        // A finished job must be marked even if its client does not wait for the response.
+        let released = tokio::spawn(release).await.map_err(|_| Problem::stopping())?;
+        released.map(|()| StatusCode::NO_CONTENT)
+    };
+    Ok(answer(&name, result.await))
+}
+
+pub(super) async fn leader(call: Call) -> Result<Response> {
+    let name = call.name(Right::Read)?;
+    let result = match call.app.candidates.iter().find(|candidate| candidate.name == name) {
+        None => Err(Problem::new(
+            StatusCode::NOT_FOUND,
+            Code::REQUEST,
+            format!("this server is not a candidate for {name}"),
+        )
+        .hint("start it with --lead NAME")),
+        Some(candidate) => match candidate.term(call.app.client.clock().now()) {
+            Some((token, left)) => {
+                Ok(Json(Valid { name: name.to_string(), token: token.into(), left_ms: millis(left) }))
+            }
+            None => Err(Problem::refused(Refusal::Held, false, format!("this server does not lead {name}"))),
+        },
+    };
+    Ok(answer(&name, result))
+}

@@ -1,0 +1,57 @@
+//! The parts that test `leasehold serve` and its dashboard through the real executable.
+
+use super::python::{prepare, pytest, python, run_tests, text};
+use crate::Result;
+use crate::command::CommandLine;
+use crate::context::Session;
+use crate::servers::{Requirement, Tools};
+
+const TESTS: &str = "testing/http";
+const DASHBOARD: &str = "crates/server/dashboard";
+
+const fn tool(tool: &'static str, package: &'static str, purpose: &'static str) -> Requirement {
+    Requirement { tool, package, purpose }
+}
+
+const CLIENTS: &[Requirement] =
+    &[tool("curl", "curl", "runs the guide's samples"), tool("openssl", "openssl", "makes a certificate")];
+const PEERS: &[Requirement] = &[
+    tool("chromium", "chromium", "shows the dashboard"),
+    tool("haproxy", "haproxy", "balances two servers"),
+    tool("nginx", "nginx", "proxies streams"),
+    tool("promtool", "prometheus", "checks metrics and alert rules"),
+];
+
+/// Lints the dashboard and the tests, and runs those that need no browser or proxy.
+pub(super) fn service(session: &mut Session<'_>) -> Result<()> {
+    let npm = |args: &str| {
+        let command =
+            CommandLine::new("npm").args(args.split(' ')).prepend_path(session.context.tools().bin_dir());
+        command.current_dir(&session.context.root().join(DASHBOARD))
+    };
+    let (install, lint) = (npm("ci --no-audit --no-fund --ignore-scripts"), npm("run lint"));
+    if session.run_checked(&install)? {
+        session.run_checked(&lint)?;
+    }
+    run(session, CLIENTS, "requirements.txt", "not full")
+}
+
+/// Runs the slow tests, and those with a browser, proxies, promtool and Schemathesis.
+pub(super) fn with_peers(session: &mut Session<'_>) -> Result<()> {
+    run(session, PEERS, "requirements-full.txt", "full")
+}
+
+fn run(session: &mut Session<'_>, tools: &[Requirement], requirements: &str, marker: &str) -> Result<()> {
+    let target = session.context.target();
+    let environment = target.join("http").join(requirements.trim_end_matches(".txt"));
+    session.skipped.extend_from_slice(Tools::provide_only(tools, target).missing());
+    let files = ["requirements.txt", requirements].map(|file| format!("{TESTS}/{file}"));
+    if !prepare(session, &environment, &files.each_ref().map(String::as_str))? {
+        return Ok(());
+    }
+    for lint in ["-m ruff check --no-cache", "-m ruff format --no-cache --diff"] {
+        session.run_checked(&python(&environment, lint).args([TESTS]))?;
+    }
+    let pytest = pytest(session, &environment).args([TESTS, "-m", marker]);
+    run_tests(session, &pytest.env("LEASEHOLD_TEST_EXECUTABLE", text(&target.join("debug/leasehold"))))
+}
