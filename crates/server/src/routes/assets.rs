@@ -13,7 +13,35 @@ macro_rules! files {
     };
 }
 
-const FILES: &[(&str, &str)] = files!["index.html"];
+const FILES: &[(&str, &str)] = files![
+    "api.js",
+    "app.js",
+    "attention.js",
+    "base.css",
+    "components.css",
+    "dialogs.js",
+    "dom.js",
+    "feed.js",
+    "format.js",
+    "icon.svg",
+    "icons.js",
+    "index.html",
+    "keys.js",
+    "layout.css",
+    "model.js",
+    "page-doctor.js",
+    "page-events.js",
+    "page-hosts.js",
+    "page-jobs.js",
+    "page-lock.js",
+    "page-locks.js",
+    "route.js",
+    "runs.js",
+    "shell.js",
+    "table.js",
+    "timeline.js",
+    "widgets.js",
+];
 
 pub(super) async fn index() -> Response {
     serve("index.html").await
