@@ -1,0 +1,50 @@
+# Cases for `promtool test rules`. Server a is healthy throughout. Server b reports every problem from minute 30.
+rule_files: [../../docs/guide/alerts.yml]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'leasehold_overdue{instance="a",job="backup"}', values: 0x60}
+      - {series: 'leasehold_overdue{instance="b",job="report"}', values: 0x29 1x30}
+      - {series: 'leasehold_lost_total{instance="a",reason="expired"}', values: 3x60}
+      - {series: 'leasehold_lost_total{instance="b",reason="expired"}', values: 0x44 1x15}
+      - {series: 'leasehold_break_total{instance="a"}', values: 3x60}
+      - {series: 'leasehold_break_total{instance="b"}', values: 0x44 1x15}
+      - {series: 'leasehold_suspect{instance="a"}', values: 0x60}
+      - {series: 'leasehold_suspect{instance="b"}', values: 0x27 1 0 2x30}
+      - {series: 'leasehold_store_up{instance="a"}', values: 1x60}
+      - {series: 'leasehold_store_up{instance="b"}', values: 1x29 0x30}
+      - {series: 'leasehold_doctor_failing{instance="a"}', values: 0x60}
+      - {series: 'leasehold_doctor_failing{instance="b"}', values: 0x29 1x30}
+      - {series: 'leasehold_sample_timestamp_seconds{instance="a"}', values: 0+60x60}
+      - {series: 'leasehold_sample_timestamp_seconds{instance="b"}', values: 0+60x29 1800x30}
+      - {series: 'up{instance="a",job="leasehold"}', values: 1x60}
+      - {series: 'up{instance="b",job="leasehold"}', values: 1x29 0x30}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[29m])', eval_time: 29m, exp_samples: []}
+      - expr: count by (alertname, instance, job) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples:
+          - {labels: '{alertname="LeaseholdJobOverdue",job="report"}', value: 1}
+          - {labels: '{alertname="LeaseholdLeaseLost",instance="b"}', value: 1}
+          - {labels: '{alertname="LeaseholdLockBroken",instance="b"}', value: 1}
+          - {labels: '{alertname="LeaseholdHolderSuspect"}', value: 1}
+          - {labels: '{alertname="LeaseholdStoreDown",instance="b"}', value: 1}
+          - {labels: '{alertname="LeaseholdDoctorFailing"}', value: 1}
+          - {labels: '{alertname="LeaseholdSampleStale",instance="b"}', value: 1}
+          - {labels: '{alertname="LeaseholdServerDown",instance="b"}', value: 1}
+
+  # The clock starts at 0, so a success 9 days ago has a negative timestamp.
+  - interval: 1m
+    input_series:
+      - {series: 'leasehold_last_success_timestamp_seconds{instance="a",job="backup"}', values: 0x70}
+      - {series: 'leasehold_last_success_timestamp_seconds{instance="b",job="backup"}', values: -777600x70}
+      - {series: 'leasehold_last_success_timestamp_seconds{instance="b",job="report"}', values: -777600x70}
+    alert_rule_test:
+      - {alertname: LeaseholdJobNoSuccess, eval_time: 59m, exp_alerts: []}
+      - alertname: LeaseholdJobNoSuccess
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: {job: report, severity: warning}
+            exp_annotations:
+              summary: "report has not succeeded for 8 days, or ever. Run: leasehold history report"
