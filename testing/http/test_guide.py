@@ -117,7 +117,7 @@ def guarded_server(serve, tmp_path):
 
 def test_client_works_and_releases(guarded_server, client):
     assert re.fullmatch(r"working with token \d+\n", output(client(guarded_server, LOCK_SECRET=SECRET)))
-    assert state(guarded_server, LOCK, AUTH) == "free"
+    until(lambda: state(guarded_server, LOCK, AUTH) == "free")
 
 
 def test_client_does_not_work_without_the_lock(guarded_server, client):
