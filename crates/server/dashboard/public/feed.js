@@ -143,10 +143,10 @@ export function freshness() {
   return { word: `Sampled ${duration(age)} ago`, tone: "warn", stale: false };
 }
 
-/** Returns how far to advance the sample's durations: not at all, unless the data is live. */
+/** Returns how far to advance the sample's durations: a few seconds at most, and not at all if it is stale. */
 export function elapsed() {
   const age = now() - parse(feed.sample?.at);
-  return age > 0 && age <= LIVE_MS && !feed.failure && !feed.overview?.error ? age : 0;
+  return age > 0 && !freshness().stale ? Math.min(age, LIVE_MS) : 0;
 }
 
 /** Returns the time that the page shows the locks at. */

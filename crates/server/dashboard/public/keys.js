@@ -20,8 +20,9 @@ function focusRow(row) {
 function move(target, step) {
   const rows = rowsIn(target.id === "filter" ? target.closest(".card") ?? document : document);
   const index = rows.findIndex((row) => row.contains(target));
-  focusRow(rows[index < 0 ? 0 : index + step]);
-  return rows.length > 0;
+  const next = rows[index < 0 ? 0 : index + step];
+  focusRow(next);
+  return next !== undefined;
 }
 
 /** @param {HTMLElement} target @param {boolean} toEnd */

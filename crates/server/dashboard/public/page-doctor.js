@@ -8,7 +8,10 @@ import { ago, badge, card, command, empty, muted, pageHeader, stat } from "./wid
 const ORDER = ["failed", "warning", "unknown", "ok"];
 
 /** @param {number | null} ms */
-export const offset = (ms) => (ms === null ? NONE : `${ms < 0 ? "−" : "+"}${exact(Math.abs(ms))}`);
+export function offset(ms) {
+  if (ms === null) return NONE;
+  return Math.abs(ms) < 1 ? "<1ms" : `${ms < 0 ? "−" : "+"}${exact(Math.abs(ms))}`;
+}
 
 function checks() {
   const { doctor, doctorError } = feed;

@@ -1,7 +1,8 @@
 // Lists the events that this server has seen.
 
 import { h } from "./dom.js";
-import { clock, dateTime, exact, hostOf, number, parse } from "./format.js";
+import { now } from "./feed.js";
+import { DAY, clock, date, dateTime, exact, hostOf, number, parse } from "./format.js";
 import { isFailure, matcher } from "./model.js";
 import { param } from "./route.js";
 import { table } from "./table.js";
@@ -25,6 +26,9 @@ function details({ event, ms, note, outcome }) {
   return [ms !== null && DURATIONS[event] && `${DURATIONS[event]} ${exact(ms)}`, note ?? outcome].filter(Boolean).join(" · ");
 }
 
+/** @param {number} at */
+const timeCell = (at) => h("time", { title: dateTime(at) }, now() - at < DAY ? clock(at) : date(at).slice(5));
+
 /** @param {LockEvent} event */
 function subject({ name }) {
   return name.includes("*") ? h("a.name", { href: `#/locks?${new URLSearchParams({ show: "all", q: name })}` }, name) : lockLink(name);
@@ -34,7 +38,7 @@ function subject({ name }) {
 export function eventTable(events, ifEmpty, withLock = true) {
   /** @type {(Column<LockEvent> | false)[]} */
   const columns = [
-    { title: "Time (UTC)", class: "w-clock", cell: ({ at }) => h("time", { title: dateTime(parse(at)) }, clock(parse(at))) },
+    { title: "Time (UTC)", class: "w-clock", cell: (event) => timeCell(parse(event.at)) },
     { title: "Event", class: "w-state", cell: (event) => badge(failed(event) ? "failed" : event.event) },
     withLock && { title: "Lock", class: "w-name", cell: subject },
     { title: "Client", class: withLock ? "w-host from-small" : "w-host", cell: ({ by }) => h("span", { title: by }, hostOf(by)) },
@@ -66,7 +70,7 @@ export function eventsPage({ events }) {
   const shown = events.filter((event) => (!Object.hasOwn(KINDS, kind) || KINDS[kind](event))
     && matches([event.name, event.by, event.event, details(event), dateTime(parse(event.at)), event.token?.toString()]));
   return [
-    pageHeader("Events", "The newest 300 events that this server handled or sampled. The page of a lock has its older runs.",
+    pageHeader("Events", "The newest 300 events that this server handled, or sampled while it had a viewer or a scrape.",
       h("button", { disabled: shown.length === 0, onclick: () => download(shown) }, "Export NDJSON")),
     card("Recent events", [
       h("span.count.idle", null, number(shown.length)),

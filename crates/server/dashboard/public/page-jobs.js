@@ -26,18 +26,20 @@ function deadline(job) {
   return isOverdue(job) ? h("span.bad.toned", null, `by ${duration(-left)}`) : `in ${duration(left)}`;
 }
 
+/** @param {LockRow} job */
+const took = ({ last_ok: last, usual_ms: usual }) => (last ? [exact(last.ms), muted(` (${exact(usual)})`)] : muted());
+
 /** @type {Column<LockRow>[]} */
 const COLUMNS = [
   { title: "Job", class: "", cell: (job) => lockLink(job.name) },
   { title: "Status", class: "w-state", cell: (job) => badge(status(job)) },
   { title: "Recent runs", class: "w-strip from-small", cell: (job) => runStrip(job.recent) },
   { title: "Last success", class: "w-ago right", cell: (job) => (job.last_ok ? ago(job.last_ok.ended_at) : muted("never")) },
-  { title: "On host", class: "w-host from-large", cell: (job) => (job.last_ok ? hostLink(job.last_ok.host) : muted()) },
-  { title: "Took", class: "w-time right from-medium", cell: (job) => exact(job.last_ok?.ms ?? null) },
-  { title: "Usual", class: "w-time right from-large", cell: (job) => exact(job.usual_ms) },
-  { title: "Skips", class: "w-count right from-large", cell: (job) => job.skips_since_ok || muted() },
+  { title: "Host", class: "w-host from-wide", cell: (job) => (job.last_ok ? hostLink(job.last_ok.host) : muted()) },
+  { title: "Took (usual)", class: "w-lease right from-large", cell: took },
+  { title: "Skips", class: "w-count right from-wide", cell: (job) => job.skips_since_ok || muted() },
   { title: "Overdue", class: "w-ago right from-medium", cell: deadline },
-  { title: "Once", class: "w-lease from-medium", cell: ({ once }) => (once ? clipped(`${once.period}: ${once.done ? "done" : "not done"}`) : muted()) },
+  { title: "Once", class: "w-host from-medium", cell: ({ once }) => (once ? clipped(`${once.period}: ${once.done ? "done" : "not done"}`) : muted()) },
 ];
 
 /** @param {LockRow[]} locks */

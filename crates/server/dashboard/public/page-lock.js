@@ -60,13 +60,13 @@ function stats(lock) {
 /** @param {Holder} holder @param {number | null} token */
 function holderFacts(holder, token) {
   const process = [holder.user, holder.command, holder.pid && `pid ${holder.pid}`].filter(Boolean).join(" · ");
-  const renewals = holder.renewals ? `${duration(sinceRenewal(holder))} ago, ${count(holder.renewals, "time")}` : "not yet";
+  const renewals = holder.renewals ? ` · ${count(holder.renewals, "renewal")}` : "";
   /** @type {[string, Child][]} */
   const facts = [
     ["Host", [hostLink(holder.host), process && muted(` · ${process}`)]],
     ["Held for", duration(heldFor(holder))],
     ["Lease left", [leaseBar(holder), holder.ttl_ms !== null && muted(` of ${exact(holder.ttl_ms)}`)]],
-    ["Renewed", holder.renewals !== null && renewals],
+    ["Last heard from", holder.ttl_ms !== null && Boolean(holder.left_ms) && [`${duration(sinceRenewal(holder))} ago`, muted(renewals)]],
     ["Fencing token", token !== null && [h("code", null, token), copyButton(String(token))]],
     ["Note", holder.note],
   ];
@@ -104,6 +104,7 @@ export function lockPage(name, locks, overview) {
   const lock = byName(locks).get(name) ?? freeLock(name);
   const events = overview.events.filter((event) =>
     (["paused", "resumed"].includes(event.event) ? glob(event.name, name) : event.name === name));
+  const raw = /^[a-z\d]([\w:.-]*[a-z\d])?$/i.test(name) ? [] : ["--raw-name"];
   const kind = [lock.kind && KINDS[lock.kind], lock.is_job && "Job"].filter(Boolean).join(" · ");
   return [
     pageHeader([h("span.name", null, name), stateBadge(lock)], [h("a", { href: "#/locks" }, "All locks"), kind && ` · ${kind}`], actions(lock)),
@@ -113,8 +114,8 @@ export function lockPage(name, locks, overview) {
     runCards(lock),
     card("Events", muted("seen by this server"), eventTable(events, empty("No recent events"), false)),
     card("In a terminal", muted("with the same --store as this server"), h("div.body.stack", null,
-      command("status", name),
-      command("history", name),
-      lock.token !== null && command("break", name, "--token", String(lock.token)))),
+      command(...raw, "status", name),
+      command(...raw, "history", name),
+      lock.token !== null && command(...raw, "break", name, "--token", String(lock.token)))),
   ];
 }

@@ -1,6 +1,6 @@
 // The first page: what needs attention, the live locks, and recent activity.
 
-import { findings, urgency } from "./attention.js";
+import { findings, problemsOf, urgency } from "./attention.js";
 import { allows, pauseDialog, resumeDialog } from "./dialogs.js";
 import { h } from "./dom.js";
 import { elapsed, freshness } from "./feed.js";
@@ -63,6 +63,9 @@ const folded = memo((/** @type {LockRow[]} */ locks, /** @type {string} */ openP
   return [...urgent, ...families, ...[...loose].filter((lock) => urgency(lock) === 0 && waiting(lock) === 0)];
 });
 
+/** Shows why a free lock is listed. @param {LockRow} lock */
+const stateCell = (lock) => (lock.state === "free" && urgency(lock) > 0 ? badge(problemsOf(lock)[0]) : stateBadge(lock));
+
 /** @param {LockRow} lock */
 function holderCell({ holders }) {
   if (holders.length === 0) return muted();
@@ -92,7 +95,7 @@ const column = (title, style, ofLock, ofGroup) =>
 
 const COLUMNS = [
   column("Lock", "", (lock) => lockLink(lock.name), groupButton),
-  column("State", "w-state", stateBadge, ({ members }) => muted(count(members.length, "lock"))),
+  column("State", "w-state", stateCell, ({ members }) => muted(count(members.length, "lock"))),
   column("Holder", "from-small", holderCell, ({ members }) => muted(`${number(members.filter(isHeld).length)} held`)),
   column("Held for", "w-time right from-medium", ({ holders: [first] }) => (first ? duration(heldFor(first)) : muted())),
   column("Lease left", "w-lease", leaseCell),
@@ -190,7 +193,7 @@ export function locksPage(locks, overview) {
     card("Locks", [
       choices("show", "Show", Object.entries(VIEWS).map(([name, { label }]) =>
         [name, [label, h("span.muted", null, number(lists.get(name)?.length ?? 0))]])),
-      filterBox("Name, host, note or pattern"),
+      filterBox("Name, host or note"),
       allows("pause") && h("button", { onclick: () => pauseDialog("") }, icon("pause"), "Pause…"),
     ], table({
       label: "Locks",

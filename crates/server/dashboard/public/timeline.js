@@ -28,12 +28,12 @@ export function lanesChart(lanes, from, to, knownFrom = from) {
   for (let at = Math.ceil(from / step) * step; at <= to; at += step) ticks.push(at);
   /** @param {number} at */
   const tickLabel = (at) => (at % DAY === 0 ? date(at).slice(5) : clock(at).slice(0, step < MINUTE ? 8 : 5));
-  /** @param {Span} span */
-  const block = ({ start, end, host, kind }) => {
+  /** @param {Span} span @param {boolean} labeled */
+  const block = ({ start, end, host, kind }, labeled) => {
     const width = percent(end) - percent(start);
     const title = `${host}: ${kind.replaceAll("_", " ")}, ${dateTime(start)} UTC${end > start ? `, ${exact(end - start)}` : ""}`;
     const style = { right: `${100 - percent(end)}%`, width: `${width}%` };
-    return h("span.span", { class: `${toneOf(kind)} ${kind}`, style, title }, width > 7 && h("span", null, host));
+    return h("span.span", { class: `${toneOf(kind)} ${kind}`, style, title }, labeled && width > 4.5 && h("span", null, host));
   };
   return h("div.timeline", null,
     h("div.lane.axis", { "aria-hidden": true }, h("span.muted", null, "UTC"), h("div.track", null,
@@ -42,7 +42,7 @@ export function lanesChart(lanes, from, to, knownFrom = from) {
     lanes.map(({ key, label, spans }) => h("div.lane", { key }, label, h("div.track", null,
       knownFrom > from && h("i.unobserved", { style: { width: `${percent(knownFrom)}%` }, title: "No events for this time" }),
       ticks.map((at) => h("i.tick", { style: { left: `${percent(at)}%` } })),
-      spans.slice(-MAX_SPANS).map(block)))),
+      spans.slice(0, MAX_SPANS).map((span) => block(span, span.host !== key))))),
     h("div.legend", null, [["running", "held now"], ["ok", "succeeded"], ["released", "released"], ["suspect", "late or broken"],
       ["failed", "failed or lost"], ["skipped", "skipped"]].map(([kind, text]) =>
       h("span", null, h("i.span", { class: `${toneOf(kind)} ${kind}` }), text))));
@@ -78,14 +78,14 @@ export function timelineCard(locks, events) {
   const from = to - (WINDOWS[param("window")] ?? Math.min(30 * MINUTE, Math.max(MINUTE, to - knownFrom)));
   const past = groupBy(pastSpans(events).filter((span) => span.end > from).reverse(), (span) => span.name);
   const held = locks.filter(isHeld);
+  const first = held.slice(0, MAX_LANES).map(({ name }) => name);
   // Half of the lanes are kept for locks with recent events, which a long list of held ones would push out.
-  const names = new Set([...held.slice(0, MAX_LANES / 2), ...[...past.keys()].map((name) => ({ name })),
-    ...held.slice(0, MAX_LANES)].map(({ name }) => name));
+  const names = new Set([...first.slice(0, MAX_LANES / 2), ...past.keys(), ...first]);
   const lanes = [...names].slice(0, MAX_LANES).sort().map((name) => {
     const holders = held.find((lock) => lock.name === name)?.holders ?? [];
     const current = holders.map((holder) =>
       ({ host: holder.host, start: to - (heldFor(holder) || 0), end: to, kind: isLate(holder) ? "suspect" : "running" }));
-    return { key: name, label: lockLink(name), spans: [...current.reverse(), ...(past.get(name) ?? [])] };
+    return { key: name, label: lockLink(name), spans: [...current, ...(past.get(name) ?? [])] };
   });
   /** @type {[string, string][]} */
   const windows = Object.keys(WINDOWS).map((name) => [name, name]);

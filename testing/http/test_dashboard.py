@@ -1,0 +1,381 @@
+"""Drives the embedded dashboard with the Chromium on PATH."""
+
+import json
+import re
+import shutil
+from datetime import datetime, timedelta
+from urllib.parse import quote
+
+import pytest
+from support import until
+
+pytestmark = pytest.mark.full
+
+MARKUP = """<img src=x onerror="document.title='run'"><b>bold</b> &amp;"""
+SECRET = "a-secret-for-the-dashboard"
+# The tests hold leases without renewing them, and none may become late.
+LONG = "1h"
+# After a slow sample, the server pauses 50 times as long.
+TIMEOUT = 300
+
+
+def expect(subject):
+    # The default tier collects this file without Playwright.
+    from playwright import sync_api
+
+    return sync_api.expect(subject)
+
+
+@pytest.fixture(scope="module")
+def browser():
+    from playwright import sync_api
+
+    sync_api.expect.set_options(timeout=TIMEOUT * 1000)
+    chromium = shutil.which("chromium")
+    assert chromium, "chromium is not on PATH"
+    with sync_api.sync_playwright() as playwright:
+        yield playwright.chromium.launch(executable_path=chromium)
+
+
+@pytest.fixture
+def page(browser):
+    """A tab that fails the test on an exception, or on anything that the content security policy blocks."""
+    with browser.new_context(viewport={"width": 1280, "height": 900}) as context:
+        context.set_default_timeout(TIMEOUT * 1000)
+        page, errors = context.new_page(), []
+        page.on("pageerror", errors.append)
+        page.on("console", lambda message: "Content Security Policy" in message.text and errors.append(message.text))
+        yield page
+        page.unroute_all(behavior="ignoreErrors")
+    assert errors == []
+
+
+def path_of(name):
+    return f"/v1/locks/{quote(name, safe='')}"
+
+
+def acquire(server, name, headers=None, **fields):
+    response = server.request("POST", path_of(name), {"ttl": LONG, **fields}, headers)
+    assert response.status == 201, response
+    return response.json
+
+
+def release(server, lease):
+    assert server.request("DELETE", f"{path_of(lease['name'])}/lease", None, {"Lease": lease["lease"]}).status == 204
+
+
+def rows(page, table="Locks"):
+    return page.get_by_role("table", name=table, exact=True).locator("[data-row]")
+
+
+def row(page, name, table="Locks"):
+    return rows(page, table).filter(has=page.get_by_text(name, exact=True))
+
+
+def button(scope, name):
+    return scope.get_by_role("button", name=name, exact=True)
+
+
+def explain(dialog):
+    dialog.get_by_label("Your name").fill("alice")
+    dialog.get_by_label("Reason").fill("host is gone")
+
+
+def edit_answers(page, edit):
+    """Passes the overview and the sample through `edit`, for states that a test cannot wait for."""
+
+    def handle(route):
+        response = route.fetch()
+        answer = response.json()
+        if response.ok:
+            edit(answer)
+        route.fulfill(status=response.status, json=answer)
+
+    page.route(re.compile(r"/v1/overview(/locks)?$"), handle)
+
+
+def test_the_table_follows_the_store(page, serve):
+    server = serve()
+    page.goto(server.url)
+    expect(page.get_by_role("heading", name="No locks yet")).to_be_visible()
+    expect(page.get_by_text("leasehold run demo -- sleep 60")).to_be_visible()
+
+    lease = acquire(server, "deploy:prod", holder="ci-7", note="release 4.18")
+    expect(row(page, "deploy:prod")).to_contain_text(re.compile("held.*ci-7.*release 4.18"))
+    expect(page.get_by_text("Nothing needs attention.")).to_be_visible()
+
+    waiter = server.send("POST", path_of("deploy:prod"), {"ttl": LONG, "wait": LONG, "holder": "ci-9", "fair": True})
+    expect(row(page, "deploy:prod").locator(".w-count")).to_have_text("1")
+    release(server, lease)
+    expect(row(page, "deploy:prod")).to_contain_text("ci-9")
+    release(server, waiter.response().json)
+    expect(row(page, "deploy:prod")).to_have_count(0)
+
+
+def test_a_lock_has_a_page_with_its_holder_queue_and_runs(page, serve, cli):
+    assert [cli("run", "report:daily", "-c", f"exit {code}").returncode for code in [0, 3]] == [0, 3]
+    server = serve()
+    lease = acquire(server, "report:daily", holder="web-2")
+    server.send("POST", path_of("report:daily"), {"wait": LONG, "holder": "web-5", "fair": True})
+    page.goto(server.url)
+    row(page, "report:daily").get_by_role("link", name="report:daily").click()
+    expect(page).to_have_url(f"{server.url}/#/locks/report%3Adaily")
+
+    page.reload()
+    expect(page.get_by_role("heading", level=1)).to_have_text("report:dailyheld")
+    expect(page.locator(".facts")).to_contain_text(re.compile(f"web-2.*Fencing token{lease['token']}"))
+    expect(rows(page, "Queue")).to_contain_text(["web-5"])
+    expect(rows(page, "Runs").locator(".badge")).to_have_text(["running", "exit 3", "ok"])
+    expect(button(page, "Break…")).to_have_count(0)
+    expect(button(page, "Pause…")).to_have_count(0)
+
+
+def test_failed_and_overdue_jobs_need_attention(page, serve, cli):
+    assert cli("run", "backup", "--once", "daily", "-c", "exit 3").returncode == 3
+    assert cli("run", "report", "--overdue", "1s", "--", "true").returncode == 0
+    assert cli("run", "sweep", "--overdue", "1d", "--", "true").returncode == 0
+    page.goto(serve().url)
+    findings = page.get_by_role("list", name="Needs attention").get_by_role("listitem")
+    expect(findings).to_contain_text([re.compile("overdue.*report"), re.compile("failed.*backup.*exit 3")])
+    expect(findings).to_have_count(2)
+    page.get_by_role("link", name="Jobs").click()
+    expect(rows(page, "Jobs")).to_contain_text(["reportoverdue", "backupfailed", "sweepok"])
+
+
+def test_hosts_events_and_doctor(page, serve):
+    server = serve()
+    page.goto(f"{server.url}/#/hosts")
+    expect(page.get_by_text("No hosts yet")).to_be_visible()
+    lease = acquire(server, "stock", holder="web-4")
+    acquire(server, "other", holder="web-5")
+    row(page, "web-4", "Hosts").click()
+    expect(page.get_by_text("Not safe to reboot.")).to_be_visible()
+    release(server, lease)
+    expect(page.get_by_text("No leases")).to_be_visible()
+
+    page.goto(f"{server.url}/#/events?q=web-4")
+    expect(rows(page, "Events").locator(".badge")).to_have_text(["released", "acquired"])
+    with page.expect_download() as download:
+        button(page, "Export NDJSON").click()
+    events = [json.loads(line) for line in download.value.path().read_text().splitlines()]
+    assert [(event["name"], event["event"]) for event in events] == [("stock", "acquired"), ("stock", "released")]
+
+    page.get_by_role("link", name="Doctor").click()
+    expect(page.get_by_role("list", name="Checks")).to_contain_text("okreachable")
+
+
+def test_break_asks_for_a_name_and_a_reason(page, serve):
+    server = serve("--allow", "break")
+    lease = acquire(server, "stock:sync", holder="web-4")
+    page.goto(f"{server.url}/#/locks/stock%3Async")
+    button(page, "Break…").click()
+    dialog = page.get_by_role("dialog")
+    button(dialog, "Break lease").click()
+    expect(dialog.locator("input:invalid")).to_have_count(2)
+
+    explain(dialog)
+    with page.expect_request("**/break") as request:
+        button(dialog, "Break lease").click()
+    assert request.value.post_data_json == {"token": lease["token"], "by": "alice", "note": "host is gone"}
+    expect(page.get_by_text("Nobody holds this lock")).to_be_visible()
+    expect(row(page, "broken", "Events")).to_contain_text("alice")
+    expect(button(page, "Pause…")).to_have_count(0)
+    assert server.request("PUT", f"{path_of('stock:sync')}/lease", None, {"Lease": lease["lease"]}).status == 410
+
+
+def test_break_spares_a_holder_that_came_after_the_dialog_opened(page, serve):
+    server = serve("--allow", "break")
+    first = acquire(server, "stock", holder="web-4")
+    page.goto(f"{server.url}/#/locks/stock")
+    button(page, "Break…").click()
+    release(server, first)
+    second = acquire(server, "stock", holder="web-5")
+    expect(page.locator("main .facts")).to_contain_text("web-5")
+
+    dialog = page.get_by_role("dialog")
+    explain(dialog)
+    with page.expect_response("**/break") as response:
+        button(dialog, "Break lease").click()
+    assert response.value.status == 409
+    expect(dialog.get_by_role("alert")).to_be_visible()
+    assert server.request("GET", path_of("stock")).json["token"] == second["token"]
+
+
+def test_pause_and_resume(page, serve):
+    server = serve("--allow", "pause")
+    page.goto(f"{server.url}/#/locks/report%3Adaily")
+    button(page, "Pause…").click()
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_label("Name or pattern").fill("report:*")
+    explain(dialog)
+    button(dialog, "Pause").click()
+    expect(page.locator("main .notice")).to_contain_text(re.compile(r"report:\* is paused by alice.*host is gone"))
+    assert server.request("POST", path_of("report:weekly")).json["reason"] == "paused"
+
+    button(page, "Resume…").click()
+    button(dialog, "Resume").click()
+    expect(button(page, "Pause…")).to_be_visible()
+    until(lambda: server.request("POST", path_of("report:weekly")).status == 201)
+
+
+def test_the_page_is_marked_while_disconnected_and_recovers(page, serve):
+    server = serve()
+    acquire(server, "before")
+    page.goto(server.url)
+    expect(row(page, "before")).to_be_visible()
+    # The server stays up, because another process could take a port that was given up.
+    page.context.set_offline(True)
+    expect(page.locator("#connection")).to_have_text("Disconnected")
+    expect(page.get_by_role("alert")).to_have_text("No data from the server.")
+    expect(page.locator("main")).to_have_css("filter", "grayscale(1)")
+    expect(row(page, "before")).to_be_visible()
+
+    acquire(server, "after")
+    page.context.set_offline(False)
+    expect(row(page, "after")).to_be_visible()
+    expect(page.locator("#connection")).to_have_text("Live")
+    expect(page.get_by_role("alert")).to_have_count(0)
+
+    assert server.stop() == 0
+    expect(page.locator("#connection")).to_have_text("Disconnected")
+
+
+def test_a_failing_store_is_not_shown_as_healthy(page, serve):
+    server = serve()
+    acquire(server, "stock")
+    page.goto(server.url)
+    expect(page.get_by_text("Nothing needs attention.")).to_be_visible()
+    edit_answers(page, lambda answer: answer.update(error="connection refused"))
+    expect(page.locator("#connection")).to_have_text("Store failing")
+    expect(page.locator(".banner")).to_contain_text("Connection refused.")
+    expect(page.get_by_text("Nothing needs attention.")).to_have_count(0)
+
+
+def test_an_old_sample_does_not_run_a_lease_down(page, serve):
+    def two_hours_later(answer):
+        if "now" in answer:
+            now = datetime.fromisoformat(answer["now"].replace("Z", "+00:00"))
+            answer["now"] = (now + timedelta(hours=2)).isoformat()
+
+    server = serve()
+    acquire(server, "stock")
+    edit_answers(page, two_hours_later)
+    page.goto(server.url)
+    expect(page.locator("#connection")).to_contain_text("Stale")
+    expect(row(page, "stock").locator(".badge")).to_have_text("held")
+    expect(row(page, "stock").locator(".lease.good")).to_have_text(re.compile(r"^(1h 00m|[3-5]\dm \d\ds)$"))
+
+
+def test_markup_stays_text(page, serve):
+    server = serve("--raw-name", "--allow", "break,pause")
+    name = "<i>a/b?c#d%</i>"
+    acquire(server, name, note=MARKUP)
+    assert server.request("PUT", "/v1/pauses/other", {"for": LONG, "note": MARKUP, "by": "<u>bob"}).status == 200
+    injected = page.locator("body :is(b, u, [onerror]), body i:not([class])")
+    page.goto(server.url)
+    expect(row(page, name)).to_contain_text(MARKUP)
+    expect(page.get_by_role("list", name="Pauses")).to_contain_text(MARKUP)
+    expect(injected).to_have_count(0)
+
+    row(page, name).get_by_role("link", name=name).click()
+    expect(page.locator(".facts")).to_contain_text(MARKUP)
+    button(page, "Break…").click()
+    expect(page.get_by_role("dialog")).to_contain_text(name)
+    expect(injected).to_have_count(0)
+    expect(page).to_have_title(f"{name} · Leasehold")
+
+
+def test_a_token_is_asked_for_and_limits_what_is_shown(page, serve, tmp_path):
+    tokens = tmp_path / "tokens.toml"
+    tokens.write_text(
+        f'[[token]]\nname = "oncall"\nsecret = "{SECRET}"\nread = ["deploy:*"]\n'
+        f'[[token]]\nname = "ci"\nsecret = "ci-{SECRET}"\nlock = ["*"]\n'
+    )
+    tokens.chmod(0o600)
+    server = serve("--auth-file", tokens)
+    for name in ["billing", "deploy:prod"]:
+        acquire(server, name, {"Authorization": f"Bearer ci-{SECRET}"})
+    page.goto(server.url)
+    page.get_by_label("Token").fill("not-the-secret-of-any-token")
+    button(page, "Sign in").click()
+    expect(page.get_by_role("alert")).to_have_text("The server did not accept this token.")
+
+    page.get_by_label("Token").fill(SECRET)
+    button(page, "Sign in").click()
+    expect(rows(page).locator(".name")).to_have_text(["deploy:prod"])
+    page.reload()
+    expect(page.get_by_text("Signed in as oncall")).to_be_visible()
+    button(page, "Sign out").click()
+    expect(page.get_by_label("Token")).to_be_visible()
+    assert SECRET not in page.evaluate("JSON.stringify([sessionStorage, localStorage, location.href])")
+
+
+def test_keyboard_and_theme(page, serve):
+    server = serve()
+    for name in ["mail:a", "mail:b", "other"]:
+        acquire(server, name)
+    page.goto(server.url)
+    expect(rows(page)).to_have_count(3)
+    page.keyboard.type("/mail")
+    expect(rows(page)).to_have_count(2)
+    expect(page).to_have_url(f"{server.url}/#/locks?q=mail")
+    for key in ["ArrowDown", "ArrowDown", "Enter"]:
+        page.keyboard.press(key)
+    expect(page.get_by_role("heading", level=1)).to_contain_text("mail:b")
+
+    page.keyboard.press("?")
+    expect(page.get_by_role("dialog")).to_contain_text("Keyboard shortcuts")
+    page.keyboard.press("Escape")
+    expect(page.get_by_role("dialog")).to_have_count(0)
+    page.keyboard.press("t")
+    page.reload()
+    expect(page.locator("html")).to_have_css("color-scheme", "dark")
+
+
+def test_rows_keep_their_order_while_in_use(page, serve):
+    server = serve()
+    lease = acquire(server, "b")
+    acquire(server, "c")
+    page.goto(server.url)
+    expect(rows(page)).to_have_count(2)
+    page.keyboard.press("ArrowDown")
+    release(server, lease)
+    acquire(server, "a")
+    expect(rows(page)).to_contain_text(["bfree", "cheld", "aheld"])
+    page.keyboard.press("Escape")
+    expect(rows(page).locator(".name")).to_have_text(["a", "c"])
+
+
+def test_every_page_fits_a_phone(page, serve, cli):
+    name = "reports:" + "quarterly" * 10
+    assert cli("run", name, "--once", "daily", "-c", "exit 1").returncode == 1
+    server = serve("--allow", "break,pause")
+    acquire(server, name, holder="web-1", note="word" * 40)
+    page.set_viewport_size({"width": 360, "height": 700})
+    for route in ["locks", f"locks/{name}", "jobs", "hosts", "hosts/web-1", "events", "doctor"]:
+        page.goto(f"{server.url}/#/{route}")
+        expect(page.locator(f"main.{route.split('/')[0]}-page :is([data-row], .checks)").first).to_be_visible()
+        assert page.evaluate("document.documentElement.scrollWidth") == 360, route
+
+
+def test_ten_thousand_locks(page, serve):
+    server = serve()
+    connection = server.connect()
+    for number in range(10_000):
+        connection.request("POST", path_of(f"order:{number}"), json.dumps({"ttl": "6h", "holder": f"api-{number % 7}"}))
+        response = connection.getresponse()
+        assert response.status == 201, response.read()
+        response.read()
+    connection.close()
+
+    page.goto(server.url)
+    expect(rows(page)).to_contain_text(["order:*10,000 locks"])
+    button(page, "order:*").click()
+    expect(page.get_by_role("table", name="Locks")).to_have_attribute("aria-rowcount", "10002")
+    assert page.locator("*").count() < 3000
+    page.keyboard.press("End")
+    expect(row(page, "order:9999")).to_be_focused()
+    expect(row(page, "order:9999")).to_be_in_viewport()
+
+    page.get_by_label("Filter").fill("order:7777")
+    expect(rows(page).locator(".name")).to_have_text(["order:7777"])
