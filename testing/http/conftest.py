@@ -1,5 +1,7 @@
 """The executable is in LEASEHOLD_TEST_EXECUTABLE, and one URL per store is in LEASEHOLD_TEST_URLS."""
 
+import uuid
+
 import pytest
 
 pytest.register_assert_rewrite("support", "api")
@@ -24,3 +26,9 @@ def serve(processes):
 def cli(processes):
     """`cli(*arguments, store=None)` runs the CLI, and returns a `CompletedProcess` with any exit code."""
     return processes.run
+
+
+@pytest.fixture
+def name():
+    """A lock name that no other test uses, for the stores that tests share."""
+    return f"test-{uuid.uuid4().hex[:12]}"

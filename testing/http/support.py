@@ -155,7 +155,7 @@ class Processes(contextlib.AbstractContextManager):
         self._started, self._servers = [], []
 
     def start(self, *arguments, store=None, **options):
-        """Starts the CLI in the background, with the options of `Popen`. `store=""` selects no store."""
+        """Starts the CLI in the background, with the options of `Popen`. `store=""` leaves it to `--config`."""
         environment = dict(self.environment)
         if store != "":
             environment["LEASEHOLD_STORE"] = store or self.store

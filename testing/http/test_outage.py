@@ -1,0 +1,88 @@
+"""A store that cannot be reached."""
+
+import time
+import uuid
+
+import pytest
+from api import acquire, enqueue, next_event, path, post, problem, renew, status
+from relay import Relay
+from stores import on_stores, scheme, url_of
+from support import until
+
+
+@on_stores(without=["sqlite"])
+def test_an_unreachable_store_is_503_and_never_409_or_410(serve, store, name):
+    with Relay(store) as relay:
+        server = serve("--allow", "break,pause", "--timeout", "500ms", store=relay.url)
+        until(lambda: server.request("GET", "/readyz").status == 200)
+        # ZooKeeper's leases end with a session, which is short.
+        ttl = "9s" if scheme(store) == "zookeeper" else "10m"
+        direct = serve(store=store)
+        lease, spare = acquire(direct, name, ttl=ttl), acquire(direct, f"{name}:spare", ttl=ttl)
+
+        relay.cut()
+        calls = [
+            server.send("POST", path(name), {"ttl": ttl}),
+            server.send("POST", path(name), {"ttl": ttl, "wait": "100ms"}),
+            server.send("POST", path(f"{name}:free"), {"ttl": ttl}),
+            server.send("POST", path(f"{name}:free"), {"ttl": ttl, "once_key": "k"}),
+            server.send("POST", path(name, "/hold"), {"ttl": ttl}),
+            server.send("PUT", path(name, "/lease"), None, {"Lease": lease["lease"]}),
+            server.send("DELETE", path(spare["name"], "/lease"), None, {"Lease": spare["lease"]}),
+            server.send("POST", path(spare["name"], "/break"), {"token": spare["token"]}),
+            server.send("PUT", f"/v1/pauses/{name}:paused", {"for": "1m"}),
+            *(server.send("GET", target) for target in ["/v1/locks", path(name), path(name, "/history")]),
+        ]
+        for call in calls:
+            problem(call.response(), 503, "LH0101")
+        until(lambda: server.request("GET", "/readyz").status == 503)
+        assert server.request("GET", "/healthz").status == 200
+
+        relay.resume()
+        until(lambda: server.request("GET", "/readyz").status == 200)
+        until(lambda: post(server, f"{name}:{uuid.uuid4()}", ttl=ttl).status == 201)
+        if scheme(store) != "zookeeper":
+            until(lambda: renew(server, lease).status == 200)
+
+
+@pytest.mark.full
+def test_a_server_starts_while_its_store_is_down(serve, name):
+    with Relay(url_of("redis")) as relay:
+        relay.cut()
+        server = serve("--timeout", "500ms", store=relay.url)
+        assert server.request("GET", "/healthz").status == 200
+        problem(server.request("GET", "/readyz"), 503)
+        relay.resume()
+        until(lambda: post(server, f"{name}:{uuid.uuid4()}").status == 201)
+
+
+@pytest.mark.full
+def test_a_wait_that_ends_during_an_outage_is_503(serve, name):
+    with Relay(url_of("redis")) as relay:
+        server = serve(store=relay.url)
+        acquire(server, name)
+        waiter = enqueue(server, name, wait="15s")
+        relay.cut()
+        problem(waiter.response(), 503, "LH0101")
+
+
+@pytest.mark.full
+def test_a_leader_and_a_hold_end_by_the_local_deadline_during_an_outage(serve, name):
+    with Relay(url_of("redis")) as relay:
+        server = serve("--lead", name, "--lead-ttl", "3s", store=relay.url)
+        other = serve(store=url_of("redis"))
+        until(lambda: server.request("GET", f"/v1/leader/{name}").status == 200)
+        sent = time.monotonic()
+        hold = server.send("POST", path(f"{name}:hold", "/hold"), {"ttl": "3s"})
+        promises = [next_event(hold)[1]]
+
+        relay.cut()
+        acquire(other, name, wait="1m")
+        problem(server.request("GET", f"/v1/leader/{name}"), 409)
+        acquire(other, f"{name}:hold", wait="1m")
+        taken = time.monotonic()
+        *renewals, (kind, _) = hold.events()
+        assert kind == "lost"
+        for promise in promises + [body for _, body in renewals]:
+            assert sent + (promise["waited_ms"] + promise["left_ms"]) / 1000 <= taken
+        assert status(other, name)["state"] == "held"
