@@ -6,7 +6,8 @@ use std::task::Waker;
 use std::time::Duration;
 
 use leasehold::bindings::OnceAttempt;
-use leasehold::{Leasehold, Lost, LostReason, OnceOutcome};
+use leasehold::markers::OnceSpec;
+use leasehold::{Code, ConfigError, Leasehold, Lost, LostReason, OnceOutcome, Period};
 use pyo3::prelude::*;
 
 use crate::call::Call;
@@ -55,6 +56,14 @@ impl Once {
         wait: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Self> {
         check_name(client.py(), &name)?;
+        // The library takes any other text for a key, which would stop a job for good if the arguments were swapped.
+        let is_key =
+            |text: &&str| text.parse().is_ok_and(|spec: OnceSpec| matches!(spec.period(), Period::Text(_)));
+        if let Some(text) = period.as_deref().filter(is_key) {
+            let error = ConfigError::new(format!("{text:?} is not a period")).code(Code::VALUE);
+            let help = "write once_per(\"daily\", NAME), or hourly, weekly, monthly, a duration or a cron expression";
+            return Err(to_exception(client.py(), &error.help(help).into()));
+        }
         let (remember, ttl, wait) =
             (optional_duration(remember)?, optional_duration(ttl)?, optional_duration(wait)?);
         let description = Arc::new(Description { name, period, remember, ttl, tz, wait });

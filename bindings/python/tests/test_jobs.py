@@ -115,3 +115,24 @@ def test_a_job_can_read_its_lease(client):
     assert [holder.token for holder in snapshot.holders] == [token]
     assert lease.state == "lost"
     assert isinstance(client.once("job").run_with_lease(print), leasehold.AlreadyDone)
+
+
+def test_swapped_arguments_of_once_per_are_rejected(client):
+    with pytest.raises(ValueError, match='"report" is not a period'):
+        client.once_per("report", "daily")
+    for period in ["daily", "15m", "@daily", "0 2 * * *"]:
+        client.once_per(period, "report")
+
+
+def test_a_plain_function_in_an_async_job_is_marked_as_done(url):
+    async def main():
+        once = (await leasehold.aio.connect(url)).once("job")
+        return [type(await once.run(int)) for _ in range(2)]
+
+    assert asyncio.run(main()) == [leasehold.Ran, leasehold.AlreadyDone]
+
+
+def test_an_optional_lock_has_no_truth_value(client, url):
+    for lock in [client.lock("x"), asyncio.run(leasehold.aio.connect(url)).lock("x")]:
+        with pytest.raises(TypeError, match="`with` statement"):
+            bool(lock.if_free())

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use leasehold::{Leasehold, LockName, Owner, Record, RecordId, RecordKind, Token};
+use leasehold::{Holder, Leasehold, LockName, Owner, Record, RecordId, RecordKind, Token};
 use serde_json::{Value, json};
 
-use crate::format::{humanize, sanitize};
+use crate::format::{humanize, millis, sanitize, utc};
 use crate::ledger;
 
 /// The longest time spent on finding out who broke a lease.
@@ -42,18 +42,19 @@ fn who_and_why(text: &Value) -> String {
     sanitize(&format!("{}@{}{note}", field("user"), field("host")))
 }
 
-/// Records that `by` broke a lease.
+/// Records that `by` broke a lease. The record describes the lease, because its holder may never write one.
 pub async fn record(
     client: &Leasehold,
     by: &Owner,
     name: &LockName,
-    token: Token,
-    holder: &str,
+    holder: &Holder,
     note: Option<&str>,
 ) -> leasehold::Result<()> {
+    let (token, ms) = (holder.token.get(), millis(holder.held));
+    let started = utc(client.clock().wall_micros().saturating_sub(ms.saturating_mul(1000)));
     let text = json!({
-        "event": "broken", "token": token.get(), "holder": holder, "user": by.user, "host": by.host,
-        "note": note,
+        "event": "broken", "token": token, "holder": holder.id, "user": by.user, "host": by.host, "note": note,
+        "held_by": {"host": holder.host, "token": token, "started_at": started, "ms": ms},
     });
     ledger::record_event(client, name, &text).await
 }

@@ -202,7 +202,8 @@ pub fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -> Vec<
         // A record in an unknown format still counts, with fewer details.
         let text = serde_json::from_str(&record.text).unwrap_or(Value::Null);
         // A holder that was seen very recently may still write its own record.
-        seen.extend(Run::seen(record, &text, now).filter(|_| record.age > AGE_TOLERANCE));
+        let is_settled = record.age > AGE_TOLERANCE || text["event"] == "broken";
+        seen.extend(Run::seen(record, &text, now).filter(|_| is_settled));
         match record.kind {
             RecordKind::Run => {
                 // A retry after a lost reply can write a run's record twice, if the first write had not committed yet.

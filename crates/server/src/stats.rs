@@ -13,12 +13,15 @@ use serde::Serialize;
 /// The most changes that wait for the next sample. Further ones are left out of the events.
 const MAX_CHANGES: usize = 2000;
 
+/// A store does not say why a lease is gone. The metrics report this reason as `other`.
+const UNKNOWN_END: LostReason = LostReason::Released;
+
 /// The counters that are reported as 0 from the start, with the label that tells their series apart.
 const KNOWN_SERIES: &[(&str, &str, &[&str])] = &[
     ("leasehold_acquire_total", "outcome", &["granted", "busy", "timed_out", "failed"]),
     ("leasehold_renew_total", "outcome", &["kept", "failed"]),
     ("leasehold_release_total", "outcome", &["acknowledged", "unanswered"]),
-    ("leasehold_lost_total", "reason", &["expired", "store_forgot"]),
+    ("leasehold_lost_total", "reason", &["expired", "other"]),
 ];
 
 /// A lease that this server has acquired or released.
@@ -106,7 +109,7 @@ impl Stats {
         let (name, zero) = (name.clone(), Duration::ZERO);
         self.metrics.on(&match result {
             Ok(left) => Event::Renewed { name, token, left, remaining: zero },
-            Err(Error::Lost(lost)) => return self.lost(name, token, lost.reason),
+            Err(Error::Lost(_)) => return self.lost(name, token, UNKNOWN_END),
             Err(error) => {
                 Event::RenewalFailed { name, token, error: error.clone(), silent: zero, remaining: zero }
             }
@@ -122,7 +125,7 @@ impl Stats {
                 metrics::counter!("leasehold_release_total", &labels).increment(1);
                 self.record_change(name, token, None);
             }
-            Err(Error::Lost(lost)) => self.lost(name.clone(), token, lost.reason),
+            Err(Error::Lost(_)) => self.lost(name.clone(), token, UNKNOWN_END),
             Err(error) => self.metrics.on(&Event::ReleaseFailed { name: name.clone(), error: error.clone() }),
         }
     }

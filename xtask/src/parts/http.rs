@@ -13,12 +13,15 @@ const fn tool(tool: &'static str, package: &'static str, purpose: &'static str) 
     Requirement { tool, package, purpose }
 }
 
-const CLIENTS: &[Requirement] =
-    &[tool("curl", "curl", "runs the guide's samples"), tool("openssl", "openssl", "makes a certificate")];
+const CLIENTS: &[Requirement] = &[
+    tool("curl", "curl", "runs the guide's samples"),
+    tool("jq", "jq", "runs the guide's samples"),
+    tool("openssl", "openssl", "makes a certificate"),
+];
 const PEERS: &[Requirement] = &[
     tool("chromium", "chromium", "shows the dashboard"),
     tool("haproxy", "haproxy", "balances two servers"),
-    tool("nginx", "nginx", "proxies streams"),
+    tool("nginx", "nginx-light", "proxies streams"),
     tool("promtool", "prometheus", "checks metrics and alert rules"),
 ];
 
@@ -33,20 +36,21 @@ pub(super) fn service(session: &mut Session<'_>) -> Result<()> {
     if session.run_checked(&install)? {
         session.run_checked(&lint)?;
     }
-    run(session, CLIENTS, "requirements.txt", "not full")
+    run(session, &[CLIENTS], "requirements.txt", "not full")
 }
 
 /// Runs the slow tests, and those with a browser, proxies, promtool and Schemathesis.
 pub(super) fn with_peers(session: &mut Session<'_>) -> Result<()> {
-    run(session, PEERS, "requirements-full.txt", "full")
+    run(session, &[CLIENTS, PEERS], "requirements-full.txt", "full")
 }
 
-fn run(session: &mut Session<'_>, tools: &[Requirement], requirements: &str, marker: &str) -> Result<()> {
+fn run(session: &mut Session<'_>, tools: &[&[Requirement]], requirements: &str, marker: &str) -> Result<()> {
     let target = session.context.target();
     let environment = target.join("http").join(requirements.trim_end_matches(".txt"));
-    session.skipped.extend_from_slice(Tools::provide_only(tools, target).missing());
-    let files = ["requirements.txt", requirements].map(|file| format!("{TESTS}/{file}"));
-    if !prepare(session, &environment, &files.each_ref().map(String::as_str))? {
+    for tools in tools {
+        session.skipped.extend_from_slice(Tools::provide_only(tools, target).missing());
+    }
+    if !prepare(session, &environment, &format!("{TESTS}/{requirements}"))? {
         return Ok(());
     }
     for lint in ["-m ruff check --no-cache", "-m ruff format --no-cache --diff"] {

@@ -20,7 +20,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(1800);
 pub(super) fn package(session: &mut Session<'_>) -> Result<()> {
     let (root, target) = (session.context.root(), session.context.target());
     let (environment, site) = (target.join("python/venv"), target.join("python/site"));
-    if !prepare(session, &environment, &[REQUIREMENTS])? {
+    if !prepare(session, &environment, REQUIREMENTS)? {
         return Ok(());
     }
     if site.exists() {
@@ -53,7 +53,7 @@ pub(super) fn wheel(session: &mut Session<'_>) -> Result<()> {
     let install = python(&environment, "-m pip install --quiet --config-settings profile=dev .");
     // Cargo would replace the workspace's executable with one that has fewer features.
     let install = install.env("CARGO_TARGET_DIR", text(&session.context.target().join("python/cargo")));
-    if prepare(session, &environment, &[REQUIREMENTS])? && session.run_checked(&install)? {
+    if prepare(session, &environment, REQUIREMENTS)? && session.run_checked(&install)? {
         let pytest = pytest(session, &environment);
         run_tests(
             session,
@@ -64,7 +64,7 @@ pub(super) fn wheel(session: &mut Session<'_>) -> Result<()> {
 }
 
 /// Builds the workspace, and installs the pinned tools in a virtual environment. Returns whether all went well.
-pub(super) fn prepare(session: &mut Session<'_>, environment: &Path, requirements: &[&str]) -> Result<bool> {
+pub(super) fn prepare(session: &mut Session<'_>, environment: &Path, requirements: &str) -> Result<bool> {
     if !on_path("python3") {
         session.skipped.push("python3 is not installed".to_owned());
         return Ok(false);
@@ -74,8 +74,7 @@ pub(super) fn prepare(session: &mut Session<'_>, environment: &Path, requirement
         python(environment, "-m pip install --quiet --disable-pip-version-check --only-binary=:all:");
     Ok(session.run_checked(&CommandLine::cargo(BUILD).timeout(TIME_LIMIT))?
         && (environment.join("bin/pip").exists() || session.run_checked(&create)?)
-        && session
-            .run_checked(&install.args(requirements.iter().flat_map(|file| ["--requirement", file])))?)
+        && session.run_checked(&install.args(["--requirement", requirements]))?)
 }
 
 pub(super) fn python(environment: &Path, args: &str) -> CommandLine {

@@ -182,6 +182,15 @@ class BaseTerm:
         return self.token
 
 
+class NeedsWith:
+    """A context manager that is easily mistaken for its result."""
+
+    __slots__ = ()
+
+    def __bool__(self) -> bool:
+        raise TypeError("this has not tried the lock yet: use it in a `with` statement, and test what that gives")
+
+
 class Entered(Generic[_T]):
     """The open `with` blocks of one lock object, which threads or tasks may share."""
 

@@ -138,8 +138,8 @@ impl Breaker<'_> {
         let Some(holder) = broken.map_err(failed)? else {
             return Err(self.stale_token(Some(token), &self.inspect().await?));
         };
-        let recorded = self
-            .record_suffix(record(client, client.owner(), name, token, &holder.id, self.note.text()).await);
+        let recorded =
+            self.record_suffix(record(client, client.owner(), name, &holder, self.note.text()).await);
         if printer.json {
             print(&json::line(&BreakOutput {
                 v: V1,

@@ -120,7 +120,7 @@ async fn end_lease(
     printer.info(format_args!(
         "ended the lease of {holder} on {name} (token {token}); waiting for its command to stop"
     ));
-    if let Err(error) = breaks::record(client, client.owner(), name, token, &holder.id, Some(NOTE)).await {
+    if let Err(error) = breaks::record(client, client.owner(), name, &holder, Some(NOTE)).await {
         printer.warn(format_args!("{name}: ended a lease, but cannot record that in the history: {error}"));
     }
     Ok(true)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold::bindings::detached::ClaimId;
 use leasehold::config::{DEFAULT_TTL, parse_duration};
 use leasehold::markers::PeriodSlot;
-use leasehold::{BootTime, Code, ConfigError, Error, Lock, LockName, Note, Owner, Unsupported};
+use leasehold::{BootTime, Code, ConfigError, Error, Lock, LockName, Note, Owner, Queueing, Unsupported};
 use ring::digest::{Context, SHA256};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -96,6 +96,9 @@ impl Leases {
         };
         let lock = lock.ttl(ttl).note(parse_note(note.as_deref())?.text().unwrap_or_default());
         let is_fair = fair.unwrap_or_default();
+        if is_fair && client.capabilities().queueing == Queueing::Never {
+            return Err(Error::from(Unsupported::here("fair")).into());
+        }
         let lock = if is_fair { lock.fair() } else { lock };
         if let Some(holder) = holder {
             owner.host = parse_label("holder", &holder)?;

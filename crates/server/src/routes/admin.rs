@@ -154,7 +154,7 @@ pub(super) async fn break_lease(call: Call) -> Result<Response> {
         call.app.stats.broke();
         call.log(&actor, &format!("broke {name} (token {token}, held by {})", holder.id));
         call.warn_if_unrecorded(
-            breaks::record(client, &actor.owner, &name, token, &holder.id, actor.note.text()).await,
+            breaks::record(client, &actor.owner, &name, &holder, actor.note.text()).await,
         );
         Ok(Json(Broken { name: name.to_string(), token: token.into(), holder: holder.id }))
     };

@@ -130,7 +130,7 @@ impl Call {
         let remote = self.peer.address.filter(|address| !address.is_loopback());
         Owner {
             host: remote.map_or_else(|| server.host.clone(), |address| address.to_string()),
-            user: self.caller.user().unwrap_or(&server.user).to_owned(),
+            user: self.caller.user().unwrap_or("anonymous").to_owned(),
             pid: server.pid,
             program: "http".to_owned(),
             tag: server.tag.clone(),

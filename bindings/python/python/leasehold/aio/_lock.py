@@ -172,7 +172,7 @@ class Lock(_ContextManager[_L]):
         return locked
 
 
-class OptionalLock(_ContextManager[_L | None]):
+class OptionalLock(_ContextManager[_L | None], _base.NeedsWith):
     """A context manager whose block runs with a lease or with `None`."""
 
     def __init__(

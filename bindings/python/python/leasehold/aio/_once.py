@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import inspect
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, ParamSpec, TypeVar
 
@@ -42,7 +43,9 @@ class Once:
             return run
         lease = JobLease(run.lease())
         try:
-            value = _base.check_result(await job(lease))
+            result = job(lease)
+            # A plain function has done its work by now, so it must be marked as done too.
+            value = _base.check_result(await result if inspect.isawaitable(result) else result)
         except BaseException as error:
             try:
                 await wait(run.end(False))
