@@ -1,7 +1,19 @@
 // Paths are relative to the repository's root, where `npm run lint` starts ESLint.
 
-const errors = (names) => Object.fromEntries(names.trim().split(/\s+/).map((name) => [name, "error"]));
-const globals = (names) => Object.fromEntries(names.trim().split(/\s+/).map((name) => [name, "readonly"]));
+const errors = (names) =>
+  Object.fromEntries(
+    names
+      .trim()
+      .split(/\s+/)
+      .map((name) => [name, "error"]),
+  );
+const globals = (names) =>
+  Object.fromEntries(
+    names
+      .trim()
+      .split(/\s+/)
+      .map((name) => [name, "readonly"]),
+  );
 const markupSinks = ["innerHTML", "outerHTML", "insertAdjacentHTML", "setHTMLUnsafe", "createContextualFragment"];
 
 export default [

@@ -5,7 +5,10 @@ const TIMEOUT_MS = 20_000;
 
 /** A failed request. The status is 0 if there was no answer. */
 export class ApiError extends Error {
-  /** @param {number} status @param {string} message */
+  /**
+   * @param {number} status
+   * @param {string} message
+   */
   constructor(status, message) {
     super(message);
     this.status = status;
@@ -14,7 +17,9 @@ export class ApiError extends Error {
 
 /**
  * Reads a setting, or writes it if there is a value. Browsers may deny access to storage.
- * @param {"localStorage" | "sessionStorage"} storage @param {string} key @param {string} [value]
+ * @param {"localStorage" | "sessionStorage"} storage
+ * @param {string} key
+ * @param {string} [value]
  */
 export function setting(storage, key, value) {
   try {
@@ -34,7 +39,12 @@ export function setToken(secret) {
   token = setting("sessionStorage", TOKEN_KEY, secret);
 }
 
-/** @param {string} method @param {string} path @param {object} [body] @returns {Promise<any>} */
+/**
+ * @param {string} method
+ * @param {string} path
+ * @param {object} [body]
+ * @returns {Promise<any>}
+ */
 export async function request(method, path, body) {
   const headers = new Headers(body ? { "Content-Type": "application/json" } : {});
   if (token) headers.set("Authorization", `Bearer ${token}`);

@@ -15,7 +15,10 @@ import { empty } from "./widgets.js";
 
 const root = /** @type {HTMLElement} */ (document.getElementById("app"));
 
-/** @param {string} page @param {string} name */
+/**
+ * @param {string} page
+ * @param {string} name
+ */
 function content(page, name) {
   const { overview, sample, tokenProblem } = feed;
   if (tokenProblem) return signInPage();
@@ -32,10 +35,16 @@ function content(page, name) {
 function render() {
   const { page, name } = route();
   const { stale, word } = freshness();
-  const title = [stale && word, name || (Object.hasOwn(PAGES, page) && PAGES[page]), "Leasehold"].filter(Boolean).join(" · ");
+  const title = [stale && word, name || (Object.hasOwn(PAGES, page) && PAGES[page]), "Leasehold"]
+    .filter(Boolean)
+    .join(" · ");
   if (document.title !== title) document.title = title;
   document.documentElement.dataset.theme = theme();
-  patch(root, [header(), h("main", { key: `${page}/${name}`, class: `${page}-page`, "data-stale": stale }, content(page, name)), footer()]);
+  patch(root, [
+    header(),
+    h("main", { key: `${page}/${name}`, class: `${page}-page`, "data-stale": stale }, content(page, name)),
+    footer(),
+  ]);
 }
 
 window.addEventListener("redraw", render);

@@ -15,22 +15,29 @@ export function problemsOf(lock) {
   return KINDS.filter((kind) => found.includes(kind));
 }
 
-/** Ranks a lock by its most urgent problem. @param {LockRow} lock */
+/**
+ * Ranks a lock by its most urgent problem.
+ * @param {LockRow} lock
+ */
 export function urgency(lock) {
   const [worst] = problemsOf(lock);
   return worst ? KINDS.length - KINDS.indexOf(worst) : 0;
 }
 
 export const troubled = memo((/** @type {LockRow[]} */ locks) =>
-  locks.filter(urgency).sort((a, b) => urgency(b) - urgency(a)));
+  locks.filter(urgency).sort((a, b) => urgency(b) - urgency(a)),
+);
 
-/** @param {LockRow} lock @param {string} kind */
+/**
+ * @param {LockRow} lock
+ * @param {string} kind
+ */
 function explain(lock, kind) {
   const [holder, run] = [lock.holders.find(isLate) ?? lock.holders[0], lastRun(lock)];
   if (kind === "overdue") {
-    const late = `Overdue by ${duration(elapsed() - (lock.overdue_in_ms ?? 0))} (limit ${exact(lock.overdue_limit_ms)})`;
+    const late = duration(elapsed() - (lock.overdue_in_ms ?? 0));
     const last = lock.last_ok && `last success ${duration(now() - parse(lock.last_ok.ended_at))} ago`;
-    return `${late}; ${last ?? "no success on record"}.`;
+    return `Overdue by ${late} (limit ${exact(lock.overdue_limit_ms)}); ${last ?? "no success on record"}.`;
   }
   if (kind === "suspect" && holder) {
     const silent = `${holder.host} has not renewed for ${duration(sinceRenewal(holder))}`;
@@ -45,7 +52,10 @@ function explain(lock, kind) {
   return `The last run failed on ${run.host} after ${exact(run.ms)} (${outcome(run)}).`;
 }
 
-/** @param {LockRow} lock @returns {Finding} */
+/**
+ * @param {LockRow} lock
+ * @returns {Finding}
+ */
 export function findingOf(lock) {
   const kinds = problemsOf(lock);
   const queue = waiting(lock) > 0 ? [`${count(waiting(lock), "client")} waiting.`] : [];
@@ -53,7 +63,11 @@ export function findingOf(lock) {
   return { name: lock.name, href: lockHref(lock.name), kind: kinds[0], text };
 }
 
-/** Returns the first findings, most urgent first, and how many there are. @param {LockRow[]} locks @param {number} limit */
+/**
+ * Returns the first findings, most urgent first, and how many there are.
+ * @param {LockRow[]} locks
+ * @param {number} limit
+ */
 export function findings(locks, limit) {
   const checks = (feed.doctor?.checks ?? []).filter((check) => check.health === "failed");
   const listed = new Set(troubled(locks).map((lock) => lock.name));

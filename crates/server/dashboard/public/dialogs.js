@@ -15,7 +15,9 @@ export const allows = (action) => feed.overview?.allow.includes(action) ?? false
 
 /**
  * Opens a dialog. Its content is fixed when it opens, so that it acts on what the user saw.
- * @param {string} title @param {Child} content @param {Action} [action] Returns a confirmation.
+ * @param {string} title
+ * @param {Child} content
+ * @param {Action} [action] Returns a confirmation.
  */
 function open(title, content, action) {
   const dialog = document.createElement("dialog");
@@ -25,7 +27,9 @@ function open(title, content, action) {
   const onsubmit = async (event) => {
     event.preventDefault();
     if (!action) return;
-    const fields = Object.fromEntries([...new FormData(event.target)].map(([name, value]) => [name, String(value).trim()]));
+    const fields = Object.fromEntries(
+      [...new FormData(event.target)].map(([name, value]) => [name, String(value).trim()]),
+    );
     if (fields.by) setting("localStorage", NAME_KEY, fields.by);
     draw(true, "");
     try {
@@ -40,22 +44,41 @@ function open(title, content, action) {
     void poll();
   };
   /** @type {(busy: boolean, error: string) => void} */
-  const draw = (busy, error) => patch(dialog, h("form", { onsubmit },
-    h("h2", { id: "dialog-title" }, title),
-    content,
-    error && h("p.notice.bad", { key: "error", role: "alert" }, error),
-    h("div.actions", null,
-      h("button", { type: "button", onclick: () => dialog.close() }, action ? "Cancel" : "Close"),
-      action && h("button", { class: action.danger ? "danger" : "primary", disabled: busy }, action.label))));
+  const draw = (busy, error) =>
+    patch(
+      dialog,
+      h(
+        "form",
+        { onsubmit },
+        h("h2", { id: "dialog-title" }, title),
+        content,
+        error && h("p.notice.bad", { key: "error", role: "alert" }, error),
+        h(
+          "div.actions",
+          null,
+          h("button", { type: "button", onclick: () => dialog.close() }, action ? "Cancel" : "Close"),
+          action && h("button", { class: action.danger ? "danger" : "primary", disabled: busy }, action.label),
+        ),
+      ),
+    );
   draw(false, "");
   document.body.append(dialog);
   dialog.showModal();
 }
 
-/** @param {string} label @param {Props} props @param {Child} [help] */
+/**
+ * @param {string} label
+ * @param {Props} props
+ * @param {Child} [help]
+ */
 function field(label, props, help) {
-  return h("label.field", null, h("span", null, label),
-    h("input", { required: true, pattern: ".*\\S.*", autocomplete: "off", ...props }), help);
+  return h(
+    "label.field",
+    null,
+    h("span", null, label),
+    h("input", { required: true, pattern: ".*\\S.*", autocomplete: "off", ...props }),
+    help,
+  );
 }
 
 function nameAndReason() {
@@ -67,22 +90,38 @@ function nameAndReason() {
 
 /** @param {LockRow} lock */
 export function breakDialog({ name, token, holders: [holder] }) {
-  const facts = [["Lock", name], ["Holder", holder.id], ["Held for", duration(heldFor(holder))], ["Token", token]];
-  open("Break this lease?", [
-    h("dl.facts", null, facts.map(([term, value]) => [h("dt", null, term), h("dd", null, value)])),
-    h("p.notice.warn", null,
-      !isLate(holder) && "This holder is not late with its renewal. ",
-      "Another client can start at once, while this one runs until its next renewal. ",
-      "If the holder has changed, nothing is broken."),
-    nameAndReason(),
-  ], {
-    label: "Break lease",
-    danger: true,
-    run: async ({ by, note }) => {
-      await request("POST", `v1/locks/${encodeURIComponent(name)}/break`, { token, by, note });
-      return `Broke the lease with token ${token} on ${name}.`;
+  const facts = [
+    ["Lock", name],
+    ["Holder", holder.id],
+    ["Held for", duration(heldFor(holder))],
+    ["Token", token],
+  ];
+  open(
+    "Break this lease?",
+    [
+      h(
+        "dl.facts",
+        null,
+        facts.map(([term, value]) => [h("dt", null, term), h("dd", null, value)]),
+      ),
+      h(
+        "p.notice.warn",
+        null,
+        !isLate(holder) && "This holder is not late with its renewal. ",
+        "Another client can start at once, while this one runs until its next renewal. ",
+        "If the holder has changed, nothing is broken.",
+      ),
+      nameAndReason(),
+    ],
+    {
+      label: "Break lease",
+      danger: true,
+      run: async ({ by, note }) => {
+        await request("POST", `v1/locks/${encodeURIComponent(name)}/break`, { token, by, note });
+        return `Broke the lease with token ${token} on ${name}.`;
+      },
     },
-  });
+  );
 }
 
 /** @param {string} initial */
@@ -94,34 +133,54 @@ export function pauseDialog(initial) {
   };
   /** @param {{target: HTMLInputElement}} event */
   const oninput = ({ target }) => target.nextElementSibling?.replaceChildren(reach(target.value.trim()));
-  open("Pause new runs", [
-    h("p.muted", null, "Current holders may finish. A pause stops the CLI and HTTP clients; ",
-      "programs that use a library directly ignore it."),
-    field("Name or pattern", { name: "pattern", value: initial, oninput }, h("small.muted", null, reach(initial))),
-    field("Duration", { name: "for", value: "1h" }, h("small.muted", null, "Such as 30m, 2h or 1d.")),
-    nameAndReason(),
-  ], {
-    label: "Pause",
-    run: async ({ pattern, ...body }) => {
-      await request("PUT", `v1/pauses/${encodeURIComponent(pattern)}`, body);
-      return `Paused ${pattern} for ${body.for}.`;
+  open(
+    "Pause new runs",
+    [
+      h(
+        "p.muted",
+        null,
+        "Current holders may finish. A pause stops the CLI and HTTP clients; ",
+        "programs that use a library directly ignore it.",
+      ),
+      field("Name or pattern", { name: "pattern", value: initial, oninput }, h("small.muted", null, reach(initial))),
+      field("Duration", { name: "for", value: "1h" }, h("small.muted", null, "Such as 30m, 2h or 1d.")),
+      nameAndReason(),
+    ],
+    {
+      label: "Pause",
+      run: async ({ pattern, ...body }) => {
+        await request("PUT", `v1/pauses/${encodeURIComponent(pattern)}`, body);
+        return `Paused ${pattern} for ${body.for}.`;
+      },
     },
-  });
+  );
 }
 
 /** @param {Pause} pause */
 export function resumeDialog({ pattern, by, note }) {
-  const facts = [["Pattern", pattern], ["Paused by", by], ["Reason", note || "None given"]];
-  open("End this pause?", [
-    h("dl.facts", null, facts.map(([term, value]) => [h("dt", null, term), h("dd", null, value)])),
-    h("p.muted", null, "Every lock that matches can be acquired again at once."),
-  ], {
-    label: "Resume",
-    run: async () => {
-      const answer = await request("DELETE", `v1/pauses/${encodeURIComponent(pattern)}`);
-      return answer.was_paused ? `Resumed ${pattern}.` : `The pause of ${pattern} had already ended.`;
+  const facts = [
+    ["Pattern", pattern],
+    ["Paused by", by],
+    ["Reason", note || "None given"],
+  ];
+  open(
+    "End this pause?",
+    [
+      h(
+        "dl.facts",
+        null,
+        facts.map(([term, value]) => [h("dt", null, term), h("dd", null, value)]),
+      ),
+      h("p.muted", null, "Every lock that matches can be acquired again at once."),
+    ],
+    {
+      label: "Resume",
+      run: async () => {
+        const answer = await request("DELETE", `v1/pauses/${encodeURIComponent(pattern)}`);
+        return answer.was_paused ? `Resumed ${pattern}.` : `The pause of ${pattern} had already ended.`;
+      },
     },
-  });
+  );
 }
 
 export function helpDialog() {
@@ -137,8 +196,18 @@ export function helpDialog() {
     [["?"], "This list"],
   ];
   open("Keyboard shortcuts", [
-    h("dl.facts", null, keys.map(([names, text]) =>
-      [h("dt", null, names.map((name) => h("kbd", null, name))), h("dd", null, text)])),
+    h(
+      "dl.facts",
+      null,
+      keys.map(([names, text]) => [
+        h(
+          "dt",
+          null,
+          names.map((name) => h("kbd", null, name)),
+        ),
+        h("dd", null, text),
+      ]),
+    ),
     h("p.muted", null, "Rows keep their order while you point at a table or move through it."),
   ]);
 }

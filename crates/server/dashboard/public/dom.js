@@ -19,14 +19,21 @@ export function h(selector, props, ...children) {
   return { tag, props: { ...props, class: className || null }, children: flatten(children) };
 }
 
-/** @param {Child} child @returns {(VNode | string)[]} */
+/**
+ * @param {Child} child
+ * @returns {(VNode | string)[]}
+ */
 function flatten(child) {
   if (Array.isArray(child)) return child.flatMap(flatten);
   if (child === null || child === undefined || child === false || child === "") return [];
   return [typeof child === "number" ? String(child) : child];
 }
 
-/** Makes the children of `parent` match `content`. @param {Element} parent @param {Child} content */
+/**
+ * Makes the children of `parent` match `content`.
+ * @param {Element} parent
+ * @param {Child} content
+ */
 export function patch(parent, content) {
   /** @type {Map<string, ChildNode[]>} */
   const unused = new Map();
@@ -49,14 +56,20 @@ function identity(child) {
   return typeof child === "string" ? "" : `${child.tag} ${child.props.key ?? ""}`;
 }
 
-/** @param {VNode | string} child @returns {ChildNode} */
+/**
+ * @param {VNode | string} child
+ * @returns {ChildNode}
+ */
 function create(child) {
   if (typeof child === "string") return document.createTextNode(child);
   if (SVG_TAGS.has(child.tag)) return document.createElementNS("http://www.w3.org/2000/svg", child.tag);
   return document.createElement(child.tag);
 }
 
-/** @param {ChildNode} node @param {VNode | string} child */
+/**
+ * @param {ChildNode} node
+ * @param {VNode | string} child
+ */
 function update(node, child) {
   if (typeof child === "string") {
     if (node.nodeValue !== child) node.nodeValue = child;
@@ -72,7 +85,11 @@ function update(node, child) {
   return node;
 }
 
-/** @param {HTMLElement} element @param {string} name @param {unknown} value */
+/**
+ * @param {HTMLElement} element
+ * @param {string} name
+ * @param {unknown} value
+ */
 function setProp(element, name, value) {
   if (name === "style") {
     element.style.cssText = "";
@@ -93,7 +110,10 @@ export function redraw() {
 
 let toastTimer = 0;
 
-/** Shows a confirmation for a few seconds. @param {string} text */
+/**
+ * Shows a confirmation for a few seconds.
+ * @param {string} text
+ */
 export function toast(text) {
   const element = /** @type {HTMLElement} */ (document.getElementById("toast"));
   element.textContent = text;

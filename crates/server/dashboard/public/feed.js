@@ -104,7 +104,10 @@ export async function readHistory() {
   redraw();
 }
 
-/** Drops the token and everything that was read with it. @param {"missing" | "rejected"} tokenProblem */
+/**
+ * Drops the token and everything that was read with it.
+ * @param {"missing" | "rejected"} tokenProblem
+ */
 function forget(tokenProblem) {
   setToken("");
   Object.assign(feed, initial(), { tokenProblem });

@@ -11,10 +11,16 @@ const pad = (value) => String(value).padStart(2, "0");
 /** @param {number} value */
 export const number = (value) => value.toLocaleString("en-US");
 
-/** @param {number} value @param {string} noun */
+/**
+ * @param {number} value
+ * @param {string} noun
+ */
 export const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
 
-/** Formats whole seconds with at most two units, such as `4m 10s`. @param {number | null} ms */
+/**
+ * Formats whole seconds with at most two units, such as `4m 10s`.
+ * @param {number | null} ms
+ */
 export function duration(ms) {
   if (ms === null || Number.isNaN(ms)) return NONE;
   const seconds = Math.max(0, Math.floor(ms / 1000));
@@ -26,13 +32,19 @@ export function duration(ms) {
   return pair(ms / DAY, "d", (ms % DAY) / HOUR, "h");
 }
 
-/** Formats a setting or a measurement: keeps fractions of a second, and drops a zero unit. @param {number | null} ms */
+/**
+ * Formats a setting or a measurement: keeps fractions of a second, and drops a zero unit.
+ * @param {number | null} ms
+ */
 export function exact(ms) {
   if (ms === null || ms >= 10_000) return duration(ms).replace(/ 00.$/, "");
   return ms < 1000 ? `${Number(ms.toFixed(ms < 10 ? 1 : 0))}ms` : `${Number((ms / 1000).toFixed(1))}s`;
 }
 
-/** Returns milliseconds since 1970, or NaN. @param {Time | null | undefined} time */
+/**
+ * Returns milliseconds since 1970, or NaN.
+ * @param {Time | null | undefined} time
+ */
 export const parse = (time) => Date.parse(time ?? "");
 
 /** @param {number} at */
@@ -44,13 +56,22 @@ export const date = (at) => (Number.isNaN(at) ? NONE : new Date(at).toISOString(
 /** @param {number} at */
 export const dateTime = (at) => (Number.isNaN(at) ? NONE : `${date(at)} ${clock(at)}`);
 
-/** Returns the host of a `host/pid/tag`. @param {string} id */
+/**
+ * Returns the host of a `host/pid/tag`.
+ * @param {string} id
+ */
 export const hostOf = (id) => id.split("/")[0];
 
-/** Quotes a word for a POSIX shell. @param {string} word */
+/**
+ * Quotes a word for a POSIX shell.
+ * @param {string} word
+ */
 export const quote = (word) => (/^[\w:.,@/+=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
 
-/** Describes how a run ended. @param {RecentRun} run */
+/**
+ * Describes how a run ended.
+ * @param {RecentRun} run
+ */
 export function outcome(run) {
   return run.outcome === "failed" && run.exit_code ? `exit ${run.exit_code}` : run.outcome.replaceAll("_", " ");
 }

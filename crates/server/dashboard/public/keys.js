@@ -16,16 +16,22 @@ function focusRow(row) {
   redraw();
 }
 
-/** @param {HTMLElement} target @param {number} step */
+/**
+ * @param {HTMLElement} target
+ * @param {number} step
+ */
 function move(target, step) {
-  const rows = rowsIn(target.id === "filter" ? target.closest(".card") ?? document : document);
+  const rows = rowsIn(target.id === "filter" ? (target.closest(".card") ?? document) : document);
   const index = rows.findIndex((row) => row.contains(target));
   const next = rows[index < 0 ? 0 : index + step];
   focusRow(next);
   return next !== undefined;
 }
 
-/** @param {HTMLElement} target @param {boolean} toEnd */
+/**
+ * @param {HTMLElement} target
+ * @param {boolean} toEnd
+ */
 function jump(target, toEnd) {
   const scroller = target.closest(".scroller");
   if (!scroller) return false;
@@ -42,7 +48,11 @@ function escape(target) {
   else target.blur();
 }
 
-/** Returns whether the key was used. @param {string} key @param {HTMLElement} target */
+/**
+ * Returns whether the key was used.
+ * @param {string} key
+ * @param {HTMLElement} target
+ */
 function handle(key, target) {
   if (target.matches("input") && !(target.id === "filter" && ["ArrowDown", "Escape"].includes(key))) return false;
   if (key === "ArrowDown" || key === "j") return move(target, 1);
@@ -68,6 +78,7 @@ function focusFilter() {
 
 /** @param {KeyboardEvent} event */
 export function onKey(event) {
-  if (event.ctrlKey || event.metaKey || event.altKey || event.isComposing || document.querySelector("dialog[open]")) return;
+  if (event.ctrlKey || event.metaKey || event.altKey || event.isComposing || document.querySelector("dialog[open]"))
+    return;
   if (event.target instanceof HTMLElement && handle(event.key, event.target)) event.preventDefault();
 }

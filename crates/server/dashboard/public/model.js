@@ -5,8 +5,10 @@ import { parse } from "./format.js";
 
 /**
  * Remembers the last result, because pages render far more often than a sample changes.
- * @template {unknown[]} Args @template Result
- * @param {(...args: Args) => Result} compute @returns {(...args: Args) => Result}
+ * @template {unknown[]} Args
+ * @template Result
+ * @param {(...args: Args) => Result} compute
+ * @returns {(...args: Args) => Result}
  */
 export function memo(compute) {
   /** @type {{args: Args, result: Result} | undefined} */
@@ -17,7 +19,11 @@ export function memo(compute) {
   };
 }
 
-/** @template Item @param {Item[]} items @param {(item: Item) => string} keyOf */
+/**
+ * @template Item
+ * @param {Item[]} items
+ * @param {(item: Item) => string} keyOf
+ */
 export function groupBy(items, keyOf) {
   /** @type {Map<string, Item[]>} */
   const groups = new Map();
@@ -28,13 +34,21 @@ export function groupBy(items, keyOf) {
   return groups;
 }
 
-/** @template Item @param {Item[]} items @param {(item: Item) => number} valueOf */
+/**
+ * @template Item
+ * @param {Item[]} items
+ * @param {(item: Item) => number} valueOf
+ */
 export const sum = (items, valueOf) => items.reduce((total, item) => total + valueOf(item), 0);
 
 /** Orders names so that `web-2` comes before `web-10`. */
 export const compareNames = new Intl.Collator("en", { numeric: true }).compare;
 
-/** Whether the whole text matches a pattern with `*` and `?`. @param {string} pattern @param {string} text */
+/**
+ * Whether the whole text matches a pattern with `*` and `?`.
+ * @param {string} pattern
+ * @param {string} text
+ */
 export function glob(pattern, text) {
   let [p, t, star, resume] = [0, 0, -1, 0];
   while (t < text.length) {
@@ -46,7 +60,10 @@ export function glob(pattern, text) {
   return /^\**$/.test(pattern.slice(p));
 }
 
-/** Returns a test that each word of the query is in, or as a pattern matches, some text. @param {string} query */
+/**
+ * Returns a test that each word of the query is in, or as a pattern matches, some text.
+ * @param {string} query
+ */
 export function matcher(query) {
   const words = query.toLowerCase().split(/\s+/).filter(Boolean);
   /** @type {(word: string, text: string) => boolean} */
@@ -55,7 +72,10 @@ export function matcher(query) {
     words.every((word) => texts.some((text) => text && matches(word, text.toLowerCase())));
 }
 
-/** Returns the texts that a filter searches. @param {LockRow} lock */
+/**
+ * Returns the texts that a filter searches.
+ * @param {LockRow} lock
+ */
 export const searchable = (lock) => [
   lock.name,
   lock.state,
@@ -64,17 +84,40 @@ export const searchable = (lock) => [
   ...lock.waiters.map((waiter) => waiter.host),
 ];
 
-/** Returns a lock that the sample does not have. @param {string} name @returns {LockRow} */
+/**
+ * Returns a lock that the sample does not have.
+ * @param {string} name
+ * @returns {LockRow}
+ */
 export function freeLock(name) {
   const paused = feed.overview?.pauses.find((pause) => glob(pause.pattern, name)) ?? null;
   return {
-    name, kind: null, state: paused ? "paused" : "free", reserved: false, token: null, holders: [], waiters: [],
-    once: null, last_ok: null, skips_since_ok: null, is_job: false, overdue_limit_ms: null, overdue_in_ms: null,
-    usual_ms: null, slow: false, cooldown_ms: null, paused, recent: [], queued_here: 0,
+    name,
+    kind: null,
+    state: paused ? "paused" : "free",
+    reserved: false,
+    token: null,
+    holders: [],
+    waiters: [],
+    once: null,
+    last_ok: null,
+    skips_since_ok: null,
+    is_job: false,
+    overdue_limit_ms: null,
+    overdue_in_ms: null,
+    usual_ms: null,
+    slow: false,
+    cooldown_ms: null,
+    paused,
+    recent: [],
+    queued_here: 0,
   };
 }
 
-/** Returns the name up to its first separator, as a pattern. @param {string} name */
+/**
+ * Returns the name up to its first separator, as a pattern.
+ * @param {string} name
+ */
 export const prefixOf = (name) => name.replace(/([:/.]).*/, "$1*");
 
 /** @param {LockRow} lock */
@@ -83,7 +126,10 @@ export const isHeld = (lock) => lock.holders.length > 0 && lock.state !== "expir
 /** @param {LockRow} lock */
 export const isOverdue = (lock) => (lock.overdue_in_ms ?? 0) < 0;
 
-/** Counts the store's queue, and the requests behind it in this server. @param {LockRow} lock */
+/**
+ * Counts the store's queue, and the requests behind it in this server.
+ * @param {LockRow} lock
+ */
 export const waiting = (lock) => lock.waiters.length + lock.queued_here;
 
 /** @param {Waiter} waiter */
@@ -95,7 +141,10 @@ export const lastRun = (lock) => lock.recent.find((run) => run.outcome !== "runn
 /** @param {{outcome: string} | undefined} run */
 export const isFailure = (run) => ["failed", "at_most", "lost", "not_started"].includes(run?.outcome ?? "");
 
-/** Whether more than half of the lease had passed without a renewal. @param {Holder} holder */
+/**
+ * Whether more than half of the lease had passed without a renewal.
+ * @param {Holder} holder
+ */
 export const isLate = ({ left_ms, ttl_ms }) => left_ms !== null && ttl_ms !== null && left_ms < ttl_ms / 2;
 
 /**
@@ -109,10 +158,16 @@ export function leaseLeft(holder) {
   return Math.max(floor, holder.left_ms - elapsed());
 }
 
-/** Returns the time since the last renewal that the sample saw. @param {Holder} holder */
+/**
+ * Returns the time since the last renewal that the sample saw.
+ * @param {Holder} holder
+ */
 export const sinceRenewal = ({ left_ms, ttl_ms }) => (ttl_ms ?? NaN) - (left_ms ?? NaN) + elapsed();
 
-/** Returns the age of a lease, by the store's clock if possible. @param {Holder} holder */
+/**
+ * Returns the age of a lease, by the store's clock if possible.
+ * @param {Holder} holder
+ */
 export function heldFor({ acquired_at, expires_at, left_ms }) {
   return (left_ms ? parse(expires_at) - left_ms + elapsed() : shownAt()) - parse(acquired_at);
 }

@@ -8,8 +8,17 @@ import { param } from "./route.js";
 import { table } from "./table.js";
 import { badge, card, choices, clipped, command, empty, filterBox, lockLink, noMatch, pageHeader } from "./widgets.js";
 
-/** What an event's duration measures. @type {Record<string, string>} */
-const DURATIONS = { acquired: "was free for", held: "held for", lost: "held for", released: "held for", suspect: "no renewal for" };
+/**
+ * What an event's duration measures.
+ * @type {Record<string, string>}
+ */
+const DURATIONS = {
+  acquired: "was free for",
+  held: "held for",
+  lost: "held for",
+  released: "held for",
+  suspect: "no renewal for",
+};
 
 /** @type {Record<string, (event: LockEvent) => boolean>} */
 const KINDS = {
@@ -23,7 +32,9 @@ const failed = ({ event, outcome }) => event === "released" && isFailure({ outco
 
 /** @param {LockEvent} event */
 function details({ event, ms, note, outcome }) {
-  return [ms !== null && DURATIONS[event] && `${DURATIONS[event]} ${exact(ms)}`, note ?? outcome].filter(Boolean).join(" · ");
+  return [ms !== null && DURATIONS[event] && `${DURATIONS[event]} ${exact(ms)}`, note ?? outcome]
+    .filter(Boolean)
+    .join(" · ");
 }
 
 /** @param {number} at */
@@ -31,17 +42,26 @@ const timeCell = (at) => h("time", { title: dateTime(at) }, now() - at < DAY ? c
 
 /** @param {LockEvent} event */
 function subject({ name }) {
-  return name.includes("*") ? h("a.name", { href: `#/locks?${new URLSearchParams({ show: "all", q: name })}` }, name) : lockLink(name);
+  return name.includes("*")
+    ? h("a.name", { href: `#/locks?${new URLSearchParams({ show: "all", q: name })}` }, name)
+    : lockLink(name);
 }
 
-/** @param {LockEvent[]} events Oldest first. @param {Child} ifEmpty */
+/**
+ * @param {LockEvent[]} events Oldest first.
+ * @param {Child} ifEmpty
+ */
 export function eventTable(events, ifEmpty, withLock = true) {
   /** @type {(Column<LockEvent> | false)[]} */
   const columns = [
     { title: "Time (UTC)", class: "w-clock", cell: (event) => timeCell(parse(event.at)) },
     { title: "Event", class: "w-state", cell: (event) => badge(failed(event) ? "failed" : event.event) },
     withLock && { title: "Lock", class: "w-name", cell: subject },
-    { title: "Client", class: withLock ? "w-host from-small" : "w-host", cell: ({ by }) => h("span", { title: by }, hostOf(by)) },
+    {
+      title: "Client",
+      class: withLock ? "w-host from-small" : "w-host",
+      cell: ({ by }) => h("span", { title: by }, hostOf(by)),
+    },
     { title: "Token", class: "w-token right from-large", cell: ({ token }) => h("code", null, token) },
     { title: "Details", class: "from-medium", cell: (event) => clipped(details(event)) },
   ];
@@ -58,7 +78,12 @@ export function eventTable(events, ifEmpty, withLock = true) {
 /** @param {LockEvent[]} events */
 function download(events) {
   const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob(events.map((event) => `${JSON.stringify(event)}\n`), { type: "application/x-ndjson" }));
+  link.href = URL.createObjectURL(
+    new Blob(
+      events.map((event) => `${JSON.stringify(event)}\n`),
+      { type: "application/x-ndjson" },
+    ),
+  );
   link.download = "leasehold-events.ndjson";
   link.click();
   URL.revokeObjectURL(link.href);
@@ -67,15 +92,30 @@ function download(events) {
 /** @param {Overview} overview */
 export function eventsPage({ events }) {
   const [matches, kind] = [matcher(param("q")), param("kind")];
-  const shown = events.filter((event) => (!Object.hasOwn(KINDS, kind) || KINDS[kind](event))
-    && matches([event.name, event.by, event.event, details(event), dateTime(parse(event.at)), event.token?.toString()]));
+  const shown = events.filter(
+    (event) =>
+      (!Object.hasOwn(KINDS, kind) || KINDS[kind](event)) &&
+      matches([event.name, event.by, event.event, details(event), dateTime(parse(event.at)), event.token?.toString()]),
+  );
   return [
-    pageHeader("Events", "The newest 300 events that this server handled, or sampled while it had a viewer or a scrape.",
-      h("button", { disabled: shown.length === 0, onclick: () => download(shown) }, "Export NDJSON")),
-    card("Recent events", [
-      h("span.count.idle", null, number(shown.length)),
-      choices("kind", "Kind", [["", "All"], ["problems", "Problems"], ["skips", "Skips"], ["admin", "Breaks and pauses"]]),
-      filterBox("Lock, host, event or time"),
-    ], eventTable(shown, events.length > 0 ? noMatch() : empty("No events yet", h("div", null, command("watch", "*"))))),
+    pageHeader(
+      "Events",
+      "The newest 300 events that this server handled, or sampled while it had a viewer or a scrape.",
+      h("button", { disabled: shown.length === 0, onclick: () => download(shown) }, "Export NDJSON"),
+    ),
+    card(
+      "Recent events",
+      [
+        h("span.count.idle", null, number(shown.length)),
+        choices("kind", "Kind", [
+          ["", "All"],
+          ["problems", "Problems"],
+          ["skips", "Skips"],
+          ["admin", "Breaks and pauses"],
+        ]),
+        filterBox("Lock, host, event or time"),
+      ],
+      eventTable(shown, events.length > 0 ? noMatch() : empty("No events yet", h("div", null, command("watch", "*")))),
+    ),
   ];
 }

@@ -10,9 +10,14 @@ import { hostHref, param } from "./route.js";
 import { table } from "./table.js";
 import { badge, card, clipped, empty, filterBox, leaseBar, lockLink, muted, noMatch, pageHeader } from "./widgets.js";
 
-/** @typedef {{name: string, holds: {lock: LockRow, holder: Holder}[], waits: {lock: LockRow, waiter: Waiter}[]}} Host */
+/**
+ * @typedef {{name: string, holds: {lock: LockRow, holder: Holder}[], waits: {lock: LockRow, waiter: Waiter}[]}} Host
+ */
 
-/** @param {string} name @returns {Host} */
+/**
+ * @param {string} name
+ * @returns {Host}
+ */
 const idleHost = (name) => ({ name, holds: [], waits: [] });
 
 const hostsOf = memo((/** @type {LockRow[]} */ locks) => {
@@ -38,46 +43,106 @@ function rebootBadge({ holds, waits }) {
   return freshness().word === "Live" ? badge("ok", "yes") : badge("unknown");
 }
 
-/** @param {LockRow[]} locks @param {Overview} overview */
+/**
+ * @param {LockRow[]} locks
+ * @param {Overview} overview
+ */
 export function hostsPage(locks, overview) {
   const [hosts, matches] = [hostsOf(locks), matcher(param("q"))];
   const losses = overview.events.filter(({ event }) => event === "lost").map(({ by }) => hostOf(by));
   /** @type {(total: number, tone?: Tone) => Child} */
-  const figure = (total, tone) => (total > 0 ? h("strong", { class: tone && `${tone} toned` }, number(total)) : muted());
+  const figure = (total, tone) =>
+    total > 0 ? h("strong", { class: tone && `${tone} toned` }, number(total)) : muted();
   return [
     pageHeader("Hosts", "What each host holds and waits for in this store and namespace."),
-    card("All hosts", [h("span.count.idle", null, number(hosts.length)), filterBox("Host name")], table({
-      label: "Hosts",
-      rows: hosts.filter((host) => matches([host.name])),
-      key: (host) => host.name,
-      gone: (host) => idleHost(host.name),
-      columns: [
-        { title: "Host", class: "w-name", cell: ({ name }) => h("a.name", { href: hostHref(name), title: name }, name) },
-        { title: "Safe to reboot", class: "w-host", cell: rebootBadge },
-        { title: "Holds", class: "w-count right", cell: (host) => figure(host.holds.length) },
-        { title: "Waits", class: "w-count right from-small", cell: (host) => figure(host.waits.length) },
-        { title: "Late", class: "w-count right from-small", cell: (host) => figure(host.holds.filter(({ holder }) => isLate(holder)).length, "warn") },
-        { title: "Lost", class: "w-count right from-medium", cell: (host) => figure(losses.filter((name) => name === host.name).length, "bad") },
-        { title: "Locks held", class: "from-medium", cell: (host) => clipped(host.holds.slice(0, 20).map(({ lock }) => lock.name).join(", ")) },
-      ],
-      empty: hosts.length > 0 ? noMatch() : empty("No hosts yet", muted("A host appears when it holds a lock, waits for one, or has run a job.")),
-    })),
+    card(
+      "All hosts",
+      [h("span.count.idle", null, number(hosts.length)), filterBox("Host name")],
+      table({
+        label: "Hosts",
+        rows: hosts.filter((host) => matches([host.name])),
+        key: (host) => host.name,
+        gone: (host) => idleHost(host.name),
+        columns: [
+          {
+            title: "Host",
+            class: "w-name",
+            cell: ({ name }) => h("a.name", { href: hostHref(name), title: name }, name),
+          },
+          { title: "Safe to reboot", class: "w-host", cell: rebootBadge },
+          { title: "Holds", class: "w-count right", cell: (host) => figure(host.holds.length) },
+          { title: "Waits", class: "w-count right from-small", cell: (host) => figure(host.waits.length) },
+          {
+            title: "Late",
+            class: "w-count right from-small",
+            cell: (host) => figure(host.holds.filter(({ holder }) => isLate(holder)).length, "warn"),
+          },
+          {
+            title: "Lost",
+            class: "w-count right from-medium",
+            cell: (host) => figure(losses.filter((name) => name === host.name).length, "bad"),
+          },
+          {
+            title: "Locks held",
+            class: "from-medium",
+            cell: (host) =>
+              clipped(
+                host.holds
+                  .slice(0, 20)
+                  .map(({ lock }) => lock.name)
+                  .join(", "),
+              ),
+          },
+        ],
+        empty:
+          hosts.length > 0
+            ? noMatch()
+            : empty("No hosts yet", muted("A host appears when it holds a lock, waits for one, or has run a job.")),
+      }),
+    ),
   ];
 }
 
-/** @param {Host} host @param {boolean} known */
+/**
+ * @param {Host} host
+ * @param {boolean} known
+ */
 function verdict({ holds, waits }, known) {
   if (holds.length + waits.length > 0) {
-    return h("p.notice.warn", null, icon("alert"), h("span", null, h("strong", null, "Not safe to reboot. "),
-      `This host holds ${count(holds.length, "lease")} and waits for ${count(waits.length, "lock")}.`));
+    return h(
+      "p.notice.warn",
+      null,
+      icon("alert"),
+      h(
+        "span",
+        null,
+        h("strong", null, "Not safe to reboot. "),
+        `This host holds ${count(holds.length, "lease")} and waits for ${count(waits.length, "lock")}.`,
+      ),
+    );
   }
-  if (!known) return h("p.notice.idle", null, icon("help"), "No lock or recent run names this host. Check the spelling.");
-  if (freshness().word !== "Live") return h("p.notice.idle", null, icon("help"), "This host held nothing in the last sample.");
-  return h("p.notice.good", null, icon("check"), h("span", null, h("strong", null, "Safe to reboot. "),
-    "This host holds and waits for none of the locks that you can see here."));
+  if (!known)
+    return h("p.notice.idle", null, icon("help"), "No lock or recent run names this host. Check the spelling.");
+  if (freshness().word !== "Live")
+    return h("p.notice.idle", null, icon("help"), "This host held nothing in the last sample.");
+  return h(
+    "p.notice.good",
+    null,
+    icon("check"),
+    h(
+      "span",
+      null,
+      h("strong", null, "Safe to reboot. "),
+      "This host holds and waits for none of the locks that you can see here.",
+    ),
+  );
 }
 
-/** @param {string} name @param {LockRow[]} locks @param {Overview} overview */
+/**
+ * @param {string} name
+ * @param {LockRow[]} locks
+ * @param {Overview} overview
+ */
 export function hostPage(name, locks, overview) {
   const found = hostsOf(locks).find((host) => host.name === name);
   const host = found ?? idleHost(name);
@@ -85,31 +150,44 @@ export function hostPage(name, locks, overview) {
   return [
     pageHeader(h("span.name", null, name), h("a", { href: "#/hosts" }, "All hosts")),
     verdict(host, found !== undefined || events.length > 0),
-    card("Holds", null, table({
-      label: "Holds",
-      rows: host.holds,
-      key: ({ lock, holder }) => `${holder.id} ${lock.name}`,
-      columns: [
-        { title: "Lock", class: "", cell: ({ lock }) => lockLink(lock.name) },
-        { title: "State", class: "w-state", cell: ({ holder }) => badge(isLate(holder) ? "suspect" : "held") },
-        { title: "Held for", class: "w-time right from-small", cell: ({ holder }) => duration(heldFor(holder)) },
-        { title: "Lease left", class: "w-lease", cell: ({ holder }) => leaseBar(holder) },
-        { title: "Process", class: "from-medium", cell: ({ holder }) => clipped([holder.user, holder.command, holder.pid].filter(Boolean).join(" · ")) },
-        { title: "Note", class: "from-medium", cell: ({ holder }) => clipped(holder.note) },
-      ],
-      empty: empty("No leases"),
-    })),
-    host.waits.length > 0 && card("Waits for", null, table({
-      label: "Waits for",
-      rows: host.waits,
-      key: ({ lock, waiter }) => `${waiter.id} ${lock.name}`,
-      columns: [
-        { title: "Lock", class: "", cell: ({ lock }) => lockLink(lock.name) },
-        { title: "Position", class: "w-count right", cell: ({ waiter }) => waiter.position },
-        { title: "Waiting for", class: "w-ago right", cell: ({ waiter }) => duration(waitedFor(waiter)) },
-      ],
-      empty: null,
-    })),
+    card(
+      "Holds",
+      null,
+      table({
+        label: "Holds",
+        rows: host.holds,
+        key: ({ lock, holder }) => `${holder.id} ${lock.name}`,
+        columns: [
+          { title: "Lock", class: "", cell: ({ lock }) => lockLink(lock.name) },
+          { title: "State", class: "w-state", cell: ({ holder }) => badge(isLate(holder) ? "suspect" : "held") },
+          { title: "Held for", class: "w-time right from-small", cell: ({ holder }) => duration(heldFor(holder)) },
+          { title: "Lease left", class: "w-lease", cell: ({ holder }) => leaseBar(holder) },
+          {
+            title: "Process",
+            class: "from-medium",
+            cell: ({ holder }) => clipped([holder.user, holder.command, holder.pid].filter(Boolean).join(" · ")),
+          },
+          { title: "Note", class: "from-medium", cell: ({ holder }) => clipped(holder.note) },
+        ],
+        empty: empty("No leases"),
+      }),
+    ),
+    host.waits.length > 0 &&
+      card(
+        "Waits for",
+        null,
+        table({
+          label: "Waits for",
+          rows: host.waits,
+          key: ({ lock, waiter }) => `${waiter.id} ${lock.name}`,
+          columns: [
+            { title: "Lock", class: "", cell: ({ lock }) => lockLink(lock.name) },
+            { title: "Position", class: "w-count right", cell: ({ waiter }) => waiter.position },
+            { title: "Waiting for", class: "w-ago right", cell: ({ waiter }) => duration(waitedFor(waiter)) },
+          ],
+          empty: null,
+        }),
+      ),
     card("Events", muted("seen by this server"), eventTable(events, empty("No recent events"))),
   ];
 }

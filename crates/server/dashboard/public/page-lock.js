@@ -11,7 +11,19 @@ import { eventTable } from "./page-events.js";
 import { overlapNotice, runCards } from "./runs.js";
 import { table } from "./table.js";
 import {
-  ago, card, command, copyButton, empty, hostLink, leaseBar, muted, pageHeader, pauseEnd, stat, stateBadge, toneOf,
+  ago,
+  card,
+  command,
+  copyButton,
+  empty,
+  hostLink,
+  leaseBar,
+  muted,
+  pageHeader,
+  pauseEnd,
+  stat,
+  stateBadge,
+  toneOf,
 } from "./widgets.js";
 
 const KINDS = { mutex: "Exclusive lock", rwlock: "Read-write lock", semaphore: "Semaphore" };
@@ -24,11 +36,17 @@ function actions(lock) {
   }
   const { paused } = lock;
   return [
-    allows("pause") && (paused
-      ? h("button", { key: "pause", onclick: () => resumeDialog(paused) }, icon("play"), "Resume…")
-      : h("button", { key: "pause", onclick: () => pauseDialog(lock.name) }, icon("pause"), "Pause…")),
-    allows("break") && h("button.bad.toned", { disabled: lock.token === null, onclick: () => breakDialog(lock) },
-      icon("unlock"), "Break…"),
+    allows("pause") &&
+      (paused
+        ? h("button", { key: "pause", onclick: () => resumeDialog(paused) }, icon("play"), "Resume…")
+        : h("button", { key: "pause", onclick: () => pauseDialog(lock.name) }, icon("pause"), "Pause…")),
+    allows("break") &&
+      h(
+        "button.bad.toned",
+        { disabled: lock.token === null, onclick: () => breakDialog(lock) },
+        icon("unlock"),
+        "Break…",
+      ),
   ];
 }
 
@@ -38,9 +56,21 @@ function notices(lock) {
   const { paused } = lock;
   return [
     overlapNotice(lock),
-    finding && h("p.notice", { key: "finding", class: toneOf(finding.kind) }, icon("alert"), h("span", null, finding.text)),
-    paused && h("p.notice.pause", { key: "pause" }, icon("pause"), h("span", null,
-      h("strong", null, `${paused.pattern} is paused`), ` by ${paused.by}; the pause ${pauseEnd(paused)}. `, paused.note)),
+    finding &&
+      h("p.notice", { key: "finding", class: toneOf(finding.kind) }, icon("alert"), h("span", null, finding.text)),
+    paused &&
+      h(
+        "p.notice.pause",
+        { key: "pause" },
+        icon("pause"),
+        h(
+          "span",
+          null,
+          h("strong", null, `${paused.pattern} is paused`),
+          ` by ${paused.by}; the pause ${pauseEnd(paused)}. `,
+          paused.note,
+        ),
+      ),
   ];
 }
 
@@ -48,16 +78,27 @@ function notices(lock) {
 function stats(lock) {
   const { last_ok: last, once, overdue_in_ms: due } = lock;
   if (!lock.is_job && lock.recent.length === 0 && !last) return null;
-  return h("dl.stats", null,
+  return h(
+    "dl.stats",
+    null,
     stat("Last success", last ? ago(last.ended_at) : "Never", last && `on ${last.host}, took ${exact(last.ms)}`),
     stat("Usual duration", exact(lock.usual_ms), "median of recent successes"),
     stat("Skips", lock.skips_since_ok === null ? NONE : number(lock.skips_since_ok), "since the last success"),
     once && stat(`Once: ${once.period}`, once.done ? "Done" : "Not done", once.slot),
-    due !== null && stat(isOverdue(lock) ? "Overdue by" : "Overdue in", duration(isOverdue(lock) ? elapsed() - due : due - elapsed()),
-      `limit ${exact(lock.overdue_limit_ms)}`, isOverdue(lock) && "bad"));
+    due !== null &&
+      stat(
+        isOverdue(lock) ? "Overdue by" : "Overdue in",
+        duration(isOverdue(lock) ? elapsed() - due : due - elapsed()),
+        `limit ${exact(lock.overdue_limit_ms)}`,
+        isOverdue(lock) && "bad",
+      ),
+  );
 }
 
-/** @param {Holder} holder @param {number | null} token */
+/**
+ * @param {Holder} holder
+ * @param {number | null} token
+ */
 function holderFacts(holder, token) {
   const process = [holder.user, holder.command, holder.pid && `pid ${holder.pid}`].filter(Boolean).join(" · ");
   const renewals = holder.renewals ? ` · ${count(holder.renewals, "renewal")}` : "";
@@ -66,25 +107,45 @@ function holderFacts(holder, token) {
     ["Host", [hostLink(holder.host), process && muted(` · ${process}`)]],
     ["Held for", duration(heldFor(holder))],
     ["Lease left", [leaseBar(holder), holder.ttl_ms !== null && muted(` of ${exact(holder.ttl_ms)}`)]],
-    ["Last heard from", holder.ttl_ms !== null && Boolean(holder.left_ms) && [`${duration(sinceRenewal(holder))} ago`, muted(renewals)]],
+    [
+      "Last heard from",
+      holder.ttl_ms !== null && Boolean(holder.left_ms) && [`${duration(sinceRenewal(holder))} ago`, muted(renewals)],
+    ],
     ["Fencing token", token !== null && [h("code", null, token), copyButton(String(token))]],
     ["Note", holder.note],
   ];
-  return h("dl.facts", { key: holder.id }, facts.map(([term, value]) => value && [h("dt", null, term), h("dd", null, value)]));
+  return h(
+    "dl.facts",
+    { key: holder.id },
+    facts.map(([term, value]) => value && [h("dt", null, term), h("dd", null, value)]),
+  );
 }
 
 /** @param {LockRow} lock */
 function holdersCard({ holders, token, cooldown_ms: cooldown }) {
   const shown = holders.length > MAX_HOLDERS ? `first ${MAX_HOLDERS} of ${number(holders.length)}` : holders.length;
-  return card(holders.length > 1 ? "Holders" : "Holder", holders.length > 1 && muted(shown), holders.length === 0
-    ? empty("Nobody holds this lock", cooldown ? muted(`Its cooldown ends in ${duration(cooldown - elapsed())}.`) : null)
-    : h("div.scroller", null, holders.slice(0, MAX_HOLDERS).map((holder, index) => holderFacts(holder, index ? null : token))));
+  return card(
+    holders.length > 1 ? "Holders" : "Holder",
+    holders.length > 1 && muted(shown),
+    holders.length === 0
+      ? empty(
+          "Nobody holds this lock",
+          cooldown ? muted(`Its cooldown ends in ${duration(cooldown - elapsed())}.`) : null,
+        )
+      : h(
+          "div.scroller",
+          null,
+          holders.slice(0, MAX_HOLDERS).map((holder, index) => holderFacts(holder, index ? null : token)),
+        ),
+  );
 }
 
 /** @param {LockRow} lock */
 function queueCard(lock) {
   const unlisted = lock.queued_here;
-  return card("Queue", waiting(lock) > 0 && muted(`${number(waiting(lock))} waiting`),
+  return card(
+    "Queue",
+    waiting(lock) > 0 && muted(`${number(waiting(lock))} waiting`),
     table({
       label: "Queue",
       rows: lock.waiters,
@@ -96,26 +157,44 @@ function queueCard(lock) {
       ],
       empty: unlisted === 0 && empty("Nobody is waiting"),
     }),
-    unlisted > 0 && h("p.body.muted", null, `${count(unlisted, "request")} waiting in this server, outside the store's queue.`));
+    unlisted > 0 &&
+      h("p.body.muted", null, `${count(unlisted, "request")} waiting in this server, outside the store's queue.`),
+  );
 }
 
-/** @param {string} name @param {LockRow[]} locks @param {Overview} overview */
+/**
+ * @param {string} name
+ * @param {LockRow[]} locks
+ * @param {Overview} overview
+ */
 export function lockPage(name, locks, overview) {
   const lock = byName(locks).get(name) ?? freeLock(name);
   const events = overview.events.filter((event) =>
-    (["paused", "resumed"].includes(event.event) ? glob(event.name, name) : event.name === name));
+    ["paused", "resumed"].includes(event.event) ? glob(event.name, name) : event.name === name,
+  );
   const raw = /^[a-z\d]([\w:.-]*[a-z\d])?$/i.test(name) ? [] : ["--raw-name"];
   const kind = [lock.kind && KINDS[lock.kind], lock.is_job && "Job"].filter(Boolean).join(" · ");
   return [
-    pageHeader([h("span.name", null, name), stateBadge(lock)], [h("a", { href: "#/locks" }, "All locks"), kind && ` · ${kind}`], actions(lock)),
+    pageHeader(
+      [h("span.name", null, name), stateBadge(lock)],
+      [h("a", { href: "#/locks" }, "All locks"), kind && ` · ${kind}`],
+      actions(lock),
+    ),
     notices(lock),
     stats(lock),
     h("div.columns.even", null, holdersCard(lock), queueCard(lock)),
     runCards(lock),
     card("Events", muted("seen by this server"), eventTable(events, empty("No recent events"), false)),
-    card("In a terminal", muted("with the same --store as this server"), h("div.body.stack", null,
-      command(...raw, "status", name),
-      command(...raw, "history", name),
-      lock.token !== null && command(...raw, "break", name, "--token", String(lock.token)))),
+    card(
+      "In a terminal",
+      muted("with the same --store as this server"),
+      h(
+        "div.body.stack",
+        null,
+        command(...raw, "status", name),
+        command(...raw, "history", name),
+        lock.token !== null && command(...raw, "break", name, "--token", String(lock.token)),
+      ),
+    ),
   ];
 }

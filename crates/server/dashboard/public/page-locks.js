@@ -7,15 +7,43 @@ import { elapsed, freshness } from "./feed.js";
 import { count, duration, number } from "./format.js";
 import { icon } from "./icons.js";
 import {
-  byName, compareNames, freeLock, groupBy, heldFor, isHeld, isLate, isOverdue, matcher, memo, prefixOf, searchable,
-  sum, waitedFor, waiting,
+  byName,
+  compareNames,
+  freeLock,
+  groupBy,
+  heldFor,
+  isHeld,
+  isLate,
+  isOverdue,
+  matcher,
+  memo,
+  prefixOf,
+  searchable,
+  sum,
+  waitedFor,
+  waiting,
 } from "./model.js";
 import { param, setParam } from "./route.js";
 import { table } from "./table.js";
 import { timelineCard } from "./timeline.js";
 import {
-  ago, badge, card, choices, clipped, command, empty, filterBox, hostLink, leaseBar, lockLink, muted, noMatch,
-  pauseEnd, shellLine, stat, stateBadge,
+  ago,
+  badge,
+  card,
+  choices,
+  clipped,
+  command,
+  empty,
+  filterBox,
+  hostLink,
+  leaseBar,
+  lockLink,
+  muted,
+  noMatch,
+  pauseEnd,
+  shellLine,
+  stat,
+  stateBadge,
 } from "./widgets.js";
 
 /** Longer lists are folded by prefix. */
@@ -33,27 +61,37 @@ const VIEWS = {
   all: { label: "All", has: () => true },
 };
 
-const ordered = memo((/** @type {LockRow[]} */ locks) => locks
-  .map((lock) => ({ lock, rank: 4 * urgency(lock) + (waiting(lock) > 0 ? 2 : 0) + Number(isHeld(lock)) }))
-  .sort((a, b) => b.rank - a.rank || compareNames(a.lock.name, b.lock.name))
-  .map(({ lock }) => lock));
+const ordered = memo((/** @type {LockRow[]} */ locks) =>
+  locks
+    .map((lock) => ({ lock, rank: 4 * urgency(lock) + (waiting(lock) > 0 ? 2 : 0) + Number(isHeld(lock)) }))
+    .sort((a, b) => b.rank - a.rank || compareNames(a.lock.name, b.lock.name))
+    .map(({ lock }) => lock),
+);
 
 const filtered = memo((/** @type {LockRow[]} */ locks, /** @type {string} */ query) => {
   const matches = matcher(query);
   return query ? locks.filter((lock) => matches(searchable(lock))) : locks;
 });
 
-const views = memo((/** @type {LockRow[]} */ locks) =>
-  new Map(Object.entries(VIEWS).map(([name, view]) => [name, locks.filter(view.has)])));
+const views = memo(
+  (/** @type {LockRow[]} */ locks) =>
+    new Map(Object.entries(VIEWS).map(([name, view]) => [name, locks.filter(view.has)])),
+);
 
 /** Folds large families of names into one row each. */
 const folded = memo((/** @type {LockRow[]} */ locks, /** @type {string} */ openPrefix) => {
   if (locks.length <= FOLD_ABOVE) return locks;
-  const groups = [...groupBy(locks, (lock) => prefixOf(lock.name))].filter(([, members]) => members.length >= MIN_GROUP);
+  const groups = [...groupBy(locks, (lock) => prefixOf(lock.name))].filter(
+    ([, members]) => members.length >= MIN_GROUP,
+  );
   const prefixes = new Set(groups.map(([prefix]) => prefix));
   // Locks with a problem or a queue stay in sight.
-  const loose = new Set(locks.filter((lock, index) =>
-    !prefixes.has(prefixOf(lock.name)) || (index < MIN_GROUP && (urgency(lock) > 0 || waiting(lock) > 0))));
+  const loose = new Set(
+    locks.filter(
+      (lock, index) =>
+        !prefixes.has(prefixOf(lock.name)) || (index < MIN_GROUP && (urgency(lock) > 0 || waiting(lock) > 0)),
+    ),
+  );
   /** @type {Row[]} */
   const families = groups.flatMap(([name, all]) => {
     const [members, open] = [all.filter((lock) => !loose.has(lock)), name === openPrefix];
@@ -63,14 +101,22 @@ const folded = memo((/** @type {LockRow[]} */ locks, /** @type {string} */ openP
   return [...urgent, ...families, ...[...loose].filter((lock) => urgency(lock) === 0 && waiting(lock) === 0)];
 });
 
-/** Shows why a free lock is listed. @param {LockRow} lock */
-const stateCell = (lock) => (lock.state === "free" && urgency(lock) > 0 ? badge(problemsOf(lock)[0]) : stateBadge(lock));
+/**
+ * Shows why a free lock is listed.
+ * @param {LockRow} lock
+ */
+const stateCell = (lock) =>
+  lock.state === "free" && urgency(lock) > 0 ? badge(problemsOf(lock)[0]) : stateBadge(lock);
 
 /** @param {LockRow} lock */
 function holderCell({ holders }) {
   if (holders.length === 0) return muted();
   if (holders.length === 1) return [hostLink(holders[0].host), holders[0].user && muted(` · ${holders[0].user}`)];
-  return [`${holders.length} holders`, muted(" · "), clipped([...new Set(holders.map(({ host }) => host))].slice(0, 20).join(", "))];
+  return [
+    `${holders.length} holders`,
+    muted(" · "),
+    clipped([...new Set(holders.map(({ host }) => host))].slice(0, 20).join(", ")),
+  ];
 }
 
 /** @param {LockRow} lock */
@@ -82,26 +128,47 @@ function leaseCell(lock) {
 
 /** @param {Group} group */
 function groupButton({ name, open }) {
-  return h("button.name.fold", { "aria-expanded": open, onclick: () => setParam("open", open ? "" : name) },
-    icon(open ? "down" : "right"), name);
+  return h(
+    "button.name.fold",
+    { "aria-expanded": open, onclick: () => setParam("open", open ? "" : name) },
+    icon(open ? "down" : "right"),
+    name,
+  );
 }
 
 /** @param {number} total */
 const queueCell = (total) => (total > 0 ? h("strong", null, number(total)) : muted());
 
-/** @type {(title: string, style: string, ofLock: (lock: LockRow) => Child, ofGroup?: (group: Group) => Child) => Column<Row>} */
-const column = (title, style, ofLock, ofGroup) =>
-  ({ title, class: style, cell: (row) => ("members" in row ? ofGroup?.(row) : ofLock(row)) });
+/**
+ * @param {string} title
+ * @param {string} style
+ * @param {(lock: LockRow) => Child} ofLock
+ * @param {(group: Group) => Child} [ofGroup]
+ * @returns {Column<Row>}
+ */
+const column = (title, style, ofLock, ofGroup) => ({
+  title,
+  class: style,
+  cell: (row) => ("members" in row ? ofGroup?.(row) : ofLock(row)),
+});
 
 const COLUMNS = [
   column("Lock", "", (lock) => lockLink(lock.name), groupButton),
   column("State", "w-state", stateCell, ({ members }) => muted(count(members.length, "lock"))),
   column("Holder", "from-small", holderCell, ({ members }) => muted(`${number(members.filter(isHeld).length)} held`)),
-  column("Held for", "w-time right from-medium", ({ holders: [first] }) => (first ? duration(heldFor(first)) : muted())),
+  column("Held for", "w-time right from-medium", ({ holders: [first] }) =>
+    first ? duration(heldFor(first)) : muted(),
+  ),
   column("Lease left", "w-lease", leaseCell),
-  column("Waiting", "w-count right from-small", (lock) => queueCell(waiting(lock)), ({ members }) => queueCell(sum(members, waiting))),
+  column(
+    "Waiting",
+    "w-count right from-small",
+    (lock) => queueCell(waiting(lock)),
+    ({ members }) => queueCell(sum(members, waiting)),
+  ),
   column("Last success", "w-ago right from-large", (lock) =>
-    h("span", { class: isOverdue(lock) && "bad toned" }, ago(lock.last_ok?.ended_at))),
+    h("span", { class: isOverdue(lock) && "bad toned" }, ago(lock.last_ok?.ended_at)),
+  ),
   column("Note", "from-medium", (lock) => clipped(lock.holders[0]?.note ?? lock.paused?.note)),
 ];
 
@@ -112,14 +179,41 @@ function attentionCard(locks) {
   if (total === 0) {
     return freshness().stale
       ? h("p.notice.idle", { key: "calm" }, icon("help"), "Nothing needed attention in the last sample.")
-      : h("p.notice.good", { key: "calm" }, icon("check"), h("strong", null, "Nothing needs attention."),
-        h("span.from-small", null, "No late leases, overdue jobs or failed runs."));
+      : h(
+          "p.notice.good",
+          { key: "calm" },
+          icon("check"),
+          h("strong", null, "Nothing needs attention."),
+          h("span.from-small", null, "No late leases, overdue jobs or failed runs."),
+        );
   }
-  const toggle = h("button.link", { onclick: () => setParam("attention", expanded ? "" : "all") }, expanded ? "Show fewer" : "Show more");
-  return card("Needs attention", [h("span.count.bad", null, number(total)), total > 5 && toggle],
-    h("ul.findings", { "aria-label": "Needs attention" }, first.map(({ name, href, kind, text }) =>
-      h("li", { key: name }, h("a", { href, "data-row": true },
-        badge(kind), h("span.name", { title: name }, name), h("span.text", null, text), icon("right"))))));
+  const toggle = h(
+    "button.link",
+    { onclick: () => setParam("attention", expanded ? "" : "all") },
+    expanded ? "Show fewer" : "Show more",
+  );
+  return card(
+    "Needs attention",
+    [h("span.count.bad", null, number(total)), total > 5 && toggle],
+    h(
+      "ul.findings",
+      { "aria-label": "Needs attention" },
+      first.map(({ name, href, kind, text }) =>
+        h(
+          "li",
+          { key: name },
+          h(
+            "a",
+            { href, "data-row": true },
+            badge(kind),
+            h("span.name", { title: name }, name),
+            h("span.text", null, text),
+            icon("right"),
+          ),
+        ),
+      ),
+    ),
+  );
 }
 
 const totals = memo((/** @type {LockRow[]} */ locks) => ({
@@ -130,38 +224,97 @@ const totals = memo((/** @type {LockRow[]} */ locks) => ({
   overdue: locks.filter(isOverdue).length,
 }));
 
-/** @param {LockRow[]} locks @param {Overview} overview */
+/**
+ * @param {LockRow[]} locks
+ * @param {Overview} overview
+ */
 function stats(locks, { pauses, handled }) {
   const { held, hosts, queues, jobs, overdue } = totals(locks);
-  return h("dl.stats", null,
+  return h(
+    "dl.stats",
+    null,
     stat("Held", number(held), `on ${count(hosts, "host")}`),
     stat("Waiting", number(sum(queues, waiting)), `for ${count(queues.length, "lock")}`),
     stat("Overdue", number(overdue), `of ${count(jobs, "job")}`, overdue > 0 && "bad"),
     stat("Pauses", number(pauses.length), pauses.map(({ pattern }) => pattern).join(", ") || "none in effect"),
-    stat("Acquired via this server", number(handled.acquired), `${number(handled.refused)} refused, ${number(handled.lost)} lost`));
+    stat(
+      "Acquired via this server",
+      number(handled.acquired),
+      `${number(handled.refused)} refused, ${number(handled.lost)} lost`,
+    ),
+  );
 }
 
 /** @param {LockRow[]} queues */
 function queuesCard(queues) {
-  return card("Longest queues", null, queues.length === 0 ? empty("Nobody is waiting") : h("ul.list", null,
-    queues.slice(0, 5).map((lock) => h("li", { key: lock.name },
-      h("div", null, lockLink(lock.name), clipped(lock.waiters.slice(0, 10).map(({ host }) => host).join(" → "))),
-      h("div.right", null, h("span", null, `${number(waiting(lock))} waiting`),
-        lock.waiters[0] && muted(`first for ${duration(waitedFor(lock.waiters[0]))}`))))));
+  return card(
+    "Longest queues",
+    null,
+    queues.length === 0
+      ? empty("Nobody is waiting")
+      : h(
+          "ul.list",
+          null,
+          queues.slice(0, 5).map((lock) =>
+            h(
+              "li",
+              { key: lock.name },
+              h(
+                "div",
+                null,
+                lockLink(lock.name),
+                clipped(
+                  lock.waiters
+                    .slice(0, 10)
+                    .map(({ host }) => host)
+                    .join(" → "),
+                ),
+              ),
+              h(
+                "div.right",
+                null,
+                h("span", null, `${number(waiting(lock))} waiting`),
+                lock.waiters[0] && muted(`first for ${duration(waitedFor(lock.waiters[0]))}`),
+              ),
+            ),
+          ),
+        ),
+  );
 }
 
 /** @param {Pause[]} pauses */
 function pausesCard(pauses) {
-  return pauses.length > 0 && card("Pauses", null, h("ul.list", { "aria-label": "Pauses" }, pauses.map((pause) =>
-    h("li", { key: pause.pattern },
-      h("div", null, h("span", null, h("span.name", null, pause.pattern), muted(` ${pauseEnd(pause)}`)),
-        clipped([pause.by, pause.note].filter(Boolean).join(": "))),
-      allows("pause") && h("button", { onclick: () => resumeDialog(pause) }, "Resume…")))));
+  return (
+    pauses.length > 0 &&
+    card(
+      "Pauses",
+      null,
+      h(
+        "ul.list",
+        { "aria-label": "Pauses" },
+        pauses.map((pause) =>
+          h(
+            "li",
+            { key: pause.pattern },
+            h(
+              "div",
+              null,
+              h("span", null, h("span.name", null, pause.pattern), muted(` ${pauseEnd(pause)}`)),
+              clipped([pause.by, pause.note].filter(Boolean).join(": ")),
+            ),
+            allows("pause") && h("button", { onclick: () => resumeDialog(pause) }, "Resume…"),
+          ),
+        ),
+      ),
+    )
+  );
 }
 
 function welcome() {
   const url = new URL("v1/locks/demo", location.href);
-  return h("section.card.welcome", null,
+  return h(
+    "section.card.welcome",
+    null,
     h("img", { src: "assets/icon.svg", alt: "", width: 48, height: 48 }),
     h("h2", null, "No locks yet"),
     h("p.muted", null, "Locks appear here as soon as any client of this store takes one. Try one of these."),
@@ -171,10 +324,14 @@ function welcome() {
     shellLine(`curl -d '{"ttl":"60s"}' ${url}`),
     h("h3", null, "Run a job once a day, on one of your hosts"),
     command("run", "report", "--once", "daily", "--overdue", "26h", "--", "./report.sh"),
-    h("p.muted", null, "The CLI must use the same store as this server: set --store or LEASEHOLD_STORE."));
+    h("p.muted", null, "The CLI must use the same store as this server: set --store or LEASEHOLD_STORE."),
+  );
 }
 
-/** @param {LockRow[]} locks @param {Overview} overview */
+/**
+ * @param {LockRow[]} locks
+ * @param {Overview} overview
+ */
 export function locksPage(locks, overview) {
   const title = h("h1.offscreen", null, "Locks");
   if (locks.length === 0 && overview.events.length === 0) {
@@ -190,21 +347,39 @@ export function locksPage(locks, overview) {
     title,
     attentionCard(locks),
     stats(locks, overview),
-    card("Locks", [
-      choices("show", "Show", Object.entries(VIEWS).map(([name, { label }]) =>
-        [name, [label, h("span.muted", null, number(lists.get(name)?.length ?? 0))]])),
-      filterBox("Name, host or note"),
-      allows("pause") && h("button", { onclick: () => pauseDialog("") }, icon("pause"), "Pause…"),
-    ], table({
-      label: "Locks",
-      rows: query ? listed : folded(listed, param("open")),
-      columns: COLUMNS,
-      key: (row) => `${"members" in row} ${row.name}`,
-      gone: (row) => ("members" in row ? { ...row, members: [] } : byName(locks).get(row.name) ?? freeLock(row.name)),
-      empty: query && matching.length === 0 ? noMatch() : empty("No locks in this view", matching.length > 0 && showAll),
-    })),
-    h("div.columns", null,
-      timelineCard(matching, overview.events.filter((event) => matches([event.name, event.by, event.note]))),
-      h("div.stack", null, queuesCard(totals(locks).queues), pausesCard(overview.pauses))),
+    card(
+      "Locks",
+      [
+        choices(
+          "show",
+          "Show",
+          Object.entries(VIEWS).map(([name, { label }]) => [
+            name,
+            [label, h("span.muted", null, number(lists.get(name)?.length ?? 0))],
+          ]),
+        ),
+        filterBox("Name, host or note"),
+        allows("pause") && h("button", { onclick: () => pauseDialog("") }, icon("pause"), "Pause…"),
+      ],
+      table({
+        label: "Locks",
+        rows: query ? listed : folded(listed, param("open")),
+        columns: COLUMNS,
+        key: (row) => `${"members" in row} ${row.name}`,
+        gone: (row) =>
+          "members" in row ? { ...row, members: [] } : (byName(locks).get(row.name) ?? freeLock(row.name)),
+        empty:
+          query && matching.length === 0 ? noMatch() : empty("No locks in this view", matching.length > 0 && showAll),
+      }),
+    ),
+    h(
+      "div.columns",
+      null,
+      timelineCard(
+        matching,
+        overview.events.filter((event) => matches([event.name, event.by, event.note])),
+      ),
+      h("div.stack", null, queuesCard(totals(locks).queues), pausesCard(overview.pauses)),
+    ),
   ];
 }

@@ -20,7 +20,11 @@ function decode(text) {
 /** @param {string} name */
 export const param = (name) => route().params.get(name) ?? "";
 
-/** Changes a filter without adding to the browser's history. @param {string} name @param {string} value */
+/**
+ * Changes a filter without adding to the browser's history.
+ * @param {string} name
+ * @param {string} value
+ */
 export function setParam(name, value) {
   const { params } = route();
   if (value) params.set(name, value);

@@ -22,7 +22,9 @@ function details(run) {
     run.signal && `signal ${run.signal}`,
     run.slot && `slot ${run.slot}`,
     skips && `skipped by ${skips}`,
-  ].filter(Boolean).join(" · ");
+  ]
+    .filter(Boolean)
+    .join(" · ");
 }
 
 /** @type {Column<Run>[]} */
@@ -31,54 +33,97 @@ const COLUMNS = [
   { title: "Outcome", class: "w-state", cell: (run) => badge(run.outcome, outcome(run)) },
   { title: "Host", class: "w-host from-small", cell: (run) => hostLink(run.host) },
   { title: "Took", class: "w-time right", cell: (run) => exact(run.ms) },
-  { title: "Waited", class: "w-time right from-medium", cell: (run) => (run.waited_ms ? exact(run.waited_ms) : muted()) },
+  {
+    title: "Waited",
+    class: "w-time right from-medium",
+    cell: (run) => (run.waited_ms ? exact(run.waited_ms) : muted()),
+  },
   { title: "Token", class: "w-token right from-large", cell: (run) => h("code", null, run.token) },
   { title: "Details", class: "from-medium", cell: (run) => clipped(details(run)) },
 ];
 
-/** @param {Run[]} runs @param {number | null} usual */
+/**
+ * @param {Run[]} runs
+ * @param {number | null} usual
+ */
 function durationChart(runs, usual) {
   const shown = runs.slice(0, MAX_BARS).reverse();
   const longest = Math.max(1, ...shown.map((run) => run.ms ?? 0));
   // One stuck run must not flatten the others.
   const top = usual ? Math.max(usual, Math.min(longest, 5 * usual)) : longest;
   const percent = (/** @type {number} */ ms) => `${Math.min(100, (100 * ms) / top)}%`;
-  return h("div.chart", { role: "img", "aria-label": `Durations of the last ${count(shown.length, "run")}` },
+  return h(
+    "div.chart",
+    { role: "img", "aria-label": `Durations of the last ${count(shown.length, "run")}` },
     h("div.scale", null, h("span", null, `${exact(top)}${longest > top ? "+" : ""}`), h("span", null, "0")),
-    h("div.bars", null,
-      shown.map((run) => h("span.bar", {
-        class: toneOf(run.outcome),
-        style: { height: percent(run.ms ?? 0) },
-        title: `${dateTime(parse(run.started_at))} UTC, ${run.host}: ${outcome(run)}, ${exact(run.ms)}`,
-      }, isFailure(run) && icon("cross"))),
-      usual !== null && h("div.usual", { style: { bottom: percent(usual) } }, h("span", null, `usual ${exact(usual)}`))));
+    h(
+      "div.bars",
+      null,
+      shown.map((run) =>
+        h(
+          "span.bar",
+          {
+            class: toneOf(run.outcome),
+            style: { height: percent(run.ms ?? 0) },
+            title: `${dateTime(parse(run.started_at))} UTC, ${run.host}: ${outcome(run)}, ${exact(run.ms)}`,
+          },
+          isFailure(run) && icon("cross"),
+        ),
+      ),
+      usual !== null && h("div.usual", { style: { bottom: percent(usual) } }, h("span", null, `usual ${exact(usual)}`)),
+    ),
+  );
 }
 
 /** @param {Run[]} runs */
 function hostChart(runs) {
   const to = shownAt();
-  const spans = runs.flatMap((run) => {
-    const start = parse(run.started_at);
-    const end = run.outcome === "running" ? to : start + (run.ms ?? 0);
-    const skips = run.skipped_by.map(({ host }) => ({ host, start: end, end, kind: "skipped" }));
-    return [{ host: run.host, start, end, kind: run.outcome }, ...skips];
-  }).filter((span) => span.end > to - 7 * DAY);
+  const spans = runs
+    .flatMap((run) => {
+      const start = parse(run.started_at);
+      const end = run.outcome === "running" ? to : start + (run.ms ?? 0);
+      const skips = run.skipped_by.map(({ host }) => ({ host, start: end, end, kind: "skipped" }));
+      return [{ host: run.host, start, end, kind: run.outcome }, ...skips];
+    })
+    .filter((span) => span.end > to - 7 * DAY);
   if (spans.length === 0) return empty("No runs in the last 7 days");
   const lanes = [...groupBy(spans, (span) => span.host)].slice(0, MAX_HOSTS).sort(([a], [b]) => compareNames(a, b));
   const length = Math.max(MINUTE, 1.03 * (to - Math.min(...spans.map((span) => span.start))));
-  return lanesChart(lanes.map(([host, own]) => ({ key: host, label: hostLink(host), spans: own })), to - Math.min(length, 7 * DAY), to);
+  return lanesChart(
+    lanes.map(([host, own]) => ({ key: host, label: hostLink(host), spans: own })),
+    to - Math.min(length, 7 * DAY),
+    to,
+  );
 }
 
-/** Warns if two completed runs of an exclusive job overlap. @param {LockRow} lock */
+/**
+ * Warns if two completed runs of an exclusive job overlap.
+ * @param {LockRow} lock
+ */
 export function overlapNotice(lock) {
   if (feed.history?.name !== lock.name || !lock.is_job || (lock.kind ?? "mutex") !== "mutex") return null;
-  const runs = (feed.history.runs ?? []).filter((run) => ["ok", "failed"].includes(run.outcome) && run.started_at)
+  const runs = (feed.history.runs ?? [])
+    .filter((run) => ["ok", "failed"].includes(run.outcome) && run.started_at)
     .sort((a, b) => parse(a.started_at) - parse(b.started_at));
-  const index = runs.findLastIndex((run, at) => parse(run.ended_at) - parse(runs[at + 1]?.started_at) > CLOCK_TOLERANCE_MS);
+  const index = runs.findLastIndex(
+    (run, at) => parse(run.ended_at) - parse(runs[at + 1]?.started_at) > CLOCK_TOLERANCE_MS,
+  );
   if (index < 0) return null;
-  const both = runs.slice(index, index + 2).map((run) => `token ${run.token} on ${run.host}`).join(" and ");
-  return h("p.notice.bad", { key: "overlap" }, icon("alert"), h("span", null, h("strong", null, "Two runs overlap: "),
-    `${both}. Unless they shared the lock, check the clocks of these hosts, and run leasehold doctor.`));
+  const both = runs
+    .slice(index, index + 2)
+    .map((run) => `token ${run.token} on ${run.host}`)
+    .join(" and ");
+  return h(
+    "p.notice.bad",
+    { key: "overlap" },
+    icon("alert"),
+    h(
+      "span",
+      null,
+      h("strong", null, "Two runs overlap: "),
+      `${both}. Unless they shared the lock, check the clocks of these hosts, and run leasehold doctor.`,
+    ),
+  );
 }
 
 /** @param {LockRow} lock */
@@ -86,15 +131,28 @@ export function runCards(lock) {
   const { runs, error } = feed.history?.name === lock.name ? feed.history : { runs: null, error: "" };
   if (!runs) return card("Runs", null, error ? empty("Cannot read the history", muted(error)) : empty("Loading…"));
   if (runs.length === 0) {
-    return card("Runs", null, empty("No runs on record",
-      muted("leasehold run records each run. So does an HTTP release that says whether the work succeeded.")));
+    return card(
+      "Runs",
+      null,
+      empty(
+        "No runs on record",
+        muted("leasehold run records each run. So does an HTTP release that says whether the work succeeded."),
+      ),
+    );
   }
   const failures = runs.filter(isFailure).length;
   return [
-    h("div.columns.even", { key: "charts" },
-      card("Duration", muted("oldest to newest"), durationChart(runs, lock.usual_ms)),
-      card("Runs by host", null, hostChart(runs))),
-    card("Runs", muted(error ? `Not up to date. ${error}` : `${failures} of ${runs.length} failed`),
-      table({ label: "Runs", rows: runs, columns: COLUMNS, key: (run) => `${run.token} ${run.host}`, empty: null })),
+    runs.length > 1 &&
+      h(
+        "div.columns.even",
+        { key: "charts" },
+        card("Duration", muted("oldest to newest"), durationChart(runs, lock.usual_ms)),
+        card("Runs by host", null, hostChart(runs)),
+      ),
+    card(
+      "Runs",
+      muted(error ? `Not up to date. ${error}` : `${failures} of ${runs.length} failed`),
+      table({ label: "Runs", rows: runs, columns: COLUMNS, key: (run) => `${run.token} ${run.host}`, empty: null }),
+    ),
   ];
 }

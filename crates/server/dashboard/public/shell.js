@@ -30,42 +30,92 @@ function navigation() {
     locks: [feed.sample ? findings(feed.sample.locks, 0).total : 0, "bad"],
     doctor: [checks.length, checks.some(({ health }) => health === "failed") ? "bad" : "warn"],
   };
-  return h("nav", { "aria-label": "Pages" }, Object.entries(PAGES).map(([page, label]) =>
-    h("a", { href: `#/${page}`, "aria-current": route().page === page ? "page" : null }, label,
-      counts[page]?.[0] > 0 && h("span.count", { class: counts[page][1], title: "Need attention" }, number(counts[page][0])))));
+  return h(
+    "nav",
+    { "aria-label": "Pages" },
+    Object.entries(PAGES).map(([page, label]) =>
+      h(
+        "a",
+        { href: `#/${page}`, "aria-current": route().page === page ? "page" : null },
+        label,
+        counts[page]?.[0] > 0 &&
+          h("span.count", { class: counts[page][1], title: "Need attention" }, number(counts[page][0])),
+      ),
+    ),
+  );
 }
 
 export function header() {
   const { overview, sample, tokenProblem } = feed;
   const { word, tone, title, text } = freshness();
   const other = theme() === "dark" ? "light" : "dark";
-  return h("header.top", null,
-    h("div.bar-row", null,
-      h("a.brand", { href: "#/locks" }, h("img", { src: "assets/icon.svg", alt: "", width: 24, height: 24 }), "Leasehold"),
+  return h(
+    "header.top",
+    null,
+    h(
+      "div.bar-row",
+      null,
+      h(
+        "a.brand",
+        { href: "#/locks" },
+        h("img", { src: "assets/icon.svg", alt: "", width: 24, height: 24 }),
+        "Leasehold",
+      ),
       !tokenProblem && navigation(),
-      h("div.tools", null,
+      h(
+        "div.tools",
+        null,
         overview && h("span.store.from-large", { key: "store", title: overview.store }, overview.store),
-        overview?.namespace && h("span.badge.idle.namespace", { key: "namespace", title: "Namespace" }, overview.namespace),
-        !tokenProblem && h("span.connection", { id: "connection", class: tone, title: sample && `Sampled at ${clock(parse(sample.at))} UTC` }, word),
-        h("button.quiet", { key: "theme", onclick: switchTheme, "aria-label": `Use the ${other} theme`, title: `Use the ${other} theme` },
-          icon(other === "dark" ? "moon" : "sun")),
-        h("button.quiet.from-small", { key: "help", onclick: helpDialog, "aria-label": "Keyboard shortcuts", title: "Keyboard shortcuts" },
-          icon("help")))),
+        overview?.namespace &&
+          h("span.badge.idle.namespace", { key: "namespace", title: "Namespace" }, overview.namespace),
+        !tokenProblem &&
+          h(
+            "span.connection",
+            { id: "connection", class: tone, title: sample && `Sampled at ${clock(parse(sample.at))} UTC` },
+            word,
+          ),
+        h(
+          "button.quiet",
+          {
+            key: "theme",
+            onclick: switchTheme,
+            "aria-label": `Use the ${other} theme`,
+            title: `Use the ${other} theme`,
+          },
+          icon(other === "dark" ? "moon" : "sun"),
+        ),
+        h(
+          "button.quiet.from-small",
+          { key: "help", onclick: helpDialog, "aria-label": "Keyboard shortcuts", title: "Keyboard shortcuts" },
+          icon("help"),
+        ),
+      ),
+    ),
     // Only the title is announced, since the text changes every second.
-    title && h("p.banner", { class: tone }, icon("alert"), h("span", null, h("strong", { role: "alert" }, title), " ", text)));
+    title &&
+      h("p.banner", { class: tone }, icon("alert"), h("span", null, h("strong", { role: "alert" }, title), " ", text)),
+  );
 }
 
 export function footer() {
   if (!feed.overview) return null;
   const { health, version, user, allow, store } = feed.overview;
-  return h("footer", null,
+  return h(
+    "footer",
+    null,
     h("span.until-large", null, store),
     h("span", null, `Store round trip ${exact(health.p50_ms)}, p99 ${exact(health.p99_ms)}`),
-    h("span", { class: health.errors_per_minute > 0 && "bad toned" }, `${count(health.errors_per_minute, "error")} per minute`),
+    h(
+      "span",
+      { class: health.errors_per_minute > 0 && "bad toned" },
+      `${count(health.errors_per_minute, "error")} per minute`,
+    ),
     h("span.grow", null, `Clock offset ${offset(health.clock_offset_ms)}`),
     allow.length === 0 && h("span", null, "Read-only"),
-    hasToken() && h("span", null, user && `Signed in as ${user} · `, h("button.link", { onclick: signOut }, "Sign out")),
-    h("span", null, `Leasehold ${version}`));
+    hasToken() &&
+      h("span", null, user && `Signed in as ${user} · `, h("button.link", { onclick: signOut }, "Sign out")),
+    h("span", null, `Leasehold ${version}`),
+  );
 }
 
 export function signInPage() {
@@ -75,11 +125,26 @@ export function signInPage() {
     setToken(String(new FormData(event.target).get("token")).trim());
     void poll();
   };
-  return h("form.card.sign-in", { onsubmit },
+  return h(
+    "form.card.sign-in",
+    { onsubmit },
     h("h1", null, "Sign in"),
     h("p.muted", null, "This server needs a token from its auth file. The browser keeps it until you close this tab."),
-    h("label.field", null, h("span", null, "Token"),
-      h("input", { name: "token", type: "password", required: true, pattern: "[ -~]+", autofocus: true, autocomplete: "current-password" })),
-    feed.tokenProblem === "rejected" && h("p.notice.bad", { key: "error", role: "alert" }, "The server did not accept this token."),
-    h("button.primary", null, "Sign in"));
+    h(
+      "label.field",
+      null,
+      h("span", null, "Token"),
+      h("input", {
+        name: "token",
+        type: "password",
+        required: true,
+        pattern: "[ -~]+",
+        autofocus: true,
+        autocomplete: "current-password",
+      }),
+    ),
+    feed.tokenProblem === "rejected" &&
+      h("p.notice.bad", { key: "error", role: "alert" }, "The server did not accept this token."),
+    h("button.primary", null, "Sign in"),
+  );
 }

@@ -17,7 +17,8 @@ const STEPS = [1000, 5000, 15_000, 30_000, MINUTE, 2 * MINUTE, 5 * MINUTE, 15 * 
 
 /**
  * @param {{key: string, label: Child, spans: Span[]}[]} lanes
- * @param {number} from @param {number} to
+ * @param {number} from
+ * @param {number} to
  * @param {number} [knownFrom] Earlier times are hatched, because they were not observed.
  */
 export function lanesChart(lanes, from, to, knownFrom = from) {
@@ -28,27 +29,70 @@ export function lanesChart(lanes, from, to, knownFrom = from) {
   for (let at = Math.ceil(from / step) * step; at <= to; at += step) ticks.push(at);
   /** @param {number} at */
   const tickLabel = (at) => (at % DAY === 0 ? date(at).slice(5) : clock(at).slice(0, step < MINUTE ? 8 : 5));
-  /** @param {Span} span @param {boolean} labeled */
+  /**
+   * @param {Span} span
+   * @param {boolean} labeled
+   */
   const block = ({ start, end, host, kind }, labeled) => {
     const width = percent(end) - percent(start);
-    const title = `${host}: ${kind.replaceAll("_", " ")}, ${dateTime(start)} UTC${end > start ? `, ${exact(end - start)}` : ""}`;
+    const length = end > start ? `, ${exact(end - start)}` : "";
+    const title = `${host}: ${kind.replaceAll("_", " ")}, ${dateTime(start)} UTC${length}`;
     const style = { right: `${100 - percent(end)}%`, width: `${width}%` };
-    return h("span.span", { class: `${toneOf(kind)} ${kind}`, style, title }, labeled && width > 4.5 && h("span", null, host));
+    return h(
+      "span.span",
+      { class: `${toneOf(kind)} ${kind}`, style, title },
+      labeled && width > 4.5 && h("span", null, host),
+    );
   };
-  return h("div.timeline", null,
-    h("div.lane.axis", { "aria-hidden": true }, h("span.muted", null, "UTC"), h("div.track", null,
-      ticks.filter((at) => percent(at) > 4 && percent(at) < 96).map((at) =>
-        h("span", { style: { left: `${percent(at)}%` } }, tickLabel(at))))),
-    lanes.map(({ key, label, spans }) => h("div.lane", { key }, label, h("div.track", null,
-      knownFrom > from && h("i.unobserved", { style: { width: `${percent(knownFrom)}%` }, title: "No events for this time" }),
-      ticks.map((at) => h("i.tick", { style: { left: `${percent(at)}%` } })),
-      spans.slice(0, MAX_SPANS).map((span) => block(span, span.host !== key))))),
-    h("div.legend", null, [["running", "held now"], ["ok", "succeeded"], ["released", "released"], ["suspect", "late or broken"],
-      ["failed", "failed or lost"], ["skipped", "skipped"]].map(([kind, text]) =>
-      h("span", null, h("i.span", { class: `${toneOf(kind)} ${kind}` }), text))));
+  return h(
+    "div.timeline",
+    null,
+    h(
+      "div.lane.axis",
+      { "aria-hidden": true },
+      h("span.muted", null, "UTC"),
+      h(
+        "div.track",
+        null,
+        ticks
+          .filter((at) => percent(at) > 4 && percent(at) < 96)
+          .map((at) => h("span", { style: { left: `${percent(at)}%` } }, tickLabel(at))),
+      ),
+    ),
+    lanes.map(({ key, label, spans }) =>
+      h(
+        "div.lane",
+        { key },
+        label,
+        h(
+          "div.track",
+          null,
+          knownFrom > from &&
+            h("i.unobserved", { style: { width: `${percent(knownFrom)}%` }, title: "No events for this time" }),
+          ticks.map((at) => h("i.tick", { style: { left: `${percent(at)}%` } })),
+          spans.slice(0, MAX_SPANS).map((span) => block(span, span.host !== key)),
+        ),
+      ),
+    ),
+    h(
+      "div.legend",
+      null,
+      [
+        ["running", "held now"],
+        ["ok", "succeeded"],
+        ["released", "released"],
+        ["suspect", "late or broken"],
+        ["failed", "failed or lost"],
+        ["skipped", "skipped"],
+      ].map(([kind, text]) => h("span", null, h("i.span", { class: `${toneOf(kind)} ${kind}` }), text)),
+    ),
+  );
 }
 
-/** Returns the leases that ended, and the skips. @param {LockEvent[]} events */
+/**
+ * Returns the leases that ended, and the skips.
+ * @param {LockEvent[]} events
+ */
 function pastSpans(events) {
   /** @type {(Span & {name: string})[]} */
   const spans = [];
@@ -76,19 +120,33 @@ export function timelineCard(locks, events) {
   const all = feed.overview?.events ?? [];
   const knownFrom = parse(all.length >= MAX_EVENTS ? all[0].at : feed.overview?.started_at);
   const from = to - (WINDOWS[param("window")] ?? Math.min(30 * MINUTE, Math.max(MINUTE, to - knownFrom)));
-  const past = groupBy(pastSpans(events).filter((span) => span.end > from).reverse(), (span) => span.name);
+  const past = groupBy(
+    pastSpans(events)
+      .filter((span) => span.end > from)
+      .reverse(),
+    (span) => span.name,
+  );
   const held = locks.filter(isHeld);
   const first = held.slice(0, MAX_LANES).map(({ name }) => name);
   // Half of the lanes are kept for locks with recent events, which a long list of held ones would push out.
   const names = new Set([...first.slice(0, MAX_LANES / 2), ...past.keys(), ...first]);
-  const lanes = [...names].slice(0, MAX_LANES).sort().map((name) => {
-    const holders = held.find((lock) => lock.name === name)?.holders ?? [];
-    const current = holders.map((holder) =>
-      ({ host: holder.host, start: to - (heldFor(holder) || 0), end: to, kind: isLate(holder) ? "suspect" : "running" }));
-    return { key: name, label: lockLink(name), spans: [...current, ...(past.get(name) ?? [])] };
-  });
+  const lanes = [...names]
+    .slice(0, MAX_LANES)
+    .sort()
+    .map((name) => {
+      const holders = held.find((lock) => lock.name === name)?.holders ?? [];
+      const host = holders.length > 1 ? `${holders.length} holders` : holders[0]?.host;
+      const kind = holders.some(isLate) ? "suspect" : "running";
+      const current = holders
+        .slice(0, 1)
+        .map((oldest) => ({ host, start: to - (heldFor(oldest) || 0), end: to, kind }));
+      return { key: name, label: lockLink(name), spans: [...current, ...(past.get(name) ?? [])] };
+    });
   /** @type {[string, string][]} */
   const windows = Object.keys(WINDOWS).map((name) => [name, name]);
-  return card("Timeline", choices("window", "Period", [["", "Auto"], ...windows]),
-    lanes.length > 0 ? lanesChart(lanes, from, to, knownFrom) : empty("No activity in this period"));
+  return card(
+    "Timeline",
+    choices("window", "Period", [["", "Auto"], ...windows]),
+    lanes.length > 0 ? lanesChart(lanes, from, to, knownFrom) : empty("No activity in this period"),
+  );
 }

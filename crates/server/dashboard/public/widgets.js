@@ -7,7 +7,10 @@ import { icon } from "./icons.js";
 import { isLate, leaseLeft } from "./model.js";
 import { hostHref, lockHref, param, setParam } from "./route.js";
 
-/** The color and shape of each state, event, outcome and verdict. @type {Record<string, [Tone, import("./icons.js").IconName]>} */
+/**
+ * The color and shape of each state, event, outcome and verdict.
+ * @type {Record<string, [Tone, import("./icons.js").IconName]>}
+ */
 const LOOKS = {
   acquired: ["info", "lock"],
   at_most: ["bad", "clock"],
@@ -39,8 +42,12 @@ const LOOKS = {
 /** @param {string} kind */
 export const toneOf = (kind) => LOOKS[kind]?.[0] ?? "idle";
 
-/** @param {string} kind @param {string} [text] */
-export const badge = (kind, text = kind) => h("span.badge", { class: toneOf(kind) }, icon(LOOKS[kind]?.[1] ?? "help"), text);
+/**
+ * @param {string} kind
+ * @param {string} [text]
+ */
+export const badge = (kind, text = kind) =>
+  h("span.badge", { class: toneOf(kind) }, icon(LOOKS[kind]?.[1] ?? "help"), text);
 
 /** @param {LockRow} lock */
 export const stateBadge = (lock) => badge(lock.reserved && lock.state === "held" ? "reserved" : lock.state);
@@ -48,7 +55,10 @@ export const stateBadge = (lock) => badge(lock.reserved && lock.state === "held"
 /** @param {Child} text */
 export const muted = (text = NONE) => h("span.muted", null, text);
 
-/** Shows text that may be cut off, with all of it in a tooltip. @param {string | null | undefined} text */
+/**
+ * Shows text that may be cut off, with all of it in a tooltip.
+ * @param {string | null | undefined} text
+ */
 export const clipped = (text) => text && h("span.muted", { title: text }, text);
 
 /** @param {string} name */
@@ -71,39 +81,72 @@ export function leaseBar(holder) {
   const left = leaseLeft(holder);
   if (left === null) return muted("no expiry");
   const width = `${Math.min(100, (100 * left) / (holder.ttl_ms || left || 1))}%`;
-  return h("span.lease", { class: isLate(holder) ? "warn" : "good", title: holder.ttl_ms && `TTL ${exact(holder.ttl_ms)}` },
+  return h(
+    "span.lease",
+    { class: isLate(holder) ? "warn" : "good", title: holder.ttl_ms && `TTL ${exact(holder.ttl_ms)}` },
     h("span.meter", null, h("span", { style: { width } })),
-    h("span.left", null, left > 0 && left < 1000 ? "<1s" : duration(left)));
+    h("span.left", null, left > 0 && left < 1000 ? "<1s" : duration(left)),
+  );
 }
 
-/** Shows the latest runs from left to right. A failure is taller, as well as red. @param {RecentRun[]} runs */
+/**
+ * Shows the latest runs from left to right. A failure is taller, as well as red.
+ * @param {RecentRun[]} runs
+ */
 export function runStrip(runs) {
   if (runs.length === 0) return muted();
   const shown = runs.toReversed();
-  return h("span.strip", { role: "img", "aria-label": `Oldest first: ${shown.map(outcome).join(", ")}` },
-    shown.map((run) => h("span", { class: toneOf(run.outcome), title: `${outcome(run)} on ${run.host}, ${exact(run.ms)}` })));
+  return h(
+    "span.strip",
+    { role: "img", "aria-label": `Oldest first: ${shown.map(outcome).join(", ")}` },
+    shown.map((run) =>
+      h("span", { class: toneOf(run.outcome), title: `${outcome(run)} on ${run.host}, ${exact(run.ms)}` }),
+    ),
+  );
 }
 
-/** @param {string} title @param {Child} aside @param {Child[]} content */
+/**
+ * @param {string} title
+ * @param {Child} aside
+ * @param {Child[]} content
+ */
 export function card(title, aside, ...content) {
   return h("section.card", { key: title }, h("header", null, h("h2", null, title), aside), content);
 }
 
-/** @param {Child} title @param {Child} subtitle @param {Child} [actions] */
+/**
+ * @param {Child} title
+ * @param {Child} subtitle
+ * @param {Child} [actions]
+ */
 export function pageHeader(title, subtitle, actions) {
-  return h("div.page-header", { key: "header" },
-    h("div", null, h("h1", null, title), h("p.muted", null, subtitle)), h("div.actions", null, actions));
+  return h(
+    "div.page-header",
+    { key: "header" },
+    h("div", null, h("h1", null, title), h("p.muted", null, subtitle)),
+    h("div.actions", null, actions),
+  );
 }
 
-/** @param {string} title @param {Child[]} content */
+/**
+ * @param {string} title
+ * @param {Child[]} content
+ */
 export const empty = (title, ...content) => h("div.empty", null, h("strong", null, title), content);
 
 export function noMatch() {
-  return empty("Nothing matches this filter",
-    param("q") && h("button", { onclick: () => setParam("q", "") }, "Clear the filter"));
+  return empty(
+    "Nothing matches this filter",
+    param("q") && h("button", { onclick: () => setParam("q", "") }, "Clear the filter"),
+  );
 }
 
-/** @param {string} label @param {Child} value @param {Child} [detail] @param {Tone | false} [tone] */
+/**
+ * @param {string} label
+ * @param {Child} value
+ * @param {Child} [detail]
+ * @param {Tone | false} [tone]
+ */
 export function stat(label, value, detail, tone) {
   return h("div.stat", { class: tone }, h("dt", null, label), h("dd.value", null, value), h("dd.muted", null, detail));
 }
@@ -111,16 +154,38 @@ export function stat(label, value, detail, tone) {
 /** @param {string} placeholder */
 export function filterBox(placeholder) {
   const oninput = (/** @type {{target: HTMLInputElement}} */ event) => setParam("q", event.target.value);
-  return h("label.filter", null, icon("search"),
-    h("input", { id: "filter", type: "search", "aria-label": "Filter", placeholder, value: param("q"), oninput,
-      autocomplete: "off", spellcheck: "false" }),
-    h("kbd", { "aria-hidden": true }, "/"));
+  return h(
+    "label.filter",
+    null,
+    icon("search"),
+    h("input", {
+      id: "filter",
+      type: "search",
+      "aria-label": "Filter",
+      placeholder,
+      value: param("q"),
+      oninput,
+      autocomplete: "off",
+      spellcheck: "false",
+    }),
+    h("kbd", { "aria-hidden": true }, "/"),
+  );
 }
 
-/** Offers the values of a URL parameter. @param {string} name @param {string} label @param {[string, Child][]} options */
+/**
+ * Offers the values of a URL parameter.
+ * @param {string} name
+ * @param {string} label
+ * @param {[string, Child][]} options
+ */
 export function choices(name, label, options) {
-  return h("div.choices", { role: "group", "aria-label": label }, options.map(([value, text]) =>
-    h("button", { "aria-pressed": param(name) === value, onclick: () => setParam(name, value) }, text)));
+  return h(
+    "div.choices",
+    { role: "group", "aria-label": label },
+    options.map(([value, text]) =>
+      h("button", { "aria-pressed": param(name) === value, onclick: () => setParam(name, value) }, text),
+    ),
+  );
 }
 
 /** @param {string} text */
@@ -138,7 +203,10 @@ export function copyButton(text) {
   return h("button.quiet", { onclick, title: "Copy", "aria-label": `Copy ${text}` }, icon("copy"));
 }
 
-/** Shows a `leasehold` command for this namespace. @param {string[]} words */
+/**
+ * Shows a `leasehold` command for this namespace.
+ * @param {string[]} words
+ */
 export function command(...words) {
   const namespace = feed.overview?.namespace;
   return shellLine(["leasehold", ...(namespace ? ["--namespace", namespace] : []), ...words].map(quote).join(" "));
