@@ -112,6 +112,10 @@ impl Caller {
             .is_none_or(|token| token.rights.iter().any(|(own, pattern)| *own >= right && matches(pattern)))
     }
 
+    pub(crate) fn is_admin_anywhere(&self) -> bool {
+        self.has(Right::Admin, |_| true)
+    }
+
     pub(crate) fn may_read(&self, name: &str) -> bool {
         self.has(Right::Read, |pattern| pattern.matches(name))
     }

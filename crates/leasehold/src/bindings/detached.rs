@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::client::Leasehold;
 pub use crate::engine::detached::{Detached, Validity};
+use crate::engine::release::ReleaseOutcome;
 use crate::engine::{Command, Engine, detached, release};
 use crate::lease::ticket::LeaseTicket;
 use crate::primitives::mutex::Lock;
@@ -37,7 +38,27 @@ pub async fn acquire(
         }
     };
     client.client.send(Command::Call(Box::new(start)))?;
-    response.await.map_err(|_| release::client_closed())?
+    let mut pending = PendingGrant { client, response, is_shared: id.is_some() };
+    (&mut pending.response).await.map_err(|_| release::client_closed())?
+}
+
+/// Releases a grant that has arrived when its future is dropped.
+struct PendingGrant<'a> {
+    client: &'a Leasehold,
+    response: oneshot::Receiver<Result<Detached>>,
+    is_shared: bool,
+}
+
+impl Drop for PendingGrant<'_> {
+    fn drop(&mut self) {
+        self.response.close();
+        if let Ok(Ok(lease)) = self.response.try_recv()
+            && !self.is_shared
+        {
+            // A closed client leaves it to expire.
+            drop(start_release(self.client, lease.claim.name.clone(), lease.id()));
+        }
+    }
 }
 
 /// Renews a lease that has just been granted.
@@ -67,18 +88,24 @@ async fn send_renewal(client: &Leasehold, request: Renew) -> Result<Validity> {
 
 /// Releases the lease with this id, even if the future is never polled. The result is `Error::Lost` if it had ended.
 pub fn release(client: &Leasehold, name: &LockName, id: ClaimId) -> impl Future<Output = Result<()>> + use<> {
-    let (reply, response) = oneshot::channel();
-    let sent = name.within(&client.namespace).map_err(Into::into).and_then(|name| {
-        client.client.send(Command::Call(Box::new(move |engine| {
-            let timeout = engine.settings.timeout;
-            let retry_until = engine.clock.now().after(timeout);
-            release::start_by_id(engine, (&name, id, timeout), (ReleaseMode::Open, retry_until), reply);
-        })))
-    });
+    let response = name.within(&client.namespace).map(|name| start_release(client, name, id));
     async move {
-        sent?;
-        let outcome = response.await.map_err(|_| release::client_closed())??;
+        let outcome = response??.await.map_err(|_| release::client_closed())??;
         let was_held = outcome.release == Release::Released || outcome.repeated;
         if was_held { Ok(()) } else { Err(Lost::new(LostReason::StoreForgot).into()) }
     }
+}
+
+fn start_release(
+    client: &Leasehold,
+    name: LockName,
+    id: ClaimId,
+) -> Result<oneshot::Receiver<Result<ReleaseOutcome>>> {
+    let (reply, response) = oneshot::channel();
+    client.client.send(Command::Call(Box::new(move |engine| {
+        let timeout = engine.settings.timeout;
+        let retry_until = engine.clock.now().after(timeout);
+        release::start_by_id(engine, (&name, id, timeout), (ReleaseMode::Open, retry_until), reply);
+    })))?;
+    Ok(response)
 }

@@ -57,17 +57,20 @@ impl Leases {
 
     async fn wait_for_turn(&self, request: &Request) -> Result<Acquired> {
         let clock = self.client.clock();
-        // A retry must get its lease even if the lock is paused, or if other requests wait for it.
-        if let Some(id) = request.id
-            && let Some(entry) = Box::pin(detached::find(&self.client, &request.name, id)).await?
-        {
-            return Box::pin(self.repeat(request, &entry)).await;
+        let mut is_queued = false;
+        // A retry must get its lease even if the lock is paused, and must not wait behind those that wait for it.
+        if let Some(id) = request.id {
+            let snapshot = Box::pin(self.client.inspect(&request.name)).await?;
+            if let Some(entry) = snapshot.holders.iter().find(|holder| holder.id == id) {
+                return Box::pin(self.repeat(request, entry)).await;
+            }
+            is_queued = snapshot.waiters.iter().any(|waiter| waiter.id == id);
         }
         let deadline = request.received.after(request.wait);
         let mut place =
             (!request.wait.is_zero()).then(|| (self.gates.join(request.name.as_str()), self.stats.waiting()));
         // A request whose turn does not come still makes one attempt, which finds the holder.
-        if let Some((place, _)) = &mut place {
+        if let Some((place, _)) = place.as_mut().filter(|_| !is_queued) {
             clock.within(request.wait, place.enter(request.is_fair)).await;
         }
         loop {

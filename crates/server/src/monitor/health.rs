@@ -128,8 +128,8 @@ impl Health {
             let checkup = (clock.wall_micros(), checks.into());
             lock(&self.last_checkup).insert(checkup).clone()
         };
-        // A failure should not outlast the outage by a minute.
-        let age = if self.failing_checks() > 0 { PROBE_INTERVAL } else { WINDOW };
+        // The start and the end of an outage should not take a minute to show.
+        let age = if self.failing_checks() > 0 || self.failure().is_some() { PROBE_INTERVAL } else { WINDOW };
         self.checkup.get(clock, clock.now().before(age), check).await
     }
 

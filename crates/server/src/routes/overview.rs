@@ -45,7 +45,7 @@ pub(super) struct Overview<'a> {
     store: &'a str,
     namespace: &'a str,
     scope: Scope,
-    /// The actions that the server allows.
+    /// The actions that the server allows, unless the caller has no admin right at all.
     allow: &'a [Action],
     /// The name of the caller's token.
     user: Option<&'a str>,
@@ -105,7 +105,7 @@ pub(super) async fn overview(call: Call) -> Response {
         store: client.store(),
         namespace: client.namespace(),
         scope: view::scope(client.capabilities().reach),
-        allow: &app.options.actions,
+        allow: if call.caller.is_admin_anywhere() { &app.options.actions } else { &[] },
         user: call.caller.user(),
         sample: sample.as_ref().map(|it| SampleTime {
             id: it.at,
