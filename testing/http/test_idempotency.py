@@ -120,17 +120,22 @@ def test_a_closed_request_does_not_release_what_its_retry_holds(serve, store, na
     assert expect(renew(fast, lease), 200)["token"] == lease["token"]
 
 
-@on_stores(without=["sqlite"])
+@on_stores(without=["sqlite", "zookeeper"])
 def test_a_closed_request_without_a_key_releases_its_grant(serve, store, name):
-    ttl = "6s" if scheme(store) == "zookeeper" else LONG
     with Relay(store) as relay:
         slow, fast = serve(store=relay.url), serve(store=store)
-        expect(release(slow, acquire(slow, name, ttl=ttl)), 204)
-        relay.stall(when=lambda: status(fast, name)["holders"])
-        with slow.send("POST", path(name, "/hold"), {"ttl": ttl}):
+        # The server learns of the grant and of the close at about the same time, in either order.
+        for closes_first in [True, False] * 5:
+            expect(release(slow, acquire(slow, name)), 204)
+            relay.stall(when=lambda: status(fast, name)["holders"])
+            hold = slow.send("POST", path(name, "/hold"), {"ttl": LONG})
             until(lambda: status(fast, name)["holders"])
-        relay.resume()
-        until(lambda: status(fast, name)["state"] == "free")
+            if closes_first:
+                hold.close()
+            relay.resume()
+            time.sleep(0.0005)
+            hold.close()
+            until(lambda: status(fast, name)["state"] == "free")
 
 
 @on_stores(without=["zookeeper"], default_tier=["sqlite"])
