@@ -29,6 +29,7 @@ def test_a_hold_is_renewed_until_it_is_closed(serve):
     problem(server.request("POST", path("long", "/hold"), None, {"Idempotency-Key": str(uuid.uuid4())}), 400)
 
 
+@pytest.mark.full
 def test_a_waiting_hold_gets_heartbeats_and_can_leave_or_time_out(serve):
     server = serve()
     lease = acquire(server, "job")

@@ -45,11 +45,11 @@ def test_a_lease_moves_between_servers_with_its_full_ttl(serve, store, name):
     assert status(second, name)["state"] == "free"
 
 
-@on_stores(default_tier=["sqlite"])
+@on_stores(default_tier=[])
 def test_a_lease_lasts_for_left_ms_after_its_server_is_killed_or_stopped(serve, store, name):
     survivor = serve(store=store)
     blocking = f"{longest_seconds(store)}s"
-    ttl = "3s" if scheme(store) == "sqlite" else "6s"
+    ttl = "6s"
     victims = {number: serve(store=store) for number in [signal.SIGKILL, signal.SIGTERM]}
     deadlines, successors = {}, {}
 
