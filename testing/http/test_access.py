@@ -136,6 +136,10 @@ def test_the_auth_file_is_read_again(serve, auth_file):
     expect(renew(server, lease, bearer("new")), 200)
     assert secret("new") not in server.stderr()
 
+    replace(auth_file, "")
+    until(lambda: renew(server, lease, bearer("new")).status == 401)
+    problem(renew(server, lease), 401)
+
 
 def test_unsafe_settings_stop_the_start(cli, auth_file):
     def refusal(*flags):

@@ -1,6 +1,8 @@
 """The values in `/metrics`."""
 
+import contextlib
 import re
+import sqlite3
 from datetime import datetime
 
 import pytest
@@ -104,6 +106,16 @@ def test_an_outage_shows_in_the_metrics_and_keeps_the_jobs(serve, cli, name):
 
 
 @pytest.mark.full
+def test_a_job_stays_overdue_when_the_store_loses_its_history(serve, cli):
+    server = serve()
+    assert cli("run", "job", "--overdue", "1s", "--", "true", store=server.store).returncode == 0
+    until(lambda: scrape(server)("overdue", job="job") == 1)
+    with contextlib.closing(sqlite3.connect(server.store.removeprefix("sqlite:"), timeout=60)) as database, database:
+        assert database.execute("DELETE FROM record").rowcount == 1
+    until(lambda: server.request("GET", "/v1/overview/locks").json["locks"] == [])
+    assert scrape(server)("overdue", job="job") == 1
+
+
 def test_a_holder_that_does_not_renew_is_suspect(serve):
     server = serve()
     acquire(server, "silent", ttl="30s")

@@ -9,6 +9,10 @@ use serde_json::{Value, json};
 use crate::format::{millis, sanitize, utc_minutes};
 use crate::ledger::{self, DeleteMarker, WriteMarker};
 
+/// How long a server may go on believing that a lock is not paused. A writer waits this long, so that its pause is in
+/// effect everywhere when it returns.
+pub const MAX_CACHE_AGE: Duration = Duration::from_millis(50);
+
 /// A pause that could not be written.
 #[derive(Debug)]
 pub struct WriteFailed {
@@ -25,6 +29,18 @@ impl WriteFailed {
 
 /// Writes a pause, replacing an earlier one with the same pattern.
 pub async fn write(
+    client: &Leasehold,
+    by: &Owner,
+    pattern: &Pattern,
+    duration: Duration,
+    note: &Note,
+) -> Result<(), WriteFailed> {
+    replace_marker(client, by, pattern, duration, note).await?;
+    tokio::time::sleep(MAX_CACHE_AGE).await;
+    Ok(())
+}
+
+async fn replace_marker(
     client: &Leasehold,
     by: &Owner,
     pattern: &Pattern,

@@ -17,7 +17,7 @@ use self::token_file::{Token, Tokens};
 use crate::options::Log;
 use crate::problem::{Problem, Result};
 
-const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
+const RELOAD_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What a token allows on a name. Each right includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,18 +40,26 @@ impl Access {
         if let Some(file) = file.as_ref().filter(|file| token_file::is_public(file)) {
             log.warn(&format!("{} is readable by all users; run chmod o-r on it", file.display()));
         }
+        if file.is_some() && tokens.is_empty() {
+            log.warn("the auth file has no tokens, so every request that needs one is refused");
+        }
         Ok(Self { file, tokens: watch::Sender::new(tokens) })
     }
 
     /// Keeps reading the file, so that tokens can be added and revoked without a restart.
     pub(crate) async fn reload(&self, log: &dyn Log) {
         let Some(file) = &self.file else { return };
-        let mut last_error = None;
+        let (mut last_error, mut last_read) = (None, None);
         loop {
             tokio::time::sleep(RELOAD_INTERVAL).await;
+            // A file that is being saved may be empty or cut short, so a change counts once two reads agree.
+            let read = Tokens::read(file).map_err(|error| error.message);
+            if last_read.replace(read.clone()).as_ref() != Some(&read) {
+                continue;
+            }
             let replace =
                 |read| self.tokens.send_if_modified(|tokens| std::mem::replace(tokens, read) != *tokens);
-            let error = Tokens::read(file).map(replace).err().map(|error| error.message);
+            let error = read.map(replace).err();
             if let Some(error) = error.as_ref().filter(|_| error != last_error) {
                 log.warn(&format!("the previous tokens stay in use: {error}"));
             }

@@ -8,6 +8,7 @@ pub(crate) mod leader;
 pub(crate) mod request;
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use leasehold::bindings::detached::{self, Validity};
 use leasehold::config::Config;
@@ -89,11 +90,11 @@ impl Leases {
         }
     }
 
-    /// Reads the pauses. Concurrent callers share a read, but never one that began before their call.
-    pub(crate) async fn pauses(&self) -> Result<Arc<[Marker]>> {
-        let (clock, read) =
-            (self.client.clock(), || async { listing::pauses(&self.client).await.map(Arc::from) });
-        Ok(self.pauses.get(clock, clock.now(), read).await?)
+    /// Returns the pauses from a read that began at most `max_age` ago.
+    async fn pauses(&self, max_age: Duration) -> Result<Arc<[Marker]>> {
+        let clock = self.client.clock();
+        let read = || async { listing::pauses(&self.client).await.map(Arc::from) };
+        Ok(self.pauses.get(clock, clock.now().before(max_age), read).await?)
     }
 
     /// Renews a lease for the TTL that the store has for it. Also returns the token that the store has.

@@ -21,7 +21,7 @@ const FORM: &str =
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Contents {
-    // An empty file is an error: it may be in the middle of being saved. `token = []` revokes all tokens.
+    #[serde(default)]
     token: Vec<Entry>,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct Token {
 }
 
 /// The tokens by the digest of their secret, so that the time of a lookup says nothing about a secret.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Tokens(HashMap<[u8; 32], Arc<Token>>);
 
 impl Tokens {
@@ -98,6 +98,10 @@ impl Tokens {
             }
         }
         Ok(Self(tokens))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     pub(super) fn get(&self, digest: &[u8; 32]) -> Option<Arc<Token>> {

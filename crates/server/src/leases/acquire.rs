@@ -169,7 +169,12 @@ impl Leases {
     }
 
     async fn check_pause(&self, request: &Request) -> Result<()> {
-        let all = self.pauses().await?;
+        let cached = self.pauses(pauses::MAX_CACHE_AGE).await?;
+        if ledger::longest_pause(&cached, request.name.as_str()).is_none() {
+            return Ok(());
+        }
+        // The pause may just have been resumed.
+        let all = self.pauses(Duration::ZERO).await?;
         let Some(pause) = ledger::longest_pause(&all, request.name.as_str()) else { return Ok(()) };
         let detail = format!("{} is {}", request.name, pauses::describe(pause, self.client.clock()));
         Err(Problem::refused(Refusal::Paused, !request.wait.is_zero(), detail))

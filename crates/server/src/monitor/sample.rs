@@ -1,5 +1,6 @@
 //! One reading of all locks, in the form that the dashboard and the metrics need.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use leasehold::Marker;
@@ -14,6 +15,9 @@ use serde::Serialize;
 
 use super::Monitor;
 use crate::problem::Problem;
+
+/// The most jobs that are reported although the store no longer has their history.
+const MAX_MISSING_JOBS: usize = 10_000;
 
 #[derive(Debug)]
 pub(crate) struct Sample {
@@ -31,7 +35,7 @@ pub(crate) struct Sample {
 }
 
 /// A lock that has `once` or `overdue`.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Job {
     pub(super) name: String,
     /// In wall-clock microseconds.
@@ -185,6 +189,11 @@ impl Monitor {
             };
             sample.locks.push((name.to_owned(), serde_json::to_string(&sampled).unwrap_or_default()));
         }
+        // A job whose history the store has lost must still become overdue.
+        let found: HashSet<_> = sample.jobs.iter().map(|job| job.name.clone()).collect();
+        let previous = self.latest.borrow().sample.clone();
+        let known = previous.iter().flat_map(|previous| &previous.jobs);
+        sample.jobs.extend(known.filter(|job| !found.contains(&job.name)).take(MAX_MISSING_JOBS).cloned());
         sample
     }
 }
