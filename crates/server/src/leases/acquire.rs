@@ -43,7 +43,15 @@ impl Drop for Undelivered<'_> {
 impl Leases {
     /// Dropping the future leaves the queue, and releases a grant that has no idempotency key.
     pub(crate) async fn acquire(&self, request: &Request) -> Result<Acquired> {
-        let result = self.wait_for_turn(request).await;
+        let mut result = self.wait_for_turn(request).await;
+        // On etcd a claim can look spent while another server extends its grant. The lease is listed then.
+        if let (Some(id), true) = (request.id, result.as_ref().is_err_and(Problem::is_lost)) {
+            match Box::pin(detached::find(&self.client, &request.name, id)).await {
+                Ok(Some(entry)) => result = Box::pin(self.repeat(request, &entry)).await,
+                Ok(None) => {}
+                Err(error) => result = Err(error.into()),
+            }
+        }
         let waited = self.client.clock().now().since(request.received);
         match &result {
             Ok(acquired) => self.stats.acquired(&request.name, acquired.handle.token, &request.owner, waited),
