@@ -302,7 +302,9 @@ fn every_public_item_has_a_pin() {
     let (here, src) = (include_str!("pins.rs"), Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
     let mut missing = BTreeSet::new();
     // The module for the language bindings is not part of the public API.
-    for path in sources(&src).into_iter().filter(|path| !path.ends_with("bindings.rs")) {
+    let is_public =
+        |path: &PathBuf| !path.ends_with("bindings.rs") && !path.starts_with(src.join("bindings"));
+    for path in sources(&src).into_iter().filter(is_public) {
         for line in std::fs::read_to_string(&path).unwrap().lines() {
             if let Some(rest) = line.trim_start().strip_prefix("pub async fn ") {
                 let name = words(rest).next().unwrap();

@@ -20,6 +20,8 @@ const WITHOUT_SCHEMA: &[(&str, &str)] = &[
     ("man", "man pages"),
     #[cfg(feature = "top")]
     ("top", "a full-screen view"),
+    #[cfg(feature = "serve")]
+    ("serve", "it prints only its address, and /openapi.json describes its responses"),
     ("help", "plain text"),
 ];
 

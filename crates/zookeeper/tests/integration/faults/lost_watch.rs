@@ -26,6 +26,7 @@ async fn drop_watch_events(target: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>)
     tokio::spawn(async move {
         loop {
             let (client, _) = listener.accept().await.unwrap();
+            client.set_nodelay(true).unwrap();
             let (mut from_client, mut to_client) = client.into_split();
             let server = TcpStream::connect(target).await.unwrap();
             let (mut from_server, mut to_server) = server.into_split();
@@ -78,6 +79,11 @@ async fn waiter_polls_when_its_watch_event_is_lost() {
             }
         })
         .await;
+        // The reply that set the watch has arrived, but its request times out with the clock unless it has been read.
+        // That takes one turn of this runtime each for the socket, the session's task and the waiter.
+        for _ in 0..3 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
         clock.advance(POLL_INTERVAL);
     };
     let (turn, ()) =
