@@ -122,7 +122,7 @@ impl Attempt<'_> {
                 State::Spent if self.is_shared => return Err(Lost::new(LostReason::Released).into()),
                 State::Spent => {
                     (self.claim.id, self.submitted) = (ClaimId::random()?, false);
-                    // A quorum's split vote says only that somebody else wanted the lock too.
+                    // A quorum's split vote says only that another client also requested the lock.
                     if sent < deadline.after(settings.timeout) {
                         retry.pause(self.engine).await;
                         continue;

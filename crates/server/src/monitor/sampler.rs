@@ -41,7 +41,7 @@ fn pause_after(took: Duration) -> Duration {
 impl Monitor {
     pub(super) async fn sample_while_demanded(&self) {
         let mut sampler = Sampler::default();
-        // These are from before anybody was looking.
+        // Discard the changes recorded before sampling started.
         drop(self.stats.take_changes());
         while self.is_demanded() {
             let result = self.sample(&mut sampler).await;

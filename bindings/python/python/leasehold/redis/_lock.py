@@ -139,7 +139,7 @@ class Lock:
         return self._end_after(self._confirmed("reacquire"), self._timeout() or 0)
 
     def locked(self) -> bool:
-        """Returns whether anybody holds the lock."""
+        """Returns whether any client holds the lock."""
         return bool(self.redis.exists(self.name))
 
     def owned(self) -> bool:

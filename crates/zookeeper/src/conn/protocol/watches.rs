@@ -65,7 +65,7 @@ impl Watches {
         }
     }
 
-    /// Forgets dropped watchers. Returns whether the server now has a watch that nobody needs.
+    /// Forgets dropped watchers. Returns whether the server now has an unused watch.
     pub(super) fn prune(&mut self, key: &Key) -> bool {
         self.retain(key, |(_, watcher)| !watcher.is_closed())
     }
