@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::format::{humanize, millis, sanitize, time_of_day};
+use crate::format::{humanize, micros, millis, sanitize, time_of_day};
 use crate::json::{FencingToken, Time, V1, Version, display_json_name};
 use crate::runs::{RunOutcome, runs};
 
@@ -383,7 +383,7 @@ impl EventTracker {
 }
 
 fn before(now: u64, age: Duration) -> u64 {
-    now.saturating_sub(millis(age).saturating_mul(1000))
+    now.saturating_sub(micros(age))
 }
 
 fn span(from: u64, to: u64) -> Duration {

@@ -32,6 +32,11 @@ pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// Returns whole milliseconds in microseconds, the unit of wall-clock times.
+pub fn micros(duration: Duration) -> u64 {
+    millis(duration).saturating_mul(1000)
+}
+
 /// Formats a time as RFC 3339 in UTC with millisecond precision. Returns `None` if it is out of range.
 pub fn utc(micros: u64) -> Option<String> {
     let millis = i64::try_from(micros / 1000).ok()?;

@@ -4,7 +4,7 @@ use leasehold::LockName;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::format::millis;
+use crate::format::{micros, millis};
 use crate::json::{FencingToken, Time, V1, Version};
 use crate::runs::{Run, RunOutcome};
 
@@ -51,7 +51,7 @@ struct SkipCount {
 impl HistoryEntry {
     pub fn new(name: &LockName, run: &Run) -> Self {
         let took = run.took.filter(|_| !run.is_running());
-        let ended = took.map(|took| run.started.saturating_add(millis(took).saturating_mul(1000)));
+        let ended = took.map(|took| run.started.saturating_add(micros(took)));
         let skips = run.skipped.iter().cloned();
         Self {
             v: V1,

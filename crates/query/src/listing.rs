@@ -11,6 +11,7 @@ use leasehold::{Code, ConfigError, Leasehold, Snapshot};
 pub use self::read::{Listing, ReadError, Request, names, names_in_history, pauses};
 use crate::format::{self, ago, hms, humanize};
 use crate::ledger::LedgerState;
+use crate::lock_status::LockStatus;
 use crate::once::Once;
 use crate::pauses::paused_by;
 use crate::view::{self, State, ledger_rows};
@@ -57,6 +58,12 @@ pub struct ListedLock {
 }
 
 impl ListedLock {
+    /// Returns the lock's status for JSON output.
+    pub fn status(&self, client: &Leasehold) -> LockStatus {
+        let Self { snapshot, ledger_state, once, waiting_for } = self;
+        LockStatus::new(client, snapshot, ledger_state, once.as_ref(), waiting_for.is_some())
+    }
+
     fn held(&self) -> Option<Duration> {
         self.snapshot.holders.first().map(|entry| entry.age)
     }

@@ -6,7 +6,7 @@ use leasehold::{Clock, Entry, Leasehold, LockMode, Reach, Snapshot};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::format::millis;
+use crate::format::{micros, millis};
 use crate::json::{FencingToken, Time, V1, Version};
 use crate::ledger::LedgerState;
 use crate::once::Once;
@@ -199,10 +199,10 @@ struct Now(u64);
 
 impl Now {
     fn minus(self, age: Duration) -> Option<Time> {
-        Time::from_micros(self.0.saturating_sub(millis(age).saturating_mul(1000)))
+        Time::from_micros(self.0.saturating_sub(micros(age)))
     }
 
     fn plus(self, left: Duration) -> Option<Time> {
-        Time::from_micros(self.0.saturating_add(millis(left).saturating_mul(1000)))
+        Time::from_micros(self.0.saturating_add(micros(left)))
     }
 }

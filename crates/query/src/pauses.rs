@@ -6,12 +6,15 @@ use leasehold::config::Pattern;
 use leasehold::{Clock, Error, ErrorDetail, Leasehold, Marker, MarkerKind, MarkerOutcome, Note, Owner};
 use serde_json::{Value, json};
 
-use crate::format::{millis, sanitize, utc_minutes};
+use crate::format::{micros, sanitize, utc_minutes};
 use crate::ledger::{self, DeleteMarker, WriteMarker};
 
 /// How long a server may go on believing that a lock is not paused. A writer waits this long, so that its pause is in
 /// effect everywhere when it returns.
 pub const MAX_CACHE_AGE: Duration = Duration::from_millis(50);
+
+/// How often a waiter polls a pause. It can be resumed early, and no store sends a notification for that.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A pause that could not be written.
 #[derive(Debug)]
@@ -87,7 +90,7 @@ pub fn note(marker: &Marker) -> Option<String> {
 /// Formats the end of a pause by this host's clock: `16:10Z`, with the date unless it is today.
 pub fn until(remaining: Duration, clock: &Clock) -> String {
     let now = clock.wall_micros();
-    let end = utc_minutes(now.saturating_add(millis(remaining).saturating_mul(1000))).unwrap_or_default();
+    let end = utc_minutes(now.saturating_add(micros(remaining))).unwrap_or_default();
     let today = utc_minutes(now).unwrap_or_default();
     match (end.split_once(' '), today.split_once(' ')) {
         (Some((day, time)), Some((today, _))) if day == today => time.to_owned(),

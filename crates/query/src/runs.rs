@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::format::{millis, sanitize};
+use crate::format::{micros, sanitize};
 use crate::json::display_json_name;
 use crate::{ledger, reservation};
 
@@ -174,7 +174,7 @@ impl Run {
 }
 
 fn before(now: u64, age: Duration) -> u64 {
-    now.saturating_sub(millis(age).saturating_mul(1000))
+    now.saturating_sub(micros(age))
 }
 
 /// Reads the runs of a lock, newest first. Also returns their records.

@@ -6,7 +6,7 @@ use leasehold::config::Pattern;
 use leasehold::{Clock, Code, Error, Leasehold, LockName, MarkerKind, Record, RecordId, Snapshot};
 
 use crate::events::{Event, EventKind, EventTracker};
-use crate::format::millis;
+use crate::format::micros;
 use crate::ledger::{self, ListMarkers, ListRecords};
 use crate::patterns::{is_name, may_overlap};
 use crate::{listing, pauses, reservation, view};
@@ -130,7 +130,7 @@ impl WatchState {
                 .is_ok_and(|pattern| watcher.patterns.iter().any(|watched| may_overlap(watched, &pattern)));
             if is_relevant {
                 if !self.paused.contains_key(&marker.key) {
-                    let at = now.saturating_sub(millis(marker.age).saturating_mul(1000));
+                    let at = now.saturating_sub(micros(marker.age));
                     let description = pauses::describe(&marker, &watcher.clock);
                     let note = description.strip_prefix("paused ").map(str::to_owned);
                     self.events

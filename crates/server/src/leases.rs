@@ -35,8 +35,8 @@ pub(crate) struct Leases {
     log: Arc<dyn Log>,
     gates: Gates,
     pauses: SharedRead<leasehold::Result<Arc<[Marker]>>>,
-    /// The longest TTL in milliseconds, once the store has cut one short.
-    ttl_cap: OnceLock<u64>,
+    /// The longest TTL, once the store has cut one short.
+    ttl_cap: OnceLock<Duration>,
 }
 
 impl Leases {

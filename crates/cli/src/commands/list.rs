@@ -7,7 +7,6 @@ use clap::Args;
 use leasehold::config::Pattern;
 use leasehold::{ConfigError, Leasehold, Owner};
 use leasehold_query::listing::{ListedLock, Listing, Request, SortOrder, is_stale, row, sort};
-use leasehold_query::lock_status::LockStatus;
 use leasehold_query::view;
 use leasehold_query::{format, json};
 
@@ -95,15 +94,7 @@ pub(crate) async fn list(args: ListArgs, global: &Global, printer: Printer) -> R
     locks.retain(|lock| is_selected(lock, &args, client.owner()));
     sort(&mut locks, args.sort.unwrap_or_default());
     if printer.json {
-        let lines = locks.iter().map(|ListedLock { snapshot, ledger_state, once, waiting_for }| {
-            json::line(&LockStatus::new(
-                &client,
-                snapshot,
-                ledger_state,
-                once.as_ref(),
-                waiting_for.is_some(),
-            ))
-        });
+        let lines = locks.iter().map(|lock| json::line(&lock.status(&client)));
         print(&lines.collect::<String>());
     } else if args.output == Some(OutputFormat::Name) {
         let names = locks.iter().map(|lock| view::short_name(&client, lock.snapshot.name.as_str()));

@@ -6,7 +6,7 @@ use clap::Args;
 use leasehold::config::{Pattern, parse_duration};
 use leasehold::markers::eviction_warning;
 use leasehold::{Clock, Code, ConfigError, Leasehold, LockName, Note};
-use leasehold_query::format::{hms, millis, sanitize};
+use leasehold_query::format::{hms, micros, sanitize};
 use leasehold_query::json::{self, Time, V1, Version};
 use leasehold_query::pauses::{self, until};
 use leasehold_query::{listing, view};
@@ -88,7 +88,7 @@ pub(crate) async fn pause(args: PauseArgs, global: &Global, printer: Printer) ->
     let held: Vec<_> = paused.iter().flat_map(|paused| paused.held.iter().flatten()).collect();
     let left = ends.since(clock.now());
     if printer.json {
-        let end = Time::from_micros(clock.wall_micros().saturating_add(millis(left).saturating_mul(1000)));
+        let end = Time::from_micros(clock.wall_micros().saturating_add(micros(left)));
         print(&json::line(&PauseOutput {
             v: V1,
             paused: shown,

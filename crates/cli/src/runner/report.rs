@@ -8,7 +8,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use leasehold::{BootTime, Busy, Clock, Code, RecordKind};
-use leasehold_query::format::{millis, utc};
+use leasehold_query::format::{micros, millis, utc};
 use leasehold_query::json::display_json_name;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -101,7 +101,7 @@ impl SeenHolder {
     pub(crate) fn of(busy: &Busy, clock: &Clock) -> Option<Self> {
         let holder = busy.holder.as_ref().filter(|holder| !holder.is_you)?;
         let (host, token) = (holder.host.clone(), holder.token.get());
-        let wall = clock.wall_micros().saturating_sub(millis(holder.held).saturating_mul(1000));
+        let wall = clock.wall_micros().saturating_sub(micros(holder.held));
         Some(Self { host, token, since: (clock.now().before(holder.held), wall) })
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold::config::exact;
 use leasehold::{Clock, Marker, Snapshot};
 
-use crate::format::{host_of, humanize, millis, utc_seconds};
+use crate::format::{host_of, humanize, micros, utc_seconds};
 use crate::ledger::LedgerState;
 use crate::once::Once;
 use crate::summary::PastRun;
@@ -54,7 +54,7 @@ pub fn rows(
 
 /// Formats when and where a slot was done. Omits the date if the slot's key already shows it.
 fn format_done(marker: &Marker, clock: &Clock) -> String {
-    let at = clock.wall_micros().saturating_sub(millis(marker.age).saturating_mul(1000));
+    let at = clock.wall_micros().saturating_sub(micros(marker.age));
     let at = utc_seconds(at).unwrap_or_default();
     let time = at.split_once(' ').filter(|(day, _)| marker.key.starts_with(day)).map(|(_, time)| time);
     format!("done {} by {}", time.unwrap_or(&at), host_of(&marker.by))

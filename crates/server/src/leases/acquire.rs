@@ -5,16 +5,13 @@ use std::time::Duration;
 use leasehold::bindings::detached::{self, ClaimId, Detached, Validity};
 use leasehold::config::exact;
 use leasehold::{BootTime, Entry, Error, Unsupported};
-use leasehold_query::format::{host_of, humanize, millis};
+use leasehold_query::format::{host_of, humanize};
 use leasehold_query::{ledger, pauses};
 
 use super::Leases;
 use super::handle::Handle;
 use super::request::Request;
 use crate::problem::{Problem, Refusal, Result};
-
-/// How often to poll a pause. No store sends a notification when it is resumed.
-const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A lease with its full TTL.
 #[derive(Debug)]
@@ -84,7 +81,7 @@ impl Leases {
         loop {
             match Box::pin(self.attempt(request, deadline)).await {
                 Err(problem) if problem.0.reason == Some(Refusal::Paused) && clock.now() < deadline => {
-                    clock.sleep_until(clock.now().after(PAUSE_POLL_INTERVAL).min(deadline)).await;
+                    clock.sleep_until(clock.now().after(pauses::POLL_INTERVAL).min(deadline)).await;
                 }
                 // A short grant ended before it could be extended.
                 Err(problem) if problem.is_lost() && request.id.is_none() => {
@@ -154,11 +151,11 @@ impl Leases {
         }
         let validity = detached::extend(&self.client, lease).await?;
         if validity.ttl < request.ttl
+            && self.has_sessions()
             && let Some(entry) = detached::find(&self.client, &request.name, lease.id()).await?
             && entry.ttl < request.ttl
-            && self.has_sessions()
         {
-            self.ttl_cap.get_or_init(|| millis(entry.ttl));
+            self.ttl_cap.get_or_init(|| entry.ttl);
             self.check_ttl(request.ttl)?;
         }
         Ok(validity)
@@ -166,7 +163,7 @@ impl Leases {
 
     pub(super) fn check_ttl(&self, ttl: Duration) -> Result<()> {
         let range = &self.client.capabilities().ttl;
-        let longest = self.ttl_cap.get().map_or(*range.end(), |cap| Duration::from_millis(*cap));
+        let longest = self.ttl_cap.get().copied().unwrap_or(*range.end());
         if (*range.start()..=longest).contains(&ttl) {
             return Ok(());
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold::bindings::detached;
 use leasehold::markers::{self, OnceSpec, PeriodSlot, Written};
 use leasehold::{Entry, Error, LockName, RecordKind, Token};
-use leasehold_query::format::{host_of, millis, utc};
+use leasehold_query::format::{host_of, micros, millis, utc};
 use leasehold_query::ledger::{self, RecordOutcome};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -52,7 +52,7 @@ impl OnceJob {
     /// Moves the job of a retry to the time of the grant, whose period may be over by now. Returns its slot.
     pub(super) fn backdate(&mut self, age: Duration) -> Result<PeriodSlot> {
         let now = self.slot()?;
-        let earlier = Self { at: self.at.saturating_sub(millis(age).saturating_mul(1000)), ..self.clone() };
+        let earlier = Self { at: self.at.saturating_sub(micros(age)), ..self.clone() };
         if earlier.slot()?.key() != now.key() {
             *self = earlier;
         }
@@ -108,8 +108,7 @@ impl Leases {
         slot: Option<&PeriodSlot>,
         succeeded: bool,
     ) -> RecordOutcome {
-        let started =
-            self.client.clock().wall_micros().saturating_sub(millis(entry.age).saturating_mul(1000));
+        let started = self.client.clock().wall_micros().saturating_sub(micros(entry.age));
         let host = entry.owner.host.clone();
         let text = json!({
             "v": 1, "host": host, "outcome": if succeeded { "ok" } else { "failed" }, "ok": succeeded,

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use leasehold::Marker;
-use leasehold_query::format::millis;
+use leasehold_query::format::{micros, millis};
 use leasehold_query::json::Time;
 use leasehold_query::listing::{ListedLock, ReadError, is_slow};
 use leasehold_query::lock_status::LockStatus;
@@ -93,10 +93,6 @@ impl Pause {
     }
 }
 
-pub(crate) fn micros(duration: Duration) -> u64 {
-    millis(duration).saturating_mul(1000)
-}
-
 impl From<ReadError> for Problem {
     fn from(error: ReadError) -> Self {
         match error {
@@ -141,7 +137,7 @@ impl Monitor {
             suspect: 0,
         };
         for lock in locks {
-            let ListedLock { snapshot, ledger_state, once, waiting_for } = lock;
+            let ListedLock { snapshot, ledger_state, .. } = lock;
             let (name, history) =
                 (view::short_name(&self.client, snapshot.name.as_str()), &ledger_state.history);
             let (limit, is_job, queued_here) =
@@ -163,13 +159,7 @@ impl Monitor {
             sample.suspect += usize::from(matches!(State::of(snapshot), State::Suspect | State::Expired));
             let recent = history.recent.iter().cloned();
             let sampled = SampledLock {
-                status: LockStatus::new(
-                    &self.client,
-                    snapshot,
-                    ledger_state,
-                    once.as_ref(),
-                    waiting_for.is_some(),
-                ),
+                status: lock.status(&self.client),
                 is_job,
                 overdue_limit_ms: limit.map(millis),
                 overdue_in_ms: overdue_at.map(|due| (due / 1000).cast_signed() - (at / 1000).cast_signed()),

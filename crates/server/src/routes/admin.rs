@@ -5,6 +5,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use leasehold::config::{Pattern, exact};
 use leasehold::{Code, Error, LockName, Marker, MarkerKind, Note, Owner, Token};
+use leasehold_query::format::micros;
 use leasehold_query::json::{FencingToken, Time};
 use leasehold_query::ledger::{self, DeleteMarker};
 use leasehold_query::{breaks, pauses};
@@ -15,7 +16,6 @@ use serde_json::json;
 use super::call::{Call, answer};
 use crate::access::Right;
 use crate::leases::request::{duration, parse_label, parse_note};
-use crate::monitor::sample::micros;
 use crate::options::Action;
 use crate::problem::{Problem, Result};
 
@@ -95,7 +95,7 @@ impl Call {
 
     fn actor(&self, by: Option<String>, note: Option<String>) -> Result<Actor> {
         let mut owner = self.owner();
-        // Anybody can give any name, so the token's name stays.
+        // `by` is not verified, so the token's name is recorded too.
         owner.user = match (by.map(|by| parse_label("by", &by)).transpose()?, self.caller.user()) {
             (Some(by), Some(token)) => format!("{by} ({token})"),
             (by, _) => by.unwrap_or(owner.user),

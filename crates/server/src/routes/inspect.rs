@@ -45,16 +45,7 @@ pub(super) async fn list(call: Call) -> Result<Json<Locks>> {
     let readable = locks
         .iter()
         .filter(|lock| call.caller.may_read(view::short_name(client, lock.snapshot.name.as_str())));
-    let locks = readable.map(|lock| {
-        LockStatus::new(
-            client,
-            &lock.snapshot,
-            &lock.ledger_state,
-            lock.once.as_ref(),
-            lock.waiting_for.is_some(),
-        )
-    });
-    Ok(Json(Locks { locks: locks.collect() }))
+    Ok(Json(Locks { locks: readable.map(|lock| lock.status(client)).collect() }))
 }
 
 pub(super) async fn status(call: Call) -> Result<Response> {

@@ -16,9 +16,6 @@ use crate::output::printer::Printer;
 use crate::runner::plan::Plan;
 use crate::runner::store_timeout;
 
-/// How often to poll a pause. It can be resumed early, and no store sends a notification for that.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-
 /// Returns the pause that currently covers the lock. An unresponsive store costs one timeout.
 pub(super) async fn current(client: &Leasehold, plan: &Plan) -> leasehold::Result<Option<Marker>> {
     let read = ledger::read_state(client, &plan.name, None, false);
@@ -41,7 +38,7 @@ pub(super) async fn wait_until_resumed(
     }
     printer.notice("", format_args!("waiting: {} is {}", plan.name, pauses::describe(&first, clock)));
     loop {
-        tokio::time::sleep(POLL_INTERVAL.min(left())).await;
+        tokio::time::sleep(pauses::POLL_INTERVAL.min(left())).await;
         match current(client, plan).await {
             Ok(None) => return Ok(()),
             Ok(Some(marker)) if left().is_zero() => {

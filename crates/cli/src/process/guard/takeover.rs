@@ -74,7 +74,7 @@ impl AdoptedLease {
             // Record the killed run. It wrote no record itself, and no later run will see it as the holder.
             if let Some(age) = age {
                 let started_at =
-                    format::utc(client.clock().wall_micros().saturating_sub(format::millis(age) * 1000));
+                    format::utc(client.clock().wall_micros().saturating_sub(format::micros(age)));
                 let (host, ms) = (&client.owner().host, format::millis(age));
                 let run = json!({"host": host, "token": token.get(), "started_at": started_at, "ms": ms});
                 let _ =

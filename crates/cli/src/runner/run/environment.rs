@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Clock, Scheme};
-use leasehold_query::format::{self, millis};
+use leasehold_query::format::{self, micros, millis};
 
 use crate::context::leases::Leases;
 use crate::output::printer::Printer;
@@ -44,8 +44,7 @@ pub(super) fn variables(
     clock: &Clock,
 ) -> Vec<(&'static str, Option<String>)> {
     // Wall-clock time, for display and scripts only. The deadline is enforced on the boot clock.
-    let ends =
-        |max: Duration| format::utc(clock.wall_micros().saturating_add(millis(max).saturating_mul(1000)));
+    let ends = |max: Duration| format::utc(clock.wall_micros().saturating_add(micros(max)));
     let chain = std::env::var(nested::VARIABLE).ok();
     let extended = socket.zip(lease).and_then(|(socket, lease)| {
         nested::extend_chain(chain.as_deref(), lease.token().get(), socket.path())
