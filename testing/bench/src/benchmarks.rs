@@ -1,5 +1,6 @@
 //! The parts of the benchmark: what each runs, and the columns of its table.
 
+mod dashboard;
 mod http;
 mod instructions;
 mod python;
@@ -35,6 +36,7 @@ const PARTS: &[Part] = &[
     Part { name: "instructions", table: &INSTRUCTIONS, prefix: "", measure: instructions::measure },
     Part { name: "python", table: &PYTHON, prefix: "", measure: python::measure },
     Part { name: "http", table: &HTTP, prefix: "", measure: http::measure },
+    Part { name: "dashboard", table: &DASHBOARD, prefix: "", measure: dashboard::measure },
     Part { name: "sqlite", table: &STORES, prefix: "SQLite: ", measure: stores::sqlite },
     Part { name: "etcd", table: &STORES, prefix: "etcd: ", measure: stores::etcd },
     Part { name: "zookeeper", table: &STORES, prefix: "ZooKeeper: ", measure: stores::zookeeper },
@@ -96,6 +98,13 @@ const HTTP: Table = Table {
         ("64 connections: requests/s", Many, |it| it.rate * 2.0),
         ("p99 of two requests, ms", Many, |it| it.p99 / 1000.0),
         ("10,000 waiting requests: MB", Held, |it| it.memory / 1e6),
+    ],
+};
+const DASHBOARD: Table = Table {
+    title: "The dashboard, on a Redis with a million other keys and 1,000 locks",
+    columns: &[
+        ("1 viewer: Redis CPU, % of a core", One, |it| it.cores(it.server) * 100.0),
+        ("50 viewers", Many, |it| it.cores(it.server) * 100.0),
     ],
 };
 const STORES: Table = Table {

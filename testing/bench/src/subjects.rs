@@ -94,6 +94,8 @@ pub const HOLDER: Subject = one_thread("**Leasehold**", "holder");
 pub const HTTP_LOCKS: Subject = one_thread("acquire and release", "http-locks");
 /// Health checks of the same server.
 pub const HTTP_HEALTH: Subject = one_thread("`/healthz`", "http-health");
+/// Viewers of the same server's dashboard. The driver sends their requests itself.
+pub const DASHBOARD: Subject = one_thread("**Leasehold**", "dashboard");
 /// The crate `rslock`.
 pub const RSLOCK: Subject = multi_thread("rslock", "rslock");
 /// The lock of redis-py, with asyncio.

@@ -16,8 +16,8 @@ use super::sample::Sample;
 use crate::problem::Result;
 use crate::stats::Change;
 
-/// The pause after a scan or a sample, as a multiple of its duration. Each keeps the store busy for at most 2% of the time.
-const PAUSE_FACTOR: u32 = 50;
+/// The pause after a scan or a sample, as a multiple of its duration. Each keeps the store busy for about 1% of the time.
+const PAUSE_FACTOR: u32 = 80;
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 /// A read that met an outage says nothing about the cost of the next, so its pause is limited.
 const MAX_PAUSE: Duration = Duration::from_secs(300);

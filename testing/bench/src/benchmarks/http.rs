@@ -1,11 +1,12 @@
 //! `leasehold serve` on Redis: its request rate, and the memory of waiting requests.
 
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
 use leasehold_harness::BoxError;
+use leasehold_harness::servers::Server;
 use leasehold_harness::servers::redis::{Redis, url};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -21,12 +22,8 @@ const WAITERS: usize = 10_000;
 
 pub(super) fn measure(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
     let redis = Redis::default().start()?;
-    let mut serve = Command::new(std::env::current_exe()?.with_file_name("leasehold"));
-    let (server, line) = SubjectProcess::spawn(
-        "serve",
-        serve.args(["serve", "--listen", "127.0.0.1:0", "--store", &url(&redis)]),
-    )?;
-    let address = line.strip_prefix("listening on http://").ok_or("the server did not start")?;
+    let (server, address) = serve(&redis)?;
+    let address = address.as_str();
     let (mut runner, request) = (Runner::new(address.to_owned(), 1), RoundRequest::uncontended(CONNECTIONS));
     figures.add(
         Load::Many,
@@ -39,9 +36,7 @@ pub(super) fn measure(budget: Budget, figures: &mut Figures) -> Result<(), BoxEr
     // The first one gets the lock.
     let _waiters = (0..=WAITERS).map(post).collect::<Result<Vec<_>, _>>()?;
     for _ in 0..600 {
-        let mut overview = String::new();
-        send(address, "GET /v1/overview", "")?.read_to_string(&mut overview)?;
-        if overview.contains(&format!(r#""waiting":{WAITERS}}}"#)) {
+        if get(address, "/v1/overview")?.contains(&format!(r#""waiting":{WAITERS}}}"#)) {
             figures.add(
                 Load::Held,
                 [(HTTP_LOCKS, Metrics { memory: server.memory()? as f64, ..Metrics::default() })],
@@ -51,6 +46,24 @@ pub(super) fn measure(budget: Budget, figures: &mut Figures) -> Result<(), BoxEr
         std::thread::sleep(Duration::from_millis(100));
     }
     Err("not all requests are waiting".into())
+}
+
+/// Starts the service, and returns it with its address.
+pub(super) fn serve(redis: &Server) -> Result<(SubjectProcess, String), BoxError> {
+    let mut serve = Command::new(std::env::current_exe()?.with_file_name("leasehold"));
+    serve.args(["serve", "--listen", "127.0.0.1:0", "--store", &url(redis)]);
+    let (server, line) = SubjectProcess::spawn("serve", &mut serve)?;
+    Ok((server, line.strip_prefix("listening on http://").ok_or("the server did not start")?.to_owned()))
+}
+
+/// Returns the response to a `GET`, which must succeed.
+pub(super) fn get(address: &str, path: &str) -> Result<String, BoxError> {
+    let response = send_and_read(address, &format!("GET {path}"), "")?;
+    if response.starts_with("HTTP/1.1 200") { Ok(response) } else { Err(response.into()) }
+}
+
+pub(super) fn send_and_read(address: &str, start: &str, body: &str) -> std::io::Result<String> {
+    std::io::read_to_string(send(address, start, body)?)
 }
 
 fn send(address: &str, start: &str, body: &str) -> std::io::Result<TcpStream> {
