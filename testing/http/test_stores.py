@@ -172,6 +172,19 @@ def redlock(tmp_path):
         yield f"redlock+redis://{','.join(addresses)}?restart_delay=0s&node_timeout=10s"
 
 
+def test_the_redisson_layout_serves_locks_and_names_itself_in_refusals(serve, name):
+    url = url_of("redis")
+    server = serve(store=f"{url}{'&' if '?' in url else '?'}layout=redisson")
+    lease = acquire(server, name, ttl="5m")
+    assert expect(renew(server, lease), 200)["token"] == lease["token"]
+    refused(server, name, "held", ttl="5m")
+    expect(release(server, lease), 204)
+    problem(renew(server, lease), 410)
+    for fields in [{"shared": True}, {"slots": 2}, {"fair": True}]:
+        assert "layout=redisson" in problem(post(server, name, **fields), 400)["detail"]
+    assert "layout=redisson" in problem(post(server, name, {"Idempotency-Key": str(uuid.uuid4())}), 400)["detail"]
+
+
 @pytest.mark.full
 def test_redlock_continues_leases_and_says_what_it_refuses(serve, redlock):
     first, second = serve(store=redlock), serve(store=redlock)

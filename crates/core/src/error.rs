@@ -345,6 +345,13 @@ impl Unsupported {
         Self::new(what).help("use a store that supports it: leasehold explain stores")
     }
 
+    /// Names the URL option that rules the feature out.
+    #[must_use]
+    pub fn with_option(mut self, option: &str) -> Self {
+        self.what = format!("{} with {option}", self.what);
+        self.help(format!("use a store URL without {option} for this lock, on all its clients"))
+    }
+
     /// Overrides the error code.
     #[must_use]
     pub fn code(mut self, code: Code) -> Self {

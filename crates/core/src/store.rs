@@ -107,6 +107,12 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// Returns what this store supports. The call is cheap, and the result never changes.
     fn capabilities(&self) -> Capabilities;
 
+    /// Returns the URL option that limits the [capabilities](Self::capabilities), such as `layout=redisson`, so
+    /// that errors can name it. The default is `None`.
+    fn limiting_option(&self) -> Option<&str> {
+        None
+    }
+
     /// Submits or repeats a claim in one step and returns its status. Never waits for another claim.
     ///
     /// # Errors

@@ -104,6 +104,10 @@ impl Client {
         std::ptr::from_ref(self).addr()
     }
 
+    pub(crate) fn limiting_option(&self) -> Option<&str> {
+        self.store.limiting_option()
+    }
+
     /// Returns the store's display name.
     pub(crate) fn store_name(&self) -> &str {
         &self.store_name

@@ -38,7 +38,8 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use leasehold_core::{
-    BootTime, Busy, Clock, ConfigError, Error, LockName, LostReason, Op, Owner, ReleaseMode, Result, Store,
+    BootTime, Busy, Claim, Clock, ConfigError, Error, LockName, LostReason, Op, Owner, ReleaseMode, Result,
+    Store,
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -403,6 +404,18 @@ impl Engine {
         let snapshot =
             self.call(Op::Inspect, Some(name), self.latency.lookup(), self.store.inspect(name)).await?;
         Ok(Busy::from_snapshot(&snapshot, ahead, &self.settings.owner))
+    }
+
+    /// Checks that the store supports the claim.
+    pub(crate) fn check(&self, claim: &Claim) -> Result<()> {
+        let capabilities = self.store.capabilities();
+        capabilities.check(claim).map_err(|error| match (error, self.store.limiting_option()) {
+            // No option limits the range of TTLs.
+            (Error::Unsupported(error), Some(option)) if capabilities.ttl.contains(&claim.ttl) => {
+                error.with_option(option).into()
+            }
+            (error, _) => error,
+        })
     }
 
     pub(crate) fn emit(&self, event: &Event) {

@@ -22,6 +22,7 @@ pub(crate) struct Settings {
     pub(crate) user: Option<String>,
     pub(crate) password: Option<Secret>,
     pub(crate) database: i64,
+    pub(crate) layout: Layout,
     /// The key prefix, prepended to every lock name.
     pub(crate) prefix: String,
     /// The timeout for one request.
@@ -35,6 +36,45 @@ pub(crate) struct Settings {
     pub(crate) always_tombstones: bool,
     /// The name of the store in error messages.
     pub(crate) label: String,
+}
+
+/// How a lock is stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Layout {
+    /// A string key and a queue.
+    Default,
+    /// The hash of Redisson's `RLock`.
+    Redisson,
+    /// The same hash, with tokens from the counter of Redisson's `RFencedLock`.
+    RedissonFenced,
+}
+
+impl Layout {
+    fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
+        match url.options.get("layout").map(String::as_str) {
+            None => Ok(Self::Default),
+            Some("redisson") => Ok(Self::Redisson),
+            Some("redisson-fenced") => Ok(Self::RedissonFenced),
+            Some(other) => {
+                let help = "write layout=redisson or layout=redisson-fenced to share locks with Redisson, \
+                            or leave it out";
+                Err(UrlError::new(format!("invalid layout={other:?}"), help))
+            }
+        }
+    }
+
+    pub(crate) fn is_redisson(self) -> bool {
+        self != Self::Default
+    }
+
+    /// Returns the URL option that selects this layout.
+    pub(crate) fn option(self) -> Option<&'static str> {
+        match self {
+            Self::Default => None,
+            Self::Redisson => Some("layout=redisson"),
+            Self::RedissonFenced => Some("layout=redisson-fenced"),
+        }
+    }
 }
 
 /// How the server is discovered.
@@ -167,7 +207,9 @@ impl Settings {
             let help = "add password_file=/path; if the text before @ is the password, put a colon before it";
             return Err(UrlError::new("the URL has a user but no password", help));
         }
-        let prefix = options.get("prefix").cloned().unwrap_or_else(|| DEFAULT_PREFIX.to_owned());
+        let layout = Layout::parse(url)?;
+        let default_prefix = if layout.is_redisson() { "" } else { DEFAULT_PREFIX };
+        let prefix = options.get("prefix").map_or(default_prefix, String::as_str).to_owned();
         if prefix.chars().any(char::is_control)
             || prefix.starts_with("lh:{")
             || prefix.starts_with("leasehold:")
@@ -199,6 +241,7 @@ impl Settings {
             user,
             password,
             database,
+            layout,
             prefix,
             timeout,
             min_replicas,
@@ -378,6 +421,8 @@ mod tests {
             "redis://a?timeout=0s",
             "redis://a?min_replicas=x",
             "redis://a?tombstones=never",
+            "redis://a?layout=shedlock",
+            "redis://a?layout=",
             "redis://a?restart_delay=1",
             "redis://a?restart_delay=25h",
             "redis://a?prefix=leasehold:x",

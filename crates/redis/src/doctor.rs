@@ -2,6 +2,7 @@
 
 mod foreign_keys;
 mod permissions;
+mod redisson;
 mod sentinels;
 
 use std::collections::HashMap;
@@ -95,13 +96,21 @@ impl Context {
             Err(failure) => checks.push(Check::untold("nodes", &self.error_for(Op::Check, None)(failure))),
         }
         checks.push(check_cleartext(&self.settings.topology, self.settings.password.is_some()));
-        checks.push(self.check_events().await);
-        checks.push(self.check_foreign_keys().await);
+        if self.is_redisson() {
+            checks.push(self.check_redisson_locks().await);
+        } else {
+            checks.push(self.check_events().await);
+            checks.push(self.check_foreign_keys().await);
+        }
         checks.extend(self.quorum.as_ref().map(Quorum::check));
         checks
     }
 
     pub(crate) async fn bare(&self, name: &LockName) -> Result<Option<&'static str>> {
+        // A string under a lock's name would break Redisson's scripts.
+        if self.is_redisson() {
+            return Ok(None);
+        }
         let key = self.keys(name)?.plain().to_owned();
         self.set_and_delete(&key).await.map_err(self.error_for(Op::Check, Some(name)))?;
         Ok(Some("SET NX PX and DEL"))

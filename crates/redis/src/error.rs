@@ -187,6 +187,20 @@ impl Failure {
         .help("use another name, or another prefix= in the URL")
     }
 
+    /// Creates the error for a key that is not a lock in Redisson's layout. `kind` is its Redis type.
+    pub(crate) fn not_a_redisson_lock(key: &str, kind: &str) -> Self {
+        let message =
+            format!("the key {key} holds a {kind} that is not a Redisson lock, and was left unchanged");
+        let help = match kind {
+            "string" => {
+                "use another name; if the key is a lock, give all its clients the same layout= in the URL"
+            }
+            "hash" => "use another name; a Redisson lock has a TTL, and only fields of the form UUID:number",
+            _ => "use another name",
+        };
+        Self::new(StoreErrorKind::Protocol, message).help(help)
+    }
+
     /// Creates the error for a malformed response.
     pub(crate) fn malformed(what: &str) -> Self {
         Self::new(StoreErrorKind::Unexpected, format!("invalid response from the server: {what}")).unknown()

@@ -14,6 +14,8 @@
 //!   semantics and a TTL, as in redis-py, redlock, redsync and most hand-written locks. These clients and
 //!   Leasehold exclude each other. Shared leases, permits and cooldowns also occupy that key. A third-party
 //!   value is never modified, whatever its TTL.
+//! - **Redisson's locks.** With `layout=redisson` or `layout=redisson-fenced`, a lock is instead the hash of
+//!   Redisson's `RLock`. Such locks are exclusive and have no queue; see docs/stores/redisson.md.
 //! - **One script per operation**: up to 64 acquires (with fencing token, owner and note), as many releases, or
 //!   up to 100 renewals. Renewals and releases need no extra memory, so they work on a server that has reached
 //!   `maxmemory`.

@@ -7,6 +7,7 @@ mod direct;
 mod inspect;
 mod list;
 mod persist;
+mod redisson;
 mod release;
 mod renew;
 mod renew_native;
@@ -33,6 +34,7 @@ use crate::schema::keys::Keys;
 use crate::schema::reply::Reply;
 use crate::state::contended::Contended;
 use crate::state::unanswered::Unanswered;
+use crate::watch::channels::Channels;
 use crate::watch::registry::Waiters;
 
 /// The settings, connections and waiters that all operations of one store use.
@@ -42,6 +44,8 @@ pub(crate) struct Context {
     /// The Redlock quorum that this server is a node of, if any.
     pub(crate) quorum: Option<Quorum>,
     waiters: Arc<Waiters>,
+    /// The subscriptions in Redisson's layout, which has no queue to register waiters in.
+    channels: Channels,
     contended: Contended,
     unanswered: Unanswered,
     /// Cleared for good once native renewals are refused, mostly miss, or meet a slow link.
@@ -75,6 +79,7 @@ impl Context {
             router,
             quorum,
             waiters,
+            channels: Channels::default(),
             contended: Contended::default(),
             unanswered: Unanswered::default(),
             renews_natively: AtomicBool::new(true),
@@ -88,6 +93,7 @@ impl Context {
     /// Closes all subscriptions and connections.
     pub(crate) async fn close(&self) {
         self.waiters.close();
+        self.channels.close();
         self.blocking.close();
         self.nonblocking.close();
         self.router.close().await;
@@ -103,6 +109,11 @@ impl Context {
 
     pub(crate) fn prefix(&self) -> &str {
         &self.settings.prefix
+    }
+
+    /// Returns whether locks are stored in Redisson's layout.
+    pub(crate) fn is_redisson(&self) -> bool {
+        self.settings.layout.is_redisson()
     }
 
     pub(crate) fn error_for(&self, op: Op, name: Option<&LockName>) -> impl Fn(Failure) -> Error {
@@ -122,7 +133,7 @@ impl Context {
 
     /// Returns whether a claim that is sent only once goes without a tombstone.
     fn skips_tombstones(&self) -> bool {
-        !self.settings.always_tombstones && self.quorum.is_none()
+        !self.settings.always_tombstones && self.quorum.is_none() && !self.is_redisson()
     }
 
     fn allows_batches(&self) -> bool {

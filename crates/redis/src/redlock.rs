@@ -54,6 +54,10 @@ impl RedisNodes {
                 return Err(UrlError::new(message, help).into());
             }
         };
+        if options.contains_key("layout") {
+            let help = "use redis:, redis+sentinel: or redis+cluster: to share locks with Redisson";
+            return Err(UrlError::new("Redlock does not support layout=", help).into());
+        }
         if hosts.len() < 3 || hosts.len().is_multiple_of(2) {
             let count = hosts.len();
             let message = if count == 1 { "1 host".to_owned() } else { format!("{count} hosts") };

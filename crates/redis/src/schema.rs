@@ -4,6 +4,7 @@ pub(crate) mod batch;
 pub(crate) mod claim;
 pub(crate) mod keys;
 pub(crate) mod owner;
+pub(crate) mod redisson;
 pub(crate) mod reply;
 pub(crate) mod role;
 pub(crate) mod script;

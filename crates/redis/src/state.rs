@@ -1,7 +1,8 @@
 //! Parses a lock's stored state into a core `Queue`, so that inspection and waiting use the shared queue
-//! state machine. The submodules hold what the client remembers between requests.
+//! state machine. The submodules hold the state in Redisson's layout, and what the client remembers between requests.
 
 pub(crate) mod contended;
+pub(crate) mod redisson;
 pub(crate) mod unanswered;
 
 use std::collections::HashMap;

@@ -69,21 +69,26 @@ impl RedisStore {
 #[async_trait]
 impl Store for RedisStore {
     fn capabilities(&self) -> Capabilities {
+        let has_queue = !self.0.is_redisson();
         Capabilities {
             fencing: Fencing::BestEffort,
             minting: TokenSource::Counter,
-            shares: LockModeSupport::Any,
-            queueing: Queueing::OnRequest,
+            shares: if has_queue { LockModeSupport::Any } else { LockModeSupport::Exclusive },
+            queueing: if has_queue { Queueing::OnRequest } else { Queueing::Never },
             expiry: Expiry::PerClaim,
             wake: Wake::Push,
             closing: true,
             together: true,
-            reshaping: true,
+            reshaping: has_queue,
             succession: true,
             aftermath: true,
             reach: Reach::Fleet,
             ttl: Duration::from_millis(100)..=Duration::from_secs(24 * 60 * 60),
         }
+    }
+
+    fn limiting_option(&self) -> Option<&str> {
+        self.0.settings.layout.option()
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {

@@ -34,6 +34,8 @@ fn main() -> ExitCode {
         variant("redis that refuses undeclared keys", "declared_keys", Setup::DeclaredKeys),
         variant("a redis cluster behind one endpoint", "endpoint", Setup::Endpoint),
         variant("redis with the slot rule of Tair's proxy", "tair_proxy", Setup::TairProxy),
+        variant("redis with layout=redisson", "redisson", Setup::Redisson),
+        variant("a redis cluster with layout=redisson-fenced", "redisson_cluster", Setup::RedissonCluster),
     ];
     let exit_code =
         Suite::all(suites.into_iter().chain(std::env::var("LEASEHOLD_TEST_REDIS_URL").ok().map(by_url)));

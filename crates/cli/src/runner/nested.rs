@@ -246,8 +246,11 @@ fn url_identity(url: &StoreUrl) -> Option<String> {
         [at] => (address(&at.host, at.port), database()?),
         _ => return None,
     };
-    let prefix = options.get("prefix").map_or(REDIS_PREFIX, String::as_str);
-    Some(format!("redis {server} {database} {prefix}"))
+    // Both of Redisson's layouts use the same keys.
+    let (kind, prefix) =
+        if options.contains_key("layout") { ("redisson", "") } else { ("redis", REDIS_PREFIX) };
+    let prefix = options.get("prefix").map_or(prefix, String::as_str);
+    Some(format!("{kind} {server} {database} {prefix}"))
 }
 
 /// Appends a lease to the chain, for a child's environment.
@@ -298,6 +301,9 @@ mod tests {
         for other in ["redis://cache:6380", "redis://cache/1", "redis://other", "redis://cache?prefix=app:"] {
             assert_ne!(store_identity(other), plain, "{other}");
         }
+        let redisson = store_identity("redis://cache?layout=redisson");
+        assert_eq!(store_identity("redis://cache?layout=redisson-fenced&prefix="), redisson);
+        assert!(redisson != plain && redisson != store_identity("redis://cache?prefix="));
         assert_eq!(store_identity("memory:"), None);
         let etcd = store_identity("etcd://a,b,c:2379/app");
         assert_eq!(store_identity("etcds://c,b,a/app/?ca=/x"), etcd);

@@ -3,5 +3,6 @@
 
 mod connection_strings;
 mod outages;
+mod redisson;
 mod secrets;
 mod store_errors;

@@ -42,14 +42,14 @@ macro_rules! schemes {
 }
 
 #[rustfmt::skip]
-const REDIS_OPTIONS: [&str; 11] = [
-    "prefix", "timeout", "min_replicas", "restart_delay", "tombstones", "password_file",
+const REDIS_OPTIONS: [&str; 12] = [
+    "prefix", "timeout", "min_replicas", "restart_delay", "tombstones", "layout", "password_file",
     "ca", "cert", "key", "server_name", "tls_verify"
 ];
 
 #[rustfmt::skip]
-const SENTINEL_OPTIONS: [&str; 14] = [
-    "prefix", "timeout", "min_replicas", "restart_delay", "tombstones", "password_file",
+const SENTINEL_OPTIONS: [&str; 15] = [
+    "prefix", "timeout", "min_replicas", "restart_delay", "tombstones", "layout", "password_file",
     "ca", "cert", "key", "server_name", "tls_verify",
     "sentinel_user", "sentinel_password_file", "sentinel_password"
 ];
@@ -88,7 +88,7 @@ schemes! {
     /// Redis over TLS.
     Rediss "rediss" Hosts REDIS_OPTIONS;
     /// Redis over a unix socket.
-    RedisUnix "redis+unix" Path ["prefix", "timeout", "min_replicas", "restart_delay", "tombstones", "password_file", "db"];
+    RedisUnix "redis+unix" Path ["prefix", "timeout", "min_replicas", "restart_delay", "tombstones", "layout", "password_file", "db"];
     /// Redis behind Sentinel.
     RedisSentinel "redis+sentinel" Hosts SENTINEL_OPTIONS;
     /// Redis behind Sentinel, over TLS.

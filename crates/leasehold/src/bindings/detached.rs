@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 pub use leasehold_core::ClaimId;
-use leasehold_core::{Claim, Entry, LockName, Lost, LostReason, Owner, Release, ReleaseMode, Renew, Result};
+use leasehold_core::{
+    Claim, Entry, LockName, Lost, LostReason, Owner, Release, ReleaseMode, Renew, Result, Unsupported,
+};
 use tokio::sync::oneshot;
 
 use crate::client::Leasehold;
@@ -15,6 +17,15 @@ use crate::engine::release::ReleaseOutcome;
 use crate::engine::{Command, Engine, detached, release};
 use crate::lease::ticket::LeaseTicket;
 use crate::primitives::mutex::Lock;
+
+/// Returns the error for a feature that the store of `client` lacks. It names the URL option that is the cause, if any.
+#[must_use]
+pub fn unsupported(client: &Leasehold, what: &str) -> Unsupported {
+    match client.client.limiting_option() {
+        Some(option) => Unsupported::new(what).with_option(option),
+        None => Unsupported::here(what),
+    }
+}
 
 /// Acquires a lock of `client` for `owner`. Dropping the future leaves the queue.
 ///
@@ -30,7 +41,7 @@ pub async fn acquire(
     let start = move |engine: &Rc<Engine>| {
         let claim = engine.claims.new_claim(&options, 1);
         let claim = claim.map(|claim| Claim { owner, id: id.unwrap_or(claim.id), ..claim });
-        match claim.and_then(|claim| engine.store.capabilities().check(&claim).map(|()| claim)) {
+        match claim.and_then(|claim| engine.check(&claim).map(|()| claim)) {
             Ok(claim) => {
                 drop(engine.spawn(detached::acquire(engine.clone(), claim, (wait, id.is_some()), reply)))
             }

@@ -119,7 +119,7 @@ fn new_claim(engine: &Engine, queue: &WaitQueue, head: &Waiter) -> Result<Claim>
     {
         claim.turn = QueuePolicy::Fifo;
     }
-    capabilities.check(&claim)?;
+    engine.check(&claim)?;
     Ok(claim)
 }
 

@@ -174,7 +174,7 @@ impl Attempt<'_> {
         let engine = self.engine;
         self.new_claims()?;
         for claim in &self.claims {
-            engine.store.capabilities().check(claim)?;
+            engine.check(claim)?;
         }
         loop {
             let sent = engine.clock.now();

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use redis::Value;
+use redis::{Cmd, Value};
 
 use crate::conn::router::Node;
 use crate::error::Result;
@@ -15,9 +15,27 @@ pub(crate) async fn scan(
     pattern: &str,
     count: usize,
 ) -> Result<(String, Vec<String>)> {
+    scan_page(node, &scan_command(cursor, pattern, count)).await
+}
+
+/// Like [`scan`], but returns only hashes. Needs Redis 6.
+pub(crate) async fn scan_hashes(
+    node: &Node,
+    cursor: &str,
+    pattern: &str,
+    count: usize,
+) -> Result<(String, Vec<String>)> {
+    scan_page(node, scan_command(cursor, pattern, count).arg("TYPE").arg("hash")).await
+}
+
+fn scan_command(cursor: &str, pattern: &str, count: usize) -> Cmd {
     let mut scan = redis::cmd("SCAN");
     scan.arg(cursor).arg("MATCH").arg(pattern).arg("COUNT").arg(count);
-    let mut reply = Reply::new(node.link.call(&scan).await?)?;
+    scan
+}
+
+async fn scan_page(node: &Node, scan: &Cmd) -> Result<(String, Vec<String>)> {
+    let mut reply = Reply::new(node.link.call(scan).await?)?;
     let cursor = reply.text()?;
     let keys = Reply::new(reply.next()?)?.rest().filter_map(|key| match key {
         Value::BulkString(bytes) => String::from_utf8(bytes).ok(),

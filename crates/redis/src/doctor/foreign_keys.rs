@@ -13,13 +13,13 @@ use crate::schema::keys::{escape_glob, is_own_value};
 use crate::schema::reply::Reply;
 use crate::schema::script::PROBE_KEYS;
 
-const NAME: &str = "foreign_keys";
+pub(super) const NAME: &str = "foreign_keys";
 /// The maximum number of keys named in the report.
 const MAX_SHOWN: usize = 3;
 /// The `COUNT` hint for `SCAN`.
 const SCAN_COUNT: usize = 200;
 /// The time limit for the scan, because a server can have millions of keys.
-const SCAN_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const SCAN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A third-party key.
 #[derive(Debug)]

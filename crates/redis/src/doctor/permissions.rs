@@ -7,9 +7,11 @@ use futures_util::future::join_all;
 use leasehold_core::{Check, ClaimId, Code, LockName, Op};
 use redis::Cmd;
 
+use crate::config::Layout;
 use crate::error::{Failure, Result};
 use crate::ops::Context;
 use crate::schema::keys::{Keys, LAST_RECORD_ID, escape_glob, hex, tag_for};
+use crate::schema::redisson;
 use crate::schema::script::NOOP;
 use crate::watch::pubsub;
 
@@ -47,6 +49,10 @@ const KEY_PROBES: [&str; 22] = [
     "ZREVRANGEBYSCORE 0 0",
 ];
 
+/// The key commands that only Redisson's layout uses, and those that it does not use.
+const REDISSON_PROBES: [&str; 2] = ["HLEN", "HKEYS"];
+const UNUSED_BY_REDISSON: [&str; 4] = ["MGET", "ZSCORE a", "ZREVRANGE 0 0", "ZRANGEBYSCORE 0 0"];
+
 /// What the probes were refused.
 #[derive(Debug, Default)]
 struct Missing {
@@ -76,9 +82,9 @@ impl Missing {
         Ok(false)
     }
 
-    fn record_channel<T>(&mut self, command: &'static str, outcome: Result<T>) -> Result<()> {
+    fn record_channel<T>(&mut self, rule: &str, command: &'static str, outcome: Result<T>) -> Result<()> {
         if self.record(command, outcome)? {
-            self.add_pattern(CHANNELS.to_owned());
+            self.add_pattern(rule.to_owned());
         }
         Ok(())
     }
@@ -183,13 +189,15 @@ impl Context {
         } else {
             vec![format!("~lh:{{{prefix}*"), format!("~lh:{{*}}{prefix}*")]
         };
+        let (counter, counter_rule) = if self.settings.layout == Layout::RedissonFenced {
+            (redisson::fenced_counter(keys.plain()), format!("~{}:*", redisson::COUNTER_PREFIX))
+        } else {
+            (keys.token_counter(self.router.safe_key_rule().await?).into_owned(), "~leasehold:*".to_owned())
+        };
         for (key, rules) in [
             (keys.plain().to_owned(), vec![format!("~{prefix}*")]),
             (keys.index(), queue),
-            (
-                keys.token_counter(self.router.safe_key_rule().await?).into_owned(),
-                vec!["~leasehold:*".to_owned()],
-            ),
+            (counter, vec![counter_rule]),
             (LAST_RECORD_ID.to_owned(), vec!["~leasehold:*".to_owned()]),
         ] {
             // The server checks a script's declared keys before running it, so an empty script tests read and write
@@ -212,10 +220,16 @@ impl Context {
 
     /// The server checks the command before its key, so this also works for a key that the user may not access.
     async fn probe_key_commands(&self, key: &str, missing: &mut Missing) -> Result<()> {
-        let probes = KEY_PROBES.map(|probe| {
+        let mut probes = KEY_PROBES.to_vec();
+        if self.is_redisson() {
+            probes.retain(|probe| !UNUSED_BY_REDISSON.contains(probe));
+            probes.extend(REDISSON_PROBES);
+        }
+        let probes = probes.into_iter().map(|probe| {
             let (name, args) = probe.split_once(' ').unwrap_or((probe, ""));
             (name, command([name, key].into_iter().chain(args.split_whitespace())))
         });
+        let probes: Vec<_> = probes.collect();
         let mut calls = Vec::new();
         for (_, probe) in &probes {
             calls.push(self.router.call(key, probe));
@@ -225,7 +239,7 @@ impl Context {
             missing.record(name, outcome)?;
         }
         // `GETSET` always writes, so try it only if the key can be deleted again.
-        if !missing.lacks("DEL") {
+        if !missing.lacks("DEL") && !self.is_redisson() {
             missing.record("GETSET", self.router.call(key, &command(["GETSET", key, "1"])).await)?;
             missing.record("DEL", self.router.call(key, &command(["DEL", key])).await)?;
         }
@@ -234,13 +248,27 @@ impl Context {
 
     async fn probe_channels(&self, key: &str, missing: &mut Missing) -> Result<()> {
         let node = self.router.node_for(key).await?;
-        missing.record_channel("PUBLISH", node.link.call(&command(["PUBLISH", PROBE_CHANNEL, ""])).await)?;
-        missing.record_channel("SUBSCRIBE", node.link.subscribe(PROBE_CHANNEL).await)?;
-        if let Some(slot) = self.router.slot(key) {
-            let channel = format!("lh:wake:{{{}}}:doctor", tag_for(slot));
-            missing.record_channel("SPUBLISH", node.link.call(&command(["SPUBLISH", &channel, ""])).await)?;
+        let shard_channel = self.router.slot(key).map(|slot| format!("lh:wake:{{{}}}:doctor", tag_for(slot)));
+        let (rule, channel, shard_channel) = if self.is_redisson() {
+            let channel = redisson::channel(key);
+            (format!("&{}:*", redisson::CHANNEL_PREFIX), channel.clone(), shard_channel.map(|_| channel))
+        } else {
+            (CHANNELS.to_owned(), PROBE_CHANNEL.to_owned(), shard_channel)
+        };
+        missing.record_channel(
+            &rule,
+            "PUBLISH",
+            node.link.call(&command(["PUBLISH", &channel, ""])).await,
+        )?;
+        missing.record_channel(&rule, "SUBSCRIBE", node.link.subscribe(&channel).await)?;
+        if let Some(channel) = shard_channel {
+            missing.record_channel(
+                &rule,
+                "SPUBLISH",
+                node.link.call(&command(["SPUBLISH", &channel, ""])).await,
+            )?;
             let (mut sink, _stream) = pubsub::open(&node, &channel).await?;
-            missing.record_channel("SSUBSCRIBE", sink.subscribe(&channel).await)?;
+            missing.record_channel(&rule, "SSUBSCRIBE", sink.subscribe_shard(&channel).await)?;
         }
         Ok(())
     }

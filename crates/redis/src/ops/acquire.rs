@@ -30,6 +30,9 @@ impl Context {
         claim: &Claim,
         submission: Submission,
     ) -> Result<ClaimStatus> {
+        if self.is_redisson() {
+            return Box::pin(self.acquire_hash(claim)).await;
+        }
         let keys = self.keys(&claim.name)?;
         let to_error = self.error_for(Op::Claim, Some(&claim.name));
         let mut route = self.router.route(keys.plain());

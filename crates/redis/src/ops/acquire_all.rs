@@ -3,37 +3,29 @@
 use std::sync::Arc;
 
 use leasehold_core::store_support::check_distinct_names;
-use leasehold_core::{BatchResult, Claim, ClaimId, Op, QueuePolicy, Result, Unsupported};
+use leasehold_core::{BatchResult, Claim, ClaimId, Error, Op, QueuePolicy, Result, Unsupported};
 use redis::{Cmd, RedisWrite as _, Value};
 
 use super::Context;
+use crate::conn::router::Attempt;
 use crate::error::Failure;
 use crate::schema::claim::{ClaimReply, EncodedClaim};
 use crate::schema::keys::{KeyRule, Keys};
 use crate::schema::reply::Reply;
-use crate::schema::script::CLAIM_ALL;
+use crate::schema::script::{CLAIM_ALL, Script};
 
 impl Context {
     /// Grants all claims or none.
     pub(crate) async fn acquire_all(self: &Arc<Self>, claims: &[Claim]) -> Result<BatchResult> {
+        if self.is_redisson() {
+            return Box::pin(self.acquire_hashes(claims, true)).await;
+        }
         check_distinct_names(claims)?;
         let all_keys = claims.iter().map(|claim| self.keys(&claim.name)).collect::<Result<Vec<_>>>()?;
         let Some(first) = all_keys.first() else { return Ok(BatchResult::All(Vec::new())) };
         let to_error = self.error_for(Op::Claim, None);
-        let mut route = self.router.route(first.plain());
-        let (attempt, value) = loop {
-            let attempt = route.next_attempt().await.map_err(&to_error)?;
-            let call =
-                claim_all_call(claims, &all_keys, first, attempt.key_rule().await.map_err(&to_error)?)?;
-            let result = match attempt.node.link.check_restart_delay(&attempt.conn) {
-                Ok(()) => attempt.run(&CLAIM_ALL, &call).await,
-                Err(failure) => Err(failure),
-            };
-            match result {
-                Ok(value) => break (attempt, value),
-                Err(failure) => route.on_failure(&attempt, failure).await.map_err(&to_error)?,
-            }
-        };
+        let call = |rule| claim_all_call(claims, &all_keys, first, rule);
+        let (attempt, value) = self.run_claims(&CLAIM_ALL, first.plain(), call, &to_error).await?;
         let mut reply = Reply::new(value).map_err(&to_error)?;
         let tag = reply.text().map_err(&to_error)?;
         reply.next().map_err(&to_error)?;
@@ -60,6 +52,29 @@ impl Context {
         })
     }
 
+    /// Runs a script that may grant leases on the server that stores `key`. `call` builds it for that server's rule.
+    pub(super) async fn run_claims(
+        &self,
+        script: &Script,
+        key: &str,
+        call: impl Fn(KeyRule) -> Result<Cmd>,
+        to_error: &impl Fn(Failure) -> Error,
+    ) -> Result<(Attempt, Value)> {
+        let mut route = self.router.route(key);
+        loop {
+            let attempt = route.next_attempt().await.map_err(to_error)?;
+            let call = call(attempt.key_rule().await.map_err(to_error)?)?;
+            let result = match attempt.node.link.check_restart_delay(&attempt.conn) {
+                Ok(()) => attempt.run(script, &call).await,
+                Err(failure) => Err(failure),
+            };
+            match result {
+                Ok(value) => return Ok((attempt, value)),
+                Err(failure) => route.on_failure(&attempt, failure).await.map_err(to_error)?,
+            }
+        }
+    }
+
     /// Parses the server's response to a claim.
     fn parse_claim_reply(&self, claim: &Claim, keys: &Keys, value: Value) -> Result<ClaimReply> {
         let to_error = self.error_for(Op::Claim, Some(&claim.name));
@@ -68,14 +83,19 @@ impl Context {
     }
 }
 
-/// Builds the script call, or fails if the server does not allow these locks in one script.
-fn claim_all_call(claims: &[Claim], all_keys: &[Keys], first: &Keys, rule: KeyRule) -> Result<Cmd> {
-    let group = rule.group_of(first.plain());
-    if all_keys.iter().any(|keys| rule.group_of(keys.plain()) != group) {
+/// Fails if the server does not allow these locks in one script.
+pub(super) fn check_one_slot(all_keys: &[Keys], rule: KeyRule) -> Result<()> {
+    if all_keys.windows(2).any(|pair| rule.group_of(pair[0].plain()) != rule.group_of(pair[1].plain())) {
         let tag = "acquiring locks in different cluster slots atomically";
         let help = "names with the same part in braces share a slot: {orders}:1, {orders}:2";
         return Err(Unsupported::new(tag).help(help).into());
     }
+    Ok(())
+}
+
+/// Builds the script call, or fails if the server does not allow these locks in one script.
+fn claim_all_call(claims: &[Claim], all_keys: &[Keys], first: &Keys, rule: KeyRule) -> Result<Cmd> {
+    check_one_slot(all_keys, rule)?;
     let extra_keys = |(claim, keys): (&Claim, &Keys)| {
         let ids: Vec<ClaimId> = claim.succeeds.into_iter().chain([claim.id]).collect();
         keys.extra_keys(&ids)

@@ -11,6 +11,9 @@ use crate::state::LockState;
 impl Context {
     /// Returns a lock's holders, waiters and cooldown.
     pub(crate) async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
+        if self.is_redisson() {
+            return self.inspect_hash(name).await;
+        }
         let keys = self.keys(name)?;
         let lock_state =
             self.read_state(name, &keys).await.map_err(self.error_for(Op::Inspect, Some(name)))?;

@@ -10,6 +10,7 @@ use leasehold_core::{BootTime, Cursor, LockName};
 
 use super::Context;
 use crate::conn::commands::scan;
+use crate::conn::router::Node;
 use crate::error::Result;
 use crate::schema::keys::{escape_glob, plain_key_of};
 
@@ -134,9 +135,25 @@ impl Context {
             return Ok(None);
         };
         let cursor = from.cursor.filter(|_| node.id == from.node);
+        let cursor = cursor.as_deref().unwrap_or("0");
+        let next = if self.is_redisson() {
+            let (next, locks) = self.scan_hash_locks(node, cursor, prefix).await?;
+            found.extend(locks.into_iter().map(|lock| (lock.name, true)));
+            next
+        } else {
+            self.scan_node(node, cursor, prefix, found).await?
+        };
+        if next != "0" {
+            return Ok(Some(Position { node: node.id, cursor: Some(next) }));
+        }
+        Ok(nodes.iter().any(|other| other.id > node.id).then(|| Position { node: node.id + 1, cursor: None }))
+    }
+
+    /// Sends one `SCAN` for the default layout, and returns the next cursor.
+    async fn scan_node(&self, node: &Node, cursor: &str, prefix: &str, found: &mut Found) -> Result<String> {
         // One pass finds both held and waited-for locks, because a queue's index key contains the plain key.
         let pattern = format!("*{}{}*", escape_glob(self.prefix()), escape_glob(prefix));
-        let (next, keys) = scan(node, cursor.as_deref().unwrap_or("0"), &pattern, SCAN_COUNT).await?;
+        let (next, keys) = scan(node, cursor, &pattern, SCAN_COUNT).await?;
         let wanted = |plain: &str| {
             let name = plain.strip_prefix(self.prefix()).filter(|name| name.starts_with(prefix))?;
             LockName::parse(name).ok()
@@ -151,10 +168,7 @@ impl Context {
                 found.extend(wanted(key).map(|name| (name, true)));
             }
         }
-        if next != "0" {
-            return Ok(Some(Position { node: node.id, cursor: Some(next) }));
-        }
-        Ok(nodes.iter().any(|other| other.id > node.id).then(|| Position { node: node.id + 1, cursor: None }))
+        Ok(next)
     }
 
     /// Drops the names whose queue is empty, with a page of them per round trip.

@@ -27,6 +27,9 @@ impl Context {
 
     /// `mode` is `None` for a settled lease.
     async fn run_release(&self, name: &LockName, id: ClaimId, mode: Option<ReleaseMode>) -> Result<Release> {
+        if self.is_redisson() {
+            return Box::pin(self.release_hash(name, id, mode)).await;
+        }
         let keys = self.keys(name)?;
         let to_error = self.error_for(Op::Release, Some(name));
         let Self { router, waiters, .. } = self;
@@ -52,6 +55,9 @@ impl Context {
 
     /// Ends a cooldown that `by` started. Returns whether there was one.
     pub(crate) async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
+        if self.is_redisson() {
+            return self.end_hash_cooldown(name, by).await;
+        }
         let keys = self.keys(name)?;
         let mut all = vec![keys.plain().to_owned(), keys.index()];
         all.extend(keys.extra_keys(&[]));

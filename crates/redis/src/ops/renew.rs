@@ -16,7 +16,7 @@ use crate::error::{self, Failure};
 use crate::schema::claim::{is_plain, millis};
 use crate::schema::keys::{Hex, KeyRule, Keys, hex};
 use crate::schema::reply::Reply;
-use crate::schema::script::{RENEW, RENEW_QUEUED, RENEW_SINGLE, Script};
+use crate::schema::script::{REDISSON_RENEW, RENEW, RENEW_QUEUED, RENEW_SINGLE, Script};
 
 /// The maximum number of renewals per script call. More would block the server for too long.
 const MAX_PER_SCRIPT: usize = 100;
@@ -70,7 +70,7 @@ impl Context {
         };
         let mut results: Vec<Option<Result<Renewal>>> = vec![None; batch.len()];
         let (mut plain, mut queued): (Vec<usize>, Vec<usize>) =
-            (0..batch.len()).partition(|at| is_plain(&batch[*at].claim));
+            (0..batch.len()).partition(|at| self.is_redisson() || is_plain(&batch[*at].claim));
         // An upgrade or downgrade changes the form in which a lease is stored, possibly between two of these calls.
         // Each script refers to the other only for the form that the other one handles, so this ends.
         while !(plain.is_empty() && queued.is_empty()) {
@@ -149,6 +149,9 @@ impl Context {
 
     /// Renews natively where that works, and the other leases with the script.
     async fn renew_plain(&self, batch: &[&Renew]) -> error::Result<Vec<Renewed>> {
+        if self.is_redisson() {
+            return Box::pin(self.renew_hashes(batch)).await;
+        }
         let is_simple = |renew: &&Renew| is_tenure_unchanged(renew) && !extends_tombstone(renew);
         let native = if batch.iter().all(is_simple) { self.renew_natively(batch).await? } else { Vec::new() };
         if native.len() != batch.len() {
@@ -193,6 +196,13 @@ impl Context {
         self.renew_with(&RENEW, batch, &call).await
     }
 
+    /// Renews leases in Redisson's layout, and their tombstones.
+    async fn renew_hashes(&self, batch: &[&Renew]) -> error::Result<Vec<Renewed>> {
+        let tombstones = batch.iter().map(|renew| Ok(self.keys_of(renew)?.tombstone(renew.claim.id)));
+        let call = self.renew_hashes_call(batch, &tombstones.collect::<error::Result<Vec<_>>>()?);
+        self.renew_with(&REDISSON_RENEW, batch, &call).await
+    }
+
     fn keys_of(&self, renew: &Renew) -> error::Result<Keys> {
         self.keys(&renew.claim.name).map_err(|_| Failure::malformed("cannot derive the keys of a lock"))
     }
@@ -206,9 +216,14 @@ impl Context {
         let mut extend = redis::cmd("PEXPIRE");
         extend.arg(&tombstone).arg(millis(tombstone_ttl(ttl)));
         self.router.call(&tombstone, &extend).await?;
-        let mut call = RENEW_SINGLE.call(1, keys.plain().len() + 60);
-        call.arg(keys.plain()).arg(format!("{}|", Hex(id))).arg(millis(ttl)).arg(encode_tenure(renew));
-        let renewed = self.renew_with(&RENEW_SINGLE, &[renew], &call).await?;
+        let (script, call) = if self.is_redisson() {
+            (&*REDISSON_RENEW, self.renew_hashes_call(&[renew], &[]))
+        } else {
+            let mut call = RENEW_SINGLE.call(1, keys.plain().len() + 60);
+            call.arg(keys.plain()).arg(format!("{}|", Hex(id))).arg(millis(ttl)).arg(encode_tenure(renew));
+            (&*RENEW_SINGLE, call)
+        };
+        let renewed = self.renew_with(script, &[renew], &call).await?;
         renewed.into_iter().next().ok_or_else(|| Failure::malformed("missing renewal result"))
     }
 
@@ -263,7 +278,8 @@ impl Context {
         batch: &[&Renew],
         call: &Cmd,
     ) -> error::Result<(Attempt, Value)> {
-        let plain = std::ptr::eq(script, &*RENEW) && !fault!("cluster_renews_two_keys");
+        let plain =
+            (self.is_redisson() || std::ptr::eq(script, &*RENEW)) && !fault!("cluster_renews_two_keys");
         let key = batch.first().map(|renew| self.plain_key(&renew.claim.name)).unwrap_or_default();
         let mut route = self.router.route(&key);
         loop {

@@ -11,13 +11,16 @@ use crate::schema::keys::Keys;
 use crate::state::LockState;
 
 /// The poll interval when no notification can be expected, as for observers and holders.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Context {
     /// Waits until the lock has changed in the way that the cursor describes.
     pub(crate) async fn wait(&self, name: &LockName, since: &Cursor) -> Result<()> {
         let keys = self.keys(name)?;
         let to_error = self.error_for(Op::Wait, Some(name));
+        if self.is_redisson() {
+            return Box::pin(self.wait_for_hash(keys.plain(), since)).await.map_err(to_error);
+        }
         let (since, sequence) = split_cursor(since);
         let done = match Watch::parse(&since) {
             Some(Watch::Turn(id)) => self.await_turn(name, &keys, id, sequence).await,

@@ -294,7 +294,7 @@ impl fmt::Display for EncodedClaim<'_> {
 }
 
 /// Formats `None` as an empty string.
-struct OrEmpty<T>(Option<T>);
+pub(crate) struct OrEmpty<T>(pub(crate) Option<T>);
 
 impl<T: fmt::Display> fmt::Display for OrEmpty<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

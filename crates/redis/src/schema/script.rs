@@ -69,6 +69,18 @@ scripts! {
     QUORUM_MEMBERS = ["bounded", "quorum_members"];
     /// Returns the start of the value, the type and the TTL of each key.
     PROBE_KEYS = ["probe_keys"];
+    /// Submits one or more claims in Redisson's layout.
+    REDISSON_CLAIM = ["redisson/lock", "counter", "redisson/claim"];
+    /// Renews leases in Redisson's layout.
+    REDISSON_RENEW = ["redisson/lock", "redisson/renew"];
+    /// Releases a lease in Redisson's layout.
+    REDISSON_RELEASE = ["redisson/lock", "redisson/release"];
+    /// Ends a cooldown in Redisson's layout.
+    REDISSON_END_COOLDOWN = ["redisson/lock", "redisson/end_cooldown"];
+    /// Reads the state of a lock in Redisson's layout.
+    REDISSON_INSPECT = ["redisson/lock", "redisson/inspect"];
+    /// Tells locks in Redisson's layout from other keys.
+    REDISSON_CLASSIFY = ["redisson/lock", "redisson/classify"];
 }
 
 impl Script {

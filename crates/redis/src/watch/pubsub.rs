@@ -57,9 +57,7 @@ impl Sink {
     pub(crate) async fn subscribe(&mut self, channel: &str) -> Result<()> {
         match self {
             Self::Server(sink) => Ok(sink.subscribe(channel).await?),
-            Self::Cluster(connection) if is_shard_channel(channel) => {
-                send_confirmed(connection, "SSUBSCRIBE", channel, &PushKind::SSubscribe).await
-            }
+            Self::Cluster(_) if is_shard_channel(channel) => self.subscribe_shard(channel).await,
             Self::Cluster(connection) => {
                 send_confirmed(connection, "SUBSCRIBE", channel, &PushKind::Subscribe).await
             }
@@ -69,13 +67,28 @@ impl Sink {
     pub(crate) async fn unsubscribe(&mut self, channel: &str) -> Result<()> {
         match self {
             Self::Server(sink) => Ok(sink.unsubscribe(channel).await?),
-            Self::Cluster(connection) if is_shard_channel(channel) => {
-                send_confirmed(connection, "SUNSUBSCRIBE", channel, &PushKind::SUnsubscribe).await
-            }
+            Self::Cluster(_) if is_shard_channel(channel) => self.unsubscribe_shard(channel).await,
             Self::Cluster(connection) => {
                 send_confirmed(connection, "UNSUBSCRIBE", channel, &PushKind::Unsubscribe).await
             }
         }
+    }
+
+    /// Returns whether this is a connection to a cluster node, which may have shard channels.
+    pub(crate) fn has_shards(&self) -> bool {
+        matches!(self, Self::Cluster(_))
+    }
+
+    /// Subscribes to a shard channel of any name. Does nothing outside a cluster.
+    pub(crate) async fn subscribe_shard(&mut self, channel: &str) -> Result<()> {
+        let Self::Cluster(connection) = self else { return Ok(()) };
+        send_confirmed(connection, "SSUBSCRIBE", channel, &PushKind::SSubscribe).await
+    }
+
+    /// Unsubscribes from a shard channel of any name. Does nothing outside a cluster.
+    pub(crate) async fn unsubscribe_shard(&mut self, channel: &str) -> Result<()> {
+        let Self::Cluster(connection) = self else { return Ok(()) };
+        send_confirmed(connection, "SUNSUBSCRIBE", channel, &PushKind::SUnsubscribe).await
     }
 
     /// Pings the server and returns whether it responded.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::bindings::detached::ClaimId;
+use leasehold::bindings::detached::{ClaimId, unsupported};
 use leasehold::config::{DEFAULT_TTL, parse_duration};
 use leasehold::markers::PeriodSlot;
-use leasehold::{BootTime, Code, ConfigError, Error, Lock, LockName, Note, Owner, Queueing, Unsupported};
+use leasehold::{BootTime, Code, ConfigError, Error, Lock, LockName, Note, Owner, Queueing};
 use ring::digest::{Context, SHA256};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -97,7 +97,7 @@ impl Leases {
         let lock = lock.ttl(ttl).note(parse_note(note.as_deref())?.text().unwrap_or_default());
         let is_fair = fair.unwrap_or_default();
         if is_fair && client.capabilities().queueing == Queueing::Never {
-            return Err(Error::from(Unsupported::here("fair")).into());
+            return Err(Error::from(unsupported(client, "fair")).into());
         }
         let lock = if is_fair { lock.fair() } else { lock };
         if let Some(holder) = holder {
@@ -120,7 +120,10 @@ impl Leases {
                 .hint("make a new one for each acquire")
         })?;
         if !self.shares_claims() {
-            return Err(Error::from(Unsupported::here("Idempotency-Key").help("leave the header out")).into());
+            return Err(Error::from(
+                unsupported(&self.client, "Idempotency-Key").help("leave the header out"),
+            )
+            .into());
         }
         // With another mode or TTL, the same id would convert or misreport the lease.
         let terms =

@@ -64,6 +64,9 @@ impl Host {
             Self::Cluster(cluster, _) if setup == Setup::OneSlot => {
                 cluster.url("?timeout=10s&prefix={suite}:")
             }
+            Self::Cluster(cluster, _) if setup == Setup::RedissonCluster => {
+                cluster.url("?timeout=10s&layout=redisson-fenced")
+            }
             Self::Cluster(cluster, _) => cluster.url("?timeout=10s"),
         }
     }

@@ -37,6 +37,10 @@ pub(crate) enum Setup {
     Endpoint,
     /// A proxy that requires all keys of a script to be in one slot.
     TairProxy,
+    /// Redisson's layout, as an ACL user with only the documented permissions.
+    Redisson,
+    /// Redisson's layout with its token counters, in a cluster.
+    RedissonCluster,
 }
 
 impl Setup {
@@ -49,6 +53,10 @@ impl Setup {
             Self::Plain | Self::Socket => Redis::default(),
             Self::Tls => Redis { tls: true, ..Redis::default() },
             Self::MinPermissions => Redis::default().line(format!("user {}", *MIN_PERMISSIONS)),
+            Self::Redisson => Redis::default().line(format!("user {}", *REDISSON_PERMISSIONS)),
+            Self::RedissonCluster => {
+                return Host::cluster(ClusterConfig { replicas: 0, ..ClusterConfig::default() });
+            }
             Self::RealTime => return Server::start(&[]).map(Host::Server),
             Self::Cluster | Self::OneSlot => return Host::cluster(ClusterConfig::default()),
             Self::Endpoint => {
@@ -72,7 +80,13 @@ impl Setup {
             Self::Tls => servers::tls_url(running).replace('?', "/5?prefix=app:&"),
             Self::MinPermissions => format!("redis://locks:password@{}/3", running.address()),
             Self::Sentinel => server.sentinel_url().to_owned(),
-            Self::Cluster | Self::OneSlot | Self::Endpoint | Self::DeclaredKeys | Self::TairProxy => {
+            Self::Redisson => format!("redis://locks:password@{}?layout=redisson", running.address()),
+            Self::Cluster
+            | Self::OneSlot
+            | Self::Endpoint
+            | Self::DeclaredKeys
+            | Self::TairProxy
+            | Self::RedissonCluster => {
                 unreachable!("{self:?} is not a single server")
             }
         }
@@ -80,21 +94,27 @@ impl Setup {
 
     /// Returns whether the suite's locks are in different slots, so that they cannot be claimed atomically.
     pub(crate) fn spreads_locks(self) -> bool {
-        matches!(self, Self::Cluster | Self::Endpoint | Self::TairProxy)
+        matches!(self, Self::Cluster | Self::Endpoint | Self::TairProxy | Self::RedissonCluster)
     }
 
     pub(crate) fn has_direct_handoff(self) -> bool {
-        !self.spreads_locks() && !matches!(self, Self::OneSlot | Self::DeclaredKeys)
+        !self.spreads_locks() && !matches!(self, Self::OneSlot | Self::DeclaredKeys | Self::Redisson)
     }
 }
 
 /// The ACL user from the docs, in config file syntax: its name and permissions.
-pub(crate) static MIN_PERMISSIONS: LazyLock<String> = LazyLock::new(|| {
-    let page = include_str!("../../../../../docs/stores/redis.md");
+pub(crate) static MIN_PERMISSIONS: LazyLock<String> =
+    LazyLock::new(|| documented_user(include_str!("../../../../../docs/stores/redis.md")));
+
+/// The same for Redisson's layout.
+pub(crate) static REDISSON_PERMISSIONS: LazyLock<String> =
+    LazyLock::new(|| documented_user(include_str!("../../../../../docs/stores/redisson.md")));
+
+fn documented_user(page: &str) -> String {
     let (_, after) = page.split_once("ACL SETUSER ").unwrap();
     let (user, _) = after.split_once("```").unwrap();
     user.split_whitespace().collect::<Vec<_>>().join(" ")
-});
+}
 
 /// The additional permissions that a cluster needs.
 pub(crate) static CLUSTER_PERMISSIONS: LazyLock<String> = LazyLock::new(|| {

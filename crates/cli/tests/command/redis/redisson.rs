@@ -1,0 +1,106 @@
+//! The commands with `layout=redisson`, on a server that also has application data.
+
+use std::process::Command;
+
+use leasehold_harness::servers::redis::query;
+
+use crate::test_env::{Running, TestEnv, code, stderr, stdout, wait_until};
+
+const REDISSON_OWNER: &str = "8743c9c0-0795-4907-87fd-6c719a6b4586:1";
+
+struct Env(TestEnv);
+
+impl Env {
+    fn start() -> Option<Self> {
+        let env = Self(TestEnv::redis()?);
+        env.redis("SET cart 3");
+        env.redis("HSET session user 7");
+        env.redis("EXPIRE session 600");
+        Some(env)
+    }
+
+    fn redis(&self, line: &str) -> String {
+        query(&self.0.redis_store().0, &line.split(' ').collect::<Vec<_>>()).unwrap()
+    }
+
+    fn shell(&self, line: &str) -> Command {
+        let url = self.0.url();
+        let separator = if url.contains('?') { '&' } else { '?' };
+        let mut command = self.0.shell(line);
+        command.env("LEASEHOLD_STORE", format!("{url}{separator}layout=redisson"));
+        command
+    }
+
+    /// Runs a shell line, asserts its exit code, and returns its stdout and stderr.
+    #[track_caller]
+    fn expect(&self, exit_code: i32, line: &str) -> String {
+        let output = self.shell(line).output().unwrap();
+        assert_eq!(code(output.status), exit_code, "{line}: {output:?}");
+        stdout(&output) + &stderr(&output)
+    }
+}
+
+#[test]
+fn jobs_and_scripts_run_on_redis() {
+    let Some(env) = Env::start() else { return };
+    assert_eq!(env.expect(0, "$LH run a --also b -- $LH run a -- echo ran"), "ran\n");
+    env.expect(0, "for _ in 1 2; do $LH run a --once daily -c 'echo ran >> once' || exit; done");
+    env.expect(0, "for _ in 1 2; do $LH run b --at-least 1h -c 'echo ran >> cooldown' || exit; done");
+    assert_eq!([env.0.read("once"), env.0.read("cooldown")], ["ran\n", "ran\n"]);
+    assert!(env.redis("TYPE b").contains("hash"));
+    env.expect(0, "$LH break b --yes");
+    assert!(env.redis("TYPE b").contains("none"));
+    env.expect(0, r#"eval "$($LH acquire c --print sh)" && $LH renew && $LH check && $LH release"#);
+    assert!(env.redis("TYPE c").contains("none"));
+}
+
+#[test]
+fn a_standby_leads_after_a_break_on_redis() {
+    let Some(env) = Env::start() else { return };
+    let lease = env.expect(0, r#"eval "$($LH acquire demo --ttl 10m --print sh)" && echo $LEASE_TOKEN"#);
+    let standby =
+        Running::spawn(env.shell("exec $LH lead demo -c 'echo $LEASE_TOKEN > term; exec sleep 600'"));
+    let is_subscribed = || env.redis("PUBSUB CHANNELS").contains("redisson_lock__channel:{demo}");
+    wait_until("the standby waits", is_subscribed);
+    assert_eq!(env.0.read("term"), "");
+    env.expect(0, &format!("$LH break demo --yes --token {}", lease.trim()));
+    wait_until("the standby leads", || env.0.read("term").ends_with('\n'));
+    assert!(env.0.read("term") > lease);
+    standby.signal("TERM");
+    standby.output();
+    assert!(env.redis("TYPE demo").contains("none"));
+}
+
+#[test]
+fn redissons_locks_are_shown_and_data_is_not_on_redis() {
+    let Some(env) = Env::start() else { return };
+    env.redis(&format!("HSET order:17 {REDISSON_OWNER} 1"));
+    env.redis("EXPIRE order:17 600");
+    env.expect(75, "$LH run order:17 --busy fail -- true");
+    let status = env.expect(0, "$LH status order:17");
+    assert!(status.contains("third-party client"), "{status}");
+    assert!(env.expect(0, "$LH status order:17 --json").contains(REDISSON_OWNER));
+    let list = env.expect(0, "$LH list");
+    assert!(list.contains("order:17") && !list.contains("cart") && !list.contains("session"), "{list}");
+    let doctor = stdout(&env.shell("$LH doctor").output().unwrap());
+    assert!(doctor.contains("1 of 1 locks") && !doctor.contains("session"), "{doctor}");
+    assert!(doctor.contains("a waiter got the lock"), "{doctor}");
+    let error = env.expect(76, "$LH run session -- true");
+    assert!(error.contains("the key session holds a hash that is not a Redisson lock"), "{error}");
+
+    let mut watch = Running::spawn(env.shell("exec $LH watch 'order:*' --json > events"));
+    wait_until("the lock is reported", || env.0.read("events").contains("\"held\""));
+    env.redis("DEL order:17");
+    wait_until("its end is reported", || env.0.read("events").lines().count() > 1);
+    assert!(watch.is_running());
+}
+
+#[test]
+fn what_the_layout_lacks_is_refused_on_redis() {
+    let Some(env) = Env::start() else { return };
+    for flags in ["--shared", "--slots 2", "--fair --wait 1s", "--also b --fair --wait 1s"] {
+        let output = env.shell(&format!("$LH run a {flags} -- echo ran")).output().unwrap();
+        assert!(!output.status.success() && output.stdout.is_empty(), "{output:?}");
+        assert!(stderr(&output).contains("with layout=redisson"), "{output:?}");
+    }
+}

@@ -1,0 +1,120 @@
+//! What the lock's key holds, and who is excluded by it.
+
+use leasehold_core::{BatchResult, Code, LockMode, StoreUrl};
+use leasehold_harness::servers::redis::query;
+use leasehold_redis::RedisNodes;
+
+use super::*;
+
+fn assert_hash_with_ttl(deployment: &Deployment, key: &str, state: &str) {
+    let found: (String, i64) = (deployment.on("TYPE", key, ""), deployment.on("PTTL", key, ""));
+    assert!(found.0 == "hash" && found.1 > 0, "{state}: {found:?}");
+}
+
+#[tokio::test]
+async fn the_key_is_absent_or_a_hash_with_a_ttl_in_every_state() {
+    for deployment in Deployment::both() {
+        let (store, key) = (deployment.store("redisson"), "order:17");
+        let first = claim(key);
+        let token = granted(&store, &first).await;
+        assert_hash_with_ttl(&deployment, key, "held");
+        renewed(&store, &first, token).await.unwrap();
+        blocked(&store, &claim(key)).await;
+        assert_hash_with_ttl(&deployment, key, "renewed, with a waiter");
+        let successor = Claim { succeeds: Some(first.id), ..claim(key) };
+        granted(&store, &successor).await;
+        assert_hash_with_ttl(&deployment, key, "transferred");
+        cool_down(&store, &successor, MINUTE).await;
+        assert_hash_with_ttl(&deployment, key, "in cooldown");
+        assert!(store.end_cooldown(&name(key), &successor.owner).await.unwrap());
+        assert!(!deployment.on::<bool>("EXISTS", key, ""));
+
+        let aftermath = LockDelay { delay: Duration::ZERO, at_least: MINUTE };
+        granted(&store, &Claim { ttl: Duration::from_millis(100), aftermath, ..claim(key) }).await;
+        wait_until("the lock delay", async || store.inspect(&name(key)).await.unwrap().closed.is_some())
+            .await;
+        assert_hash_with_ttl(&deployment, key, "in its lock delay");
+
+        let batch = [claim("{orders}:1"), claim("{orders}:2")];
+        assert!(matches!(store.claim_all(&batch).await.unwrap(), BatchResult::All(_)));
+        for claim in &batch {
+            assert_hash_with_ttl(&deployment, claim.name.as_str(), "held with another lock");
+            end(&store, claim).await;
+            assert!(!deployment.on::<bool>("EXISTS", claim.name.as_str(), ""));
+        }
+    }
+}
+
+#[tokio::test]
+async fn force_unlock_is_a_loss_and_the_next_holder_is_left_alone() {
+    for deployment in Deployment::both() {
+        let (store, holder) = (deployment.store("redisson"), claim("forced"));
+        let token = granted(&store, &holder).await;
+        let () = deployment.on("DEL", "forced", "");
+        assert_eq!(renewed(&store, &holder, token).await.unwrap(), Renewal::Lost);
+        assert_eq!(store.claim(&holder).await.unwrap().state, State::Spent);
+
+        deployment.lock_as_redisson("forced", 600_000);
+        assert_eq!(renewed(&store, &holder, token).await.unwrap(), Renewal::Lost);
+        assert_eq!(end(&store, &holder).await, Release::NotHeld);
+        blocked(&store, &claim("forced")).await;
+        assert_eq!(deployment.on::<Vec<String>>("HGETALL", "forced", ""), [REDISSON_OWNER, "1"]);
+        assert!(deployment.on::<i64>("PTTL", "forced", "") > 60_000);
+    }
+}
+
+#[tokio::test]
+async fn a_full_server_renews_and_releases_but_grants_nothing() {
+    let Some(deployment) = Deployment::single() else { return };
+    let (store, holder) = (deployment.store("redisson-fenced"), claim("held"));
+    let token = granted(&store, &holder).await;
+    let () = deployment.send("", "CONFIG SET maxmemory 1");
+    assert!(store.claim(&claim("new")).await.unwrap_err().to_string().contains("maxmemory"));
+    assert!(!deployment.on::<bool>("EXISTS", "new", ""));
+    assert!(matches!(renewed(&store, &holder, token).await.unwrap(), Renewal::Kept { .. }));
+    cool_down(&store, &holder, MINUTE).await;
+    assert_hash_with_ttl(&deployment, "held", "in cooldown on a full server");
+}
+
+#[tokio::test]
+async fn a_lease_is_renewed_while_its_slot_migrates() {
+    let Some(deployment) = Deployment::cluster() else { return };
+    let Deployment::Cluster(cluster) = &deployment else { unreachable!() };
+    let (store, holder) = (deployment.store("redisson"), claim("moving"));
+    let token = granted(&store, &holder).await;
+    let slot = cluster.slot_of("moving").unwrap();
+    let from = cluster.master_of(slot).unwrap();
+    let (source, target) = (&cluster.servers[from], &cluster.servers[(from + 1) % 3]);
+    let id =
+        |server| query(server, &["CLUSTER", "MYID"]).unwrap().split_whitespace().last().unwrap().to_owned();
+    query(target, &["CLUSTER", "SETSLOT", &slot.to_string(), "IMPORTING", &id(source)]).unwrap();
+    query(source, &["CLUSTER", "SETSLOT", &slot.to_string(), "MIGRATING", &id(target)]).unwrap();
+    // The lock moves, and its tombstone stays behind.
+    let address = target.address().to_string().replace(':', " ");
+    assert_eq!(deployment.send::<String>("moving", &format!("MIGRATE {address} moving 0 10000")), "OK");
+    assert!(matches!(renewed(&store, &holder, token).await.unwrap(), Renewal::Kept { .. }));
+}
+
+#[tokio::test]
+async fn unsupported_settings_are_refused() {
+    let open = |url: &str| RedisStore::open(&url.parse()?);
+    for url in
+        ["redis://127.0.0.1", "redis+unix:///a", "redis+sentinel://127.0.0.1/m", "redis+cluster://127.0.0.1"]
+    {
+        let store = open(&format!("{url}?layout=redisson-fenced")).unwrap();
+        assert_eq!(store.limiting_option(), Some("layout=redisson-fenced"));
+        let error = open(&format!("{url}?layout=redison")).unwrap_err();
+        assert!(error.code() == Code::URL && error.help().unwrap().contains("layout=redisson"), "{error}");
+    }
+    let redlock = "redlock+redis://127.0.0.1:1,127.0.0.1:2,127.0.0.1:3";
+    let error = format!("{redlock}?layout=redisson").parse::<StoreUrl>().unwrap_err();
+    assert!(error.to_string().contains("has no option \"layout\""), "{error}");
+    let mut url: StoreUrl = redlock.parse().unwrap();
+    url.options.insert("layout".to_owned(), "redisson".to_owned());
+    assert_eq!(RedisNodes::open_with(&url, &Clock::system()).unwrap_err().code(), Code::URL);
+
+    let Some(deployment) = Deployment::single() else { return };
+    let shared = Claim { share: LockMode::SHARED, ..claim("shared") };
+    let error = deployment.store("redisson").claim(&shared).await.unwrap_err();
+    assert!(error.code() == Code::UNSUPPORTED && error.to_string().contains("layout=redisson"), "{error}");
+}
