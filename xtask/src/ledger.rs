@@ -49,6 +49,8 @@ pub(crate) const PROVEN: &[Proven] = &[
 pub(crate) const MEASURED: &[&str] = &[
     "testing/bench/src/",
     "testing/bench/peers/",
+    "bindings/java/native/",
+    "bindings/java/src/main/",
     "bindings/python/src/",
     "crates/server/src/",
     "crates/leasehold/src/engine",

@@ -2,6 +2,7 @@
 
 mod dependents;
 mod http;
+mod java;
 mod lints;
 mod programs;
 mod python;
@@ -49,6 +50,7 @@ pub(crate) const PARTS: &[Part] = &[
     part("doctests", Tier::Default, programs::doctests, "The examples in the API documentation"),
     part("python", Tier::Default, python::package, "pytest, ruff, mypy and stubtest for the Python package"),
     part("http", Tier::Default, http::service, "`leasehold serve`, and eslint and tsc for its dashboard"),
+    part("java", Tier::Default, java::binding, "JUnit and Checkstyle for the Java binding"),
     part("mutants", Tier::Default, mutants::run, "Each mutant fails its test for the expected reason"),
     part("versions", Tier::Full, runner::versions, "The default tests on the other server versions")
         .per_store(),

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use leasehold::bindings::connect_configured;
+use leasehold::bindings::{connect_configured, list_short_names};
 use leasehold::{Leasehold, Result};
 use pyo3::prelude::*;
 use tokio::sync::OnceCell;
@@ -111,13 +111,7 @@ impl Client {
 
     fn list(&self, py: Python<'_>, prefix: String) -> Call {
         let connection = self.connection(py);
-        Call::new(async move {
-            let client = connection.client().await?;
-            let namespace =
-                [client.namespace(), if client.namespace().is_empty() { "" } else { ":" }].concat();
-            let short = |name: &str| name.strip_prefix(&namespace).unwrap_or(name).to_owned();
-            Ok(client.list(&prefix).await?.iter().map(|name| short(name.as_str())).collect::<Vec<_>>())
-        })
+        Call::new(async move { list_short_names(connection.client().await?, &prefix).await })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold::bindings::leases::reason_name;
 use leasehold::config::parse_duration;
 use leasehold::{Busy, Cooldown, Entry, Error, Holder, LockMode, LockName, LostReason, Snapshot};
 use pyo3::IntoPyObjectExt as _;
@@ -136,18 +137,6 @@ impl ToPython for Snapshot {
         };
         let (holders, waiters) = (entries(self.holders)?, entries(self.waiters)?);
         info(py, "Snapshot", (self.name.as_str(), holders, waiters, self.closed.to_python(py)?))
-    }
-}
-
-fn reason_name(reason: LostReason) -> &'static str {
-    match reason {
-        LostReason::Broken => "broken",
-        LostReason::Superseded => "superseded",
-        LostReason::StoreForgot => "store_forgot",
-        LostReason::HeldTooLong => "held_too_long",
-        LostReason::Released => "released",
-        LostReason::Forked => "forked",
-        _ => "expired",
     }
 }
 

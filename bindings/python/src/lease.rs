@@ -2,10 +2,8 @@
 
 use std::task::Waker;
 
-use futures_util::FutureExt as _;
-use futures_util::future::{join_all, select_all, try_join_all};
-use leasehold::bindings::view;
-use leasehold::{Error, LeaseState, Lost, LostReason};
+use leasehold::bindings::leases;
+use leasehold::{LeaseState, Lost, LostReason};
 use pyo3::prelude::*;
 
 use crate::call::Call;
@@ -34,11 +32,11 @@ impl Lease {
 
     /// Returns handles that do not release the leases.
     pub(crate) fn views(&self, py: Python<'_>) -> Result<Vec<leasehold::Lease>, Lost> {
-        self.leases.read(py, |leases| leases.iter().map(view).collect())
+        self.leases.read(py, |held| leases::views(held))
     }
 
     fn validity(&self, py: Python<'_>) -> Result<(), Lost> {
-        self.leases.read(py, |leases| leases.iter().try_for_each(|lease| lease.check().map(drop)))?
+        self.leases.read(py, |held| leases::check(held))?
     }
 }
 
@@ -60,8 +58,7 @@ impl Lease {
 
     #[getter]
     fn remaining(&self, py: Python<'_>) -> f64 {
-        let shortest = self.leases.read(py, |leases| leases.iter().map(leasehold::Lease::remaining).min());
-        shortest.ok().flatten().unwrap_or_default().as_secs_f64()
+        self.leases.read(py, |held| leases::remaining(held)).unwrap_or_default().as_secs_f64()
     }
 
     #[getter]
@@ -87,24 +84,21 @@ impl Lease {
 
     fn set_deadline(&self, py: Python<'_>, after: Option<&Bound<'_, PyAny>>) -> PyResult<()> {
         let after = optional_duration(after)?;
-        let set =
-            self.leases.read(py, |leases| leases.iter().try_for_each(|lease| lease.set_deadline(after)));
+        let set = self.leases.read(py, |held| leases::set_deadline(held, after));
         set.unwrap_or_else(|lost| Err(lost.into())).map_err(|error| to_exception(py, &error))
     }
 
     fn ensure(&self, py: Python<'_>, validity: &Bound<'_, PyAny>) -> PyResult<Call> {
-        let (validity, leases) = (duration(validity)?, self.views(py));
-        Ok(Call::new(async move {
-            try_join_all(leases?.iter().map(|lease| lease.ensure(validity))).await.map(drop)
-        }))
+        let (validity, held) = (duration(validity)?, self.views(py));
+        Ok(Call::new(async move { leases::ensure(&held?, validity).await }))
     }
 
     /// Returns a call that ends when a lease does.
     fn lost(&self, py: Python<'_>) -> Call {
-        let leases = self.views(py);
+        let held = self.views(py);
         Call::new(async move {
-            if let Ok(leases) = leases {
-                select_all(leases.iter().map(|lease| lease.lost().boxed())).await;
+            if let Ok(held) = held {
+                leases::lost(&held).await;
             }
             Ok(())
         })
@@ -114,15 +108,12 @@ impl Lease {
     #[pyo3(signature = (cooldown=None))]
     fn release(&self, py: Python<'_>, cooldown: Option<&Bound<'_, PyAny>>) -> PyResult<Call> {
         let cooldown = optional_duration(cooldown)?.unwrap_or_default();
-        let (is_inherited, leases) = (self.leases.is_inherited(), self.leases.take(py).unwrap_or_default());
+        let (is_inherited, held) = (self.leases.is_inherited(), self.leases.take(py).unwrap_or_default());
         Ok(Call::new(async move {
             if is_inherited {
                 return Err(Lost::new(LostReason::Forked).into());
             }
-            let releases = leases.into_iter().map(|lease| lease.release_with_cooldown(cooldown, ""));
-            let errors = join_all(releases).await.into_iter().filter_map(Result::err);
-            // A loss matters more to the caller than a failed release.
-            errors.min_by_key(|error| !matches!(error, Error::Lost(_))).map_or(Ok(()), Err)
+            leases::release(held, cooldown).await
         }))
     }
 }

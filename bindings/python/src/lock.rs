@@ -1,11 +1,12 @@
-//! The description of a lock of any kind, and its acquire.
+//! A lock of any kind, and its acquire.
 
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use leasehold::{Error, Held, Leasehold, LockAll, LockName, Result};
+use leasehold::bindings::lock::{Description, Kind, Setting, Wait};
+use leasehold::{Error, Held, Result};
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
@@ -14,90 +15,6 @@ use crate::call::Call;
 use crate::client::{Client, Scope};
 use crate::convert::{check_name, duration, optional_duration};
 use crate::lease::Lease;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    Mutex,
-    Read,
-    Write,
-    /// The number of permits.
-    Semaphore(u32),
-    All,
-}
-
-#[derive(Debug, Clone)]
-enum Setting {
-    Ttl(Duration),
-    MaxHold(Duration),
-    AtLeast(Duration),
-    Note(String),
-    Fair,
-}
-
-/// Applies settings to a `Lock` or a `LockAll`, which have the same methods for them.
-macro_rules! configured {
-    ($lock:expr, $settings:expr) => {
-        $settings.iter().fold($lock, |lock, setting| match setting {
-            Setting::Ttl(ttl) => lock.ttl(*ttl),
-            Setting::MaxHold(limit) => lock.max_hold(*limit),
-            Setting::AtLeast(time) => lock.at_least(*time),
-            Setting::Note(note) => lock.note(note),
-            Setting::Fair => lock.fair(),
-        })
-    };
-}
-
-#[derive(Debug)]
-struct Description {
-    /// Never empty. Sorted like the leases of a multi-lock.
-    names: Vec<String>,
-    kind: Kind,
-    settings: Vec<Setting>,
-}
-
-#[derive(Debug, Clone, Copy)]
-enum Wait {
-    Forever,
-    Within(Duration),
-    /// One attempt, which does not look up the holder.
-    Try,
-}
-
-impl Description {
-    fn lock(&self, client: &Leasehold) -> leasehold::Lock {
-        let name = &self.names[0];
-        let lock = match self.kind {
-            Kind::Mutex | Kind::All => client.lock(name),
-            Kind::Read => client.rwlock(name).read(),
-            Kind::Write => client.rwlock(name).write(),
-            Kind::Semaphore(permits) => client.semaphore(name, permits),
-        };
-        configured!(lock, self.settings)
-    }
-
-    fn lock_all(&self, client: &Leasehold) -> LockAll {
-        configured!(client.lock_all(&self.names), self.settings)
-    }
-}
-
-async fn acquire(lock: leasehold::Lock, wait: Wait) -> Result<Option<leasehold::Lease>> {
-    match wait {
-        Wait::Forever => lock.acquire().await.map(Some),
-        Wait::Within(Duration::ZERO) => lock.attempt().await.map(Some),
-        Wait::Within(wait) => lock.acquire_within(wait).await.map(Some),
-        Wait::Try => lock.try_acquire().await,
-    }
-}
-
-async fn acquire_all(lock: LockAll, wait: Wait) -> Result<Option<Vec<leasehold::Lease>>> {
-    let set = match wait {
-        Wait::Forever => lock.acquire().await.map(Some),
-        Wait::Within(Duration::ZERO) => lock.attempt().await.map(Some),
-        Wait::Within(wait) => lock.acquire_within(wait).await.map(Some),
-        Wait::Try => lock.try_acquire().await,
-    };
-    Ok(set?.map(leasehold::LeaseSet::into_leases))
-}
 
 async fn acquire_or_fail_open(lock: leasehold::Lock, wait: Wait) -> Result<Option<leasehold::Lease>, Error> {
     let lock = lock.fail_open();
@@ -124,22 +41,15 @@ impl Lock {
         let scope = self.scope.as_ref().map(|scope| (scope.get().label.clone(), scope.get().scope.get(py)));
         Call::new(async move {
             let client = connection.client().await?;
-            let leases = if description.kind == Kind::All {
-                Box::pin(acquire_all(description.lock_all(client), wait)).await?
+            let scope = scope.as_ref().map(|(label, scope)| scope.get_or_init(|| client.scope(label)));
+            let leases = if fails_open {
+                let lease = Box::pin(acquire_or_fail_open(description.lock(client, scope), wait)).await?;
+                lease.map(|lease| vec![lease])
             } else {
-                let mut lock = description.lock(client);
-                if let Some((label, scope)) = scope {
-                    lock = lock.within(scope.get_or_init(|| client.scope(label)));
-                }
-                let lease = if fails_open {
-                    Box::pin(acquire_or_fail_open(lock, wait)).await
-                } else {
-                    acquire(lock, wait).await
-                };
-                lease?.map(|lease| vec![lease])
+                description.acquire(client, scope, wait).await?
             };
             let holder = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
-            Ok(leases.map(|leases| Lease::new(&description.names, leases, holder)))
+            Ok(leases.map(|leases| Lease::new(description.names(), leases, holder)))
         })
     }
 
@@ -155,17 +65,13 @@ impl Lock {
     fn new(
         client: Py<Client>,
         scope: Option<Py<Scope>>,
-        mut names: Vec<String>,
+        names: Vec<String>,
         kind: &Bound<'_, PyAny>,
         options: &Bound<'_, PyDict>,
     ) -> PyResult<Self> {
         names.iter().try_for_each(|name| check_name(options.py(), name))?;
         if names.is_empty() {
             return Err(PyValueError::new_err("at least one lock name is needed"));
-        }
-        if names.len() > 1 {
-            names.sort_by_cached_key(|name| LockName::parse(name).ok());
-            names.dedup_by_key(|name| LockName::parse(name).ok());
         }
         let kind = match kind.extract::<&str>() {
             Ok("mutex") => Kind::Mutex,
@@ -187,7 +93,7 @@ impl Lock {
                 other => return Err(PyTypeError::new_err(format!("unexpected keyword argument '{other}'"))),
             }
         }
-        Ok(Self { client, scope, description: Arc::new(Description { names, kind, settings }), wait })
+        Ok(Self { client, scope, description: Arc::new(Description::new(names, kind, settings)), wait })
     }
 
     #[pyo3(signature = (wait=None))]
@@ -202,7 +108,7 @@ impl Lock {
 
     /// The result is `None` if the store is unreachable.
     fn acquire_or_fail_open(&self, py: Python<'_>) -> PyResult<Call> {
-        if self.description.kind == Kind::All {
+        if self.description.kind() == Kind::All {
             return Err(PyValueError::new_err("a multi-lock cannot fail open"));
         }
         Ok(self.start(py, self.wait(None)?, true))

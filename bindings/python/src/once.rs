@@ -3,11 +3,9 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::task::Waker;
-use std::time::Duration;
 
-use leasehold::bindings::OnceAttempt;
-use leasehold::markers::OnceSpec;
-use leasehold::{Code, ConfigError, Leasehold, Lost, LostReason, OnceOutcome, Period};
+use leasehold::bindings::once::{Attempt, Description, check_period};
+use leasehold::{Lost, LostReason, OnceOutcome};
 use pyo3::prelude::*;
 
 use crate::call::Call;
@@ -15,25 +13,6 @@ use crate::client::Client;
 use crate::convert::{ToPython, check_name, info, optional_duration, to_exception};
 use crate::lease::Lease;
 use crate::process::Owned;
-
-#[derive(Debug)]
-struct Description {
-    name: String,
-    period: Option<String>,
-    remember: Option<Duration>,
-    ttl: Option<Duration>,
-    tz: Option<String>,
-    wait: Option<Duration>,
-}
-
-impl Description {
-    fn once(&self, client: &Leasehold) -> leasehold::Once {
-        let Self { name, period, remember, ttl, tz, wait: _ } = self;
-        let once = period.as_ref().map_or_else(|| client.once(name), |period| client.once_per(period, name));
-        let once = remember.iter().fold(once, |once, time| once.remember(*time));
-        tz.iter().fold(ttl.iter().fold(once, |once, ttl| once.ttl(*ttl)), leasehold::Once::tz)
-    }
-}
 
 #[pyclass(frozen, module = "leasehold._native")]
 #[derive(Debug)]
@@ -56,13 +35,8 @@ impl Once {
         wait: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Self> {
         check_name(client.py(), &name)?;
-        // The library takes any other text for a key, which would stop a job for good if the arguments were swapped.
-        let is_key =
-            |text: &&str| text.parse().is_ok_and(|spec: OnceSpec| matches!(spec.period(), Period::Text(_)));
-        if let Some(text) = period.as_deref().filter(is_key) {
-            let error = ConfigError::new(format!("{text:?} is not a period")).code(Code::VALUE);
-            let help = "write once_per(\"daily\", NAME), or hourly, weekly, monthly, a duration or a cron expression";
-            return Err(to_exception(client.py(), &error.help(help).into()));
+        if let Some(period) = &period {
+            check_period(period, "once_per").map_err(|error| to_exception(client.py(), &error))?;
         }
         let (remember, ttl, wait) =
             (optional_duration(remember)?, optional_duration(ttl)?, optional_duration(wait)?);
@@ -74,8 +48,7 @@ impl Once {
     fn begin(&self, py: Python<'_>) -> Call {
         let (connection, description) = (self.client.get().connection(py), self.description.clone());
         Call::new(async move {
-            let once = description.once(connection.client().await?);
-            let begun = OnceAttempt::begin(once, description.wait).await?;
+            let begun = description.begin(connection.client().await?).await?;
             Ok(begun.map_continue(|attempt| OnceRun { attempt: Owned::new(attempt) }))
         })
     }
@@ -103,15 +76,14 @@ impl ToPython for ControlFlow<OnceOutcome<(), ()>, OnceRun> {
 #[pyclass(frozen, module = "leasehold._native")]
 #[derive(Debug)]
 pub(crate) struct OnceRun {
-    attempt: Owned<OnceAttempt>,
+    attempt: Owned<Attempt>,
 }
 
 #[pymethods]
 impl OnceRun {
     /// Returns a handle that does not release the lease.
     fn lease(&self, py: Python<'_>) -> PyResult<Lease> {
-        let lease =
-            self.attempt.read(py, OnceAttempt::lease).map_err(|lost| to_exception(py, &lost.into()))?;
+        let lease = self.attempt.read(py, Attempt::lease).map_err(|lost| to_exception(py, &lost.into()))?;
         Ok(Lease::new(&[lease.name().to_string()], vec![lease], Waker::noop().clone()))
     }
 

@@ -2,8 +2,11 @@
 //! release.
 
 pub mod detached;
+pub mod leases;
+pub mod lock;
+pub mod log;
+pub mod once;
 
-use std::ops::ControlFlow;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -15,10 +18,8 @@ use crate::client::Leasehold;
 use crate::client::builder::Builder;
 use crate::engine::deadlock::nesting::poll_as_thread;
 use crate::lease::Lease;
-use crate::markers::Slot;
 use crate::primitives::election::Election;
 use crate::primitives::election::term::Term;
-use crate::primitives::once::{Once, OnceOutcome, OnceRun};
 pub use crate::store::open::ForkPause;
 
 /// Polls a future for a thread that blocks on it, and so may use the store's direct connection.
@@ -52,28 +53,9 @@ pub async fn next_term(election: &Election) -> Result<Term> {
     election.next_term().await
 }
 
-/// One run of a [`Once`], whose job the caller runs itself.
-#[derive(Debug)]
-pub struct OnceAttempt {
-    once: Once,
-    slot: Slot,
-    run: OnceRun,
-}
-
-impl OnceAttempt {
-    /// Takes the job's lock, or returns why the job should not run.
-    pub async fn begin(once: Once, wait: Option<Duration>) -> Result<ControlFlow<OnceOutcome<(), ()>, Self>> {
-        Ok(once.begin(wait).await?.map_continue(|(slot, run)| Self { once, slot, run }))
-    }
-
-    /// Returns a handle to the job's lease, which does not release it when it is dropped.
-    pub fn lease(&self) -> Lease {
-        self.run.lease().view()
-    }
-
-    /// Marks a successful job as done, and releases its lock. Fails if the lease was lost.
-    pub async fn end(self, succeeded: bool) -> Result<()> {
-        self.run.check()?;
-        self.once.end(&self.slot, self.run, if succeeded { Ok(()) } else { Err(()) }).await.map(drop)
-    }
+/// Like [`Leasehold::list`], without the namespace in the names.
+pub async fn list_short_names(client: &Leasehold, prefix: &str) -> Result<Vec<String>> {
+    let namespace = [client.namespace(), if client.namespace().is_empty() { "" } else { ":" }].concat();
+    let short = |name: &str| name.strip_prefix(&namespace).unwrap_or(name).to_owned();
+    Ok(client.list(prefix).await?.iter().map(|name| short(name.as_str())).collect())
 }

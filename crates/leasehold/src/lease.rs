@@ -323,7 +323,11 @@ impl Lease {
         let blocking = poll_fn(|context| Poll::Ready(TaskId::of(context.waker()).is_blocking())).await;
         let direct = (mode == ReleaseMode::Open).then(|| self.client.release_direct(&self.shared, blocking));
         let response = match direct.flatten() {
-            None => self.client.release_lease(&self.shared, mode, true)?,
+            // A loss matters more to the caller than a closed client.
+            None => self
+                .client
+                .release_lease(&self.shared, mode, true)
+                .map_err(|error| validity.clone().map_or_else(Into::into, |_| error))?,
             response => response,
         };
         let Some(response) = response else { return Ok(()) };

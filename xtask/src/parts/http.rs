@@ -1,6 +1,7 @@
 //! The parts that test `leasehold serve` and its dashboard through the real executable.
 
-use super::python::{prepare, pytest, python, run_tests, text};
+use super::programs::text;
+use super::python::{prepare, pytest, python, run_tests};
 use crate::Result;
 use crate::command::CommandLine;
 use crate::context::Session;

@@ -1,5 +1,6 @@
-//! The parts that are one cargo command each.
+//! The parts that are one cargo command each, and the workspace's programs for the tests in other languages.
 
+use std::path::Path;
 use std::time::Duration;
 
 use crate::Result;
@@ -7,7 +8,7 @@ use crate::command::CommandLine;
 use crate::context::Session;
 
 /// Includes the build.
-const TIME_LIMIT: Duration = Duration::from_secs(1800);
+pub(super) const TIME_LIMIT: Duration = Duration::from_secs(1800);
 
 fn run(session: &mut Session<'_>, cargo: &str) -> Result<()> {
     session.run_checked(&CommandLine::cargo(cargo).timeout(TIME_LIMIT)).map(drop)
@@ -23,4 +24,23 @@ pub(super) fn models(session: &mut Session<'_>) -> Result<()> {
 
 pub(super) fn simulation(session: &mut Session<'_>) -> Result<()> {
     run(session, "run --profile quick --quiet -p leasehold-simulation -- --stories 500")
+}
+
+/// Builds the executables and native libraries, and returns whether that succeeded.
+pub(super) fn build_programs(session: &mut Session<'_>) -> Result<bool> {
+    // The selection of the part `build`, whose dependencies are therefore not compiled again.
+    let build = CommandLine::cargo("build --workspace --all-features --lib --bins --tests");
+    session.run_checked(&build.timeout(TIME_LIMIT))
+}
+
+/// Returns a command that runs `program` while one server of each store is up.
+pub(super) fn with_stores(session: &Session<'_>, program: &str) -> CommandLine {
+    CommandLine::new(&text(&session.context.target().join("debug/leasehold-harness")))
+        .args(["with-stores", program])
+        .prepend_path(session.context.tools().bin_dir())
+        .timeout(TIME_LIMIT)
+}
+
+pub(super) fn text(path: &Path) -> String {
+    path.display().to_string()
 }

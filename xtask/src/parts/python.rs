@@ -1,8 +1,8 @@
 //! The parts that check the Python package.
 
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::path::Path;
 
+use super::programs::{TIME_LIMIT, build_programs, text, with_stores};
 use crate::Result;
 use crate::command::{CommandLine, Exit};
 use crate::context::Session;
@@ -11,10 +11,6 @@ use crate::tally::Tally;
 
 const PACKAGE: &str = "bindings/python/python/leasehold";
 const REQUIREMENTS: &str = "bindings/python/requirements.txt";
-/// The selection of the part `build`, whose dependencies are therefore not compiled again.
-const BUILD: &str = "build --workspace --all-features --lib --bins --tests";
-/// Includes a build.
-const TIME_LIMIT: Duration = Duration::from_secs(1800);
 
 /// Lints the package, and tests it with the workspace's own build of the module and the executable.
 pub(super) fn package(session: &mut Session<'_>) -> Result<()> {
@@ -72,7 +68,7 @@ pub(super) fn prepare(session: &mut Session<'_>, environment: &Path, requirement
     let create = CommandLine::new("python3").args(["-m", "venv", &text(environment)]);
     let install =
         python(environment, "-m pip install --quiet --disable-pip-version-check --only-binary=:all:");
-    Ok(session.run_checked(&CommandLine::cargo(BUILD).timeout(TIME_LIMIT))?
+    Ok(build_programs(session)?
         && (environment.join("bin/pip").exists() || session.run_checked(&create)?)
         && session.run_checked(&install.args(["--requirement", requirements]))?)
 }
@@ -82,13 +78,9 @@ pub(super) fn python(environment: &Path, args: &str) -> CommandLine {
 }
 
 pub(super) fn pytest(session: &Session<'_>, environment: &Path) -> CommandLine {
-    let harness: PathBuf = session.context.target().join("debug/leasehold-harness");
-    CommandLine::new(&text(&harness))
-        .args(["with-stores", &text(&environment.join("bin/python"))])
+    with_stores(session, &text(&environment.join("bin/python")))
         .args(["-m", "pytest", "--quiet", "-p", "no:cacheprovider"])
         .env("PYTHONDONTWRITEBYTECODE", "1")
-        .prepend_path(session.context.tools().bin_dir())
-        .timeout(TIME_LIMIT)
 }
 
 pub(super) fn run_tests(session: &mut Session<'_>, pytest: &CommandLine) -> Result<()> {
@@ -121,10 +113,6 @@ fn copy_tree(from: &Path, to: &Path) -> Result<()> {
         }
     }
     Ok(())
-}
-
-pub(super) fn text(path: &Path) -> String {
-    path.display().to_string()
 }
 
 #[cfg(test)]

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 /// Methods without a blocking counterpart, and why. `Type::*` exempts a whole type.
 const EXEMPT: &[(&str, &str)] = &[
     ("Sim::*", "tests drive these futures with a block_on"),
-    ("OnceAttempt::*", "bindings drive these futures themselves"),
+    ("Attempt::*", "bindings drive these futures themselves"),
+    ("Description::*", "bindings drive these futures themselves"),
     ("Config::*", "it returns the setting `config::Scope`, which is not async"),
     ("Builder::on_local_set", "the tasks of a `LocalSet` must not block"),
     ("Builder::here", "the released name of `on_local_set`"),

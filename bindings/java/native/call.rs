@@ -1,0 +1,130 @@
+//! An operation in progress. It advances only while Java polls it, and is cancelled when it is dropped.
+
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use leasehold::bindings::poll_blocking;
+use leasehold::{Clock, Result};
+
+use crate::handles::{Handle, Table, lock, new_handle};
+use crate::message::{Reply, Request, Status};
+use crate::queue::Queue;
+
+/// How long a thread waits here, where it cannot be interrupted. Most calls end sooner, and so need no second thread.
+const NATIVE_WAIT: Duration = Duration::from_millis(20);
+
+static CALLS: Table<Arc<Call>> = Table::new();
+/// The calls that Java should poll again.
+static WOKEN: Queue<Handle> = Queue::new(usize::MAX);
+
+struct Call {
+    /// `None` once the call has ended.
+    future: Mutex<Option<BoxFuture<'static, Result<Reply>>>>,
+    signal: Arc<Signal>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// A thread may be waiting in [`block`].
+    Waiting,
+    Woken,
+    /// Wake-ups go to [`WOKEN`].
+    Forwarding,
+}
+
+#[derive(Debug)]
+struct Signal {
+    call: Handle,
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+impl Signal {
+    /// Returns whether it was woken in time. If not, later wake-ups are forwarded.
+    fn wait(&self, timeout: Duration) -> bool {
+        let waited = self.changed.wait_timeout_while(lock(&self.state), timeout, |it| *it == State::Waiting);
+        let mut state = waited.unwrap_or_else(PoisonError::into_inner).0;
+        let woken = *state == State::Woken;
+        *state = if woken { State::Waiting } else { State::Forwarding };
+        woken
+    }
+}
+
+impl Wake for Signal {
+    fn wake(self: Arc<Self>) {
+        let mut state = lock(&self.state);
+        if *state == State::Forwarding {
+            return WOKEN.push(self.call);
+        }
+        *state = State::Woken;
+        drop(state);
+        self.changed.notify_one();
+    }
+}
+
+impl Call {
+    /// Returns the result if this poll has produced it.
+    fn poll(&self, is_blocking: bool) -> Option<Result<Reply>> {
+        // Taken out, so that a panic drops it.
+        let mut slot = lock(&self.future);
+        let (mut future, waker) = (slot.take()?, Waker::from(self.signal.clone()));
+        let context = &mut Context::from_waker(&waker);
+        let polled =
+            if is_blocking { poll_blocking(future.as_mut(), context) } else { future.poll_unpin(context) };
+        let Poll::Ready(result) = polled else {
+            *slot = Some(future);
+            return None;
+        };
+        CALLS.remove(self.signal.call);
+        Some(result)
+    }
+}
+
+/// Creates a call, and returns the reply that names it.
+pub(crate) fn start(future: impl Future<Output = Result<Reply>> + Send + 'static) -> Result<Reply> {
+    let call = new_handle();
+    let signal = Arc::new(Signal { call, state: Mutex::new(State::Waiting), changed: Condvar::new() });
+    CALLS.insert(call, Arc::new(Call { future: Mutex::new(Some(future.boxed())), signal }));
+    Ok(Reply::done().number(call))
+}
+
+fn pending() -> Result<Reply> {
+    Ok(Reply::new(Status::Pending))
+}
+
+/// Polls without waiting. A call that has ended is reported as pending.
+pub(crate) fn poll(call: Handle, _: Request<'_>) -> Result<Reply> {
+    let Some(call) = CALLS.read(call, Arc::clone) else { return pending() };
+    *lock(&call.signal.state) = State::Forwarding;
+    call.poll(false).unwrap_or_else(pending)
+}
+
+/// Polls for a thread that does nothing else until the call ends. The first time, it also waits a little.
+pub(crate) fn block(call: Handle, _: Request<'_>) -> Result<Reply> {
+    let Some(call) = CALLS.read(call, Arc::clone) else { return pending() };
+    let (clock, mut until) = (Clock::system(), None);
+    loop {
+        if let Some(result) = call.poll(true) {
+            return result;
+        }
+        let now = clock.now();
+        if !call.signal.wait(until.get_or_insert(now.after(NATIVE_WAIT)).since(now)) {
+            return pending();
+        }
+    }
+}
+
+pub(crate) fn cancel(call: Handle, _: Request<'_>) -> Result<Reply> {
+    if let Some(call) = CALLS.remove(call) {
+        drop(lock(&call.future).take());
+    }
+    Ok(Reply::done())
+}
+
+/// Waits until calls are woken, and returns them.
+pub(crate) fn next_woken(_: Handle, _: Request<'_>) -> Result<Reply> {
+    Ok(Reply::done().list(WOKEN.take(), Reply::number))
+}

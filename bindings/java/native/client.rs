@@ -1,0 +1,63 @@
+//! Clients, and their operations that take no lock.
+
+use leasehold::bindings::{connect_configured, list_short_names};
+use leasehold::{ConfigError, Leasehold, Result, Token};
+
+use crate::handles::{Handle, Table};
+use crate::message::{Reply, Request};
+use crate::{call, convert};
+
+static CLIENTS: Table<Leasehold> = Table::new();
+
+pub(crate) fn get(client: Handle) -> Result<Leasehold> {
+    let closed = || ConfigError::new("the client was closed").help("keep it open while it is in use").into();
+    CLIENTS.read(client, Leasehold::clone).ok_or_else(closed)
+}
+
+pub(crate) fn version(_: Handle, _: Request<'_>) -> Result<Reply> {
+    Ok(Reply::done().text(env!("CARGO_PKG_VERSION")))
+}
+
+pub(crate) fn connect(_: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let (url, namespace, timeout) = (request.optional_text(), request.optional_text(), request.duration());
+    let builder = Leasehold::builder().program(request.text());
+    call::start(async move {
+        let client = if let Some(url) = url {
+            let builder = builder.namespace(namespace.unwrap_or_default());
+            Box::pin(timeout.into_iter().fold(builder, |it, timeout| it.timeout(timeout)).connect(&url))
+                .await?
+        } else {
+            Box::pin(connect_configured(builder, namespace, timeout)).await?
+        };
+        Ok(Reply::done().text(client.store()).number(CLIENTS.add(client)))
+    })
+}
+
+/// Closes the client. It does nothing a second time.
+pub(crate) fn close(client: Handle, _: Request<'_>) -> Result<Reply> {
+    let client = CLIENTS.remove(client);
+    call::start(async move {
+        if let Some(client) = client {
+            client.close().await?;
+        }
+        Ok(Reply::done())
+    })
+}
+
+pub(crate) fn inspect(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let (client, name) = (get(client)?, request.text());
+    call::start(async move { Ok(convert::snapshot(Reply::done(), &client.inspect(name).await?)) })
+}
+
+pub(crate) fn list(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let (client, prefix) = (get(client)?, request.text());
+    call::start(async move {
+        Ok(Reply::done().list(list_short_names(&client, &prefix).await?, |reply, name| reply.text(&name)))
+    })
+}
+
+pub(crate) fn break_lease(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let (client, name, token) = (get(client)?, request.text(), Token::new(request.number().cast_unsigned()));
+    let Some(token) = token else { return Err(ConfigError::new("a token is never 0").into()) };
+    call::start(async move { Ok(Reply::done().flag(client.break_lease(name, token).await?.is_some())) })
+}

@@ -1,0 +1,63 @@
+//! Writes errors and the engine's records into replies, for `Errors.java` and the Java records to read.
+
+use std::any::Any;
+
+use leasehold::bindings::leases::reason_name;
+use leasehold::{Busy, Code, Cooldown, Entry, Error, Holder, Snapshot, Token};
+
+use crate::message::{Reply, Status};
+
+fn failure(class: &str, code: Code, message: &str, hint: &str) -> Reply {
+    Reply::new(Status::Failed).text(class).text(&code.to_string()).text(message).text(hint)
+}
+
+pub(crate) fn error_reply(error: &Error) -> Reply {
+    let reply = |class| failure(class, error.code(), &error.to_string(), &error.help().unwrap_or_default());
+    match error {
+        Error::Busy(details) => busy(reply("busy"), details),
+        Error::TimedOut { busy: details, .. } => busy(reply("timed_out"), details),
+        Error::Lost(lost) => reply("lost").text(reason_name(lost.reason)),
+        Error::Store(_) => reply("store").flag(error.is_retryable()).flag(error.outcome_unknown()),
+        Error::Unsupported(_) => reply("unsupported"),
+        Error::Name(_) | Error::Config(_) => reply("config"),
+        _ => reply("other"),
+    }
+}
+
+pub(crate) fn panic_reply(panic: &(dyn Any + Send)) -> Reply {
+    let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+    let message = format!("internal error: {}", text.unwrap_or("a panic"));
+    failure("other", Code::BUG, &message, "this is a bug in Leasehold; please report it")
+}
+
+pub(crate) fn token(reply: Reply, token: Token) -> Reply {
+    reply.number(token.get().cast_signed())
+}
+
+/// Writes the holder and the cooldown, each as a list of at most one.
+pub(crate) fn busy(reply: Reply, busy: &Busy) -> Reply {
+    cooldown(reply.list(&busy.holder, holder), busy.closed.as_ref())
+}
+
+pub(crate) fn snapshot(reply: Reply, snapshot: &Snapshot) -> Reply {
+    cooldown(reply.list(&snapshot.holders, entry).list(&snapshot.waiters, entry), snapshot.closed.as_ref())
+}
+
+fn cooldown(reply: Reply, cooldown: Option<&Cooldown>) -> Reply {
+    reply.duration(cooldown.map(|cooldown| cooldown.left))
+}
+
+fn holder(reply: Reply, holder: &Holder) -> Reply {
+    let Holder { host, user, pid, program, note, token: number, held, left, .. } = holder;
+    let reply =
+        reply.text(host).text(user).number((*pid).into()).text(program).text(note.text().unwrap_or_default());
+    token(reply, *number).duration(Some(*held)).duration(Some(*left))
+}
+
+/// Writes the same fields as [`holder`].
+fn entry(reply: Reply, entry: &Entry) -> Reply {
+    let Entry { owner, note, token, age, left, .. } = entry;
+    let reply = reply.text(&owner.host).text(&owner.user).number(owner.pid.into()).text(&owner.program);
+    let token = token.map_or(0, |token| token.get().cast_signed());
+    reply.text(note.text().unwrap_or_default()).number(token).duration(Some(*age)).duration(Some(*left))
+}

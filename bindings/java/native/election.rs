@@ -1,0 +1,49 @@
+//! Leader election.
+
+use leasehold::bindings::next_term;
+use leasehold::{Election, Lost, LostReason, Result, Term};
+
+use crate::handles::{Handle, Table};
+use crate::message::{Reply, Request};
+use crate::{call, client, convert};
+
+static TERMS: Table<Term> = Table::new();
+
+/// Waits for a term, through any outage of the store.
+pub(crate) fn campaign(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let election = client::get(client)?.election(request.text());
+    let election = request.duration().into_iter().fold(election, Election::ttl);
+    let election = request.optional_text().into_iter().fold(election, Election::note);
+    call::start(async move {
+        let term = next_term(&election).await?;
+        Ok(convert::token(Reply::done(), term.token()).number(TERMS.add(term)))
+    })
+}
+
+/// Returns whether the leader should stop, or fails if the term is over.
+pub(crate) fn check(term: Handle, _: Request<'_>) -> Result<Reply> {
+    let is_ending = TERMS.read(term, |term| term.check().map(|_| term.cancelled().is_cancelled()));
+    Ok(Reply::done().flag(is_ending.unwrap_or(Err(Lost::new(LostReason::Released)))?))
+}
+
+/// Starts a call that ends when the leader should stop.
+pub(crate) fn ending(term: Handle, _: Request<'_>) -> Result<Reply> {
+    let cancelled = TERMS.read(term, Term::cancelled);
+    call::start(async move {
+        if let Some(cancelled) = cancelled {
+            cancelled.cancelled().await;
+        }
+        Ok(Reply::done())
+    })
+}
+
+/// Ends the term. It does nothing a second time.
+pub(crate) fn resign(term: Handle, _: Request<'_>) -> Result<Reply> {
+    let term = TERMS.remove(term);
+    call::start(async move {
+        if let Some(term) = term {
+            term.resign().await?;
+        }
+        Ok(Reply::done())
+    })
+}

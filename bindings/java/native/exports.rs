@@ -1,0 +1,79 @@
+//! The native methods of `io.leasehold.Native`. Each takes a handle and a request, and returns a reply.
+#![expect(unsafe_code, reason = "the JVM finds native methods by their unmangled names")]
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use jni::EnvUnowned;
+use jni::errors::ThrowRuntimeExAndDefault;
+use jni::objects::{JByteArray, JClass};
+use jni::sys::jlong;
+use leasehold::Result;
+
+use crate::convert::{error_reply, panic_reply};
+use crate::handles::Handle;
+use crate::message::{Reply, Request};
+use crate::{call, client, election, lease, log, once};
+
+type Operation = fn(Handle, Request<'_>) -> Result<Reply>;
+
+fn invoke<'local>(
+    mut env: EnvUnowned<'local>,
+    handle: jlong,
+    request: &JByteArray<'local>,
+    operation: Operation,
+) -> JByteArray<'local> {
+    env.with_env(|env| {
+        let request = env.convert_byte_array(request)?;
+        let reply = match catch_unwind(AssertUnwindSafe(|| operation(handle, Request::new(&request)))) {
+            Ok(result) => result.unwrap_or_else(|error| error_reply(&error)),
+            Err(panic) => panic_reply(&*panic),
+        };
+        env.byte_array_from_slice(reply.bytes())
+    })
+    .resolve::<ThrowRuntimeExAndDefault>()
+}
+
+macro_rules! export {
+    ($($symbol:ident => $operation:path,)+) => {$(
+        // SAFETY: the prefix makes the name unique, and the signature is that of the Java method.
+        #[unsafe(no_mangle)]
+        extern "system" fn $symbol<'local>(
+            env: EnvUnowned<'local>,
+            _: JClass<'local>,
+            handle: jlong,
+            request: JByteArray<'local>,
+        ) -> JByteArray<'local> {
+            invoke(env, handle, &request, $operation)
+        }
+    )+};
+}
+
+export! {
+    Java_io_leasehold_Native_version => client::version,
+    Java_io_leasehold_Native_connect => client::connect,
+    Java_io_leasehold_Native_close => client::close,
+    Java_io_leasehold_Native_inspect => client::inspect,
+    Java_io_leasehold_Native_list => client::list,
+    Java_io_leasehold_Native_breakLease => client::break_lease,
+    Java_io_leasehold_Native_acquire => lease::acquire,
+    Java_io_leasehold_Native_check => lease::check,
+    Java_io_leasehold_Native_setDeadline => lease::set_deadline,
+    Java_io_leasehold_Native_ensure => lease::ensure,
+    Java_io_leasehold_Native_downgrade => lease::downgrade,
+    Java_io_leasehold_Native_lost => lease::lost,
+    Java_io_leasehold_Native_release => lease::release,
+    Java_io_leasehold_Native_discard => lease::discard,
+    Java_io_leasehold_Native_beginOnce => once::begin,
+    Java_io_leasehold_Native_endOnce => once::end,
+    Java_io_leasehold_Native_forgetOnce => once::forget,
+    Java_io_leasehold_Native_campaign => election::campaign,
+    Java_io_leasehold_Native_checkTerm => election::check,
+    Java_io_leasehold_Native_termEnding => election::ending,
+    Java_io_leasehold_Native_resign => election::resign,
+    Java_io_leasehold_Native_poll => call::poll,
+    Java_io_leasehold_Native_block => call::block,
+    Java_io_leasehold_Native_cancel => call::cancel,
+    Java_io_leasehold_Native_nextWoken => call::next_woken,
+    Java_io_leasehold_Native_setLogLevel => log::set_level,
+    Java_io_leasehold_Native_nextLogRecords => log::next_records,
+}

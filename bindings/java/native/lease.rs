@@ -1,0 +1,124 @@
+//! Acquiring locks of every kind, and the leases that result.
+
+use std::future::poll_fn;
+use std::task::{Poll, Waker};
+
+use leasehold::bindings::lock::{Description, Kind, Setting, Wait};
+use leasehold::bindings::{leases, once};
+use leasehold::{Lease, Lost, LostReason, Result};
+
+use crate::handles::{Handle, Table};
+use crate::message::{Reply, Request};
+use crate::{call, client, convert};
+
+/// What one acquire returned. Dropping it releases the locks.
+#[derive(Debug)]
+pub(crate) struct Held {
+    /// Never empty.
+    leases: Vec<Lease>,
+    /// The owner of the lease, if that belongs to a job that runs once.
+    pub(crate) attempt: Option<once::Attempt>,
+    /// The engine knows the holder by the address of this waker, which therefore must not be reused.
+    _holder: Waker,
+}
+
+static HELD: Table<Held> = Table::new();
+
+/// Keeps the leases for Java, and writes their handle, names and tokens.
+pub(crate) async fn hold(
+    reply: Reply,
+    names: &[String],
+    leases: Vec<Lease>,
+    attempt: Option<once::Attempt>,
+) -> Reply {
+    let holder = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+    let named = names.iter().zip(&leases);
+    let reply = reply.list(named, |reply, (name, lease)| convert::token(reply.text(name), lease.token()));
+    reply.number(HELD.add(Held { leases, attempt, _holder: holder }))
+}
+
+pub(crate) fn take(lease: Handle) -> Option<Held> {
+    HELD.remove(lease)
+}
+
+/// Returns handles that do not release the leases.
+fn views(lease: Handle) -> Result<Vec<Lease>, Lost> {
+    HELD.read(lease, |held| leases::views(&held.leases)).ok_or(Lost::new(LostReason::Released))
+}
+
+fn read_description(request: &mut Request<'_>) -> Description {
+    let names = (0..request.number()).map(|_| request.text()).collect();
+    let (kind, permits) = (request.text(), request.number());
+    let kind = match kind.as_str() {
+        "read" => Kind::Read,
+        "write" => Kind::Write,
+        "semaphore" => Kind::Semaphore(permits.try_into().unwrap_or_default()),
+        "all" => Kind::All,
+        _ => Kind::Mutex,
+    };
+    let settings = [
+        request.duration().map(Setting::Ttl),
+        request.duration().map(Setting::MaxHold),
+        request.duration().map(Setting::AtLeast),
+        request.optional_text().map(Setting::Note),
+        request.flag().then_some(Setting::Fair),
+    ];
+    Description::new(names, kind, settings.into_iter().flatten().collect())
+}
+
+/// The result says whether there is a lease, and then describes it.
+pub(crate) fn acquire(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let (client, description) = (client::get(client)?, read_description(&mut request));
+    let (is_try, limit) = (request.flag(), request.duration());
+    let wait = if is_try { Wait::Try } else { limit.map_or(Wait::Forever, Wait::Within) };
+    call::start(async move {
+        Ok(match description.acquire(&client, None, wait).await? {
+            Some(leases) => hold(Reply::done().flag(true), description.names(), leases, None).await,
+            None => Reply::done().flag(false),
+        })
+    })
+}
+
+/// Returns the remaining validity, or fails if the lease is lost.
+pub(crate) fn check(lease: Handle, _: Request<'_>) -> Result<Reply> {
+    let held = views(lease)?;
+    leases::check(&held)?;
+    Ok(Reply::done().duration(Some(leases::remaining(&held))))
+}
+
+pub(crate) fn set_deadline(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
+    leases::set_deadline(&views(lease)?, request.duration()).map(|()| Reply::done())
+}
+
+pub(crate) fn ensure(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let (held, validity) = (views(lease)?, request.duration().unwrap_or_default());
+    call::start(async move { leases::ensure(&held, validity).await.map(|()| Reply::done()) })
+}
+
+pub(crate) fn downgrade(lease: Handle, _: Request<'_>) -> Result<Reply> {
+    let mut held = views(lease)?;
+    call::start(async move { held[0].downgrade().await.map(|()| Reply::done()) })
+}
+
+/// Starts a call that fails when the lease is lost or released.
+pub(crate) fn lost(lease: Handle, _: Request<'_>) -> Result<Reply> {
+    let held = views(lease);
+    call::start(async move { Err(leases::lost(&held?).await.into()) })
+}
+
+/// Releases the leases. It does nothing a second time.
+pub(crate) fn release(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let (cooldown, held) = (request.duration().unwrap_or_default(), take(lease));
+    call::start(async move {
+        if let Some(Held { leases, attempt: _attempt, _holder }) = held {
+            leases::release(leases, cooldown).await?;
+        }
+        Ok(Reply::done())
+    })
+}
+
+/// Releases leases that no caller has seen, in the background and without their cooldown.
+pub(crate) fn discard(lease: Handle, _: Request<'_>) -> Result<Reply> {
+    take(lease).into_iter().flat_map(|held| held.leases).for_each(|lease| drop(lease.unused()));
+    Ok(Reply::done())
+}

@@ -1,0 +1,109 @@
+package io.leasehold;
+
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.Consumer;
+import java.util.function.Function;
+import java.util.function.Supplier;
+
+/** A native operation that may wait. Each call must be waited for exactly once. */
+final class Call {
+    private static final byte[] NO_ARGUMENTS = {};
+
+    private final long handle;
+
+    Call(Native.Function function, long target, Request request) {
+        handle = Native.invoke(function, target, request).number();
+    }
+
+    Call(Native.Function function, long target) {
+        this(function, target, new Request());
+    }
+
+    /** Waits for the result. An interrupt cancels the call. */
+    Reply await() throws InterruptedException {
+        Reply reply = block(true);
+        if (reply == null) {
+            Thread.interrupted();
+            throw new InterruptedException();
+        }
+        return reply;
+    }
+
+    /** Waits for the result, and keeps the thread's interrupt status. */
+    Reply awaitUninterruptibly() {
+        return block(false);
+    }
+
+    /**
+     * Starts a call and returns its future. Completing that from outside, as {@code cancel} and {@code orTimeout} do,
+     * cancels the call, and a result that comes too late goes to {@code discard}.
+     */
+    static <T> CompletableFuture<T> async(Supplier<Call> start, Function<Reply, T> read, Consumer<T> discard) {
+        Call call;
+        try {
+            call = start.get();
+        } catch (LeaseholdException error) {
+            return CompletableFuture.failedFuture(error);
+        }
+        CompletableFuture<T> future = new CompletableFuture<>();
+        Runnable poll = () -> {
+            Reply reply = new Reply(Native.poll(call.handle, NO_ARGUMENTS));
+            if (!reply.isPending()) {
+                Threads.CALLBACKS.execute(() -> complete(future, reply, read, discard));
+            }
+        };
+        Dispatcher.listen(call.handle, poll);
+        future.whenComplete((result, error) -> call.end());
+        poll.run();
+        return future;
+    }
+
+    static CompletableFuture<Void> async(Supplier<Call> start) {
+        return async(start, reply -> null, nothing -> { });
+    }
+
+    private static <T> void complete(
+            CompletableFuture<T> future, Reply reply, Function<Reply, T> read, Consumer<T> discard) {
+        T result;
+        try {
+            result = read.apply(reply.orThrow());
+        } catch (RuntimeException error) {
+            future.completeExceptionally(error);
+            return;
+        }
+        if (!future.complete(result)) {
+            discard.accept(result);
+        }
+    }
+
+    /** Returns {@code null} if it stopped for an interrupt. */
+    private Reply block(boolean interruptible) {
+        Thread thread = Thread.currentThread();
+        // A virtual thread must not wait in native code, and has no native thread that identifies it.
+        Native.Function poll = Threads.isVirtual(thread) ? Native::poll : Native::block;
+        boolean interrupted = false;
+        try {
+            Dispatcher.listen(handle, () -> LockSupport.unpark(thread));
+            while (!(interruptible && thread.isInterrupted())) {
+                Reply reply = new Reply(poll.apply(handle, NO_ARGUMENTS));
+                if (!reply.isPending()) {
+                    return reply.orThrow();
+                }
+                LockSupport.park(this);
+                interrupted |= !interruptible && Thread.interrupted();
+            }
+            return null;
+        } finally {
+            end();
+            if (interrupted) {
+                thread.interrupt();
+            }
+        }
+    }
+
+    private void end() {
+        Dispatcher.forget(handle);
+        Native.cancel(handle, NO_ARGUMENTS);
+    }
+}

@@ -1,0 +1,59 @@
+package io.leasehold;
+
+import java.time.Duration;
+import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+
+/** An election and its options. It is immutable. {@code leasehold lead} on the same name joins the same election. */
+public final class Election {
+    private final long client;
+    private final String name;
+    private final Duration ttl;
+    private final String note;
+
+    Election(long client, String name, Duration ttl, String note) {
+        this.client = client;
+        this.name = Objects.requireNonNull(name, "name");
+        this.ttl = ttl;
+        this.note = note;
+    }
+
+    /**
+     * Sets how long a leader that dies keeps its place. The default is 30 s.
+     *
+     * @param time the TTL
+     * @return a copy with this option
+     */
+    public Election ttl(Duration time) {
+        return new Election(client, name, Request.checked(time), note);
+    }
+
+    /**
+     * Sets text that other clients can read, such as the leader's address.
+     *
+     * @param text up to 1,000 bytes
+     * @return a copy with this option
+     */
+    public Election note(String text) {
+        return new Election(client, name, ttl, Objects.requireNonNull(text, "text"));
+    }
+
+    /**
+     * Waits until this client is the leader, through any outage of the store.
+     *
+     * @return the term
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public Term campaign() throws InterruptedException {
+        return new Term(start().await());
+    }
+
+    /** {@return a future of <code>campaign()</code>} Cancelling it withdraws the candidate. */
+    public CompletableFuture<Term> campaignAsync() {
+        return Call.async(this::start, Term::new, Term::close);
+    }
+
+    private Call start() {
+        return new Call(Native::campaign, client, new Request().text(name).duration(ttl).text(note));
+    }
+}

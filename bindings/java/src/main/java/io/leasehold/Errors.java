@@ -1,0 +1,28 @@
+package io.leasehold;
+
+import java.util.Locale;
+
+/** Reads the errors that {@code convert.rs} writes. */
+final class Errors {
+    private Errors() {
+    }
+
+    /** What every error has. */
+    record Basics(String code, String message, String hint) {
+    }
+
+    static LeaseholdException read(Reply reply) {
+        String kind = reply.text();
+        Basics basics = new Basics(reply.text(), reply.text(), reply.text());
+        return switch (kind) {
+            case "busy" -> new BusyException(basics, reply);
+            case "timed_out" -> new TimedOutException(basics, reply);
+            case "lost" -> new LeaseLostException(
+                    basics, LeaseLostException.Reason.valueOf(reply.text().toUpperCase(Locale.ROOT)));
+            case "store" -> new StoreException(basics, reply.flag(), reply.flag());
+            case "unsupported" -> new UnsupportedException(basics);
+            case "config" -> new ConfigException(basics);
+            default -> new LeaseholdException(basics);
+        };
+    }
+}

@@ -1,0 +1,175 @@
+package io.leasehold;
+
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.Collections;
+import java.util.LinkedHashMap;
+import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Consumer;
+
+/**
+ * A held lock, or the locks of {@link Leasehold#lockAll}. It is renewed on a native thread until it is released or
+ * lost, or its client is closed. Any thread may release it. The garbage collector never does.
+ */
+public final class Lease implements AutoCloseable {
+    /** Orders a release before the next acquire in the Java memory model, which cannot see the store. */
+    private static final AtomicLong HANDOFFS = new AtomicLong();
+
+    private final Map<String, Long> tokens;
+    private final long handle;
+
+    Lease(Reply reply) {
+        Map<String, Long> read = new LinkedHashMap<>();
+        for (long left = reply.number(); left > 0; left--) {
+            read.put(reply.text(), reply.number());
+        }
+        tokens = Collections.unmodifiableMap(read);
+        handle = reply.number();
+        HANDOFFS.incrementAndGet();
+    }
+
+    /** {@return the lock's name, without a namespace; of several locks, the first} */
+    public String name() {
+        return tokens.keySet().iterator().next();
+    }
+
+    /** {@return the fencing token of <code>name()</code>, even if the lease is lost} */
+    public long token() {
+        return tokens.values().iterator().next();
+    }
+
+    /** {@return the fencing token of each lock, in name order} */
+    public Map<String, Long> tokens() {
+        return tokens;
+    }
+
+    /**
+     * Checks the lease against the local clock, without a request. Call it before each write.
+     *
+     * @return the fencing token
+     * @throws LeaseLostException if the lease is lost or released
+     */
+    public long check() {
+        Native.invoke(Native::check, handle);
+        return token();
+    }
+
+    /** {@return whether the lease is still held} */
+    public boolean isValid() {
+        return !remaining().isZero();
+    }
+
+    /** {@return how long the lease lasts if no further renewal succeeds, or zero if it has ended} */
+    public Duration remaining() {
+        try {
+            return Native.invoke(Native::check, handle).duration();
+        } catch (LeaseLostException lost) {
+            return Duration.ZERO;
+        }
+    }
+
+    /**
+     * Renews the lease now if it has less time left than a step of work needs.
+     *
+     * @param validity the time needed, which must be less than the TTL
+     * @throws LeaseLostException if the lease is lost
+     */
+    public void ensure(Duration validity) {
+        new Call(Native::ensure, handle, new Request().duration(Request.checked(validity))).awaitUninterruptibly();
+    }
+
+    /**
+     * Releases the lease after a time, even if its holder is still working, and renews it until then. A later call
+     * moves the deadline in either direction. This makes no request.
+     *
+     * @param after the time from now
+     * @throws LeaseLostException if the lease is lost, or its deadline has passed
+     */
+    public void setDeadline(Duration after) {
+        Native.invoke(Native::setDeadline, handle, new Request().duration(Request.checked(after)));
+    }
+
+    /**
+     * Calls back once if the lease is lost, or soon if it already is. A release does not count as a loss. The callback
+     * runs on a thread of its own, whose uncaught exception handler gets what it throws.
+     *
+     * @param callback receives the reason
+     * @return this lease
+     */
+    public Lease onLost(Consumer<? super LeaseLostException> callback) {
+        Objects.requireNonNull(callback, "callback");
+        Call.async(() -> new Call(Native::lost, handle)).whenComplete((never, error) -> {
+            if (error instanceof LeaseLostException lost && lost.reason() != LeaseLostException.Reason.RELEASED) {
+                Threads.CALLBACKS.execute(() -> callback.accept(lost));
+            }
+        });
+        return this;
+    }
+
+    /**
+     * Releases the lease and waits for the store. It does nothing a second time, and an interrupt does not stop it.
+     *
+     * @throws LeaseLostException if the lease had been lost, so another holder may have run at the same time
+     * @throws StoreException if the store did not respond; the release is then retried until the lease expires
+     */
+    public void release() {
+        releaseWithCooldown(Duration.ZERO);
+    }
+
+    /**
+     * Like {@link #release()}, and keeps every client from acquiring the lock for a while.
+     *
+     * @param cooldown the time from now
+     */
+    public void releaseWithCooldown(Duration cooldown) {
+        startRelease(Request.checked(cooldown)).awaitUninterruptibly();
+    }
+
+    /** {@return a future of <code>release()</code>} Cancelling it does not stop the release. */
+    public CompletableFuture<Void> releaseAsync() {
+        return Call.async(() -> startRelease(Duration.ZERO));
+    }
+
+    /**
+     * Like {@link #release()}, but only logs a failure to reach the store: the work is done, and the lock ends with its
+     * TTL.
+     *
+     * @throws LeaseLostException if the lease had been lost
+     */
+    @Override
+    public void close() {
+        try {
+            release();
+        } catch (StoreException | ConfigException error) {
+            Logs.LOGGER.log(Level.WARNING, "cannot release {0}: {1}", name(), error.getMessage());
+        }
+    }
+
+    @Override
+    public String toString() {
+        return "Lease" + tokens;
+    }
+
+    long handle() {
+        return handle;
+    }
+
+    /** Turns a write lease into a read lease. */
+    void downgrade() {
+        HANDOFFS.incrementAndGet();
+        new Call(Native::downgrade, handle).awaitUninterruptibly();
+    }
+
+    /** Releases a lease that no caller has seen. */
+    void discard() {
+        Native.invoke(Native::discard, handle);
+    }
+
+    private Call startRelease(Duration cooldown) {
+        HANDOFFS.incrementAndGet();
+        return new Call(Native::release, handle, new Request().duration(cooldown));
+    }
+}

@@ -1,0 +1,79 @@
+package io.leasehold;
+
+/** The functions of the native library. Each takes a handle and a {@link Request}, and returns a {@link Reply}. */
+final class Native {
+    /** Stands in for the handle of a function that needs none. */
+    static final long NO_HANDLE = 0;
+
+    private Native() {
+    }
+
+    /** One of the functions below. */
+    @FunctionalInterface
+    interface Function {
+        byte[] apply(long handle, byte[] request);
+    }
+
+    /** Runs a function, and throws its error. */
+    static Reply invoke(Function function, long handle, Request request) {
+        return new Reply(function.apply(handle, request.bytes())).orThrow();
+    }
+
+    static Reply invoke(Function function, long handle) {
+        return invoke(function, handle, new Request());
+    }
+
+    static native byte[] version(long handle, byte[] request);
+
+    static native byte[] connect(long handle, byte[] request);
+
+    static native byte[] close(long handle, byte[] request);
+
+    static native byte[] inspect(long handle, byte[] request);
+
+    static native byte[] list(long handle, byte[] request);
+
+    static native byte[] breakLease(long handle, byte[] request);
+
+    static native byte[] acquire(long handle, byte[] request);
+
+    static native byte[] check(long handle, byte[] request);
+
+    static native byte[] setDeadline(long handle, byte[] request);
+
+    static native byte[] ensure(long handle, byte[] request);
+
+    static native byte[] downgrade(long handle, byte[] request);
+
+    static native byte[] lost(long handle, byte[] request);
+
+    static native byte[] release(long handle, byte[] request);
+
+    static native byte[] discard(long handle, byte[] request);
+
+    static native byte[] beginOnce(long handle, byte[] request);
+
+    static native byte[] endOnce(long handle, byte[] request);
+
+    static native byte[] forgetOnce(long handle, byte[] request);
+
+    static native byte[] campaign(long handle, byte[] request);
+
+    static native byte[] checkTerm(long handle, byte[] request);
+
+    static native byte[] termEnding(long handle, byte[] request);
+
+    static native byte[] resign(long handle, byte[] request);
+
+    static native byte[] poll(long handle, byte[] request);
+
+    static native byte[] block(long handle, byte[] request);
+
+    static native byte[] cancel(long handle, byte[] request);
+
+    static native byte[] nextWoken(long handle, byte[] request);
+
+    static native byte[] setLogLevel(long handle, byte[] request);
+
+    static native byte[] nextLogRecords(long handle, byte[] request);
+}

@@ -1,0 +1,184 @@
+package io.leasehold;
+
+import io.leasehold.ThreadHolds.Hold;
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.Condition;
+import java.util.concurrent.locks.Lock;
+
+/**
+ * A {@link Lock} that belongs to a thread. The thread may enter it again without a request, through any object of the
+ * same client and name. The options and the token of its first entry apply to all.
+ *
+ * <p>If the lease is lost, entering again and each {@link #unlock()} throw {@link LeaseLostException}. The unlock still
+ * counts, so the thread can lock afresh once it has left.
+ */
+public final class ReentrantLeaseLock implements Lock {
+    private final LeaseLock lock;
+    private final ThreadHolds holds;
+    private final String name;
+    private final boolean isShared;
+
+    ReentrantLeaseLock(LeaseLock lock, ThreadHolds holds, String name, boolean isShared) {
+        this.lock = lock;
+        this.holds = holds;
+        this.name = name;
+        this.isShared = isShared;
+    }
+
+    /** {@return the lock's name} */
+    public String name() {
+        return name;
+    }
+
+    /**
+     * Waits for the lock, even through an interrupt.
+     *
+     * @throws IllegalStateException if this is a write lock and the thread holds only the read lock
+     */
+    @Override
+    public void lock() {
+        if (!reenter()) {
+            enter(lock.acquireUninterruptibly());
+        }
+    }
+
+    @Override
+    public void lockInterruptibly() throws InterruptedException {
+        throwIfInterrupted();
+        if (!reenter()) {
+            enter(lock.acquire());
+        }
+    }
+
+    @Override
+    public boolean tryLock() {
+        return !isUpgrade() && (reenter() || lock.tryAcquire().map(this::enter).orElse(false));
+    }
+
+    @Override
+    public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
+        throwIfInterrupted();
+        Duration wait = Duration.ofNanos(Math.max(0, unit.toNanos(time)));
+        try {
+            return !isUpgrade() && (reenter() || enter(lock.acquire(wait)));
+        } catch (BusyException busy) {
+            return false;
+        }
+    }
+
+    /**
+     * Leaves the lock, and releases it if this was the thread's last entry.
+     *
+     * @throws IllegalMonitorStateException if the thread has not entered the lock
+     * @throws LeaseLostException if the lease was lost
+     */
+    @Override
+    public void unlock() {
+        Hold hold = requireHold();
+        count(hold, -1);
+        if (hold.reads == 0 && hold.writes == 0) {
+            holds.remove(name);
+            hold.lease.close();
+            return;
+        }
+        hold.lease.check();
+        if (!isShared && hold.writes == 0) {
+            downgrade(hold.lease);
+        }
+    }
+
+    /**
+     * Conditions are not supported.
+     *
+     * @return nothing
+     * @throws UnsupportedOperationException always
+     */
+    @Override
+    public Condition newCondition() {
+        throw new UnsupportedOperationException("a distributed lock has no conditions");
+    }
+
+    /**
+     * Returns the current thread's lease, for its token, {@link Lease#check()} and {@link Lease#onLost}. End it with
+     * {@link #unlock()}, not by closing it.
+     *
+     * @return the lease
+     * @throws IllegalMonitorStateException if the thread has not entered the lock
+     */
+    public Lease lease() {
+        return requireHold().lease;
+    }
+
+    /** {@return how often the current thread has entered the lock and not left it} */
+    public int getHoldCount() {
+        Hold hold = holds.get(name);
+        return hold == null ? 0 : isShared ? hold.reads : hold.writes;
+    }
+
+    /**
+     * {@return whether the current thread has entered the lock, and so must unlock it} The lease may have been lost
+     * since; {@link Lease#isValid()} tells.
+     */
+    public boolean isHeldByCurrentThread() {
+        return getHoldCount() > 0;
+    }
+
+    @Override
+    public String toString() {
+        return "Reentrant" + lock;
+    }
+
+    private boolean isUpgrade() {
+        Hold hold = holds.get(name);
+        return hold != null && !isShared && hold.writes == 0;
+    }
+
+    private boolean reenter() {
+        if (isUpgrade()) {
+            throw new IllegalStateException("a reader of " + name + " would wait for itself to get the write lock");
+        }
+        Hold hold = holds.get(name);
+        if (hold != null) {
+            hold.lease.check();
+            count(hold, 1);
+        }
+        return hold != null;
+    }
+
+    private boolean enter(Lease lease) {
+        count(holds.add(name, lease), 1);
+        return true;
+    }
+
+    private void count(Hold hold, int change) {
+        if (isShared) {
+            hold.reads = Math.addExact(hold.reads, change);
+        } else {
+            hold.writes = Math.addExact(hold.writes, change);
+        }
+    }
+
+    private Hold requireHold() {
+        if (!isHeldByCurrentThread()) {
+            throw new IllegalMonitorStateException("this thread does not hold " + name);
+        }
+        return holds.get(name);
+    }
+
+    /** If this fails, the lease stays exclusive for longer, which is safe. */
+    private void downgrade(Lease lease) {
+        try {
+            lease.downgrade();
+        } catch (UnsupportedException | StoreException | ConfigException error) {
+            Logs.LOGGER.log(Level.DEBUG, "{0} stays exclusive: {1}", name, error.getMessage());
+        }
+    }
+
+    private static void throwIfInterrupted() throws InterruptedException {
+        if (Thread.interrupted()) {
+            throw new InterruptedException();
+        }
+    }
+}

@@ -1,0 +1,52 @@
+package io.leasehold.support;
+
+import static org.assertj.core.api.Assertions.assertThat;
+
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+
+/** A Redis server of one test, on loopback. */
+public final class RedisServer implements AutoCloseable {
+    private final int port = freePort();
+    private final Child child;
+
+    /** Starts a server in a new directory below {@code parent}, with more arguments. */
+    public RedisServer(Path parent, String... arguments) throws Exception {
+        List<String> command = new ArrayList<>(
+                List.of("redis-server", "--bind", "127.0.0.1", "--port", String.valueOf(port), "--save", ""));
+        command.addAll(List.of(arguments));
+        child = new Child(Files.createTempDirectory(parent, "redis"), Map.of(), command);
+        child.awaitOutput("Ready to accept connections");
+        assertThat(child.process().isAlive()).isTrue();
+    }
+
+    public static int freePort() throws IOException {
+        try (ServerSocket socket = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
+            return socket.getLocalPort();
+        }
+    }
+
+    public int port() {
+        return port;
+    }
+
+    public String url() {
+        return "redis://127.0.0.1:" + port;
+    }
+
+    /** Kills the server. */
+    public void kill() {
+        child.close();
+    }
+
+    @Override
+    public void close() {
+        kill();
+    }
+}

@@ -1,0 +1,60 @@
+//! Operations on the leases that one acquire returned: one, or several for a multi-lock. No slice here may be empty.
+
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{join_all, select_all, try_join_all};
+use leasehold_core::{Error, Lost, LostReason, Result};
+
+use crate::lease::Lease;
+
+/// Returns second handles to the leases, which do not release them when they are dropped.
+pub fn views(leases: &[Lease]) -> Vec<Lease> {
+    leases.iter().map(Lease::view).collect()
+}
+
+/// Fails if any lease is lost.
+pub fn check(leases: &[Lease]) -> Result<(), Lost> {
+    leases.iter().try_for_each(|lease| lease.check().map(drop))
+}
+
+/// Returns the shortest remaining validity.
+pub fn remaining(leases: &[Lease]) -> Duration {
+    leases.iter().map(Lease::remaining).min().unwrap_or_default()
+}
+
+/// Sets or removes the deadline of each lease.
+pub fn set_deadline(leases: &[Lease], after: Option<Duration>) -> Result<()> {
+    leases.iter().try_for_each(|lease| lease.set_deadline(after))
+}
+
+/// Renews each lease that has less than `validity` left.
+pub async fn ensure(leases: &[Lease], validity: Duration) -> Result<()> {
+    try_join_all(leases.iter().map(|lease| lease.ensure(validity))).await.map(drop)
+}
+
+/// Waits until any lease is lost or released.
+pub async fn lost(leases: &[Lease]) -> Lost {
+    select_all(leases.iter().map(|lease| lease.lost().boxed())).await.0
+}
+
+/// Releases all leases, even if one fails.
+pub async fn release(leases: Vec<Lease>, cooldown: Duration) -> Result<()> {
+    let releases = leases.into_iter().map(|lease| lease.release_with_cooldown(cooldown, ""));
+    let errors = join_all(releases).await.into_iter().filter_map(Result::err);
+    // A loss matters more to the caller than a failed release.
+    errors.min_by_key(|error| !matches!(error, Error::Lost(_))).map_or(Ok(()), Err)
+}
+
+/// Returns the name by which other languages know a reason.
+pub fn reason_name(reason: LostReason) -> &'static str {
+    match reason {
+        LostReason::Broken => "broken",
+        LostReason::Superseded => "superseded",
+        LostReason::StoreForgot => "store_forgot",
+        LostReason::HeldTooLong => "held_too_long",
+        LostReason::Released => "released",
+        LostReason::Forked => "forked",
+        _ => "expired",
+    }
+}

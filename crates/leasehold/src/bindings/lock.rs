@@ -1,0 +1,134 @@
+//! The description of a lock of any kind, and its acquire.
+
+use std::time::Duration;
+
+use leasehold_core::{LockName, Result};
+
+use crate::client::Leasehold;
+use crate::lease::Lease;
+use crate::lease::set::LeaseSet;
+use crate::primitives::multi::LockAll;
+use crate::primitives::mutex::Lock;
+use crate::primitives::reentrant::Scope;
+
+/// The primitive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// An exclusive lock.
+    Mutex,
+    /// The shared side of a read-write lock.
+    Read,
+    /// The exclusive side of a read-write lock.
+    Write,
+    /// A semaphore with this many permits.
+    Semaphore(u32),
+    /// Several exclusive locks, all or none.
+    All,
+}
+
+/// An option. Each has a method of [`Lock`] with the same name.
+#[derive(Debug, Clone)]
+#[expect(missing_docs, reason = "the methods of `Lock` describe them")]
+pub enum Setting {
+    Ttl(Duration),
+    MaxHold(Duration),
+    AtLeast(Duration),
+    Note(String),
+    Fair,
+}
+
+/// How long an acquire waits.
+#[derive(Debug, Clone, Copy)]
+pub enum Wait {
+    /// Without a limit.
+    Forever,
+    /// Up to this long. Zero makes one attempt, whose error names the holder.
+    Within(Duration),
+    /// One attempt, which does not look up the holder.
+    Try,
+}
+
+/// Applies settings to a `Lock` or a `LockAll`, which have the same methods for them.
+macro_rules! configured {
+    ($lock:expr, $settings:expr) => {
+        $settings.iter().fold($lock, |lock, setting| match setting {
+            Setting::Ttl(ttl) => lock.ttl(*ttl),
+            Setting::MaxHold(limit) => lock.max_hold(*limit),
+            Setting::AtLeast(time) => lock.at_least(*time),
+            Setting::Note(note) => lock.note(note),
+            Setting::Fair => lock.fair(),
+        })
+    };
+}
+
+/// Acquires a `Lock` or a `LockAll`.
+macro_rules! acquired {
+    ($lock:expr, $wait:expr) => {
+        match $wait {
+            Wait::Forever => $lock.acquire().await.map(Some),
+            Wait::Within(Duration::ZERO) => $lock.attempt().await.map(Some),
+            Wait::Within(wait) => $lock.acquire_within(wait).await.map(Some),
+            Wait::Try => $lock.try_acquire().await,
+        }
+    };
+}
+
+/// A lock that is not yet bound to a client.
+#[derive(Debug)]
+pub struct Description {
+    names: Vec<String>,
+    kind: Kind,
+    settings: Vec<Setting>,
+}
+
+impl Description {
+    /// Describes a lock. Every kind but [`Kind::All`] uses only the first name.
+    pub fn new(mut names: Vec<String>, kind: Kind, settings: Vec<Setting>) -> Self {
+        if names.len() > 1 {
+            names.sort_by_cached_key(|name| LockName::parse(name).ok());
+            names.dedup();
+        }
+        Self { names, kind, settings }
+    }
+
+    /// Returns the names without their namespace, in the order of the leases.
+    pub fn names(&self) -> &[String] {
+        &self.names
+    }
+
+    /// Returns the primitive.
+    pub fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    /// Returns the lock of the first name.
+    pub fn lock(&self, client: &Leasehold, scope: Option<&Scope>) -> Lock {
+        let name = self.names.first().map_or("", String::as_str);
+        let lock = match self.kind {
+            Kind::Mutex | Kind::All => client.lock(name),
+            Kind::Read => client.rwlock(name).read(),
+            Kind::Write => client.rwlock(name).write(),
+            Kind::Semaphore(permits) => client.semaphore(name, permits),
+        };
+        scope.into_iter().fold(configured!(lock, self.settings), Lock::within)
+    }
+
+    /// Returns one lease for each name, or `None` if [`Wait::Try`] finds the lock busy.
+    pub async fn acquire(
+        &self,
+        client: &Leasehold,
+        scope: Option<&Scope>,
+        wait: Wait,
+    ) -> Result<Option<Vec<Lease>>> {
+        if self.kind == Kind::All {
+            return Box::pin(acquire_all(configured!(client.lock_all(&self.names), self.settings), wait))
+                .await;
+        }
+        let lock = self.lock(client, scope);
+        Ok(acquired!(lock, wait)?.map(|lease| vec![lease]))
+    }
+}
+
+async fn acquire_all(lock: LockAll, wait: Wait) -> Result<Option<Vec<Lease>>> {
+    Ok(acquired!(lock, wait)?.map(LeaseSet::into_leases))
+}
