@@ -169,7 +169,10 @@
             </dependencies>
             <configuration>
               <configLocation>checkstyle.xml</configLocation>
-              <sourceDirectories><directory>${project.basedir}</directory></sourceDirectories>
+              <sourceDirectories>
+                <directory>${project.basedir}</directory>
+                <directory>${project.basedir}/../../testing/bench/peers/java</directory>
+              </sourceDirectories>
               <includeResources>false</includeResources>
               <includeTestResources>false</includeTestResources>
             </configuration>

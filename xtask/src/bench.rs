@@ -11,7 +11,7 @@ const COUNTED: (&str, &str) = ("instructions", "redis-8.8");
 
 /// Benchmarks each implementation in turn. Run it on an otherwise idle machine
 ///
-/// The parts `peers` and `delay` need Go, a JDK and Maven, and `instructions` needs Valgrind.
+/// The parts `peers`, `delay` and `java` need Go, a JDK and Maven, and `instructions` needs Valgrind.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Measures only these parts, and writes no page
@@ -34,7 +34,8 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         {
             job.log(&format!("missing    {error}"))?;
         }
-        let program = job.build("leasehold-bench leasehold-cli leasehold-python", "leasehold-bench")?;
+        let program =
+            job.build("leasehold-bench leasehold-cli leasehold-java leasehold-python", "leasehold-bench")?;
         let mut command = Command::new(program);
         tools.add_to_path(&mut command)?;
         command.args(["--rounds", &args.rounds.to_string(), "--millis", &args.millis.to_string()]);

@@ -3,6 +3,7 @@
 mod dashboard;
 mod http;
 mod instructions;
+mod java;
 mod python;
 mod redis;
 mod stores;
@@ -35,6 +36,7 @@ const PARTS: &[Part] = &[
     Part { name: "held", table: &HELD, prefix: "", measure: redis::held },
     Part { name: "instructions", table: &INSTRUCTIONS, prefix: "", measure: instructions::measure },
     Part { name: "python", table: &PYTHON, prefix: "", measure: python::measure },
+    Part { name: "java", table: &JAVA, prefix: "", measure: java::measure },
     Part { name: "http", table: &HTTP, prefix: "", measure: http::measure },
     Part { name: "dashboard", table: &DASHBOARD, prefix: "", measure: dashboard::measure },
     Part { name: "sqlite", table: &STORES, prefix: "SQLite: ", measure: stores::sqlite },
@@ -91,6 +93,16 @@ const INSTRUCTIONS: Table = Table {
 const PYTHON: Table = Table {
     title: "Python on Redis: a new name for each lock",
     columns: &[("1 thread: locks/s", One, |it| it.rate), ("p50, µs", One, |it| it.p50), RATE, TAIL, CLIENT],
+};
+const JAVA: Table = Table {
+    title: "Java on Redis: a new name for each lock",
+    columns: &[
+        ("1 thread: locks/s", One, |it| it.rate),
+        ("p50, µs", One, |it| it.p50),
+        ("64 threads: locks/s", Many, |it| it.rate),
+        TAIL,
+        CLIENT,
+    ],
 };
 const HTTP: Table = Table {
     title: "`leasehold serve` on Redis",

@@ -17,6 +17,7 @@ const METHOD: &str = "\
 - A *raw socket* pipelines pre-encoded commands and only counts the replies. *Our scripts* and *the same statements* are
   recorded from one Leasehold lock, and replayed without batching. No other library's lock here issues a fencing token.
 - Python's memory growth is that of the resident size, with asyncio and after the timed rounds. redis-py runs without hiredis.
+- In the Java table, both libraries lock through `java.util.concurrent.locks.Lock`, after a warm-up of 150,000 locks.
 - Each dashboard viewer requests the overview, one lock's page and the checks every second, for 60 rounds from the server's start.
 - The 1 ms comes from a proxy that holds back each reply. Valgrind counts the instructions.
 - Other stores run 16 tasks with a lock each (PostgreSQL: 64), then 16 processes on one lock (SQLite: 4). The cheapest lock

@@ -48,8 +48,10 @@ enum Program {
     Python(&'static str),
     /// A library of the Go program in `peers`.
     Go(&'static str),
-    /// The Java program in `peers`.
+    /// The Java program in `peers` for Redisson's asynchronous API.
     Redisson,
+    /// A library of the Java program in `peers` that blocks threads.
+    JavaThreads(&'static str),
 }
 
 const fn multi_thread(name: &'static str, what: &'static str) -> Subject {
@@ -122,6 +124,13 @@ pub const REDSYNC: Subject = Subject { name: "redsync", program: Program::Go("re
 pub const RUEIDISLOCK: Subject = Subject { name: "rueidislock", program: Program::Go("rueidislock") };
 /// Redisson's lock, through its asynchronous API.
 pub const REDISSON: Subject = Subject { name: "Redisson, async", program: Program::Redisson };
+/// Redisson's lock, on blocking threads.
+pub const REDISSON_THREADS: Subject = Subject { name: "Redisson", program: Program::JavaThreads("redisson") };
+/// The Java binding's reentrant lock.
+pub const JAVA: Subject = Subject { name: "**Leasehold**", program: Program::JavaThreads("leasehold") };
+/// The same, with Redisson's keys.
+pub const JAVA_REDISSON_LAYOUT: Subject =
+    Subject { name: "**Leasehold**, `layout=redisson`", program: Program::JavaThreads("layout") };
 /// The npm package redlock.
 pub const REDLOCK: Subject =
     Subject { name: "node redlock", program: Program::Script(Language::Node, "redlock.js") };
@@ -136,6 +145,7 @@ impl Subject {
             Program::Python(subject) => peers::python(subject, url),
             Program::Go(library) => peers::go(library, url),
             Program::Redisson => peers::redisson(url),
+            Program::JavaThreads(library) => peers::java_threads(library, url),
         }
     }
 }

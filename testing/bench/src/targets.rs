@@ -4,10 +4,10 @@ use crate::figures::Figures;
 use crate::figures::Load::{Held, Many, NewRedis, One, Processes, Tasks, TwoProcesses};
 use crate::metrics::{Metrics, format_number};
 use crate::subjects::{
-    BASELINE, DASHBOARD, ETCD_LOCK, ETCD_PUT, HANDWRITTEN, HOLDER, HTTP_HEALTH, HTTP_LOCKS, LEASEHOLD,
+    BASELINE, DASHBOARD, ETCD_LOCK, ETCD_PUT, HANDWRITTEN, HOLDER, HTTP_HEALTH, HTTP_LOCKS, JAVA, LEASEHOLD,
     LEASEHOLD_ATTEMPT, LEASEHOLD_BLOCKING, LEASEHOLD_FAIR, POLLING, PYTHON_ASYNCIO, PYTHON_BLOCKING, RAW,
-    RAW_REPLAY, REDIS_PY, REDIS_PY_BLOCKING, REDISSON, REDSYNC, RSLOCK, RUEIDISLOCK, SQL_REPLAY, Subject,
-    ZOOKEEPER_RECIPE,
+    RAW_REPLAY, REDIS_PY, REDIS_PY_BLOCKING, REDISSON, REDISSON_THREADS, REDSYNC, RSLOCK, RUEIDISLOCK,
+    SQL_REPLAY, Subject, ZOOKEEPER_RECIPE,
 };
 
 /// Computes a target's value from the results of its part.
@@ -103,6 +103,12 @@ pub(crate) const TARGETS: &[Target] = &[
     // The rest guard against regressions, and have no goal.
     target("http", "HTTP: the server's memory with 10,000 waiting requests, in MB", Max(300.0), |all| {
         all.get(Held, HTTP_LOCKS, |it| it.memory / 1e6)
+    }),
+    target("java", "Java, one thread: rate / Redisson", Min(1.0), |all| {
+        all.ratio(One, [JAVA, REDISSON_THREADS], |it| it.rate)
+    }),
+    target("java", "Java, 64 threads: rate / Redisson", Min(1.5), |all| {
+        all.ratio(Many, [JAVA, REDISSON_THREADS], |it| it.rate)
     }),
     target("dashboard", "Dashboard, 50 viewers: % of a Redis with a million other keys", Max(5.0), |all| {
         all.get(Many, DASHBOARD, |it| it.cores(it.server) * 100.0)

@@ -47,13 +47,36 @@ pub(super) fn go(library: &str, url: &str) -> Result<Command, BoxError> {
 }
 
 pub(super) fn redisson(url: &str) -> Result<Command, BoxError> {
+    java(&redisson_class_path()?, &["RedissonPeer", url])
+}
+
+/// Compiles the Java binding, with the library beside this executable, and the program that compares it with Redisson.
+pub(super) fn java_threads(library: &str, url: &str) -> Result<Command, BoxError> {
+    let (out, here) = (output("java")?.display().to_string(), std::env::current_exe()?.with_file_name(""));
+    let native = format!("-Dnative.directory={}", here.display());
+    build(maven(&out)?.args([&native, "compile"]), "../../../bindings/java")?;
+    let class_path = format!("{out}/peer:{out}/classes:{}", redisson_class_path()?);
+    let flags =
+        ["-Xlint:all,-path", "-Werror", "-proc:none", "-d", &format!("{out}/peer"), "-cp", &class_path];
+    build(Command::new(require("javac")?).args(flags).arg("ThreadsPeer.java"), "java")?;
+    java(&class_path, &["ThreadsPeer", library, url])
+}
+
+fn redisson_class_path() -> Result<String, BoxError> {
     let out = output("redisson")?.display().to_string();
-    let flags = ["--batch-mode", "--quiet", "--strict-checksums", &format!("-Dout={out}")];
-    build(Command::new(require("mvn")?).args(flags), "redisson")?;
-    let jars = std::fs::read_to_string(format!("{out}/classpath"))?;
+    build(&mut maven(&out)?, "redisson")?;
+    Ok(format!("{out}/classes:{}", std::fs::read_to_string(format!("{out}/classpath"))?))
+}
+
+fn maven(out: &str) -> Result<Command, BoxError> {
+    let mut command = Command::new(require("mvn")?);
+    command.args(["--batch-mode", "--quiet", "--strict-checksums", &format!("-Dout={out}")]);
+    Ok(command)
+}
+
+fn java(class_path: &str, arguments: &[&str]) -> Result<Command, BoxError> {
     let mut command = Command::new(require("java")?);
-    command.args(["-cp", &format!("{out}/classes:{jars}"), "-Dslf4j.internal.verbosity=ERROR"]);
-    command.args(["RedissonPeer", url]);
+    command.args(["-cp", class_path, "-Dslf4j.internal.verbosity=ERROR"]).args(arguments);
     Ok(command)
 }
 

@@ -1,0 +1,89 @@
+package io.leasehold;
+
+import static org.assertj.core.api.Assertions.assertThat;
+
+import io.leasehold.support.Child;
+import io.leasehold.support.Environment;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.Map;
+import java.util.regex.Pattern;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+
+/** Builds the guide's samples in a Maven project outside the checkout, and runs them from the installed jar. */
+class GuideTest {
+    private static final String POM = """
+            <project>
+              <modelVersion>4.0.0</modelVersion>
+              <groupId>example</groupId><artifactId>shop</artifactId><version>1</version>
+              <properties><maven.compiler.release>17</maven.compiler.release></properties>
+              <dependencies>%s</dependencies>
+              <build><plugins>
+                <plugin><artifactId>maven-resources-plugin</artifactId><version>3.3.1</version></plugin>
+                <plugin>
+                  <artifactId>maven-compiler-plugin</artifactId><version>3.13.0</version>
+                  <configuration><compilerArgs><arg>-Xlint:all</arg><arg>-Werror</arg></compilerArgs></configuration>
+                </plugin>
+              </plugins></build>
+            </project>
+            """;
+    private static final String FRAGMENTS = """
+            import io.leasehold.*;
+            import java.time.*;
+            import java.util.*;
+            import java.util.concurrent.*;
+            import java.util.concurrent.locks.*;
+
+            public class Fragments {
+                public static void main(String[] args) throws InterruptedException {
+                    Ship.main(args);
+                    Leasehold client = Leasehold.connect("sqlite:locks.db");
+                    { %s }
+                }
+            }
+            """;
+
+    @Test
+    void theSamplesRun(@TempDir Path project) throws Exception {
+        List<String> samples = blocks("java");
+        Path sources = Files.createDirectories(project.resolve("src/main/java"));
+        Files.writeString(project.resolve("pom.xml"), POM.formatted(blocks("xml").get(0)));
+        Files.writeString(sources.resolve("Ship.java"), samples.get(0));
+        String fragments = String.join("} {", samples.subList(1, samples.size()));
+        Files.writeString(sources.resolve("Fragments.java"), FRAGMENTS.formatted(fragments));
+        Child.maven(project, "compile");
+
+        String version = Native.invoke(Native::version, Native.NO_HANDLE).text();
+        Path jar = Environment.mavenRepository().resolve("io/leasehold/leasehold/" + version)
+                .resolve("leasehold-" + version + ".jar");
+        List<String> command = Child.java(List.of("-cp", "target/classes:" + jar, "Fragments"));
+        try (Child child = new Child(project, Map.of(), command)) {
+            assertThat(child.succeed()).startsWith("shipping with token ").doesNotContain("WARNING", "stopping")
+                    .contains("importing on", "account:42=", "charging", "writing", "built report.pdf", "leading");
+        }
+    }
+
+    @Test
+    void theJarTheGuideAndTheCommandHaveOneVersion(@TempDir Path directory) throws Exception {
+        String version = Native.invoke(Native::version, Native.NO_HANDLE).text();
+        assertThat(blocks("xml").get(0)).contains("<version>" + version + "</version>");
+        try (Child command = Child.cli(directory, "--version")) {
+            assertThat(command.succeed()).contains(version);
+        }
+    }
+
+    /** Loading also compares the library's version with the jar's. */
+    @BeforeAll
+    static void load() {
+        NativeLibrary.load();
+    }
+
+    private static List<String> blocks(String language) throws Exception {
+        String guide = Files.readString(Environment.root().resolve("docs/guide/java.md"));
+        return Pattern.compile("(?s)```" + language + "\n(.*?)```").matcher(guide).results()
+                .map(block -> block.group(1)).toList();
+    }
+}
