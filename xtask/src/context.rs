@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use crate::Result;
 use crate::command::{CommandLine, Exit};
+use crate::parts::runner::TestBinary;
 use crate::servers::Tools;
 use crate::tally::{self, Tally};
 use crate::workspace::Workspace;
@@ -33,7 +34,11 @@ pub(crate) struct Context {
     pub(crate) filter: Vec<String>,
     pub(crate) strict: bool,
     pub(crate) threads: Option<usize>,
+    /// Whether some parts run beside the others.
+    pub(crate) has_background: bool,
     pub(crate) tools: OnceLock<Tools>,
+    pub(crate) test_binaries: OnceLock<Vec<TestBinary>>,
+    pub(crate) programs_built: OnceLock<()>,
 }
 
 impl Context {
@@ -59,6 +64,8 @@ impl Context {
 #[derive(Debug)]
 pub(crate) struct Session<'a> {
     pub(crate) context: &'a Context,
+    /// Whether its commands get only the processor time that other parts leave unused.
+    pub(crate) is_background: bool,
     log: File,
     log_path: PathBuf,
     /// Failure messages.
@@ -84,7 +91,16 @@ impl<'a> Session<'a> {
         let log_path = dir.join(format!("{part}.log"));
         let log = File::options().create(true).truncate(true).read(true).write(true).open(&log_path)?;
         let (problems, notes, skipped) = (Vec::new(), Vec::new(), Vec::new());
-        Ok(Self { context, log, log_path, problems, notes, skipped, tally: Tally::default() })
+        Ok(Self {
+            context,
+            is_background: false,
+            log,
+            log_path,
+            problems,
+            notes,
+            skipped,
+            tally: Tally::default(),
+        })
     }
 
     pub(crate) fn log_path(&self) -> &Path {
@@ -128,6 +144,7 @@ impl<'a> Session<'a> {
             Tier::Quick => command.clone(),
             Tier::Default | Tier::Full => command.clone().env("CARGO_INCREMENTAL", "0"),
         };
+        let command = if self.is_background { command.at_idle_priority() } else { command };
         let exit = command.run(self.context.root(), &self.log)?;
         self.log.seek(SeekFrom::Start(start))?;
         let mut output = Vec::new();

@@ -20,6 +20,8 @@ pub(crate) struct Part {
     pub(crate) tier: Tier,
     /// Whether it uses servers, and so runs with `--store`.
     pub(crate) per_store: bool,
+    /// Whether it only computes, and so can use the time in which the tests wait.
+    pub(crate) background: bool,
     pub(crate) run: fn(&mut Session<'_>) -> Result<()>,
 }
 
@@ -29,12 +31,16 @@ const fn part(
     run: fn(&mut Session<'_>) -> Result<()>,
     about: &'static str,
 ) -> Part {
-    Part { name, about, tier, per_store: false, run }
+    Part { name, about, tier, per_store: false, background: false, run }
 }
 
 impl Part {
     const fn per_store(self) -> Self {
         Self { per_store: true, ..self }
+    }
+
+    const fn background(self) -> Self {
+        Self { background: true, ..self }
     }
 }
 
@@ -42,16 +48,16 @@ pub(crate) const PARTS: &[Part] = &[
     part("fmt", Tier::Quick, lints::fmt, "Formatting"),
     part("structure", Tier::Quick, lints::structure, "Imports, file sizes, links and contract numbers"),
     part("deny", Tier::Quick, lints::deny, "Licences, banned crates and sources, by deny.toml"),
-    part("clippy", Tier::Quick, lints::clippy, "Lints for all targets and features"),
-    part("docs", Tier::Default, lints::docs, "The API documentation builds without warnings"),
     part("build", Tier::Quick, runner::build, "Compiles the tests").per_store(),
     part("servers", Tier::Default, runner::servers, "Unpacks servers and tools under target/").per_store(),
-    part("tests", Tier::Quick, runner::tests, "Unit, conformance, command and fault tests").per_store(),
     part("doctests", Tier::Default, programs::doctests, "The examples in the API documentation"),
+    part("mutants", Tier::Default, mutants::run, "Each mutant fails its test for the expected reason"),
+    part("clippy", Tier::Quick, lints::clippy, "Lints for all targets and features").background(),
+    part("docs", Tier::Default, lints::docs, "The API documentation builds without warnings").background(),
+    part("tests", Tier::Quick, runner::tests, "Unit, conformance, command and fault tests").per_store(),
     part("python", Tier::Default, python::package, "pytest, ruff, mypy and stubtest for the Python package"),
     part("http", Tier::Default, http::service, "`leasehold serve`, and eslint and tsc for its dashboard"),
     part("java", Tier::Default, java::binding, "JUnit and Checkstyle for the Java binding"),
-    part("mutants", Tier::Default, mutants::run, "Each mutant fails its test for the expected reason"),
     part("versions", Tier::Full, runner::versions, "The default tests on the other server versions")
         .per_store(),
     part("wheel", Tier::Full, python::wheel, "The Python tests after `pip install .` in a new environment"),

@@ -8,7 +8,6 @@ use crate::tally::Tally;
 /// The results of all parts.
 #[derive(Debug, Default)]
 pub(crate) struct Report {
-    elapsed: Duration,
     failed: Vec<&'static str>,
     /// How often each reason for a skip was given.
     skips: BTreeMap<String, usize>,
@@ -16,15 +15,7 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub(crate) fn add(
-        &mut self,
-        part: &'static str,
-        elapsed: Duration,
-        failed: bool,
-        tally: Tally,
-        skips: Vec<String>,
-    ) {
-        self.elapsed += elapsed;
+    pub(crate) fn add(&mut self, part: &'static str, failed: bool, tally: Tally, skips: Vec<String>) {
         self.failed.extend(failed.then_some(part));
         self.tally += tally;
         for reason in skips {
@@ -38,8 +29,8 @@ impl Report {
     }
 
     /// The last line has the test counts.
-    pub(crate) fn text(&self, strict: bool) -> String {
-        let mut lines = vec![format!("{:<20}{:>5.1} min", "total", self.elapsed.as_secs_f64() / 60.0)];
+    pub(crate) fn text(&self, elapsed: Duration, strict: bool) -> String {
+        let mut lines = vec![format!("{:<20}{:>5.1} min", "total", elapsed.as_secs_f64() / 60.0)];
         if !self.skips.is_empty() {
             lines.push(format!("\nSkipped{}:", if strict { " (a failure with --strict)" } else { "" }));
             lines.extend(self.skips.iter().map(|(reason, count)| format!("{count:>5}  {reason}")));
@@ -58,21 +49,20 @@ mod tests {
 
     #[test]
     fn skips_are_grouped_and_fail_only_strict_runs() {
-        let (mut report, elapsed) = (Report::default(), Duration::from_secs(45));
-        report.add("tests", elapsed, false, Tally { passed: 3, failed: 0, skipped: 0 }, Vec::new());
+        let mut report = Report::default();
+        report.add("tests", false, Tally { passed: 3, failed: 0, skipped: 0 }, Vec::new());
         assert!(report.passed(true));
         report.add(
             "versions",
-            elapsed,
             false,
             Tally { passed: 0, failed: 0, skipped: 2 },
             vec!["no etcd".to_owned(); 2],
         );
         assert!(report.passed(false) && !report.passed(true));
-        let text = report.text(false);
+        let text = report.text(Duration::from_secs(90), false);
         assert!(text.contains(" 1.5 min") && text.contains("    2  no etcd"), "{text}");
         assert_eq!(text.lines().last(), Some("3 passed, 0 failed, 2 skipped"));
-        report.add("fmt", elapsed, true, Tally::default(), Vec::new());
+        report.add("fmt", true, Tally::default(), Vec::new());
         assert!(!report.passed(false));
     }
 }

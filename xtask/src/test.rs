@@ -2,6 +2,7 @@
 
 use std::io::Write as _;
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use clap::builder::{PossibleValue, PossibleValuesParser};
 
@@ -11,12 +12,13 @@ use crate::context::{Context, Session, Tier};
 use crate::parts::runner::STORES;
 use crate::parts::{PARTS, Part};
 use crate::report::Report;
+use crate::servers::on_path;
 use crate::stopwatch::Stopwatch;
 use crate::tally::Tally;
 use crate::workspace::Workspace;
 
 const HELP_FOOTER: &str = "\
-Parts run in the order above, and servers download in the background. Each logs to target/xtask/PART.log, and a failure shows the command that repeats it. \
+Parts run in the order above. Servers download in the background, and in the default and full tiers, clippy and docs run beside the later parts. Each logs to target/xtask/PART.log, and a failure shows the command that repeats it. \
 .config/tests.toml assigns tests to tiers; target/xtask/tests.times.tsv lists the ids of the last run.";
 
 /// Runs the tests.
@@ -81,6 +83,8 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         return Ok(true);
     }
     catch_interrupts()?;
+    let parts: Vec<&Part> = PARTS.iter().filter(|part| args.selects(part)).collect();
+    let is_whole_tier = args.parts.is_empty() && args.tier() != Tier::Quick;
     let context = Context {
         workspace: Workspace::load(false)?,
         tier: args.tier(),
@@ -88,50 +92,73 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         filter: args.filter.clone(),
         strict: args.strict,
         threads: args.test_threads,
+        has_background: is_whole_tier && parts.iter().any(|part| part.background) && on_path("chrt"),
         tools: OnceLock::new(),
+        test_binaries: OnceLock::new(),
+        programs_built: OnceLock::new(),
     };
-    let parts: Vec<&Part> = PARTS.iter().filter(|part| args.selects(part)).collect();
-    let mut report = Report::default();
+    let (mut report, stopwatch) = (Report::default(), Stopwatch::start());
     std::thread::scope(|scope| -> Result<()> {
+        let (context, mut background) = (&context, Vec::new());
         // Servers download while the earlier parts compile.
         if parts.iter().any(|part| part.name == "servers") {
             scope.spawn(|| context.tools());
         }
-        for part in parts {
-            let passed = run_part(part, &context, &mut report)?;
-            if !passed && part.name == "build" {
+        for group in parts.chunk_by(|one, next| one.background && next.background && context.has_background) {
+            let part = group[0];
+            if part.background && context.has_background {
+                let run = move |part: &&'static Part| match run_part(part, context, true) {
+                    Ok(finished) => Ok((*part, finished)),
+                    Err(error) => Err(error.to_string()),
+                };
+                background.push(scope.spawn(move || group.iter().map(run).collect::<Result<Vec<_>, _>>()));
+                continue;
+            }
+            // The name appears before the result, since a part may take minutes.
+            print!("{:<11} ", part.name);
+            std::io::stdout().flush()?;
+            if !show(part, run_part(part, context, false)?, &mut report) && part.name == "build" {
                 break;
+            }
+        }
+        for thread in background {
+            for (part, finished) in thread.join().map_err(|_| "a part panicked")?? {
+                print!("{:<11} ", part.name);
+                show(part, finished, &mut report);
             }
         }
         Ok(())
     })?;
-    println!("{}", report.text(args.strict));
+    println!("{}", report.text(stopwatch.elapsed(), args.strict));
     Ok(report.passed(args.strict))
 }
 
-fn run_part(part: &Part, context: &Context, report: &mut Report) -> Result<bool> {
-    // The name appears before the result, since a part may take minutes.
-    print!("{:<11} ", part.name);
-    std::io::stdout().flush()?;
+fn run_part<'a>(part: &Part, context: &'a Context, is_background: bool) -> Result<(Session<'a>, Duration)> {
     let stopwatch = Stopwatch::start();
     let mut session = Session::new(context, part.name)?;
+    session.is_background = is_background;
     if let Err(error) = (part.run)(&mut session) {
         session.problems.push(format!("error: {error}"));
     }
     if interrupted() {
         return Err("interrupted".into());
     }
-    let elapsed = stopwatch.elapsed();
-    let Session { problems, notes, skipped, tally, .. } = session;
+    Ok((session, stopwatch.elapsed()))
+}
+
+/// Prints and records a part's result, and returns whether it passed.
+fn show(part: &Part, (session, elapsed): (Session<'_>, Duration), report: &mut Report) -> bool {
+    let Session { is_background, problems, notes, skipped, tally, .. } = session;
     let verdict = match (problems.is_empty(), skipped.is_empty()) {
         (false, _) => "FAILED",
         (true, false) => "partial",
         (true, true) => "ok",
     };
     let counts = if tally == Tally::default() { String::new() } else { format!("   {tally}") };
-    println!("{verdict:<8}{:>5.1} min{counts}", elapsed.as_secs_f64() / 60.0);
+    let beside = if is_background { "   beside the tests" } else { "" };
+    println!("{verdict:<8}{:>5.1} min{counts}{beside}", elapsed.as_secs_f64() / 60.0);
     notes.iter().for_each(|note| println!("  {note}"));
     problems.iter().for_each(|problem| println!("  | {}", problem.replace('\n', "\n  | ")));
-    report.add(part.name, elapsed, !problems.is_empty(), tally, skipped);
-    Ok(problems.is_empty())
+    report.add(part.name, !problems.is_empty(), tally, skipped);
+    problems.is_empty()
 }

@@ -1,6 +1,6 @@
 //! Clients, and their operations that take no lock.
 
-use leasehold::bindings::{connect_configured, list_short_names};
+use leasehold::bindings::{connect_configured, list_short_names, shares_shedlock};
 use leasehold::{ConfigError, Leasehold, Result, Token};
 
 use crate::handles::{Handle, Table};
@@ -42,6 +42,14 @@ pub(crate) fn close(client: Handle, _: Request<'_>) -> Result<Reply> {
         }
         Ok(Reply::done())
     })
+}
+
+pub(crate) fn namespace(client: Handle, _: Request<'_>) -> Result<Reply> {
+    Ok(Reply::done().text(get(client)?.namespace()))
+}
+
+pub(crate) fn shares_shedlock_table(client: Handle, _: Request<'_>) -> Result<Reply> {
+    Ok(Reply::done().flag(shares_shedlock(&get(client)?)))
 }
 
 pub(crate) fn inspect(client: Handle, mut request: Request<'_>) -> Result<Reply> {

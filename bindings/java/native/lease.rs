@@ -90,6 +90,12 @@ pub(crate) fn set_deadline(lease: Handle, mut request: Request<'_>) -> Result<Re
     leases::set_deadline(&views(lease)?, request.duration()).map(|()| Reply::done())
 }
 
+/// Makes the release skip the `at_least` cooldown. It does nothing after the release.
+pub(crate) fn waive_at_least(lease: Handle, _: Request<'_>) -> Result<Reply> {
+    views(lease).into_iter().flatten().for_each(|view| drop(view.unused()));
+    Ok(Reply::done())
+}
+
 pub(crate) fn ensure(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     let (held, validity) = (views(lease)?, request.duration().unwrap_or_default());
     call::start(async move { leases::ensure(&held, validity).await.map(|()| Reply::done()) })

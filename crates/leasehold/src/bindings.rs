@@ -41,6 +41,11 @@ pub async fn connect_configured(
     Leasehold::configured(builder, namespace, timeout).await
 }
 
+/// Returns whether the client's URL has `layout=shedlock`.
+pub fn shares_shedlock(client: &Leasehold) -> bool {
+    client.shares_shedlock
+}
+
 /// Runs those checks of [`Leasehold::checkup`] that write nothing and do not scan the store.
 pub async fn read_only_checkup(client: &Leasehold, ttl: Duration) -> Result<Vec<Check>> {
     let mut checks = client.check_link(ttl).await?;

@@ -64,6 +64,8 @@ pub struct Leasehold {
     pub(crate) namespace: Arc<str>,
     /// The per-lock rules, if the client was created from configuration files.
     pub(crate) config: Option<Arc<Config>>,
+    /// Whether the URL has `layout=shedlock`, which the store's name does not show.
+    pub(crate) shares_shedlock: bool,
 }
 
 /// State shared by all clones of a client.

@@ -2,6 +2,7 @@
 
 mod binary;
 mod cgroup;
+mod load;
 mod plan;
 mod pool;
 
@@ -15,6 +16,7 @@ use plan::{Plan, Test};
 use rustix::fs::StatVfsMountFlags;
 use tempfile::TempDir;
 
+use super::programs::build_programs;
 use crate::Result;
 use crate::command::CommandLine;
 use crate::context::{Session, Tier};
@@ -25,7 +27,11 @@ const MEMORY_DISK: &str = "/dev/shm";
 const MEMORY_DISK_MIN_BYTES: u64 = 4 << 30;
 
 pub(super) fn build(session: &mut Session<'_>) -> Result<()> {
-    binaries(session).map(drop)
+    if !binaries(session)?.is_empty() && session.context.has_background {
+        // Later parts would otherwise wait for the lints, which hold Cargo's lock.
+        build_programs(session)?;
+    }
+    Ok(())
 }
 
 pub(super) fn servers(session: &mut Session<'_>) -> Result<()> {
@@ -75,13 +81,17 @@ pub(super) fn versions(session: &mut Session<'_>) -> Result<()> {
 }
 
 /// The test executables of this tier; empty if the build failed.
-fn binaries(session: &mut Session<'_>) -> Result<Vec<TestBinary>> {
+fn binaries<'a>(session: &mut Session<'a>) -> Result<&'a [TestBinary]> {
+    let built = &session.context.test_binaries;
+    if let Some(binaries) = built.get() {
+        return Ok(binaries);
+    }
     // Always the whole workspace: another selection changes features and compiles dependencies again.
     let mut cargo = CommandLine::cargo("test --workspace --all-features --no-run");
     if session.context.tier == Tier::Quick {
         cargo = cargo.args(["--lib", "--test", "command", "--test", "conformance"]);
     }
-    Ok(TestBinary::build(session, &cargo)?.unwrap_or_default())
+    Ok(TestBinary::build(session, &cargo)?.map_or(&[], |binaries| built.get_or_init(|| binaries)))
 }
 
 fn list(session: &mut Session<'_>, plan: &Plan) -> Result<Vec<Test>> {

@@ -210,6 +210,7 @@ impl Builder {
             loaded.map_err(|error| ConfigError::new(error.to_string()).help(error.help()))?;
         }
         let (detached, few_connections) = (self.detached, self.few_connections);
+        let shares_shedlock = url.options.get("layout").is_some_and(|layout| layout == "shedlock");
         let (namespace, settings) = self.settings();
         let (created_sender, created_receiver) = std::sync::mpsc::channel();
         let clock = settings.clock.clone();
@@ -222,14 +223,15 @@ impl Builder {
         let (handle, opening) = engine::start(settings.clone(), Box::new(opener))?;
         let store = opening.await.map_err(|_| release::client_closed())??;
         let opened = Opened { store, created: created_receiver.try_recv().ok().flatten() };
-        Ok(Leasehold { client: Client::new(opened, settings, Some(handle)), namespace, config: None })
+        let client = Client::new(opened, settings, Some(handle));
+        Ok(Leasehold { client, namespace, config: None, shares_shedlock })
     }
 
     /// Creates a client for an existing store, such as a wrapper or a custom implementation.
     pub fn store(self, store: Arc<dyn Store>) -> Leasehold {
         let (namespace, settings) = self.settings();
         let client = Client::new(Opened { store, created: None }, settings, None);
-        Leasehold { client, namespace, config: None }
+        Leasehold { client, namespace, config: None, shares_shedlock: false }
     }
 
     /// Creates a client with a new in-memory store.

@@ -173,3 +173,27 @@ async fn missing_shedlock_table_is_explained() {
     let error = open(&server).claim(&ours()).await.unwrap_err();
     assert!(error.help().unwrap().contains("layout=shedlock"), "{error}");
 }
+
+#[tokio::test]
+async fn shedlock_holder_with_local_time_is_refused_until_it_is_broken() {
+    let Some((_server, store, shedlock)) = start().await else { return };
+    let held = ours();
+    let token = granted(&store, &held).await;
+    assert!(shedlock.execute(&LOCK.replace("'utc'", "'Asia/Tokyo'")).await, "it sees our lease as expired");
+    assert_eq!(renewed(&store, &held, token).await.unwrap(), Renewal::Lost);
+    end(&store, &held).await;
+    for error in [store.claim(&ours()).await.unwrap_err(), store.claim_all(&[ours()]).await.unwrap_err()] {
+        assert!(error.to_string().contains("minutes ahead of the database's clock"), "{error}");
+    }
+    let stuck = store.inspect(&held.name).await.unwrap().holders.remove(0);
+    assert_eq!(store.release(&held.name, stuck.id, ReleaseMode::Open).await.unwrap(), Release::Released);
+    granted(&store, &ours()).await;
+}
+
+#[tokio::test]
+async fn shedlock_holder_whose_clock_drifts_is_an_ordinary_holder() {
+    let Some((_server, store, shedlock)) = start().await else { return };
+    let drifting = LOCK.replace("CURRENT_TIMESTAMP", "CURRENT_TIMESTAMP + interval '4 min'");
+    assert!(shedlock.execute(&drifting).await);
+    waits(&store, &ours()).await;
+}

@@ -13,6 +13,7 @@ use crate::ops::Context;
 use crate::ops::request::{Request, Response, set_contact};
 use crate::ops::transaction::Target;
 use crate::schema::contact::{Contact, Offer};
+use crate::schema::shedlock::check_clock;
 use crate::state::status::TimedStatus;
 
 /// On a link that is slower than this, a waiter asks for its grant itself, so that it can make the grant last.
@@ -77,6 +78,7 @@ impl<D: Database> Context<D> {
         self.client.pool.keep_connection(true);
         let targets: Vec<Target> = claims.iter().map(|claim| (claim.name.clone(), Some(claim.id))).collect();
         let result = self.transact(Priority::Normal, &targets, |queues, at, counter| {
+            queues.iter().try_for_each(|queue| check_clock(queue, at.boot))?;
             let mut pairs: Vec<(Queue, &Claim)> = queues.iter().cloned().zip(claims).collect();
             let batch = Queue::claim_all(at, &mut pairs, counter, Some(&self.watcher.listener_id));
             if let Ok(BatchState::All(_)) = batch {
@@ -92,9 +94,9 @@ impl<D: Database> Context<D> {
             for (queue, (updated, _)) in queues.iter_mut().zip(pairs) {
                 *queue = updated;
             }
-            result
+            Ok(result)
         });
-        let result = result.await?;
+        let result = result.await.flatten()?;
         self.client.pool.keep_connection(matches!(result, Ok(BatchResult::All(_))));
         Ok(result.map_err(|(index, rejection)| rejection.into_error(label, &claims[index])))
     }

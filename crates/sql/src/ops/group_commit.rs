@@ -22,6 +22,7 @@ use crate::ops::Context;
 use crate::ops::request::{Request, Response};
 use crate::ops::shortcuts::ShortcutState;
 use crate::ops::transaction::{OnLocked, QueueUpdate, Target};
+use crate::schema::shedlock::check_clock;
 use crate::state::contention::Contention;
 
 /// Maximum requests per transaction. More would hold row locks for too long.
@@ -200,6 +201,9 @@ impl<D: Database> Context<D> {
             let [queue] = queues else { return Err(Failure::invalid_data("the queue is missing")) };
             if job.is_abandoned_claim() {
                 return Err(Failure::disconnected("the caller cancelled the request"));
+            }
+            if job.request.as_claim().is_some() {
+                check_clock(queue, at.boot)?;
             }
             Ok(self.apply(&job.request, queue, at, counter))
         });

@@ -7,6 +7,7 @@ use crate::conn::pool::Priority;
 use crate::error::Result;
 use crate::ops::Context;
 use crate::ops::transaction::Target;
+use crate::schema::shedlock::check_clock;
 
 /// Maximum renewals per transaction. More would hold row locks for too long.
 const MAX_BATCH: usize = 64;
@@ -33,6 +34,8 @@ impl<D: Database> Context<D> {
         let renewed = self.transact(Priority::Urgent, &targets, |queues, at, _| {
             let renew = |Renew { claim, tenure, .. }: &Renew| {
                 let queue = names.binary_search(&&claim.name).ok().and_then(|index| queues.get_mut(index));
+                // A ShedLock node whose clock is ahead takes the row from a live holder.
+                let queue = queue.filter(|queue| check_clock(queue, at.boot).is_ok());
                 queue.map_or(Renewal::Lost, |queue| queue.renew(at, claim.id, tenure))
             };
             batch.iter().map(renew).collect()

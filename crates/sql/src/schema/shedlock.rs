@@ -5,13 +5,14 @@
 //! ShedLock assumes that a row it has seen still exists.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use leasehold_core::{
     BootTime, ClaimId, Held, LockDelay, LockMode, LockName, Moment, Note, Owner, Queue, QueueEntry,
-    QueuePolicy, Token,
+    QueuePolicy, StoreErrorKind, Token,
 };
 
-use crate::error::Result;
+use crate::error::{Failure, Result};
 use crate::schema::dialect::ShedlockSql;
 use crate::schema::rows::{Loaded, from_micros, micros_floor};
 use crate::schema::statement::{Row, Statement};
@@ -21,6 +22,11 @@ use crate::schema::statement::{Row, Statement};
 const OUR_SUFFIX: &str = " (leasehold)";
 /// The maximum length of the host name before that suffix.
 const MAX_HOST_LEN: usize = 200;
+/// The program name of a ShedLock holder.
+const PROGRAM: &str = "ShedLock";
+/// How far `locked_at` may be ahead of the database's clock. It is more than the drift of a host's clock, and less
+/// than any time zone's offset.
+const MAX_CLOCK_LEAD: Duration = Duration::from_secs(5 * 60);
 
 /// The statements, with the table name filled in.
 #[derive(Debug)]
@@ -98,6 +104,26 @@ impl Shedlock {
     }
 }
 
+/// Fails if the queue's ShedLock holder took the lock in the future, as one does that writes local time east of UTC.
+/// Such a holder sees Leasehold's leases as expired, and its row blocks Leasehold for hours after its release.
+pub(crate) fn check_clock(queue: &Queue, now: BootTime) -> Result<()> {
+    let Some(holder) = queue.members.first().filter(|entry| entry.owner.program == PROGRAM) else {
+        return Ok(());
+    };
+    let lead = holder.since.since(now);
+    if lead <= MAX_CLOCK_LEAD {
+        return Ok(());
+    }
+    let (host, minutes) = (&holder.owner.host, lead.as_secs().div_ceil(60));
+    let message = format!(
+        "ShedLock on {host:?} wrote a locked_at that is {minutes} minutes ahead of the database's clock in UTC, \
+         so it and Leasehold do not exclude each other"
+    );
+    Err(Failure::new(StoreErrorKind::Protocol, message).help(
+        "configure usingDbTime() on every ShedLock node; then, once its job has ended, end the row with `leasehold break`",
+    ))
+}
+
 /// Returns until when Leasehold blocks this lock, including any lock delay or cooldown, and the owner
 /// responsible.
 fn blocked_until(queue: &Queue) -> Option<(BootTime, &Owner)> {
@@ -128,7 +154,7 @@ impl ShedlockRow {
         // Derive an id that is stable while the row is unchanged, so the lock can be released by id.
         let id = [until.as_nanos().to_be_bytes(), since.as_nanos().to_be_bytes()].concat();
         let token = Token::new(since.as_nanos() / 1000).or(Token::new(1))?;
-        let owner = Owner { host: by.clone(), program: "ShedLock".to_owned(), ..Owner::default() };
+        let owner = Owner { host: by.clone(), program: PROGRAM.to_owned(), ..Owner::default() };
         Some(QueueEntry {
             id: ClaimId::from_bytes(id.try_into().unwrap_or_default()),
             owner,

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use super::load::Load;
 use super::plan::{Plan, Test};
 use crate::Result;
 use crate::command::{Exit, interrupted};
@@ -15,8 +16,6 @@ const TIME_LIMIT: Duration = Duration::from_secs(300);
 const FULL_TIME_LIMIT: Duration = Duration::from_secs(900);
 const MAX_TESTS_PER_CPU: usize = 5;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
-/// The weight of a sample in the moving average, which then covers about half a second.
-const SAMPLE_WEIGHT: f64 = 0.02;
 
 /// Runs the tests, counts them, and writes their times beside the log.
 pub(super) fn run(session: &mut Session<'_>, plan: &Plan, mut tests: Vec<Test>) -> Result<()> {
@@ -45,10 +44,10 @@ fn run_batch(
     // The serial group of each running test.
     let mut running: Vec<Option<usize>> = Vec::new();
     let (sender, finished) = mpsc::channel();
-    let (mut load, capacity) = (0.0, f64::from(u32::try_from(cpus)?));
+    let (mut load, capacity) = (Load::default(), f64::from(u32::try_from(cpus)?));
     std::thread::scope(|scope| {
         while !(running.is_empty() && (queue.is_empty() || interrupted())) {
-            load += SAMPLE_WEIGHT * (runnable_threads() - load);
+            let load = load.sample();
             let has_room = running.len() < max_parallel && (running.len() <= cpus || load < capacity);
             let next = queue.iter().position(|(group, _)| group.is_none() || !running.contains(group));
             if let Some(next) = next.filter(|_| has_room && !interrupted()) {
@@ -77,13 +76,6 @@ fn run_batch(
         }
         Ok(())
     })
-}
-
-/// Threads that are running or waiting for a processor, except the caller.
-fn runnable_threads() -> f64 {
-    let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    let count = text.split([' ', '/']).nth(3).and_then(|count| count.parse::<f64>().ok());
-    count.map_or(0.0, |count| count - 1.0)
 }
 
 fn record(session: &mut Session<'_>, test: &Test, outcome: &Outcome) -> Result<&'static str> {
