@@ -12,7 +12,7 @@ const JNI_WARNINGS: [&str; 3] = ["WARNING in native method", "WARNING: JNI", "Co
 
 /// Installs the jar, with the workspace's own build of the library, in a repository under `target`. Then tests it.
 pub(super) fn binding(session: &mut Session<'_>) -> Result<()> {
-    if let Some(missing) = ["javac", "mvn"].into_iter().find(|tool| !on_path(tool)) {
+    if let Some(missing) = ["javac", "mvn", "go", "python3"].into_iter().find(|tool| !on_path(tool)) {
         session.skipped.push(format!("{missing} is not installed"));
         return Ok(());
     }

@@ -24,7 +24,7 @@ pub(super) fn fmt(session: &mut Session<'_>) -> Result<()> {
 pub(super) fn peers(session: &mut Session<'_>) -> Result<()> {
     let out = format!("-Dout={}", session.context.target().join("xtask/redisson").display());
     let maven = ["--batch-mode", "--quiet", "--strict-checksums", &out];
-    for (folder, tool, args) in [("go", "go", &["vet"][..]), ("redisson", "mvn", &maven)] {
+    for (folder, tool, args) in [("go", "go", &["vet", "./..."][..]), ("redisson", "mvn", &maven)] {
         if on_path(tool) {
             let dir = session.context.root().join(PEERS).join(folder);
             session.run_checked(&CommandLine::new(tool).args(args.iter().copied()).current_dir(&dir))?;
