@@ -93,6 +93,14 @@ public final class Lease implements AutoCloseable {
     }
 
     /**
+     * Makes the release, also that at the deadline, skip the cooldown of {@link LeaseLock#atLeast}. That cooldown still
+     * follows a crash. This makes no request.
+     */
+    public void waiveAtLeast() {
+        Native.invoke(Native::waiveAtLeast, handle);
+    }
+
+    /**
      * Calls back once if the lease is lost, or soon if it already is. A release does not count as a loss. The callback
      * runs on a thread of its own, whose uncaught exception handler gets what it throws.
      *

@@ -52,6 +52,16 @@ public final class Leasehold implements AutoCloseable {
         return store;
     }
 
+    /** {@return the namespace of every lock name, or empty text} */
+    public String namespace() {
+        return Native.invoke(Native::namespace, handle).text();
+    }
+
+    /** {@return whether the store's URL has <code>layout=shedlock</code>} */
+    public boolean sharesShedLockTable() {
+        return Native.invoke(Native::sharesShedLockTable, handle).flag();
+    }
+
     /**
      * Returns a lock that has one holder at a time.
      *

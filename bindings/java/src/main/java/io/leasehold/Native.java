@@ -29,6 +29,10 @@ final class Native {
 
     static native byte[] close(long handle, byte[] request);
 
+    static native byte[] namespace(long handle, byte[] request);
+
+    static native byte[] sharesShedLockTable(long handle, byte[] request);
+
     static native byte[] inspect(long handle, byte[] request);
 
     static native byte[] list(long handle, byte[] request);
@@ -40,6 +44,8 @@ final class Native {
     static native byte[] check(long handle, byte[] request);
 
     static native byte[] setDeadline(long handle, byte[] request);
+
+    static native byte[] waiveAtLeast(long handle, byte[] request);
 
     static native byte[] ensure(long handle, byte[] request);
 

@@ -1,0 +1,157 @@
+package io.leasehold.shedlock;
+
+import io.leasehold.Lease;
+import io.leasehold.Leasehold;
+import io.leasehold.LeaseholdException;
+import java.time.Duration;
+import java.time.ZoneId;
+import java.util.Objects;
+import java.util.Optional;
+import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.SimpleLock;
+import net.javacrumbs.shedlock.support.LockException;
+
+/**
+ * Keeps ShedLock's locks in a Leasehold store.
+ *
+ * <pre>{@code
+ * LockProvider provider = new LeaseholdLockProvider(Leasehold.connect("redis://cache:6379"));
+ * }</pre>
+ *
+ * <p>A lock is a lease that is renewed until {@code unlock} or {@code lockAtMostFor}. After a crash it is free once its
+ * TTL and {@code lockAtLeastFor} have passed. The provider is thread-safe, and does not close its client.
+ */
+public final class LeaseholdLockProvider implements ExtensibleLockProvider {
+    private static final Duration DEFAULT_TTL = Duration.ofSeconds(30);
+    private static final Duration MIN_TTL = Duration.ofMillis(100);
+    private static final Duration MAX_TTL = Duration.ofHours(24);
+    /** A short {@code lockAtMostFor} lowers the TTL only this far, because {@code extend} may make the run long. */
+    private static final Duration MIN_DERIVED_TTL = Duration.ofSeconds(5);
+
+    private final Leasehold client;
+    private final Duration ttl;
+
+    /**
+     * Creates a provider with the default options.
+     *
+     * @param client the store's client
+     * @throws IllegalStateException as {@link Builder#build()} does
+     */
+    public LeaseholdLockProvider(Leasehold client) {
+        this(builder(client));
+    }
+
+    private LeaseholdLockProvider(Builder builder) {
+        client = builder.client;
+        ttl = builder.ttl;
+        if (client.sharesShedLockTable()) {
+            SharedTable.checkNamespace(client.namespace());
+            if (!builder.jdbcNodesUseDbTime) {
+                SharedTable.checkZone(ZoneId.systemDefault());
+            }
+        }
+    }
+
+    /**
+     * Starts a provider with options.
+     *
+     * @param client the store's client
+     * @return a builder
+     */
+    public static Builder builder(Leasehold client) {
+        return new Builder(client);
+    }
+
+    /**
+     * Returns the lease of a job that runs on this thread, for {@link Lease#check()} and {@link Lease#onLost}. Other
+     * threads may use the result. Leave its release to ShedLock.
+     *
+     * @param name the lock's name, as in {@code @SchedulerLock}
+     * @return the lease, even if it is lost
+     * @throws IllegalStateException if this thread did not take that lock, or it was unlocked
+     */
+    public static Lease currentLease(String name) {
+        return ThreadRuns.find(name).map(Run::lease).orElseThrow(() -> new IllegalStateException(
+                "this thread does not hold the lock " + name + " through a LeaseholdLockProvider"));
+    }
+
+    /**
+     * Makes one attempt to take a lock.
+     *
+     * @param configuration the lock's name and times
+     * @return the lock, or nothing if it is held or in cooldown
+     * @throws LockException if the store is unreachable or refuses the request; the cause has the details
+     */
+    @Override
+    public Optional<SimpleLock> lock(LockConfiguration configuration) {
+        String name = configuration.getName();
+        Limits limits = Limits.of(configuration);
+        Optional<Lease> lease;
+        try {
+            lease = client.lock(name).ttl(ttlFor(configuration)).atLeast(limits.atLeastLeft()).tryAcquire();
+        } catch (LeaseholdException error) {
+            throw new LockException("cannot lock " + name + ": " + error.getMessage(), error);
+        }
+        return lease.map(granted -> {
+            Run run = Run.start(granted, limits.restartIfOver());
+            ThreadRuns.add(name, run);
+            return new RunLock(run);
+        });
+    }
+
+    /** Keeps a crashed node from blocking a frequent job for much longer than {@code lockAtMostFor}. */
+    private Duration ttlFor(LockConfiguration configuration) {
+        Duration atMost = configuration.getLockAtMostFor();
+        Duration derived = atMost.compareTo(MIN_DERIVED_TTL) < 0 ? MIN_DERIVED_TTL : atMost;
+        return derived.compareTo(ttl) < 0 ? derived : ttl;
+    }
+
+    /** The options of a provider. It is not thread-safe. */
+    public static final class Builder {
+        private final Leasehold client;
+        private Duration ttl = DEFAULT_TTL;
+        private boolean jdbcNodesUseDbTime;
+
+        private Builder(Leasehold client) {
+            this.client = Objects.requireNonNull(client, "client");
+        }
+
+        /**
+         * Sets how long a lock outlives a node that dies or cannot reach the store. The default is 30 s. A shorter
+         * {@code lockAtMostFor} lowers it for that lock, but not below 5 s.
+         *
+         * @param value from 100 ms to 24 h; some stores have a narrower range
+         * @return this builder
+         */
+        public Builder ttl(Duration value) {
+            if (value.compareTo(MIN_TTL) < 0 || value.compareTo(MAX_TTL) > 0) {
+                throw new IllegalArgumentException("the TTL must be from 100 ms to 24 h, not " + value);
+            }
+            ttl = value;
+            return this;
+        }
+
+        /**
+         * Confirms that every node that still has ShedLock's JDBC provider is configured with {@code usingDbTime()},
+         * or that none is left. {@code layout=shedlock} needs this in a JVM whose time zone is not UTC.
+         *
+         * @return this builder
+         */
+        public Builder jdbcNodesUseDbTime() {
+            jdbcNodesUseDbTime = true;
+            return this;
+        }
+
+        /**
+         * Creates the provider. This makes no request.
+         *
+         * @return the provider
+         * @throws IllegalStateException if the client has {@code layout=shedlock}, and either has a namespace or lacks
+         *     a needed {@link #jdbcNodesUseDbTime()}
+         */
+        public LeaseholdLockProvider build() {
+            return new LeaseholdLockProvider(this);
+        }
+    }
+}

@@ -1,0 +1,92 @@
+package io.leasehold.shedlock;
+
+import io.leasehold.Lease;
+import io.leasehold.LeaseLostException;
+import io.leasehold.LeaseholdException;
+import java.lang.System.Logger;
+import java.lang.System.Logger.Level;
+import java.lang.ref.Cleaner;
+import java.util.concurrent.atomic.AtomicBoolean;
+import net.javacrumbs.shedlock.support.LockException;
+
+/** One run of a job: its lease and its limits, from {@code lock} through each {@code extend} to {@code unlock}. */
+final class Run {
+    private static final Logger LOGGER = System.getLogger("io.leasehold.shedlock");
+    private static final Cleaner CLEANER = Cleaner.create();
+
+    private final Lease lease;
+    private final AtomicBoolean lossLogged = new AtomicBoolean();
+    private volatile Limits limits;
+    private volatile boolean finished;
+
+    private Run(Lease lease, Limits limits) {
+        this.lease = lease;
+        this.limits = limits;
+    }
+
+    static Run start(Lease lease, Limits limits) {
+        Run run = new Run(lease, limits);
+        try {
+            lease.setDeadline(limits.atMostLeft());
+        } catch (LeaseholdException error) {
+            // The job will not run here, so no cooldown may keep it from running elsewhere.
+            lease.waiveAtLeast();
+            lease.releaseAsync();
+            throw new LockException("cannot lock " + lease.name() + ": " + error.getMessage(), error);
+        }
+        lease.onLost(lost -> {
+            // Some callers never unlock, and let lockAtMostFor end the lock. This frees their lease's native memory.
+            CLEANER.register(run, lease::releaseAsync);
+            run.logLoss(lost);
+        });
+        return run;
+    }
+
+    Lease lease() {
+        return lease;
+    }
+
+    boolean isFinished() {
+        return finished;
+    }
+
+    /** Replaces both limits, and returns whether the lease was still held. */
+    boolean extend(Limits changed) {
+        // The new deadline may be earlier than the first lockAtLeastFor, and may pass at once.
+        lease.waiveAtLeast();
+        try {
+            lease.setDeadline(changed.atMostLeft());
+        } catch (LeaseLostException lost) {
+            logLoss(lost);
+            return false;
+        } catch (LeaseholdException error) {
+            LOGGER.log(Level.WARNING, "cannot extend {0}: {1}", lease.name(), error.getMessage());
+            return false;
+        }
+        limits = changed;
+        return true;
+    }
+
+    /** Releases the lease, with the rest of {@code lockAtLeastFor} as its cooldown. A failure is only logged. */
+    void finish() {
+        finished = true;
+        try {
+            lease.waiveAtLeast();
+            lease.releaseWithCooldown(limits.atLeastLeft());
+        } catch (LeaseLostException lost) {
+            logLoss(lost);
+        } catch (LeaseholdException error) {
+            LOGGER.log(Level.WARNING, "cannot unlock {0}, which ends with its TTL: {1}", lease.name(),
+                    error.getMessage());
+        }
+    }
+
+    private void logLoss(LeaseLostException lost) {
+        if (!lossLogged.getAndSet(true)) {
+            String reason = lost.reason() == LeaseLostException.Reason.HELD_TOO_LONG
+                    ? "lockAtMostFor has passed" : lost.getMessage();
+            LOGGER.log(Level.WARNING, "lost the lock {0} before its job ended, so the job may run twice: {1}",
+                    lease.name(), reason);
+        }
+    }
+}

@@ -1,0 +1,35 @@
+package io.leasehold.shedlock;
+
+import java.time.Instant;
+import java.time.ZoneId;
+import java.time.ZoneOffset;
+import java.time.zone.ZoneRules;
+
+/** Refuses the setups in which {@code layout=shedlock} would not exclude nodes with ShedLock's JDBC provider. */
+final class SharedTable {
+    private SharedTable() {
+    }
+
+    static void checkNamespace(String namespace) {
+        if (!namespace.isEmpty()) {
+            throw new IllegalStateException("layout=shedlock cannot be used with the namespace " + namespace
+                    + ": ShedLock's JDBC provider adds none, so it would lock other rows and a job could run twice."
+                    + " Remove the namespace.");
+        }
+    }
+
+    /**
+     * Without {@code usingDbTime()}, those nodes write the time of their JVM's zone, which is probably this JVM's too.
+     * The store cannot detect that west of UTC, where a held row looks like one that expired hours ago.
+     */
+    static void checkZone(ZoneId zone) {
+        ZoneRules rules = zone.getRules();
+        Instant now = Instant.now();
+        if (!rules.getOffset(now).equals(ZoneOffset.UTC) || rules.nextTransition(now) != null) {
+            throw new IllegalStateException("layout=shedlock needs ShedLock's JDBC provider to write UTC, and this"
+                    + " JVM's time zone is " + zone + ". A node without usingDbTime() writes local time, so a job"
+                    + " could run twice or be blocked for hours. Configure usingDbTime() on all such nodes, then"
+                    + " confirm it with LeaseholdLockProvider.builder(client).jdbcNodesUseDbTime().");
+        }
+    }
+}

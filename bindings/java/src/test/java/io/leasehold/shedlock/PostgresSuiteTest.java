@@ -1,0 +1,7 @@
+package io.leasehold.shedlock;
+
+class PostgresSuiteTest extends ProviderSuite {
+    PostgresSuiteTest() {
+        super("postgres");
+    }
+}

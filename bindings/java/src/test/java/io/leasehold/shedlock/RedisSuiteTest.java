@@ -1,0 +1,7 @@
+package io.leasehold.shedlock;
+
+class RedisSuiteTest extends ProviderSuite {
+    RedisSuiteTest() {
+        super("redis");
+    }
+}

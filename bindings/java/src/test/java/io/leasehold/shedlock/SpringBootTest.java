@@ -1,0 +1,57 @@
+package io.leasehold.shedlock;
+
+import static org.assertj.core.api.Assertions.assertThat;
+
+import io.leasehold.support.Await;
+import io.leasehold.support.Child;
+import io.leasehold.support.Environment;
+import io.leasehold.support.WithClients;
+import java.io.IOException;
+import java.io.InputStream;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.Map;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.Test;
+
+/** Packages the Spring Boot example outside the checkout, and runs its fat jar. */
+class SpringBootTest extends WithClients {
+    private static final String RAN = "Sending the report with token ";
+    private static final String SKIPPED = "Not executing 'report'";
+
+    @Test
+    void theJobRunsOnOneOfTwoInstancesAndCallbacksWorkInTheFatJar() throws Exception {
+        Path project = copyExample();
+        Child.maven(project, "package");
+        List<String> command = Child.java(List.of("-jar", project.resolve("target/reports.jar").toString(),
+                "--locks.url=" + url, "--report.cron=* * * * * *", "--report.at-least=9m",
+                "--logging.level.net.javacrumbs.shedlock=debug"));
+        try (Child first = new Child(directory, Map.of(), command);
+                Child second = new Child(directory, Map.of(), command)) {
+            for (Child instance : List.of(first, second)) {
+                instance.awaitOutput("loaded by LaunchedClassLoader");
+                assertThat(instance.output()).contains(
+                        "the future failed with io.leasehold.TimedOutException", "the callback got HELD_TOO_LONG");
+                instance.awaitOutput(SKIPPED);
+            }
+            Await.until(() -> other.inspect("report").cooldown().isPresent());
+            String output = first.output() + second.output();
+            assertThat(output).containsOnlyOnce(RAN).doesNotContain("lost the lock", "WARNING in native method");
+        }
+    }
+
+    private Path copyExample() throws IOException {
+        Path example = Environment.root().resolve("bindings/java/examples/spring-boot");
+        Path project = Files.createDirectory(directory.resolve("project"));
+        Files.copy(example.resolve("pom.xml"), project.resolve("pom.xml"));
+        try (Stream<Path> sources = Files.walk(example.resolve("src"));
+                InputStream probe = getClass().getResourceAsStream("/spring-boot/Probe.java")) {
+            for (Path source : sources.toList()) {
+                Files.copy(source, project.resolve(example.relativize(source)));
+            }
+            Files.copy(probe, project.resolve("src/main/java/example/Probe.java"));
+        }
+        return project;
+    }
+}

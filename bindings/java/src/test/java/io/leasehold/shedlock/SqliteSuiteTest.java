@@ -1,0 +1,7 @@
+package io.leasehold.shedlock;
+
+class SqliteSuiteTest extends ProviderSuite {
+    SqliteSuiteTest() {
+        super("sqlite");
+    }
+}
