@@ -122,7 +122,9 @@ impl Client {
     /// Returns whether both clients are known to use the same store. Distinct in-process stores can have the
     /// same name, so those are compared by address.
     pub(crate) fn shares_store_with(&self, other: &Self) -> bool {
-        let same_name = self.store_name == other.store_name && self.capabilities.reach != Reach::Process;
+        // Layouts of one server share its name. They have different keys if their capabilities differ.
+        let same_name = (&self.store_name, &self.capabilities) == (&other.store_name, &other.capabilities)
+            && self.capabilities.reach != Reach::Process;
         same_name || Arc::ptr_eq(&self.store, &other.store)
     }
 

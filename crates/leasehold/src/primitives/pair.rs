@@ -221,8 +221,9 @@ impl LockPair {
             );
             return Err(ConfigError::new(message).help("acquire it as a single lock").into());
         }
-        // In-process stores can have the same name, so the client address breaks ties.
-        let (here, there) = (Arc::as_ptr(one).addr(), Arc::as_ptr(other).addr());
+        // Layouts of one server have the same name, and so can in-process stores, where the client address breaks ties.
+        let [here, there] =
+            [one, other].map(|client| (client.limiting_option().is_some(), Arc::as_ptr(client).addr()));
         Ok((other.store_name(), second, there) < (one.store_name(), first, here))
     }
 }

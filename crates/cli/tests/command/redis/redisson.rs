@@ -23,11 +23,15 @@ impl Env {
         query(&self.0.redis_store().0, &line.split(' ').collect::<Vec<_>>()).unwrap()
     }
 
-    fn shell(&self, line: &str) -> Command {
+    fn url(&self) -> String {
         let url = self.0.url();
         let separator = if url.contains('?') { '&' } else { '?' };
+        format!("{url}{separator}layout=redisson")
+    }
+
+    fn shell(&self, line: &str) -> Command {
         let mut command = self.0.shell(line);
-        command.env("LEASEHOLD_STORE", format!("{url}{separator}layout=redisson"));
+        command.env("LEASEHOLD_STORE", self.url());
         command
     }
 
@@ -103,4 +107,22 @@ fn what_the_layout_lacks_is_refused_on_redis() {
         assert!(!output.status.success() && output.stdout.is_empty(), "{output:?}");
         assert!(stderr(&output).contains("with layout=redisson"), "{output:?}");
     }
+}
+
+/// This is how a fleet leaves the layout.
+#[test]
+fn a_pair_holds_one_name_in_both_layouts_on_redis() {
+    let Some(env) = Env::start() else { return };
+    let connect = |url: String| leasehold::blocking::Leasehold::connect(&url).unwrap();
+    let (old, new) = (connect(env.url()), connect(env.0.url()));
+    for pair in [old.lock("a").and(new.lock("a")), new.lock("a").and(old.lock("a"))] {
+        let checked = pair.run(|both| {
+            assert!(env.redis("EXISTS a lock:a").contains(":2"));
+            let later = both.first().token().max(both.second().token()).to_string();
+            assert!(env.redis("HGET a leasehold:lease").contains(&later), "the hash is always locked second");
+        });
+        checked.unwrap();
+    }
+    let error = old.lock("a").and(connect(env.url() + "-fenced").lock("a")).run(|_| ()).unwrap_err();
+    assert!(error.to_string().contains("the same lock twice"), "{error}");
 }

@@ -2,6 +2,7 @@
 
 use leasehold_core::{BatchResult, Code, LockMode, StoreUrl};
 use leasehold_harness::servers::redis::query;
+use leasehold_harness::servers::sentinel::{SentinelConfig, SentinelDeployment};
 use leasehold_redis::RedisNodes;
 
 use super::*;
@@ -93,6 +94,25 @@ async fn a_lease_is_renewed_while_its_slot_migrates() {
     let address = target.address().to_string().replace(':', " ");
     assert_eq!(deployment.send::<String>("moving", &format!("MIGRATE {address} moving 0 10000")), "OK");
     assert!(matches!(renewed(&store, &holder, token).await.unwrap(), Renewal::Kept { .. }));
+}
+
+#[tokio::test]
+async fn a_grant_that_does_not_count_leaves_no_key() {
+    let Some(deployment) = Deployment::single() else { return };
+    for (option, cause) in [("min_replicas=1", "replicas"), ("restart_delay=1h", "restart_delay")] {
+        let url = deployment.url(&format!("redisson&{option}")).replace("timeout=10s", "timeout=2s");
+        let error = RedisStore::open(&url.parse().unwrap()).unwrap().claim(&claim("a")).await.unwrap_err();
+        assert!(format!("{error:?}").contains(cause), "{error:?}");
+        assert!(!deployment.on::<bool>("EXISTS", "a", ""), "{option}");
+    }
+}
+
+#[tokio::test]
+async fn a_sentinel_url_locks_the_same_key() {
+    let Some(sentinels) = or_skip(SentinelDeployment::start(&SentinelConfig::default())) else { return };
+    let store = RedisStore::open(&sentinels.url("?timeout=10s&layout=redisson").parse().unwrap()).unwrap();
+    granted(&store, &claim("order:17")).await;
+    assert!(query(&sentinels.servers[0], &["TYPE", "order:17"]).unwrap().contains("hash"));
 }
 
 #[tokio::test]
