@@ -227,6 +227,10 @@ impl Store for Chaos {
         self.inner.capabilities()
     }
 
+    fn limiting_option(&self) -> Option<&str> {
+        self.inner.limiting_option()
+    }
+
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         self.call(Op::Claim, self.inner.claim(claim)).await
     }

@@ -61,6 +61,10 @@ impl Store for TrackedStore {
         self.inner.capabilities()
     }
 
+    fn limiting_option(&self) -> Option<&str> {
+        self.inner.limiting_option()
+    }
+
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         let _open = self.calls.enter(format!("claim({:?}, {:?})", claim.name, claim.turn));
         self.inner.claim(claim).await

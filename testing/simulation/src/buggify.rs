@@ -171,6 +171,10 @@ impl Store for Buggified {
         self.store.capabilities()
     }
 
+    fn limiting_option(&self) -> Option<&str> {
+        self.store.limiting_option()
+    }
+
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         let mut status = self.delayed(self.batched(self.store.claim(claim))).await?;
         if self.points.fires(Point::ClaimRepeated) {

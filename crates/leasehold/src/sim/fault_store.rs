@@ -255,6 +255,10 @@ impl Store for Wire {
         self.inner.capabilities()
     }
 
+    fn limiting_option(&self) -> Option<&str> {
+        self.inner.limiting_option()
+    }
+
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         self.forward(Op::Claim, self.inner.claim(claim)).await
     }

@@ -274,6 +274,10 @@ impl Store for Quorum {
         self.0.capabilities.clone()
     }
 
+    fn limiting_option(&self) -> Option<&str> {
+        None
+    }
+
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         self.0.capabilities.check(claim)?;
         self.propose(claim).await

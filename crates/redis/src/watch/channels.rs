@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::{oneshot, watch};
-use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
+use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use crate::conn::router::Node;
 use crate::error::{Failure, Result};
@@ -65,7 +65,8 @@ async fn serve(node: Arc<Node>, first_channel: String, mut requests: UnboundedRe
         return;
     };
     let mut subscriber = Subscriber { sink, channels: HashMap::new() };
-    let mut ticks = interval_at(Instant::now() + TICK, TICK);
+    let mut ticks = interval(TICK);
+    ticks.reset();
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut running = Some(());
     while running.is_some() {

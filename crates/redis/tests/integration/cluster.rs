@@ -12,6 +12,8 @@ use leasehold_harness::servers::redis::query;
 use leasehold_redis::RedisStore;
 use rustix::process::Signal;
 
+use crate::support::wait_until;
+
 /// Starts a cluster of this shape, or prints the reason and skips the test.
 macro_rules! cluster {
     ($config:expr) => {
@@ -85,16 +87,4 @@ fn locate(cluster: &Cluster, text: &str) -> (usize, usize, usize) {
 /// Sends a command to a node and returns the raw response.
 fn command(cluster: &Cluster, node: usize, args: &[&str]) -> String {
     query(&cluster.servers[node], args).unwrap()
-}
-
-/// Waits until `done` returns true.
-async fn wait_until(what: &str, mut done: impl AsyncFnMut() -> bool) {
-    let waiting = async {
-        while !done().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(30), waiting)
-        .await
-        .unwrap_or_else(|_| panic!("timed out waiting for: {what}"));
 }

@@ -12,6 +12,8 @@ use leasehold_harness::servers::redis::{self as servers, Redis};
 use leasehold_redis::RedisStore;
 use redis::FromRedisValue;
 
+use crate::support::wait_until;
+
 mod data;
 mod keys;
 mod permissions;
@@ -101,12 +103,4 @@ async fn blocked(store: &RedisStore, claim: &Claim) -> Cursor {
 async fn cool_down(store: &RedisStore, claim: &Claim, lasting: Duration) {
     let mode = ReleaseMode::Closed { lasting, note: Note::NONE };
     assert_eq!(store.release(&claim.name, claim.id, mode).await.unwrap(), Release::Released);
-}
-
-async fn wait_until(what: &str, mut done: impl AsyncFnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
-    while !done().await {
-        assert!(tokio::time::Instant::now() < deadline, "timed out waiting for: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }

@@ -224,6 +224,10 @@ impl Store for FaultyStore {
         Capabilities { together, expiry: self.expiry, ..self.inner.capabilities() }
     }
 
+    fn limiting_option(&self) -> Option<&str> {
+        self.inner.limiting_option()
+    }
+
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         if let Some(Fault::ArriveLate(millis)) = self.peek_fault(Op::Claim) {
             let (inner, claim, late_arrivals) =
