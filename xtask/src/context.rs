@@ -3,8 +3,8 @@
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use crate::Result;
@@ -38,7 +38,7 @@ pub(crate) struct Context {
     pub(crate) has_background: bool,
     pub(crate) tools: OnceLock<Tools>,
     pub(crate) test_binaries: OnceLock<Vec<TestBinary>>,
-    pub(crate) programs_built: OnceLock<()>,
+    pub(crate) programs_built: Mutex<bool>,
 }
 
 impl Context {

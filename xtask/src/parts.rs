@@ -20,9 +20,19 @@ pub(crate) struct Part {
     pub(crate) tier: Tier,
     /// Whether it uses servers, and so runs with `--store`.
     pub(crate) per_store: bool,
-    /// Whether it only computes, and so can use the time in which the tests wait.
-    pub(crate) background: bool,
+    pub(crate) schedule: Schedule,
     pub(crate) run: fn(&mut Session<'_>) -> Result<()>,
+}
+
+/// What may run at the same time as a part.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Schedule {
+    /// Only background parts.
+    Alone,
+    /// It mostly waits, so neighbouring parts of this kind run together.
+    Concurrent,
+    /// It only computes, so it uses the time in which the later parts wait.
+    Background,
 }
 
 const fn part(
@@ -31,7 +41,7 @@ const fn part(
     run: fn(&mut Session<'_>) -> Result<()>,
     about: &'static str,
 ) -> Part {
-    Part { name, about, tier, per_store: false, background: false, run }
+    Part { name, about, tier, per_store: false, schedule: Schedule::Alone, run }
 }
 
 impl Part {
@@ -40,7 +50,11 @@ impl Part {
     }
 
     const fn background(self) -> Self {
-        Self { background: true, ..self }
+        Self { schedule: Schedule::Background, ..self }
+    }
+
+    const fn concurrent(self) -> Self {
+        Self { schedule: Schedule::Concurrent, ..self }
     }
 }
 
@@ -55,9 +69,11 @@ pub(crate) const PARTS: &[Part] = &[
     part("clippy", Tier::Quick, lints::clippy, "Lints for all targets and features").background(),
     part("docs", Tier::Default, lints::docs, "The API documentation builds without warnings").background(),
     part("tests", Tier::Quick, runner::tests, "Unit, conformance, command and fault tests").per_store(),
-    part("python", Tier::Default, python::package, "pytest, ruff, mypy and stubtest for the Python package"),
-    part("http", Tier::Default, http::service, "`leasehold serve`, and eslint and tsc for its dashboard"),
-    part("java", Tier::Default, java::binding, "JUnit and Checkstyle for the Java binding"),
+    part("python", Tier::Default, python::package, "pytest, ruff, mypy and stubtest for the Python package")
+        .concurrent(),
+    part("http", Tier::Default, http::service, "`leasehold serve`, and eslint and tsc for its dashboard")
+        .concurrent(),
+    part("java", Tier::Default, java::binding, "JUnit and Checkstyle for the Java binding").concurrent(),
     part("versions", Tier::Full, runner::versions, "The default tests on the other server versions")
         .per_store(),
     part("wheel", Tier::Full, python::wheel, "The Python tests after `pip install .` in a new environment"),

@@ -1,7 +1,8 @@
 //! `cargo xtask test`: runs the parts of one tier.
 
 use std::io::Write as _;
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock};
+use std::thread::ScopedJoinHandle;
 use std::time::Duration;
 
 use clap::builder::{PossibleValue, PossibleValuesParser};
@@ -10,7 +11,7 @@ use crate::Result;
 use crate::command::{catch_interrupts, interrupted};
 use crate::context::{Context, Session, Tier};
 use crate::parts::runner::STORES;
-use crate::parts::{PARTS, Part};
+use crate::parts::{PARTS, Part, Schedule};
 use crate::report::Report;
 use crate::servers::on_path;
 use crate::stopwatch::Stopwatch;
@@ -18,7 +19,7 @@ use crate::tally::Tally;
 use crate::workspace::Workspace;
 
 const HELP_FOOTER: &str = "\
-Parts run in the order above. Servers download in the background, and in the default and full tiers, clippy and docs run beside the later parts. Each logs to target/xtask/PART.log, and a failure shows the command that repeats it. \
+Parts run in the order above. Servers download in the background, and python, http and java run together. In the default and full tiers, clippy and docs run beside the later parts. Each logs to target/xtask/PART.log, and a failure shows the command that repeats it. \
 .config/tests.toml assigns tests to tiers; target/xtask/tests.times.tsv lists the ids of the last run.";
 
 /// Runs the tests.
@@ -92,10 +93,12 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         filter: args.filter.clone(),
         strict: args.strict,
         threads: args.test_threads,
-        has_background: is_whole_tier && parts.iter().any(|part| part.background) && on_path("chrt"),
+        has_background: is_whole_tier
+            && parts.iter().any(|part| part.schedule == Schedule::Background)
+            && on_path("chrt"),
         tools: OnceLock::new(),
         test_binaries: OnceLock::new(),
-        programs_built: OnceLock::new(),
+        programs_built: Mutex::new(false),
     };
     let (mut report, stopwatch) = (Report::default(), Stopwatch::start());
     std::thread::scope(|scope| -> Result<()> {
@@ -104,30 +107,38 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         if parts.iter().any(|part| part.name == "servers") {
             scope.spawn(|| context.tools());
         }
-        for group in parts.chunk_by(|one, next| one.background && next.background && context.has_background) {
+        let spawn = |parts: &[&'static Part], is_background: bool| {
+            let parts = parts.to_vec();
+            let run = move |part| match run_part(part, context, is_background) {
+                Ok(finished) => Ok((part, finished)),
+                Err(error) => Err(error.to_string()),
+            };
+            scope.spawn(move || parts.into_iter().map(run).collect())
+        };
+        let schedule = |part: &Part| match part.schedule {
+            Schedule::Background if !context.has_background => Schedule::Alone,
+            schedule => schedule,
+        };
+        let groups =
+            parts.chunk_by(|one, next| schedule(one) == schedule(next) && schedule(one) != Schedule::Alone);
+        for group in groups {
             let part = group[0];
-            if part.background && context.has_background {
-                let run = move |part: &&'static Part| match run_part(part, context, true) {
-                    Ok(finished) => Ok((*part, finished)),
-                    Err(error) => Err(error.to_string()),
-                };
-                background.push(scope.spawn(move || group.iter().map(run).collect::<Result<Vec<_>, _>>()));
-                continue;
-            }
-            // The name appears before the result, since a part may take minutes.
-            print!("{:<11} ", part.name);
-            std::io::stdout().flush()?;
-            if !show(part, run_part(part, context, false)?, &mut report) && part.name == "build" {
-                break;
-            }
-        }
-        for thread in background {
-            for (part, finished) in thread.join().map_err(|_| "a part panicked")?? {
-                print!("{:<11} ", part.name);
-                show(part, finished, &mut report);
+            match schedule(part) {
+                Schedule::Background => background.push(spawn(group, true)),
+                Schedule::Concurrent => {
+                    show_all(group.chunks(1).map(|part| spawn(part, false)).collect(), &mut report)?;
+                }
+                Schedule::Alone => {
+                    // The name appears before the result, since a part may take minutes.
+                    print!("{:<11} ", part.name);
+                    std::io::stdout().flush()?;
+                    if !show(part, run_part(part, context, false)?, &mut report) && part.name == "build" {
+                        break;
+                    }
+                }
             }
         }
-        Ok(())
+        show_all(background, &mut report)
     })?;
     println!("{}", report.text(stopwatch.elapsed(), args.strict));
     Ok(report.passed(args.strict))
@@ -144,6 +155,20 @@ fn run_part<'a>(part: &Part, context: &'a Context, is_background: bool) -> Resul
         return Err("interrupted".into());
     }
     Ok((session, stopwatch.elapsed()))
+}
+
+/// The results of the parts that one thread ran.
+type Finished<'a> = Result<Vec<(&'static Part, (Session<'a>, Duration))>, String>;
+
+/// Waits for parts that run on other threads, and shows their results.
+fn show_all(threads: Vec<ScopedJoinHandle<'_, Finished<'_>>>, report: &mut Report) -> Result<()> {
+    for thread in threads {
+        for (part, finished) in thread.join().map_err(|_| "a part panicked")?? {
+            print!("{:<11} ", part.name);
+            show(part, finished, report);
+        }
+    }
+    Ok(())
 }
 
 /// Prints and records a part's result, and returns whether it passed.

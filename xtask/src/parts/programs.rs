@@ -30,11 +30,9 @@ pub(super) fn simulation(session: &mut Session<'_>) -> Result<()> {
 pub(super) fn build_programs(session: &mut Session<'_>) -> Result<bool> {
     // The selection of the part `build`, whose dependencies are therefore not compiled again.
     let build = CommandLine::cargo("build --workspace --all-features --lib --bins --tests");
-    let built = &session.context.programs_built;
-    if built.get().is_none() && session.run_checked(&build.timeout(TIME_LIMIT))? {
-        built.get_or_init(|| ());
-    }
-    Ok(built.get().is_some())
+    let mut built = session.context.programs_built.lock().map_err(|_| "a part panicked")?;
+    *built = *built || session.run_checked(&build.timeout(TIME_LIMIT))?;
+    Ok(*built)
 }
 
 /// Returns a command that runs `program` while one server of each store is up.
