@@ -24,12 +24,17 @@ pub struct Setup {
     pub grants: String,
 }
 
-/// Returns the SQL that creates the tables and grants `user` access to them.
+/// Returns the SQL that creates the tables and grants `user` access to them, and to the `shedlock` table if any.
 ///
 /// # Errors
 ///
 /// Returns an error if the user name is empty or cannot be quoted safely.
-pub(crate) fn setup(dialect: &Dialect, tables: &str, user: &str) -> Result<Setup, UrlError> {
+pub(crate) fn setup(
+    dialect: &Dialect,
+    tables: &str,
+    shedlock: Option<&str>,
+    user: &str,
+) -> Result<Setup, UrlError> {
     if user.is_empty() || user.contains(|c: char| c.is_control() || "\"'`\\;".contains(c)) {
         let help = "write the grants by hand, quoting the user name as this database requires";
         return Err(UrlError::new(format!("cannot safely quote user {user:?} in SQL"), help));
@@ -38,9 +43,14 @@ pub(crate) fn setup(dialect: &Dialect, tables: &str, user: &str) -> Result<Setup
     let migrations = schema.iter().map(|migration| dialect.expand(migration.sql, tables));
     let record_version = version_insert(schema, tables);
     let namespace = tables.rsplit_once('.').map_or("", |(namespace, _)| namespace);
+    let mut grants = dialect.expand(grants, tables).replace("{schema}", namespace);
+    // Every grant ends with the user, in the dialect's syntax.
+    if let (Some(table), Some((_, grantee))) = (shedlock, dialect.grants.rsplit_once(" TO ")) {
+        grants = format!("{grants}GRANT SELECT, INSERT, UPDATE ON {table} TO {grantee}");
+    }
     Ok(Setup {
         schema: migrations.chain([format!("{record_version};\n")]).collect::<Vec<_>>().join("\n"),
-        grants: dialect.expand(grants, tables).replace("{schema}", namespace).replace("{user}", user),
+        grants: grants.replace("{user}", user),
     })
 }
 

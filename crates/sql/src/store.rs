@@ -69,7 +69,8 @@ impl<D: Database> SqlStore<D> {
     /// As [`open`](Self::open), and if the URL has no user.
     pub fn setup(url: &StoreUrl) -> Result<Setup> {
         let database = D::from_url(url)?;
-        Ok(setup(&D::DIALECT, database.tables(), url.user.as_deref().unwrap_or(""))?)
+        let user = url.user.as_deref().unwrap_or("");
+        Ok(setup(&D::DIALECT, database.tables(), database.shedlock().as_deref(), user)?)
     }
 
     fn context(&self) -> &Arc<Context<D>> {

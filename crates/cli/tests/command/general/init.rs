@@ -68,6 +68,20 @@ fn prints_schema_and_grants() {
 }
 
 #[test]
+fn grants_include_a_shared_shedlock_table() {
+    let env = TestEnv::uninitialized_sqlite();
+    let grants =
+        |url: &str| stdout(&env.leasehold(["init", "--print", "grants.sql", "-s", url]).output().unwrap());
+    for (scheme, rest) in
+        [("postgres", "\"public\".shedlock TO \"locks\""), ("mysql", "shedlock TO 'locks'@'%'")]
+    {
+        let url = format!("{scheme}://locks@db/shop");
+        let expected = format!("{}GRANT SELECT, INSERT, UPDATE ON {rest};\n", grants(&url));
+        assert_eq!(grants(&format!("{url}?layout=shedlock")), expected);
+    }
+}
+
+#[test]
 fn init_is_idempotent() {
     let env = TestEnv::uninitialized_sqlite();
     for _ in 0..2 {
