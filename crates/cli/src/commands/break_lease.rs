@@ -102,6 +102,17 @@ fn unconfirmed(problem: &str, name: &LockName, global: &Global) -> Failure {
         .also(&settings::command(global, &["break", name.as_str(), "--token", "N", "--yes"]))
 }
 
+/// Returns what to do instead of a break, if only third-party clients hold the lock.
+fn third_party_advice(snapshot: &Snapshot) -> Option<String> {
+    let entry = snapshot.holders.first().filter(|_| snapshot.holders.iter().all(view::is_foreign))?;
+    let ends = if entry.never_ends() {
+        "it never expires".to_owned()
+    } else {
+        format!("unless renewed, it expires in {}", humanize(entry.left))
+    };
+    Some(format!("break needs a token, and that lock has none: remove it with its own client; {ends}"))
+}
+
 struct Breaker<'a> {
     client: &'a Leasehold,
     name: LockName,
@@ -118,8 +129,11 @@ impl Breaker<'_> {
             return self.end_cooldown(cooldown, confirm).await;
         }
         if expected.is_none() && !confirm {
-            return Err(unconfirmed("--yes needs --token", name, self.global)
-                .row("lock", self.describe_state(&snapshot)));
+            let failure = match third_party_advice(&snapshot) {
+                Some(advice) => Failure::usage(Code::FLAG, "cannot break the lease").hint(advice),
+                None => unconfirmed("--yes needs --token", name, self.global),
+            };
+            return Err(failure.row("lock", self.describe_state(&snapshot)));
         }
         let entry = match expected {
             Some(expected) => snapshot.holders.iter().find(|entry| entry.token == Some(expected)),
@@ -202,22 +216,15 @@ impl Breaker<'_> {
     /// Builds the error for a lease that does not exist, naming the current holder.
     fn stale_token(&self, expected: Option<Token>, snapshot: &Snapshot) -> Failure {
         let state = self.describe_state(snapshot);
-        let third_party = snapshot.holders.first().filter(|_| snapshot.holders.iter().all(view::is_foreign));
+        let third_party = third_party_advice(snapshot);
         let message = match expected {
             Some(token) => format!("token {token} no longer holds the lock ({state}); nothing was done"),
             None if third_party.is_some() => format!("{state}; nothing was done"),
             None => format!("there is nothing to break: {state}"),
         };
         let failure = Failure::new(Code::STALE_TOKEN, exit::TEMPFAIL, message).hint(self.status_hint());
-        if let Some(entry) = third_party {
-            let ends = if entry.never_ends() {
-                "it never expires".to_owned()
-            } else {
-                format!("unless renewed, it expires in {}", humanize(entry.left))
-            };
-            return failure.also(&format!(
-                "break needs a token, and that lock has none: remove it with its own client; {ends}"
-            ));
+        if let Some(advice) = third_party {
+            return failure.also(&advice);
         }
         if snapshot.holders.is_empty() && snapshot.closed.is_some() {
             let line = settings::command(self.global, &["break", self.name.as_str()]);

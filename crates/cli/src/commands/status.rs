@@ -108,10 +108,12 @@ fn details(
         }
         let owner = &entry.owner;
         let note = entry.note.text().map_or_else(String::new, |note| format!(" · {note:?}"));
-        rows.push((
-            "holder",
-            format!("{} · {} · pid {} · {}{note}", owner.host, owner.user, owner.pid, owner.program),
-        ));
+        // ShedLock records no user or process.
+        let process = match owner.pid {
+            0 => String::new(),
+            pid => format!(" · {} · pid {pid}", owner.user),
+        };
+        rows.push(("holder", format!("{}{process} · {}{note}", owner.host, owner.program)));
         let (renewed, left) = (humanize(entry.renewed), humanize(entry.left));
         let times = if entry.renewals == 1 { "time" } else { "times" };
         let renewed = match entry.renewals {

@@ -139,7 +139,7 @@ impl Capabilities {
             return unsupported("shared locks and permits");
         }
         if *queueing == Queueing::Never && claim.turn == QueuePolicy::Fifo {
-            return unsupported("FIFO queueing");
+            return unsupported("FIFO queueing (fair locks and write locks)");
         }
         if *minting == TokenSource::Revision && claim.proposed.is_some() {
             return unsupported("proposed tokens");

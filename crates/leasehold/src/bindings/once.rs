@@ -51,7 +51,7 @@ pub fn check_period(text: &str, method: &str) -> Result<()> {
         return Ok(());
     }
     let help = format!(
-        "write {method}(\"daily\", NAME), or hourly, weekly, monthly, a duration or a cron expression"
+        "write {method}(\"daily\", NAME), or hourly, weekly, monthly, a duration or a five-field cron expression"
     );
     Err(ConfigError::new(format!("{text:?} is not a period")).code(Code::VALUE).help(help).into())
 }

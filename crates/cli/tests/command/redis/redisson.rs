@@ -84,6 +84,8 @@ fn redissons_locks_are_shown_and_data_is_not_on_redis() {
     let status = env.expect(0, "$LH status order:17");
     assert!(status.contains("third-party client"), "{status}");
     assert!(env.expect(0, "$LH status order:17 --json").contains(REDISSON_OWNER));
+    let error = env.expect(64, "$LH break order:17 --yes");
+    assert!(error.contains("remove it with its own client") && !error.contains("--token"), "{error}");
     let list = env.expect(0, "$LH list");
     assert!(list.contains("order:17") && !list.contains("cart") && !list.contains("session"), "{list}");
     let doctor = stdout(&env.shell("$LH doctor").output().unwrap());
