@@ -26,7 +26,7 @@ public final class LeaseLock {
     /** What is locked. {@code lease.rs} has the kinds. */
     record Target(String kind, List<String> names, int permits) {
         Target(String kind, String name) {
-            this(kind, List.of(name), 0);
+            this(kind, List.of(Objects.requireNonNull(name, "name")), 0);
         }
     }
 
@@ -49,7 +49,8 @@ public final class LeaseLock {
     }
 
     /**
-     * Ends the lease after a time even if it could be renewed, against a holder that hangs.
+     * Ends the lease after a time even if it could be renewed, against a holder that hangs. The holder learns of
+     * the loss at once, but the lock is free only after {@code close} or the TTL. See {@link Lease#setDeadline}.
      *
      * @param limit the time from the grant
      * @return a copy with this option

@@ -15,7 +15,7 @@ public final class LeaseLostException extends LeaseholdException {
         BROKEN,
         /** Another holder has taken its place. */
         SUPERSEDED,
-        /** The store no longer has it. */
+        /** The store no longer has it. A break can look like this too. */
         STORE_FORGOT,
         /** Its deadline or its {@code maxHold} has passed. */
         HELD_TOO_LONG,

@@ -140,7 +140,7 @@ public final class Leasehold implements AutoCloseable {
     }
 
     /**
-     * Returns a job that succeeds once.
+     * Returns a job that succeeds once. Its marker is that of {@code leasehold run KEY --once-key done}.
      *
      * @param key its name
      * @return the job
@@ -152,7 +152,8 @@ public final class Leasehold implements AutoCloseable {
     /**
      * Returns a job that succeeds once per period.
      *
-     * @param period {@code hourly}, {@code daily}, {@code weekly}, {@code monthly}, a duration or a cron expression
+     * @param period {@code hourly}, {@code daily}, {@code weekly}, {@code monthly}, a duration, or a cron
+     *     expression with five fields (no seconds)
      * @param name the job's name
      * @return the job
      */

@@ -2,6 +2,7 @@ package io.leasehold;
 
 import java.time.Duration;
 import java.time.ZoneId;
+import java.time.ZoneOffset;
 import java.util.Objects;
 
 /** A job that succeeds once, or once per period. It is immutable, and shares its markers with {@code leasehold run}. */
@@ -47,12 +48,11 @@ public final class Once {
     /**
      * Sets the zone in which periods begin. The default is UTC, or the host's zone for a five-field cron expression.
      *
-     * @param zone a region such as {@code Europe/Berlin}, or UTC
+     * @param zone a region such as {@code Europe/Berlin}, or an offset of whole hours
      * @return a copy with this option
      */
     public Once zone(ZoneId zone) {
-        String id = zone.getId().equals("Z") ? "UTC" : zone.getId();
-        return with(new Options(id, options.remember(), options.ttl(), options.maxWait()));
+        return with(new Options(ianaName(zone), options.remember(), options.ttl(), options.maxWait()));
     }
 
     /**
@@ -96,6 +96,8 @@ public final class Once {
      * @throws E what the job threw
      * @throws InterruptedException if the thread is interrupted before the job starts
      * @throws LeaseLostException if the lease was lost during the job, which is then not marked as done
+     * @throws StoreException before the job, or after a job that succeeded if its marker could not be written within
+     *     the lease's TTL; the job may then run again
      */
     public <T, E extends Exception> OnceResult<T> run(Job<T, E> job) throws E, InterruptedException {
         Objects.requireNonNull(job, "job");
@@ -114,6 +116,18 @@ public final class Once {
      */
     public boolean forget() {
         return new Call(Native::forgetOnce, client, request()).awaitUninterruptibly().flag();
+    }
+
+    private static String ianaName(ZoneId zone) {
+        if (ZoneId.getAvailableZoneIds().contains(zone.getId()) || !(zone.normalized() instanceof ZoneOffset offset)) {
+            return zone.getId();
+        }
+        Duration ahead = Duration.ofSeconds(offset.getTotalSeconds());
+        if (!ahead.equals(Duration.ofHours(ahead.toHours()))) {
+            throw new IllegalArgumentException("use a region such as Asia/Kolkata instead of the offset " + offset);
+        }
+        // These names have the opposite sign.
+        return ahead.isZero() ? "UTC" : "Etc/GMT" + (ahead.isNegative() ? "+" : "") + -ahead.toHours();
     }
 
     private static <T, E extends Exception> T runUnder(Lease lease, Job<T, E> job) throws E {

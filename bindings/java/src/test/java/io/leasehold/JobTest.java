@@ -7,6 +7,7 @@ import static io.leasehold.support.Await.until;
 import static java.time.Duration.ofMillis;
 import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import io.leasehold.OnceResult.AlreadyDone;
@@ -15,7 +16,9 @@ import io.leasehold.OnceResult.Ran;
 import io.leasehold.support.Child;
 import io.leasehold.support.WithClients;
 import java.io.IOException;
+import java.time.ZoneId;
 import java.time.ZoneOffset;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import org.junit.jupiter.api.Test;
@@ -67,6 +70,26 @@ class JobTest extends WithClients {
         assertThat(directory.resolve("ran")).doesNotExist();
         assertThat(assertThrows(ConfigException.class, () -> client.oncePer("report", "daily").run(lease -> 1)))
                 .hasMessageContaining("oncePer(\"daily\", NAME)");
+    }
+
+    @Test
+    void aJobWithoutAPeriodSharesTheKeyDone() throws Exception {
+        client.once("migrate").run(lease -> 1);
+        try (Child run = Child.cli(
+                directory, "run", "--store", url, "--once-key", "done", "migrate", "--", "touch", "ran")) {
+            run.succeed();
+        }
+        assertThat(directory.resolve("ran")).doesNotExist();
+    }
+
+    @Test
+    void anOffsetIsTheSameZoneAsItsRegion() throws Exception {
+        Once once = client.oncePer("0 0 1 1 *", "report");
+        Map.of("+09:00", "Asia/Tokyo", "GMT-5", "America/Panama").forEach((offset, region) -> {
+            assertDoesNotThrow(() -> once.zone(ZoneId.of(offset)).run(lease -> 1));
+            assertThat(once.zone(ZoneId.of(region)).forget()).isTrue();
+        });
+        assertThrows(IllegalArgumentException.class, () -> once.zone(ZoneId.of("+05:30")));
     }
 
     @Test
