@@ -1,8 +1,8 @@
 -- Renews leases that are stored in the queue. KEYS: per lease its plain key and index key; the other queue keys and
 -- the tombstones. ARGV: per lease its id, token, tenure count and note. Returns the same as renew.lua.
-local results = {}
+local results, renewed = {}, {}
 for at = 1, #ARGV / 4 do
-  local id, held, count, note = unpack(ARGV, 4 * at - 3, 4 * at)
+  local id = ARGV[4 * at - 3]
   local failure = load_lock(KEYS[2 * at - 1], KEYS[2 * at])
   if failure and not failure[1] then return failure end
   local holder_at = not failure and index_of(holders, id)
@@ -15,14 +15,7 @@ for at = 1, #ARGV / 4 do
     local ttl_left = blocked_until(entry, now + ttl) - now
     if ttl_left > left * 1000 then redis.call('PEXPIRE', PLAIN_KEY, ms(ttl_left)) end
     extend_queue_keys(ttl_left)
-    local first, run, renewals, token = string.match(redis.call('HGET', INDEX, 'g' .. id) or '',
-      '^(%d+)|(%d+)|(%d+)|(%d+)|')
-    if first then
-      token = num(math.max(tonumber(token), tonumber(held)))
-      local owner = string.match(redis.call('HGET', INDEX, id) or '', '^([^|]*)|') or ''
-      redis.pcall('HSET', INDEX, id, owner .. '|' .. note, 'g' .. id, table.concat({first, run,
-        num(math.min(tonumber(renewals) + 1, 4294967295)), token, count}, '|'))
-    end
+    table.insert(renewed, at)
     results[at] = 1
   elseif plain and not failure and plain.id == id then
     results[at] = 2
@@ -38,4 +31,16 @@ for at = 1, #ARGV / 4 do
   if freed then wake() end
 end
 if undeclared[2] then return undeclared end
+-- Renewals are counted last, because after `undeclared` the client repeats the whole call.
+for _, at in ipairs(renewed) do
+  local index, id, held, count, note = KEYS[2 * at], unpack(ARGV, 4 * at - 3, 4 * at)
+  local first, run, renewals, token = string.match(redis.call('HGET', index, 'g' .. id) or '',
+    '^(%d+)|(%d+)|(%d+)|(%d+)|')
+  if first then
+    token = num(math.max(tonumber(token), tonumber(held)))
+    local owner = string.match(redis.call('HGET', index, id) or '', '^([^|]*)|') or ''
+    redis.pcall('HSET', index, id, owner .. '|' .. note, 'g' .. id, table.concat({first, run,
+      num(math.min(tonumber(renewals) + 1, 4294967295)), token, count}, '|'))
+  end
+end
 return {now, table.concat(results)}

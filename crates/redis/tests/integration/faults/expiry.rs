@@ -1,6 +1,6 @@
 //! Every key of a lock expires, so a crashed client leaves nothing behind for good.
 
-use leasehold_core::{Clock, LockDelay, Note, ReleaseMode, Store};
+use leasehold_core::{Clock, LockDelay, Note, ReleaseMode, Renew, Store};
 
 use crate::faults::*;
 
@@ -42,6 +42,25 @@ async fn lock_is_free_after_an_upgraded_holder_crashes() {
     advance(&server, &clock, LONG_TTL + Duration::from_secs(61));
     granted(&store, &non_blocking(shared("current"))).await;
     granted(&store, &non_blocking(shared("older"))).await;
+}
+
+#[tokio::test]
+async fn renewal_is_counted_once_in_a_batch_that_finds_an_expired_holder() {
+    let Some((server, store, clock)) = start() else { return };
+    let (live, crashed) = (shared("live"), Claim { ttl: Duration::from_secs(1), ..shared("expired") });
+    let own = shared("expired");
+    let mut batch = Vec::new();
+    for claim in [&live, &own] {
+        batch.push(Renew::first(claim, granted(&store, claim).await));
+    }
+    granted(&store, &crashed).await;
+    advance(&server, &clock, Duration::from_secs(2));
+    // The script needs the expired holder's tombstone, so the client sends the batch twice.
+    store.renew(&batch).await;
+    for claim in [&live, &own] {
+        let holders = store.inspect(&claim.name).await.unwrap().holders;
+        assert_eq!(holders.iter().map(|holder| holder.renewals).collect::<Vec<_>>(), [1], "{}", claim.name);
+    }
 }
 
 fn random_claim(rng: &mut fastrand::Rng) -> Claim {
