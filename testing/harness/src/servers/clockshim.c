@@ -50,15 +50,24 @@ time_t time(time_t *into) {
   return now.tv_sec;
 }
 
-/* Who waits until a moment computes it from the time that is told here, and the system knows its own only. Moments since
- * the start of the machine are small, and nobody's business. */
+/* Returns how far the fake clock is ahead of the system's, in nanoseconds. */
+static int64_t offset(void) {
+  struct timespec now;
+  int64_t frozen = told[0];
+  if (!frozen) return told[1];
+  syscall(SYS_clock_gettime, CLOCK_REALTIME, &now);
+  return frozen - (now.tv_sec * 1000000000LL + now.tv_nsec);
+}
+
+/* Converts a deadline from the fake clock to the system's. Otherwise a thread that sleeps in a loop, such as jemalloc's
+ * in Redis, would spin while the fake clock is behind. Small values count from boot and stay unchanged. */
 int pthread_cond_timedwait(pthread_cond_t *told_by, pthread_mutex_t *mutex, const struct timespec *until) {
   static int (*wait)(pthread_cond_t *, pthread_mutex_t *, const struct timespec *);
   struct timespec moved = *until;
   if (!wait) wait = (int (*)(pthread_cond_t *, pthread_mutex_t *, const struct timespec *))dlvsym(
       RTLD_NEXT, "pthread_cond_timedwait", "GLIBC_2.3.2");
-  if (told && !told[0] && told[1] && moved.tv_sec > 1000000000) {
-    int64_t at = moved.tv_sec * 1000000000LL + moved.tv_nsec - told[1];
+  if (told && moved.tv_sec > 1000000000) {
+    int64_t at = moved.tv_sec * 1000000000LL + moved.tv_nsec - offset();
     moved.tv_sec = at / 1000000000;
     moved.tv_nsec = at % 1000000000;
   }
