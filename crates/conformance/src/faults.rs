@@ -271,10 +271,10 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
         "the release notifies the waiter";
     "etcd_passes_strangers": "leasehold-harness", "integration",
         "interop::etcd::etcdctl_shares_the_lock",
-        "entered while";
+        "acquired a lock that a third-party client holds";
     "zookeeper_passes_strangers": "leasehold-harness", "integration",
         "interop::zookeeper::kazoo_shares_the_lock",
-        "entered while";
+        "acquired a lock that a third-party client holds";
     "zookeeper_adopts_any": "leasehold-zookeeper", "integration",
         "faults::node_of_another_session_is_never_adopted",
         "another session's node must not be adopted";

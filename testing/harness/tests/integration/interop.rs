@@ -38,10 +38,11 @@ fn or_skip<T>(result: Result<T, ClientError>) -> Option<T> {
     }
 }
 
-/// Lets the client contend with ours, then hold the key alone.
+/// Lets the client hold the key alone, then contend with ours. The first check does not depend on timing.
 async fn check_shared_lock(name: &str, deployment: Deployment) {
     let third_party: &ThirdParty = THIRD_PARTY_CLIENTS.iter().find(|one| one.name == name).unwrap();
     let Some(testbed) = testbed(deployment) else { return };
+    let Some(()) = or_skip(testbed.check_lock_is_respected(third_party).await) else { return };
     println!("{}\n{}", testbed.version().unwrap(), RunResult::table_header());
     let clock = Clock::system();
     let deadline = clock.now().after(TIMEOUT);
@@ -55,7 +56,6 @@ async fn check_shared_lock(name: &str, deployment: Deployment) {
         outcome.verify().unwrap();
         grants.iter_mut().for_each(|(who, count)| *count += outcome.verdict.entries(who));
     }
-    or_skip(testbed.check_lock_is_respected(third_party).await).unwrap();
 }
 
 /// Checks that a broken client is detected. Omits `leasehold run`, which would fail on its lost lease before

@@ -224,27 +224,18 @@ async fn suspected_losses_do_not_bypass_backoff() {
 
 #[tokio::test]
 async fn late_renewal_does_not_revive_a_lease() {
-    let (store, _, _) = client();
-    let (clock, log) = (Clock::system(), Arc::new(Log::default()));
-    let client = Leasehold::builder().clock(clock.clone()).observer(log.clone()).store(store.clone());
-    let lease = client.lock("x").ttl(Duration::from_secs(60)).acquire().await.unwrap();
-    store.next(Op::Renew, Mishap::Late(ms(200)), 1);
-    let lease = Arc::new(lease);
-    clock.advance(Duration::from_secs(1));
-    let ensured = tokio::spawn({
-        let lease = lease.clone();
-        async move { lease.ensure(Duration::from_secs(59)).await }
-    });
-    until("the renewal is in flight", async || store.asked(Op::Renew) > 0).await;
-    // Advance past the original expiry, but not past the one that the renewal will set.
-    clock.advance(ms(58_500));
-    assert!(lease.check().is_err());
-    assert!(ensured.await.unwrap().is_err());
-    until("the renewal has returned", async || {
-        log.count(|event| matches!(event, Event::Asked { op: Op::Renew, .. })) > 0
-    })
-    .await;
+    let (sim, ttl, late) = (Sim::new(), Duration::from_secs(60), ms(200));
+    let client = sim.client();
+    let lease = sim.until(client.lock("x").ttl(ttl).acquire()).await.unwrap();
+    sim.wire(&client).always(Op::Renew, Mishap::Refused);
+    sim.advance(lease.remaining() - late / 2).await;
+    // The store renews the lease in time, but its response arrives after the expiry.
+    sim.wire(&client).next(Op::Renew, Mishap::Late(late), 1);
+    assert!(sim.until(lease.ensure(ttl / 2)).await.is_err());
+    sim.advance(ttl / 2).await;
     assert!(lease.check().is_err(), "a late renewal revived a lost lease");
+    let holders = sim.until(client.inspect("x")).await.unwrap().holders;
+    assert_eq!(holders.len(), 1, "the store must have renewed the lease");
 }
 
 #[tokio::test]
