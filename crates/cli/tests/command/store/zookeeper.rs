@@ -19,7 +19,7 @@ pub(super) const CAPABILITIES: Capabilities = Capabilities {
     reports_remaining: false,
     pushes_loss: true,
     thread: None,
-    release_calls: ["writev(", "recvfrom("],
+    release_calls: ["sendto(", "recvfrom("],
 };
 
 struct Store(Server);
