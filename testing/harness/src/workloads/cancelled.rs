@@ -25,10 +25,11 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Longer than the test, so that nothing expires.
 const TTL: Duration = Duration::from_secs(3600);
 
-/// Lists all keys except tombstones and the token counter, the only ones that may remain.
+/// Lists all keys except the token counter and expiring tombstones of claims and batches, which may remain.
 const LIST_LEAKED_KEYS: &str = "local left = {}
     for _, key in ipairs(redis.call('keys', '*')) do
-        if not string.find(key, ':x:', 1, true) and key ~= 'leasehold:tokens' then table.insert(left, key) end
+        local is_tombstone = string.find(key, '}:[xb]:%x+$') and redis.call('pttl', key) >= 0
+        if not is_tombstone and key ~= 'leasehold:tokens' then table.insert(left, key) end
     end
     return table.concat(left, ' ')";
 
