@@ -67,7 +67,7 @@ pub(crate) const PARTS: &[Part] = &[
     part("doctests", Tier::Default, programs::doctests, "The examples in the API documentation"),
     part("mutants", Tier::Default, mutants::run, "Each mutant fails its test for the expected reason"),
     part("clippy", Tier::Quick, lints::clippy, "Lints for all targets and features").background(),
-    part("docs", Tier::Default, lints::docs, "The API documentation builds without warnings").background(),
+    part("docs", Tier::Full, lints::docs, "The API documentation builds without warnings").background(),
     part("tests", Tier::Quick, runner::tests, "Unit, conformance, command and fault tests").per_store(),
     part("python", Tier::Default, python::package, "pytest, ruff, mypy and stubtest for the Python package")
         .concurrent(),

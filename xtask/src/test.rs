@@ -19,7 +19,7 @@ use crate::tally::Tally;
 use crate::workspace::Workspace;
 
 const HELP_FOOTER: &str = "\
-Parts run in the order above. Servers download in the background, and python, http and java run together. In the default and full tiers, clippy and docs run beside the later parts. Each logs to target/xtask/PART.log, and a failure shows the command that repeats it. \
+Parts run in the order above. Servers download in the background, and python, http and java run together. Except in the quick tier, clippy and docs run beside the later parts. Each logs to target/xtask/PART.log, and a failure shows the command that repeats it. \
 .config/tests.toml assigns tests to tiers; target/xtask/tests.times.tsv lists the ids of the last run.";
 
 /// Runs the tests.
