@@ -99,7 +99,8 @@ fn tally(output: &str) -> Tally {
     let count = |label: &str| {
         words.windows(2).find(|pair| pair[1] == label).and_then(|pair| pair[0].parse().ok()).unwrap_or(0)
     };
-    Tally { passed: count("passed"), failed: count("failed"), skipped: count("skipped") }
+    let failed = count("failed") + count("error") + count("errors");
+    Tally { passed: count("passed"), failed, skipped: count("skipped") }
 }
 
 fn copy_tree(from: &Path, to: &Path) -> Result<()> {
@@ -121,7 +122,7 @@ mod tests {
 
     #[test]
     fn reads_the_counts_of_pytest() {
-        let counted = tally("1 passed\n2 failed, 30 passed, 4 skipped, 5 deselected in 6.10s\n");
-        assert_eq!(counted, Tally { passed: 30, failed: 2, skipped: 4 });
+        let counted = tally("1 passed\n2 failed, 30 passed, 4 skipped, 5 deselected, 6 errors in 6.10s\n");
+        assert_eq!(counted, Tally { passed: 30, failed: 8, skipped: 4 });
     }
 }

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 
 use crate::Result;
 
-/// Where Debian's packages put programs.
-const DIRECTORIES: [&str; 5] = ["usr/lib/postgresql/15/bin", "usr/bin", "usr/sbin", "bin", "sbin"];
+/// Where Debian's packages put programs. The wrappers of PostgreSQL and Chromium in `usr/bin` work only when installed.
+const DIRECTORIES: [&str; 6] =
+    ["usr/lib/postgresql/15/bin", "usr/lib/chromium", "usr/bin", "usr/sbin", "bin", "sbin"];
 /// Test processes are short-lived: compile little, use no collector threads, and write no statistics to `/tmp`.
 const JAVA_FLAGS: &str = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xshare:auto";
 
@@ -27,7 +28,9 @@ pub(super) fn debian(root: &Path, name: &str) -> Result<String> {
     let libraries = ["usr/lib", "lib"].into_iter().flat_map(|directory| children(&root.join(directory)));
     let libraries = libraries
         .filter(|path| path.file_name().is_some_and(|name| name.to_string_lossy().contains("-linux-")));
-    let libraries = join(libraries);
+    // Chromium needs libpulse, which finds its private library by an absolute path.
+    let private = |path: &Path| (name == "chromium").then(|| path.join("pulseaudio"));
+    let libraries = join(libraries.flat_map(|path| [private(&path), Some(path)]).flatten());
     if libraries.is_empty() {
         return Ok(command);
     }
