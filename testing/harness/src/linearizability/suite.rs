@@ -134,7 +134,7 @@ fn contended(history: &History) -> u64 {
 pub fn check(records: &Records, histories: &[History]) -> Check {
     for (name, History { kind, operations, broken }) in histories.iter().enumerate() {
         let why = match search(*kind, operations, MAX_STATES) {
-            _ if !broken.is_empty() => broken.join("\n"),
+            _ if !broken.is_empty() => format!("no order explains it: {}", broken.join("\n")),
             Verdict::Allowed(_) => continue,
             Verdict::GaveUp(states) => format!("no order was found among {states} states"),
             Verdict::Forbidden { longest, stuck } => {
