@@ -9,10 +9,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::FutureExt as _;
 use leasehold_core::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Grant, Ledger,
-    LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner, Record, RecordId, Release, ReleaseMode,
-    Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreError, StoreErrorKind, SuspectedLoss,
-    Unsupported,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Error, Grant,
+    Ledger, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner, Record, RecordId, Release,
+    ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreError, StoreErrorKind,
+    SuspectedLoss, Unsupported,
 };
 
 /// A fault injected into one call.
@@ -283,6 +283,10 @@ impl Store for Chaos {
 
     fn extra_time(&self) -> Duration {
         self.inner.extra_time()
+    }
+
+    fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
+        self.inner.timeout_error(op, name)
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {

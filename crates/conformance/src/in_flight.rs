@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Cursor, Direct, Doctor, Ledger, LockName,
-    OnResult, Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, SuspectedLoss,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Cursor, Direct, Doctor, Error, Ledger, LockName,
+    OnResult, Op, Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, SuspectedLoss,
 };
 
 /// The calls in flight, oldest first.
@@ -121,6 +121,10 @@ impl Store for TrackedStore {
 
     fn extra_time(&self) -> Duration {
         self.inner.extra_time()
+    }
+
+    fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
+        self.inner.timeout_error(op, name)
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {

@@ -14,8 +14,8 @@ use async_trait::async_trait;
 
 use crate::store_support::{claim_each, cursor_at, name_at, release_each};
 use crate::{
-    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, LockName, Owner, Release, ReleaseMode, Renew, Renewal,
-    Result, Snapshot, Unsupported,
+    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Error, LockName, Op, Owner, Release, ReleaseMode,
+    Renew, Renewal, Result, Snapshot, Unsupported,
 };
 
 pub use capabilities::{Capabilities, Expiry, Fencing, LockModeSupport, Queueing, Reach, TokenSource, Wake};
@@ -297,6 +297,11 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// [`RoundTrip`](crate::RoundTrip). The engine asks when the timeout has passed. The default is zero.
     fn extra_time(&self) -> Duration {
         Duration::ZERO
+    }
+
+    /// Explains why the store is not responding, if it knows. The engine reports this in place of a plain timeout.
+    fn timeout_error(&self, _op: Op, _name: Option<&LockName>) -> Option<Error> {
+        None
     }
 
     /// Returns the store's ledger of markers and history records, if it supports one.

@@ -253,6 +253,10 @@ impl Store for Buggified {
         self.store.extra_time()
     }
 
+    fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
+        self.store.timeout_error(op, name)
+    }
+
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
         self.delayed(self.store.inspect(name)).await
     }

@@ -49,6 +49,9 @@ impl Engine {
     }
 
     pub(crate) fn no_response(&self, op: Op, name: Option<&LockName>, deadline: Duration) -> Error {
+        if let Some(error) = self.store.timeout_error(op, name) {
+            return error;
+        }
         let error = StoreError::new(StoreErrorKind::Unavailable, op, &self.store_name)
             .saying(format!("no response in {deadline:.1?}"))
             .unknown();

@@ -10,8 +10,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Ledger, LockName,
-    OnResult, Op, Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, StoreError,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Error, Ledger,
+    LockName, OnResult, Op, Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, StoreError,
     StoreErrorKind, SuspectedLoss, Token,
 };
 use tokio::sync::watch;
@@ -336,6 +336,10 @@ impl Store for Wire {
 
     fn extra_time(&self) -> Duration {
         self.inner.extra_time()
+    }
+
+    fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
+        self.inner.timeout_error(op, name)
     }
 
     fn ledger(&self) -> Option<&dyn Ledger> {

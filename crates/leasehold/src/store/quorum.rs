@@ -27,7 +27,7 @@ use leasehold_core::quorum::majority;
 use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::{
     BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, ConfigError, Cursor, Direct,
-    Doctor, Expiry, Fencing, Ledger, LockModeSupport, LockName, OnResult, Op, Owner, Queueing, Reach,
+    Doctor, Error, Expiry, Fencing, Ledger, LockModeSupport, LockName, OnResult, Op, Owner, Queueing, Reach,
     Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, SuspectedLoss, TokenSource, Unsupported,
     Wake,
 };
@@ -381,6 +381,10 @@ impl Store for Quorum {
     fn extra_time(&self) -> Duration {
         // Each node has its own timeout.
         Duration::ZERO
+    }
+
+    fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
+        self.silent_majority(op, name)
     }
 
     fn ledger(&self) -> Option<&dyn Ledger> {

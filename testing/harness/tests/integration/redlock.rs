@@ -105,6 +105,29 @@ async fn three_dead_nodes_are_reported_within_the_deadline() {
 }
 
 #[tokio::test]
+async fn three_paused_nodes_are_reported_while_the_client_is_connecting() {
+    let Some(nodes) = nodes(5) else { return };
+    let connected = client(&nodes).await;
+    token(&connected, "x").await;
+    for server in &nodes.servers[..3] {
+        server.signal(Signal::STOP).unwrap();
+    }
+    // Connecting may take 4 s, which is longer than the clients' timeout. The first client reconnects after a failure.
+    for client in [connected, client(&nodes).await] {
+        let lock = client.lock("x").ttl(TTL);
+        let errors = [
+            lock.try_acquire().await.unwrap_err(),
+            lock.try_acquire().await.unwrap_err(),
+            client.inspect("x").await.unwrap_err(),
+        ];
+        for error in errors {
+            assert_eq!(error.code(), Code::QUORUM, "{error}");
+            assert!(error.to_string().contains("2 of 5 nodes answered, 3 are needed"), "{error}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn recently_started_node_has_no_vote() {
     let Some(mut nodes) = nodes(3) else { return };
     let url = nodes.url("?longest_ttl=3s");

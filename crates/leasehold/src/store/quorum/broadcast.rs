@@ -106,6 +106,20 @@ impl Quorum {
         Ok(results)
     }
 
+    /// Builds the error for a request that the caller gave up on while nodes were still connecting. Returns `None`
+    /// unless enough nodes are known to be unresponsive to block a majority.
+    pub(super) fn silent_majority(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
+        // The abandoned request may still take effect.
+        let mut report = Report { unknown: true, ..Report::default() };
+        for node in &self.0.nodes {
+            match node.failure() {
+                Some(error) => report.failed(node, &error),
+                None => report.ok(node),
+            }
+        }
+        (report.ok < self.majority_size()).then(|| self.no_majority(op, name, &report))
+    }
+
     /// Builds the error for a request that did not reach a majority.
     pub(super) fn no_majority(&self, op: Op, name: Option<&LockName>, report: &Report) -> Error {
         let Report { result, ok, failures, helps, unknown, restart_delays: _ } = report;

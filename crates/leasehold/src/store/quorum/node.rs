@@ -31,6 +31,8 @@ struct State {
     excluded: Option<(BootTime, &'static str)>,
     /// Whether the last request found the node unreachable.
     down: bool,
+    /// The error of the last request if the node was down or denied access, or a timeout if a request is overdue.
+    failure: Option<Error>,
 }
 
 /// Bounds on how far the node's clock is ahead of the local boot clock, in microseconds. They differ by the
@@ -61,20 +63,30 @@ impl Node {
         call: impl Future<Output = Result<T>>,
     ) -> Result<T> {
         let mut call = pin!(call);
-        let mut response = self.clock.within(timeout, call.as_mut()).await;
-        if response.is_none() && !self.store.extra_time().is_zero() {
-            response = self.clock.within(self.store.extra_time(), call).await;
-        }
-        let response = response.unwrap_or_else(|| {
+        let timed_out = || {
             let error = StoreError::new(StoreErrorKind::Unavailable, op, &self.name)
                 .saying(format!("no response in {timeout:.1?}"))
                 .unknown();
-            Err(name.map_or(error.clone(), |name| error.about(name)).into())
-        });
-        self.state().down = matches!(&response, Err(Error::Store(error))
+            Error::from(name.map_or(error.clone(), |name| error.about(name)))
+        };
+        let mut response = self.clock.within(timeout, call.as_mut()).await;
+        if response.is_none() && !self.store.extra_time().is_zero() {
+            self.state().failure = Some(timed_out());
+            response = self.clock.within(self.store.extra_time(), call).await;
+        }
+        let response = response.unwrap_or_else(|| Err(timed_out()));
+        let mut state = self.state();
+        state.down = matches!(&response, Err(Error::Store(error))
             if error.kind == StoreErrorKind::Unavailable
                 && !matches!(error.detail, Some(ErrorDetail::RestartDelay { .. })));
+        let denied = matches!(&response, Err(Error::Store(error)) if error.kind == StoreErrorKind::Denied);
+        state.failure = response.as_ref().err().filter(|_| state.down || denied).cloned();
         response
+    }
+
+    /// Returns why the node is not serving requests, if that is known.
+    pub(super) fn failure(&self) -> Option<Error> {
+        self.state().failure.clone()
     }
 
     /// Returns whether the last request found the node unreachable.

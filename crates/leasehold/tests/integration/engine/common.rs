@@ -14,8 +14,8 @@ use leasehold::{
 use leasehold::{Marker, MarkerKind, MarkerOutcome, Record, RecordId};
 use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::{
-    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Direct, DirectReply, Doctor, Grant, Ledger, OnResult,
-    QueuePolicy, Release, ReleaseMode, Renew, Renewal, ServerTime, State, SuspectedLoss,
+    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Direct, DirectReply, Doctor, Error, Grant, Ledger,
+    OnResult, QueuePolicy, Release, ReleaseMode, Renew, Renewal, ServerTime, State, SuspectedLoss,
 };
 
 pub(crate) const TTL: Duration = Duration::from_millis(600);
@@ -315,6 +315,10 @@ impl Store for FaultyStore {
 
     fn extra_time(&self) -> Duration {
         self.inner.extra_time()
+    }
+
+    fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
+        self.inner.timeout_error(op, name)
     }
 
     fn ledger(&self) -> Option<&dyn Ledger> {

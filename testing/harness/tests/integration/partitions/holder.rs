@@ -91,8 +91,7 @@ pub(crate) fn acquire_once(
     let (host, store) = (host.clone(), store.to_owned());
     let request = std::thread::spawn(move || {
         on(&host, async || {
-            // The default timeout outlasts a node's connection attempt, so the error can name the silent nodes.
-            let client = Leasehold::connect(&store).await?;
+            let client = Leasehold::builder().timeout(TIMEOUT).connect(&store).await?;
             let lease = client.lock(name).ttl(TTL).acquire_within(TTL).await?;
             let token = lease.token();
             lease.release().await?;
