@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::{join, try_join_all};
 use leasehold_core::store_support::foreign_owner;
 use leasehold_core::{ClaimId, Entry, LockMode, LockName, Note, Snapshot, Verdict, Watch, admit};
 
@@ -23,21 +24,15 @@ const MAX_ENTRIES_READ: usize = 64;
 pub(crate) async fn read_snapshot(cx: &Context, name: &LockName) -> Result<Snapshot> {
     let session = cx.sessions.any().await?;
     let mut view = read_queue_synced(cx, &session, name).await?;
-    let mut read = read_entries(cx, &session, name, &view).await?;
+    let (mut read, mut now) = read_entries_and_time(cx, &session, name, &view).await?;
     for _ in 0..MAX_ATTEMPTS {
         if read.iter().all(Option::is_some) {
             break;
         }
         // A node was deleted or moved, and this view lacks its replacement or its deferred cooldown.
         view = read_queue(cx, &session, name).await?;
-        read = read_entries(cx, &session, name, &view).await?;
+        (read, now) = read_entries_and_time(cx, &session, name, &view).await?;
     }
-    // Reading the server time needs a write. If that fails, the snapshot has no ages.
-    let now = if view.entries.is_empty() && !view.has_cooldown_node() {
-        None
-    } else {
-        server_time(cx, &session).await.ok()
-    };
     let (mut holders, mut waiters) = (Vec::new(), Vec::new());
     for (position, entry) in view.entries.iter().enumerate() {
         let (data, stat) = match read.get(position) {
@@ -54,17 +49,24 @@ pub(crate) async fn read_snapshot(cx: &Context, name: &LockName) -> Result<Snaps
     Ok(Snapshot { name: name.clone(), holders, waiters, closed, cursor, server_time: None })
 }
 
-/// Reads the first `MAX_ENTRIES_READ` queue entries, with `None` for each one that is gone.
-async fn read_entries(
+/// Reads the first `MAX_ENTRIES_READ` queue entries, with `None` for each one that is gone, and the server time in the
+/// same round trip.
+async fn read_entries_and_time(
     cx: &Context,
     session: &Session,
     name: &LockName,
     view: &QueueView,
-) -> Result<Vec<Option<(Vec<u8>, Stat)>>> {
+) -> Result<(Vec<Option<(Vec<u8>, Stat)>>, Option<i64>)> {
+    if view.entries.is_empty() && !view.has_cooldown_node() {
+        return Ok((Vec::new(), None));
+    }
     let queue = cx.paths.queue(name);
     let paths: Vec<String> =
         view.entries.iter().take(MAX_ENTRIES_READ).map(|entry| format!("{queue}/{}", entry.node)).collect();
-    futures_util::future::try_join_all(paths.iter().map(|path| session.read(path))).await
+    let entries = try_join_all(paths.iter().map(|path| session.read(path)));
+    let (entries, now) = join(entries, server_time(cx, session)).await;
+    // Reading the server time needs a write. If that fails, the snapshot has no ages.
+    Ok((entries?, now.ok()))
 }
 
 /// Returns the position of a third-party node, given the id that a [snapshot](read_snapshot) reported
