@@ -284,6 +284,12 @@ impl Members {
     ///
     /// As [`query`](Self::query).
     pub fn revoke_all(&self, member: usize) -> io::Result<()> {
+        // A first renewal can move a key to a new lease between the listing and the revocation. A key moves only once.
+        self.revoke_listed(member)?;
+        self.revoke_listed(member)
+    }
+
+    fn revoke_listed(&self, member: usize) -> io::Result<()> {
         for id in self.lease_ids(member)? {
             match self.query(member, "/v3/lease/revoke", &format!(r#"{{"ID":"{id}"}}"#)) {
                 // Its owner revoked it first.
