@@ -141,6 +141,7 @@ impl<'a> Session<'a> {
         writeln!(self.log, "$ {command}")?;
         // Incremental state takes gigabytes and slows a first build; only the quick tier gains from it.
         let command = match self.context.tier {
+            _ if std::env::var_os("CARGO_INCREMENTAL").is_some() => command.clone(),
             Tier::Quick => command.clone(),
             Tier::Default | Tier::Full => command.clone().env("CARGO_INCREMENTAL", "0"),
         };
