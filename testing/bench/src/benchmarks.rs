@@ -6,13 +6,15 @@ mod instructions;
 mod java;
 mod python;
 mod redis;
+mod semaphore;
 mod stores;
 
 use leasehold::Clock;
 use leasehold_harness::BoxError;
 
-use crate::figures::Load::{Held, Many, NewRedis, One, Processes, Tasks};
+use crate::figures::Load::{Held, Many, MoreTasks, NewRedis, One, Processes, Tasks};
 use crate::figures::{Column, Figures};
+use crate::metrics::Metrics;
 use crate::report::{Outcome, Report, Table};
 pub use crate::runner::Budget;
 
@@ -20,8 +22,6 @@ pub use crate::runner::Budget;
 struct Part {
     name: &'static str,
     table: &'static Table,
-    /// Starts the labels of its rows, in a table that several parts share.
-    prefix: &'static str,
     measure: Measure,
 }
 
@@ -29,21 +29,23 @@ struct Part {
 type Measure = fn(Budget, &mut Figures) -> Result<(), BoxError>;
 
 const PARTS: &[Part] = &[
-    Part { name: "pairs", table: &PAIRS, prefix: "", measure: redis::pairs },
-    Part { name: "peers", table: &PEERS, prefix: "", measure: redis::peers },
-    Part { name: "delay", table: &DELAY, prefix: "", measure: redis::delay },
-    Part { name: "hand-on", table: &HANDOFF, prefix: "", measure: redis::handoff },
-    Part { name: "held", table: &HELD, prefix: "", measure: redis::held },
-    Part { name: "instructions", table: &INSTRUCTIONS, prefix: "", measure: instructions::measure },
-    Part { name: "python", table: &PYTHON, prefix: "", measure: python::measure },
-    Part { name: "java", table: &JAVA, prefix: "", measure: java::measure },
-    Part { name: "http", table: &HTTP, prefix: "", measure: http::measure },
-    Part { name: "dashboard", table: &DASHBOARD, prefix: "", measure: dashboard::measure },
-    Part { name: "sqlite", table: &STORES, prefix: "SQLite: ", measure: stores::sqlite },
-    Part { name: "etcd", table: &STORES, prefix: "etcd: ", measure: stores::etcd },
-    Part { name: "zookeeper", table: &STORES, prefix: "ZooKeeper: ", measure: stores::zookeeper },
-    Part { name: "postgres", table: &STORES, prefix: "PostgreSQL: ", measure: stores::postgres },
-    Part { name: "mariadb", table: &STORES, prefix: "MariaDB: ", measure: stores::mariadb },
+    Part { name: "pairs", table: &PAIRS, measure: redis::pairs },
+    Part { name: "peers", table: &PEERS, measure: redis::peers },
+    Part { name: "delay", table: &DELAY, measure: redis::delay },
+    Part { name: "hand-on", table: &HANDOFF, measure: redis::handoff },
+    Part { name: "semaphore", table: &SEMAPHORE, measure: semaphore::redis },
+    Part { name: "held", table: &HELD, measure: redis::held },
+    Part { name: "instructions", table: &INSTRUCTIONS, measure: instructions::measure },
+    Part { name: "python", table: &PYTHON, measure: python::measure },
+    Part { name: "java", table: &JAVA, measure: java::measure },
+    Part { name: "http", table: &HTTP, measure: http::measure },
+    Part { name: "dashboard", table: &DASHBOARD, measure: dashboard::measure },
+    Part { name: "sqlite", table: &store("SQLite"), measure: stores::sqlite },
+    Part { name: "etcd", table: &store("etcd"), measure: stores::etcd },
+    Part { name: "zookeeper", table: &store("ZooKeeper"), measure: stores::zookeeper },
+    Part { name: "postgres", table: &store("PostgreSQL"), measure: stores::postgres },
+    Part { name: "mariadb", table: &store("MariaDB"), measure: stores::mariadb },
+    Part { name: "semaphore-stores", table: &STORE_SEMAPHORES, measure: semaphore::other_stores },
 ];
 
 /// Enough tasks to saturate a connection.
@@ -119,17 +121,30 @@ const DASHBOARD: Table = Table {
         ("50 viewers", Many, |it| it.cores(it.server) * 100.0),
     ],
 };
-const STORES: Table = Table {
-    title: "Other stores",
+const SEMAPHORE: Table = Table {
+    title: "Redis: a semaphore with 5 permits, and 10 ms of work per task",
     columns: &[
+        ("1,000 tasks: s", Tasks, Metrics::seconds),
+        ("client CPU, µs", Tasks, |it| it.client),
+        ("10,000 tasks: s", MoreTasks, Metrics::seconds),
+    ],
+};
+const STORE_SEMAPHORES: Table = Table {
+    title: "Other stores: a semaphore with 5 permits, and 10 ms of work per task",
+    columns: &[("300 tasks: s", Tasks, Metrics::seconds)],
+};
+
+const fn store(title: &'static str) -> Table {
+    const COLUMNS: &[Column] = &[
         ("uncontended: locks/s", Many, |it| it.rate),
         TAIL,
         CLIENT,
         ("contended: handoffs/s", Processes, |it| it.changes),
         ("locks/s", Processes, |it| it.rate),
         UNFAIRNESS,
-    ],
-};
+    ];
+    Table { title, columns: COLUMNS }
+}
 
 /// Runs all parts, or those in `only`, and prints the results of each as it ends. A part that fails does not
 /// stop the others.
@@ -143,7 +158,7 @@ pub fn measure(budget: Budget, only: &[String]) -> Result<Report, BoxError> {
         return Err(format!("unknown part {unknown}; expected one of {}", names.join(", ")).into());
     }
     let (mut outcomes, clock) = (Vec::new(), Clock::system());
-    for &Part { name, table, prefix, measure } in PARTS {
+    for &Part { name, table, measure } in PARTS {
         if !only.is_empty() && !only.iter().any(|wanted| wanted == name) {
             continue;
         }
@@ -151,11 +166,16 @@ pub fn measure(budget: Budget, only: &[String]) -> Result<Report, BoxError> {
         if let Err(error) = measure(budget, &mut figures) {
             println!("error: {name}: {error}");
         }
-        let outcome = Outcome { part: name, table, rows: figures.rows(prefix, table.columns), figures };
-        println!("{}\n{name} took {} s\n", outcome.markdown(), clock.now().since(begun).as_secs());
+        let outcome = Outcome { part: name, table, rows: figures.rows(table.columns), figures };
+        println!(
+            "## {}\n\n{}\n{name} took {} s\n",
+            table.title,
+            outcome.markdown(),
+            clock.now().since(begun).as_secs()
+        );
         outcomes.push(outcome);
     }
-    Ok(Report { budget, outcomes })
+    Ok(Report { budget, outcomes, titles: PARTS.iter().map(|part| part.table.title).collect() })
 }
 
 #[cfg(test)]

@@ -14,6 +14,8 @@ pub(crate) enum Load {
     Processes,
     /// The tasks of one process contend for one lock.
     Tasks,
+    /// Like `Tasks`, with ten times as many.
+    MoreTasks,
     /// The tasks of two processes contend for one lock.
     TwoProcesses,
     /// One process holds many leases.
@@ -48,15 +50,15 @@ impl Figures {
         self.get(load, ours, metric) / self.get(load, theirs, metric)
     }
 
-    /// Renders one Markdown row per subject, each label starting with `prefix`.
-    pub(crate) fn rows(&self, prefix: &str, columns: &[Column]) -> String {
+    /// Renders one Markdown row per subject.
+    pub(crate) fn rows(&self, columns: &[Column]) -> String {
         let (mut rows, mut seen) = (String::new(), Vec::new());
         for (_, subject, _) in &self.0 {
             if !seen.contains(subject) {
                 seen.push(*subject);
                 let cell = |(_, load, metric): &Column| format_number(self.get(*load, *subject, *metric));
                 let cells: Vec<_> = columns.iter().map(cell).collect();
-                rows.push_str(&format!("| {prefix}{} | {} |\n", subject.name, cells.join(" | ")));
+                rows.push_str(&format!("| {} | {} |\n", subject.name, cells.join(" | ")));
             }
         }
         rows

@@ -1,5 +1,6 @@
 //! Runs the benchmarks and writes the report.
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
@@ -18,10 +19,10 @@ struct Arguments {
     /// Length of a round, in milliseconds
     #[arg(long, default_value_t = 1000)]
     millis: u64,
-    /// Measures only these parts, and writes no page
+    /// Measures only these parts
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Where to write the page
+    /// The page in which to replace the sections of the measured parts
     #[arg(long)]
     out: Option<PathBuf>,
     /// The run's commit, date and machine, for the page
@@ -48,8 +49,12 @@ fn main() -> Result<(), BoxError> {
     }
     let report = benchmarks::measure(Budget::new(rounds, millis), &only)?;
     println!("{}", report.summary());
-    if let Some(out) = out.filter(|_| only.is_empty()) {
-        std::fs::write(out, report.page(&about))?;
+    if let Some(out) = out {
+        let previous = match std::fs::read_to_string(&out) {
+            Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+            read => read?,
+        };
+        std::fs::write(out, report.page(&about, &previous))?;
     }
     if report.is_complete() { Ok(()) } else { Err("some figures are missing".into()) }
 }

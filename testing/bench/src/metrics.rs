@@ -49,6 +49,11 @@ impl Metrics {
         Self::of_each(rounds, |all| all.iter().sum::<f64>() / all.len() as f64)
     }
 
+    /// Returns the length of the round.
+    pub(crate) fn seconds(&self) -> f64 {
+        self.pairs / self.rate
+    }
+
     /// Converts CPU microseconds per operation to the number of busy cores.
     pub(crate) fn cores(&self, micros: f64) -> f64 {
         micros * self.rate / 1e6

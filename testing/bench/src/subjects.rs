@@ -11,6 +11,7 @@ mod plain;
 mod polling;
 mod raw;
 mod replay;
+mod semaphore;
 mod third_party;
 mod zookeeper;
 
@@ -21,6 +22,7 @@ use std::sync::Arc;
 use leasehold_core::{QueuePolicy, StoreUrl};
 use leasehold_harness::BoxError;
 use leasehold_harness::interop::clients::Language;
+use leasehold_harness::servers::standalone::Kind;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::protocol::{RoundRequest, RoundResult};
@@ -92,6 +94,20 @@ pub const POLLING: Subject = one_thread("a polled row", "polling");
 pub const SQL_REPLAY: Subject = one_thread("the same statements, unbatched", "repeating");
 /// Leasehold, holding many locks.
 pub const HOLDER: Subject = one_thread("**Leasehold**", "holder");
+/// Leasehold's semaphore.
+pub const SEMAPHORE: Subject = multi_thread("**Leasehold**", "semaphore");
+/// The same on each store but Redis. The in-memory store has no server.
+pub const STORE_SEMAPHORES: [(Option<Kind>, Subject); 7] = [
+    (None, Subject { name: "memory", ..SEMAPHORE }),
+    (Some(Kind::Sqlite), Subject { name: "SQLite", ..SEMAPHORE }),
+    (Some(Kind::Etcd), Subject { name: "etcd", ..SEMAPHORE }),
+    (Some(Kind::Zookeeper), Subject { name: "ZooKeeper", ..SEMAPHORE }),
+    (Some(Kind::Postgres), Subject { name: "PostgreSQL", ..SEMAPHORE }),
+    (Some(Kind::Mariadb), Subject { name: "MariaDB", ..SEMAPHORE }),
+    (Some(Kind::Mysql), Subject { name: "MySQL", ..SEMAPHORE }),
+];
+/// A semaphore within the process.
+pub const TOKIO_SEMAPHORE: Subject = multi_thread("tokio, in-process", "tokio-semaphore");
 /// Acquire and release requests to `leasehold serve`.
 pub const HTTP_LOCKS: Subject = one_thread("acquire and release", "http-locks");
 /// Health checks of the same server.
@@ -177,6 +193,11 @@ pub fn run_subject(what: &str, url: &str, one_thread: bool) -> Result<(), BoxErr
             let client = leasehold::blocking::Leasehold::connect(url)?;
             serve(|request| library::run_blocking_round(&client, &request))
         }
+        "semaphore" => {
+            let client = runtime.block_on(leasehold::Leasehold::connect(url))?;
+            serve(|request| runtime.block_on(semaphore::run_round(Some(&client), request.tasks)))
+        }
+        "tokio-semaphore" => serve(|request| runtime.block_on(semaphore::run_round(None, request.tasks))),
         "ours" => run(&runtime, runtime.block_on(library::Library::open(url, QueuePolicy::Any))?),
         "ours-fair" => run(&runtime, runtime.block_on(library::Library::open(url, QueuePolicy::Fifo))?),
         "ours-trying" => run(&runtime, runtime.block_on(library::Library::open(url, QueuePolicy::Now))?),

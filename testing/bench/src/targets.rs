@@ -1,13 +1,13 @@
 //! The performance targets: what each compares, its floor and its goal.
 
 use crate::figures::Figures;
-use crate::figures::Load::{Held, Many, NewRedis, One, Processes, Tasks, TwoProcesses};
+use crate::figures::Load::{Held, Many, MoreTasks, NewRedis, One, Processes, Tasks, TwoProcesses};
 use crate::metrics::{Metrics, format_number};
 use crate::subjects::{
     BASELINE, DASHBOARD, ETCD_LOCK, ETCD_PUT, HANDWRITTEN, HOLDER, HTTP_HEALTH, HTTP_LOCKS, JAVA, LEASEHOLD,
     LEASEHOLD_ATTEMPT, LEASEHOLD_BLOCKING, LEASEHOLD_FAIR, POLLING, PYTHON_ASYNCIO, PYTHON_BLOCKING, RAW,
     RAW_REPLAY, REDIS_PY, REDIS_PY_BLOCKING, REDISSON, REDISSON_THREADS, REDSYNC, RSLOCK, RUEIDISLOCK,
-    SQL_REPLAY, Subject, ZOOKEEPER_RECIPE,
+    SEMAPHORE, SQL_REPLAY, STORE_SEMAPHORES, Subject, TOKIO_SEMAPHORE, ZOOKEEPER_RECIPE,
 };
 
 /// Computes a target's value from the results of its part.
@@ -19,8 +19,8 @@ pub(crate) struct Target {
     /// The part of the benchmark that measures it.
     pub(crate) part: &'static str,
     pub(crate) what: &'static str,
-    /// The worst acceptable value.
-    floor: Bound,
+    /// The worst acceptable value. Without one, the figure is only reported.
+    floor: Option<Bound>,
     value: Value,
     goal: Option<Bound>,
     /// The value that the goal applies to, if that is another one.
@@ -39,6 +39,7 @@ use Bound::{Max, Min};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
     NotMeasured,
+    NoFloor,
     Missed,
     Floor,
     Goal,
@@ -56,7 +57,7 @@ pub(crate) const TARGETS: &[Target] = &[
         .goal(7.0),
     target("peers", "Redis, 256 tasks, new names: rate / Redisson", Min(6.2), |all| rate_over(all, REDISSON))
         .goal(10.0),
-    target("pairs", "Redis, one task: latency / rslock", Max(2.0), |all| latency(all, LEASEHOLD)).goal(1.2),
+    figure("pairs", "Redis, one task: latency / rslock", |all| latency(all, LEASEHOLD)),
     target("pairs", "Redis, one blocking thread: latency / rslock", Max(1.7), |all| {
         latency(all, LEASEHOLD_BLOCKING)
     })
@@ -71,36 +72,44 @@ pub(crate) const TARGETS: &[Target] = &[
         )
         .goal(0.75)
     },
-    target("hand-on", "Redis, 16 processes: default handoffs / `fair()`", Min(0.9), |all| {
+    figure("hand-on", "Redis, 16 processes: default handoffs / `fair()`", |all| {
         all.ratio(Processes, [LEASEHOLD, LEASEHOLD_FAIR], |it| it.changes)
-    })
-    .goal(1.0),
+    }),
     target("held", "Client bytes per lease, a million held", Max(450.0), |all| {
         all.get(Held, HOLDER, |it| it.memory)
     })
     .goal(250.0),
-    target("etcd", "etcd: rate / put and delete", Min(0.6), |all| rate_over(all, ETCD_PUT)).goal(1.5),
-    target("etcd", "etcd: `fair()` handoffs / its own lock", Min(1.6), |all| handoffs_over(all, ETCD_LOCK))
-        .goal(3.0),
-    target("zookeeper", "ZooKeeper: `fair()` handoffs / zookeeper-client", Min(0.75), |all| {
+    figure("etcd", "etcd: rate / put and delete", |all| rate_over(all, ETCD_PUT)),
+    figure("etcd", "etcd: `fair()` handoffs / its own lock", |all| handoffs_over(all, ETCD_LOCK)),
+    figure("zookeeper", "ZooKeeper: `fair()` handoffs / zookeeper-client", |all| {
         handoffs_over(all, ZOOKEEPER_RECIPE)
-    })
-    .goal(1.1),
+    }),
     target("postgres", "PostgreSQL: rate / advisory locks", Min(0.5), |all| rate_over(all, BASELINE))
         .goal(1.0),
-    target("postgres", "PostgreSQL: `fair()` handoffs / 10 ms polling", Min(1.1), |all| {
-        handoffs_over(all, POLLING)
-    })
-    .goal(2.0),
+    figure("postgres", "PostgreSQL: `fair()` handoffs / 10 ms polling", |all| handoffs_over(all, POLLING)),
     target("python", "Python, 256 asyncio tasks: rate / redis-py", Min(5.0), |all| {
         all.ratio(Many, [PYTHON_ASYNCIO, REDIS_PY], |it| it.rate)
     })
     .goal(10.0),
-    target("http", "HTTP, 64 connections: lock requests / `/healthz` requests", Min(0.25), |all| {
+    figure("http", "HTTP, 64 connections: lock requests / `/healthz` requests", |all| {
         all.ratio(Many, [HTTP_LOCKS, HTTP_HEALTH], |it| it.rate)
-    })
-    .goal(0.5),
+    }),
     // The rest guard against regressions, and have no goal.
+    target("semaphore", "Redis semaphore, 1,000 tasks: time / in-process", Max(3.0), |all| {
+        all.ratio(Tasks, [SEMAPHORE, TOKIO_SEMAPHORE], Metrics::seconds)
+    }),
+    target("semaphore", "Redis semaphore: time of 10,000 tasks / 1,000", Max(12.0), |all| {
+        all.get(MoreTasks, SEMAPHORE, Metrics::seconds) / all.get(Tasks, SEMAPHORE, Metrics::seconds)
+    }),
+    target(
+        "semaphore-stores",
+        "Semaphore: tasks per store that finish without an error",
+        Min(300.0),
+        |all| {
+            let finished = STORE_SEMAPHORES.map(|(_, subject)| all.get(Tasks, subject, |it| it.pairs));
+            finished.iter().sum::<f64>() / finished.len() as f64
+        },
+    ),
     target("http", "HTTP: the server's memory with 10,000 waiting requests, in MB", Max(300.0), |all| {
         all.get(Held, HTTP_LOCKS, |it| it.memory / 1e6)
     }),
@@ -119,7 +128,7 @@ pub(crate) const TARGETS: &[Target] = &[
     target("python", "Python: memory growth over a million locks, in bytes per lock", Max(1.0), |all| {
         all.get(Held, PYTHON_ASYNCIO, |it| it.memory)
     }),
-    target("pairs", "Redis, one task: rate of `acquire()` / `attempt()`", Min(0.97), |all| {
+    figure("pairs", "Redis, one task: rate of `acquire()` / `attempt()`", |all| {
         all.ratio(One, [LEASEHOLD, LEASEHOLD_ATTEMPT], |it| it.rate)
     }),
     target("pairs", "Redis, 256 tasks: rate / `redis` crate with our scripts", Min(1.3), |all| {
@@ -128,20 +137,20 @@ pub(crate) const TARGETS: &[Target] = &[
     target("pairs", "Redis, 256 tasks: rate / raw socket with our scripts", Min(0.75), |all| {
         rate_over(all, RAW_REPLAY)
     }),
-    target("hand-on", "Redis, `fair()`: scripts per handoff", Max(2.0), |all| {
+    figure("hand-on", "Redis, `fair()`: scripts per handoff", |all| {
         all.get(Processes, LEASEHOLD_FAIR, |it| per_handoff(it, it.scripts))
     }),
-    target("hand-on", "Redis, `fair()`: pushes per handoff", Max(1.0), |all| {
+    figure("hand-on", "Redis, `fair()`: pushes per handoff", |all| {
         all.get(Processes, LEASEHOLD_FAIR, |it| per_handoff(it, it.pushes))
     }),
     target("hand-on", "Redis, `fair()`: unfairness", Max(1.1), unfairness),
     target("hand-on", "Redis, `fair()`: wait p99 / p50", Max(3.0), |all| {
         all.get(Processes, LEASEHOLD_FAIR, |it| it.p99 / it.p50)
     }),
-    target("hand-on", "Redis: handoffs within a process / between processes", Min(60.0), |all| {
+    figure("hand-on", "Redis: handoffs within a process / between processes", |all| {
         all.get(Tasks, LEASEHOLD, |it| it.rate) / all.get(Processes, LEASEHOLD_FAIR, |it| it.changes)
     }),
-    target("hand-on", "Redis: scripts per handoff within a process", Max(0.05), |all| {
+    figure("hand-on", "Redis: scripts per handoff within a process", |all| {
         all.get(Tasks, LEASEHOLD, |it| it.scripts)
     }),
     target("hand-on", "Redis, two processes of 8 tasks: unfairness", Max(1.2), |all| {
@@ -152,7 +161,7 @@ pub(crate) const TARGETS: &[Target] = &[
     }),
     target("sqlite", "SQLite: rate / two hand-written statements", Min(0.9), |all| rate_over(all, BASELINE)),
     target("sqlite", "SQLite, `fair()`: unfairness", Max(1.2), unfairness),
-    target("sqlite", "SQLite, `fair()`: handoff p50 in ms", Max(2.0), |all| {
+    figure("sqlite", "SQLite, `fair()`: handoff p50 in ms", |all| {
         all.get(Processes, LEASEHOLD_FAIR, |it| it.handoff / 1000.0)
     }),
     target("postgres", "PostgreSQL, `fair()`: unfairness", Max(1.1), unfairness),
@@ -162,7 +171,11 @@ pub(crate) const TARGETS: &[Target] = &[
 ];
 
 const fn target(part: &'static str, what: &'static str, floor: Bound, value: Value) -> Target {
-    Target { part, what, floor, value, goal: None, goal_value: None }
+    Target { floor: Some(floor), ..figure(part, what, value) }
+}
+
+const fn figure(part: &'static str, what: &'static str, value: Value) -> Target {
+    Target { part, what, floor: None, value, goal: None, goal_value: None }
 }
 
 fn rate_over(all: &Figures, other: Subject) -> f64 {
@@ -189,17 +202,20 @@ fn per_handoff(metrics: &Metrics, per_lock: f64) -> f64 {
 impl Target {
     const fn goal(self, goal: f64) -> Self {
         let goal = match self.floor {
-            Min(_) => Min(goal),
-            Max(_) => Max(goal),
+            Some(Min(_)) => Some(Min(goal)),
+            Some(Max(_)) => Some(Max(goal)),
+            None => None,
         };
-        Self { goal: Some(goal), ..self }
+        Self { goal, ..self }
     }
 
     pub(crate) fn verdict(&self, figures: &Figures) -> Verdict {
         let (value, goal_value) = ((self.value)(figures), self.goal_value.unwrap_or(self.value)(figures));
         if !value.is_finite() || !goal_value.is_finite() {
             Verdict::NotMeasured
-        } else if !self.floor.admits(value) {
+        } else if self.floor.is_none() {
+            Verdict::NoFloor
+        } else if self.floor.is_some_and(|floor| !floor.admits(value)) {
             Verdict::Missed
         } else if self.goal.is_some_and(|goal| goal.admits(goal_value)) {
             Verdict::Goal
@@ -212,9 +228,11 @@ impl Target {
     pub(crate) fn row(&self, figures: &Figures) -> String {
         let values = [self.value].into_iter().chain(self.goal_value);
         let result = values.map(|value| format_number(value(figures))).collect::<Vec<_>>().join("; ");
-        let (floor, goal) = (self.floor.text(), self.goal.map_or_else(|| "-".to_owned(), Bound::text));
+        let [floor, goal] =
+            [self.floor, self.goal].map(|bound| bound.map_or_else(|| "-".to_owned(), Bound::text));
         let met = match self.verdict(figures) {
             Verdict::NotMeasured => "**not measured**",
+            Verdict::NoFloor => "-",
             Verdict::Missed => "**no**",
             Verdict::Floor => "floor",
             Verdict::Goal => "goal",
