@@ -7,7 +7,7 @@ use leasehold::{LeaseState, Lost, LostReason};
 use pyo3::prelude::*;
 
 use crate::call::Call;
-use crate::convert::{converted_by_pyo3, duration, optional_duration, to_exception};
+use crate::convert::{ToPython, duration, optional_duration, to_exception};
 use crate::process::Owned;
 
 #[pyclass(frozen, module = "leasehold._native")]
@@ -20,7 +20,16 @@ pub(crate) struct Lease {
     _holder: Waker,
 }
 
-converted_by_pyo3!(Lease);
+impl ToPython for Lease {
+    /// Fails if a lease has ended since its acquire: a blocking caller may have waited for the GIL for any time.
+    fn to_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        if let Err(lost) = self.check(py) {
+            self.leases.take(py).into_iter().flatten().for_each(|lease| drop(lease.unused()));
+            return Err(lost);
+        }
+        Ok(Py::new(py, self)?.into_any())
+    }
+}
 
 impl Lease {
     /// `names` are those that the caller gave, in the order of `leases`.

@@ -81,9 +81,13 @@ pub(crate) struct OnceRun {
 
 #[pymethods]
 impl OnceRun {
-    /// Returns a handle that does not release the lease.
+    /// Returns a handle that does not release the lease. Gives up the run if the lease has already ended.
     fn lease(&self, py: Python<'_>) -> PyResult<Lease> {
         let lease = self.attempt.read(py, Attempt::lease).map_err(|lost| to_exception(py, &lost.into()))?;
+        if let Err(lost) = lease.check() {
+            drop(self.attempt.take(py));
+            return Err(to_exception(py, &lost.into()));
+        }
         Ok(Lease::new(&[lease.name().to_string()], vec![lease], Waker::noop().clone()))
     }
 

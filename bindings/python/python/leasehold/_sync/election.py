@@ -31,7 +31,10 @@ class Election:
 
     def campaign(self) -> Term:
         """Waits until this process is elected, through any outage of the store."""
-        return Term(wait(self._native.campaign()))
+        while not (term := wait(self._native.campaign())).leading:
+            # It ended while this thread waited for the GIL. Dropping it resigns.
+            del term
+        return Term(term)
 
     def __iter__(self) -> Iterator[Term]:
         while True:

@@ -119,6 +119,7 @@ class Lock(_ContextManager[_L]):
         Raises:
             Busy: `wait` is 0 and the lock is not free.
             TimedOut: The lock was not free within `wait`.
+            LeaseLost: The lock was granted, and lost again while this thread waited for the GIL.
             StoreError: The store failed for the client's timeout.
         """
         return self._wrap(wait_for(self._native.acquire(wait)))

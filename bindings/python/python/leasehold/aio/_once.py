@@ -29,7 +29,7 @@ class Once:
         """Awaits `job`, unless it is done or running. If it raises, it is not marked as done.
 
         Raises:
-            LeaseLost: The job ran, but its lease was lost, so another caller may have run it too.
+            LeaseLost: The lease was lost. If the job had started by then, another caller may have run it too.
             StoreError: The store failed, before the job or while it was being marked.
         """
         _base.check_function(job, is_async=True)

@@ -3,6 +3,7 @@ package io.leasehold;
 import java.time.Duration;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
 
 /** An election and its options. It is immutable. {@code leasehold lead} on the same name joins the same election. */
 public final class Election {
@@ -45,12 +46,40 @@ public final class Election {
      * @throws InterruptedException if the thread is interrupted
      */
     public Term campaign() throws InterruptedException {
-        return new Term(start().await());
+        return campaign(Term::new);
     }
 
     /** {@return a future of <code>campaign()</code>} Cancelling it withdraws the candidate. */
     public CompletableFuture<Term> campaignAsync() {
-        return Call.async(this::start, Term::new, Term::close);
+        return campaignAsync(new CompletableFuture<>(), Term::new);
+    }
+
+    /** Campaigns again if a term has ended by the time it is read, as after a pause of the JVM. */
+    Term campaign(Function<Reply, Term> read) throws InterruptedException {
+        while (true) {
+            Term term = read.apply(start().await());
+            if (term.isLeading()) {
+                return term;
+            }
+            term.close();
+        }
+    }
+
+    /** The same without blocking. It completes and returns {@code elected}. */
+    CompletableFuture<Term> campaignAsync(CompletableFuture<Term> elected, Function<Reply, Term> read) {
+        CompletableFuture<Term> attempt = Call.async(this::start, read, Term::close);
+        elected.whenComplete((term, error) -> attempt.cancel(false));
+        attempt.whenComplete((term, error) -> {
+            if (error != null) {
+                elected.completeExceptionally(error);
+            } else if (!term.isLeading()) {
+                term.close();
+                campaignAsync(elected, read);
+            } else if (!elected.complete(term)) {
+                term.close();
+            }
+        });
+        return elected;
     }
 
     private Call start() {

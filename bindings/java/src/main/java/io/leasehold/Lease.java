@@ -21,7 +21,7 @@ public final class Lease implements AutoCloseable {
     private final Map<String, Long> tokens;
     private final long handle;
 
-    Lease(Reply reply) {
+    private Lease(Reply reply) {
         Map<String, Long> read = new LinkedHashMap<>();
         for (long left = reply.number(); left > 0; left--) {
             read.put(reply.text(), reply.number());
@@ -29,6 +29,21 @@ public final class Lease implements AutoCloseable {
         tokens = Collections.unmodifiableMap(read);
         handle = reply.number();
         HANDOFFS.incrementAndGet();
+    }
+
+    /**
+     * Reads a grant on the thread that will pass it to the application. A pause of the JVM or a change of threads may
+     * have come between, so this fails if the lease has already ended.
+     */
+    static Lease receive(Reply reply) {
+        Lease lease = new Lease(reply);
+        try {
+            lease.check();
+        } catch (LeaseLostException lost) {
+            lease.discard();
+            throw lost;
+        }
+        return lease;
     }
 
     /** {@return the lock's name, without a namespace; of several locks, the first} */

@@ -176,14 +176,14 @@ public final class LeaseLock {
         return new LeaseLock(client, holds, target, changed);
     }
 
-    private Call start(boolean isTry, Duration wait) {
+    Call start(boolean isTry, Duration wait) {
         Request request = new Request().number(target.names().size());
         target.names().forEach(request::text);
         options.write(request.text(target.kind()).number(target.permits()));
         return new Call(Native::acquire, client, request.flag(isTry).duration(wait));
     }
 
-    private static Lease read(Reply reply) {
-        return reply.flag() ? new Lease(reply) : null;
+    static Lease read(Reply reply) {
+        return reply.flag() ? Lease.receive(reply) : null;
     }
 }

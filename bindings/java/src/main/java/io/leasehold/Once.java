@@ -95,7 +95,7 @@ public final class Once {
      * @return what happened
      * @throws E what the job threw
      * @throws InterruptedException if the thread is interrupted before the job starts
-     * @throws LeaseLostException if the lease was lost during the job, which is then not marked as done
+     * @throws LeaseLostException if the lease was lost before or during the job, which is then not marked as done
      * @throws StoreException before the job, or after a job that succeeded if its marker could not be written within
      *     the lease's TTL; the job may then run again
      */
@@ -103,7 +103,7 @@ public final class Once {
         Objects.requireNonNull(job, "job");
         Reply reply = new Call(Native::beginOnce, client, request()).await();
         return switch (reply.text()) {
-            case "run" -> new OnceResult.Ran<>(runUnder(new Lease(reply), job));
+            case "run" -> new OnceResult.Ran<>(runUnder(Lease.receive(reply), job));
             case "done" -> new OnceResult.AlreadyDone<>(reply.text(), reply.duration());
             default -> new OnceResult.InProgress<>(Holder.readOptional(reply));
         };
