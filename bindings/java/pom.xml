@@ -196,6 +196,7 @@
               <sourceDirectories>
                 <directory>${project.basedir}</directory>
                 <directory>${project.basedir}/../../testing/bench/peers/java</directory>
+                <directory>${project.basedir}/../../testing/scenarios/drivers</directory>
               </sourceDirectories>
               <includeResources>false</includeResources>
               <includeTestResources>false</includeTestResources>

@@ -1,4 +1,4 @@
-"""A TCP relay on loopback between a server and its store, which a test can cut or stall."""
+"""A TCP relay on loopback between a client and its store, which a test can cut or stall."""
 
 import contextlib
 import socket
@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 
 class Relay(contextlib.AbstractContextManager):
-    """`url` reaches the store through the relay."""
+    """`url` reaches the store through the relay. It calls `before_request` before it forwards data to the store."""
 
     def __init__(self, store):
         target = urlsplit(store)
@@ -16,6 +16,7 @@ class Relay(contextlib.AbstractContextManager):
         self.url = store.replace(f":{target.port}", f":{self._listener.getsockname()[1]}", 1)
         self._sockets, self._is_cut, self._lock = set(), False, threading.Lock()
         self._stall_when, self._resumed = None, threading.Event()
+        self.before_request = lambda: None
         self._acceptor = threading.Thread(target=self._accept, daemon=True)
         self._acceptor.start()
 
@@ -57,7 +58,9 @@ class Relay(contextlib.AbstractContextManager):
         with contextlib.suppress(OSError):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(65536):
-                if is_reply and (when := self._stall_when) and when():
+                if not is_reply:
+                    self.before_request()
+                elif (when := self._stall_when) and when():
                     self._resumed.wait()
                 sink.sendall(data)
         shut_down(source, sink)

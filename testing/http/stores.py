@@ -7,6 +7,8 @@ import pytest
 
 # The harness gives some stores a request timeout that a loaded machine can exceed.
 URLS = re.sub(r"\btimeout=\w+", "timeout=5s", os.environ["LEASEHOLD_TEST_URLS"]).split()
+REDLOCK = os.environ["LEASEHOLD_TEST_REDLOCK"]
+URLS_WITH_REDLOCK = [*URLS, REDLOCK]
 
 
 def scheme(url):

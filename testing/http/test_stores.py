@@ -1,16 +1,13 @@
 """Several servers on one store, for every store."""
 
-import contextlib
 import signal
-import socket
-import subprocess
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from api import acquire, enqueue, expect, path, post, problem, refused, release, renew, status
-from stores import on_stores, scheme, url_of
+from stores import REDLOCK, on_stores, scheme, url_of
 from support import until
 
 
@@ -153,25 +150,6 @@ def test_zookeeper_rounds_a_ttl_up_and_refuses_one_above_its_sessions(serve, nam
         assert status(server, name)["state"] == "free"
 
 
-@pytest.fixture
-def redlock(tmp_path):
-    """The URL of three Redis servers."""
-    with contextlib.ExitStack() as stack:
-        addresses = []
-        for _ in range(3):
-            # The socket reserves the port without listening, and Redis can bind it too.
-            reserved = stack.enter_context(socket.socket())
-            reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            reserved.bind(("127.0.0.1", 0))
-            port = reserved.getsockname()[1]
-            command = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", ""]
-            node = stack.enter_context(subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True))
-            stack.callback(node.kill)
-            assert any("Ready to accept connections" in line for line in node.stdout)
-            addresses.append(f"127.0.0.1:{port}")
-        yield f"redlock+redis://{','.join(addresses)}?restart_delay=0s&node_timeout=10s"
-
-
 def test_the_redisson_layout_serves_locks_and_names_itself_in_refusals(serve, name):
     url = url_of("redis")
     server = serve(store=f"{url}{'&' if '?' in url else '?'}layout=redisson")
@@ -186,8 +164,8 @@ def test_the_redisson_layout_serves_locks_and_names_itself_in_refusals(serve, na
 
 
 @pytest.mark.full
-def test_redlock_continues_leases_and_says_what_it_refuses(serve, redlock):
-    first, second = serve(store=redlock), serve(store=redlock)
+def test_redlock_continues_leases_and_says_what_it_refuses(serve):
+    first, second = serve(store=REDLOCK), serve(store=REDLOCK)
     lease = acquire(first, "job", ttl="5m")
     for server in [second, first]:
         assert expect(renew(server, lease), 200)["token"] == lease["token"]

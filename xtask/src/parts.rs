@@ -7,6 +7,7 @@ mod lints;
 mod programs;
 mod python;
 pub(crate) mod runner;
+mod scenarios;
 
 use crate::context::{Session, Tier};
 use crate::{Result, mutants};
@@ -74,6 +75,7 @@ pub(crate) const PARTS: &[Part] = &[
     part("http", Tier::Default, http::service, "`leasehold serve`, and eslint and tsc for its dashboard")
         .concurrent(),
     part("java", Tier::Default, java::binding, "JUnit and Checkstyle for the Java binding").concurrent(),
+    part("scenarios", Tier::Default, scenarios::run, "The CLI, Rust, Python, Java and HTTP behave alike"),
     part("versions", Tier::Full, runner::versions, "The default tests on the other server versions")
         .per_store(),
     part("wheel", Tier::Full, python::wheel, "The Python tests after `pip install .` in a new environment"),

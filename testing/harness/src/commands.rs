@@ -18,6 +18,8 @@ mod once;
 mod once_worker;
 mod primitives;
 mod quorum_dead;
+mod readme_sample;
+mod scenario;
 mod soak;
 mod soak_worker;
 mod torture;
@@ -48,7 +50,10 @@ pub(crate) enum Command {
     Primitives(primitives::Arguments),
     Puppet(lock_process::Arguments),
     QuorumDead(quorum_dead::Arguments),
+    /// Runs the README's Rust sample for each line of input.
+    ReadmeSample,
     Resident(soak_worker::Arguments),
+    Scenario(scenario::Arguments),
     Soak(soak::Arguments),
     Teller(bank_worker::Arguments),
     Torture(torture::Arguments),
@@ -76,7 +81,9 @@ impl Command {
             Self::Primitives(arguments) => primitives::run(arguments).report(),
             Self::Puppet(arguments) => lock_process::run(arguments).report(),
             Self::QuorumDead(arguments) => quorum_dead::run(arguments).report(),
+            Self::ReadmeSample => readme_sample::run().report(),
             Self::Resident(arguments) => soak_worker::run(arguments).report(),
+            Self::Scenario(arguments) => scenario::run(arguments).report(),
             Self::Soak(arguments) => soak::run(arguments).report(),
             Self::Teller(arguments) => bank_worker::run(arguments).report(),
             Self::Torture(arguments) => torture::run(arguments).report(),

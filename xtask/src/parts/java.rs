@@ -1,5 +1,7 @@
 //! The part that checks the Java binding.
 
+use std::path::Path;
+
 use super::programs::{TIME_LIMIT, build_programs, text, with_stores};
 use crate::Result;
 use crate::command::{CommandLine, Exit};
@@ -10,31 +12,40 @@ use crate::tally::Tally;
 /// What the JVM prints about a misuse of JNI, and what Surefire prints about any output of the JVM itself.
 const JNI_WARNINGS: [&str; 3] = ["WARNING in native method", "WARNING: JNI", "Corrupted channel"];
 
-/// Installs the jar, with the workspace's own build of the library, in a repository under `target`. Then tests it.
-pub(super) fn binding(session: &mut Session<'_>) -> Result<()> {
-    if let Some(missing) = ["javac", "mvn", "go", "python3"].into_iter().find(|tool| !on_path(tool)) {
+const REPOSITORY: &str = "java/repository";
+
+fn maven(command: CommandLine, target: &Path) -> CommandLine {
+    command
+        .args(["--batch-mode", "--no-transfer-progress", "--file", "bindings/java"])
+        .args([format!("-Dmaven.repo.local={}", text(&target.join(REPOSITORY)))])
+        .args([format!("-Dcargo.target={}", text(target))])
+        .args([format!("-Dnative.directory={}", text(&target.join("debug")))])
+        .env("MAVEN_OPTS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
+}
+
+/// Runs Maven up to `phase` with the workspace's own build of the library, unless Java or one of `tools` is missing.
+/// Returns whether that succeeded.
+pub(super) fn build(session: &mut Session<'_>, phase: &str, tools: &[&str]) -> Result<bool> {
+    if let Some(missing) = ["javac", "mvn"].iter().chain(tools).find(|tool| !on_path(tool)) {
         session.skipped.push(format!("{missing} is not installed"));
+        return Ok(false);
+    }
+    let build = maven(CommandLine::new("mvn"), session.context.target()).args([phase]).timeout(TIME_LIMIT);
+    Ok(build_programs(session)? && session.run_checked(&build)?)
+}
+
+/// Installs the jar in a repository under `target`, and tests it.
+pub(super) fn binding(session: &mut Session<'_>) -> Result<()> {
+    if !build(session, "install", &["go", "python3"])? {
         return Ok(());
     }
     let (root, target) = (session.context.root(), session.context.target());
-    let repository = text(&target.join("java/repository"));
-    let maven = |command: CommandLine| {
-        command
-            .args(["--batch-mode", "--no-transfer-progress", "--file", "bindings/java"])
-            .args([format!("-Dmaven.repo.local={repository}"), format!("-Dcargo.target={}", text(target))])
-            .args([format!("-Dnative.directory={}", text(&target.join("debug")))])
-            .env("MAVEN_OPTS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
-    };
-    let install = maven(CommandLine::new("mvn")).args(["install"]).timeout(TIME_LIMIT);
-    if !(build_programs(session)? && session.run_checked(&install)?) {
-        return Ok(());
-    }
-    let test = maven(with_stores(session, "mvn"))
+    let test = maven(with_stores(session, "mvn"), target)
         .args(["-Pcheck", "checkstyle:check", "test"])
         .args(session.context.filter.iter().map(|filter| format!("-Dtest={filter}")).take(1))
         .env("LEASEHOLD_TEST_ROOT", text(root))
         .env("LEASEHOLD_TEST_EXECUTABLE", text(&target.join("debug/leasehold")))
-        .env("LEASEHOLD_TEST_MAVEN_REPOSITORY", &repository);
+        .env("LEASEHOLD_TEST_MAVEN_REPOSITORY", text(&target.join(REPOSITORY)));
     let outcome = session.capture(&test)?;
     let tally = tally(&outcome.output);
     session.tally += tally;

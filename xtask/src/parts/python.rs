@@ -1,6 +1,6 @@
 //! The parts that check the Python package.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::programs::{TIME_LIMIT, build_programs, text, with_stores};
 use crate::Result;
@@ -12,34 +12,55 @@ use crate::tally::Tally;
 const PACKAGE: &str = "bindings/python/python/leasehold";
 const REQUIREMENTS: &str = "bindings/python/requirements.txt";
 
-/// Lints the package, and tests it with the workspace's own build of the module and the executable.
+/// The package with the workspace's own build of the module, and a virtual environment with the test tools.
+#[derive(Debug)]
+pub(super) struct Staged {
+    environment: PathBuf,
+    site: PathBuf,
+}
+
+impl Staged {
+    /// Returns `None` if a step failed or Python is missing.
+    pub(super) fn new(session: &mut Session<'_>) -> Result<Option<Self>> {
+        let (root, target) = (session.context.root(), session.context.target());
+        let (environment, site) = (target.join("python/venv"), target.join("python/site"));
+        if !prepare(session, &environment, REQUIREMENTS)? {
+            return Ok(None);
+        }
+        if site.exists() {
+            std::fs::remove_dir_all(&site)?;
+        }
+        copy_tree(&root.join(PACKAGE), &site.join("leasehold"))?;
+        std::fs::copy(target.join("debug/libleasehold_python.so"), site.join("leasehold/_native.abi3.so"))?;
+        Ok(Some(Self { environment, site }))
+    }
+
+    pub(super) fn python(&self, args: &str) -> CommandLine {
+        python(&self.environment, args)
+            .env("MYPY_CACHE_DIR", text(&self.site.with_file_name("mypy")))
+            .env("PYTHONPATH", text(&self.site))
+    }
+
+    pub(super) fn pytest(&self, session: &Session<'_>) -> CommandLine {
+        pytest(session, &self.environment)
+            .env("PYTHONPATH", text(&self.site))
+            .env("LEASEHOLD_TEST_EXECUTABLE", text(&session.context.target().join("debug/leasehold")))
+    }
+}
+
+/// Lints and tests the package. The slow tests are left to [`wheel`].
 pub(super) fn package(session: &mut Session<'_>) -> Result<()> {
-    let (root, target) = (session.context.root(), session.context.target());
-    let (environment, site) = (target.join("python/venv"), target.join("python/site"));
-    if !prepare(session, &environment, REQUIREMENTS)? {
-        return Ok(());
-    }
-    if site.exists() {
-        std::fs::remove_dir_all(&site)?;
-    }
-    copy_tree(&root.join(PACKAGE), &site.join("leasehold"))?;
-    std::fs::copy(target.join("debug/libleasehold_python.so"), site.join("leasehold/_native.abi3.so"))?;
-    let python = |args: &str| {
-        let command = python(&environment, args).env("MYPY_CACHE_DIR", text(&target.join("python/mypy")));
-        command.env("PYTHONPATH", text(&site))
-    };
+    let Some(staged) = Staged::new(session)? else { return Ok(()) };
     for lint in [
         "-m ruff check --no-cache",
         "-m ruff format --no-cache --diff",
         "-m mypy",
         "-m mypy.stubtest leasehold._native",
     ] {
-        session.run_checked(&python(lint))?;
+        session.run_checked(&staged.python(lint))?;
     }
-    let pytest =
-        pytest(session, &environment).args(["-p", "leasehold._pytest_plugin", "-m", "not installed"]);
-    let executable = text(&target.join("debug/leasehold"));
-    run_tests(session, &pytest.env("PYTHONPATH", text(&site)).env("LEASEHOLD_TEST_EXECUTABLE", executable))
+    let pytest = staged.pytest(session).args(["-p", "leasehold._pytest_plugin"]);
+    run_tests(session, &pytest.args(["-m", "not installed and not full"]))
 }
 
 /// Installs the package as a user does, in a new environment outside the checkout, and tests that.

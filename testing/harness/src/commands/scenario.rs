@@ -1,0 +1,120 @@
+//! The Rust driver of the scenario table. `testing/scenarios/front_ends.py` has the protocol.
+
+use std::time::Duration;
+
+use leasehold::bindings::leases::reason_name;
+use leasehold::{Error, Held, Lease, Leasehold, Lock, OnceOutcome, Outcome, Result};
+
+/// Makes one call with the library, and prints its outcome.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    kind: Kind,
+    name: String,
+    /// Each is OPTION=VALUE, with times in milliseconds.
+    options: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+#[value(rename_all = "snake_case")]
+enum Kind {
+    Lock,
+    Try,
+    Job,
+    Once,
+    FailOpen,
+}
+
+impl Arguments {
+    fn option(&self, name: &str) -> Option<&str> {
+        self.options.iter().find_map(|option| option.strip_prefix(name)?.strip_prefix('='))
+    }
+
+    fn duration(&self, name: &str) -> Option<Duration> {
+        self.option(name)?.parse().ok().map(Duration::from_millis)
+    }
+
+    async fn connect(&self) -> Result<Leasehold> {
+        let Some(url) = self.option("url") else { return Leasehold::from_env().await };
+        let timeout = self.duration("timeout").into_iter();
+        timeout.fold(Leasehold::builder(), |builder, timeout| builder.timeout(timeout)).connect(url).await
+    }
+
+    fn lock(&self, client: &Leasehold) -> Lock {
+        let lock = match self.option("slots").and_then(|slots| slots.parse().ok()) {
+            Some(slots) => client.semaphore(&self.name, slots),
+            None if self.option("shared").is_some() => client.rwlock(&self.name).read(),
+            None => client.lock(&self.name),
+        };
+        let lock = self.duration("ttl").into_iter().fold(lock, Lock::ttl);
+        let lock = self.duration("at_least").into_iter().fold(lock, Lock::at_least);
+        self.option("note").into_iter().fold(lock, Lock::note)
+    }
+}
+
+#[tokio::main(flavor = "current_thread")]
+pub(super) async fn run(arguments: Arguments) -> Result<()> {
+    let client = arguments.connect().await?;
+    prompt("ready");
+    match &Box::pin(call(&client, &arguments)).await {
+        Ok(outcome) => println!("{outcome}"),
+        Err(error @ Error::Busy(busy)) if busy.closed.is_some() => println!("{} cooldown", error.code()),
+        Err(error @ Error::Lost(lost)) => println!("{} {}", error.code(), reason_name(lost.reason)),
+        Err(error) => {
+            eprintln!("{error}");
+            println!("{}", error.code());
+        }
+    }
+    Ok(())
+}
+
+/// Prints an event, and returns the next line of input.
+fn prompt(event: &str) -> String {
+    println!("{event}");
+    std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default()
+}
+
+async fn call(client: &Leasehold, arguments: &Arguments) -> Result<&'static str> {
+    let lock = arguments.lock(client);
+    let lease = match arguments.kind {
+        Kind::Lock => match arguments.duration("wait") {
+            None => lock.acquire().await?,
+            Some(Duration::ZERO) => lock.attempt().await?,
+            Some(wait) => lock.acquire_within(wait).await?,
+        },
+        Kind::Try => match lock.try_acquire().await? {
+            Some(lease) => lease,
+            None => return Ok("busy"),
+        },
+        Kind::FailOpen => {
+            let Held::Lease(lease) = lock.fail_open().acquire().await? else {
+                prompt("unprotected");
+                return Ok("released");
+            };
+            lease
+        }
+        Kind::Job => {
+            return Ok(match lock.try_run(async |_| prompt("held")).await? {
+                Outcome::Ran(_) => "released",
+                Outcome::Skipped(_) => "skipped",
+            });
+        }
+        Kind::Once => return once(client, arguments).await,
+    };
+    hold(lease).await
+}
+
+async fn hold(lease: Lease) -> Result<&'static str> {
+    if prompt("held") == "await_loss" {
+        return Err(lease.lost().await.into());
+    }
+    lease.release().await.map(|()| "released")
+}
+
+async fn once(client: &Leasehold, arguments: &Arguments) -> Result<&'static str> {
+    let once = client.once_per(arguments.option("period").unwrap_or_default(), &arguments.name);
+    Ok(match once.run(async |_| if prompt("held") == "fail" { Err(()) } else { Ok(()) }).await? {
+        OnceOutcome::Ran(_) => "released",
+        OnceOutcome::AlreadyDone { .. } => "done",
+        OnceOutcome::InProgress(_) => "skipped",
+    })
+}

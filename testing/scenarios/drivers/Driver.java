@@ -1,0 +1,109 @@
+import io.leasehold.BusyException;
+import io.leasehold.Lease;
+import io.leasehold.LeaseLock;
+import io.leasehold.LeaseLostException;
+import io.leasehold.Leasehold;
+import io.leasehold.LeaseholdException;
+import io.leasehold.OnceResult;
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+
+/** Makes one call with the Java binding. {@code front_ends.py} describes the protocol. */
+final class Driver {
+    private static final BufferedReader INPUT = new BufferedReader(new InputStreamReader(System.in));
+    private static final Map<String, String> OPTIONS = new HashMap<>();
+
+    private Driver() {
+    }
+
+    public static void main(String[] arguments) throws IOException, InterruptedException {
+        for (int index = 2; index < arguments.length; index++) {
+            String[] option = arguments[index].split("=", 2);
+            OPTIONS.put(option[0], option[1]);
+        }
+        Leasehold.Builder builder = Leasehold.builder();
+        option("url").ifPresent(builder::url);
+        duration("timeout").ifPresent(builder::timeout);
+        Leasehold client = builder.connect();
+        System.out.println("ready");
+        INPUT.readLine();
+        String kind = arguments[0];
+        String name = arguments[1];
+        try {
+            System.out.println(kind.equals("once") ? once(client, name) : hold(kind, lock(client, name)));
+        } catch (BusyException error) {
+            System.out.println(error.cooldown().isPresent() ? error.code() + " cooldown" : error.code());
+        } catch (LeaseLostException error) {
+            System.out.println(error.code() + " " + error.reason().name().toLowerCase(Locale.ROOT));
+        } catch (LeaseholdException error) {
+            System.err.println(error.getMessage());
+            System.out.println(error.code());
+        }
+    }
+
+    private static Optional<String> option(String name) {
+        return Optional.ofNullable(OPTIONS.get(name));
+    }
+
+    private static Optional<Duration> duration(String name) {
+        return option(name).map(millis -> Duration.ofMillis(Long.parseLong(millis)));
+    }
+
+    private static LeaseLock lock(Leasehold client, String name) {
+        LeaseLock lock = OPTIONS.containsKey("shared") ? client.readLock(name) : client.lock(name);
+        lock = option("slots").map(slots -> client.semaphore(name, Integer.parseInt(slots))).orElse(lock);
+        lock = duration("ttl").map(lock::ttl).orElse(lock);
+        lock = duration("at_least").map(lock::atLeast).orElse(lock);
+        return option("note").map(lock::note).orElse(lock);
+    }
+
+    private static String userCode() throws IOException {
+        System.out.println("held");
+        return INPUT.readLine();
+    }
+
+    private static String hold(String kind, LeaseLock lock) throws IOException, InterruptedException {
+        Optional<Duration> wait = duration("wait");
+        Optional<Lease> lease = switch (kind) {
+            case "try" -> lock.tryAcquire();
+            case "job" -> lock.tryAcquire();
+            default -> Optional.of(wait.isPresent() ? lock.acquire(wait.get()) : lock.acquire());
+        };
+        if (lease.isEmpty()) {
+            return kind.equals("job") ? "skipped" : "busy";
+        }
+        if (userCode().equals("await_loss")) {
+            CompletableFuture<LeaseLostException> lost = new CompletableFuture<>();
+            lease.get().onLost(lost::complete);
+            throw lost.join();
+        }
+        lease.get().release();
+        return "released";
+    }
+
+    private static String once(Leasehold client, String name) throws IOException, InterruptedException {
+        OnceResult<String> result;
+        try {
+            result = client.oncePer(OPTIONS.get("period"), name).run(lease -> {
+                if (userCode().equals("fail")) {
+                    throw new CancellationException();
+                }
+                return "released";
+            });
+        } catch (CancellationException failed) {
+            return "released";
+        }
+        if (result instanceof OnceResult.Ran<String> ran) {
+            return ran.value();
+        }
+        return result instanceof OnceResult.AlreadyDone ? "done" : "skipped";
+    }
+}

@@ -1,0 +1,67 @@
+"""Makes one call with the Python package. `front_ends.py` describes the protocol."""
+
+import sys
+
+import leasehold
+
+KIND, NAME = sys.argv[1:3]
+OPTIONS = dict(option.split("=", 1) for option in sys.argv[3:])
+
+
+class JobFailed(Exception):
+    pass
+
+
+def duration(option: str) -> str | None:
+    return f"{OPTIONS[option]}ms" if option in OPTIONS else None
+
+
+def user_code(state: str = "held") -> str:
+    print(state)
+    if (ending := input()) == "fail":
+        raise JobFailed
+    return ending
+
+
+def call(client: leasehold.Client) -> str:
+    if KIND == "once":
+        outcome = client.once_per(OPTIONS["period"], NAME).run(user_code)
+        return {leasehold.AlreadyDone: "done", leasehold.InProgress: "skipped"}.get(type(outcome), "released")
+    options = leasehold.LockOptions(ttl=duration("ttl"), at_least=duration("at_least"), note=OPTIONS.get("note"))
+    if KIND == "job":
+        return "released" if client.only_one(NAME, **options)(user_code)() else "skipped"
+    if "slots" in OPTIONS:
+        lock = client.semaphore(NAME, int(OPTIONS["slots"]), **options)
+    else:
+        lock = client.rwlock(NAME).read(**options) if "shared" in OPTIONS else client.lock(NAME, **options)
+    if KIND == "fail_open":
+        with lock.fail_open() as lease:
+            user_code("held" if lease else "unprotected")
+        return "released"
+    lease = lock.try_acquire() if KIND == "try" else lock.acquire(duration("wait"))
+    if lease is None:
+        return "busy"
+    if user_code() == "await_loss":
+        lease.lost.wait()
+    lease.release()
+    return "released"
+
+
+def main() -> None:
+    client = leasehold.connect(OPTIONS.get("url"), timeout=duration("timeout"))
+    print("ready")
+    input()
+    try:
+        print(call(client))
+    except JobFailed:
+        print("released")
+    except leasehold.Busy as error:
+        print(f"{error.code} cooldown" if error.busy.cooldown else error.code)
+    except leasehold.LeaseLost as error:
+        print(error.code, error.reason)
+    except leasehold.LeaseholdError as error:
+        print(error, file=sys.stderr)
+        print(error.code)
+
+
+main()

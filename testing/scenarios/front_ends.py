@@ -1,0 +1,200 @@
+"""Makes one call through a front end, and describes its result in words that all front ends share.
+
+Each library has a driver, which takes `KIND NAME OPTION=VALUE...` and reads its configuration as the CLI does:
+
+1. It prints `ready`, reads a line, and makes the call.
+2. If user code gets to run, it prints `held` or `unprotected`, and reads an `Ending`.
+3. It prints `released`, `busy`, `skipped`, `done`, or an error's code followed by `cooldown` or the reason for a loss.
+"""
+
+import json
+import uuid
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Literal, Protocol, TypedDict
+
+import api
+from programs import EXECUTABLE, Program
+from support import Server, until
+
+CLI, HTTP, JAVA = ("cli",), ("http",), ("java",)
+LIBRARIES = ("rust", "python", "java")
+FRONT_ENDS = CLI + LIBRARIES + HTTP
+
+Kind = Literal["lock", "try", "job", "once", "fail_open"]
+"""`lock` waits, by default forever. `try` is a plain try. `job` and `once` are skipped while the lock is held."""
+
+Ending = Literal["succeed", "fail", "await_loss"]
+Launch = Callable[[Sequence[str]], Program]
+
+
+class Options(TypedDict, total=False):
+    """Times are in milliseconds. With `url`, a library gets its store and timeout as arguments."""
+
+    wait: int
+    ttl: int
+    at_least: int
+    slots: int
+    shared: bool
+    note: str
+    period: str
+    url: str
+    timeout: int
+
+
+@dataclass(frozen=True)
+class Request:
+    kind: Kind
+    name: str
+    options: Options
+
+    def fields(self) -> dict[str, object]:
+        """Returns the options as the CLI and HTTP write them."""
+        names, times = {"period": "once", "url": "store"}, ("wait", "ttl", "at_least", "timeout")
+        return {names.get(key, key): f"{value}ms" if key in times else value for key, value in self.options.items()}
+
+
+class Call(Protocol):
+    def start(self) -> None:
+        """Makes the call, without waiting for its result."""
+
+    def outcome(self) -> str:
+        """Waits until user code runs or the call ends."""
+
+    def end(self, ending: Ending = "succeed") -> str:
+        """Ends the user code, and returns the result of the release."""
+
+    def messages(self) -> str:
+        """Returns what the front end has written to standard error."""
+
+
+_WORDS = {
+    "LH0011": "busy",
+    "LH0011 cooldown": "cooldown",
+    "LH0012": "timed out",
+    "LH0101": "unreachable",
+    "LH0111": "unsupported",
+    "LH0132": "conflict",
+    **dict.fromkeys(["LH0003", "LH0004", "LH0005", "LH0080", "LH0400"], "invalid"),
+}
+
+
+def describe(event: str) -> str:
+    return _WORDS.get(event, event.replace("LH0031", "lost"))
+
+
+def describe_error(code: str, message: str) -> str:
+    """The CLI and HTTP give these details only in their messages."""
+    if code == "LH0031" and "broken by" in message:
+        return "lost broken"
+    return "cooldown" if code == "LH0011" and "cooldown" in message else describe(code)
+
+
+class LibraryCall:
+    def __init__(self, request: Request, launch: Launch, driver: Sequence[str]) -> None:
+        options = [f"{key}={value}" for key, value in request.options.items()]
+        self._program = launch([*driver, request.kind, request.name, *options])
+        self._program.expect("ready")
+
+    def start(self) -> None:
+        self._program.send("start")
+
+    def outcome(self) -> str:
+        return describe(self._program.receive())
+
+    def end(self, ending: Ending = "succeed") -> str:
+        self._program.send(ending)
+        return self.outcome()
+
+    def messages(self) -> str:
+        return self._program.stderr()
+
+
+class CliCall:
+    """`leasehold try` for a plain try, and otherwise `leasehold run`."""
+
+    _USER_CODE = """
+        if [ "$LEASE_TOKEN" ]; then echo held; else echo unprotected; fi >> "$EVENTS"
+        read ending
+        [ "$ending" = await_loss ] && read never
+        [ "$ending" = succeed ]
+    """
+    _SCRIPT = 'lease=$("$0" try --print=sh "$@") && eval "$lease" && echo held && read ending && "$0" release'
+
+    def __init__(self, request: Request, launch: Launch, directory: Path) -> None:
+        self._request, self._launch, self._report = request, launch, directory / f"{uuid.uuid4()}.json"
+
+    def start(self) -> None:
+        kind, fields = self._request.kind, self._request.fields()
+        if kind == "lock" and fields.setdefault("wait", "forever") == "0ms":
+            del fields["wait"]
+            fields["busy"] = "fail"
+        if kind == "fail_open":
+            fields["store_down"] = "run"
+        flags = [f"--{key.replace('_', '-')}" + ("" if value is True else f"={value}") for key, value in fields.items()]
+        if kind == "try":
+            command = ["sh", "-c", self._SCRIPT, EXECUTABLE]
+        else:
+            command = [EXECUTABLE, "run", f"--report={self._report}", "-c", self._USER_CODE]
+        self._program = self._launch([*command, "--json", *flags, self._request.name])
+
+    def outcome(self) -> str:
+        event = self._program.receive()
+        return self._result() if event == "exited" else event
+
+    def end(self, ending: Ending = "succeed") -> str:
+        self._program.send(ending)
+        return self.outcome()
+
+    def messages(self) -> str:
+        return self._program.stderr()
+
+    def _result(self) -> str:
+        lines = self.messages().splitlines() + (self._report.read_text().splitlines() if self._report.exists() else [])
+        for record in reversed([json.loads(line) for line in lines if line.startswith("{")]):
+            if record.get("outcome") == "skipped":
+                return "skipped" if record["reason"] == "busy" else str(record["reason"])
+            if record.get("outcome") == "at_most":
+                return "stopped"
+            if error := record.get("error"):
+                return "paused" if "paused" in error["message"] else describe_error(error["code"], error["message"])
+        code = self._program.process.returncode
+        return {0: "released", 1: "released", 75: "busy"}.get(code, f"exit code {code}")
+
+
+class HttpCall:
+    def __init__(self, request: Request, serve: Callable[..., Server]) -> None:
+        self._request, self._fields = request, request.fields()
+        flags = [f"--{key}={self._fields.pop(key)}" for key in ("store", "timeout") if key in self._fields]
+        self._server = serve(*flags)
+
+    def start(self) -> None:
+        defaults = {"wait": "24h"} if self._request.kind == "lock" else {}
+        self._call = self._server.send("POST", api.path(self._request.name), defaults | self._fields)
+
+    def outcome(self) -> str:
+        response = self._call.response()
+        self._grant = response.json
+        return "held" if response.status == 201 else self._problem(response.json)
+
+    def end(self, ending: Ending = "succeed") -> str:
+        if ending == "await_loss":
+            response = until(lambda: (renewal := api.renew(self._server, self._grant)).status != 200 and renewal)
+        else:
+            body = {"succeeded": ending == "succeed"} if self._is_job() else None
+            response = api.release(self._server, self._grant, body)
+        return "released" if response.status == 204 else self._problem(response.json)
+
+    def messages(self) -> str:
+        return str(self._server.stderr())
+
+    def _is_job(self) -> bool:
+        return self._request.kind in ("job", "once")
+
+    def _problem(self, problem: dict[str, Any]) -> str:
+        if problem["reason"] in ("done", "paused"):
+            return str(problem["reason"])
+        if problem["reason"] and self._is_job():
+            return "skipped"
+        return describe_error(problem["code"], problem["reason"] or problem["detail"])

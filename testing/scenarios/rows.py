@@ -1,0 +1,40 @@
+"""The form of the table's rows."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from scene import Scene
+
+Scenario = Callable[[Scene], object]
+
+
+@dataclass(frozen=True)
+class Differs:
+    """Front ends that give another outcome than the rest."""
+
+    front_ends: tuple[str, ...]
+    outcome: object
+    reason: str
+
+
+@dataclass(frozen=True)
+class Row:
+    scenario: Scenario
+    outcome: object
+    differences: tuple[Differs, ...]
+
+    def expected(self, front_end: str) -> object:
+        return next((each.outcome for each in self.differences if front_end in each.front_ends), self.outcome)
+
+
+class Table:
+    def __init__(self) -> None:
+        self.rows: dict[str, Row] = {}
+
+    def row(self, outcome: object, *differences: Differs) -> Callable[[Scenario], None]:
+        """Returns a decorator that adds a scenario under its function's name."""
+
+        def add(scenario: Scenario) -> None:
+            self.rows[scenario.__name__] = Row(scenario, outcome, differences)
+
+        return add

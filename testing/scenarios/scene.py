@@ -1,0 +1,120 @@
+"""The surroundings of one scenario in one front end."""
+
+import contextlib
+import functools
+import json
+import signal
+import uuid
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import redis
+from front_ends import Call, CliCall, Ending, HttpCall, Kind, LibraryCall, Options, Request
+from programs import EXECUTABLE, Program
+from relay import Relay
+from stores import url_of
+from support import TIMEOUT, Processes, until
+from typing_extensions import Unpack
+
+import leasehold
+
+STORE: str = url_of("redis").partition("?")[0]
+
+
+class Scene:
+    """The front end reaches the store through `relay`. `other` and `redis` are clients that reach it directly."""
+
+    def __init__(
+        self, front_end: str, drivers: Mapping[str, Sequence[str]], directory: Path, cleanup: contextlib.ExitStack
+    ) -> None:
+        self._front_end, self._drivers, self._cleanup = front_end, drivers, cleanup
+        self._started: list[Call] = []
+        self.directory = directory
+        self.name = f"scenario-{uuid.uuid4().hex[:12]}"
+        self.other = cleanup.enter_context(leasehold.connect(STORE, timeout=TIMEOUT))
+        self.redis = cleanup.enter_context(redis.Redis.from_url(STORE, socket_timeout=TIMEOUT))
+        self.relay = cleanup.enter_context(Relay(STORE))
+        self._processes = cleanup.enter_context(Processes(directory))
+        self._serve = functools.cache(functools.partial(self._processes.serve, store=""))
+        self.environment: dict[str, str] = self._processes.environment
+        self.environment["LEASEHOLD_CONFIG"] = str(directory / "config.toml")
+        self.configure()
+
+    def configure(self, rule: str = "", *, top: str = "", store: str | None = None) -> None:
+        """Writes the configuration: `rule` goes into this lock's `[[lock]]` table, and `top` before it."""
+        text = f'store = "{store or self.relay.url}"\n{top}\n[[lock]]\nmatch = "{self.name}"\n{rule}\n'
+        Path(self.environment["LEASEHOLD_CONFIG"]).write_text(text)
+
+    def prepare(self, kind: Kind, **options: Unpack[Options]) -> Call:
+        """Returns a call that is ready to start."""
+        request = Request(kind, self.name, options)
+        if self._front_end == "cli":
+            return CliCall(request, self._launch, self.directory)
+        if self._front_end == "http":
+            return HttpCall(request, self._serve)
+        return LibraryCall(request, self._launch, self._drivers[self._front_end])
+
+    def start(self, kind: Kind, **options: Unpack[Options]) -> Call:
+        call = self.prepare(kind, **options)
+        call.start()
+        self._started.append(call)
+        return call
+
+    def enqueue(self, **options: Unpack[Options]) -> Call:
+        """Returns a call that waits in the store's queue."""
+        call = self.start("lock", **options)
+        until(lambda: self.state().waiters)
+        return call
+
+    def enter(self, kind: Kind, **options: Unpack[Options]) -> Call:
+        """Returns a call whose user code is running under the lock."""
+        call = self.start(kind, **options)
+        outcome = call.outcome()
+        assert outcome == "held", f"{outcome}\n{call.messages()}"
+        return call
+
+    def run(self, kind: Kind, ending: Ending = "succeed", **options: Unpack[Options]) -> str:
+        """Makes a whole call, and returns its outcome."""
+        call = self.start(kind, **options)
+        if (outcome := call.outcome()) == "held":
+            result = call.end(ending)
+            assert result == "released", f"{result}\n{call.messages()}"
+        return outcome
+
+    def hold(self, lock: leasehold.Lock[leasehold.Lease] | None = None) -> leasehold.Lease:
+        """Takes the lock with the other client."""
+        lease = (lock or self.other.lock(self.name)).acquire(TIMEOUT)
+        self._cleanup.callback(lease.release)
+        return lease
+
+    def leave_dead_waiter(self) -> None:
+        """Leaves the lock free, with a fair waiter in its queue that will never take it."""
+        lease = self.hold()
+        waiter = self._launch([EXECUTABLE, "run", "--fair", "--wait=forever", self.name, "--", "true"])
+        until(lambda: self.state().waiters)
+        waiter.process.send_signal(signal.SIGSTOP)
+        lease.release()
+
+    def state(self) -> leasehold.Snapshot:
+        return self.other.inspect(self.name)
+
+    def cli(self, *arguments: object) -> list[dict[str, Any]]:
+        """Runs a command as an operator would, and returns its JSON lines."""
+        process = self._processes.run("--json", *arguments, store=STORE)
+        # `status` exits with 1 for a free lock.
+        assert process.returncode in (0, 1), process
+        return [json.loads(line) for line in process.stdout.splitlines()]
+
+    def pause(self) -> None:
+        self.cli("pause", self.name, "--for=10m")
+
+    def break_lease(self) -> None:
+        self.cli("break", self.name, "--yes", "--token", self.state().holders[0].token)
+
+    def messages(self) -> str:
+        """Returns what the front end has written to standard error."""
+        return "".join(call.messages() for call in self._started)
+
+    def _launch(self, command: Sequence[str]) -> Program:
+        return self._cleanup.enter_context(Program(command, self.environment, self.directory))

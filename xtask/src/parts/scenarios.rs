@@ -1,0 +1,23 @@
+//! The part that requires the same behaviour from the CLI, Rust, Python, Java and HTTP.
+
+use super::java;
+use super::programs::text;
+use super::python::{Staged, run_tests};
+use crate::Result;
+use crate::context::Session;
+
+const TESTS: &str = "testing/scenarios";
+
+/// Lints and runs the scenarios. It rebuilds files of the parts `python` and `java`, so it cannot run beside them.
+pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
+    let Some(staged) = Staged::new(session)? else { return Ok(()) };
+    if !java::build(session, "compile", &[])? {
+        return Ok(());
+    }
+    for lint in ["-m ruff check --no-cache", "-m ruff format --no-cache --diff", "-m mypy"] {
+        session.run_checked(&staged.python(lint).args([TESTS]))?;
+    }
+    let classes = text(&session.context.target().join("java/build/classes"));
+    let pytest = staged.pytest(session).args([TESTS, "-k", &session.context.filter.join(" or ")]);
+    run_tests(session, &pytest.env("LEASEHOLD_TEST_JAVA_CLASSES", classes))
+}
