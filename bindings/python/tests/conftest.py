@@ -3,6 +3,7 @@ import subprocess
 import sys
 import textwrap
 import time
+import uuid
 
 import pytest
 
@@ -23,6 +24,12 @@ def isolated(tmp_path, monkeypatch):
 @pytest.fixture
 def url(tmp_path):
     return f"sqlite:{tmp_path}/locks.db"
+
+
+@pytest.fixture
+def name() -> str:
+    """A lock name that no other test uses, for the stores that tests share."""
+    return f"test-{uuid.uuid4().hex[:12]}"
 
 
 @pytest.fixture
