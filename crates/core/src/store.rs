@@ -201,6 +201,8 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
 
     /// Renews held claims. Returns one result per claim, in the same order.
     ///
+    /// Renewals should not queue behind a backlog of claims, and one that is blocked should not delay the others.
+    ///
     /// # Errors
     ///
     /// An error means that the outcome for that claim is *unknown*, not that its lease is lost.
@@ -300,6 +302,9 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     }
 
     /// Explains why the store is not responding, if it knows. The engine reports this in place of a plain timeout.
+    ///
+    /// The error may have a known outcome only if the call has had no effect and will have none once it is dropped, as
+    /// before the first connection. The engine then withdraws nothing.
     fn timeout_error(&self, _op: Op, _name: Option<&LockName>) -> Option<Error> {
         None
     }

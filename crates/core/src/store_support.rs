@@ -20,6 +20,7 @@ pub use crate::url::secret::{Login, MAX_SECRET_BYTES, fetched_secret, load_secre
 pub use claims::{
     batch_result, check_distinct_names, claim_status, encode_cooldown, mode_conflict, queue_claim_status,
 };
+pub use failure::never_connected;
 pub use foreign::{foreign_entry, foreign_owner};
 pub use listings::Listings;
 pub use names::{PAGE_SIZE, cursor_at, escape, hex_id, is_listed, name_at, unescape_name};

@@ -142,7 +142,7 @@ impl Connection {
         }
     }
 
-    fn has_answered(&self) -> bool {
+    pub(crate) fn has_answered(&self) -> bool {
         self.answered.load(Ordering::Relaxed)
     }
 

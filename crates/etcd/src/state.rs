@@ -58,7 +58,16 @@ impl Context {
 
     /// Returns a function that converts an internal failure to the public error for this operation.
     pub(crate) fn error_for(&self, op: Op, name: Option<&LockName>) -> impl Fn(Failure) -> Error {
-        move |failure| failure.into_error(op, name, &self.settings.label)
+        move |failure| {
+            let failure = if self.cannot_have_written(op) { failure.not_executed() } else { failure };
+            failure.into_error(op, name, &self.settings.label)
+        }
+    }
+
+    /// Returns whether an operation is certain to have written no key. gRPC sends requests without awaiting the
+    /// server's greeting, but a claim needs the response to a read or to a lease grant before it can write.
+    pub(crate) fn cannot_have_written(&self, op: Op) -> bool {
+        op == Op::Claim && !self.conn.has_answered()
     }
 }
 

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use leasehold_core::store_support::never_connected;
 use leasehold_core::{
-    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Expiry, Fencing,
-    Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner, Queueing,
-    Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot, Store,
-    StoreUrl, SuspectedLoss, TokenSource, Wake, Watch,
+    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
+    Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner,
+    Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot,
+    Store, StoreUrl, SuspectedLoss, TokenSource, Wake, Watch,
 };
 
 use crate::config::Settings;
@@ -135,6 +136,10 @@ impl Store for EtcdStore {
 
     async fn anchor(&self) -> Result<Option<OwnedFd>> {
         Ok(None)
+    }
+
+    fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
+        self.0.cannot_have_written(op).then(|| never_connected(op, name, &self.0.settings.label))
     }
 
     fn ledger(&self) -> Option<&dyn Ledger> {

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use leasehold_core::store_support::never_connected;
 use leasehold_core::{
-    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Expiry, Fencing,
-    Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Op, Owner, Queueing, Reach, Record,
-    RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreUrl,
-    SuspectedLoss, TokenSource, Unsupported, Wake, Watch,
+    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
+    Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Op, Owner, Queueing,
+    Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot, Store,
+    StoreUrl, SuspectedLoss, TokenSource, Unsupported, Wake, Watch,
 };
 
 use crate::config::Settings;
@@ -128,6 +129,10 @@ impl Store for ZooKeeperStore {
 
     fn extra_time(&self) -> Duration {
         self.0.sessions.connector.round_trip.extra_time()
+    }
+
+    fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
+        (!self.0.sessions.connector.has_connected()).then(|| never_connected(op, name, &self.0.label))
     }
 
     fn ledger(&self) -> Option<&dyn Ledger> {

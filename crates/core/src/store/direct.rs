@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use crate::{Claim, ClaimId, Grant, LockName, Release, Result, ServerTime};
 
-/// The reply to a request that has been written. The engine polls it on its own thread. It yields `None` if the
-/// request had no effect. If it is dropped, the outcome is unknown.
+/// The result of [`Direct::start_claim`] and [`Direct::start_release`], which are no longer called.
 pub type DirectReply<T> = Pin<Box<dyn Future<Output = Option<Result<T>>> + Send>>;
 
 /// Connections that a store lends to one caller at a time, which saves hops to the engine's thread and back. They
@@ -24,13 +23,13 @@ pub trait Direct: Send + Sync {
     /// `timeout`.
     fn release(&self, name: &LockName, id: ClaimId, timeout: Duration) -> Option<Result<Release>>;
 
-    /// Like [`claim`](Self::claim), but only writes the request, and never blocks. The default returns `None`.
+    /// No longer called: requests of async callers go through the engine. The default returns `None`.
     fn start_claim(&self, claim: &Claim) -> Option<DirectReply<(Grant, ServerTime)>> {
         let _ = claim;
         None
     }
 
-    /// Like [`release`](Self::release), but only writes the request, and never blocks. The default returns `None`.
+    /// No longer called: requests of async callers go through the engine. The default returns `None`.
     fn start_release(&self, name: &LockName, id: ClaimId) -> Option<DirectReply<Release>> {
         let _ = (name, id);
         None

@@ -20,6 +20,8 @@ pub enum MarkerKind {
     Overdue,
     /// A name, or a pattern of names, is paused.
     Pause,
+    /// A holder or waiter will give up when the marker expires. It is only shown, and has no effect.
+    Deadline,
 }
 
 impl MarkerKind {
@@ -30,6 +32,7 @@ impl MarkerKind {
             Self::Once => "once",
             Self::Overdue => "overdue",
             Self::Pause => "pause",
+            Self::Deadline => "deadline",
         }
     }
 }

@@ -1,5 +1,18 @@
 //! The internal error type of a store.
 
+use crate::{Error, LockName, Op, StoreError, StoreErrorKind};
+
+/// Returns the [timeout error](crate::Store::timeout_error) of a store that has yet to complete a connection, and so
+/// cannot have executed the request.
+#[must_use]
+pub fn never_connected(op: Op, name: Option<&LockName>, store: &str) -> Error {
+    let mut error = StoreError::new(StoreErrorKind::Unavailable, op, store)
+        .saying("no response while connecting")
+        .help("check host and port in the URL, the server, and the network to it");
+    error.name = name.cloned();
+    error.into()
+}
+
 /// Defines a store's internal error type: a `StoreError` without the operation, lock name and store label,
 /// which `into_error` adds. The listed fields, with their initial values, follow the common ones.
 ///

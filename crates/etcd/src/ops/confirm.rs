@@ -7,7 +7,7 @@ use leasehold_core::StoreErrorKind;
 use crate::conn::Connection;
 use crate::conn::client::is_confirmed;
 use crate::conn::proto::{RequestOp, TxnRequest};
-use crate::conn::txn::{created_at, delete};
+use crate::conn::txn::{created_at, delete, get, single_key};
 use crate::error::{Failure, Result};
 use crate::schema::keys::ClaimKeys;
 
@@ -38,21 +38,26 @@ pub(crate) async fn refresh_and_confirm(
 }
 
 /// Returns the confirmed remaining TTL, rounded down, of a lease that another process created or renewed.
-/// Returns `None` if no time remains.
+/// Returns `None` if no time remains. Follows the key if its first renewal moves it off `lease` meanwhile.
 pub(crate) async fn confirmed_ttl(
     conn: &Connection,
     own: &ClaimKeys,
-    lease: i64,
+    mut lease: i64,
     created: i64,
 ) -> Result<Option<Duration>> {
     for _ in 0..MAX_CONFIRM_ATTEMPTS {
-        let Some(left) = conn.time_to_live(lease).await? else { return Ok(None) };
+        let left = conn.time_to_live(lease).await?;
         let compare = vec![created_at(&own.key, created)];
-        let txn = TxnRequest { compare, success: noop_write(own), ..TxnRequest::default() };
-        let result = conn.txn(txn).await?;
-        if !result.succeeded || left.remaining == 0 {
+        let success = [vec![get(single_key(&own.key))], noop_write(own)].concat();
+        let mut result = conn.txn(TxnRequest { compare, success, ..TxnRequest::default() }).await?;
+        if !result.succeeded {
             return Ok(None);
         }
+        if let Some(moved) = result.read()?.pop().filter(|key| key.lease != lease) {
+            lease = moved.lease;
+            continue;
+        }
+        let Some(left) = left.filter(|left| left.remaining > 0) else { return Ok(None) };
         if is_confirmed(Some(left.term), result.term) {
             return Ok(Some(Duration::from_secs(left.remaining)));
         }

@@ -1,6 +1,6 @@
 //! Grant on release: what it costs, and the cases in which the waiter must not rely on it.
 
-use leasehold_conformance::direct::{claim, end, granted, renewed, soon};
+use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
     Claim, Clock, Cursor, Note, Release, ReleaseMode, Renewal, State, Store, Token, WAITER_TTL,
 };
@@ -139,4 +139,21 @@ async fn lock_that_had_a_long_queue_is_granted_with_the_full_ttl() {
         assert!(matches!(state, State::Granted(grant) if grant.ttl >= next.ttl), "{state:?}");
         assert_eq!(settle(&store, &[next]).await.remove(0).unwrap(), Release::Released);
     }
+}
+
+#[tokio::test]
+async fn repeated_claim_follows_a_short_grant_that_another_client_extends() {
+    let Some(server) = or_skip(Etcd::default().start()) else { return };
+    let open = || EtcdStore::open(&format!("{}?timeout=20s", url(&server)).parse().unwrap()).unwrap();
+    let (store, other, first, waiter) = (open(), open(), claim("job"), claim("job"));
+    granted(&other, &first).await;
+    waits(&store, &waiter).await;
+    end(&other, &first).await;
+    let short = granted(&store, &waiter).await;
+    // The repeat reads the key on its short lease, and continues after that lease has been revoked.
+    let mut repeat = other.claim(&waiter);
+    assert!(futures_util::future::poll_immediate(&mut repeat).await.is_none());
+    other.inspect(&waiter.name).await.unwrap();
+    assert!(matches!(renewed(&store, &waiter, short).await.unwrap(), Renewal::Kept { .. }));
+    assert_eq!(token(repeat.await), short);
 }

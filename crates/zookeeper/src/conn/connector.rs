@@ -39,6 +39,10 @@ impl Connector {
         }
     }
 
+    pub(crate) fn has_connected(&self) -> bool {
+        self.reached.load(Ordering::Relaxed)
+    }
+
     /// Opens a session with the current password. If that fails, no request was sent.
     pub(crate) async fn connect(&self, options: SessionOptions) -> Result<Client> {
         let connected = match &self.login {
