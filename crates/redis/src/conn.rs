@@ -11,7 +11,6 @@ pub(crate) mod connector;
 pub(crate) mod dial;
 pub(crate) mod lender;
 pub(crate) mod link;
-pub(crate) mod nonblocking;
 pub(crate) mod proxy;
 pub(crate) mod quorum;
 pub(crate) mod router;

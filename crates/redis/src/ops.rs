@@ -23,10 +23,8 @@ use leasehold_core::{BootTime, Clock, Error, LockName, Op, Result};
 pub(crate) use self::acquire::Submission;
 use self::list::LatestScan;
 use crate::config::Settings;
-use crate::conn::blocking::Blocking;
 use crate::conn::dial::Dialer;
 use crate::conn::lender::Lender;
-use crate::conn::nonblocking::NonBlocking;
 use crate::conn::quorum::Quorum;
 use crate::conn::router::Router;
 use crate::error::{self, Failure};
@@ -50,10 +48,7 @@ pub(crate) struct Context {
     unanswered: Unanswered,
     /// Cleared for good once native renewals are refused, mostly miss, or meet a slow link.
     renews_natively: AtomicBool,
-    blocking: Arc<Lender<Blocking>>,
-    nonblocking: Arc<Lender<NonBlocking>>,
-    /// The store's name, for replies that outlive their call.
-    label: Arc<str>,
+    blocking: Arc<Lender>,
     /// Whether connections are plain sockets, without TLS or a custom dialer.
     has_plain_sockets: bool,
     latest_scan: LatestScan,
@@ -74,7 +69,6 @@ impl Context {
             Router::new(&settings, dialer, quorum.clone(), &clock, waiters.clone()).map_err(to_error)?;
         Ok(Self {
             has_plain_sockets: dialer.0.is_none() && !settings.topology.is_encrypted(),
-            label: settings.label.as_str().into(),
             settings,
             router,
             quorum,
@@ -84,7 +78,6 @@ impl Context {
             unanswered: Unanswered::default(),
             renews_natively: AtomicBool::new(true),
             blocking: Arc::default(),
-            nonblocking: Arc::default(),
             latest_scan: LatestScan::default(),
             clock,
         })
@@ -95,7 +88,6 @@ impl Context {
         self.waiters.close();
         self.channels.close();
         self.blocking.close();
-        self.nonblocking.close();
         self.router.close().await;
     }
 

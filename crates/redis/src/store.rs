@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use leasehold_core::store_support::never_connected;
 use leasehold_core::{
-    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Expiry,
-    Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner,
-    Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot,
-    Store, StoreUrl, SuspectedLoss, TokenSource, Wake,
+    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Error,
+    Expiry, Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op,
+    Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime,
+    Snapshot, Store, StoreUrl, SuspectedLoss, TokenSource, Wake,
 };
 
 use crate::config::Settings;
@@ -158,6 +159,10 @@ impl Store for RedisStore {
             Router::Single(node) if self.0.quorum.is_some() => node.link.extra_time.get(),
             Router::Single(_) | Router::Cluster(_) => Duration::ZERO,
         }
+    }
+
+    fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
+        (!self.0.router.has_connected()).then(|| never_connected(op, name, &self.0.settings.label))
     }
 
     fn ledger(&self) -> Option<&dyn Ledger> {

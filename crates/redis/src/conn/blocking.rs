@@ -2,37 +2,71 @@
 
 use std::io::{self, Read, Write as _};
 use std::net::TcpStream;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Clock};
+use leasehold_core::{BootTime, Clock, StoreErrorKind};
 use redis::{Cmd, Parser, Value};
 
-use crate::conn::lender::{MAX_REPLY_BYTES, Socket, Stream};
+use crate::conn::link::Connection;
 use crate::error::{Failure, Result};
+use crate::schema::keys::KeyRule;
 use crate::schema::script::Script;
 
-pub(crate) struct Blocking {
-    socket: TcpStream,
-    /// The timeout that is set on the socket.
+/// The limit on a reply. Those of grants and releases have a few bytes.
+const MAX_REPLY_BYTES: u64 = 64 << 10;
+
+/// An open socket that has logged in.
+pub(crate) struct Socket {
+    /// It may be a Unix socket, for which reads, writes and timeouts are the same system calls.
+    stream: TcpStream,
+    /// The timeout that is set on the stream.
     timeout: Duration,
     parser: Parser,
+    conn: Weak<Connection>,
+    pub(crate) rule: KeyRule,
+    clock: Clock,
+    pub(super) last_used: BootTime,
+    /// The buffer for encoding a request.
+    request: Vec<u8>,
 }
 
-impl Stream for Blocking {
-    async fn prepare(socket: TcpStream) -> io::Result<Self> {
-        socket.set_nonblocking(false)?;
-        Ok(Self { socket, timeout: Duration::MAX, parser: Parser::new() })
+impl Socket {
+    /// Opens a socket to the server of `conn`. Returns `None` if the server has shards, if opening fails, or if another
+    /// server answers.
+    pub(crate) async fn open(conn: &Arc<Connection>, clock: &Clock) -> Option<Box<Self>> {
+        if conn.run_id.is_none() || conn.safe_key_rule().is_sharded() {
+            return None;
+        }
+        let (socket, run_id) = conn.connector().open_plain().await.ok()?;
+        if run_id != conn.run_id {
+            return None;
+        }
+        let stream = TcpStream::from(socket);
+        stream.set_nonblocking(false).ok()?;
+        Some(Box::new(Self {
+            stream,
+            timeout: Duration::MAX,
+            parser: Parser::new(),
+            conn: Arc::downgrade(conn),
+            rule: conn.safe_key_rule(),
+            clock: clock.clone(),
+            last_used: clock.now(),
+            request: Vec::new(),
+        }))
     }
-}
 
-impl Socket<Blocking> {
+    pub(super) fn is_current(&self) -> bool {
+        self.conn.upgrade().is_some_and(|conn| conn.is_usable())
+    }
+
     /// Runs a script. The socket must not be used again after an error.
     pub(crate) fn run(&mut self, script: &Script, call: &Cmd, timeout: Duration) -> Result<Value> {
-        if timeout != self.stream.timeout {
-            let socket = &self.stream.socket;
+        if timeout != self.timeout {
+            let socket = &self.stream;
             let set = socket.set_read_timeout(Some(timeout)).and(socket.set_write_timeout(Some(timeout)));
             set.map_err(|error| Failure::from(error).not_executed())?;
-            self.stream.timeout = timeout;
+            self.timeout = timeout;
         }
         self.last_used = self.clock.now();
         let deadline = self.last_used.after(timeout);
@@ -40,13 +74,18 @@ impl Socket<Blocking> {
             Err(failure) if failure.is("NOSCRIPT") => self.call(&script.with_source(call), deadline),
             reply => reply,
         }?;
-        self.check_current().map(|()| reply)
+        if !self.is_current() {
+            // After a failover, a response from the old master proves nothing.
+            let message = "the connection to the server was replaced during the request";
+            return Err(Failure::new(StoreErrorKind::Unavailable, message).help("try again").unknown());
+        }
+        Ok(reply)
     }
 
     fn call(&mut self, command: &Cmd, deadline: BootTime) -> Result<Value> {
         self.request.clear();
         command.write_packed_command(&mut self.request);
-        let Blocking { socket, parser, .. } = &mut self.stream;
+        let (socket, parser) = (&mut self.stream, &mut self.parser);
         // The server does not execute an incomplete request.
         socket.write_all(&self.request).map_err(|error| Failure::from(error).not_executed())?;
         let reader = ReadUntil { stream: socket, clock: &self.clock, deadline, has_read: false };

@@ -43,6 +43,7 @@ pub(crate) struct Cluster {
     tls: Tls,
     clock: Clock,
     pub(crate) loss_signals: Arc<LossSignals>,
+    pub(crate) has_connected: Arc<AtomicBool>,
     dialer: Dialer,
     observer: Arc<dyn NodeObserver>,
     view: Mutex<View>,
@@ -77,6 +78,7 @@ impl Cluster {
             seeds: seeds.iter().filter_map(Address::from_addr).collect(),
             clock: clock.clone(),
             loss_signals: Arc::default(),
+            has_connected: Arc::default(),
             dialer: dialer.clone(),
             observer,
             view: Mutex::new(View { slots: Slots::empty(), nodes: HashMap::new(), failed: None }),
@@ -108,7 +110,8 @@ impl Cluster {
         let Address { host, port } = address.clone();
         let topology = Topology::Fixed(ServerAddr::Tcp { host, port, tls: self.tls.clone() });
         let settings = Settings { label: address.to_string(), topology, ..self.settings.clone() };
-        Ok(Link::new(&settings, &self.dialer, None, self.clock.clone())?.in_cluster(&self.loss_signals))
+        Ok(Link::new(&settings, &self.dialer, None, self.clock.clone())?
+            .in_cluster(&self.loss_signals, &self.has_connected))
     }
 
     /// Returns the owner of a slot, according to the cached slot map.

@@ -3,52 +3,45 @@
 //! It has no handshake of its own beyond the login. It is used only if it reaches the same server process as that
 //! connection, and only while that connection is usable.
 
-use std::io;
-use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use leasehold_core::{BootTime, Clock, StoreErrorKind};
+use leasehold_core::{BootTime, Clock};
 
-use crate::conn::link::{Connection, MAX_UNCHECKED_IDLE};
-use crate::error::{Failure, Result};
-use crate::schema::keys::KeyRule;
+use crate::conn::blocking::Socket;
+use crate::conn::link::MAX_UNCHECKED_IDLE;
 
 /// The number of requests without a long pause after which a socket is opened. A short program never gets there.
 const REQUESTS_TO_OPEN: u32 = 16;
 /// The same after a socket has failed, so that a lasting fault does not cause a stream of connections.
 const REQUESTS_TO_REOPEN: u32 = 256;
-/// The limit on a reply. Those of grants and releases have a few bytes.
-pub(super) const MAX_REPLY_BYTES: u64 = 64 << 10;
 
 /// Keeps the socket between requests, and decides when to open one.
-#[derive(Debug)]
-pub(crate) struct Lender<S> {
+pub(crate) struct Lender {
     /// A forked child must not share the socket, or touch a mutex that may have been locked when it was copied.
     process: u32,
     is_wanted: AtomicBool,
-    slot: Mutex<Slot<S>>,
+    slot: Mutex<Slot>,
 }
 
-#[derive(Debug)]
-enum Slot<S> {
+enum Slot {
     /// A socket is opened after `left` more requests.
     Empty {
         left: u32,
         latest: BootTime,
     },
-    Idle(Box<Socket<S>>),
+    Idle(Box<Socket>),
     /// The socket is in use or being opened.
     Busy,
 }
 
-impl<S> Slot<S> {
+impl Slot {
     fn empty() -> Self {
         Self::Empty { left: REQUESTS_TO_OPEN, latest: BootTime::default() }
     }
 }
 
-impl<S> Default for Lender<S> {
+impl Default for Lender {
     fn default() -> Self {
         Self {
             process: std::process::id(),
@@ -58,9 +51,9 @@ impl<S> Default for Lender<S> {
     }
 }
 
-impl<S> Lender<S> {
+impl Lender {
     /// Lends the socket if it is open and idle. The caller must then create a [`Loan`].
-    pub(crate) fn take(&self, now: BootTime) -> Option<Box<Socket<S>>> {
+    pub(crate) fn take(&self, now: BootTime) -> Option<Box<Socket>> {
         if std::process::id() != self.process {
             return None;
         }
@@ -95,7 +88,7 @@ impl<S> Lender<S> {
     }
 
     /// Ends a loan or an attempt to open a socket. Drops the socket if the store has been closed since.
-    fn put_back(&self, socket: Option<Box<Socket<S>>>, now: BootTime) {
+    fn put_back(&self, socket: Option<Box<Socket>>, now: BootTime) {
         let mut slot = self.slot();
         if matches!(*slot, Slot::Busy) {
             *slot = socket.map_or(Slot::Empty { left: REQUESTS_TO_REOPEN, latest: now }, Slot::Idle);
@@ -109,88 +102,32 @@ impl<S> Lender<S> {
         *slot = Slot::empty();
     }
 
-    fn slot(&self) -> MutexGuard<'_, Slot<S>> {
+    fn slot(&self) -> MutexGuard<'_, Slot> {
         self.slot.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The loan of a socket, or the attempt to open one. If it is dropped without a socket, the lender has none.
-pub(crate) struct Loan<S> {
-    lender: Arc<Lender<S>>,
+pub(crate) struct Loan {
+    lender: Arc<Lender>,
     clock: Clock,
-    socket: Option<Box<Socket<S>>>,
+    socket: Option<Box<Socket>>,
 }
 
-impl<S> Loan<S> {
-    pub(crate) fn new(lender: &Arc<Lender<S>>, clock: &Clock) -> Self {
+impl Loan {
+    pub(crate) fn new(lender: &Arc<Lender>, clock: &Clock) -> Self {
         Self { lender: lender.clone(), clock: clock.clone(), socket: None }
     }
 
-    pub(crate) fn end(mut self, socket: Option<Box<Socket<S>>>) {
+    pub(crate) fn end(mut self, socket: Option<Box<Socket>>) {
         self.socket = socket;
     }
 }
 
-impl<S> Drop for Loan<S> {
+impl Drop for Loan {
     fn drop(&mut self) {
         self.lender.put_back(self.socket.take(), self.clock.now());
     }
-}
-
-/// An open socket that has logged in.
-#[derive(Debug)]
-pub(crate) struct Socket<S> {
-    pub(super) stream: S,
-    pub(super) conn: Weak<Connection>,
-    pub(crate) rule: KeyRule,
-    pub(super) clock: Clock,
-    pub(super) last_used: BootTime,
-    /// The buffer for encoding a request.
-    pub(super) request: Vec<u8>,
-}
-
-/// Prepares a socket for its kind of caller.
-pub(crate) trait Stream: Sized + Send + 'static {
-    /// `stream` is non-blocking. It may be a Unix socket, for which reads, writes and timeouts are the same system calls.
-    fn prepare(stream: TcpStream) -> impl Future<Output = io::Result<Self>> + Send;
-}
-
-impl<S: Stream> Socket<S> {
-    /// Opens a socket to the server of `conn`. Returns `None` if the server has shards, if opening fails, or if another
-    /// server answers.
-    pub(crate) async fn open(conn: &Arc<Connection>, clock: &Clock) -> Option<Box<Self>> {
-        if conn.run_id.is_none() || conn.safe_key_rule().is_sharded() {
-            return None;
-        }
-        let (socket, run_id) = conn.connector().open_plain().await.ok()?;
-        if run_id != conn.run_id {
-            return None;
-        }
-        Some(Box::new(Self {
-            stream: S::prepare(socket.into()).await.ok()?,
-            conn: Arc::downgrade(conn),
-            rule: conn.safe_key_rule(),
-            clock: clock.clone(),
-            last_used: clock.now(),
-            request: Vec::new(),
-        }))
-    }
-}
-
-impl<S> Socket<S> {
-    fn is_current(&self) -> bool {
-        self.conn.upgrade().is_some_and(|conn| conn.is_usable())
-    }
-
-    /// Fails after a failover, because a response from the old master proves nothing.
-    pub(super) fn check_current(&self) -> Result<()> {
-        if self.is_current() { Ok(()) } else { Err(replaced()) }
-    }
-}
-
-pub(super) fn replaced() -> Failure {
-    let message = "the connection to the server was replaced during the request";
-    Failure::new(StoreErrorKind::Unavailable, message).help("try again").unknown()
 }
 
 #[cfg(test)]
@@ -199,7 +136,7 @@ mod tests {
 
     use super::*;
 
-    fn wants_socket(lender: &Lender<()>, pause: Duration) -> bool {
+    fn wants_socket(lender: &Lender, pause: Duration) -> bool {
         for request in 0..2 * REQUESTS_TO_OPEN {
             assert!(lender.take(BootTime::default().after(request * pause)).is_none());
         }

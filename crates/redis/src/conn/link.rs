@@ -4,6 +4,7 @@
 mod connection;
 mod handshake;
 mod key_rule;
+mod replicas;
 
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -51,6 +52,8 @@ pub(crate) struct Link {
     is_cluster_node: bool,
     state: Arc<Mutex<State>>,
     attempts: AtomicU64,
+    /// Whether a connection has ever completed its handshake. The nodes of a cluster share it.
+    pub(crate) has_connected: Arc<AtomicBool>,
     /// The tasks that listen to the sentinels, started on the first connection attempt.
     listeners: std::sync::Mutex<JoinSet<()>>,
 }
@@ -104,12 +107,18 @@ impl Link {
             is_cluster_node: false,
             state: Arc::default(),
             attempts: AtomicU64::new(0),
+            has_connected: Arc::default(),
             listeners: std::sync::Mutex::default(),
         })
     }
 
     /// Makes this the link to a cluster node. All nodes report suspected data loss through `loss_signals`.
-    pub(crate) fn in_cluster(mut self, loss_signals: &Arc<LossSignals>) -> Self {
+    pub(crate) fn in_cluster(
+        mut self,
+        loss_signals: &Arc<LossSignals>,
+        has_connected: &Arc<AtomicBool>,
+    ) -> Self {
+        self.has_connected = has_connected.clone();
         (self.loss_signals, self.is_cluster_node) = (loss_signals.clone(), true);
         self
     }
@@ -274,6 +283,7 @@ impl Link {
         self.attempts.fetch_add(1, Ordering::SeqCst);
         match connected {
             Ok(conn) => {
+                self.has_connected.store(true, Ordering::SeqCst);
                 self.extra_time.connected(self.clock.now().since(started));
                 let (failovers, conn) = (conn.target.failovers(), Arc::new(conn));
                 if let Some(run_id) = conn.run_id.clone() {
@@ -413,14 +423,17 @@ impl Link {
         Ok((sink, stream.take_until(Box::pin(async move { target.superseded().await })).boxed()))
     }
 
-    /// Waits up to half the timeout for `replicas` replicas to confirm this connection's writes. Returns
-    /// whether they did.
+    /// Gives `replicas` replicas half the timeout to confirm the writes that this connection has had replies to.
+    /// Returns whether they did.
     pub(crate) async fn wait_for_replicas(&self, conn: &Connection, replicas: u32) -> Result<bool> {
         let timeout_ms = u64::try_from(self.request_timeout.as_millis() / 2).unwrap_or(1).max(1);
         let mut wait = redis::cmd("WAIT");
         wait.arg(replicas).arg(timeout_ms);
-        let confirmed = crate::schema::reply::number(&self.call_on(conn, &wait).await?)?;
-        Ok(confirmed >= i64::from(replicas))
+        let request = async {
+            let confirmed = crate::schema::reply::number(&self.call_on(conn, &wait).await?)?;
+            Ok(confirmed >= i64::from(replicas))
+        };
+        conn.replica_wait.join(request).await
     }
 
     /// Returns the Sentinel client, if the server is discovered through Sentinel.

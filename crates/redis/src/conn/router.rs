@@ -222,6 +222,14 @@ impl Router {
         }
     }
 
+    /// Returns whether a connection has ever completed its handshake.
+    pub(crate) fn has_connected(&self) -> bool {
+        match self {
+            Self::Single(node) => node.link.has_connected.load(Ordering::SeqCst),
+            Self::Cluster(cluster) => cluster.has_connected.load(Ordering::SeqCst),
+        }
+    }
+
     /// Returns whether the store is a cluster.
     pub(crate) fn is_cluster(&self) -> bool {
         matches!(self, Self::Cluster(_))

@@ -1,33 +1,26 @@
 //! Grants and releases that a caller sends from its own thread.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{
-    Claim, ClaimId, Direct, DirectReply, Grant, LockName, Op, Release, Result, ServerTime, State,
-};
+use leasehold_core::{Claim, ClaimId, Direct, Grant, LockName, Op, Release, Result, ServerTime, State};
 use redis::{Cmd, Value};
 
 use super::Context;
 use super::release::{parse_release, release_call};
-use crate::conn::lender::{Lender, Loan, Socket, Stream};
+use crate::conn::blocking::Socket;
+use crate::conn::lender::Loan;
 use crate::error;
 use crate::schema::claim::{ClaimReply, append_fast_path, is_fast_path};
 use crate::schema::keys::{KeyRule, Keys, TOKEN_COUNTER};
 use crate::schema::script::{CLAIM_FREE, RELEASE, Script, with_requested_keys};
 
 impl Context {
-    /// Starts to open the sockets that callers have asked for often enough. They have no runtime to do so.
+    /// Starts to open the socket if callers have asked for it often enough. They have no runtime to do so.
     pub(super) fn open_direct_if_wanted(&self) {
-        self.open_if_wanted(&self.blocking);
-        self.open_if_wanted(&self.nonblocking);
-    }
-
-    fn open_if_wanted<S: Stream>(&self, lender: &Arc<Lender<S>>) {
-        if !lender.should_open() {
+        if !self.blocking.should_open() {
             return;
         }
-        let (loan, clock) = (Loan::new(lender, &self.clock), self.clock.clone());
+        let (loan, clock) = (Loan::new(&self.blocking, &self.clock), self.clock.clone());
         if let Some(conn) = self.router.ready_connection() {
             tokio::spawn(async move { loan.end(Socket::open(&conn, &clock).await) });
         }
@@ -45,24 +38,6 @@ impl Context {
         let reply = socket.run(script, &call, timeout.min(self.settings.timeout));
         loan.end(reply.is_ok().then_some(socket));
         effect(&call, reply)
-    }
-
-    /// Writes a script call to the non-blocking socket. Returns the future of its reply, or `None` if the socket is
-    /// unavailable.
-    fn start_direct(
-        &self,
-        script: &'static Script,
-        call: &dyn Fn(KeyRule) -> Cmd,
-    ) -> Option<impl Future<Output = Option<error::Result<Value>>> + use<>> {
-        let mut socket = self.nonblocking.take(self.clock.now())?;
-        let (loan, call) = (Loan::new(&self.nonblocking, &self.clock), call(socket.rule));
-        socket.send(&call).ok()?;
-        let timeout = self.settings.timeout;
-        Some(async move {
-            let reply = socket.receive(script, &call, timeout).await;
-            loan.end(reply.is_ok().then_some(socket));
-            effect(&call, reply)
-        })
     }
 
     /// Returns the keys of a claim, if it is worth trying directly.
@@ -108,25 +83,5 @@ impl Direct for Context {
         let keys = self.keys(name).ok()?;
         let reply = self.run_direct(&RELEASE, |rule| release_call(&keys, id, rule), timeout)?;
         Some(reply.and_then(parse_release).map_err(self.error_for(Op::Release, Some(name))))
-    }
-
-    fn start_claim(&self, claim: &Claim) -> Option<DirectReply<(Grant, ServerTime)>> {
-        let keys = self.direct_keys(claim)?;
-        let reply = self.start_direct(&CLAIM_FREE, &|_| claim_call(claim, &keys))?;
-        let (claim, label) = (claim.clone(), self.label.clone());
-        Some(Box::pin(async move {
-            let grant = reply.await?.and_then(|value| parse_grant(&claim, &keys, value));
-            Some(grant.map_err(|failure| failure.into_error(Op::Claim, Some(&claim.name), &label)))
-        }))
-    }
-
-    fn start_release(&self, name: &LockName, id: ClaimId) -> Option<DirectReply<Release>> {
-        let keys = self.keys(name).ok()?;
-        let reply = self.start_direct(&RELEASE, &|rule| release_call(&keys, id, rule))?;
-        let (name, label) = (name.clone(), self.label.clone());
-        Some(Box::pin(async move {
-            let release = reply.await?.and_then(parse_release);
-            Some(release.map_err(|failure| failure.into_error(Op::Release, Some(&name), &label)))
-        }))
     }
 }

@@ -9,6 +9,7 @@ use redis::aio::MultiplexedConnection;
 use tokio::sync::{Notify, OnceCell};
 use tokio::task::AbortHandle;
 
+use super::replicas::SharedWait;
 use crate::config::ServerAddr;
 use crate::conn::connector::Connector;
 use crate::conn::sentinel::Target;
@@ -67,6 +68,7 @@ pub(crate) struct Connection {
     /// Whether the server's version has `SET .. IFEQ`.
     pub(crate) has_set_ifeq: bool,
     pub(super) key_rule: OnceCell<KeyRule>,
+    pub(super) replica_wait: SharedWait,
 }
 
 impl Drop for Connection {
@@ -94,11 +96,6 @@ impl Drop for InFlight<'_> {
 }
 
 impl Connection {
-    /// Waits until a sentinel reports a different master.
-    pub(crate) async fn superseded(&self) {
-        self.target.superseded().await;
-    }
-
     pub(super) fn new(
         inner: MultiplexedConnection,
         target: Target,
@@ -119,6 +116,7 @@ impl Connection {
             run_id: None,
             has_set_ifeq: false,
             key_rule: OnceCell::new(),
+            replica_wait: SharedWait::default(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The sockets that callers use from their own threads.
+//! The socket that blocking callers use from their own threads.
 
 use std::os::unix::fs::symlink;
 
@@ -35,24 +35,6 @@ async fn open_socket(store: &RedisStore) {
 
 fn direct_grant(store: &RedisStore, claim: &Claim) -> Option<Grant> {
     store.direct().unwrap().claim(claim, TIMEOUT).map(|granted| granted.unwrap().0)
-}
-
-/// Takes and releases locks as the engine does for an async caller, until that caller's socket is open.
-async fn open_nonblocking_socket(store: &RedisStore) {
-    for _ in 0..20_000 {
-        let claims = [claim("cycle")];
-        let reply = store.direct().unwrap().start_claim(&claims[0]);
-        let is_open = reply.is_some();
-        match reply {
-            Some(reply) => drop(reply.await.unwrap().unwrap()),
-            None => drop(fresh_grants(store, &claims).await),
-        }
-        settle(store, &claims).await.remove(0).unwrap();
-        if is_open {
-            return;
-        }
-    }
-    panic!("the socket was never opened");
 }
 
 /// Counts the connections other than the one that asks.
@@ -163,51 +145,6 @@ async fn another_server_at_the_same_address_is_not_used() {
         assert!(!cycle(&store).await);
     }
     assert_eq!(command::<i64>(&other, &["DBSIZE"]), 0);
-}
-
-#[tokio::test]
-async fn started_request_is_executed_before_its_reply_is_awaited() {
-    let server = server!();
-    let (store, first, second) = (store(&server, "?timeout=30s"), claim("job"), claim("job"));
-    open_nonblocking_socket(&store).await;
-    let direct = store.direct().unwrap();
-    let reply =
-        std::thread::scope(|scope| scope.spawn(|| direct.start_claim(&first)).join().unwrap()).unwrap();
-    while store.inspect(&first.name).await.unwrap().holders.is_empty() {}
-    assert!(direct.start_claim(&claim("other")).is_none(), "the socket is in use");
-    assert_renewed(&store, &first, reply.await.unwrap().unwrap().0.token).await;
-    assert!(direct.start_claim(&second).unwrap().await.is_none());
-    let _: () = command(&server, &["SCRIPT", "FLUSH"]);
-    for expected in [Release::Released, Release::NotHeld] {
-        assert_eq!(direct.start_release(&first.name, first.id).unwrap().await.unwrap().unwrap(), expected);
-    }
-    store.close().await.unwrap();
-    wait_until("both connections are closed", || connections(&server) == 0).await;
-}
-
-#[tokio::test]
-async fn dropped_reply_discards_the_socket_until_it_is_reopened() {
-    let server = server!();
-    let (store, job) = (store(&server, "?timeout=30s"), claim("job"));
-    open_nonblocking_socket(&store).await;
-    drop(store.direct().unwrap().start_claim(&job).unwrap());
-    assert!(store.direct().unwrap().start_claim(&claim("next")).is_none());
-    end(&store, &job).await;
-    wait_until("the server has finished with the socket", || connections(&server) == 1).await;
-    granted(&store, &non_blocking(claim("job"))).await;
-    open_nonblocking_socket(&store).await;
-}
-
-#[tokio::test]
-async fn missing_reply_times_out_with_an_unknown_outcome() {
-    let server = server!();
-    let store = store(&server, "?timeout=2s");
-    open_nonblocking_socket(&store).await;
-    server.signal(Signal::STOP);
-    let result = store.direct().unwrap().start_claim(&claim("job")).unwrap().await;
-    server.signal(Signal::CONT);
-    let error = result.unwrap().unwrap_err();
-    assert!(error.outcome_unknown() && error.is_retryable(), "{error}");
 }
 
 #[test]

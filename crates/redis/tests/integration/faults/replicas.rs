@@ -160,3 +160,19 @@ async fn loss_is_reported_without_replicas() {
     assert_eq!(command::<i64>(&server, &["DEL", "lock:deleted"]), 1);
     assert_lost(&store(&server, REPLICATED), &claim, token).await;
 }
+
+#[tokio::test]
+async fn concurrent_claims_and_a_renewal_share_their_waits() {
+    let Some((primary, _replica)) = with_replica().await else { return };
+    let (store, held) = (store(&primary, "?min_replicas=1&timeout=30s"), claim("held"));
+    let token = granted(&store, &held).await;
+    let claims: Vec<_> = (0..300).map(|at| claim(&format!("order:{at}"))).collect();
+    let _: () = command(&primary, &["CONFIG", "RESETSTAT"]);
+    tokio::join!(fresh_grants(&store, &claims), assert_renewed(&store, &held, token));
+    let stats: String = command(&primary, &["INFO", "commandstats"]);
+    let calls = stats.split_once("cmdstat_wait:calls=").unwrap().1.split_once(',').unwrap().0;
+    assert!(
+        calls.parse::<u32>().unwrap() < 30,
+        "each of {calls} waits blocks the connection for the replica's lag"
+    );
+}
