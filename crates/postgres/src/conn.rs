@@ -236,6 +236,10 @@ impl Connection for PostgresLink {
         &self.server
     }
 
+    fn may_be_pooled(&self) -> bool {
+        self.prepared.is_none()
+    }
+
     fn is_closed(&self) -> bool {
         self.client.is_closed()
     }

@@ -156,6 +156,10 @@ fn misconfiguration(error: &Error) -> Option<&'static str> {
 
 /// Classifies an error that the server sent.
 pub(crate) fn server_error(state: &str, message: &str) -> Failure {
+    if state == "08P01" && message.contains("statement pooling") {
+        return Failure::new(StoreErrorKind::Denied, message)
+            .help("renewals need transactions: set pool_mode = transaction for this user or database");
+    }
     if state == "08P01" && POOLER_REFUSALS.iter().any(|refusal| message.contains(refusal)) {
         return Failure::new(StoreErrorKind::Denied, message).help(
             "check user, password, database and sslmode= in the URL against the pooler's configuration",

@@ -4,6 +4,7 @@ mod acquire;
 mod cleanup;
 mod group_commit;
 pub(crate) mod list;
+mod pinned;
 mod refresh;
 mod release;
 mod renew;
@@ -15,11 +16,13 @@ use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex};
 
 use leasehold_core::BootTime;
+use tokio::sync::Semaphore;
 
 use self::group_commit::Lanes;
 use self::shortcuts::ShortcutState;
 use crate::conn::Client;
 use crate::conn::database::Database;
+use crate::conn::pool::MAX_RENEWAL_CONNECTIONS;
 use crate::schema::shortcuts::ShortcutQueries;
 use crate::state::known_locks::KnownLocks;
 use crate::watch::Watcher;
@@ -30,6 +33,8 @@ pub(crate) struct Context<D: Database> {
     pub(crate) client: Arc<Client<D>>,
     pub(crate) watcher: Arc<Watcher<D>>,
     lanes: Lanes,
+    /// Limits the renewals that may wait for a row lock, so that one connection is left for the others.
+    renewal_waits: Semaphore,
     shortcuts: Option<ShortcutState>,
     known: KnownLocks,
     /// Operations since the last cleanup.
@@ -49,6 +54,7 @@ impl<D: Database> Context<D> {
             watcher: Arc::new(Watcher::new(client.clone(), listener_id)),
             client,
             lanes: Lanes::default(),
+            renewal_waits: Semaphore::new(MAX_RENEWAL_CONNECTIONS - 1),
             known: KnownLocks::default(),
             ops_since_cleanup: AtomicU32::new(0),
             next_cleanup: Mutex::default(),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
+use leasehold_core::store_support::never_connected;
 use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
     Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner,
@@ -176,6 +177,10 @@ impl<D: Database> Store for SqlStore<D> {
 
     fn extra_time(&self) -> Duration {
         self.client().pool.round_trip.extra_time()
+    }
+
+    fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
+        (!self.client().has_connected()).then(|| never_connected(op, name, self.client().label()))
     }
 
     fn ledger(&self) -> Option<&dyn Ledger> {

@@ -8,6 +8,7 @@ use std::process::Command;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{Doctor as _, Health, Release, Renewal, Store as _, SuspectedLoss};
+use leasehold_harness::servers::pgbouncer::PgBouncer;
 use leasehold_harness::servers::postgres::{PASSWORD, Postgres, query, url};
 use leasehold_harness::servers::standby::Standby;
 use leasehold_harness::servers::{Server, or_skip};
@@ -157,5 +158,23 @@ async fn environment_supplies_the_password_and_stricter_tls() {
     for (mode, is_used) in [(0o600, true), (0o644, false)] {
         std::fs::set_permissions(&passfile, Permissions::from_mode(mode)).unwrap();
         assert_eq!(connects(&[]), is_used, "{mode:o}");
+    }
+}
+
+#[tokio::test]
+async fn pooler_in_statement_mode_is_refused_before_the_first_grant() {
+    let Some(server) = start() else { return };
+    let direct = open(&format!("{}?timeout=20s", url(&server)));
+    granted(&direct, &claim("creates-the-tables")).await;
+    let pooler = PgBouncer::new(server.address()).line("pool_mode = statement").start();
+    let Some(pooler) = or_skip(pooler) else { return };
+    let store = open(&format!("{}?timeout=20s", url(&pooler)));
+    for _ in 0..2 {
+        let (claims, result) = ([claim("job")], std::sync::OnceLock::new());
+        store.claim_fresh(&claims, &|_, status| result.set(status).unwrap()).await;
+        let error = result.into_inner().unwrap().unwrap_err();
+        assert!(!error.is_retryable() && !error.outcome_unknown(), "{error}");
+        assert!(error.help().unwrap().contains("pool_mode = transaction"), "{error}");
+        assert!(store.inspect(&claims[0].name).await.unwrap().holders.is_empty());
     }
 }

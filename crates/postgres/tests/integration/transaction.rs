@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, soon};
-use leasehold_core::{Claim, QueuePolicy, Release, State, Store as _, Token};
+use leasehold_core::{Claim, LockMode, QueuePolicy, Release, Renew, Renewal, State, Store as _, Token};
 use leasehold_fence::postgres::KEEP_LEASE;
 use leasehold_harness::servers::postgres::{Postgres, query, url};
 use leasehold_harness::servers::{Server, or_skip};
@@ -128,4 +128,46 @@ async fn advisory_lock_ends_with_its_transaction_or_savepoint() {
     execute(&one, "BEGIN").await;
     one.execute(advisory::LOCK, &[&"job"]).await.unwrap();
     granted(&open(&server), &claim("job")).await;
+}
+
+#[tokio::test]
+async fn pinned_leases_cost_no_other_renewal() {
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
+    let (store, db) = (open(&server), connect(&server).await);
+    let reader = || Claim { share: LockMode::SHARED, ..claim("readers") };
+    let mut batch = Vec::new();
+    // More pinned leases than renewals have connections. The last one expires beside another holder of its lock.
+    let pinned = ["a", "b", "c", "d"].map(claim).into_iter();
+    let pinned = pinned.chain([reader(), Claim { ttl: Duration::from_secs(3), ..reader() }]);
+    for claim in (0..20).map(|at| claim(&format!("free:{at}"))).chain([reader()]).chain(pinned) {
+        batch.push(Renew::first(&claim, granted(&store, &claim).await));
+    }
+    let (free, pinned) = batch.split_at(21);
+    execute(&db, "BEGIN").await;
+    for Renew { claim, tenure, .. } in pinned {
+        assert!(keeps_lease(&db, claim.name.as_str(), tenure.token).await);
+    }
+    let is_kept = |result: &leasehold_core::Result<Renewal>| matches!(result, Ok(Renewal::Kept { .. }));
+    let results = store.renew(&batch).await;
+    assert!(results[..21].iter().all(is_kept) && results[21..].iter().all(Result::is_err), "{results:?}");
+
+    let mut retries = tokio::task::JoinSet::new();
+    for renew in pinned[..5].iter().rev() {
+        let (store, alone) = (store.clone(), [renew.clone()]);
+        retries.spawn(async move { store.renew(&alone).await.remove(0) });
+    }
+    wait_until_blocked(&server).await;
+    while store.inspect(&reader().name).await.unwrap().holders.len() == 3 {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    for batch in [&free[..20], &free[..1], &free[20..]] {
+        let results = store.renew(batch).await;
+        assert!(results.iter().all(is_kept), "{results:?}");
+    }
+    assert_eq!(store.inspect(&reader().name).await.unwrap().holders[0].renewals, 2);
+    let leases: Vec<_> = free[..20].iter().map(|it| (it.claim.name.clone(), it.claim.id)).collect();
+    store.release_settled(&leases, &|_, result| assert_eq!(result.unwrap(), Release::Released)).await;
+    execute(&db, "COMMIT").await;
+    let results = retries.join_all().await;
+    assert!(results.iter().all(is_kept), "{results:?}");
 }

@@ -136,6 +136,11 @@ pub trait Connection: fmt::Debug + Send + 'static {
     /// Returns the server's identity, which is used to detect a failover.
     fn server(&self) -> &str;
 
+    /// Returns whether a pooler may be between the client and the server. The default is `false`.
+    fn may_be_pooled(&self) -> bool {
+        false
+    }
+
     /// Returns whether the connection is known to be closed.
     fn is_closed(&self) -> bool;
 

@@ -19,6 +19,11 @@ impl<D: Database> Client<D> {
         self.migrated.get_or_try_init(|| self.prepare()).await.copied()
     }
 
+    /// Returns whether the tables have been found. No request is sent before that.
+    pub(crate) fn has_connected(&self) -> bool {
+        self.migrated.initialized()
+    }
+
     async fn prepare(&self) -> Result<()> {
         let mut conn = self.pool.checkout(Priority::Urgent).await?;
         match self.schema_version(&mut conn).await {

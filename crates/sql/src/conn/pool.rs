@@ -20,16 +20,20 @@ const CONNECT_ROUND_TRIPS: u32 = 4;
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(400);
 /// Maximum concurrent transactions. More would only wait for each other.
 const MAX_CONNECTIONS: usize = 6;
-/// Extra connections for renewals and releases, which must not wait behind claims.
+/// Extra connections for releases, which must not wait behind claims.
 const MAX_URGENT_CONNECTIONS: usize = 2;
+/// Extra connections for renewals, which must not wait behind anything else.
+pub(crate) const MAX_RENEWAL_CONNECTIONS: usize = 3;
 
 /// The priority of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Priority {
     /// It can wait for a connection.
     Normal,
-    /// A delay could cost a lease.
+    /// A delay keeps other clients waiting.
     Urgent,
+    /// A delay could cost a lease.
+    Renewal,
 }
 
 #[derive(Debug)]
@@ -44,6 +48,7 @@ pub(crate) struct Pool<D: Database> {
     clock: Clock,
     normal: Semaphore,
     urgent: Semaphore,
+    renewal: Semaphore,
     /// The identity of the server that the last connection reached.
     server: Mutex<Option<String>>,
     /// Whether the last connection attempt failed.
@@ -65,6 +70,7 @@ impl<D: Database> Pool<D> {
             clock,
             normal: Semaphore::new(MAX_CONNECTIONS),
             urgent: Semaphore::new(MAX_URGENT_CONNECTIONS),
+            renewal: Semaphore::new(MAX_RENEWAL_CONNECTIONS),
             server: Mutex::default(),
             unreachable: AtomicBool::new(false),
             connect_lock: tokio::sync::Mutex::default(),
@@ -113,11 +119,12 @@ impl<D: Database> Pool<D> {
         let permit = match priority {
             Priority::Normal => &self.normal,
             Priority::Urgent => &self.urgent,
+            Priority::Renewal => &self.renewal,
         };
         let timeout = self.database.timeout();
         let permit = within(timeout, "no pooled connection became free", permit.acquire()).await?;
         let permit = permit.map_err(|_| closed())?;
-        if priority == Priority::Urgent {
+        if priority != Priority::Normal {
             // This client may hold a lease, and must not have to compete for a connection.
             self.keep_connection(true);
         }
@@ -189,6 +196,7 @@ impl<D: Database> Pool<D> {
     pub(crate) fn close(&self) {
         self.normal.close();
         self.urgent.close();
+        self.renewal.close();
         lock(&self.idle).clear();
     }
 }

@@ -8,7 +8,7 @@ use crate::conn::pool::{Priority, lock};
 use crate::error::Result;
 use crate::ops::Context;
 use crate::ops::list::decode_name;
-use crate::ops::transaction::Target;
+use crate::ops::transaction::WaitFor;
 use crate::schema::statement::Statement;
 
 /// A busy client cleans up after this many operations.
@@ -68,8 +68,8 @@ impl<D: Database> Context<D> {
         conn.recycle();
         for row in expired.into_iter().flatten() {
             // An empty operation sweeps the queue and notifies its waiters.
-            let targets: [Target; 1] = [(decode_name(row)?, None)];
-            self.transact(Priority::Normal, &targets, |_, _, _| ()).await?;
+            self.update_unpinned(Priority::Normal, &[&decode_name(row)?], WaitFor::Nothing, |_, _, _| ())
+                .await?;
         }
         let mut conn = self.client.pool.checkout(Priority::Normal).await?;
         for text in &self.client.queries.cleanup {

@@ -65,7 +65,7 @@ impl Lanes {
     fn get(&self, priority: Priority) -> &Lane {
         match priority {
             Priority::Normal => &self.normal,
-            Priority::Urgent => &self.urgent,
+            Priority::Urgent | Priority::Renewal => &self.urgent,
         }
     }
 }
@@ -148,7 +148,16 @@ impl<D: Database> Context<D> {
         in_flight.detach_all();
     }
 
-    async fn run_batch(self: Arc<Self>, priority: Priority, batch: Vec<Job>) {
+    async fn run_batch(self: Arc<Self>, priority: Priority, mut batch: Vec<Job>) {
+        let prepared = match &self.shortcuts {
+            Some(shortcuts) => self.prepare_shortcuts(shortcuts, priority).await,
+            None => self.client.ensure_schema().await,
+        };
+        if let Err(failure) = prepared {
+            return batch.into_iter().for_each(|job| job.respond(Err(failure.clone())));
+        }
+        // A caller that gave up during the first connection was told that nothing had been sent.
+        batch.retain(|job| !job.reply.is_closed());
         let Some(shortcuts) = self.usable_shortcuts() else {
             return self.run_transactions(priority, batch).await;
         };
@@ -224,7 +233,6 @@ impl<D: Database> Context<D> {
     async fn run_together(&self, priority: Priority, batch: Vec<Job>) -> Vec<Job> {
         let targets: Vec<Target> = batch.iter().map(Job::target).collect();
         let locked = async {
-            self.client.ensure_schema().await?;
             let mut conn = self.client.pool.checkout(priority).await?;
             let queues = self.lock_queues(&mut conn, &targets, OnLocked::Skip).await?;
             Ok::<_, Failure>((conn, queues))

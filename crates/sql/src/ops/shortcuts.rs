@@ -11,8 +11,9 @@ use leasehold_core::{
     BootTime, Claim, ClaimId, ClaimStatus, Grant, LockName, Notification, Release, ReleaseMode, ServerTime,
     State, Token, WaiterTag,
 };
+use tokio::sync::OnceCell;
 
-use crate::conn::database::Database;
+use crate::conn::database::{Connection as _, Database};
 use crate::conn::pool::{Priority, lock};
 use crate::error::{Recovery, Result};
 use crate::ops::Context;
@@ -33,11 +34,18 @@ pub(crate) struct ShortcutState {
     queries: ShortcutQueries,
     pub(crate) contended: ContendedLocks,
     paused_until: Mutex<BootTime>,
+    /// Set once transactions are known to work.
+    has_transactions: OnceCell<()>,
 }
 
 impl ShortcutState {
     pub(crate) fn new(queries: ShortcutQueries) -> Self {
-        Self { queries, contended: ContendedLocks::default(), paused_until: Mutex::default() }
+        Self {
+            queries,
+            contended: ContendedLocks::default(),
+            paused_until: Mutex::default(),
+            has_transactions: OnceCell::new(),
+        }
     }
 
     /// Returns whether a request is one for [`Context::run_uncontended`].
@@ -65,6 +73,25 @@ impl<D: Database> Context<D> {
     /// Returns the shortcuts, if they are worth trying.
     pub(crate) fn usable_shortcuts(&self) -> Option<&ShortcutState> {
         self.shortcuts.as_ref().filter(|it| self.client.clock.now() >= *lock(&it.paused_until))
+    }
+
+    /// Fails unless the tables exist and transactions work. A pooler in statement mode would let a shortcut grant a
+    /// lease that cannot be renewed.
+    pub(crate) async fn prepare_shortcuts(
+        &self,
+        shortcuts: &ShortcutState,
+        priority: Priority,
+    ) -> Result<()> {
+        let client = &self.client;
+        let probe = || async move {
+            let mut conn = client.pool.checkout(priority).await?;
+            if conn.connection()?.may_be_pooled() {
+                conn.run(&client.with_commit(client.begin(), Vec::new())).await?;
+            }
+            conn.recycle();
+            Ok(())
+        };
+        shortcuts.has_transactions.get_or_try_init(|| Box::pin(client.retry(probe))).await.copied()
     }
 
     /// Runs either claims or releases in one statement. The names must be distinct, and sorted to avoid deadlocks.
@@ -192,7 +219,6 @@ impl<D: Database> Context<D> {
         batch: &[Statement],
         wanted: usize,
     ) -> Result<Vec<Row>> {
-        self.client.ensure_schema().await?;
         let mut conn = self.client.pool.checkout(priority).await?;
         match conn.run_once(batch).await {
             Ok(results) => {

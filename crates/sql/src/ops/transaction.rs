@@ -34,6 +34,18 @@ pub(crate) enum OnLocked {
     Wait,
     /// Skip that lock.
     Skip,
+    /// Report which leases are pinned, and wait for one row at most.
+    Report(WaitFor),
+}
+
+/// The row that a transaction waits for. It skips a lock whose own row is locked, unless it waits for that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WaitFor {
+    Nothing,
+    /// The lock's row, which other clients keep briefly.
+    Name,
+    /// This lease's row, before the lock's, so that the lock's other holders can renew meanwhile.
+    Lease(ClaimId),
 }
 
 /// A locked queue, before and after an operation.
@@ -168,11 +180,18 @@ impl<D: Database> Context<D> {
         };
         let ids = targets.iter().filter_map(|(_, id)| Some(id.as_ref()?.to_bytes().into()));
         // Lock all rows before reading any queue, because data read before waiting for a lock would be stale.
-        let (insert, lock_rows) = match on_locked {
-            OnLocked::Wait => (&queries.insert_locks, &queries.lock_rows),
-            OnLocked::Skip => (&queries.insert_locks_nowait, &queries.lock_free_rows),
+        let waits_for_name = matches!(on_locked, OnLocked::Wait | OnLocked::Report(WaitFor::Name));
+        let (insert, lock_rows) = if waits_for_name {
+            (&queries.insert_locks, &queries.lock_rows)
+        } else {
+            (&queries.insert_locks_nowait, &queries.lock_free_rows)
         };
         let mut batch = self.client.begin();
+        if let OnLocked::Report(WaitFor::Lease(id)) = on_locked {
+            batch.extend(
+                each().map(|name| Statement::new(&queries.lock_lease, vec![name, id.to_bytes().into()])),
+            );
+        }
         let after_begin = batch.len();
         let new = names.iter().filter(|name| !self.known.contains(name)).map(|name| name.as_str().into());
         batch.extend(insert.of_each(new));
@@ -191,6 +210,7 @@ impl<D: Database> Context<D> {
         match on_locked {
             OnLocked::Wait => {}
             OnLocked::Skip => batch.extend(queries.lock_free_claims.of_each(each()).map(limited)),
+            OnLocked::Report(_) => batch.extend(queries.lock_free_leases.of_each(each()).map(limited)),
         }
         batch.extend(
             self.client.shedlock.iter().flat_map(|table| targets.iter().map(|(name, _)| table.look(name))),
@@ -209,9 +229,11 @@ impl<D: Database> Context<D> {
         let mut queues = rows::load_locked(&names, lock_rows, claims, tombstones)?;
         // A skipped row may still exist, so keep it in the cache.
         let exists = names.iter().copied().zip(queues.iter().map(Option::is_some));
-        self.known.update(exists.filter(|(_, exists)| *exists || on_locked == OnLocked::Wait));
-        if on_locked == OnLocked::Skip {
-            rows::drop_contended(&names, &mut queues, next())?;
+        self.known.update(exists.filter(|(_, exists)| *exists || waits_for_name));
+        match on_locked {
+            OnLocked::Wait => {}
+            OnLocked::Skip => rows::drop_contended(&names, &mut queues, next())?,
+            OnLocked::Report(_) => rows::mark_pinned(&names, &mut queues, next())?,
         }
         if self.client.shedlock.is_some() {
             for (loaded, name) in queues.iter_mut().zip(names) {

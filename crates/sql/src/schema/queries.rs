@@ -31,12 +31,14 @@ pub(crate) struct Queries {
     pub(crate) lock_free_rows: Template,
     pub(crate) claims: Template,
     pub(crate) lock_free_claims: Template,
+    pub(crate) lock_free_leases: Template,
+    pub(crate) lock_lease: Arc<str>,
     pub(crate) tombstones: Template,
     pub(crate) refresh: Arc<str>,
     pub(crate) now: Arc<str>,
     pub(crate) commit: Vec<Arc<str>>,
     pub(crate) read_queue: Arc<str>,
-    pub(crate) delete_claims: Template,
+    pub(crate) delete_claim: Arc<str>,
     pub(crate) insert_claims: Template,
     pub(crate) update_claim: Arc<str>,
     pub(crate) update_lock: Arc<str>,
@@ -103,6 +105,12 @@ impl Queries {
                 "SELECT name FROM {{t}}claim WHERE name IN ([[?|, ]]) LIMIT ? FOR UPDATE {}",
                 dialect.free
             )),
+            lock_free_leases: template(&format!(
+                "SELECT name, place FROM {{t}}claim WHERE name IN ([[?|, ]]) AND token IS NOT NULL
+                 LIMIT ? FOR UPDATE {}",
+                dialect.free
+            )),
+            lock_lease: expand("SELECT place FROM {t}claim WHERE name = ? AND id = ? LIMIT 1 FOR UPDATE"),
             tombstones: template("SELECT name, id, until_at FROM {t}ended WHERE id IN ([[?|, ]])"),
             refresh: expand(
                 "UPDATE {t}claim SET renewed = {now}, until_at = {now} + ?, ear = ?, run = ?, renewals = ?, tenure = ?
@@ -116,7 +124,8 @@ impl Queries {
                  LEFT JOIN {{t}}name n ON n.name = ? LEFT JOIN {{t}}claim c ON c.name = ? LIMIT {}",
                 MAX_QUEUE_ENTRIES + 1
             )),
-            delete_claims: template("DELETE FROM {t}claim WHERE [[name = ? AND place = ?| OR ]]"),
+            // One row at a time. For several, MySQL may scan the table and wait for any row that is locked.
+            delete_claim: expand("DELETE FROM {t}claim WHERE name = ? AND place = ?"),
             insert_claims: template(&format!(
                 "INSERT INTO {{t}}claim (name, place, id, {CLAIM_COLUMNS}) VALUES [[(?, ?, ?, {})|, ]]",
                 values(CLAIM_COLUMNS)

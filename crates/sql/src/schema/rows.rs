@@ -1,6 +1,6 @@
 //! Converts between a lock's queue and its rows.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use leasehold_core::store_support::row_limits::MAX_QUEUE_ENTRIES;
@@ -18,6 +18,8 @@ use crate::schema::statement::{Row, Statement, Value};
 /// The stored state of one lock.
 #[derive(Debug, Clone)]
 pub(crate) struct Loaded {
+    /// The leases whose rows another transaction has locked, if that was asked for.
+    pub(crate) pinned: Vec<ClaimId>,
     pub(crate) queue: Queue,
     /// The last token issued for this lock.
     pub(crate) last: u64,
@@ -137,6 +139,18 @@ pub(crate) fn drop_contended(
     Ok(())
 }
 
+/// Marks the leases that are not among the `free` rows as pinned.
+pub(crate) fn mark_pinned(names: &[&LockName], queues: &mut [Option<Loaded>], free: Vec<Row>) -> Result<()> {
+    let free = free.into_iter().map(|mut row| Ok((row.text()?, row.count()?)));
+    let free: HashSet<(String, u64)> = free.collect::<Result<_>>()?;
+    for (name, loaded) in names.iter().zip(queues) {
+        let Some(Loaded { queue, pinned, .. }) = loaded else { continue };
+        let leases = queue.members.iter().filter(|entry| entry.held.is_some());
+        pinned.extend(leases.filter(|it| !free.contains(&(name.to_string(), it.place))).map(|it| it.id));
+    }
+    Ok(())
+}
+
 /// Refuses a queue that is too long to be read whole.
 pub(crate) fn check_length(queue: &Queue) -> Result<()> {
     Failure::check_limit(queue.members.len(), MAX_QUEUE_ENTRIES, "holders and waiters of one lock")
@@ -153,7 +167,7 @@ fn decode_lock_row(row: &mut Row, at: Moment) -> Result<Loaded> {
     let queue =
         Queue { version: version.map_or(0, unsigned), shut: decode_cooldown(row)?, ..Queue::default() };
     let written = used.map(unsigned).map(from_micros);
-    Ok(Loaded { queue, last: last.map_or(0, unsigned), written, at, shedlock_row: None })
+    Ok(Loaded { queue, last: last.map_or(0, unsigned), written, at, shedlock_row: None, pinned: Vec::new() })
 }
 
 fn decode_cooldown(row: &mut Row) -> Result<Option<StoredCooldown>> {

@@ -66,7 +66,7 @@ impl Writes {
         let Self { deleted, inserted, updated, new_tombstones, counters, shut } = self;
         let change = |text| move |values| Statement::new(text, values);
         let mut all: Vec<Statement> = Vec::new();
-        all.extend(queries.delete_claims.of(deleted));
+        all.extend(deleted.into_iter().map(change(&queries.delete_claim)));
         all.extend(queries.insert_claims.of(inserted));
         all.extend(updated.into_iter().map(change(&queries.update_claim)));
         all.extend(queries.upsert_tombstones.of(new_tombstones));
