@@ -35,6 +35,13 @@ impl Failure {
         )
     }
 
+    /// Creates the error for a file whose write lock another process keeps.
+    pub(crate) fn write_locked() -> Self {
+        Self::new(StoreErrorKind::Unavailable, "another process keeps writing to the file").help(
+            "find the process with `fuser FILE`: an open transaction in an sqlite3 shell blocks all other writers",
+        )
+    }
+
     /// Fails if `size` exceeds one of the [`row_limits`].
     pub(crate) fn check_limit(size: usize, limit: usize, unit: &str) -> Result<()> {
         row_limits::check(size, limit, unit).map_err(Self::too_large)
@@ -73,10 +80,7 @@ impl From<rusqlite::Error> for Failure {
         use rusqlite::ErrorCode;
         let busy = is_busy(&error);
         let failure = match error.sqlite_error_code() {
-            _ if busy => Self::new(StoreErrorKind::Unavailable, "another process keeps writing to the file")
-                .help(
-                    "find the process with `fuser FILE`: an open transaction in an sqlite3 shell blocks all other writers",
-                ),
+            _ if busy => Self::write_locked(),
             Some(ErrorCode::DiskFull) => Self::new(StoreErrorKind::Full, "no space is left for the file")
                 .help("free some space on its file system, or use a file on another one"),
             Some(ErrorCode::ReadOnly) => {

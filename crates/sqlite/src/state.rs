@@ -5,6 +5,7 @@ pub(crate) mod db;
 pub(crate) mod fork;
 pub(crate) mod group_commit;
 mod post_commit;
+mod progress;
 pub(crate) mod transaction;
 pub(crate) mod worker;
 
@@ -42,7 +43,7 @@ impl Client {
         job: impl FnOnce(&mut Db, Cancelled<'_>) -> error::Result<T> + Send + 'static,
     ) -> Result<T> {
         let result = match self.check_not_forked() {
-            Ok(()) => self.worker.run(job).await,
+            Ok(()) => self.worker.run(op, job).await,
             Err(fork) => Err(fork),
         };
         result.map_err(|failure| failure.into_error(op, name, &self.label))

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Expiry, Fencing,
-    Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner, Queueing,
-    Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot, Store,
-    StoreUrl, SuspectedLoss, TokenSource, WaiterRegistry, Wake, Watch,
+    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
+    Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner,
+    Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot,
+    Store, StoreUrl, SuspectedLoss, TokenSource, WaiterRegistry, Wake, Watch,
 };
 
 use crate::config::Settings;
@@ -169,6 +169,10 @@ impl Store for SqliteStore {
 
     async fn anchor(&self) -> Result<Option<OwnedFd>> {
         self.client().run(Op::Open, None, |db, _| db.liveness.anchor().map(Some)).await
+    }
+
+    fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
+        Some(self.client().worker.progress.on_timeout(op)?.into_error(op, name, &self.client().label))
     }
 
     fn ledger(&self) -> Option<&dyn Ledger> {

@@ -25,7 +25,7 @@ pub(crate) enum Lifetime {
 type Submitted = std::result::Result<ClaimStatus, Rejection>;
 
 pub(crate) async fn claim(client: &Client, claim: &Claim, lifetime: Lifetime) -> Result<ClaimStatus> {
-    let status = client.run_batched(Op::Claim, operation(claim, lifetime)).await?;
+    let status = client.run_batched(Op::Claim, operation(client, claim, lifetime)).await?;
     status.map_err(|rejection| rejection.into_error(&client.label, claim))
 }
 
@@ -35,7 +35,7 @@ pub(crate) async fn claim_fresh(
     lifetime: Lifetime,
     on_result: OnResult<'_, ClaimStatus>,
 ) {
-    let operations = claims.iter().map(|claim| operation(claim, lifetime)).collect();
+    let operations = claims.iter().map(|claim| operation(client, claim, lifetime)).collect();
     let report = |index: usize, result: Result<Submitted>| {
         let to_error = |rejection: Rejection| rejection.into_error(&client.label, &claims[index]);
         on_result(index, result.and_then(|status| status.map_err(to_error)));
@@ -43,9 +43,10 @@ pub(crate) async fn claim_fresh(
     client.run_all(Op::Claim, operations, report).await;
 }
 
-fn operation(claim: &Claim, lifetime: Lifetime) -> Operation<Submitted> {
-    let request = claim.clone();
+fn operation(client: &Client, claim: &Claim, lifetime: Lifetime) -> Operation<Submitted> {
+    let (request, check) = (claim.clone(), client.worker.progress.claim_check());
     let work = move |tx: &mut Transaction<'_>| {
+        check()?;
         let life = tx.life()?;
         tx.update(&request.name, Some(request.id), |queue, at, counter| {
             let state = queue.claim(at, &request, counter, Some(life.clone()))?;
@@ -58,11 +59,12 @@ fn operation(claim: &Claim, lifetime: Lifetime) -> Operation<Submitted> {
 }
 
 pub(crate) async fn claim_all(client: &Client, claims: &[Claim], lifetime: Lifetime) -> Result<BatchResult> {
-    let request = claims.to_vec();
+    let (request, check) = (claims.to_vec(), client.worker.progress.claim_check());
     let result = client
         .run(Op::Claim, None, move |db, cancelled| {
             let life = db.liveness.register()?;
             let done = db.write(WriteOptions::for_claims(&request), cancelled, |tx| {
+                check()?;
                 tx.update_all(&request, |pairs, at, counter| {
                     let batch = Queue::claim_all(at, pairs, counter, Some(&life))?;
                     if let BatchState::All(_) = batch {

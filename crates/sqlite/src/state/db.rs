@@ -13,10 +13,11 @@ use crate::conn::file::{self, Files, Opened};
 use crate::conn::liveness::Liveness;
 use crate::conn::retry::{Cancelled, while_busy};
 use crate::conn::socket::{Message, sender};
-use crate::error::{Failure, Result};
+use crate::error::{Failure, Result, is_busy};
 use crate::schema::rows::{self, has_no_rows};
 use crate::schema::time::{HostTime, from_sql, to_sql};
 use crate::schema::{HIGH_WATER_AHEAD, Schema};
+use crate::state::progress::Progress;
 use crate::state::transaction::Transaction;
 
 /// The open database and all state of the worker thread.
@@ -41,6 +42,7 @@ pub(crate) struct Db {
     pub(crate) last_cleanup: BootTime,
     /// Prevents recursion while dead clients are removed, because removing them detects them again.
     pub(crate) removing_dead: bool,
+    pub(crate) progress: Arc<Progress>,
 }
 
 /// Options for a write transaction.
@@ -109,6 +111,7 @@ impl Db {
             writes: 0,
             last_cleanup: BootTime::default(),
             removing_dead: false,
+            progress: Arc::default(),
         };
         Ok((db, created))
     }
@@ -246,7 +249,11 @@ impl Db {
         work: impl FnOnce() -> Result<Result<T, E>>,
     ) -> Result<Result<T, E>> {
         self.rollback_if_open()?;
-        while_busy(cancelled, || Ok(self.connection.prepare_cached("BEGIN IMMEDIATE")?.execute([])?))?;
+        while_busy(cancelled, || {
+            let begun = self.connection.prepare_cached("BEGIN IMMEDIATE")?.execute([]);
+            self.progress.set_blocked(begun.as_ref().is_err_and(is_busy));
+            Ok(begun?)
+        })?;
         let done = match work() {
             Ok(Ok(result)) => {
                 let committed =

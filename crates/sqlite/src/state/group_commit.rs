@@ -82,13 +82,14 @@ impl<T: Send + 'static> BatchItem for Pending<T> {
 
 impl Db {
     /// Runs the operations in order, in few transactions. Two operations on one lock get separate ones, so that
-    /// observers can see each.
-    pub(crate) fn run_batched(&mut self, mut items: Vec<Box<dyn BatchItem>>) {
+    /// observers can see each. Calls `between` after each transaction.
+    pub(crate) fn run_batched(&mut self, mut items: Vec<Box<dyn BatchItem>>, between: impl Fn(&mut Self)) {
         while !items.is_empty() {
             let limit = items.len().min(MAX_BATCH);
             let repeats = |at: &usize| items[..*at].iter().any(|earlier| earlier.name() == items[*at].name());
             let rest = items.split_off((1..limit).find(repeats).unwrap_or(limit));
             self.run_together(std::mem::replace(&mut items, rest));
+            between(self);
         }
     }
 

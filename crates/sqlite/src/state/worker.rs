@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use leasehold_core::Clock;
+use leasehold_core::{Clock, Op};
 use tokio::sync::oneshot;
 
 use crate::conn::file::Files;
@@ -14,6 +14,7 @@ use crate::error::{Failure, Result};
 use crate::state::db::Db;
 use crate::state::fork::{self, Pausable, Pause, Registered};
 use crate::state::group_commit::{BatchItem, MAX_BATCH, Operation};
+use crate::state::progress::Progress;
 
 /// The idle time after which the thread runs a cleanup.
 const IDLE: Duration = Duration::from_secs(1);
@@ -24,6 +25,8 @@ type Job = Box<dyn FnOnce(&mut Db) + Send>;
 
 enum Request {
     Run(Job),
+    /// Wakes the thread for a renewal.
+    Wake,
     Batch(Vec<Box<dyn BatchItem>>),
     /// Requests the identities of the files at the database's path. Does not count as activity.
     Files(oneshot::Sender<Result<Option<Files>>>),
@@ -42,6 +45,9 @@ impl Pausable for mpsc::Sender<Request> {
 #[derive(Debug)]
 pub(crate) struct Worker {
     requests: Arc<mpsc::Sender<Request>>,
+    /// Renewals run before any other request that is queued.
+    renewals: mpsc::Sender<Job>,
+    pub(crate) progress: Arc<Progress>,
     /// Whether the worker was closed. Jobs that are still queued then, or sent later, never start.
     closed: Arc<AtomicBool>,
 }
@@ -50,22 +56,26 @@ impl Worker {
     /// Starts the thread.
     pub(crate) fn start(db: Db) -> Result<Self> {
         let (requests, inbox) = mpsc::channel();
+        let (renewals, urgent) = mpsc::channel();
+        let progress = db.progress.clone();
         let thread = std::thread::Builder::new().name("leasehold-sqlite".to_owned());
         let closed = Arc::new(AtomicBool::new(false));
         let closed_flag = closed.clone();
-        let thread = thread.spawn(move || run_worker(db, &inbox, &closed_flag)).map_err(|error| {
-            Failure::new(leasehold_core::StoreErrorKind::Full, format!("cannot start a thread: {error}"))
-        })?;
+        let thread =
+            thread.spawn(move || run_worker(db, &inbox, &urgent, &closed_flag)).map_err(|error| {
+                Failure::new(leasehold_core::StoreErrorKind::Full, format!("cannot start a thread: {error}"))
+            })?;
         let requests = Arc::new(requests);
         fork::workers()
             .push(Registered { worker: Arc::<mpsc::Sender<Request>>::downgrade(&requests), thread });
-        Ok(Self { requests, closed })
+        Ok(Self { requests, renewals, progress, closed })
     }
 
     /// Runs a job on the worker thread. The job still runs if the caller goes away, but then does not retry
     /// on a busy database.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
+        op: Op,
         job: impl FnOnce(&mut Db, Cancelled<'_>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let (reply, response) = oneshot::channel();
@@ -74,7 +84,13 @@ impl Worker {
             // If the caller is gone, it treats the outcome as unknown.
             let _ = reply.send(done);
         };
-        self.requests.send(Request::Run(Box::new(job))).map_err(|_| closed())?;
+        let request = if op == Op::Renew {
+            self.renewals.send(Box::new(job)).map_err(|_| closed())?;
+            Request::Wake
+        } else {
+            Request::Run(Box::new(job))
+        };
+        self.requests.send(request).map_err(|_| closed())?;
         self.reply(response).await
     }
 
@@ -128,7 +144,14 @@ fn closed() -> Failure {
     Failure::new(leasehold_core::StoreErrorKind::Unavailable, "the store was closed")
 }
 
-fn run_worker(mut db: Db, inbox: &mpsc::Receiver<Request>, closed: &AtomicBool) {
+fn run_worker(
+    mut db: Db,
+    inbox: &mpsc::Receiver<Request>,
+    renewals: &mpsc::Receiver<Job>,
+    closed: &AtomicBool,
+) {
+    // Only those that are queued now, so that a stream of renewals cannot starve the other requests.
+    let renew = |db: &mut Db| Vec::from_iter(renewals.try_iter()).into_iter().for_each(|job| job(db));
     let (mut retry, mut next) = (None, None);
     let clock = Clock::system();
     let mut active = clock.now();
@@ -143,7 +166,9 @@ fn run_worker(mut db: Db, inbox: &mpsc::Receiver<Request>, closed: &AtomicBool) 
         if !matches!(request, Ok(Request::Files(_))) {
             active = clock.now();
         }
+        renew(&mut db);
         match request {
+            Ok(Request::Wake) => {}
             Ok(Request::Files(reply)) => drop(reply.send(Ok(Files::at(&db.settings.path).ok()))),
             Ok(Request::Run(job)) => job(&mut db),
             Ok(Request::Batch(mut items)) => {
@@ -154,7 +179,7 @@ fn run_worker(mut db: Db, inbox: &mpsc::Receiver<Request>, closed: &AtomicBool) 
                         Err(_) => break,
                     }
                 }
-                db.run_batched(items);
+                db.run_batched(items, renew);
             }
             Ok(Request::Pause(Pause { paused, resume })) => db.while_closed(|| {
                 drop(paused);
