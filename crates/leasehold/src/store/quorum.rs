@@ -202,6 +202,14 @@ fn common(nodes: &[Arc<dyn Store>], longest_ttl: Duration) -> Result<Capabilitie
     Ok(capabilities)
 }
 
+/// Removes outdated entries from a map that is about to grow, in amortized constant time.
+fn prune<T>(map: &mut HashMap<ClaimId, T>, is_current: impl Fn(&T) -> bool) {
+    if map.len() == map.capacity() {
+        map.retain(|_, entry| is_current(entry));
+        map.reserve(map.len());
+    }
+}
+
 impl Quorum {
     /// Creates a quorum of `nodes` with the default settings.
     ///
@@ -246,9 +254,7 @@ impl Quorum {
     fn remember(&self, claim: &Claim) {
         let now = self.0.clock.now();
         let mut granted = self.0.granted.lock().unwrap_or_else(PoisonError::into_inner);
-        if granted.len() >= MAX_CACHED {
-            granted.retain(|_, until| *until > now);
-        }
+        prune(&mut granted, |until| *until > now);
         granted.insert(claim.id, now.after(claim::id_lifetime(claim.ttl)));
     }
 
@@ -334,6 +340,7 @@ impl Store for Quorum {
             // Decide by majority: one node may still hold a lease that expired on the others, or may never
             // have held it.
             if released >= self.majority_size() {
+                self.0.unreleased.forget(id);
                 return Ok(outcome);
             }
             if not_held >= self.blocking_minority() {

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use leasehold_core::{
-    BootTime, Code, Error, ErrorDetail, LockName, Op, Result, Store, StoreError, StoreErrorKind,
+    BootTime, Code, Effect, Error, ErrorDetail, LockName, Op, Result, Store, StoreError, StoreErrorKind,
 };
 use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
 
 use super::Quorum;
 use super::node::Node;
@@ -23,7 +24,20 @@ pub(super) struct Response<T> {
 }
 
 /// A stream of responses.
-pub(super) struct Responses<T>(mpsc::UnboundedReceiver<Response<T>>);
+pub(super) struct Responses<T> {
+    receiver: mpsc::UnboundedReceiver<Response<T>>,
+    /// The requests of a claim.
+    claims: Vec<(Arc<Node>, AbortHandle)>,
+}
+
+impl<T> Drop for Responses<T> {
+    /// Stops a claim that has reached no node, because its caller will not withdraw it.
+    fn drop(&mut self) {
+        if self.claims.iter().all(|(node, _)| node.unsent(Op::Claim, None).is_some()) {
+            self.claims.iter().for_each(|(_, request)| request.abort());
+        }
+    }
+}
 
 impl<T> Responses<T> {
     /// Returns the next successful response and records failures in `report`. Returns `None` after the last
@@ -43,7 +57,7 @@ impl<T> Responses<T> {
 
     /// Returns the next response, or `None` after the last node.
     pub(super) async fn next(&mut self) -> Option<Response<T>> {
-        self.0.recv().await
+        self.receiver.recv().await
     }
 }
 
@@ -57,16 +71,18 @@ impl Quorum {
         call: impl Fn(&Arc<Node>) -> BoxFuture<'static, Result<T>>,
     ) -> Responses<T> {
         let (sender, receiver) = mpsc::unbounded_channel();
+        let mut claims = Vec::new();
         for (index, node) in self.0.nodes.iter().enumerate() {
             let (node, sender, name, call) = (node.clone(), sender.clone(), name.cloned(), call(node));
             let sent = self.0.clock.now();
-            tokio::spawn(async move {
+            let request = tokio::spawn(async move {
                 let result = node.request(op, name.as_ref(), timeout, call).await;
                 // The caller may have stopped reading responses.
                 drop(sender.send(Response { node, index, sent, result }));
             });
+            claims.extend((op == Op::Claim).then(|| (self.0.nodes[index].clone(), request.abort_handle())));
         }
-        Responses(receiver)
+        Responses { receiver, claims }
     }
 
     /// Returns the successful responses if they are a majority. Once it has a majority, it waits for the other nodes
@@ -109,15 +125,22 @@ impl Quorum {
     /// Builds the error for a request that the caller gave up on while nodes were still connecting. Returns `None`
     /// unless enough nodes are known to be unresponsive to block a majority.
     pub(super) fn silent_majority(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
-        // The abandoned request may still take effect.
+        // The abandoned request may still take effect, unless it is a claim that has reached no node.
         let mut report = Report { unknown: true, ..Report::default() };
         for node in &self.0.nodes {
-            match node.failure() {
+            match node.failure().or_else(|| node.unsent(op, name)) {
                 Some(error) => report.failed(node, &error),
                 None => report.ok(node),
             }
         }
-        (report.ok < self.majority_size()).then(|| self.no_majority(op, name, &report))
+        let mut error = (report.ok < self.majority_size()).then(|| self.no_majority(op, name, &report))?;
+        if let Error::Store(error) = &mut error
+            && op == Op::Claim
+            && self.0.nodes.iter().all(|node| node.unsent(op, name).is_some())
+        {
+            error.effect = Effect::None;
+        }
+        Some(error)
     }
 
     /// Builds the error for a request that did not reach a majority.

@@ -58,6 +58,7 @@ impl Quorum {
             return Ok(repeat);
         }
         self.back_off_after_conflict(claim).await;
+        self.0.unreleased.sending(claim, self.0.clock.now());
         let mut above = claim.seen.max(self.cache().get(name).and_then(|cache| cache.highest));
         let mut in_flight = Vec::new();
         for number in 0..MAX_ROUNDS {
@@ -298,10 +299,11 @@ impl Quorum {
         let (sender, receiver) = mpsc::unbounded_channel();
         let now = self.0.clock.now();
         let ends = now.after(ttl);
+        let expires = self.0.unreleased.ttl(id).map_or(ends, |ttl| now.after(ttl));
         for (index, node) in self.0.nodes.iter().enumerate().filter(|(index, _)| on.contains(index)) {
             let (node, name, mode, sender) = (node.clone(), name.clone(), mode.clone(), sender.clone());
             let (clock, timeout) = (self.0.clock.clone(), self.timeout_for(ttl));
-            let pending = self.0.unreleased.track(&name, id, index, ends);
+            let pending = self.0.unreleased.track(&name, id, index, expires);
             let mut cleanup = Some(self.0.cleanup.subscribe());
             tokio::spawn(async move {
                 let (mut sender, _pending) = (Some(sender), pending);

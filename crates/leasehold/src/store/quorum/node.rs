@@ -74,7 +74,7 @@ impl Node {
             self.state().failure = Some(timed_out());
             response = self.clock.within(self.store.extra_time(), call).await;
         }
-        let response = response.unwrap_or_else(|| Err(timed_out()));
+        let response = response.unwrap_or_else(|| Err(self.unsent(op, name).unwrap_or_else(timed_out)));
         let mut state = self.state();
         state.down = matches!(&response, Err(Error::Store(error))
             if error.kind == StoreErrorKind::Unavailable
@@ -82,6 +82,11 @@ impl Node {
         let denied = matches!(&response, Err(Error::Store(error)) if error.kind == StoreErrorKind::Denied);
         state.failure = response.as_ref().err().filter(|_| state.down || denied).cloned();
         response
+    }
+
+    /// Returns the error for a request that is dropped now, if it cannot have reached the node.
+    pub(super) fn unsent(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
+        self.store.timeout_error(op, name).filter(|error| !error.outcome_unknown())
     }
 
     /// Returns why the node is not serving requests, if that is known.

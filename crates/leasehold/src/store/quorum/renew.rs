@@ -34,6 +34,8 @@ impl Quorum {
     /// Renews a batch on all nodes, and returns as soon as the result for each lease is decided.
     pub(super) async fn renew_on_nodes(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
         let shortest = batch.iter().map(|renew| renew.claim.ttl).min().unwrap_or_default();
+        let now = self.0.clock.now();
+        batch.iter().for_each(|renew| self.0.unreleased.sending(&renew.claim, now));
         let all: Arc<[Renew]> = batch.into();
         let mut responses = self.request(Op::Renew, None, self.timeout_for(shortest), |node| {
             let all = all.clone();

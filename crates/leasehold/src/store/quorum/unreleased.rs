@@ -5,10 +5,17 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{BootTime, ClaimId, LockName};
+use leasehold_core::{BootTime, Claim, ClaimId, LockName};
+
+use super::claim::id_lifetime;
+use super::prune;
 
 #[derive(Debug, Default)]
-pub(super) struct Unreleased(Mutex<HashMap<ClaimId, Entry>>);
+pub(super) struct Unreleased {
+    claims: Mutex<HashMap<ClaimId, Entry>>,
+    /// The TTL of each claim that was recently sent or renewed, and when to forget it. A release names only the id.
+    ttls: Mutex<HashMap<ClaimId, (Duration, BootTime)>>,
+}
 
 #[derive(Debug)]
 struct Entry {
@@ -27,7 +34,24 @@ pub(super) struct Pending {
 
 impl Unreleased {
     fn claims(&self) -> MutexGuard<'_, HashMap<ClaimId, Entry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.claims.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records the TTL of a claim that is about to be sent or renewed.
+    pub(super) fn sending(&self, claim: &Claim, now: BootTime) {
+        let mut ttls = self.ttls.lock().unwrap_or_else(PoisonError::into_inner);
+        prune(&mut ttls, |(_, until)| *until > now);
+        ttls.insert(claim.id, (claim.ttl, now.after(id_lifetime(claim.ttl))));
+    }
+
+    /// Returns the TTL of a claim, if this client has sent it.
+    pub(super) fn ttl(&self, id: ClaimId) -> Option<Duration> {
+        self.ttls.lock().unwrap_or_else(PoisonError::into_inner).get(&id).map(|(ttl, _)| *ttl)
+    }
+
+    /// Forgets the TTL of a claim that a majority has released.
+    pub(super) fn forget(&self, id: ClaimId) {
+        self.ttls.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
     }
 
     pub(super) fn track(
