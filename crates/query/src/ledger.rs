@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::future::{try_join, try_join_all};
+use futures_util::future::{try_join_all, try_join3};
 use leasehold::config::Pattern;
 use leasehold::markers::{PeriodSlot, is_alias};
 use leasehold::{
@@ -42,6 +42,8 @@ pub struct LedgerState {
     pub markers: Vec<Marker>,
     /// Empty unless requested.
     pub history: History,
+    /// The deadline markers. Empty unless both markers and history were requested.
+    pub deadlines: Vec<Marker>,
 }
 
 /// Query that returns a [`LedgerState`].
@@ -60,9 +62,10 @@ impl AsyncLedger<LedgerState> for ReadState {
             let Self { name, short_name, pauses, markers, history } = self;
             let paused =
                 longest_pause(&ledger.marks(MarkerKind::Pause, &pauses).await?, &short_name).cloned();
+            let deadlines = read_deadlines(ledger, &name, markers && history).await;
             let markers = if markers { once_markers(ledger, &name).await? } else { Vec::new() };
             let history = if history { read_history(ledger, &name).await? } else { History::default() };
-            Ok(LedgerState { paused, done: None, markers, history })
+            Ok(LedgerState { paused, done: None, markers, history, deadlines })
         })
     }
 }
@@ -81,8 +84,10 @@ impl AsyncLedger<Vec<LedgerState>> for ReadStates {
             let states = self.names.iter().map(|name| async move {
                 let markers =
                     async { if with_markers { once_markers(ledger, name).await } else { Ok(Vec::new()) } };
-                let (markers, history) = try_join(markers, read_history(ledger, name)).await?;
-                Ok(LedgerState { paused: None, done: None, markers, history })
+                let deadlines = async { Ok(read_deadlines(ledger, name, with_markers).await) };
+                let (markers, history, deadlines) =
+                    try_join3(markers, read_history(ledger, name), deadlines).await?;
+                Ok(LedgerState { paused: None, done: None, markers, history, deadlines })
             });
             try_join_all(states).await
         })
@@ -93,6 +98,10 @@ async fn once_markers(ledger: &dyn Ledger, name: &LockName) -> Result<Vec<Marker
     let mut markers = ledger.marks(MarkerKind::Once, name).await?;
     markers.retain(|marker| !is_alias(marker));
     Ok(markers)
+}
+
+async fn read_deadlines(ledger: &dyn Ledger, name: &LockName, is_wanted: bool) -> Vec<Marker> {
+    if is_wanted { ledger.marks(MarkerKind::Deadline, name).await.unwrap_or_default() } else { Vec::new() }
 }
 
 async fn read_history(ledger: &dyn Ledger, name: &LockName) -> Result<History> {

@@ -7,6 +7,8 @@ pub mod advice;
 #[doc(hidden)]
 pub mod breaks;
 #[doc(hidden)]
+pub mod deadlines;
+#[doc(hidden)]
 pub mod events;
 #[doc(hidden)]
 pub mod format;

@@ -6,6 +6,7 @@ use leasehold::{Clock, Entry, Leasehold, LockMode, Reach, Snapshot};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::deadlines::Deadline;
 use crate::format::{micros, millis};
 use crate::json::{FencingToken, Time, V1, Version};
 use crate::ledger::LedgerState;
@@ -72,7 +73,7 @@ struct HolderStatus {
     left_ms: Option<u64>,
     /// The number of renewals, if the store counts them.
     renewals: Option<u32>,
-    /// When `--at-most` stops the command. Currently always null.
+    /// When `--at-most` stops the command. Null without that limit, and in the command's first second.
     at_most_at: Option<Time>,
 }
 
@@ -87,7 +88,7 @@ struct WaiterStatus {
     /// Its position in the queue; 1 is next.
     #[schemars(range(min = 1))]
     position: usize,
-    /// When its wait times out. Currently always null.
+    /// When the wait of a `run --wait` times out. Null for other waiters, and in the wait's first second.
     gives_up_at: Option<Time>,
 }
 
@@ -129,8 +130,14 @@ impl LockStatus {
             state: State::with(snapshot, ledger_state),
             reserved,
             token: snapshot.holders.first().and_then(|holder| holder.token).map(FencingToken::from),
-            holders: snapshot.holders.iter().map(|entry| HolderStatus::new(entry, now)).collect(),
-            waiters: waiters.map(|(entry, position)| WaiterStatus::new(entry, position, now)).collect(),
+            holders: snapshot
+                .holders
+                .iter()
+                .map(|entry| HolderStatus::new(entry, ledger_state, now))
+                .collect(),
+            waiters: waiters
+                .map(|(entry, position)| WaiterStatus::new(entry, position, ledger_state, now))
+                .collect(),
             once: view::slot(ledger_state, once).map(|slot| OnceStatus {
                 period: slot.period,
                 slot: slot.slot,
@@ -165,7 +172,7 @@ impl LockKind {
 }
 
 impl HolderStatus {
-    fn new(entry: &Entry, now: Now) -> Self {
+    fn new(entry: &Entry, ledger_state: &LedgerState, now: Now) -> Self {
         let (expires, ours) = (!entry.never_ends(), !view::is_foreign(entry));
         let owner = &entry.owner;
         Self {
@@ -181,15 +188,16 @@ impl HolderStatus {
             ttl_ms: (expires && ours).then(|| millis(entry.ttl)),
             left_ms: expires.then(|| millis(entry.left)),
             renewals: ours.then_some(entry.renewals),
-            at_most_at: None,
+            at_most_at: Deadline::AtMost.left(&ledger_state.deadlines, entry).and_then(|left| now.plus(left)),
         }
     }
 }
 
 impl WaiterStatus {
-    fn new(entry: &Entry, position: usize, now: Now) -> Self {
+    fn new(entry: &Entry, position: usize, ledger_state: &LedgerState, now: Now) -> Self {
         let (id, host) = (entry.owner.id(), entry.owner.host.clone());
-        Self { id, host, since: now.minus(entry.age), position, gives_up_at: None }
+        let gives_up_at = Deadline::Wait.left(&ledger_state.deadlines, entry).and_then(|left| now.plus(left));
+        Self { id, host, since: now.minus(entry.age), position, gives_up_at }
     }
 }
 

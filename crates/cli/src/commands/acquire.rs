@@ -279,7 +279,8 @@ impl Acquisition {
                     return Err(wait::timeout_failure(client, plan, waited, &busy).await);
                 }
                 wait::WaitResult::Refused(error) => {
-                    return Err(connect::failure(&error, NOT_ACQUIRED, false));
+                    let failure = connect::failure(&error, NOT_ACQUIRED, false);
+                    return Err(plan.with_timeout_hint(failure, &error, start));
                 }
             };
             // Checked under the lock, because a pause may have begun during the wait.

@@ -309,7 +309,7 @@ impl Supervisor<'_> {
     fn check_lease(&self, deadlines: StopDeadlines, now: BootTime, state: &mut State, child: &mut Child) {
         if now >= deadlines.warn && !state.warned && state.stopped.is_none() {
             state.warned = true;
-            self.warn_about_silent_store();
+            self.warn_about_silent_store(deadlines, now);
         }
         let Some(Deadline { term, kill }) = deadline(deadlines, self.on_lost) else { return };
         if term.is_some_and(|term| now >= term) && state.stopped.is_none() {
@@ -351,11 +351,12 @@ impl Supervisor<'_> {
         [state.kill_at, warn, lease_deadline, at_most].into_iter().flatten().min()
     }
 
-    fn warn_about_silent_store(&self) {
+    fn warn_about_silent_store(&self, deadlines: StopDeadlines, now: BootTime) {
         let (Some(lease), store, name) = (self.lease.get(), self.store, self.name) else { return };
         let left = lease.remaining();
-        // The time since a renewal was due.
-        let silent = humanize((lease.primary().ttl() * 2 / 3).saturating_sub(left));
+        // A renewal was due after a third of the time that the store granted, which may be less than the TTL.
+        let due = deadlines.warn.before(deadlines.kill.since(deadlines.warn) / 3);
+        let silent = humanize(now.since(due));
         let reason = self.observer.state().renewal_error.unwrap_or_else(|| format!("{store}: no response"));
         self.printer.warn(format_args!(
             "{name}: store not responding for {silent}, {} of lease left, retrying ({reason})",

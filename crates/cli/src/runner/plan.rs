@@ -11,13 +11,13 @@ use leasehold::config::{
     Config, DEFAULT_TTL, Descendants, LockSettings, OnBusy, OnLost, Origin, Setting, StoreChoice, StoreDown,
     Wait, exact,
 };
-use leasehold::{Busy, Code, LockMode, LockName, Note};
+use leasehold::{BootTime, Busy, Clock, Code, Error, LockMode, LockName, Note};
 use leasehold_query::format;
 
 use self::options::Options;
 use crate::context::global::Global;
-use crate::context::settings;
 use crate::context::value_parsers::MIN_TTL;
+use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::process::deadlines;
@@ -198,6 +198,20 @@ impl Plan {
         failure.retryable = true;
         failure.rows = wait::holder_rows(busy);
         failure.hint(self.busy_hint(busy))
+    }
+
+    /// Adds a hint to the failure if an outage has cut short a wait that began at `start`.
+    pub(crate) fn with_timeout_hint(&self, failure: Failure, error: &Error, start: BootTime) -> Failure {
+        let has_time = match self.wait {
+            Some(Wait::For(wait)) => Clock::system().now().since(start) < wait,
+            Some(Wait::Forever) => true,
+            None => false,
+        };
+        if has_time && connect::is_down(error) {
+            return failure
+                .also("--timeout 1m               waits longer for the store; --wait is for the lock");
+        }
+        failure
     }
 
     /// Returns hints for inspecting a busy lock and for ending its cooldown, if it has one.

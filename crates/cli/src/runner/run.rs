@@ -13,8 +13,9 @@ use std::ffi::OsString;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
-use leasehold::config::{OnBusy, Origin, StoreDown};
+use leasehold::config::{OnBusy, Origin, StoreDown, Wait};
 use leasehold::{BootTime, Busy, Clock, Error, Leasehold, Lost};
+use leasehold_query::deadlines::{Deadline, Published};
 use leasehold_query::format::{self, humanize};
 use leasehold_query::reservation;
 use tracing::Instrument as _;
@@ -66,6 +67,7 @@ pub(crate) struct Run<'a> {
     requested: Cell<bool>,
     /// The end of the one timeout that all requests share once the outcome is known.
     cleanup_deadline: Cell<Option<BootTime>>,
+    published: Published,
 }
 
 /// A running command, its stop deadlines and its output capture, if any.
@@ -116,6 +118,7 @@ impl<'a> Run<'a> {
             start,
             requested,
             cleanup_deadline,
+            published: Published::default(),
         }
     }
 }
@@ -156,9 +159,13 @@ impl Run<'_> {
             Ok(false) => return Ok(exit::OK),
             Err(error) => return self.on_store_error(&error, signals).await,
         }
-        match wait::acquire(client, plan, Box::pin(self.acquire(client)), signals, self.observer, printer)
-            .await
-        {
+        let gives_up = match plan.wait {
+            // The wait is suspended while a replaced command stops.
+            Some(Wait::For(wait)) if plan.busy != OnBusy::Replace => Some((client, self.start.after(wait))),
+            Some(Wait::For(_) | Wait::Forever) | None => None,
+        };
+        let acquire = self.showing(Deadline::Wait, gives_up, Box::pin(self.acquire(client)));
+        match wait::acquire(client, plan, Box::pin(acquire), signals, self.observer, printer).await {
             wait::WaitResult::Signalled(signal) => Ok(exit::signalled(signal)),
             wait::WaitResult::Held(lease, seen) => {
                 self.bookkeeper.set_seen_holder(seen);
@@ -171,6 +178,26 @@ impl Run<'_> {
                 Err(wait::timeout_failure(client, plan, waited, &busy).await)
             }
             wait::WaitResult::Refused(error) => self.on_store_error(&error, signals).await,
+        }
+    }
+
+    /// Runs `work`, and meanwhile lets `status` show its deadline, if it has one.
+    async fn showing<T>(
+        &self,
+        deadline: Deadline,
+        at: Option<(&Leasehold, BootTime)>,
+        work: impl Future<Output = T>,
+    ) -> T {
+        let publish = async {
+            if let Some((client, at)) = at {
+                self.published.publish(client, self.plan.names(), deadline, at).await;
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            done = work => done,
+            never = publish => never,
         }
     }
 
@@ -193,7 +220,7 @@ impl Run<'_> {
             }
             _ => {
                 self.note_failure(error);
-                Err(connect::failure(error, NOT_RUN, true))
+                Err(plan.with_timeout_hint(connect::failure(error, NOT_RUN, true), error, self.start))
             }
         }
     }

@@ -43,6 +43,8 @@ fn status_and_history() {
     transcript.assert_snapshot("status");
 
     let mut transcript = Transcript::new(&env);
+    let has_deadline = |at: usize| env.status("report:daily")["waiters"][at]["gives_up_at"].is_string();
+    wait_until("the waiters show their deadlines", || (0..2).all(has_deadline));
     let value = env.status("report:daily");
     // The real output is a single line.
     transcript

@@ -1,4 +1,6 @@
-//! The requests that follow the outcome of a run. On a silent store they share one `--timeout`.
+//! The requests that follow the outcome of a run. On a store that is down they share one `--timeout`.
+
+use std::time::Duration;
 
 use leasehold::{BootTime, Error, Leasehold, Token};
 use leasehold_query::breaks;
@@ -11,6 +13,9 @@ use crate::output::printer::Printer;
 use crate::runner::args::Nested;
 use crate::runner::replace;
 use crate::runner::report::Skipped;
+
+/// How often an overdue request checks whether the store has been found down.
+const OUTAGE_POLL: Duration = Duration::from_millis(50);
 
 impl Run<'_> {
     /// The end of the shared timeout, which starts with the first call.
@@ -31,7 +36,19 @@ impl Run<'_> {
     /// Runs a request under the shared timeout. `None` if it was abandoned.
     pub(super) async fn cleanup<T>(&self, request: impl Future<Output = T>) -> Option<T> {
         let silent_after = store_activity::SILENT_AFTER.min(self.plan.store.timeout.value);
-        store_activity::bounded(self.cleanup_deadline(), silent_after, request).await
+        let deadline = self.cleanup_deadline();
+        // A store that is down need not be silent: a minority of its nodes may keep responding.
+        let down = async {
+            tokio::time::sleep(deadline.since(self.clock.now())).await;
+            while !store_activity::is_failing() {
+                tokio::time::sleep(OUTAGE_POLL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            done = store_activity::bounded(deadline, silent_after, request) => done,
+            () = down => None,
+        }
     }
 
     /// Releases a lease under which no command ran.
@@ -75,7 +92,7 @@ impl Run<'_> {
         connect::close(client, self.cleanup_deadline().since(self.clock.now()), printer).await;
     }
 
-    /// Writes the history record.
+    /// Writes the history record, and withdraws the deadlines of the run.
     pub(crate) async fn record_outcome(&self, client: &Leasehold, result: &Result<u8, Failure>) {
         let limit = self.plan.store.timeout.value + store_activity::MAX_OVERRUN;
         let written = self.cleanup(self.bookkeeper.record_outcome(client, result, limit)).await;
@@ -86,5 +103,7 @@ impl Run<'_> {
                 self.plan.name
             ));
         }
+        // If this fails, they expire by themselves.
+        self.cleanup(self.published.withdraw(client)).await;
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use leasehold::config::{OnFail, exact};
 use leasehold::{BootTime, Leasehold};
+use leasehold_query::deadlines::Deadline;
 
 use super::environment::{open_socket, serve, variables};
 use super::errors::{bug, lost_failure, not_started};
@@ -81,11 +82,12 @@ impl Run<'_> {
             printer: self.printer,
         };
         let ended = {
+            let at_most = client.zip(supervisor.at_most);
             let supervised = std::pin::pin!(supervisor.supervise(child, signals));
             let serving = std::pin::pin!(serve(socket.as_ref(), plan, &leases));
             tokio::select! {
                 biased;
-                ended = supervised => ended,
+                ended = self.showing(Deadline::AtMost, at_most, supervised) => ended,
                 () = serving => std::future::pending().await,
             }
         };

@@ -92,7 +92,8 @@ impl Run<'_> {
         if let Some((cause, at)) = ended.stopped.filter(|(cause, _)| cause.is_lease_loss()) {
             let took = self.clock.now().since(at);
             let left = lease.as_ref().map(Leases::remaining).unwrap_or_default();
-            let unreachable = self.observer.state().unreachable;
+            let unreachable =
+                self.observer.state().unreachable && client.capabilities().reach == Reach::Fleet;
             drop(lease);
             self.report_stopped(client).await;
             let reason = match cause {

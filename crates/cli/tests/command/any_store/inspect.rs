@@ -179,3 +179,22 @@ fn broken_pipe_is_not_an_error() {
     let output = command.output().unwrap();
     assert!(output.stderr.is_empty(), "{output:?}");
 }
+
+#[test]
+fn status_and_list_show_when_runs_give_up() {
+    let env = TestEnv::new();
+    let _holder = env.start(&["--at-most", "2h"], "sleep 60");
+    let _waiter = Running::spawn(env.leasehold(["run", "demo", "-w", "1h", "--", "true"]));
+    let hours = |entry: &serde_json::Value, from: &str, to: &str| {
+        let time = |key: &str| entry[key].as_str()?.parse::<jiff::Timestamp>().ok();
+        let seconds = time(to)?.duration_since(time(from)?).as_secs() + 60;
+        (seconds % 3600 < 120).then_some(seconds / 3600)
+    };
+    let shows_both = |lock: serde_json::Value| {
+        hours(&lock["holders"][0], "acquired_at", "at_most_at") == Some(2)
+            && hours(&lock["waiters"][0], "since", "gives_up_at") == Some(1)
+    };
+    wait_until("status shows both deadlines", || shows_both(env.status("demo")));
+    let listed = env.leasehold(["list", "--json"]).output().unwrap();
+    assert!(shows_both(serde_json::from_slice(&listed.stdout).unwrap()), "{listed:?}");
+}

@@ -123,3 +123,15 @@ fn a_job_runs_once_over_a_slow_link() {
         assert_eq!((run.code, run.stdout.as_str()), (Some(0), output), "{run:?}");
     }
 }
+
+#[tokio::test]
+async fn an_unreleased_lease_is_said_to_remain_for_its_own_ttl() {
+    let Some((mut nodes, url)) = three_nodes() else { return };
+    let client = leasehold::Leasehold::connect(&url).await.unwrap();
+    let lease = client.lock("job").ttl(Duration::from_secs(2)).acquire().await.unwrap();
+    nodes.servers[..2].iter_mut().for_each(|server| server.kill());
+    lease.release().await.unwrap_err();
+    // The lease has expired by now, so there may be nothing to report.
+    let warning = client.close().await.err().map(|error| error.to_string());
+    assert!(warning.iter().all(|text| text.contains("up to 1s") || text.contains("up to 2s")), "{warning:?}");
+}

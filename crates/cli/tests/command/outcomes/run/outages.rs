@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use leasehold::Clock;
 use leasehold_harness::faults::proxy::Mode;
+use leasehold_harness::servers::or_skip;
+use leasehold_harness::servers::zookeeper::ZooKeeper;
 
 use super::{HOLD, finish, hold, wait_for_waiters};
 use crate::fixture::{Fixture, Kind, wait_until};
@@ -97,4 +99,26 @@ fn fail_open_does_not_cover_a_refused_login_on_postgres() {
             fixture.run(&["run", "job", "-s", &url, "--wait", "0", "--store-down", policy, "-c", "echo ran"]);
         assert_eq!((run.code, run.stdout.as_str()), (Some(77), ""), "{run:?}");
     }
+}
+
+#[test]
+fn a_wait_that_never_reaches_the_store_suggests_a_longer_timeout_on_redis() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    fixture.proxy().set(Mode::Refuse);
+    let run = fixture.spawn(&["run", "job", "--wait", "10m", "--", "true"]);
+    for finished in [fixture.run(&["acquire", "job", "--wait", "forever"]), run.wait()] {
+        assert!(finished.code == Some(69) && finished.stderr.contains("--timeout 1m"), "{finished:?}");
+    }
+}
+
+#[test]
+fn silence_counts_from_the_ttl_that_the_server_granted_on_zookeeper() {
+    let Some(server) = or_skip(ZooKeeper::default().line("maxSessionTimeout=6000").start()) else { return };
+    let fixture = Fixture::with_server(Kind::Zookeeper, server);
+    let run = fixture.spawn(&["run", "job", "--ttl", "1h", "-c", HOLD]);
+    wait_until("the command runs", || fixture.path("held").exists());
+    fixture.proxy().set(Mode::Freeze);
+    let run = run.wait();
+    let silence = run.stderr.split_once("not responding for ").and_then(|(_, rest)| rest.split_once("s,"));
+    assert!(silence.is_some_and(|(seconds, _)| seconds.parse::<f64>().is_ok()), "not in seconds: {run:?}");
 }
