@@ -1,6 +1,7 @@
 //! Repository rules that the compiler and Clippy cannot check. Each module returns one message per violation.
 
 mod contract;
+mod cycles;
 mod files;
 mod imports;
 mod layers;
@@ -22,6 +23,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<Vec<String>> {
     let problems = [
         imports::check(workspace, &files)?,
         layers::check(&files)?,
+        cycles::check(&files)?,
         surface::check(workspace, &libraries, &files)?,
         store_calls::check(&files, &stores)?,
         files::check(&files),

@@ -20,7 +20,7 @@ async fn acquire_or_fail_open(lock: leasehold::Lock, wait: Wait) -> Result<Optio
     let lock = lock.fail_open();
     let held = match wait {
         Wait::Forever => lock.acquire().await,
-        Wait::Within(Duration::ZERO) | Wait::Try => lock.attempt().await,
+        Wait::Within(Duration::ZERO) | Wait::Try | Wait::Job => lock.attempt().await,
         Wait::Within(wait) => lock.acquire_within(wait).await,
     };
     Ok(if let Held::Lease(lease) = held? { Some(lease) } else { None })

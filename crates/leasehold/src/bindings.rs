@@ -1,5 +1,5 @@
-//! What Leasehold's bindings for other languages, and its HTTP service, need beyond the public API. It may change in any
-//! release.
+//! What Leasehold's bindings for other languages, its CLI and its HTTP service need beyond the public API. It may change in
+//! any release.
 
 pub mod detached;
 pub mod leases;
@@ -16,10 +16,15 @@ use leasehold_core::{Check, Result};
 
 use crate::client::Leasehold;
 use crate::client::builder::Builder;
-use crate::engine::deadlock::nesting::poll_as_thread;
+pub use crate::engine::claim::is_unconfirmed;
+pub use crate::engine::shared::paths::Paths;
+use crate::engine::state::caller::poll_as_thread;
 use crate::lease::Lease;
+pub use crate::lease::admin::{Broken, break_lease};
 use crate::primitives::election::Election;
 use crate::primitives::election::term::Term;
+use crate::primitives::multi::LockAll;
+use crate::primitives::mutex::Lock;
 pub use crate::store::open::ForkPause;
 
 /// Polls a future for a thread that blocks on it, and so may use the store's direct connection.
@@ -30,6 +35,22 @@ pub fn poll_blocking<F: Future + ?Sized>(future: Pin<&mut F>, context: &mut Cont
 /// Returns a second handle to a lease, which does not release it when it is dropped.
 pub fn view(lease: &Lease) -> Lease {
     lease.view()
+}
+
+/// Applies the rules for a job. A try is refused only for a confirmed holder or a cooldown. Any wait outlasts a server
+/// that has no connection to spare, and also an outage unless the job has a fallback or the client a timeout.
+pub fn for_job(lock: Lock, has_fallback: bool) -> Lock {
+    lock.for_job().with_fallback(has_fallback)
+}
+
+/// Like [`for_job`], for several locks.
+pub fn all_for_job(locks: LockAll, has_fallback: bool) -> LockAll {
+    locks.each(|lock| for_job(lock, has_fallback))
+}
+
+/// Returns how the client's leases have reached their callers.
+pub fn paths(client: &Leasehold) -> Paths {
+    client.client.paths()
 }
 
 /// Like [`Leasehold::from_env`], with a builder's other options. `namespace` and `timeout` override the configuration.

@@ -59,7 +59,7 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 
 use crate::client::Client;
-use crate::engine::deadlock::nesting;
+use crate::engine::state::caller;
 
 pub use builder::Builder;
 pub use client::Leasehold;
@@ -87,7 +87,7 @@ pub use self::{
 fn wait<T>(future: impl Future<Output = T>) -> T {
     // `pollster` tracks wake-ups separately from the thread's park token, so an enclosing runtime or a `park`
     // call in the program cannot consume one.
-    pollster::block_on(nesting::poll_as_thread(future))
+    pollster::block_on(caller::poll_as_thread(future))
 }
 
 /// Blocks on the future for up to `timeout` by the client's clock. On timeout, drops it and returns `None`.

@@ -16,23 +16,22 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use leasehold_core::{
-    Capabilities, Clock, Code, ConfigError, LockName, Op, Owner, Process, Reach, ReleaseMode, Result, Store,
+    Capabilities, ClaimId, Clock, Code, ConfigError, LockName, Op, Owner, Process, Reach, ReleaseMode,
+    Result, Store,
 };
 use tokio::sync::oneshot;
 
 use crate::client::builder::Builder;
-use crate::config::{Config, Overrides};
-use crate::engine::options::AcquireOptions;
-use crate::engine::panics;
-use crate::engine::release;
-use crate::engine::retry;
+use crate::config::{Config, Origin, Overrides};
+use crate::engine::errors;
+use crate::engine::ops::release;
+use crate::engine::shared::Shared;
+use crate::engine::shared::paths::Paths;
+use crate::engine::shared::waiter::Waiter;
 use crate::engine::state::LeaseInner;
-use crate::engine::wait_queue::registry::Joined;
-use crate::engine::wait_queue::{WaitQueue, Waiter};
-use crate::engine::{self, Command, Engine, Handle, Settings};
+use crate::engine::{Command, Engine, Handle, panics, thread};
 use crate::store::open::Opened;
 use crate::telemetry::event::Event;
-use crate::telemetry::log;
 
 /// A client for one store, and the entry point of the library. Cloning is cheap, and clones share one
 /// background thread.
@@ -74,7 +73,7 @@ pub(crate) struct Client {
     store_name: String,
     capabilities: Capabilities,
     created: Option<String>,
-    settings: Settings,
+    pub(crate) shared: Arc<Shared>,
     handle: OnceLock<Handle>,
     starting: Mutex<()>,
     seq: AtomicU64,
@@ -82,14 +81,14 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(opened: Opened, settings: Settings, handle: Option<Handle>) -> Arc<Self> {
+    pub(crate) fn new(opened: Opened, shared: Arc<Shared>, handle: Option<Handle>) -> Arc<Self> {
         let Opened { store, created } = opened;
         Arc::new(Self {
             store_name: store.to_string(),
             capabilities: store.capabilities(),
             store,
             created,
-            settings,
+            shared,
             handle: handle.map_or_else(OnceLock::new, OnceLock::from),
             starting: Mutex::new(()),
             seq: AtomicU64::new(1),
@@ -116,7 +115,7 @@ impl Client {
     }
 
     pub(crate) fn clock(&self) -> &Clock {
-        &self.settings.clock
+        &self.shared.clock
     }
 
     /// Returns whether both clients are known to use the same store. Distinct in-process stores can have the
@@ -128,49 +127,24 @@ impl Client {
         same_name || Arc::ptr_eq(&self.store, &other.store)
     }
 
-    /// Sends an event to all observers, on the engine thread.
-    pub(crate) fn emit(&self, event: Event) {
-        // A closed client drops its events.
-        drop(self.send(Command::Emit(event)));
+    /// Sends an event to the observers and the log.
+    pub(crate) fn emit(&self, event: &Event) {
+        // A forked child has no thread that delivers events.
+        if self.process.is_this() {
+            self.shared.events.emit_on_caller(event);
+        }
     }
 
-    /// Like `emit`, for local handoffs. Without observers, it logs the event directly on this thread.
-    pub(crate) fn emit_direct(&self, event: &Event) {
-        if self.settings.observers.is_empty() {
-            panics::contain(|| log::trace(event));
-        } else {
-            self.emit(event.clone());
-        }
+    pub(crate) fn paths(&self) -> Paths {
+        self.shared.paths.read(self.store.direct().is_some())
     }
 
     /// Starts an acquire, or adds it to the local queue for its lock.
-    pub(crate) fn join(&self, waiter: Waiter) -> Result<()> {
-        self.check_fork()?;
-        let queues = &self.settings.queues;
-        match queues.join(waiter).ok_or_else(|| queues.rejection(&self.store_name))? {
-            Joined::Alone(waiter) => {
-                let options = waiter.options.clone();
-                let started = if waiter.caller.task.is_blocking() {
-                    self.acquire_direct(waiter)
-                } else {
-                    self.acquire_early(waiter)
-                };
-                if started.is_err() && options.queues_locally() {
-                    self.vacate(&options.name);
-                }
-                started
-            }
-            Joined::Queued(Some(queue)) => self.send(Command::ServiceQueue(queue)),
-            Joined::Queued(None) => Ok(()),
-        }
-    }
-
-    /// Removes a cancelled acquire from its local queue.
-    pub(crate) fn leave(&self, options: &AcquireOptions, seq: u64) {
-        // In a forked child, the registry may be locked forever.
-        if self.process.is_this() {
-            self.settings.queues.leave(options, seq);
-        }
+    pub(crate) fn join(&self, waiter: &Arc<Waiter>) -> Result<()> {
+        // Start the engine first: nothing else would serve the queue.
+        self.handle()?;
+        let waiter = self.shared.queues.join(waiter)?.and_then(|waiter| self.acquire_direct(waiter));
+        waiter.map_or(Ok(()), |waiter| self.send(Command::Acquire(waiter)))
     }
 
     /// Releases a lease from any thread, by a local handoff if possible and otherwise through the engine. In the
@@ -181,12 +155,13 @@ impl Client {
         mode: ReleaseMode,
         awaited: bool,
     ) -> Result<Option<oneshot::Receiver<Result<()>>>> {
-        let clock = self.clock();
-        let hand_off =
-            |queue: Arc<WaitQueue>| queue.hand_off(shared, clock.now(), |event| self.emit_direct(event));
-        if let Some(next) = shared.queue().filter(|_| mode == ReleaseMode::Open).and_then(hand_off) {
-            if next.is_limited {
-                self.send(Command::Recheck(vec![shared.clone()]))?;
+        if let Some(next) = (mode == ReleaseMode::Open).then(|| self.shared.hand_off(shared)).flatten() {
+            match next {
+                Ok(next) if next.terms.limits.max_hold.is_some() => {
+                    self.send(Command::Recheck(vec![next]))?
+                }
+                Ok(_) => {}
+                Err(unwanted) => self.send(Command::Undelivered(unwanted))?,
             }
             return Ok(None);
         }
@@ -195,14 +170,31 @@ impl Client {
         Ok(response)
     }
 
+    /// Releases any client's claim, even if the future is never polled. The store keeps it for at most `ttl`. The
+    /// result is `Error::Lost` if it held nothing.
+    pub(crate) fn release_by_id(
+        &self,
+        name: LockName,
+        id: ClaimId,
+        ttl: Duration,
+        mode: ReleaseMode,
+    ) -> impl Future<Output = Result<()>> + use<> {
+        let (reply, response) = oneshot::channel();
+        let sent = self.call(move |engine| release::by_id(engine, &name, id, ttl, mode, Some(reply)));
+        async move {
+            sent?;
+            response.await.map_err(|_| errors::client_closed())?
+        }
+    }
+
     /// Ensures that this lease's listeners are notified of its expiry even if the engine thread is blocked.
     pub(crate) fn watch_expiry(&self, shared: &Arc<LeaseInner>) {
-        self.settings.expiry.watch(shared);
+        self.shared.expiry.watch(shared);
     }
 
     /// Makes the timers notice a lease's new deadline.
     pub(crate) fn deadline_moved(&self, shared: &Arc<LeaseInner>) -> Result<()> {
-        self.settings.expiry.reschedule(shared);
+        self.shared.expiry.reschedule(shared);
         self.send(Command::Recheck(vec![shared.clone()]))
     }
 
@@ -212,12 +204,17 @@ impl Client {
 
     /// Sends a command to the engine, starting the engine if necessary.
     pub(crate) fn send(&self, command: Command) -> Result<()> {
+        self.handle()?.send(command).map_err(|_| errors::client_closed())
+    }
+
+    /// Calls `work` on the engine's thread, in order with the other commands.
+    pub(crate) fn call(&self, work: impl FnOnce(&Rc<Engine>) + Send + 'static) -> Result<()> {
+        self.send(Command::Call(Box::new(work)))
+    }
+
+    fn handle(&self) -> Result<&Handle> {
         self.check_fork()?;
-        let handle = match self.handle.get() {
-            Some(handle) => handle,
-            None => self.start()?,
-        };
-        handle.send(command).map_err(|_| release::client_closed())
+        self.handle.get().map_or_else(|| self.start(), Ok)
     }
 
     pub(crate) fn check_fork(&self) -> Result<()> {
@@ -234,10 +231,10 @@ impl Client {
         let _guard = self.starting.lock().unwrap_or_else(PoisonError::into_inner);
         if self.handle.get().is_none() {
             let store = self.store.clone();
-            let (handle, _opened) = engine::start(self.settings.clone(), Box::new(move || Ok(store)))?;
+            let (handle, _opened) = thread::start(self.shared.clone(), Box::new(move || Ok(store)))?;
             return Ok(self.handle.get_or_init(|| handle));
         }
-        self.handle.get().ok_or_else(release::client_closed)
+        self.handle.get().ok_or_else(errors::client_closed)
     }
 
     /// Returns the scheme of the store's URL.
@@ -261,7 +258,7 @@ impl Client {
             // The caller may have been cancelled.
             async move { drop(reply.send(work.await)) }.boxed_local()
         })))?;
-        response.await.map_err(|_| release::client_closed())
+        response.await.map_err(|_| errors::client_closed())
     }
 
     /// Sleeps on the engine thread, so that public futures do not need a timer from the caller's runtime.
@@ -285,7 +282,7 @@ impl Client {
             }
             .boxed_local()
         })))?;
-        elapsed.await.map_err(|_| release::client_closed())
+        elapsed.await.map_err(|_| errors::client_closed())
     }
 
     /// Runs a store request on the engine thread, bounded by the client's timeout.
@@ -298,7 +295,7 @@ impl Client {
         let work = move |engine: Rc<Engine>| {
             async move {
                 let work = work(engine.store.clone());
-                engine.call(op, name.as_ref(), engine.settings.timeout, work).await
+                engine.call(op, name.as_ref(), engine.shared.timeout, work).await
             }
             .boxed_local()
         };
@@ -314,7 +311,7 @@ impl Client {
         work: impl Fn(Arc<dyn Store>) -> BoxFuture<'static, Result<T>> + Send + 'static,
     ) -> Result<T> {
         let work = move |engine: Rc<Engine>| {
-            async move { retry::request(&engine, op, name.as_ref(), || work(engine.store.clone())).await }
+            async move { engine.call_with_retries(op, name.as_ref(), || work(engine.store.clone())).await }
                 .boxed_local()
         };
         self.on_engine(work).await?
@@ -363,7 +360,8 @@ impl Leasehold {
         let config = Config::load(Overrides::default())?;
         let store = config.store(None)?;
         let builder = builder.namespace(namespace.unwrap_or_else(|| config.namespace().value));
-        let mut client = builder.timeout(timeout.unwrap_or(store.timeout.value)).open(store.url).await?;
+        let timeout = timeout.or((store.timeout.origin != Origin::Default).then_some(store.timeout.value));
+        let mut client = timeout.into_iter().fold(builder, Builder::timeout).open(store.url).await?;
         if let Some(scope) = config.scope() {
             scope.value.check(client.capabilities().reach, client.store())?;
         }
@@ -397,7 +395,7 @@ impl Leasehold {
     /// Returns this client's identity, as other clients see it.
     #[must_use]
     pub fn owner(&self) -> &Owner {
-        &self.client.settings.owner
+        &self.client.shared.owner
     }
 
     /// Returns the namespace that is prefixed to every lock name, or an empty string if there is none.
@@ -409,7 +407,7 @@ impl Leasehold {
     /// Returns the clock that this client uses for lease expiry.
     #[must_use]
     pub fn clock(&self) -> &Clock {
-        &self.client.settings.clock
+        &self.client.shared.clock
     }
 
     /// Returns the path of the store file if connecting created it. Use this to warn a user who expected an
@@ -451,7 +449,7 @@ impl Leasehold {
     ///
     /// Closing continues in the background.
     pub async fn close(self) -> Result<()> {
-        let timeout = self.client.settings.timeout;
+        let timeout = self.client.shared.timeout;
         match self.close_within(timeout).await {
             Err(leasehold_core::Error::Store(error))
                 if error.op == Op::Close && error.kind == leasehold_core::StoreErrorKind::Unavailable =>
@@ -481,7 +479,7 @@ impl Leasehold {
         }
         let (reply, response) = oneshot::channel();
         self.client.send(Command::Close { within, reply })?;
-        response.await.map_err(|_| release::client_closed())?
+        response.await.map_err(|_| errors::client_closed())?
     }
 }
 

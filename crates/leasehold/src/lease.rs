@@ -1,7 +1,7 @@
 //! The lease, which is the guard of a held lock, and the operations that create, convert and transfer one.
 
 pub(crate) mod acquire;
-mod admin;
+pub(crate) mod admin;
 mod deadline;
 pub(crate) mod refcount;
 pub(crate) mod set;
@@ -24,12 +24,12 @@ use tokio_util::sync::CancellationToken;
 use tracing::Span;
 
 use crate::client::Client;
-use crate::engine::deadlock::nesting::TaskId;
+use crate::engine::errors;
 use crate::engine::options::parse_note;
-use crate::engine::release;
 use crate::engine::state::LeaseInner;
+use crate::engine::state::caller::TaskId;
 use crate::engine::state::status::LeaseState;
-use crate::engine::{Command, Engine, renew};
+use crate::engine::{Command, Engine, ops};
 use crate::lease::refcount::{End, ScopeRef};
 use crate::lease::ticket::LeaseTicket;
 
@@ -64,6 +64,8 @@ pub struct Lease {
     shared: Arc<LeaseInner>,
     client: Arc<Client>,
     released: bool,
+    /// Whether dropping it only stops the renewals, because another process may count on the lease.
+    pub(crate) keeps_on_drop: bool,
     extras: Option<Box<Extras>>,
 }
 
@@ -78,7 +80,7 @@ impl Lease {
     pub(crate) fn new(shared: Arc<LeaseInner>, client: Arc<Client>) -> Self {
         let span = span::lease_span(&shared);
         let extras = (!span.is_disabled()).then(|| Box::new(Extras { scope_ref: None, span }));
-        Self { shared, client, released: false, extras }
+        Self { shared, client, released: false, keeps_on_drop: false, extras }
     }
 
     /// Attaches this lease to a scope's reference count.
@@ -110,7 +112,13 @@ impl Lease {
 
     /// Returns a non-owning view of this lease. Dropping the view releases nothing.
     pub(crate) fn view(&self) -> Self {
-        Self { shared: self.shared.clone(), client: self.client.clone(), released: true, extras: None }
+        Self {
+            shared: self.shared.clone(),
+            client: self.client.clone(),
+            released: true,
+            keeps_on_drop: false,
+            extras: None,
+        }
     }
 
     /// Decrements the scope's reference count. Returns how to end the lock if this was its last lease.
@@ -208,7 +216,7 @@ impl Lease {
         }
         let (reply, response) = oneshot::channel();
         self.client.send(Command::Ensure { lease: self.shared.clone(), reply })?;
-        response.await.map_err(|_| release::client_closed())??;
+        response.await.map_err(|_| errors::client_closed())??;
         self.check()?;
         let remaining = self.remaining();
         if remaining >= min_validity {
@@ -321,7 +329,8 @@ impl Lease {
             None => return validity.map(drop).map_err(Into::into),
         };
         let blocking = poll_fn(|context| Poll::Ready(TaskId::of(context.waker()).is_blocking())).await;
-        let direct = (mode == ReleaseMode::Open).then(|| self.client.release_direct(&self.shared, blocking));
+        let direct =
+            (blocking && mode == ReleaseMode::Open).then(|| self.client.release_direct(&self.shared));
         let response = match direct.flatten() {
             // A loss matters more to the caller than a closed client.
             None => self
@@ -331,7 +340,7 @@ impl Lease {
             response => response,
         };
         let Some(response) = response else { return Ok(()) };
-        let response = response.await.map_err(|_| release::client_closed())?;
+        let response = response.await.map_err(|_| errors::client_closed())?;
         validity?;
         response
     }
@@ -351,7 +360,7 @@ impl Lease {
         let shared = self.shared.clone();
         let read = move |engine: Rc<Engine>| {
             async move {
-                drop(renew::persist(&engine, &shared).await);
+                drop(ops::transfer::persist(&engine, &shared).await);
                 engine.watchdog.credentials(&shared)
             }
             .boxed_local()
@@ -385,7 +394,7 @@ impl Drop for Lease {
         if self.released || self.shared.is_forked() || fault!("no_release_on_drop") {
             return;
         }
-        match self.leave(End::Release(ReleaseMode::Open)) {
+        match self.leave(if self.keeps_on_drop { End::Keep } else { End::Release(ReleaseMode::Open) }) {
             // A closed client has already released what it could.
             Some(End::Release(mode)) => {
                 drop(self.client.release_lease(&self.shared, mode, false));

@@ -58,7 +58,7 @@ use tokio::sync::Mutex;
 
 use crate::client::Leasehold;
 use crate::client::builder::Builder;
-use crate::engine::idle::IdleCounter;
+use crate::engine::shared::idle::IdleCounter;
 use crate::lease::Lease;
 pub use fault_store::{Mishap, Wire};
 
@@ -277,7 +277,7 @@ impl Sim {
     pub async fn break_lease(&self, lease: &Lease) {
         let wire = self.find(lease).wire;
         // The in-memory store cannot fail.
-        drop(wire.end(lease.name(), lease.token()).await);
+        drop(wire.end(lease.name(), lease.token(), lease.client().clock()).await);
         self.settle().await;
     }
 

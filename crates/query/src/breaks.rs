@@ -1,11 +1,11 @@
-//! Writes and reads the records of who broke a lease or ended a cooldown.
+//! Reads the records of who broke a lease or ended a cooldown.
 
 use std::time::Duration;
 
-use leasehold::{Holder, Leasehold, LockName, Owner, Record, RecordId, RecordKind, Token};
-use serde_json::{Value, json};
+use leasehold::{Leasehold, LockName, Record, RecordId, RecordKind, Token};
+use serde_json::Value;
 
-use crate::format::{humanize, millis, sanitize, utc};
+use crate::format::{humanize, sanitize};
 use crate::ledger;
 
 /// The longest time spent on finding out who broke a lease.
@@ -40,21 +40,4 @@ fn who_and_why(text: &Value) -> String {
     let field = |key: &str| text[key].as_str().unwrap_or("?");
     let note = text["note"].as_str().map_or_else(String::new, |note| format!(" ({note:?})"));
     sanitize(&format!("{}@{}{note}", field("user"), field("host")))
-}
-
-/// Records that `by` broke a lease. The record describes the lease, because its holder may never write one.
-pub async fn record(
-    client: &Leasehold,
-    by: &Owner,
-    name: &LockName,
-    holder: &Holder,
-    note: Option<&str>,
-) -> leasehold::Result<()> {
-    let (token, ms) = (holder.token.get(), millis(holder.held));
-    let started = utc(client.clock().wall_micros().saturating_sub(ms.saturating_mul(1000)));
-    let text = json!({
-        "event": "broken", "token": token, "holder": holder.id, "user": by.user, "host": by.host, "note": note,
-        "held_by": {"host": holder.host, "token": token, "started_at": started, "ms": ms},
-    });
-    ledger::record_event(client, name, &text).await
 }

@@ -1,7 +1,6 @@
 //! Acquires, renews and releases leases for clients. Only the store knows which leases exist.
 
 mod acquire;
-mod gates;
 pub(crate) mod handle;
 mod job;
 pub(crate) mod leader;
@@ -19,7 +18,6 @@ use leasehold::{
 use leasehold_query::listing;
 
 pub(crate) use self::acquire::Acquired;
-use self::gates::Gates;
 use self::handle::Handle;
 use crate::options::Log;
 use crate::problem::{Problem, Result};
@@ -33,7 +31,6 @@ pub(crate) struct Leases {
     routing: Option<(Arc<Config>, StoreUrl)>,
     stats: Arc<Stats>,
     log: Arc<dyn Log>,
-    gates: Gates,
     pauses: SharedRead<leasehold::Result<Arc<[Marker]>>>,
     /// The longest TTL, once the store has cut one short.
     ttl_cap: OnceLock<Duration>,
@@ -47,8 +44,8 @@ impl Leases {
         log: Arc<dyn Log>,
     ) -> Self {
         let routing = (!config.rule_stores().is_empty()).then(|| (config.clone(), url.clone()));
-        let (gates, pauses, ttl_cap) = Default::default();
-        Self { client, routing, stats, log, gates, pauses, ttl_cap }
+        let (pauses, ttl_cap) = Default::default();
+        Self { client, routing, stats, log, pauses, ttl_cap }
     }
 
     fn has_sessions(&self) -> bool {
@@ -109,31 +106,25 @@ impl Leases {
         Ok((entry.token.unwrap_or(handle.token), validity))
     }
 
-    /// Waits until a lease is due, and renews it. Retries until it has expired.
-    pub(crate) async fn renew_when_due(
-        &self,
-        name: &LockName,
-        handle: &Handle,
-        last: Validity,
-    ) -> Result<Validity> {
-        let clock = self.client.clock();
-        let renew = async {
-            let mut due = last.renew_at();
-            loop {
-                clock.sleep_until(due).await;
-                match self.renew(name, handle).await {
-                    Err(problem) if !problem.is_lost() => due = clock.now().after(last.ttl / 20),
-                    result => return result,
-                }
+    /// Waits until the watchdog has renewed a lease that this server keeps, and counts its attempts.
+    pub(crate) async fn renewed(&self, name: &LockName, acquired: &mut Acquired) -> Result<()> {
+        let token = acquired.handle.token;
+        loop {
+            let renewed = acquired.lease.renewed().await;
+            if matches!(&renewed, Err(Error::Lost(lost)) if lost.reason == LostReason::Expired) {
+                self.stats.lost(name.clone(), token, LostReason::Expired);
+                return Err(Problem::lost("the lease could not be renewed in time"));
             }
-        };
-        let renewed = clock.within(last.until().since(clock.now()), renew).await;
-        // The client may have acted on the expiry, so a late success does not count.
-        let Some(renewed) = renewed.filter(|_| clock.now() < last.until()) else {
-            self.stats.lost(name.clone(), handle.token, LostReason::Expired);
-            return Err(Problem::lost("the lease could not be renewed in time"));
-        };
-        Ok(renewed?.1)
+            self.stats.renewed(
+                name,
+                token,
+                renewed.as_ref().map(|next| acquired.validity.until().since(next.sent)),
+            );
+            if matches!(renewed, Ok(_) | Err(Error::Lost(_))) {
+                acquired.validity = renewed?;
+                return Ok(());
+            }
+        }
     }
 
     /// Releases a lease. If the client says whether its job `succeeded`, that is recorded too.
@@ -161,6 +152,6 @@ impl Leases {
 
     /// Returns the number of this server's requests that wait behind another of its requests for this lock.
     pub(crate) fn queued(&self, name: &str) -> usize {
-        self.gates.queued(name)
+        detached::queued(&self.client, name)
     }
 }

@@ -79,17 +79,19 @@ fn exports(root: &[Item], ranks: &BTreeMap<&str, usize>) -> BTreeMap<String, Str
     paths.filter_map(export).filter(|(name, _)| !ranks.contains_key(name.as_str())).collect()
 }
 
-/// Returns each path that starts with `crate` or `super`, relative to the crate root.
-fn imports(mut tokens: &[String], module: &[&str]) -> Vec<Vec<String>> {
+/// Returns each path that starts with `crate`, `super` or `self`, relative to the crate root.
+pub(super) fn imports(mut tokens: &[String], module: &[&str]) -> Vec<Vec<String>> {
     let mut found = Vec::new();
     while let [first, rest @ ..] = tokens {
-        if !matches!(first.as_str(), "crate" | "super") || rest.first().is_none_or(|next| next != ":") {
+        if !matches!(first.as_str(), "crate" | "super" | "self")
+            || rest.first().is_none_or(|next| next != ":")
+        {
             tokens = rest;
             continue;
         }
         for path in expand(&mut tokens, Vec::new()) {
             let up = path.iter().take_while(|segment| *segment == "super").count();
-            let base = if up == 0 { &[] } else { &module[..module.len().saturating_sub(up)] };
+            let base = if first == "crate" { &[] } else { &module[..module.len().saturating_sub(up)] };
             let base = base.iter().map(|segment| (*segment).to_owned());
             found.push(base.chain(path.into_iter().skip(up.max(1))).collect());
         }

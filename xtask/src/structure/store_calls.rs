@@ -6,22 +6,14 @@ use crate::sources::{self, Files};
 const LIBRARY: &str = "crates/leasehold/src/";
 /// Each store method, and the files that may call it. Primitives go through the engine instead.
 const CALLERS: &[(&str, &[&str])] = &[
-    (
-        "claim",
-        &[
-            "engine/acquire.rs",
-            "engine/convert.rs",
-            "engine/detached.rs",
-            "engine/trial.rs",
-            "client/direct.rs",
-        ],
-    ),
-    ("claim_fresh", &["engine/acquire.rs", "engine/acquire/first.rs"]),
-    ("release_settled", &["engine/release.rs"]),
-    ("claim_all", &["engine/acquire_all.rs"]),
-    ("changed", &["engine/retry.rs", "engine/trial.rs"]),
-    ("renew", &["engine/renew/task.rs", "engine/renew/transfer.rs", "engine/trial.rs"]),
-    ("release", &["engine/release.rs", "engine/trial.rs", "client/direct.rs"]),
+    ("claim", &["engine/ops/driver.rs", "client/direct.rs"]),
+    ("claim_with_allowance", &["engine/ops/driver.rs"]),
+    ("claim_all", &["engine/ops/driver.rs"]),
+    ("claim_fresh", &["engine/ops/first.rs"]),
+    ("changed", &["engine/ops/request.rs", "engine/ops/trial.rs"]),
+    ("renew", &["engine/ops/renew.rs"]),
+    ("release", &["engine/ops/release.rs", "client/direct.rs"]),
+    ("release_settled", &["engine/ops/release.rs"]),
 ];
 /// Stores that wrap other stores, and so forward every call.
 const WRAPPERS: &[&str] = &["store/quorum", "sim/fault_store.rs"];
@@ -62,7 +54,7 @@ mod tests {
         };
         let calls = "fn f() { select! { a = store.claim(&c) => lease.release() } }";
         assert_eq!(
-            ["lease.rs", "engine/acquire.rs", "store/quorum/a.rs"].map(|file| problems(file, calls)),
+            ["lease.rs", "engine/ops/driver.rs", "store/quorum/a.rs"].map(|file| problems(file, calls)),
             [1, 0, 0]
         );
         assert_eq!(["lease.rs", OPEN].map(|file| problems(file, "use leasehold_redis::Store;")), [1, 0]);

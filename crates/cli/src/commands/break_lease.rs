@@ -5,10 +5,11 @@ mod cooldown;
 use std::ffi::OsString;
 use std::io::{self, BufRead as _};
 use std::path::Path;
+use std::time::Duration;
 
 use clap::Args;
+use leasehold::bindings::{self, Broken};
 use leasehold::{Code, ConfigError, Entry, Leasehold, LockName, Note, Owner, Scheme, Snapshot, Token};
-use leasehold_query::breaks::record;
 use leasehold_query::format::{hms, humanize, sanitize};
 use leasehold_query::json::{self, FencingToken, V1, Version};
 use leasehold_query::view;
@@ -145,15 +146,16 @@ impl Breaker<'_> {
         if confirm {
             self.confirm_break(entry, token)?;
         }
-        let broken = client.break_lease(name, token).await;
+        let note = self.note.text().unwrap_or_default();
+        let broken =
+            bindings::break_lease(client, name.as_str(), token, Duration::ZERO, note, client.owner()).await;
         let failed = |error| {
             connect::failure(&error, "the lease may have been ended", false).also(&self.status_hint())
         };
-        let Some(holder) = broken.map_err(failed)? else {
+        let Some(Broken { holder, recorded }) = broken.map_err(failed)? else {
             return Err(self.stale_token(Some(token), &self.inspect().await?));
         };
-        let recorded =
-            self.record_suffix(record(client, client.owner(), name, &holder, self.note.text()).await);
+        let recorded = self.record_suffix(recorded);
         if printer.json {
             print(&json::line(&BreakOutput {
                 v: V1,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::config::{Config, Pattern, Scope, StoreChoice, exact};
+use leasehold::config::{Config, Origin, Pattern, Scope, StoreChoice, exact};
 use leasehold::{
     Builder, Clock, Code, Error, ErrorDetail, Leasehold, Reach, Result, Scheme, StoreError, StoreErrorKind,
 };
@@ -97,10 +97,13 @@ async fn open_for(
     let scope = config.scope().map(|scope| scope.value);
     // Check the scope first, to avoid creating a database file that is then refused.
     check_scope(scope, reach_of(choice), &choice.to_string())?;
-    let builder = Leasehold::builder()
-        .namespace(config.namespace().value)
-        .timeout(choice.timeout.value)
-        .clock(Clock::system());
+    let builder = Leasehold::builder().namespace(config.namespace().value).clock(Clock::system());
+    // Only a timeout that the user has chosen ends a wait during an outage.
+    let builder = if choice.timeout.origin == Origin::Default {
+        builder
+    } else {
+        builder.timeout(choice.timeout.value)
+    };
     let builder = customize(builder);
     printer.debug(format_args!(
         "store {choice} (from {}), timeout {}",

@@ -4,14 +4,10 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, select_all};
 use leasehold::{
-    ConfigError, Error, Lease, LeaseSet, LeaseState, LeaseTicket, Leasehold, LockName, Lost, LostReason,
-    Result, Token,
+    ConfigError, Lease, LeaseSet, LeaseState, LeaseTicket, Leasehold, LockName, Lost, LostReason, Result,
+    Token,
 };
 use serde_json::Value;
-
-/// How often the renewal of a short grant is retried, and the delay before each retry.
-const RENEWAL_RETRIES: u32 = 3;
-const RENEWAL_DELAY: Duration = Duration::from_millis(50);
 
 /// One or more leases, handled as a unit.
 #[derive(Debug)]
@@ -116,15 +112,6 @@ impl Leases {
         join_all(self.iter().map(|lease| lease.ensure(min))).await.into_iter().collect()
     }
 
-    /// Renews each lease that has less than its full TTL left, as a grant after a wait does.
-    pub(crate) async fn with_full_ttl(self) -> Result<Self> {
-        self.unused_during(async |leases| {
-            join_all(leases.iter().map(renew_if_short)).await.into_iter().collect::<Result<()>>()?;
-            Ok(leases.check().map(drop)?)
-        })
-        .await
-    }
-
     /// Runs a step before the command starts. If it fails or is cancelled, the leases are released without a cooldown.
     pub(crate) async fn unused_during(self, step: impl AsyncFnOnce(&Self) -> Result<()>) -> Result<Self> {
         let mut guard = Unused(None);
@@ -156,19 +143,6 @@ impl Leases {
 
     fn into_leases(self) -> impl Iterator<Item = Lease> {
         std::iter::once(self.primary).chain(self.others)
-    }
-}
-
-async fn renew_if_short(lease: &Lease) -> Result<()> {
-    let mut retries = 0;
-    loop {
-        match lease.ensure(lease.ttl() / 4 * 3).await {
-            // `Config` means that the renewal succeeded, but the store grants less than was requested.
-            Ok(()) | Err(Error::Config(_)) => return Ok(()),
-            Err(Error::Store(error)) if error.is_retryable() && retries < RENEWAL_RETRIES => retries += 1,
-            Err(error) => return Err(error),
-        }
-        tokio::time::sleep(RENEWAL_DELAY).await;
     }
 }
 

@@ -7,17 +7,16 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use leasehold::bindings::{Broken, break_lease, is_unconfirmed};
 use leasehold::{
     AsyncLedger, BootTime, Cooldown, Entry, Leasehold, Ledger, LockMode, LockName, RecordId, RecordKind,
     Result, Snapshot, Token,
 };
-use leasehold_query::breaks;
 use leasehold_query::summary::WINDOW;
 use serde_json::Value;
 
 use crate::output::printer::Printer;
 use crate::process::deadlines;
-use crate::runner::acquire;
 use crate::runner::plan::{Plan, lock_mode};
 
 /// The note of the cooldown, and of the history record of each lease that is ended.
@@ -102,8 +101,7 @@ fn is_being_replaced(snapshot: &Snapshot) -> bool {
 /// Whether a waiter is about to take the lock, or has taken it and not yet started its command.
 fn is_changing_hands(snapshot: &Snapshot) -> bool {
     let Snapshot { holders, waiters, closed, .. } = snapshot;
-    holders.iter().any(acquire::is_unclaimed)
-        || (holders.is_empty() && closed.is_none() && !waiters.is_empty())
+    holders.iter().any(is_unconfirmed) || (holders.is_empty() && closed.is_none() && !waiters.is_empty())
 }
 
 /// Breaks one lease and starts a cooldown. Returns whether the lease was still held.
@@ -114,13 +112,15 @@ async fn end_lease(
     cooldown: Duration,
     printer: Printer,
 ) -> Result<bool> {
-    let Some(holder) = client.break_lease_with_cooldown(name, token, cooldown, NOTE).await? else {
+    let Some(Broken { holder, recorded }) =
+        break_lease(client, name.as_str(), token, cooldown, NOTE, client.owner()).await?
+    else {
         return Ok(false);
     };
     printer.info(format_args!(
         "ended the lease of {holder} on {name} (token {token}); waiting for its command to stop"
     ));
-    if let Err(error) = breaks::record(client, client.owner(), name, &holder, Some(NOTE)).await {
+    if let Err(error) = recorded {
         printer.warn(format_args!("{name}: ended a lease, but cannot record that in the history: {error}"));
     }
     Ok(true)

@@ -1,20 +1,27 @@
-//! Leases for the HTTP service. They are known only to the store, and nothing renews them in the background.
+//! Leases for the HTTP service. Once it has handed one out, only the store knows it, and any client can renew or
+//! release it by its id.
 
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use futures_util::future::{Either, select};
 pub use leasehold_core::ClaimId;
 use leasehold_core::{
-    Claim, Entry, LockName, Lost, LostReason, Owner, Release, ReleaseMode, Renew, Result, Unsupported,
+    Entry, Error, LockName, Lost, LostReason, Owner, ReleaseMode, Renew, Result, Token, Unsupported,
 };
-use tokio::sync::oneshot;
+use tokio::sync::watch;
 
 use crate::client::Leasehold;
-pub use crate::engine::detached::{Detached, Validity};
-use crate::engine::release::ReleaseOutcome;
-use crate::engine::{Command, Engine, detached, release};
+use crate::engine::ops::renew;
+pub use crate::engine::options::Validity;
+use crate::engine::options::{AcquireOptions, DetachedOptions, Sharing};
+use crate::engine::state::renewal::Report;
+use crate::engine::{Engine, errors};
+use crate::lease::Lease;
+use crate::lease::acquire::{Acquire, revalidate};
 use crate::lease::ticket::LeaseTicket;
 use crate::primitives::mutex::Lock;
 
@@ -27,54 +34,129 @@ pub fn unsupported(client: &Leasehold, what: &str) -> Unsupported {
     }
 }
 
-/// Acquires a lock of `client` for `owner`. Dropping the future leaves the queue.
-///
-/// With an `id`, a repeat through any client returns the same lease without extending it, or `Error::Lost` once it
-/// has ended. Such a claim is never withdrawn, and is left to expire instead.
-pub async fn acquire(
-    client: &Leasehold,
-    (lock, owner): (&Lock, Arc<Owner>),
-    wait: Duration,
-    id: Option<ClaimId>,
-) -> Result<Detached> {
-    let (options, (reply, response)) = (lock.options(wait.is_zero())?, oneshot::channel());
-    let start = move |engine: &Rc<Engine>| {
-        let claim = engine.claims.new_claim(&options, 1);
-        let claim = claim.map(|claim| Claim { owner, id: id.unwrap_or(claim.id), ..claim });
-        match claim.and_then(|claim| engine.check(&claim).map(|()| claim)) {
-            Ok(claim) => {
-                drop(engine.spawn(detached::acquire(engine.clone(), claim, (wait, id.is_some()), reply)))
+/// An id that all repeats of a request share, with what the store has under it.
+#[derive(Debug, Clone, Copy)]
+pub struct SharedId {
+    id: ClaimId,
+    sharing: Sharing,
+    /// For how long an earlier request has held the lock.
+    pub held_for: Option<Duration>,
+}
+
+impl SharedId {
+    /// Looks up what earlier requests with this id have left.
+    pub async fn find(client: &Leasehold, name: &LockName, id: ClaimId) -> Result<Self> {
+        let snapshot = client.inspect(name).await?;
+        let holder = snapshot.holders.iter().find(|holder| holder.id == id);
+        let sharing = match holder {
+            // The earlier request may have ended between a short grant and its renewal.
+            Some(entry) if entry.renewals == 0 && entry.age.saturating_add(entry.left) < entry.ttl / 2 => {
+                Sharing::Listed
             }
-            Err(error) => drop(reply.send(Err(error))),
-        }
-    };
-    client.client.send(Command::Call(Box::new(start)))?;
-    let mut pending = PendingGrant { client, response, is_shared: id.is_some() };
-    (&mut pending.response).await.map_err(|_| release::client_closed())?
-}
-
-/// Releases a grant that has arrived when its future is dropped.
-struct PendingGrant<'a> {
-    client: &'a Leasehold,
-    response: oneshot::Receiver<Result<Detached>>,
-    is_shared: bool,
-}
-
-impl Drop for PendingGrant<'_> {
-    fn drop(&mut self) {
-        self.response.close();
-        if let Ok(Ok(lease)) = self.response.try_recv()
-            && !self.is_shared
-        {
-            // A closed client leaves it to expire.
-            drop(start_release(self.client, lease.claim.name.clone(), lease.id()));
-        }
+            Some(_) => Sharing::Held,
+            None if snapshot.waiters.iter().any(|waiter| waiter.id == id) => Sharing::Listed,
+            None => Sharing::New,
+        };
+        Ok(Self { id, sharing, held_for: holder.map(|holder| holder.age) })
     }
 }
 
-/// Renews a lease that has just been granted.
-pub async fn extend(client: &Leasehold, lease: &Detached) -> Result<Validity> {
-    send_renewal(client, Renew::first(&lease.claim, lease.token)).await
+/// An acquire for another program.
+#[derive(Debug, Clone, Copy)]
+pub struct Request<'a> {
+    /// The lock's name, without its namespace.
+    pub name: &'a LockName,
+    /// The lock.
+    pub lock: &'a Lock,
+    /// The holder that other clients see.
+    pub owner: &'a Arc<Owner>,
+    /// Zero makes one attempt.
+    pub wait: Duration,
+    /// With an id, a repeat through any client returns the same lease without extending it, or `Error::Lost` once it
+    /// has ended. Such a claim is never withdrawn, and is left to expire instead.
+    pub id: Option<SharedId>,
+}
+
+/// A lease that the watchdog renews until this is dropped. That releases it, unless it has been
+/// [handed out](Self::hand_out) or has a shared id.
+#[derive(Debug)]
+pub struct Detached {
+    lease: Lease,
+    reports: watch::Receiver<Report>,
+    /// For how long an earlier request with the same id has held it.
+    pub held_for: Option<Duration>,
+}
+
+impl Detached {
+    /// Returns the secret with which the lease is renewed and released.
+    #[must_use]
+    pub fn id(&self) -> ClaimId {
+        self.reports.borrow().id
+    }
+
+    /// Returns the fencing token.
+    #[must_use]
+    pub fn token(&self) -> Token {
+        self.lease.token()
+    }
+
+    /// Returns the time that the last grant or renewal gave.
+    #[must_use]
+    pub fn validity(&self) -> Validity {
+        self.reports.borrow().validity
+    }
+
+    /// Checks that the lease is valid, just before its holder is told of it.
+    pub async fn hand_out(&mut self) -> Result<Validity> {
+        match self.held_for {
+            Some(_) => drop(self.lease.check()?),
+            None => revalidate(&[&self.lease]).await?,
+        }
+        self.lease.keeps_on_drop = true;
+        Ok(self.reports.borrow_and_update().validity)
+    }
+
+    /// Waits for the result of the next renewal. After any error but `Error::Lost`, the watchdog tries again.
+    pub async fn renewed(&mut self) -> Result<Validity> {
+        if let Either::Left((lost, _)) = select(pin!(self.lease.lost()), pin!(self.reports.changed())).await {
+            return Err(lost.into());
+        }
+        let Report { validity, error, .. } = self.reports.borrow_and_update().clone();
+        error.map_or(Ok(validity), Err)
+    }
+}
+
+/// Acquires a lock. Dropping the future leaves the queue.
+pub async fn acquire(client: &Leasehold, request: Request<'_>) -> Result<Detached> {
+    match (claim(request).await, request.id) {
+        // Another request with the same id may have been granted the lock meanwhile.
+        (Err(error @ (Error::Lost(_) | Error::TimedOut { .. })), Some(SharedId { id, .. })) => {
+            match Box::pin(SharedId::find(client, request.name, id)).await? {
+                found if found.held_for.is_some() => claim(Request { id: Some(found), ..request }).await,
+                _ => Err(error),
+            }
+        }
+        (result, _) => result,
+    }
+}
+
+async fn claim(Request { name: _, lock, owner, wait, id }: Request<'_>) -> Result<Detached> {
+    let held_for = id.and_then(|id| id.held_for);
+    let wait = Some(wait).filter(|wait| !wait.is_zero() && held_for.is_none());
+    let detached = DetachedOptions { owner: owner.clone(), id: id.map(|id| (id.id, id.sharing)) };
+    let options =
+        Arc::new(AcquireOptions { detached: Some(Box::new(detached)), ..lock.options(wait.is_none())? });
+    let mut lease = Acquire::new(lock.client().clone(), options, wait, true).one().await?;
+    lease.keeps_on_drop = id.is_some();
+    let reports = lease.shared().reports().ok_or_else(errors::client_closed)?.subscribe();
+    Ok(Detached { lease, reports, held_for })
+}
+
+/// Returns how many requests for a lock wait in this client, without a claim in the store.
+#[must_use]
+pub fn queued(client: &Leasehold, name: &str) -> usize {
+    let name = LockName::parse(name).and_then(|name| name.within(&client.namespace));
+    name.map_or(0, |name| client.client.shared.queues.len_of(&name))
 }
 
 /// Returns the holder with this id, if it holds the lock.
@@ -88,35 +170,16 @@ pub async fn renew(client: &Leasehold, name: &LockName, id: ClaimId) -> Result<(
     let entry = find(client, name, id).await?.ok_or_else(lost)?;
     let LeaseTicket { claim, tenure, .. } =
         LeaseTicket::of(&name.within(&client.namespace)?, &entry).ok_or_else(lost)?;
-    Ok((entry, send_renewal(client, Renew { claim: Arc::new(claim), tenure, renewals: 0 }).await?))
-}
-
-async fn send_renewal(client: &Leasehold, request: Renew) -> Result<Validity> {
-    let send =
-        move |engine: Rc<Engine>| async move { detached::renew(&engine, &request).await }.boxed_local();
-    client.client.on_engine(send).await?
+    let request = Renew { claim: Arc::new(claim), tenure, renewals: 0 };
+    let send = move |engine: Rc<Engine>| async move { renew::now(&engine, &request).await }.boxed_local();
+    Ok((entry, client.client.on_engine(send).await??))
 }
 
 /// Releases the lease with this id, even if the future is never polled. The result is `Error::Lost` if it had ended.
 pub fn release(client: &Leasehold, name: &LockName, id: ClaimId) -> impl Future<Output = Result<()>> + use<> {
-    let response = name.within(&client.namespace).map(|name| start_release(client, name, id));
-    async move {
-        let outcome = response??.await.map_err(|_| release::client_closed())??;
-        let was_held = outcome.release == Release::Released || outcome.repeated;
-        if was_held { Ok(()) } else { Err(Lost::new(LostReason::StoreForgot).into()) }
-    }
-}
-
-fn start_release(
-    client: &Leasehold,
-    name: LockName,
-    id: ClaimId,
-) -> Result<oneshot::Receiver<Result<ReleaseOutcome>>> {
-    let (reply, response) = oneshot::channel();
-    client.client.send(Command::Call(Box::new(move |engine| {
-        let timeout = engine.settings.timeout;
-        let retry_until = engine.clock.now().after(timeout);
-        release::start_by_id(engine, (&name, id, timeout), (ReleaseMode::Open, retry_until), reply);
-    })))?;
-    Ok(response)
+    // The lease's TTL is not known, so the release is retried for the client's timeout.
+    let release =
+        |name| client.client.release_by_id(name, id, client.client.shared.timeout, ReleaseMode::Open);
+    let released = name.within(&client.namespace).map(release);
+    async move { released?.await }
 }

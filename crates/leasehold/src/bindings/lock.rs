@@ -46,6 +46,8 @@ pub enum Wait {
     Within(Duration),
     /// One attempt, which does not look up the holder.
     Try,
+    /// Like a wait of zero, with the [rules for a job](super::for_job).
+    Job,
 }
 
 /// Applies settings to a `Lock` or a `LockAll`, which have the same methods for them.
@@ -66,7 +68,7 @@ macro_rules! acquired {
     ($lock:expr, $wait:expr) => {
         match $wait {
             Wait::Forever => $lock.acquire().await.map(Some),
-            Wait::Within(Duration::ZERO) => $lock.attempt().await.map(Some),
+            Wait::Within(Duration::ZERO) | Wait::Job => $lock.attempt().await.map(Some),
             Wait::Within(wait) => $lock.acquire_within(wait).await.map(Some),
             Wait::Try => $lock.try_acquire().await,
         }
@@ -120,11 +122,12 @@ impl Description {
         scope: Option<&Scope>,
         wait: Wait,
     ) -> Result<Option<Vec<Lease>>> {
+        let for_wait = |lock: Lock| if matches!(wait, Wait::Job) { lock.for_job() } else { lock };
         if self.kind == Kind::All {
-            return Box::pin(acquire_all(configured!(client.lock_all(&self.names), self.settings), wait))
-                .await;
+            let locks = configured!(client.lock_all(&self.names), self.settings);
+            return Box::pin(acquire_all(locks.each(for_wait), wait)).await;
         }
-        let lock = self.lock(client, scope);
+        let lock = for_wait(self.lock(client, scope));
         Ok(acquired!(lock, wait)?.map(|lease| vec![lease]))
     }
 }

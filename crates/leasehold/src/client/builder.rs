@@ -11,10 +11,12 @@ use leasehold_core::{Clock, ConfigError, MemoryStore, Owner, Result, Scheme, Sto
 use crate::client::identity;
 use crate::client::{Client, Leasehold};
 use crate::config::{DEFAULT_TIMEOUT, MIN_PASSWORD_TIMEOUT};
-use crate::engine::claims::ClaimFactory;
-use crate::engine::idle::IdleCounter;
-use crate::engine::release;
-use crate::engine::{self, Settings};
+use crate::engine::errors;
+use crate::engine::shared::Shared;
+use crate::engine::shared::claims::ClaimFactory;
+use crate::engine::shared::dispatch::Dispatcher;
+use crate::engine::shared::idle::IdleCounter;
+use crate::engine::thread;
 use crate::store::open::{self, Opened};
 use crate::telemetry::event::Observer;
 
@@ -71,6 +73,9 @@ impl Builder {
     }
 
     /// Sets how long to wait for the store to respond. Defaults to 5 s.
+    ///
+    /// By default, a timed wait that has reached the store outlasts an outage. Once this is set, to any value, an
+    /// outage that lasts this long ends the wait.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
@@ -211,26 +216,26 @@ impl Builder {
         }
         let (detached, few_connections) = (self.detached, self.few_connections);
         let shares_shedlock = url.options.get("layout").is_some_and(|layout| layout == "shedlock");
-        let (namespace, settings) = self.settings();
+        let (namespace, shared) = self.into_shared();
         let (created_sender, created_receiver) = std::sync::mpsc::channel();
-        let clock = settings.clock.clone();
+        let clock = shared.clock.clone();
         let opener = move || {
             let Opened { store, created } = open::open(&url, clock, detached, few_connections)?;
             // Received below, after the store has opened.
             drop(created_sender.send(created));
             Ok(store)
         };
-        let (handle, opening) = engine::start(settings.clone(), Box::new(opener))?;
-        let store = opening.await.map_err(|_| release::client_closed())??;
+        let (handle, opening) = thread::start(shared.clone(), Box::new(opener))?;
+        let store = opening.await.map_err(|_| errors::client_closed())??;
         let opened = Opened { store, created: created_receiver.try_recv().ok().flatten() };
-        let client = Client::new(opened, settings, Some(handle));
+        let client = Client::new(opened, shared, Some(handle));
         Ok(Leasehold { client, namespace, config: None, shares_shedlock })
     }
 
     /// Creates a client for an existing store, such as a wrapper or a custom implementation.
     pub fn store(self, store: Arc<dyn Store>) -> Leasehold {
-        let (namespace, settings) = self.settings();
-        let client = Client::new(Opened { store, created: None }, settings, None);
+        let (namespace, shared) = self.into_shared();
+        let client = Client::new(Opened { store, created: None }, shared, None);
         Leasehold { client, namespace, config: None, shares_shedlock: false }
     }
 
@@ -240,7 +245,7 @@ impl Builder {
         self.store(Arc::new(MemoryStore::with_clock(clock)))
     }
 
-    fn settings(self) -> (Arc<str>, Settings) {
+    fn into_shared(self) -> (Arc<str>, Arc<Shared>) {
         let Self {
             namespace,
             timeout,
@@ -258,23 +263,21 @@ impl Builder {
         if let Some(program) = program {
             owner.program = program;
         }
-        let (clock, timeout) = (clock.unwrap_or_default(), timeout.unwrap_or(DEFAULT_TIMEOUT));
-        let owner = Arc::new(owner);
-        (
-            namespace.into(),
-            Settings {
-                claims: Arc::new(ClaimFactory::new(owner.clone(), clock.clone())),
-                inbox: Arc::default(),
-                early: Arc::default(),
-                clock,
-                owner,
-                timeout,
-                observers,
-                queues: Arc::default(),
-                expiry: Arc::default(),
-                on_local_set,
-                idle,
-            },
-        )
+        let (clock, owner) = (clock.unwrap_or_default(), Arc::new(owner));
+        let shared = Shared {
+            claims: ClaimFactory::new(owner.clone(), clock.clone()),
+            clock,
+            owner,
+            timeout: timeout.unwrap_or(DEFAULT_TIMEOUT),
+            is_timeout_explicit: timeout.is_some(),
+            events: Dispatcher::new(observers, on_local_set || idle.is_some()),
+            inbox: Default::default(),
+            queues: Arc::default(),
+            expiry: Arc::default(),
+            paths: Default::default(),
+            on_local_set,
+            idle,
+        };
+        (namespace.into(), Arc::new(shared))
     }
 }

@@ -1,169 +1,114 @@
-//! Lets a caller acquire and release a free lock from its own thread, over the store's [`Direct`] connections. A
-//! blocking caller also reads the reply; for an async caller, the engine does. The engine takes over in every other
-//! case, and does all renewals.
+//! Lets a blocking caller make the first attempt of an acquire or a release on its own thread, over the store's
+//! [`Direct`] connections. The engine continues from any response but a plain success, and does all renewals.
 
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use leasehold_core::{Claim, Direct, DirectReply, Error, LockDelay, LockName, Op, ReleaseMode, Result};
+use leasehold_core::{Claim, Direct, LockDelay, LockName, Op, Release, ReleaseMode, Result};
 use tokio::sync::oneshot;
 
 use crate::client::Client;
-use crate::engine::acquire::first::{self, LoneWaiter, SentClaim};
-use crate::engine::acquire::grant::Granted;
-use crate::engine::early::EarlyClaim;
-use crate::engine::options::AcquireOptions;
-use crate::engine::release::ReleaseOutcome;
-use crate::engine::release::local::Ending;
-use crate::engine::renew::Record;
+use crate::engine::context::cleanup::Ending;
+use crate::engine::ops::deliver::Granted;
+use crate::engine::ops::driver::FirstAttempt;
+use crate::engine::ops::{acquire, renew};
+use crate::engine::shared::inbox;
+use crate::engine::shared::paths::Path;
+use crate::engine::shared::waiter::{Admitted, Offer, Waiter};
 use crate::engine::state::LeaseInner;
-use crate::engine::wait_queue::Waiter;
-use crate::engine::{self, Command, Engine, inbox, panics};
-use crate::telemetry::event::Event;
+use crate::engine::{errors, panics};
 
 /// The longest that a direct request blocks. It is short, because the caller's own deadlines do not run meanwhile.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Client {
-    /// Returns the direct connection, unless the engine must see every request.
-    fn direct(&self) -> Option<(&dyn Direct, Duration)> {
-        let direct = self.store.direct()?;
-        let usable = self.clock().is_the_machines() && !self.settings.is_observed() && self.is_running();
-        usable.then(|| (direct, TIMEOUT.min(self.settings.timeout)))
-    }
-
-    fn direct_claim(&self, options: &AcquireOptions) -> Option<Claim> {
-        let plain = options.ttl >= inbox::MIN_TTL
-            && options.max_hold.is_none()
-            && options.lock_delay == LockDelay::NONE;
-        if !plain || !options.allows_fresh_claim() {
-            return None;
-        }
-        let claims = &self.settings.claims;
-        let claim = Claim { not_after: claims.not_after(), ..claims.new_claim(options, 1).ok()? };
-        self.capabilities.check(&claim).is_ok().then_some(claim)
-    }
-
-    /// Makes the first attempt of a lone waiter on this thread if possible, and otherwise starts it on the engine.
-    pub(super) fn acquire_direct(&self, waiter: Waiter) -> Result<()> {
-        let request = self.direct().and_then(|direct| Some((direct, self.direct_claim(&waiter.options)?)));
-        let Some(((direct, timeout), claim)) = request else {
-            return self.send(Command::Acquire(LoneWaiter::new(waiter)));
-        };
-        let (claims, sent) = (&self.settings.claims, self.clock().now());
-        match panics::contain(|| direct.claim(&claim, timeout)) {
-            Some(None) => return self.send(Command::Acquire(LoneWaiter::new(waiter))),
-            Some(Some(Ok((grant, server_time)))) => {
-                claims.record_server_time(Some(server_time));
-                let granted = Granted { claim: &claim, grant, sent, renewals: 0, record: Record::Fresh };
-                if granted.is_valid(claims, self.clock()) && grant.ttl >= claim.ttl {
-                    // If the client was closed meanwhile, nothing would renew or release the lease.
-                    let release =
-                        |_: &Error| drop(panics::contain(|| direct.release(&claim.name, claim.id, timeout)));
-                    return self.deliver(&waiter, &granted).inspect_err(release);
-                }
-            }
-            Some(Some(Err(_))) | None => {}
-        }
-        let (lone, sent) = (LoneWaiter::new(waiter), SentClaim { claim, response: None });
-        self.run(move |engine| first::enqueue(engine, lone, Some(sent)))
-    }
-
-    /// Writes the first attempt of a lone async waiter if possible, and passes the waiter to the engine.
-    pub(super) fn acquire_early(&self, waiter: Waiter) -> Result<()> {
-        let early = self.settings.early.enter().and_then(|guard| {
-            let (direct, _) = self.direct()?;
-            let (claim, sent) = (self.direct_claim(&waiter.options)?, self.clock().now());
-            let reply = self.start_request(Op::Claim, || direct.start_claim(&claim))?;
-            Some((guard, EarlyClaim { claim, sent, reply }))
-        });
-        let lone = LoneWaiter::new(waiter);
-        match early {
-            Some((_guard, early)) => self.send(Command::AcquireEarly(Box::new((lone, early)))),
-            None => self.send(Command::Acquire(lone)),
-        }
-    }
-
-    /// Calls `start`. After a panic, the request may have been written.
-    fn start_request<T: 'static>(
+    /// Sends one request. `None` means that it had no effect.
+    fn send_direct<T>(
         &self,
         op: Op,
-        start: impl FnOnce() -> Option<DirectReply<T>>,
-    ) -> Option<DirectReply<T>> {
-        panics::contain(start).unwrap_or_else(|| {
-            let error = engine::call_panicked(op, None, &self.store_name);
-            Some(Box::pin(async { Some(Err(error)) }))
-        })
-    }
-
-    fn deliver(&self, waiter: &Waiter, granted: &Granted<'_>) -> Result<()> {
-        let (lease, renewal) = granted.lease(&self.settings.claims, &waiter.options, None);
-        let queues = &self.settings.queues;
-        queues.mark_held(&waiter.options);
-        if self.settings.inbox.add(lease.clone(), renewal).map_err(|_| queues.rejection(&self.store_name))? {
-            // An engine that takes no more commands empties the inbox as it shuts down.
-            drop(self.send(Command::Run(Box::new(|engine| inbox::poll(engine).boxed_local()))));
-        }
-        let (name, token, waited) =
-            (lease.name.clone(), lease.token(), lease.since.since(waiter.requested_at));
-        self.emit_direct(&Event::Acquired {
-            name,
-            token,
-            waited,
-            remaining: lease.until().since(lease.since),
-        });
-        // The waiter is being polled, and so needs no wake-up.
-        drop(waiter.reply.offer(|| lease));
-        Ok(())
-    }
-
-    /// Releases a lease from this thread, if it is still in the inbox. The receiver gets the result.
-    pub(crate) fn release_direct(
-        &self,
-        lease: &Arc<LeaseInner>,
-        blocking: bool,
-    ) -> Option<oneshot::Receiver<Result<()>>> {
-        let (direct, timeout) = self.direct().filter(|_| lease.reason().is_none())?;
-        let mut ending =
-            Ending::new(lease.clone(), self.settings.inbox.remove(lease)?, &self.settings.queues);
-        let (reply, response) = oneshot::channel();
-        let (name, id) = (&lease.name, ending.renewal.claim_id);
-        if blocking {
-            match panics::contain(|| direct.release(name, id, timeout)) {
-                Some(Some(Ok(release))) => {
-                    let outcome = Ok(ReleaseOutcome { release, repeated: false });
-                    drop(reply.send(ending.result(outcome, |event| self.emit_direct(event))));
-                    if ending.renewal.occupies_name {
-                        self.vacate(name);
-                    }
-                    return Some(response);
-                }
-                Some(None) => {}
-                Some(Some(Err(_))) | None => {
-                    (ending.renewal.record, ending.repeated) = (Record::Missing, true)
-                }
-            }
-        } else {
-            ending.early = self.start_request(Op::Release, || direct.start_release(name, id));
-        }
-        // A closed client drops the reply, which tells the caller.
-        drop(self.run(move |engine| ending.send(engine, ReleaseMode::Open, Some(reply))));
+        name: &LockName,
+        send: impl FnOnce(&dyn Direct, Duration) -> Option<Result<T>>,
+    ) -> Option<Result<T>> {
+        let (direct, sent) = (self.store.direct()?, self.clock().now());
+        let response = panics::contain(|| send(direct, TIMEOUT.min(self.shared.timeout)));
+        let response =
+            response.unwrap_or_else(|| Some(Err(errors::call_panicked(op, Some(name), &self.store_name))))?;
+        self.shared.report_request(op, Some(name), sent, response.as_ref().err());
         Some(response)
     }
 
-    /// Lets the next local waiter for this lock proceed, if there is one.
-    pub(super) fn vacate(&self, name: &LockName) {
-        let Some(queue) = self.settings.queues.vacate(name) else { return };
-        let waiting = queue.clone();
-        if self.run(move |engine| engine.resume_queue(&waiting)).is_err() {
-            queue.fail(&self.settings.queues.rejection(&self.store_name));
-            self.settings.queues.resume(&queue);
+    fn direct_claim(&self, waiter: &Waiter) -> Option<Claim> {
+        let (options, claims) = (waiter.options(), &self.shared.claims);
+        let can_block = waiter.caller.task.is_blocking()
+            && self.clock().is_the_machines()
+            && self.store.direct().is_some();
+        let is_plain = options.ttl >= inbox::MIN_TTL
+            && options.max_hold.is_none()
+            && options.lock_delay == LockDelay::NONE;
+        if !can_block || !is_plain || waiter.is_set() || !options.allows_fresh_claim() {
+            return None;
         }
+        let claim = Claim { not_after: claims.not_after(), ..claims.new_claim(options).ok()? };
+        self.capabilities.check(&claim).is_ok().then_some(claim)
     }
 
-    fn run(&self, work: impl FnOnce(&Rc<Engine>) + Send + 'static) -> Result<()> {
-        self.send(Command::Call(Box::new(work)))
+    /// Makes a waiter's first attempt on this thread, or gives the waiter back.
+    pub(super) fn acquire_direct(&self, waiter: Admitted) -> Option<Admitted> {
+        let Some(claim) = self.direct_claim(&waiter) else { return Some(waiter) };
+        let (shared, sent) = (&self.shared, self.clock().now());
+        let Some(response) =
+            self.send_direct(Op::Claim, &claim.name, |direct, timeout| direct.claim(&claim, timeout))
+        else {
+            return Some(waiter);
+        };
+        match response.ok().and_then(|(grant, at)| Granted::at_once(shared, &claim, sent, grant, Some(at))) {
+            Some(granted) => self.deliver(&waiter, &granted),
+            None => {
+                // With so short a timeout, a failure must not count as the only attempt of a short wait.
+                let first = FirstAttempt { claim, sent, response: None };
+                // A closed client drops the waiter, which fails it.
+                drop(self.call(move |engine| acquire::start(engine, waiter, Some(first))));
+            }
+        }
+        None
+    }
+
+    fn deliver(&self, waiter: &Waiter, granted: &Granted) {
+        let (lease, renewal) = granted.lease(&self.shared, waiter, waiter.options());
+        match self.shared.inbox.add(lease.clone(), renewal) {
+            // An engine that takes no more commands empties the inbox as it shuts down.
+            Ok(true) => drop(self.call(|engine| drop(engine.spawn(renew::poll_inbox(engine.clone()))))),
+            Ok(false) => {}
+            // The client was closed meanwhile, so nothing would renew or release the lease.
+            Err(renewal) => {
+                let name = &lease.name;
+                self.send_direct(Op::Release, name, |direct, timeout| {
+                    direct.release(name, renewal.claim_id, timeout)
+                });
+                return waiter.reply.fail(self.shared.queues.rejection());
+            }
+        }
+        // The waiter is being polled, and so needs no wake-up.
+        drop(waiter.reply.offer(Offer::new([lease], Path::Direct)));
+    }
+
+    /// Releases a lease from this thread, if it is still in the inbox. The receiver gets the result.
+    pub(crate) fn release_direct(&self, lease: &Arc<LeaseInner>) -> Option<oneshot::Receiver<Result<()>>> {
+        let renewal = lease.reason().is_none().then(|| self.shared.inbox.remove(lease))??;
+        let (ending, name) = (Ending::new(lease.clone(), renewal, &self.shared), &lease.name);
+        let (reply, response) = oneshot::channel();
+        match self
+            .send_direct(Op::Release, name, |direct, timeout| direct.release(name, renewal.claim_id, timeout))
+        {
+            Some(Ok(Release::Released)) => {
+                ending.finish(&self.shared, true);
+                drop(reply.send(Ok(())));
+            }
+            // A closed client drops the reply, which tells the caller.
+            first => {
+                drop(self.call(move |engine| ending.send(engine, ReleaseMode::Open, first, Some(reply))))
+            }
+        }
+        Some(response)
     }
 }

@@ -11,9 +11,9 @@ use leasehold_core::{
 
 use super::{PROBE_NAME, millis};
 use crate::client::Leasehold;
+use crate::engine::Engine;
+use crate::engine::ops::trial::Trial;
 use crate::engine::options::parse_note;
-use crate::engine::trial::Trial;
-use crate::engine::{Engine, retry};
 
 /// The TTL of the trial lock, if the store allows it, and the lifetime of the trial marker.
 const TRIAL_TTL: Duration = Duration::from_secs(30);
@@ -81,7 +81,7 @@ async fn try_ledger(engine: &Engine, name: &LockName, pauses: &LockName, key: St
     let Some(ledger) = engine.store.ledger() else {
         return [unsupported("markers", "--once and pauses"), unsupported("records", "history")];
     };
-    let (by, age) = (engine.settings.owner.id(), Duration::ZERO);
+    let (by, age) = (engine.shared.owner.id(), Duration::ZERO);
     let marker = Marker {
         kind: MarkerKind::Once,
         name: name.clone(),
@@ -128,7 +128,7 @@ async fn request<T, F: Future<Output = Result<T>>>(
     name: &LockName,
     send: impl Fn() -> F,
 ) -> Result<T> {
-    retry::request(engine, Op::Ledger, Some(name), send).await
+    engine.call_with_retries(Op::Ledger, Some(name), send).await
 }
 
 fn not_kept(engine: &Engine, name: &LockName, what: &str) -> Error {

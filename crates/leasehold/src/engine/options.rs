@@ -1,8 +1,11 @@
 //! The options of an acquire, and the defaults for renewal timing.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Backoff, ClaimId, ConfigError, LockDelay, LockMode, LockName, Note, QueuePolicy};
+use leasehold_core::{
+    Backoff, BootTime, ClaimId, ConfigError, LockDelay, LockMode, LockName, Note, Owner, QueuePolicy,
+};
 pub(crate) use leasehold_core::{margin, valid_until};
 
 /// Delays vary by this fraction in either direction.
@@ -29,6 +32,53 @@ pub(crate) struct AcquireOptions {
     pub(crate) note: Note,
     /// The claim whose lease this one takes over.
     pub(crate) predecessor: Option<ClaimId>,
+    /// Whether a refusal skips a job. A try then fails only for a confirmed holder or a cooldown, and any wait outlasts an
+    /// outage.
+    pub(crate) is_job: bool,
+    /// Whether the caller has something else to do if the store is down, so that no wait outlasts an outage.
+    pub(crate) has_fallback: bool,
+    pub(crate) detached: Option<Box<DetachedOptions>>,
+}
+
+/// The options of a lease for another program, which renews and releases it by its id, through any client.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct DetachedOptions {
+    pub(crate) owner: Arc<Owner>,
+    /// The claim's id, if other clients may send it too.
+    pub(crate) id: Option<(ClaimId, Sharing)>,
+}
+
+/// What an earlier request has left in the store under a shared id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sharing {
+    New,
+    /// A queue entry or an unconfirmed grant.
+    Listed,
+    /// A lease.
+    Held,
+}
+
+/// The time for which the store has confirmed a lease.
+#[derive(Debug, Clone, Copy)]
+pub struct Validity {
+    /// When the request was sent.
+    pub sent: BootTime,
+    /// The TTL that the store gave, counted from then.
+    pub ttl: Duration,
+}
+
+impl Validity {
+    /// Returns when the lease must be considered lost, unless it is renewed.
+    #[must_use]
+    pub fn until(&self) -> BootTime {
+        valid_until(self.sent, self.ttl)
+    }
+
+    /// Returns when to renew the lease.
+    #[must_use]
+    pub fn renew_at(&self) -> BootTime {
+        self.sent.after(renew_after(self.ttl))
+    }
 }
 
 /// The time limits that a holder sets for its own tenure.
@@ -43,16 +93,38 @@ impl AcquireOptions {
         Limits { grace: self.grace, max_hold: self.max_hold }
     }
 
-    /// Returns whether the tasks of one client that want this lock share one claim. Tries, readers and semaphore users
-    /// each send their own.
-    pub(crate) fn queues_locally(&self) -> bool {
-        self.mode == LockMode::EXCLUSIVE && self.policy != QueuePolicy::Now
+    /// Creates the options of a plain exclusive try.
+    pub(crate) fn new(name: LockName, ttl: Duration, note: Note) -> Self {
+        Self {
+            name,
+            mode: LockMode::EXCLUSIVE,
+            policy: QueuePolicy::Now,
+            ttl,
+            grace: default_grace(ttl),
+            max_hold: None,
+            anchored: false,
+            lock_delay: LockDelay::NONE,
+            note,
+            predecessor: None,
+            is_job: false,
+            has_fallback: false,
+            detached: None,
+        }
     }
 
-    /// Returns whether the first attempt may be a [fresh claim](leasehold_core::Store::claim_fresh). An anchored lease
-    /// is shared with other processes from the start, so it would have to be persisted at once.
+    /// Returns whether other tasks of the client wait behind the lease itself, without a claim in the store.
+    pub(crate) fn occupies_name(&self) -> bool {
+        self.mode == LockMode::EXCLUSIVE && self.policy == QueuePolicy::Any && self.detached.is_none()
+    }
+
+    pub(crate) fn sharing(&self) -> Option<Sharing> {
+        Some(self.detached.as_ref()?.id?.1)
+    }
+
+    /// Returns whether the first attempt may be a [fresh claim](leasehold_core::Store::claim_fresh). An anchored or
+    /// detached lease is shared with other processes from the start, so it would have to be persisted at once.
     pub(crate) fn allows_fresh_claim(&self) -> bool {
-        !self.anchored && self.predecessor.is_none()
+        !self.anchored && self.predecessor.is_none() && self.detached.is_none()
     }
 
     /// Returns whether a lease acquired with these options can be handed off to a waiter with the `other`
@@ -69,9 +141,12 @@ impl AcquireOptions {
             lock_delay,
             note: _,
             predecessor,
+            is_job: _,
+            has_fallback: _,
+            detached,
         } = self;
-        let same = (name, mode, policy, predecessor)
-            == (&other.name, &other.mode, &other.policy, &other.predecessor);
+        let same = (name, mode, policy, predecessor, detached)
+            == (&other.name, &other.mode, &other.policy, &other.predecessor, &other.detached);
         same && (ttl, anchored, lock_delay) == (&other.ttl, &other.anchored, &other.lock_delay)
     }
 }

@@ -1,30 +1,43 @@
 //! The state that a lease shares with the engine: its expiry and its status.
 
+pub(crate) mod caller;
 mod deadline;
 pub(crate) mod heartbeat;
 mod mode;
+pub(crate) mod renewal;
 pub(crate) mod status;
 pub(crate) mod terms;
 
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Clock, LockMode, LockName, Lost, LostReason, Tenure, Token, fault};
+use leasehold_core::{BootTime, Claim, Clock, LockMode, LockName, Lost, LostReason, Tenure, Token, fault};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::deadlock::nesting::{Caller, Nesting, TaskId};
 use crate::engine::options::AcquireOptions;
+use crate::engine::state::caller::{Caller, Nesting};
 use crate::engine::state::deadline::Deadline;
 use crate::engine::state::heartbeat::Heartbeat;
 use crate::engine::state::mode::ModeState;
+use crate::engine::state::renewal::{RenewalState, Report};
 use crate::engine::state::status::{LeaseState, PendingNotification, Status, StatusCell};
 use crate::engine::state::terms::Terms;
-use crate::engine::wait_queue::WaitQueue;
 
 /// The id of the next tenure.
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
+
+/// How often the watchdog checks whether the hold time of an offered lease has started, at most.
+const MIN_HOLD_CHECK: Duration = Duration::from_millis(20);
+
+/// Whether a lease has reached its caller. Only the thread that takes it out of `Offered` may release it.
+#[derive(Debug, Clone, Copy)]
+enum Delivery {
+    Offered,
+    Received,
+    Retracted,
+}
 
 /// The shared state of one tenure of a lease. A client may hold a million, so it is kept small.
 #[derive(Debug)]
@@ -43,8 +56,10 @@ pub(crate) struct LeaseInner {
     pub(crate) since: BootTime,
     /// The expiry, in nanoseconds on the boot clock. Permanently 0 once the lease has ended.
     until: AtomicU64,
-    /// Set once the acquire has returned the lease. Until then it is not renewed.
-    received: AtomicBool,
+    /// A [`Delivery`].
+    delivery: AtomicU8,
+    /// How many milliseconds the caller has to receive the lease.
+    offer_ms: u32,
     /// Set once a task listens for the loss of the lease.
     listened_to: AtomicBool,
     /// Set if the holder marked the lease as unused, so that releasing it skips the `at_least` cooldown.
@@ -63,6 +78,7 @@ struct Extras {
     nesting: OnceLock<Arc<Nesting>>,
     mode_state: OnceLock<ModeState>,
     deadline: Deadline,
+    reports: OnceLock<watch::Sender<Report>>,
 }
 
 /// The progress of an acquire of several locks, which this lease is part of.
@@ -75,29 +91,55 @@ enum Gathering {
 }
 
 impl LeaseInner {
-    /// Creates the first tenure of a claim in this client, from the number of the tenure and its token.
-    pub(crate) fn first(
+    /// Creates the first tenure of a claim. Its caller has `offer_for` to receive it.
+    pub(crate) fn offered(
         name: LockName,
         terms: Arc<Terms>,
-        tenure: (u32, Token),
+        token: Token,
         until: BootTime,
+        offer_for: Duration,
     ) -> Arc<Self> {
         let since = terms.clock.now();
-        Arc::new(Self::new(name, terms, tenure, (since, until)))
+        Arc::new(Self::new(name, terms, token, since, until, offer_for))
+    }
+
+    /// Continues a tenure that has begun elsewhere.
+    pub(crate) fn adopted(name: LockName, terms: Arc<Terms>, tenure: &Tenure, until: BootTime) -> Arc<Self> {
+        let (since, delivery) = (terms.clock.now(), AtomicU8::new(Delivery::Received as u8));
+        Arc::new(Self {
+            count: tenure.count,
+            delivery,
+            ..Self::new(name, terms, tenure.token, since, until, Duration::ZERO)
+        })
     }
 
     /// Creates the next tenure of the same claim, with the same expiry, for a holder with these options.
-    pub(crate) fn next(&self, options: &AcquireOptions, token: Token, since: BootTime) -> Arc<Self> {
-        let (terms, tenure) = (self.terms.for_holder(options), (self.count + 1, token));
-        let next = Self::new(self.name.clone(), terms, tenure, (since, self.until()));
-        Arc::new(Self { renewal_id: self.renewal_id, slot: self.slot.load(Ordering::SeqCst).into(), ..next })
+    pub(crate) fn next(
+        &self,
+        options: &AcquireOptions,
+        token: Token,
+        since: BootTime,
+        offer_for: Duration,
+    ) -> Arc<Self> {
+        let next = Self::new(
+            self.name.clone(),
+            self.terms.for_holder(options),
+            token,
+            since,
+            self.until(),
+            offer_for,
+        );
+        let (count, slot) = (self.count + 1, self.slot.load(Ordering::SeqCst).into());
+        Arc::new(Self { renewal_id: self.renewal_id, count, slot, ..next })
     }
 
     fn new(
         name: LockName,
         terms: Arc<Terms>,
-        (count, token): (u32, Token),
-        (since, until): (BootTime, BootTime),
+        token: Token,
+        since: BootTime,
+        until: BootTime,
+        offer_for: Duration,
     ) -> Self {
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
         Self {
@@ -106,11 +148,12 @@ impl LeaseInner {
             slot: AtomicU32::new(u32::MAX),
             name,
             terms,
-            count,
+            count: 1,
             token: AtomicU64::new(token.get()),
             since,
             until: AtomicU64::new(until.as_nanos()),
-            received: AtomicBool::new(false),
+            delivery: AtomicU8::new(Delivery::Offered as u8),
+            offer_ms: u32::try_from(offer_for.as_millis()).unwrap_or(u32::MAX),
             listened_to: AtomicBool::new(false),
             unused: AtomicBool::new(false),
             task: AtomicU64::new(0),
@@ -123,9 +166,29 @@ impl LeaseInner {
         self.extras.get_or_init(Box::default)
     }
 
-    /// Returns the local queue that the lease can be handed off to, if there is one.
-    pub(crate) fn queue(&self) -> Option<Arc<WaitQueue>> {
-        self.terms.queue.upgrade()
+    /// Returns whether the claim has asked for tokens for local handoffs.
+    pub(crate) fn has_spare_tokens(&self) -> bool {
+        self.terms.claim.tokens > 1
+    }
+
+    /// Rebuilds the lease's claim.
+    pub(crate) fn to_claim(&self, renewal: &RenewalState) -> Claim {
+        let (name, share) = (self.name.clone(), self.mode());
+        Claim { name, id: renewal.claim_id, share, reshape: renewal.reshape, ..self.terms.claim.clone() }
+    }
+
+    /// Makes the lease report the result of each renewal, as a detached lease does.
+    pub(crate) fn start_reports(&self, first: Report) {
+        self.extras().reports.get_or_init(|| watch::Sender::new(first));
+    }
+
+    pub(crate) fn reports(&self) -> Option<&watch::Sender<Report>> {
+        self.extras.get()?.reports.get()
+    }
+
+    /// Returns whether other clients may have given out the same lease.
+    pub(crate) fn has_shared_id(&self) -> bool {
+        self.reports().is_some_and(|reports| reports.borrow().has_shared_id)
     }
 
     pub(crate) fn clock(&self) -> &Clock {
@@ -324,8 +387,9 @@ impl LeaseInner {
         }
     }
 
-    pub(crate) fn was_acquired_by(&self, task: TaskId) -> bool {
-        self.task.load(Ordering::SeqCst) == task.fingerprint()
+    /// Returns the fingerprint of the task that acquired the lease.
+    pub(crate) fn task(&self) -> u64 {
+        self.task.load(Ordering::SeqCst)
     }
 
     /// Returns the scope and runs that enclosed the acquire, if there were any.
@@ -333,8 +397,34 @@ impl LeaseInner {
         self.extras.get()?.nesting.get().map(Arc::as_ref)
     }
 
-    pub(crate) fn mark_received(&self) {
-        self.received.store(true, Ordering::SeqCst);
+    fn end_offer(&self, next: Delivery) -> bool {
+        self.delivery
+            .compare_exchange(Delivery::Offered as u8, next as u8, Ordering::SeqCst, Ordering::SeqCst)
+            .is_ok()
+    }
+
+    /// Takes an offered lease for its caller, and starts its hold time. Returns `false` if it has been retracted.
+    pub(crate) fn receive(&self) -> bool {
+        if self.terms.limits.max_hold.is_some() {
+            self.begin();
+        }
+        self.end_offer(Delivery::Received)
+    }
+
+    /// Takes back an offered lease. Returns whether that succeeded, so that the caller must release it.
+    pub(crate) fn retract(&self) -> bool {
+        self.end_offer(Delivery::Retracted)
+    }
+
+    /// Undoes [`receive`](Self::receive), for a lease that user code has not seen.
+    pub(crate) fn give_back(&self) {
+        self.delivery.store(Delivery::Retracted as u8, Ordering::SeqCst);
+    }
+
+    /// Returns when to retract the lease, while it is offered.
+    pub(crate) fn offer_ends(&self) -> Option<BootTime> {
+        let is_offered = self.delivery.load(Ordering::SeqCst) == Delivery::Offered as u8;
+        is_offered.then(|| self.since.after(Duration::from_millis(self.offer_ms.into())))
     }
 
     pub(crate) fn mark_unused(&self) {
@@ -342,11 +432,11 @@ impl LeaseInner {
     }
 
     pub(crate) fn is_unused(&self) -> bool {
-        self.unused.load(Ordering::SeqCst)
+        self.unused.load(Ordering::SeqCst) || !self.is_received()
     }
 
     pub(crate) fn is_received(&self) -> bool {
-        self.received.load(Ordering::SeqCst)
+        self.delivery.load(Ordering::SeqCst) == Delivery::Received as u8
     }
 
     /// Ties the lease to a future that is still waiting for other locks. It is renewed only while that future
@@ -368,10 +458,13 @@ impl LeaseInner {
         self.extras.get()?.gathering.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns when the lease reaches its maximum hold time, if it has one. Time spent waiting for the other locks of
-    /// a set does not count.
+    /// Returns when the lease reaches its maximum hold time, if it has one. Time spent waiting for its caller, or
+    /// for the other locks of a set, does not count.
     pub(crate) fn max_hold_end(&self) -> Option<BootTime> {
         let max_hold = self.terms.limits.max_hold?;
+        if !self.is_received() {
+            return Some(self.clock().now().after(max_hold.max(MIN_HOLD_CHECK)));
+        }
         match self.gathering() {
             None => Some(self.since.after(max_hold)),
             Some(Gathering::Waiting(_)) => None,
@@ -379,14 +472,12 @@ impl LeaseInner {
         }
     }
 
-    /// Returns whether the lease should be renewed: it was received, and any future that it is tied to was
-    /// polled in the last `within`.
+    /// Returns whether the lease should be renewed: any future that it is tied to was polled in the last `within`.
     pub(crate) fn should_renew(&self, within: Duration) -> bool {
-        self.is_received()
-            && match self.gathering() {
-                Some(Gathering::Waiting(heartbeat)) => heartbeat.is_polled(within),
-                Some(Gathering::Complete(_)) | None => true,
-            }
+        match self.gathering() {
+            Some(Gathering::Waiting(heartbeat)) => heartbeat.is_polled(within),
+            Some(Gathering::Complete(_)) | None => true,
+        }
     }
 }
 

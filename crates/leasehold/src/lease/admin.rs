@@ -1,22 +1,65 @@
 //! Administrative operations on other clients' locks: breaking a lease and ending a cooldown.
 
-use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use leasehold_core::{Holder, LockName, Op, Owner, Release, ReleaseMode, Result, Token};
+use leasehold_core::{Error, Holder, LockName, Op, Owner, ReleaseMode, Result, Store, Token, Unsupported};
 
 use crate::client::Leasehold;
+use crate::engine::ops::breaks;
 use crate::engine::options::parse_note;
-use crate::engine::{Engine, release};
 use crate::lease::ticket::LeaseTicket;
+
+/// A lease that has been broken.
+#[derive(Debug)]
+pub struct Broken {
+    /// Its holder.
+    pub holder: Holder,
+    /// Whether the break is in the lock's history.
+    pub recorded: Result<()>,
+}
+
+/// Like [`Leasehold::break_lease_with_cooldown`], on behalf of `by`.
+pub async fn break_lease(
+    client: &Leasehold,
+    name: &str,
+    token: Token,
+    cooldown: Duration,
+    note: &str,
+    by: &Owner,
+) -> Result<Option<Broken>> {
+    let note = parse_note(note)?;
+    let mode = if cooldown.is_zero() {
+        ReleaseMode::Open
+    } else {
+        ReleaseMode::Closed { lasting: cooldown, note: note.clone() }
+    };
+    let snapshot = client.inspect(name).await?;
+    let entry = snapshot.holders.iter().find(|holder| holder.token == Some(token));
+    let found =
+        entry.and_then(|entry| LeaseTicket::of(&snapshot.name, entry).zip(Holder::of(entry, client.owner())));
+    let Some((LeaseTicket { claim, .. }, holder)) = found else { return Ok(None) };
+    match client.client.release_by_id(claim.name, claim.id, claim.ttl, mode).await {
+        Err(Error::Lost(_)) => return Ok(None),
+        released => released?,
+    }
+    let record = breaks::record(snapshot.name, &holder, by, note.text(), client.clock());
+    let write = async move |store: Arc<dyn Store>| {
+        store.ledger().ok_or_else(|| Unsupported::here("history records"))?.record(&record).await.map(drop)
+    };
+    let recorded =
+        client.client.request(Op::Ledger, None, |store| async move { write(store).await }.boxed()).await;
+    Ok(Some(Broken { holder, recorded }))
+}
 
 impl Leasehold {
     /// Forcibly ends the lease on `name` that has `token`. Returns its holder, or `None` if there is no such
     /// lease.
     ///
     /// The holder finds out at its next renewal. Until then it may run concurrently with the next holder, and
-    /// only their fencing tokens distinguish them.
+    /// only their fencing tokens distinguish them. The break is written to the lock's history, if the store allows that,
+    /// and the holder then gets [`LostReason::Broken`](crate::LostReason::Broken).
     ///
     /// # Errors
     ///
@@ -49,28 +92,8 @@ impl Leasehold {
         cooldown: Duration,
         note: &str,
     ) -> Result<Option<Holder>> {
-        let note = parse_note(note)?;
-        let mode = if cooldown.is_zero() {
-            ReleaseMode::Open
-        } else {
-            ReleaseMode::Closed { lasting: cooldown, note }
-        };
-        let snapshot = self.inspect(name).await?;
-        let Some(entry) = snapshot.holders.iter().find(|holder| holder.token == Some(token)) else {
-            return Ok(None);
-        };
-        let Some(ticket) = LeaseTicket::of(&snapshot.name, entry) else { return Ok(None) };
-        let end = move |engine: Rc<Engine>| {
-            async move {
-                let expires = engine.clock.now().after(ticket.claim.ttl);
-                let released = release::start(&engine, &ticket.claim, mode, expires);
-                released.await.unwrap_or_else(|_| Err(release::client_closed()))
-            }
-            .boxed_local()
-        };
-        let ended = self.client.on_engine(end).await??;
-        let holder = Holder::of(entry, self.owner());
-        Ok(holder.filter(|_| ended.release == Release::Released || ended.repeated))
+        let broken = break_lease(self, name.as_ref(), token, cooldown, note, self.owner()).await?;
+        Ok(broken.map(|broken| broken.holder))
     }
 
     /// Ends a lock's cooldown early if `by` started it, and returns whether a cooldown ended.

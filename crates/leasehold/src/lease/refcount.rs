@@ -164,7 +164,7 @@ impl<'a> ScopedAcquire<'a> {
         let ignored = ignored_options(&held.options, options);
         drop(entries);
         if !ignored.is_empty() {
-            self.client.emit_direct(&Event::OptionsIgnored { name: options.name.clone(), options: ignored });
+            self.client.emit(&Event::OptionsIgnored { name: options.name.clone(), options: ignored });
         }
         Ok(Some(self.lease(shared)))
     }

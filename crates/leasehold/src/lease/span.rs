@@ -1,9 +1,8 @@
 //! The `tracing` spans of an acquire, a lease and a run.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{LockName, LostReason, Result, Token};
+use leasehold_core::{Error, LockName, LostReason, Result, Token};
 use tracing::{Span, field};
 
 use crate::client::Client;
@@ -25,12 +24,12 @@ pub(crate) fn acquire_span(client: &Client, options: &AcquireOptions, wait: Opti
 }
 
 /// Records the outcome of an acquire on its span.
-pub(crate) fn record_acquire(span: &Span, response: &Result<Arc<LeaseInner>>) {
+pub(crate) fn record_acquire(span: &Span, response: Result<Token, &Error>) {
     if span.is_disabled() {
         return;
     }
     match response {
-        Ok(shared) => span.record("token", shared.token().get()).record("outcome", "granted"),
+        Ok(token) => span.record("token", token.get()).record("outcome", "granted"),
         Err(error) => span.record("outcome", outcome(error)),
     };
 }

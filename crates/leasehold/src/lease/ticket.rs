@@ -14,8 +14,10 @@ use leasehold_core::{
 use serde::{Deserialize, Serialize};
 
 use crate::client::Leasehold;
-use crate::engine::{Engine, renew};
+use crate::engine::Engine;
+use crate::engine::ops::transfer;
 use crate::lease::Lease;
+use crate::lease::acquire::revalidate;
 
 /// The credentials needed to renew and release a lease. Treat a ticket as a secret: it gives full control of
 /// the lease.
@@ -163,11 +165,17 @@ impl Leasehold {
             let message = format!("the lease of {} is being handed over to another owner", ticket.name());
             return Err(ConfigError::new(message).help("take it over instead of resuming it").into());
         }
-        let adopt = move |engine: Rc<Engine>| {
-            async move { renew::adopt(&engine, ticket.claim, ticket.tenure).await }.boxed_local()
+        let client = self.client.clone();
+        let adopt = async move |engine: Rc<Engine>| {
+            let mut lease = Lease::new(transfer::adopt(&engine, ticket.claim, ticket.tenure).await?, client);
+            // If the caller is cancelled, the lease still belongs to the ticket's other users.
+            lease.keeps_on_drop = true;
+            Result::<_>::Ok(lease)
         };
-        let shared = self.client.on_engine(adopt).await??;
-        Ok(Lease::new(shared, self.client.clone()))
+        let mut lease = self.client.on_engine(|engine| adopt(engine).boxed_local()).await??;
+        revalidate(&[&lease]).await?;
+        lease.keeps_on_drop = false;
+        Ok(lease)
     }
 }
 

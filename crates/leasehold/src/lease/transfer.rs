@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use leasehold_core::{ConfigError, LockName, LostReason, QueuePolicy, Result};
+use leasehold_core::{ConfigError, LockName, LostReason, Result};
 use tokio::sync::oneshot;
 
 use crate::client::{Client, Leasehold};
 use crate::engine::Engine;
-use crate::engine::options::{self, AcquireOptions};
-use crate::engine::renew;
+use crate::engine::ops::transfer;
+use crate::engine::options::AcquireOptions;
 use crate::engine::state::LeaseInner;
 use crate::lease::Lease;
 use crate::lease::acquire::Acquire;
@@ -80,8 +80,8 @@ impl Lease {
             let client = client.clone();
             move |engine: Rc<Engine>| {
                 async move {
-                    drop(renew::persist(&engine, &shared).await);
-                    let (shared, claim, tenure) = renew::begin_transfer(&engine, &shared)?;
+                    drop(transfer::persist(&engine, &shared).await);
+                    let (shared, claim, tenure) = transfer::begin_transfer(&engine, &shared)?;
                     let ticket = LeaseTicket { claim, tenure, transferring: true };
                     // Create the `Lease` now, so that it is released if the caller was cancelled.
                     Ok(HandOver { lease: Lease::new(shared, client), ticket })
@@ -187,18 +187,13 @@ impl Leasehold {
                 .into());
         }
         let options = AcquireOptions {
-            name: claim.name,
             mode: claim.share,
-            policy: QueuePolicy::Now,
-            ttl: claim.ttl,
-            grace: options::default_grace(claim.ttl),
-            max_hold: None,
             anchored: claim.anchored,
             lock_delay: claim.aftermath,
-            note: tenure.note,
             predecessor: Some(claim.id),
+            ..AcquireOptions::new(claim.name, claim.ttl, tenure.note)
         };
-        Acquire::new(self.client.clone(), options.into(), None, false).await
+        Acquire::new(self.client.clone(), options.into(), None, false).one().await
     }
 }
 

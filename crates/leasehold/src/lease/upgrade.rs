@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use leasehold_core::{Error, LockMode, Result, Token};
 use tokio::sync::oneshot;
 
-use crate::engine::convert::{self, Wait};
-use crate::engine::release;
-use crate::engine::{Command, Engine};
+use crate::engine::errors;
+use crate::engine::ops::convert::{self, Wait};
 use crate::lease::Lease;
+use crate::lease::acquire::revalidate;
 
 impl Lease {
     /// Returns the lock mode: [`LockMode::EXCLUSIVE`], a read mode, or a number of permits.
@@ -162,10 +161,8 @@ impl Lease {
         shared.check()?;
         let (reply, response) = oneshot::channel();
         let shared = shared.clone();
-        let downgrade_lease =
-            move |engine: std::rc::Rc<Engine>| convert::downgrade_lease(engine, shared, reply).boxed_local();
-        client.send(Command::Run(Box::new(downgrade_lease)))?;
-        response.await.map_err(|_| release::client_closed())?
+        client.call(|engine| engine.spawn_tracked(convert::downgrade(engine.clone(), shared, reply)))?;
+        response.await.map_err(|_| errors::client_closed())?
     }
 
     async fn upgrade_lease(&mut self, wait: Wait) -> Result<Token> {
@@ -173,14 +170,13 @@ impl Lease {
         shared.check()?;
         let (reply, response) = oneshot::channel();
         let shared = shared.clone();
-        let upgrade_lease = move |engine: std::rc::Rc<Engine>| {
-            convert::upgrade_lease(engine, shared, wait, reply).boxed_local()
-        };
-        client.send(Command::Run(Box::new(upgrade_lease)))?;
-        let upgraded = response.await.map_err(|_| release::client_closed())??;
-        // No await separates the result from this acknowledgement, so a dropped future never accepts the
-        // upgrade.
-        let _sent = upgraded.received.send(());
-        Ok(upgraded.token)
+        client.call(move |engine| {
+            engine.spawn_tracked(convert::upgrade(engine.clone(), shared, wait, reply))
+        })?;
+        let receipt = response.await.map_err(|_| errors::client_closed())??;
+        revalidate(&[self]).await?;
+        // No await follows this acknowledgement, so a dropped future never accepts the upgrade.
+        let _sent = receipt.send(());
+        Ok(self.token())
     }
 }

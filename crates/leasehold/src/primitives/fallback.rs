@@ -157,7 +157,7 @@ impl Lock {
     /// # Ok(()) });
     /// ```
     pub fn fail_open(self) -> FailOpenLock {
-        FailOpenLock { lock: self }
+        FailOpenLock { lock: self.with_fallback(true) }
     }
 
     /// Falls back to `second`, a lock in another store, if this lock's store is unreachable.
@@ -170,7 +170,7 @@ impl Lock {
     /// # });
     /// ```
     pub fn or_else(self, second: Self) -> FallbackLock {
-        FallbackLock { first: self, second }
+        FallbackLock { first: self.with_fallback(true), second }
     }
 }
 
@@ -262,7 +262,7 @@ impl FailOpenLock {
             Err(why) if is_unreachable(&why) => {
                 let name = self.lock.full_name()?.clone();
                 let event = Event::WithoutStore { name: name.clone(), error: why.clone(), instead: None };
-                self.lock.client().emit(event);
+                self.lock.client().emit(&event);
                 Ok(Held::Open(FailOpenRun { name, why }))
             }
             Err(error) => Err(error),
@@ -391,7 +391,7 @@ impl FallbackLock {
         }
         let name = self.first.full_name()?.clone();
         let instead = Some(self.second.client().store_name().to_owned());
-        self.first.client().emit(Event::WithoutStore { name, error: error.clone(), instead });
+        self.first.client().emit(&Event::WithoutStore { name, error: error.clone(), instead });
         Ok(true)
     }
 }

@@ -79,7 +79,7 @@ impl Leasehold {
 }
 
 impl LockAll {
-    fn each(self, change: impl Fn(Lock) -> Lock) -> Self {
+    pub(crate) fn each(self, change: impl Fn(Lock) -> Lock) -> Self {
         Self { locks: self.locks.into_iter().map(change).collect(), ..self }
     }
 

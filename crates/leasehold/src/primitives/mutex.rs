@@ -39,6 +39,8 @@ pub struct Lock {
     mode: Result<LockMode, ConfigError>,
     fair: bool,
     anchored: bool,
+    is_job: bool,
+    has_fallback: bool,
     lock_delay: LockDelay,
     /// The reentrant scope that acquires this lock, if any.
     pub(crate) scope: Option<Scope>,
@@ -75,6 +77,8 @@ impl Lock {
             mode: Ok(LockMode::EXCLUSIVE),
             fair: false,
             anchored: false,
+            is_job: false,
+            has_fallback: false,
             lock_delay: LockDelay::NONE,
             scope: None,
             config_error: None,
@@ -140,6 +144,9 @@ impl Lock {
 
     /// Waits in strict FIFO order. By default a new caller may take a free lock ahead of the queue, unless a
     /// waiter has already waited for a long time.
+    ///
+    /// The order holds across processes for the first 16 waiters of each client. Further ones keep their order within
+    /// the client, and join the store's queue as it makes room.
     pub fn fair(mut self) -> Self {
         self.fair = true;
         self.clear_cache()
@@ -154,6 +161,16 @@ impl Lock {
     pub fn anchored(mut self) -> Self {
         self.anchored = true;
         self.clear_cache()
+    }
+
+    /// Applies the [rules for a job](AcquireOptions::is_job).
+    pub(crate) fn for_job(self) -> Self {
+        Self { is_job: true, ..self }.clear_cache()
+    }
+
+    /// Sets whether an outage ends a wait after the client's timeout, because the caller has a fallback.
+    pub(crate) fn with_fallback(self, has_fallback: bool) -> Self {
+        Self { has_fallback, ..self }.clear_cache()
     }
 
     /// Sets the lock mode.
@@ -216,6 +233,9 @@ impl Lock {
             lock_delay: self.lock_delay,
             note: self.note.clone()?,
             predecessor: None,
+            is_job: self.is_job,
+            has_fallback: self.has_fallback,
+            detached: None,
         })
     }
 
@@ -248,7 +268,7 @@ impl Lock {
         match &self.scope {
             // Boxed to keep the future small for callers that use no scope.
             Some(scope) => Box::pin(scope.acquire(&self.client, options, wait, identify_holder)).await,
-            None => Acquire::new(self.client.clone(), options, wait, identify_holder).await,
+            None => Acquire::new(self.client.clone(), options, wait, identify_holder).one().await,
         }
     }
 

@@ -12,6 +12,7 @@ use crate::client::Leasehold;
 use crate::config::OnceAfter;
 use crate::config::period::{Period, Zone};
 use crate::lease::Lease;
+use crate::lease::acquire::revalidate;
 use crate::markers::{self, OnceSpec, Slot};
 use crate::primitives::mutex::Lock;
 use crate::primitives::run::work_under;
@@ -116,7 +117,7 @@ impl Leasehold {
         let settings = self.config.as_ref().map(|config| config.lock(short_name)).unwrap_or_default();
         Once {
             client: self.clone(),
-            lock: self.lock(short_name),
+            lock: self.lock(short_name).for_job(),
             name: LockName::parse(short_name).and_then(|name| name.within(&self.namespace)),
             period,
             zone: settings.tz.map(|zone| zone.value.parse()).transpose(),
@@ -396,28 +397,39 @@ impl Once {
         if let Some(marker) = slot.read_marker().await? {
             return Ok(ControlFlow::Break(already_done(marker)));
         }
-        let lease = match wait {
-            None => self.lock.attempt().await,
-            Some(wait) => self.lock.acquire_within(wait).await,
-        };
-        let lease = match lease {
-            Ok(lease) => lease,
-            Err(Error::Busy(busy) | Error::TimedOut { busy, .. }) => {
-                return Ok(ControlFlow::Break(OnceOutcome::InProgress(busy)));
+        let (clock, started) = (self.client.clock(), self.client.clock().now());
+        let mut was_lost = false;
+        let lease = loop {
+            let lease = match wait {
+                None => self.lock.attempt().await,
+                Some(wait) => self.lock.acquire_within(wait.saturating_sub(clock.now().since(started))).await,
+            };
+            let lease = match lease {
+                Ok(lease) => lease,
+                Err(Error::Busy(busy) | Error::TimedOut { busy, .. }) => {
+                    return Ok(ControlFlow::Break(OnceOutcome::InProgress(busy)));
+                }
+                Err(error) => return Err(error),
+            };
+            // The previous holder may have just completed the job.
+            if let Some(marker) = slot.read_marker().await? {
+                unused(lease).await;
+                return Ok(ControlFlow::Break(already_done(marker)));
             }
-            Err(error) => return Err(error),
+            match revalidate(&[&lease]).await {
+                Ok(()) => break lease,
+                // A second loss is no accident: `max_hold` may be too short, or renewals fail.
+                Err(lost) if std::mem::replace(&mut was_lost, true) => return Err(lost.into()),
+                Err(_) => drop(lease.unused().release().await),
+            }
         };
-        // The previous holder may have just completed the job.
-        if let Some(marker) = slot.read_marker().await? {
-            unused(lease).await;
-            return Ok(ControlFlow::Break(already_done(marker)));
-        }
         let run = OnceRun { lease, remembered: Mutex::default() };
-        if self.after == OnceAfter::Start
-            && let Some(marker) = slot.write_marker(&run.lease, run.remembered()).await?
-        {
-            unused(run.lease).await;
-            return Ok(ControlFlow::Break(already_done(marker)));
+        if self.after == OnceAfter::Start {
+            if let Some(marker) = slot.write_marker(&run.lease, run.remembered()).await? {
+                unused(run.lease).await;
+                return Ok(ControlFlow::Break(already_done(marker)));
+            }
+            revalidate(&[&run.lease]).await?;
         }
         Ok(ControlFlow::Continue((slot, run)))
     }

@@ -9,6 +9,7 @@ use leasehold_core::{ConfigError, Error, Lost, Result, Token, fault};
 
 use crate::engine::state::status::LeaseState;
 use crate::lease::Lease;
+use crate::lease::acquire::revalidate;
 use crate::primitives::mutex::Lock;
 use crate::primitives::run::{self, Outcome};
 
@@ -190,14 +191,28 @@ impl LockPair {
                     Either::Right((acquired, _)) => acquired,
                 }
             };
-            let Some(held) = held.into_inner() else { continue };
+            let acquired = acquired.map(|lease| Partial(Some(lease)));
+            if let (Partial(Some(one)), Ok(Partial(Some(other)))) = (&held, &acquired)
+                && revalidate(&[one, other]).await.is_err()
+            {
+                continue;
+            }
+            let (Some(held), Some(acquired)) =
+                (held.into_inner(), acquired.map(Partial::into_inner).transpose())
+            else {
+                continue;
+            };
             match acquired {
-                Ok(acquired) if held.check().is_err() => drop([held, acquired].map(Lease::unused)),
                 Ok(acquired) if swapped => return Ok(LeasePair { first: acquired, second: held }),
                 Ok(acquired) => return Ok(LeasePair { first: held, second: acquired }),
                 Err(error) => {
                     if fault!("half_of_both_stays") {
                         held.keep();
+                    } else if matches!(error, Error::Store(_))
+                        && one.client().shares_store_with(other.client())
+                    {
+                        // Waiting for the release would cost a second timeout.
+                        drop(held.unused());
                     } else if let Err(error) = held.unused().release().await {
                         tracing::debug!(
                             target: "leasehold::migrate",

@@ -9,8 +9,8 @@ use futures_util::future::{Either, select};
 use leasehold_core::Result;
 
 use crate::client::{Client, Leasehold};
-use crate::engine::deadlock::nesting::ScopeId;
 use crate::engine::options::AcquireOptions;
+use crate::engine::state::caller::ScopeId;
 use crate::lease::Lease;
 use crate::lease::acquire::Acquire;
 use crate::lease::refcount::{ScopeState, ScopedAcquire};
@@ -89,7 +89,7 @@ impl Scope {
     ) -> Result<Lease> {
         let scoped = ScopedAcquire::new(&self.inner, client, options.name.clone());
         let acquire =
-            Acquire::new(client.clone(), options.clone(), wait, identify_holder).in_scope(self.id());
+            Acquire::new(client.clone(), options.clone(), wait, identify_holder).in_scope(self.id()).one();
         // The acquire does nothing until polled, and then waits in the local queue. The scope's first waiter
         // gets the grant, and the others join its lease.
         let mut acquire = pin!(acquire);

@@ -8,7 +8,8 @@ use futures_util::future::{Either, select};
 use leasehold_core::{Busy, Error, LockName, Lost, LostReason, Result};
 use tracing::{Instrument, Span};
 
-use crate::engine::deadlock::nesting::{RunGuard, TaskId};
+use crate::engine::shared::nesting::RunGuard;
+use crate::engine::state::caller::TaskId;
 use crate::lease::set::LeaseSet;
 use crate::lease::{Lease, span};
 use crate::primitives::pair::LeasePair;
@@ -114,7 +115,9 @@ pub(crate) async fn release_after_run(group: impl LeaseGroup) -> Result<(), Lost
     let first = group.leases().first().map(|lease| (lease.name().clone(), lease.token().get()));
     match group.release().await {
         Ok(()) => {}
-        Err(Error::Lost(lost)) if lost.reason == LostReason::StoreForgot => return Err(lost),
+        Err(Error::Lost(lost)) if matches!(lost.reason, LostReason::StoreForgot | LostReason::Broken) => {
+            return Err(lost);
+        }
         Err(error) => {
             let (name, token) = first.unzip();
             let name = name.as_ref().map(LockName::as_str);

@@ -10,11 +10,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Error, Ledger,
-    LockName, OnResult, Op, Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, StoreError,
-    StoreErrorKind, SuspectedLoss, Token,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Error, Holder,
+    Ledger, LockName, OnResult, Op, Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store,
+    StoreError, StoreErrorKind, SuspectedLoss, Token,
 };
 use tokio::sync::watch;
+
+use crate::engine::ops::breaks;
 
 /// A fault to inject into a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -178,11 +180,14 @@ impl Wire {
         });
     }
 
-    /// Ends the lease with this token without notifying its holder.
-    pub(super) async fn end(&self, name: &LockName, token: Token) -> Result<()> {
+    /// Breaks the lease with this token without notifying its holder.
+    pub(super) async fn end(&self, name: &LockName, token: Token, clock: &Clock) -> Result<()> {
         let snapshot = self.inner.inspect(name).await?;
         if let Some(holder) = snapshot.holders.iter().find(|holder| holder.token == Some(token)) {
             self.inner.release(name, holder.id, ReleaseMode::Open).await?;
+            if let Some((ledger, broken)) = self.inner.ledger().zip(Holder::of(holder, &holder.owner)) {
+                ledger.record(&breaks::record(name.clone(), &broken, &holder.owner, None, clock)).await?;
+            }
         }
         Ok(())
     }

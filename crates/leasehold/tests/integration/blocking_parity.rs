@@ -8,6 +8,8 @@ const EXEMPT: &[(&str, &str)] = &[
     ("Sim::*", "tests drive these futures with a block_on"),
     ("Attempt::*", "bindings drive these futures themselves"),
     ("Description::*", "bindings drive these futures themselves"),
+    ("Detached::*", "only the HTTP service uses it"),
+    ("SharedId::*", "only the HTTP service uses it"),
     ("Config::*", "it returns the setting `config::Scope`, which is not async"),
     ("Builder::on_local_set", "the tasks of a `LocalSet` must not block"),
     ("Builder::here", "the released name of `on_local_set`"),

@@ -113,7 +113,7 @@ async fn broken_lease_is_lost_at_the_next_renewal() {
     lease.check().expect("the holder has not noticed yet");
     assert!(sim.host("b").lock("x").try_acquire().await.unwrap().is_some());
     sim.advance(TTL / 3).await;
-    assert_eq!(lease.check().unwrap_err().reason, LostReason::StoreForgot);
+    assert_eq!(lease.check().unwrap_err().reason, LostReason::Broken);
 }
 
 #[tokio::test]

@@ -1,10 +1,10 @@
-//! The steps of an acquire: wait for a turn, check pauses and markers, claim the lock, and extend a short grant.
+//! The steps of an acquire: check pauses and markers, acquire the lock, and check them again.
 
 use std::time::Duration;
 
-use leasehold::bindings::detached::{self, ClaimId, Detached, Validity};
+use leasehold::bindings::detached::{self, Detached, SharedId, Validity};
 use leasehold::config::exact;
-use leasehold::{BootTime, Entry, Error, Unsupported};
+use leasehold::{Error, Unsupported};
 use leasehold_query::format::{host_of, humanize};
 use leasehold_query::{ledger, pauses};
 
@@ -13,42 +13,20 @@ use super::handle::Handle;
 use super::request::Request;
 use crate::problem::{Problem, Refusal, Result};
 
-/// A lease with its full TTL.
+/// A lease for a client. It is renewed until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Acquired {
+    pub(crate) lease: Detached,
     pub(crate) handle: Handle,
     pub(crate) validity: Validity,
     /// The slot of a once lease.
     pub(crate) slot: Option<String>,
 }
 
-/// Releases a grant unless it reaches its client.
-struct Undelivered<'a> {
-    leases: &'a Leases,
-    request: &'a Request,
-    id: Option<ClaimId>,
-}
-
-impl Drop for Undelivered<'_> {
-    fn drop(&mut self) {
-        if let Some(id) = self.id {
-            drop(detached::release(&self.leases.client, &self.request.name, id));
-        }
-    }
-}
-
 impl Leases {
     /// Dropping the future leaves the queue, and releases a grant that has no idempotency key.
     pub(crate) async fn acquire(&self, request: &Request) -> Result<Acquired> {
-        let mut result = self.wait_for_turn(request).await;
-        // On etcd a claim can look spent while another server extends its grant. The lease is listed then.
-        if let (Some(id), true) = (request.id, result.as_ref().is_err_and(Problem::is_lost)) {
-            match Box::pin(detached::find(&self.client, &request.name, id)).await {
-                Ok(Some(entry)) => result = Box::pin(self.repeat(request, &entry)).await,
-                Ok(None) => {}
-                Err(error) => result = Err(error.into()),
-            }
-        }
+        let result = self.outlast_pauses(request).await;
         let waited = self.client.clock().now().since(request.received);
         match &result {
             Ok(acquired) => self.stats.acquired(&request.name, acquired.handle.token, &request.owner, waited),
@@ -60,97 +38,66 @@ impl Leases {
         result
     }
 
-    async fn wait_for_turn(&self, request: &Request) -> Result<Acquired> {
-        let clock = self.client.clock();
-        let mut is_queued = false;
-        // A retry must get its lease even if the lock is paused, and must not wait behind those that wait for it.
-        if let Some(id) = request.id {
-            let snapshot = Box::pin(self.client.inspect(&request.name)).await?;
-            if let Some(entry) = snapshot.holders.iter().find(|holder| holder.id == id) {
-                return Box::pin(self.repeat(request, entry)).await;
-            }
-            is_queued = snapshot.waiters.iter().any(|waiter| waiter.id == id);
-        }
-        let deadline = request.received.after(request.wait);
-        let mut place =
-            (!request.wait.is_zero()).then(|| (self.gates.join(request.name.as_str()), self.stats.waiting()));
-        // A request whose turn does not come still makes one attempt, which finds the holder.
-        if let Some((place, _)) = place.as_mut().filter(|_| !is_queued) {
-            clock.within(request.wait, place.enter(request.is_fair)).await;
-        }
+    async fn outlast_pauses(&self, request: &Request) -> Result<Acquired> {
+        let (clock, deadline) = (self.client.clock(), request.received.after(request.wait));
+        let _waiting = (!request.wait.is_zero()).then(|| self.stats.waiting());
+        let id = match request.id {
+            Some(id) => Some(Box::pin(SharedId::find(&self.client, &request.name, id)).await?),
+            None => None,
+        };
         loop {
-            match Box::pin(self.attempt(request, deadline)).await {
+            match self.attempt(request, id).await {
                 Err(problem) if problem.0.reason == Some(Refusal::Paused) && clock.now() < deadline => {
                     clock.sleep_until(clock.now().after(pauses::POLL_INTERVAL).min(deadline)).await;
-                }
-                // A short grant ended before it could be extended.
-                Err(problem) if problem.is_lost() && request.id.is_none() => {
-                    if clock.now() >= deadline {
-                        return Err(Problem::unavailable(
-                            "the store is too slow: the grant expired before it was confirmed",
-                        ));
-                    }
                 }
                 result => return result,
             }
         }
     }
 
-    async fn attempt(&self, request: &Request, deadline: BootTime) -> Result<Acquired> {
-        self.check_pause(request).await?;
-        self.check_not_done(request).await?;
-        let lease = self.claim(request, deadline.since(self.client.clock().now())).await?;
-        let mut undelivered =
-            Undelivered { leases: self, request, id: request.id.is_none().then(|| lease.id()) };
-        if lease.has_waited {
+    async fn attempt(&self, request: &Request, id: Option<SharedId>) -> Result<Acquired> {
+        // A retry must get its lease even if the lock is paused.
+        if id.is_none_or(|id| id.held_for.is_none()) {
+            Box::pin(self.check_pause(request)).await?;
+            Box::pin(self.check_not_done(request)).await?;
+        }
+        let Request { name, lock, owner, .. } = request;
+        let wait = request.received.after(request.wait).since(self.client.clock().now());
+        match detached::acquire(&self.client, detached::Request { name, lock, owner, wait, id }).await {
+            Ok(lease) => Box::pin(self.finish(request, lease)).await,
+            Err(Error::Busy(busy)) => Err(Problem::busy(&busy, !request.wait.is_zero())),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn finish(&self, request: &Request, mut lease: Detached) -> Result<Acquired> {
+        if !request.wait.is_zero() && lease.held_for.is_none() {
             self.check_pause(request).await?;
         }
-        let validity = self.extend_if_short(request, &lease).await?;
-        let acquired = self.finish(request, &lease, validity).await?;
-        undelivered.id = None;
-        Ok(acquired)
-    }
-
-    /// Returns the lease that an earlier request with the same key has acquired.
-    async fn repeat(&self, request: &Request, entry: &Entry) -> Result<Acquired> {
-        let lease = self.claim(request, Duration::ZERO).await?;
-        // The earlier request may have ended between a short grant and its extension.
-        let is_unconfirmed = entry.renewals == 0 && entry.age.saturating_add(entry.left) < entry.ttl / 2;
-        let validity =
-            if is_unconfirmed { self.extend_if_short(request, &lease).await? } else { lease.validity };
-        let mut acquired = self.finish(request, &lease, validity).await?;
-        if let Some(job) = &mut acquired.handle.once {
-            acquired.slot = Some(job.backdate(entry.age)?.key().to_owned());
-        }
-        Ok(acquired)
-    }
-
-    async fn claim(&self, request: &Request, wait: Duration) -> Result<Detached> {
-        let claim = detached::acquire(&self.client, (&request.lock, request.owner.clone()), wait, request.id);
-        claim.await.map_err(|error| match error {
-            Error::Busy(busy) => Problem::busy(&busy, !request.wait.is_zero()),
-            error => error.into(),
-        })
-    }
-
-    async fn finish(&self, request: &Request, lease: &Detached, validity: Validity) -> Result<Acquired> {
+        self.check_not_capped(request, &lease).await?;
         // The previous holder may have finished the job. No server gives out a lease then, so releasing is safe.
         self.check_not_done(request).await.inspect_err(|problem| {
             if problem.0.reason.is_some() && request.id.is_some() {
                 drop(detached::release(&self.client, &request.name, lease.id()));
             }
         })?;
-        let (once, slot) =
+        let (mut once, mut slot) =
             request.once.as_ref().map(|(job, slot)| (job.clone(), slot.key().to_owned())).unzip();
-        Ok(Acquired { handle: Handle { id: lease.id(), token: lease.token, once }, validity, slot })
+        if let (Some(job), Some(held_for)) = (&mut once, lease.held_for) {
+            slot = Some(job.backdate(held_for)?.key().to_owned());
+        }
+        let validity = lease.hand_out().await.map_err(|error| match request.id {
+            Some(_) => error.into(),
+            None => {
+                Problem::unavailable("the store is too slow: the lease ended before it could be returned")
+            }
+        })?;
+        Ok(Acquired { handle: Handle { id: lease.id(), token: lease.token(), once }, lease, validity, slot })
     }
 
-    async fn extend_if_short(&self, request: &Request, lease: &Detached) -> Result<Validity> {
-        if lease.validity.ttl >= request.ttl && self.client.clock().now() < lease.validity.renew_at() {
-            return Ok(lease.validity);
-        }
-        let validity = detached::extend(&self.client, lease).await?;
-        if validity.ttl < request.ttl
+    /// Refuses a TTL that is longer than the store's longest session.
+    async fn check_not_capped(&self, request: &Request, lease: &Detached) -> Result<()> {
+        if lease.validity().ttl < request.ttl
             && self.has_sessions()
             && let Some(entry) = detached::find(&self.client, &request.name, lease.id()).await?
             && entry.ttl < request.ttl
@@ -158,7 +105,7 @@ impl Leases {
             self.ttl_cap.get_or_init(|| entry.ttl);
             self.check_ttl(request.ttl)?;
         }
-        Ok(validity)
+        Ok(())
     }
 
     pub(super) fn check_ttl(&self, ttl: Duration) -> Result<()> {

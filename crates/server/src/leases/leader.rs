@@ -68,7 +68,7 @@ impl Candidate {
         leases.log.notice(&format!("leading {} with token {}", self.name, lease.handle.token));
         loop {
             self.set_term(Some((lease.handle.token, lease.validity.until())));
-            lease.validity = leases.renew_when_due(&self.name, &lease.handle, lease.validity).await?;
+            leases.renewed(&self.name, &mut lease).await?;
         }
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::bindings::detached::{ClaimId, unsupported};
+use leasehold::bindings::for_job;
 use leasehold::config::{DEFAULT_TTL, parse_duration};
 use leasehold::markers::PeriodSlot;
 use leasehold::{BootTime, Code, ConfigError, Error, Lock, LockName, Note, Owner, Queueing};
@@ -56,7 +57,6 @@ pub(crate) struct Request {
     pub(super) owner: Arc<Owner>,
     pub(crate) ttl: Duration,
     pub(crate) wait: Duration,
-    pub(super) is_fair: bool,
     pub(crate) received: BootTime,
     pub(super) once: Option<(OnceJob, PeriodSlot)>,
     /// The claim's id, if a retry must find it.
@@ -100,11 +100,12 @@ impl Leases {
             return Err(Error::from(unsupported(client, "fair")).into());
         }
         let lock = if is_fair { lock.fair() } else { lock };
+        let lock = if once.is_some() { for_job(lock, false) } else { lock };
         if let Some(holder) = holder {
             owner.host = parse_label("holder", &holder)?;
         }
         let (owner, received, mode) = (Arc::new(owner), client.clock().now(), (shared, slots.unwrap_or(0)));
-        Ok(Request { name, lock, owner, ttl, wait, is_fair, received, once, id: None, mode })
+        Ok(Request { name, lock, owner, ttl, wait, received, once, id: None, mode })
     }
 
     /// Derives the claim's id from an `Idempotency-Key`, so that every server arrives at the same one.

@@ -1,14 +1,16 @@
 //! Breaking a lease, pausing and resuming. Each needs `--allow` and the admin right, and is recorded and logged.
 
+use std::time::Duration;
+
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::Response;
 use leasehold::config::{Pattern, exact};
-use leasehold::{Code, Error, LockName, Marker, MarkerKind, Note, Owner, Token};
+use leasehold::{Code, Error, LockName, Marker, MarkerKind, Note, Owner, Token, bindings};
 use leasehold_query::format::micros;
 use leasehold_query::json::{FencingToken, Time};
 use leasehold_query::ledger::{self, DeleteMarker};
-use leasehold_query::{breaks, pauses};
+use leasehold_query::pauses;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -145,7 +147,10 @@ pub(super) async fn break_lease(call: Call) -> Result<Response> {
         let actor = call.actor(by, note)?;
         let token =
             Token::new(token).ok_or_else(|| Problem::invalid("token: this is not a fencing token"))?;
-        let Some(holder) = client.break_lease(&name, token).await? else {
+        let note = actor.note.text().unwrap_or_default();
+        let broken =
+            bindings::break_lease(client, name.as_str(), token, Duration::ZERO, note, &actor.owner).await?;
+        let Some(bindings::Broken { holder, recorded }) = broken else {
             let detail = format!("no lease on {name} has the token {token}");
             return Err(
                 Problem::new(StatusCode::CONFLICT, Code::STALE_TOKEN, detail).hint("look at the lock again")
@@ -153,9 +158,7 @@ pub(super) async fn break_lease(call: Call) -> Result<Response> {
         };
         call.app.stats.broke();
         call.log(&actor, &format!("broke {name} (token {token}, held by {})", holder.id));
-        call.warn_if_unrecorded(
-            breaks::record(client, &actor.owner, &name, &holder, actor.note.text()).await,
-        );
+        call.warn_if_unrecorded(recorded);
         Ok(Json(Broken { name: name.to_string(), token: token.into(), holder: holder.id }))
     };
     Ok(answer(&name, result.await))

@@ -68,6 +68,8 @@ impl Holder {
             }
             Err(problem) = self.keep(&mut acquired) => problem,
         };
+        // Stop the renewals first: the connection may take no more data.
+        drop(acquired);
         let kind = if problem.is_lost() { "lost" } else { "error" };
         self.send(event(kind, &problem.about(&request.name).0)).await;
     }
@@ -80,14 +82,18 @@ impl Holder {
         };
         self.send(event("held", &Granted::new(request, acquired))).await;
         loop {
-            acquired.validity =
-                leases.renew_when_due(&request.name, &acquired.handle, acquired.validity).await?;
+            leases.renewed(&request.name, acquired).await?;
             let held = Held::new(&request.name, acquired.handle.token, acquired.validity, request.received);
-            self.send(event("renewed", &held)).await;
+            let clock = self.app.client.clock();
+            let sent = clock
+                .within(acquired.validity.renew_at().since(clock.now()), self.send(event("renewed", &held)));
+            sent.await.ok_or_else(|| {
+                Problem::lost("the client has stopped reading, so the lease is no longer renewed")
+            })?;
         }
     }
 
-    /// Blocks, and so stops the renewals, while the connection takes no more data.
+    /// Blocks while the connection takes no more data.
     async fn send(&self, event: Event) {
         // `run` notices a closed connection.
         drop(self.events.send(event).await);

@@ -50,7 +50,7 @@ pub(super) struct Granted {
 }
 
 impl Granted {
-    pub(super) fn new(request: &Request, Acquired { handle, validity, slot }: &Acquired) -> Self {
+    pub(super) fn new(request: &Request, Acquired { handle, validity, slot, lease: _ }: &Acquired) -> Self {
         let held = Held::new(&request.name, handle.token, *validity, request.received);
         Self { held, lease: handle.encode(), slot: slot.clone() }
     }

@@ -1,12 +1,12 @@
-//! Describes the locks that a command needs, and acquires them under their full TTL.
+//! Describes the locks that a command needs, and acquires them.
 
 use std::time::Duration;
 
-use leasehold::config::{OnFail, Wait};
+use leasehold::bindings::{all_for_job, for_job};
+use leasehold::config::{OnFail, StoreDown, Wait};
 use leasehold::{Leasehold, Lock, LockAll, LockMode, LockName, Note, Result};
 use leasehold_query::reservation;
 
-use super::remaining;
 use crate::context::leases::Leases;
 use crate::runner::plan::Plan;
 
@@ -21,13 +21,16 @@ pub(crate) struct LockRequest<'a> {
     pub(crate) note: &'a Note,
     /// The cooldown that applies if the run is killed. A run that ends normally sets its cooldown on release.
     pub(crate) at_least: Duration,
+    /// Whether the caller handles an outage itself, so that it must end a wait.
+    pub(crate) has_fallback: bool,
 }
 
 impl<'a> LockRequest<'a> {
     pub(crate) fn of(plan: &'a Plan) -> Self {
         let Plan { name, also, mode, ttl, grace, fair, note, options, .. } = plan;
         let at_least = if options.on_fail == OnFail::Hold { options.at_least } else { Duration::ZERO };
-        Self { name, also, mode: *mode, ttl: *ttl, grace: *grace, fair: *fair, note, at_least }
+        let has_fallback = plan.store_down != StoreDown::Fail || plan.is_leader;
+        Self { name, also, mode: *mode, ttl: *ttl, grace: *grace, fair: *fair, note, at_least, has_fallback }
     }
 
     /// Builds the locks to acquire.
@@ -40,7 +43,7 @@ impl<'a> LockRequest<'a> {
         if self.also.is_empty() {
             return Ok(Locks::One(self.lock(client).into()));
         }
-        let Self { name, also, mode: _, ttl, grace, fair, note, at_least } = self;
+        let Self { name, also, mode: _, ttl, grace, fair, note, at_least, has_fallback } = self;
         let names = std::iter::once(*name).chain(*also).map(LockName::as_str);
         let mut all = client.lock_all(names).ttl(*ttl).grace(*grace).anchored();
         if client.capabilities().aftermath {
@@ -52,11 +55,11 @@ impl<'a> LockRequest<'a> {
         if *fair {
             all = all.fair();
         }
-        Ok(Locks::All(all, (*name).clone().within(client.namespace())?))
+        Ok(Locks::All(all_for_job(all, *has_fallback), (*name).clone().within(client.namespace())?))
     }
 
     fn lock(&self, client: &Leasehold) -> Lock {
-        let Self { name, also: _, mode, ttl, grace, fair, note, at_least } = self;
+        let Self { name, also: _, mode, ttl, grace, fair, note, at_least, has_fallback } = self;
         let lock = match *mode {
             LockMode::EXCLUSIVE => client.lock(name),
             LockMode::SHARED => client.rwlock(name).read(),
@@ -74,7 +77,7 @@ impl<'a> LockRequest<'a> {
         if *fair {
             lock = lock.fair();
         }
-        lock
+        for_job(lock, *has_fallback)
     }
 }
 
@@ -96,29 +99,13 @@ pub(crate) struct PreparedLocks {
 impl PreparedLocks {
     /// Tries once, without waiting.
     pub(crate) async fn attempt(&self) -> Result<Leases> {
-        let granted = match &self.locks {
-            Locks::One(lock) => lock.attempt().await?.into(),
-            Locks::All(all, name) => Leases::of(all.attempt().await?, name)?,
-        };
-        granted.with_full_ttl().await
-    }
-
-    /// Waits up to `wait`. A grant that cannot be renewed to the full TTL is released, and the wait
-    /// continues.
-    pub(crate) async fn acquire_within(&self, wait: Wait) -> Result<Leases> {
-        let clock = self.client.clock();
-        let start = clock.now();
-        let mut left = wait;
-        loop {
-            match self.queue(left).await?.with_full_ttl().await {
-                Err(error) if error.is_retryable() && left != Wait::For(Duration::ZERO) => {}
-                result => return result,
-            }
-            left = remaining(wait, clock.now().since(start));
+        match &self.locks {
+            Locks::One(lock) => lock.attempt().await.map(Leases::from),
+            Locks::All(all, name) => Leases::of(all.attempt().await?, name),
         }
     }
 
-    async fn queue(&self, wait: Wait) -> Result<Leases> {
+    pub(crate) async fn acquire_within(&self, wait: Wait) -> Result<Leases> {
         match (&self.locks, wait) {
             (Locks::One(lock), Wait::For(timeout)) => lock.acquire_within(timeout).await.map(Leases::from),
             (Locks::One(lock), Wait::Forever) => lock.acquire().await.map(Leases::from),

@@ -28,7 +28,6 @@ use crate::output::printer::Printer;
 use crate::process::child;
 use crate::runner::acquire::{self, request};
 use crate::runner::plan::Plan;
-use crate::runner::store_timeout;
 use crate::sys::timer::Timer;
 use crate::sys::{fd_passing, ffi};
 
@@ -74,8 +73,8 @@ pub(crate) async fn acquire(
     let start = clock.now();
     // A free lock needs no helper. A fair request must always go through the queue.
     if !plan.fair {
-        match store_timeout::within_wait(plan, start, Some(wait), locks.attempt()).await {
-            Err(Error::Busy(_) | Error::Lost(_)) => {}
+        match locks.acquire_within(Wait::For(Duration::ZERO)).await {
+            Err(Error::Busy(_) | Error::TimedOut { .. }) => {}
             Err(error) if error.is_server_full() => {}
             result => return (result, None),
         }
@@ -234,7 +233,8 @@ impl Drop for QueueHelper {
 /// password.
 fn request_json(owner: &Owner, lock_request: &request::LockRequest<'_>, global: &Global) -> Value {
     let Owner { host, user, pid, program, tag } = owner;
-    let request::LockRequest { name, also, mode, ttl, grace, fair, note, at_least } = lock_request;
+    let request::LockRequest { name, also, mode, ttl, grace, fair, note, at_least, has_fallback: _ } =
+        lock_request;
     let Global { store, namespace, timeout, config, .. } = global;
     let nanos = |duration: &Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
     json!({

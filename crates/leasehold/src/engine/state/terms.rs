@@ -1,11 +1,10 @@
 //! The part of a lease's state that is the same for many leases, and so is stored once.
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 
 use leasehold_core::{Claim, Clock, Note, Process};
 
 use crate::engine::options::{AcquireOptions, Limits};
-use crate::engine::wait_queue::WaitQueue;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Terms {
@@ -17,8 +16,6 @@ pub(crate) struct Terms {
     pub(super) clock: Clock,
     /// The process that was granted the lease. A forked child does not inherit it.
     pub(super) process: Process,
-    /// The local queue that the lease can be handed off to.
-    pub(super) queue: Weak<WaitQueue>,
     owner_id: OnceLock<String>,
 }
 
@@ -30,7 +27,6 @@ impl Terms {
             note: note.clone(),
             clock: clock.clone(),
             process: Process::this(),
-            queue: Weak::new(),
             owner_id: OnceLock::new(),
         }
     }
@@ -46,11 +42,6 @@ impl Terms {
             && (aftermath, succeeds, claim_note) == (&ours.aftermath, &ours.succeeds, &ours.note)
             && (limits, note) == (self.limits, &self.note)
             && Arc::ptr_eq(owner, &ours.owner)
-    }
-
-    /// Returns a copy for a lease that can be handed off to the waiters of `queue`.
-    pub(crate) fn with_queue(&self, queue: &Arc<WaitQueue>) -> Arc<Self> {
-        Arc::new(Self { queue: Arc::downgrade(queue), ..self.clone() })
     }
 
     /// Returns the terms for the next local holder.

@@ -5,13 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use leasehold_core::{Error, Holder, LockMode, LockName, NameError, Op, Result, Snapshot};
+use leasehold_core::{Error, Holder, LockMode, LockName, NameError, Result, Snapshot};
 use tokio::sync::watch;
 
 use crate::client::Client;
+use crate::engine::errors;
 use crate::engine::options;
-use crate::engine::release;
-use crate::engine::retry;
 use crate::engine::{Command, Engine};
 
 /// Poll interval in the absence of notifications. A local handoff between two tasks of one process changes
@@ -79,7 +78,7 @@ impl LeaderWatch {
         match (changed, last_error) {
             (_, Some(last_error)) => Err(last_error),
             (Ok(()), None) => Ok(leader),
-            (Err(_), None) => Err(release::client_closed()),
+            (Err(_), None) => Err(errors::client_closed()),
         }
     }
 }
@@ -90,9 +89,7 @@ async fn follow(engine: Rc<Engine>, name: LockName, sender: watch::Sender<Observ
         let (mut published, mut failing_since, mut error_reported, mut backoff) =
             (None, None, false, options::STORE_BACKOFF);
         loop {
-            let inspect = engine.store.inspect(&name);
-            let watched = match engine.call(Op::Inspect, Some(&name), engine.settings.timeout, inspect).await
-            {
+            let watched = match engine.inspect(&name, engine.shared.timeout).await {
                 Ok(snapshot) => {
                     failing_since = None;
                     let leader = leader(&engine, &snapshot);
@@ -101,7 +98,13 @@ async fn follow(engine: Rc<Engine>, name: LockName, sender: watch::Sender<Observ
                         (published, error_reported) = (now, false);
                         sender.send_replace(Observation { leader, last_error: None });
                     }
-                    retry::watch_lock(&engine, &name, &snapshot.cursor, options::jitter(POLL_INTERVAL)).await
+                    engine
+                        .watch(
+                            &name,
+                            &snapshot.cursor,
+                            engine.clock.now().after(options::jitter(POLL_INTERVAL)),
+                        )
+                        .await
                 }
                 Err(error) => Err(error),
             };
@@ -110,7 +113,7 @@ async fn follow(engine: Rc<Engine>, name: LockName, sender: watch::Sender<Observ
                 continue;
             };
             let now = engine.clock.now();
-            let timed_out = now.since(*failing_since.get_or_insert(now)) >= engine.settings.timeout;
+            let timed_out = now.since(*failing_since.get_or_insert(now)) >= engine.shared.timeout;
             let permanent = !error.is_retryable() && !error.outcome_unknown();
             if (timed_out || permanent) && !error_reported {
                 error_reported = true;
@@ -128,5 +131,5 @@ async fn follow(engine: Rc<Engine>, name: LockName, sender: watch::Sender<Observ
 
 fn leader(engine: &Engine, snapshot: &Snapshot) -> Option<Holder> {
     let mut holders = snapshot.holders.iter().filter(|entry| entry.share == LockMode::EXCLUSIVE);
-    holders.find_map(|entry| Holder::of(entry, &engine.settings.owner))
+    holders.find_map(|entry| Holder::of(entry, &engine.shared.owner))
 }

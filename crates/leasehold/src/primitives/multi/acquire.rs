@@ -3,23 +3,20 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{Either, join_all, select, select_all};
 use leasehold_core::{BootTime, Error, LockName, Result, fault};
-use tokio::sync::oneshot;
 
 use crate::client::Client;
-use crate::engine::acquire_all::{self, BatchOutcome, BatchRequest};
+use crate::engine::Command;
 use crate::engine::options::AcquireOptions;
-use crate::engine::release;
+use crate::engine::shared::waiter::Request;
 use crate::engine::state::heartbeat::Heartbeat;
-use crate::engine::{Command, Engine};
 use crate::lease::Lease;
-use crate::lease::acquire::Acquire;
+use crate::lease::acquire::{Acquire, revalidate};
 
 /// Whether a multi-lock acquire waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,16 +87,16 @@ impl MultiAcquire<'_> {
         loop {
             let mut held = Partial { leases: Vec::new() };
             match self.acquire_all(&mut held.leases).await {
-                Ok(()) if held.leases.iter().all(|lease| lease.check().is_ok()) => {
+                Ok(()) if revalidate(&Vec::from_iter(&held.leases)).await.is_ok() => {
                     let leases = std::mem::take(&mut held.leases);
                     self.begin(&leases)?;
                     return Ok(leases);
                 }
                 Ok(()) | Err(Stopped::LostOne) => {}
                 Err(Stopped::Failed(error)) => {
-                    if matches!(self.wait_mode, WaitMode::Try { .. }) {
-                        // A failed try must hold nothing when it returns. Releases that fail here are retried
-                        // in the background.
+                    if matches!(self.wait_mode, WaitMode::Try { .. }) && !matches!(error, Error::Store(_)) {
+                        // A refused try must hold nothing when it returns. Waiting for a store that has just failed
+                        // would cost a second timeout.
                         let leases = std::mem::take(&mut held.leases);
                         join_all(leases.into_iter().map(|lease| lease.unused().release())).await;
                     }
@@ -132,7 +129,7 @@ impl MultiAcquire<'_> {
             // Wait for the locks one at a time up to the busy one, then try the rest atomically again.
             let mut last = rest.len() - 1;
             if atomic && last > 0 {
-                match self.try_atomically(rest).await? {
+                match self.try_atomically(rest, held).await? {
                     Step::All(leases) => {
                         held.extend(leases);
                         return Ok(());
@@ -150,42 +147,34 @@ impl MultiAcquire<'_> {
         Ok(())
     }
 
-    async fn try_atomically(&self, rest: &[Arc<AcquireOptions>]) -> Result<Step, Stopped> {
+    async fn try_atomically(&self, rest: &[Arc<AcquireOptions>], held: &[Lease]) -> Result<Step, Stopped> {
         let identify_holder = self.wait_mode == WaitMode::Try { identify_holder: true };
-        let batch = BatchRequest { options: rest.to_vec(), until: self.until, identify_holder };
-        let (reply, response) = oneshot::channel();
-        let work = move |engine: Rc<Engine>| acquire_all::acquire(engine, batch, reply).boxed_local();
-        self.client.send(Command::Run(Box::new(work)))?;
-        let outcome = response.await.map_err(|_| release::client_closed())??;
-        match outcome {
-            BatchOutcome::All { leases: shared_leases, received } => {
-                for shared in &shared_leases {
-                    shared.tie_to(self.heartbeat);
-                    shared.mark_received();
-                }
-                let leases =
-                    shared_leases.into_iter().map(|shared| Lease::new(shared, self.client.clone())).collect();
-                // No await separates the result from this acknowledgement, so a dropped future never accepts
-                // the leases.
-                let _sent = received.send(());
-                Ok(Step::All(leases))
+        let request = Request { locks: rest.iter().cloned().collect(), wait: self.wait(), identify_holder };
+        match Acquire::of(self.client.clone(), request).continuing(!held.is_empty()).await {
+            Ok(leases) => {
+                leases.iter().for_each(|lease| lease.shared().tie_to(self.heartbeat));
+                Ok(Step::All(leases.into_vec()))
             }
-            BatchOutcome::Blocked { busy, .. } if matches!(self.wait_mode, WaitMode::Try { .. }) => {
-                Err(Error::Busy(busy).into())
+            Err(Error::Busy(busy) | Error::TimedOut { busy, .. })
+                if matches!(self.wait_mode, WaitMode::Wait(_)) =>
+            {
+                Ok(Step::Blocked(rest.iter().position(|options| options.name == busy.name).unwrap_or(0)))
             }
-            BatchOutcome::Blocked { index, .. } => Ok(Step::Blocked(index)),
-            // The deadline has passed. Acquiring the first lock alone produces the timeout error and its
-            // holder.
-            BatchOutcome::TimedOut => Ok(Step::Blocked(0)),
-            BatchOutcome::Unsupported => Ok(Step::Unsupported),
+            Err(Error::Unsupported(_)) => Ok(Step::Unsupported),
+            Err(error) => Err(error.into()),
         }
+    }
+
+    /// Returns the rest of the wait.
+    fn wait(&self) -> Option<Duration> {
+        self.until.map(|until| until.since(self.client.clock().now()))
     }
 
     /// Acquires one lock, and stops early if a lease in `held` is lost.
     async fn acquire_one(&self, options: &Arc<AcquireOptions>, held: &[Lease]) -> Result<Lease, Stopped> {
-        let wait = self.until.map(|until| until.since(self.client.clock().now()));
         let identify_holder = self.wait_mode != WaitMode::Try { identify_holder: false };
-        let acquire = pin!(Acquire::new(self.client.clone(), options.clone(), wait, identify_holder));
+        let acquire = Acquire::new(self.client.clone(), options.clone(), self.wait(), identify_holder);
+        let acquire = pin!(acquire.continuing(!held.is_empty()).one());
         if held.is_empty() {
             return Ok(acquire.await?);
         }

@@ -2,11 +2,14 @@
 
 use std::fmt;
 use std::os::fd::OwnedFd;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::FutureExt as _;
+use leasehold::sim::Sim;
 use leasehold::{
     Capabilities, Clock, Event, Expiry, Leasehold, LockName, MemoryStore, Observer, Op, Result, Snapshot,
     Store, StoreError, StoreErrorKind, Unsupported,
@@ -14,8 +17,8 @@ use leasehold::{
 use leasehold::{Marker, MarkerKind, MarkerOutcome, Record, RecordId};
 use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::{
-    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Direct, DirectReply, Doctor, Error, Grant, Ledger,
-    OnResult, QueuePolicy, Release, ReleaseMode, Renew, Renewal, ServerTime, State, SuspectedLoss,
+    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Direct, Doctor, Error, Grant, Ledger, OnResult,
+    QueuePolicy, Release, ReleaseMode, Renew, Renewal, ServerTime, State, SuspectedLoss,
 };
 
 pub(crate) const TTL: Duration = Duration::from_millis(600);
@@ -338,31 +341,7 @@ impl Store for FaultyStore {
     }
 }
 
-impl FaultyStore {
-    /// Executes a direct request now. After `Fault::Hang`, its reply never arrives.
-    fn start<T: Send + 'static>(
-        &self,
-        op: Op,
-        execute: impl FnOnce() -> Option<Result<T>>,
-    ) -> DirectReply<T> {
-        let hangs = self.peek_fault(op) == Some(Fault::Hang);
-        if hangs {
-            self.inject(op, Fault::None, 0);
-        }
-        let reply = execute();
-        if hangs { Box::pin(std::future::pending()) } else { Box::pin(async { reply }) }
-    }
-}
-
 impl Direct for FaultyStore {
-    fn start_claim(&self, claim: &Claim) -> Option<DirectReply<(Grant, ServerTime)>> {
-        Some(self.start(Op::Claim, || Direct::claim(self, claim, TTL)))
-    }
-
-    fn start_release(&self, name: &LockName, id: ClaimId) -> Option<DirectReply<Release>> {
-        Some(self.start(Op::Release, || Direct::release(self, name, id, TTL)))
-    }
-
     fn claim(&self, claim: &Claim, _: Duration) -> Option<Result<(Grant, ServerTime)>> {
         self.log("direct claim", 1);
         let claim = Claim { turn: QueuePolicy::Now, ..claim.clone() };
@@ -424,4 +403,21 @@ pub(crate) async fn poll_and_drop(polls: usize, future: impl Future) {
 /// Waits until the lock has no holders and no waiters.
 pub(crate) async fn wait_until_free(client: &leasehold::Leasehold, name: &str) {
     until("nothing is left", async || is_free(client, name).await).await;
+}
+
+/// Polls an acquire of a busy lock until it waits, and returns it. Nothing polls it meanwhile.
+pub(crate) async fn queued<F: Future>(sim: &Sim, acquire: F) -> Pin<Box<F>> {
+    let mut acquire = Box::pin(acquire);
+    for _ in 0..4 {
+        assert!(acquire.as_mut().now_or_never().is_none(), "the lock must be busy");
+        sim.advance(ms(1)).await;
+    }
+    acquire
+}
+
+/// Returns a future's result, and the simulated time that it took.
+pub(crate) async fn timed<T>(sim: &Sim, future: impl Future<Output = T>) -> (T, Duration) {
+    let started = sim.clock().now();
+    let result = sim.until(future).await;
+    (result, sim.clock().now().since(started))
 }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::{LeaseState, Leasehold, Op, blocking};
+use leasehold::{Event, LeaseState, Leasehold, Op, blocking};
 
-use super::common::{Fault, FaultyStore, is_free, until};
+use super::common::{Fault, FaultyStore, Log, is_free, until};
 
 fn client() -> (Arc<FaultyStore>, blocking::Leasehold) {
     let store = Arc::new(FaultyStore::with_direct());
@@ -114,4 +114,24 @@ fn closing_endangers_a_direct_lease_and_refuses_new_ones() {
     wait_until("the lease is endangered", || lease.state() == LeaseState::Endangered);
     client.lock("y").acquire().unwrap_err();
     assert_eq!(store.take_fresh_methods(), ["direct claim"]);
+}
+
+#[test]
+fn an_observer_sees_direct_requests_and_does_not_turn_them_off() {
+    let log = Arc::new(Log::default());
+    let client = Leasehold::builder().observer(log.clone()).store(Arc::new(FaultyStore::with_direct()));
+    blocking::Leasehold::from(client.clone()).lock("x").acquire().unwrap().release().unwrap();
+    assert_eq!(leasehold::bindings::paths(&client).direct, 1);
+    wait_until("all events are delivered", || log.events().len() == 4);
+    let events = log.events();
+    let is_complete = matches!(
+        events[..],
+        [
+            Event::Asked { op: Op::Claim, .. },
+            Event::Acquired { .. },
+            Event::Asked { op: Op::Release, .. },
+            Event::Released { .. }
+        ]
+    );
+    assert!(is_complete, "{events:?}");
 }

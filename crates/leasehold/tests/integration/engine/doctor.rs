@@ -12,7 +12,8 @@ const TTL: Duration = Duration::from_secs(30);
 async fn a_broken_feature_is_reported_and_nothing_is_left() {
     for (op, expected) in [
         (Op::Open, &[][..]),
-        (Op::Renew, &[("renewal", Health::Failed)]),
+        // A waiter needs a renewal to confirm its grant.
+        (Op::Renew, &[("renewal", Health::Failed), ("waiting", Health::Failed)]),
         (Op::Wait, &[("waiting", Health::Warning)]),
         (Op::Ledger, &[("markers", Health::Failed), ("records", Health::Failed)]),
     ] {

@@ -70,6 +70,15 @@ async fn check_after_the_deadline_ends_the_term() {
     tokio::time::timeout(TTL * 10, term.ends()).await.expect("the term has ended");
 }
 
+/// Lets renewals work again after a term: a candidate needs one to confirm its next grant.
+struct HealOnDrop<'a>(&'a FaultyStore);
+
+impl Drop for HealOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.inject(Op::Renew, Fault::None, 0);
+    }
+}
+
 /// All leaders run on the test's one thread, so the order of their steps is exact however slow the machine is.
 #[tokio::test]
 async fn terms_never_overlap() {
@@ -87,6 +96,7 @@ async fn terms_never_overlap() {
                         if number < 2 {
                             store.inject(Op::Renew, Fault::Refuse, 100);
                         }
+                        let _heal = HealOnDrop(&store);
                         lost.fetch_add(u32::from(number == 0), Ordering::SeqCst);
                         for step in 0.. {
                             steps.lock().unwrap().push(term.token());
@@ -100,7 +110,6 @@ async fn terms_never_overlap() {
                             }
                             tokio::time::sleep(ms(2)).await;
                         }
-                        store.inject(Op::Renew, Fault::None, 0);
                         ControlFlow::<()>::Continue(())
                     });
                     // One leader's future is dropped periodically.

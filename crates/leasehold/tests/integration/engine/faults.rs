@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::common::{Fault, FaultyStore, Log, TTL, ms, until, wait_until_free};
+use crate::engine::common::{Fault, FaultyStore, Log, TTL, ms, queued, timed, until, wait_until_free};
 use leasehold::sim::{Mishap, Sim, Wire};
 use leasehold::{Clock, Error, Event, LeaseState, Leasehold, LostReason, MemoryStore, Op};
-use leasehold_core::{ReleaseMode, SuspectedLoss};
+use leasehold_core::{ReleaseMode, SHORT_GRANT, SuspectedLoss};
 
 fn client() -> (Arc<Wire>, Arc<Log>, Leasehold) {
     let (store, log) = (Arc::new(Wire::around(Arc::new(MemoryStore::new()))), Arc::new(Log::default()));
@@ -107,26 +107,18 @@ async fn transient_renewal_failures_keep_the_lease() {
     lease.release().await.unwrap();
 }
 
-/// A lease granted from the queue lasts only a second or two until its first renewal, whatever its TTL.
+/// A grant from the queue lasts only a second or two until it is confirmed, whatever its TTL.
 #[tokio::test]
 async fn short_grant_survives_an_unanswered_renewal() {
-    let (store, log) = (Arc::new(Wire::around(Arc::new(MemoryStore::new()))), Arc::new(Log::default()));
-    let builder = Leasehold::builder().timeout(Duration::from_secs(20)).observer(log.clone());
-    let client = builder.store(store.clone());
-    let first = Leasehold::builder().store(store.clone()).lock("x").acquire().await.unwrap();
-    store.next(Op::Renew, Mishap::Silent, 1);
-    let waiting = client.lock("x").ttl(Duration::from_secs(60));
-    let waiting = tokio::spawn(async move { waiting.acquire().await });
-    until("the acquire is waiting", async || client.inspect("x").await.unwrap().waiters.len() == 1).await;
+    let sim = Sim::new();
+    let (client, first) = (sim.client(), sim.host("other").lock("x").acquire().await.unwrap());
+    let lock = client.lock("x").ttl(Duration::from_secs(60));
+    let waiting = queued(&sim, lock.acquire()).await;
+    sim.wire(&client).next(Op::Renew, Mishap::Silent, 1);
     first.release().await.unwrap();
-    let lease = waiting.await.unwrap().unwrap();
-    assert!(lease.remaining() < Duration::from_secs(3), "the grant must be short");
-    until("the lease is renewed or lost", async || {
-        lease.remaining() > Duration::from_secs(3) || lease.check().is_err()
-    })
-    .await;
-    lease.check().expect("one renewal was not answered, and there was time for another");
-    assert_eq!(log.count(|event| matches!(event, Event::RenewalFailed { .. })), 1);
+    let (lease, took) = timed(&sim, waiting).await;
+    assert!(took < SHORT_GRANT, "one renewal was not answered, and there was time for another");
+    assert_eq!(lease.unwrap().remaining(), lease_end(Duration::from_secs(60)));
 }
 
 #[tokio::test]
@@ -273,17 +265,13 @@ fn lease_end(ttl: Duration) -> Duration {
 }
 
 #[tokio::test]
-async fn repeated_grant_is_not_extended() {
-    let (store, _, client) = client();
-    store.next(Op::Claim, Mishap::ReplyLost, 4);
-    let clock = Clock::system();
-    let asked = clock.now();
-    let lease = client.lock("x").ttl(Duration::from_secs(2)).acquire().await.unwrap();
-    let validity = lease.remaining() + clock.now().since(asked);
-    let snapshot = store.store().inspect(lease.name()).await.unwrap();
-    assert!(lease.remaining() < snapshot.holders[0].left, "validity ends before the store's expiry");
-    assert!(validity <= Duration::from_secs(2), "validity counts from the first request");
-    drop(lease);
+async fn repeated_grant_is_renewed_before_delivery() {
+    let (sim, ttl) = (Sim::new(), Duration::from_secs(2));
+    let client = sim.client();
+    sim.wire(&client).next(Op::Claim, Mishap::ReplyLost, 4);
+    let lease = sim.until(client.lock("x").ttl(ttl).acquire()).await.unwrap();
+    assert_eq!(lease.remaining(), lease_end(ttl));
+    assert_eq!(client.inspect("x").await.unwrap().holders[0].left, ttl);
 }
 
 #[tokio::test]
@@ -344,7 +332,7 @@ async fn unclaimed_grant_expires() {
         if future.as_mut().poll(&mut context).is_ready() {
             continue;
         }
-        // It is granted, but the future is never polled again: it must not be renewed.
+        // It is granted, but the future is never polled again: it must not stay held.
         let held = async || !store.store().inspect(&name.parse_name()).await.unwrap().holders.is_empty();
         until("the lock is granted", held).await;
         until("the grant expires", async || !held().await).await;

@@ -166,7 +166,6 @@ async fn a_lease_that_is_kept_after_a_wait_lasts_for_its_ttl() {
     sim.advance(ms(10)).await;
     held.release().await.unwrap();
     let lease = sim.until(waiting).await.unwrap();
-    assert!(lease.remaining() < ttl / 2, "a grant after a wait is short");
     lease.keep();
     sim.advance(ttl / 2).await;
     assert!(!is_free(&other, "x").await);

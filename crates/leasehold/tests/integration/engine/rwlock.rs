@@ -303,8 +303,12 @@ async fn late_downgrade_request_is_ignored() {
     let mut lease = client.rwlock("x").upgradeable().acquire().await.unwrap();
     lease.upgrade().await.unwrap();
     clients.store.inject(Op::Claim, Fault::ArriveLate(400), 1);
-    // The retry gets a response while the first request is still in flight.
-    while lease.downgrade().await.is_err() {}
+    // The retry, in the background, gets a response while the first request is still in flight.
+    assert!(lease.downgrade().await.unwrap_err().outcome_unknown());
+    until("the downgrade is repeated", async || {
+        clients.store.inner.inspect(lease.name()).await.unwrap().holders[0].share == LockMode::UPGRADEABLE
+    })
+    .await;
     lease.upgrade().await.unwrap();
     until("the late request has arrived", async || clients.store.late_arrivals() == 1).await;
     assert!(!clients.lets_readers_in().await, "a late downgrade let a reader in beside the writer");

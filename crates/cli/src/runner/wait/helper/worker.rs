@@ -115,8 +115,18 @@ async fn wait_and_hand_over(
     let mode = LockMode::from_parts(take, of).map_err(io::Error::other)?;
     let (ttl, grace, fair) = (nanos("ttl")?, nanos("grace")?, message["fair"] == true);
     let at_least = nanos("at_least")?;
-    let lock_request =
-        request::LockRequest { name: &name, also: &also, mode, ttl, grace, fair, note: &note, at_least };
+    // After an error, the parent continues the wait.
+    let lock_request = request::LockRequest {
+        name: &name,
+        also: &also,
+        mode,
+        ttl,
+        grace,
+        fair,
+        note: &note,
+        at_least,
+        has_fallback: true,
+    };
     let locks = lock_request.prepare(client).map_err(io::Error::other)?;
     let parent_pid = client.owner().pid;
     loop {

@@ -1,0 +1,290 @@
+//! The driver: executes the steps of the [claim state machine](crate::engine::claim) against the store. Every acquire,
+//! conversion and trial runs on it. Dropping it withdraws whatever the store may have and no lease has taken over.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use leasehold_core::{
+    BatchResult, BootTime, Busy, Claim, ClaimId, ClaimStatus, Cursor, Error, Grant, Lost, LostReason, Op,
+    ReleaseMode, Renew, Result, State, StoreError, StoreErrorKind, WAITER_TTL, fault,
+};
+
+use crate::engine::claim::policy::{Outage, Policy};
+use crate::engine::claim::{self, Failure, Input, Machine, Step};
+use crate::engine::context::Engine;
+use crate::engine::ops::deliver::Granted;
+use crate::engine::ops::refusal::Refusal;
+use crate::engine::ops::{release, renew};
+use crate::engine::shared::waiter::PerLock;
+
+/// A fresh claim that was sent once, in a batch or on a direct connection.
+#[derive(Debug)]
+pub(crate) struct FirstAttempt {
+    pub(crate) claim: Claim,
+    pub(crate) sent: BootTime,
+    /// `None` if the request was abandoned.
+    pub(crate) response: Option<Result<ClaimStatus>>,
+}
+
+pub(super) struct Driver {
+    engine: Rc<Engine>,
+    /// One claim, or a set. It is never empty.
+    claims: PerLock<Claim>,
+    /// The claim as the store has it, if that must be persisted before a conversion.
+    held: Option<Box<Claim>>,
+    machine: Machine,
+    /// The next step, or `None` if the machine must be asked for one.
+    step: Option<Step>,
+    grants: PerLock<Grant>,
+    /// What blocked the claim last, and whether that was looked up.
+    busy: Box<Busy>,
+    is_inspected: bool,
+    cursor: Cursor,
+}
+
+impl Driver {
+    pub(super) fn new(engine: &Rc<Engine>, claims: PerLock<Claim>, policy: Policy) -> Self {
+        let (machine, busy) = (Machine::new(policy), Box::new(Busy::unknown(claims[0].name.clone(), None)));
+        let (step, grants, is_inspected, cursor) = Default::default();
+        Self { engine: engine.clone(), claims, held: None, machine, step, grants, busy, is_inspected, cursor }
+    }
+
+    /// Continues from a first attempt.
+    pub(super) fn resume(engine: &Rc<Engine>, first: FirstAttempt, policy: Policy) -> Self {
+        let mut driver = Self::new(engine, [first.claim].into(), policy);
+        driver.machine.sent_fresh(first.sent, engine.shared.timeout);
+        if let Some(response) = first.response {
+            let input = driver.on_response(response);
+            driver.step = Some(driver.advance(input));
+        }
+        driver
+    }
+
+    /// Persists the fresh claim of a lease before converting it.
+    pub(super) fn persist_first(&mut self, held: Claim) {
+        self.held = Some(Box::new(held));
+    }
+
+    /// Keeps the claim, and so its position in the store's queue, for another caller.
+    pub(super) fn pass_to(&mut self, policy: Policy) {
+        self.machine.pass_to(policy);
+        self.step.take_if(|step| !matches!(step, Step::NewId { .. }));
+    }
+
+    /// Returns what the claim waits for, if waiting is the next step.
+    pub(super) fn waiting(&self) -> Option<(&Busy, &Cursor)> {
+        matches!(self.step, Some(Step::Wait { .. })).then_some((&*self.busy, &self.cursor))
+    }
+
+    pub(super) fn outage(&self) -> Option<&Outage> {
+        self.machine.outage()
+    }
+
+    /// Runs until the claims are granted or have failed. The caller then owns the grants.
+    pub(super) async fn run(&mut self) -> Result<PerLock<Granted>, Refusal> {
+        loop {
+            if let Some(result) = self.step().await {
+                return result;
+            }
+        }
+    }
+
+    /// Executes one step, and returns the result if it was the last.
+    pub(super) async fn step(&mut self) -> Option<Result<PerLock<Granted>, Refusal>> {
+        let input = match self.step.take().unwrap_or_else(|| self.advance(Input::Time)) {
+            Step::Send { persist, allowance, timeout } => {
+                Box::pin(self.send(persist, allowance, timeout)).await
+            }
+            Step::Wait { until } => match self.engine.watch(&self.busy.name, &self.cursor, until).await {
+                Ok(true) => Input::Changed,
+                Ok(false) => Input::Time,
+                Err(_) => Input::WatchFailed,
+            },
+            Step::BackOff { until } => {
+                self.engine.clock.sleep_until(until).await;
+                Input::Time
+            }
+            Step::Confirm { timeout } => Box::pin(self.confirm(timeout)).await,
+            Step::Inspect { timeout } => Box::pin(self.inspect(timeout)).await,
+            Step::NewId { withdraw } => Box::pin(self.change_ids(withdraw)).await,
+            Step::Deliver { sent, renewals, record } => {
+                self.machine.delivered();
+                let granted = |(claim, grant)| Granted { claim, grant, sent, renewals, record };
+                return Some(Ok(self.claims.drain(..).zip(self.grants.drain(..)).map(granted).collect()));
+            }
+            Step::Fail(failure) => return Some(Err(self.refusal(failure))),
+        };
+        self.step = Some(self.advance(input));
+        None
+    }
+
+    fn advance(&mut self, input: Input) -> Step {
+        self.machine.advance(input, self.engine.clock.now(), &self.engine.timing())
+    }
+
+    async fn send(&mut self, persist: bool, allowance: Option<Duration>, timeout: Duration) -> Input {
+        let Self { engine, claims, held, .. } = self;
+        let (store, name) = (&engine.store, claims[0].name.clone());
+        let request = async {
+            let _permit = engine.claim_permits.acquire().await;
+            if let Some(claim) = held.as_deref().or(persist.then_some(&claims[0])) {
+                store.persist(claim).await?;
+                *held = None;
+            }
+            claims.iter_mut().for_each(|claim| claim.not_after = engine.shared.claims.not_after());
+            let standing = match (&claims[..], allowance) {
+                ([claim], Some(allowance)) => store.claim_with_allowance(claim, allowance).await?,
+                ([claim], None) => store.claim(claim).await?,
+                (set, _) => return store.claim_all(set).await,
+            };
+            Ok(BatchResult::All(vec![standing]))
+        };
+        match engine.call(Op::Claim, Some(&name), timeout, request).await {
+            Ok(BatchResult::All(statuses)) => self.on_statuses(statuses.into_iter().enumerate()),
+            Ok(BatchResult::None { index, standing }) => self.on_statuses([(index, standing)]),
+            Err(error) => self.on_response(Err(error)),
+        }
+    }
+
+    fn on_response(&mut self, response: Result<ClaimStatus>) -> Input {
+        match response {
+            Ok(status) => self.on_statuses([(0, status)]),
+            Err(error) => {
+                if !error.outcome_unknown() {
+                    // The store's clock may have stepped, which makes claims look late. Discard the estimate.
+                    self.engine.shared.claims.record_server_time(None);
+                }
+                Input::Failed(error)
+            }
+        }
+    }
+
+    /// Interprets the statuses of the claims with these indexes.
+    fn on_statuses(&mut self, statuses: impl IntoIterator<Item = (usize, ClaimStatus)>) -> Input {
+        self.grants.clear();
+        for (index, ClaimStatus { state, cursor, server_time }) in statuses {
+            self.engine.shared.claims.record_server_time(server_time);
+            let (ahead, closed) = match state {
+                State::Granted(grant) => {
+                    self.engine.shared.claims.record_grant(grant);
+                    self.grants.push(grant);
+                    continue;
+                }
+                State::Waiting { ahead, .. } => (ahead, None),
+                State::Closed(cooldown) => (None, Some(cooldown)),
+                State::Spent => return Input::Spent,
+                _ => break,
+            };
+            *self.busy = Busy::unknown(self.claims[index.min(self.claims.len() - 1)].name.clone(), ahead);
+            (self.busy.closed, self.cursor, self.is_inspected) = (closed, cursor, false);
+            return Input::Busy;
+        }
+        if self.grants.len() != self.claims.len() {
+            return Input::Failed(
+                self.error("the store neither granted nor refused the claim").unknown().into(),
+            );
+        }
+        let is_full =
+            self.grants.iter().zip(&self.claims).all(|(grant, claim)| claim::is_full(grant.ttl, claim.ttl));
+        Input::Granted { ttl: self.shortest_ttl(), is_full }
+    }
+
+    fn shortest_ttl(&self) -> Duration {
+        self.grants.iter().map(|grant| grant.ttl).min().unwrap_or_default()
+    }
+
+    async fn confirm(&mut self, timeout: Duration) -> Input {
+        let renews: Vec<_> = self
+            .claims
+            .iter()
+            .zip(&self.grants)
+            .map(|(claim, grant)| Renew::first(claim, grant.token))
+            .collect();
+        let request = async { renew::send(&self.engine, &renews).await.into_iter().collect() };
+        match self
+            .engine
+            .call::<Option<Vec<Duration>>>(Op::Renew, Some(&self.claims[0].name), timeout, request)
+            .await
+        {
+            Ok(Some(ttls)) => {
+                self.grants.iter_mut().zip(ttls).for_each(|(grant, ttl)| grant.ttl = ttl);
+                Input::Renewed { ttl: self.shortest_ttl() }
+            }
+            Ok(None) => Input::Lost,
+            Err(error) => Input::Failed(error),
+        }
+    }
+
+    async fn inspect(&mut self, timeout: Duration) -> Input {
+        self.is_inspected = true;
+        let Ok(snapshot) = self.engine.inspect(&self.busy.name, timeout).await else {
+            // Reporting an outage would let a caller with a fallback start beside the holder.
+            return Input::Inspected { is_held: true };
+        };
+        *self.busy = Busy::from_snapshot(&snapshot, self.busy.ahead, &self.engine.shared.owner);
+        Input::Inspected { is_held: claim::is_held(&snapshot) }
+    }
+
+    async fn change_ids(&mut self, withdraw: bool) -> Input {
+        if withdraw {
+            self.withdraw();
+        }
+        for claim in &mut self.claims {
+            claim.seen = self.engine.shared.claims.highest_token();
+            match ClaimId::random() {
+                Ok(id) => claim.id = id,
+                Err(error) => return Input::Failed(error),
+            }
+        }
+        if withdraw {
+            self.wait_for_releases().await;
+        }
+        Input::Time
+    }
+
+    /// Waits briefly for this client's releases of the same locks. A try would otherwise be blocked by its own client.
+    pub(super) async fn wait_for_releases(&self) {
+        let released = async {
+            for claim in &self.claims {
+                self.engine.cleanup.released(&claim.name).await;
+            }
+        };
+        self.engine.clock.within(self.engine.latency.lookup(), released).await;
+    }
+
+    fn withdraw(&self) {
+        for Claim { name, id, ttl, .. } in &self.claims {
+            release::by_id(&self.engine, name, *id, WAITER_TTL.max(*ttl), ReleaseMode::Open, None);
+        }
+    }
+
+    fn refusal(&self, failure: Failure) -> Refusal {
+        let busy = self.busy.clone();
+        Refusal::Error(match failure {
+            Failure::Busy if self.is_inspected => Error::Busy(busy),
+            Failure::Busy => return Refusal::Busy(busy),
+            Failure::Unanswered(error) => return Refusal::Unanswered(busy, error),
+            Failure::NoHolder(waited) => Error::TimedOut { waited, busy },
+            Failure::Ended => Lost::new(LostReason::StoreForgot).into(),
+            Failure::TooSlow => {
+                let error = self.error("the store is too slow: each grant expired before it was confirmed");
+                error.help("use a longer TTL").into()
+            }
+            Failure::Store(error) => error,
+        })
+    }
+
+    fn error(&self, message: &str) -> StoreError {
+        let error = StoreError::new(StoreErrorKind::Unavailable, Op::Claim, &self.engine.store_name);
+        error.about(&self.busy.name).saying(message)
+    }
+}
+
+impl Drop for Driver {
+    fn drop(&mut self) {
+        let has_old_id = matches!(self.step, Some(Step::NewId { withdraw: true }));
+        if (has_old_id || self.machine.must_withdraw()) && !fault!("no_release_on_drop") {
+            self.withdraw();
+        }
+    }
+}

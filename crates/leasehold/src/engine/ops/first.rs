@@ -1,0 +1,138 @@
+//! Starts acquires. A first attempt is sent in a batch, and needs no task or timer of its own. Any response but a full
+//! grant goes to the [driver](super::driver).
+
+use std::cell::RefCell;
+use std::future::{pending, poll_fn};
+use std::rc::Rc;
+use std::task::Poll;
+
+use leasehold_core::{BootTime, Claim, ClaimStatus, OnResult, Op, Result, State};
+
+use crate::engine::context::Engine;
+use crate::engine::ops::deliver::{self, Granted};
+use crate::engine::ops::driver::FirstAttempt;
+use crate::engine::ops::{acquire, refusal};
+use crate::engine::shared::Status;
+use crate::engine::shared::paths::Path;
+use crate::engine::shared::queues::{Due, TimedOut};
+use crate::engine::shared::waiter::{Admitted, Waiter};
+
+/// The members of a batch whose result is outstanding.
+type Members = RefCell<Vec<Option<Admitted>>>;
+
+pub(crate) fn start(engine: &Rc<Engine>, waiter: Admitted) {
+    if !waiter.is_set() && waiter.options().allows_fresh_claim() && !acquire::may_follow_release(&waiter) {
+        engine.first_attempts.push(waiter);
+    } else {
+        acquire::start(engine, waiter, None);
+    }
+}
+
+/// Starts or fails each waiter that leaves a local queue. Never returns.
+pub(crate) async fn serve_queues(engine: Rc<Engine>) {
+    let queues = &engine.shared.queues;
+    loop {
+        let (now, timing) = (engine.clock.now(), engine.timing());
+        let extended = |waiter: &Waiter| {
+            timing.wait_ends(now.after(timing.shortest), waiter.requested_at).after(timing.extra)
+        };
+        let Due { admitted, timed_out, next } = queues.take_due(now, extended);
+        admitted.into_iter().for_each(|waiter| start(&engine, waiter));
+        refusal::report_timeouts(&engine, timed_out);
+        tokio::select! {
+            biased;
+            () = queues.due.notified() => {}
+            () = sleep_until(&engine, next) => {}
+        }
+    }
+}
+
+async fn sleep_until(engine: &Engine, time: Option<BootTime>) {
+    match time {
+        Some(time) => engine.clock.sleep_until(time).await,
+        None => pending().await,
+    }
+}
+
+/// Sends one batch of first attempts.
+pub(crate) async fn send(engine: Rc<Engine>, batch: Vec<Admitted>) {
+    let (not_after, is_closing) = (engine.shared.claims.not_after(), engine.closing.is_cancelled());
+    let (mut members, mut claims) = (Vec::with_capacity(batch.len()), Vec::with_capacity(batch.len()));
+    for waiter in batch {
+        match acquire::new_claim(&engine, waiter.options()) {
+            Ok(claim) if !is_closing && waiter.reply.is_waiting() => {
+                claims.push(Claim { not_after, ..claim });
+                members.push(Some(waiter));
+            }
+            _ => acquire::start(&engine, waiter, None),
+        }
+    }
+    if claims.is_empty() {
+        return;
+    }
+    let (members, sent) = (Members::new(members), engine.clock.now());
+    let on_result = |index: usize, response| {
+        let waiter = members.borrow_mut()[index].take();
+        if let Some(waiter) = waiter {
+            settle(&engine, waiter, &claims[index], sent, response);
+        }
+    };
+    let call = async |on_result: OnResult<'_, ClaimStatus>| {
+        let _permits = engine.claim_permits.acquire_many(u32::try_from(claims.len()).unwrap_or(1)).await;
+        engine.store.claim_fresh(&claims, on_result).await;
+    };
+    let abandoned = poll_fn(|context| {
+        let is_wanted =
+            members.borrow().iter().flatten().any(|waiter| waiter.reply.poll_over(context).is_pending());
+        if is_wanted { Poll::Pending } else { Poll::Ready(()) }
+    });
+    tokio::select! {
+        biased;
+        () = engine.call_batch(Op::Claim, &claims, |claim| &claim.name, call, |index, response| on_result(index, Some(response))) => return,
+        () = time_out(&engine, &members, sent) => {}
+        () = abandoned => {}
+        () = engine.closing.cancelled() => {}
+    }
+    (0..claims.len()).for_each(|index| on_result(index, None));
+}
+
+fn settle(
+    engine: &Rc<Engine>,
+    waiter: Admitted,
+    claim: &Claim,
+    sent: BootTime,
+    response: Option<Result<ClaimStatus>>,
+) {
+    if let Some(Ok(ClaimStatus { state: State::Granted(grant), server_time, .. })) = response
+        && let Some(granted) = Granted::at_once(&engine.shared, claim, sent, grant, server_time)
+    {
+        return deliver::offer(engine, &waiter, &[granted], Path::Batched);
+    }
+    acquire::start(engine, waiter, Some(FirstAttempt { claim: claim.clone(), sent, response }));
+}
+
+/// Fails the members whose wait ends while the store is silent. They stay in the batch, so that their claims are
+/// withdrawn after it. Never returns.
+async fn time_out(engine: &Rc<Engine>, members: &Members, sent: BootTime) {
+    let mut reported = Vec::new();
+    loop {
+        let (now, timing) = (engine.clock.now(), engine.timing());
+        let (mut timed_out, mut next) = (Vec::new(), None::<BootTime>);
+        for waiter in members.borrow().iter().flatten() {
+            match waiter.deadline().map(|deadline| timing.wait_ends(deadline, sent).after(timing.extra)) {
+                Some(end) if end > now => next = Some(next.map_or(end, |next| next.min(end))),
+                Some(_) if !reported.contains(&waiter.seq) => {
+                    reported.push(waiter.seq);
+                    timed_out.push(TimedOut {
+                        waiter: Admitted(waiter.0.clone()),
+                        ahead: None,
+                        status: Status::Unknown,
+                    });
+                }
+                Some(_) | None => {}
+            }
+        }
+        refusal::report_timeouts(engine, timed_out);
+        sleep_until(engine, next).await;
+    }
+}

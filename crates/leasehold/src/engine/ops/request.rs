@@ -1,0 +1,169 @@
+//! Sends requests to the store, with a timeout, and reports them to the observers.
+
+use std::future::poll_fn;
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use leasehold_core::{
+    BootTime, Claim, Cursor, Error, LockName, OnResult, Op, Result, Snapshot, StoreError, StoreErrorKind,
+};
+use smallvec::SmallVec;
+
+use crate::engine::context::Engine;
+use crate::engine::context::outbox::MAX_BATCH;
+use crate::engine::errors::{call_panicked, is_permanent};
+use crate::engine::options::STORE_BACKOFF;
+
+impl Engine {
+    /// Awaits a store request for at most `deadline`, plus the store's extra time on a slow link. A request
+    /// that times out has an unknown outcome.
+    pub(crate) async fn call<T>(
+        &self,
+        op: Op,
+        name: Option<&LockName>,
+        deadline: Duration,
+        request: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let sent = self.clock.now();
+        let response = self.timed(op, name, deadline, request).await;
+        if response.is_ok() {
+            self.latency.record(sent, self.clock.now());
+        }
+        self.shared.report_request(op, name, sent, response.as_ref().err());
+        response
+    }
+
+    /// Like [`call`](Self::call), but neither measures nor reports the request.
+    pub(super) async fn timed<T>(
+        &self,
+        op: Op,
+        name: Option<&LockName>,
+        deadline: Duration,
+        request: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let mut request = pin!(self.guarded(op, name, request));
+        let mut response = self.clock.within(deadline, request.as_mut()).await;
+        if response.is_none() && !self.store.extra_time().is_zero() {
+            response = self.clock.within(self.store.extra_time(), request).await;
+        }
+        response.unwrap_or_else(|| Err(self.no_response(op, name, deadline)))
+    }
+
+    /// Makes one attempt to persist a fresh claim. It is not measured, because many stores have nothing to do.
+    pub(super) async fn persist(&self, claim: &Claim) -> Result<()> {
+        self.timed(Op::Claim, Some(&claim.name), self.latency.first_attempt(), self.store.persist(claim))
+            .await
+    }
+
+    pub(crate) fn no_response(&self, op: Op, name: Option<&LockName>, deadline: Duration) -> Error {
+        if let Some(error) = self.store.timeout_error(op, name) {
+            return error;
+        }
+        let error = StoreError::new(StoreErrorKind::Unavailable, op, &self.store_name)
+            .saying(format!("no response in {deadline:.1?}"))
+            .unknown();
+        name.map_or(error.clone(), |name| error.about(name)).into()
+    }
+
+    /// Awaits a call to the store. A panic in it is an error with an unknown outcome.
+    pub(crate) fn guarded<T>(
+        &self,
+        op: Op,
+        name: Option<&LockName>,
+        call: impl Future<Output = Result<T>>,
+    ) -> impl Future<Output = Result<T>> {
+        let call = AssertUnwindSafe(call).catch_unwind();
+        call.map(move |outcome| outcome.unwrap_or_else(|_| Err(call_panicked(op, name, &self.store_name))))
+    }
+
+    /// Sends an idempotent request, and retries it until it succeeds, fails permanently or the client's timeout ends.
+    pub(crate) async fn call_with_retries<T, F: Future<Output = Result<T>>>(
+        &self,
+        op: Op,
+        name: Option<&LockName>,
+        send: impl Fn() -> F,
+    ) -> Result<T> {
+        let (deadline, mut backoff) = (self.clock.now().after(self.shared.timeout), STORE_BACKOFF);
+        let (left, mut previous) = (|| deadline.since(self.clock.now()), None);
+        loop {
+            let error = match self.call(op, name, left(), send()).await {
+                // The last attempt may have been cut short by the deadline, so prefer the previous error.
+                Err(error) if left().is_zero() => return Err(previous.unwrap_or(error)),
+                Err(error) if !is_permanent(&error) => error,
+                response => return response,
+            };
+            self.clock.sleep_until(self.clock.now().after(backoff.next_delay()).min(deadline)).await;
+            if left().is_zero() {
+                return Err(error);
+            }
+            previous = Some(error);
+        }
+    }
+
+    pub(crate) async fn inspect(&self, name: &LockName, timeout: Duration) -> Result<Snapshot> {
+        self.call(Op::Inspect, Some(name), timeout, self.store.inspect(name)).await
+    }
+
+    /// Waits until a lock may have changed since `cursor`. Returns `false` if `until` comes first.
+    pub(crate) async fn watch(&self, name: &LockName, cursor: &Cursor, until: BootTime) -> Result<bool> {
+        let started = self.clock.now();
+        tokio::select! {
+            biased;
+            changed = self.store.changed(name, cursor) => {
+                changed.inspect_err(|error| self.shared.report_request(Op::Wait, Some(name), started, Some(error)))?;
+                Ok(true)
+            }
+            () = self.clock.sleep_until(until) => Ok(false),
+        }
+    }
+
+    /// Like [`call`](Self::call), for a batch. Calls `on_result` exactly once for each of `requests`: as soon as the
+    /// store reports it, or with an unknown outcome after the call has ended or been dropped at its timeout.
+    pub(super) async fn call_batch<R, T: Send>(
+        &self,
+        op: Op,
+        requests: &[R],
+        name: fn(&R) -> &LockName,
+        call: impl AsyncFnOnce(OnResult<'_, T>),
+        mut on_result: impl FnMut(usize, Result<T>),
+    ) {
+        let (sent, timeout) = (self.clock.now(), self.shared.timeout);
+        let mut answered = [false; MAX_BATCH];
+        let mut report = |index: usize, result: Result<T>| {
+            self.shared.report_request(op, Some(name(&requests[index])), sent, result.as_ref().err());
+            on_result(index, result);
+        };
+        // The store's future must be `Send`, so it cannot call into the engine.
+        let results = Mutex::new(SmallVec::<[_; 1]>::with_capacity(requests.len()));
+        let lock = || results.lock().unwrap_or_else(PoisonError::into_inner);
+        let outcome = {
+            let collect = |index: usize, result: Result<T>| lock().push((index, result));
+            let mut call = pin!(call(&collect));
+            let driven = poll_fn(|context| {
+                let poll = call.as_mut().poll(context);
+                let mut results = lock();
+                if results.iter().any(|(_, result)| result.is_ok()) {
+                    self.latency.record(sent, self.clock.now());
+                }
+                for (index, result) in results.drain(..) {
+                    if index < requests.len() && !std::mem::replace(&mut answered[index], true) {
+                        report(index, result);
+                    }
+                }
+                poll.map(Ok)
+            });
+            self.timed(op, None, timeout, driven).await
+        };
+        for index in (0..requests.len()).filter(|index| !answered[*index]) {
+            let name = name(&requests[index]);
+            let error = match &outcome {
+                Err(Error::Store(error)) => StoreError::clone(error).about(name).into(),
+                _ => self.no_response(op, Some(name), timeout),
+            };
+            report(index, Err(error));
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Starts the engine's thread and its tasks, and runs it until the client closes.
+
+pub(super) mod command;
+mod exit;
+mod shutdown;
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use leasehold_core::{ConfigError, Result, Store};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
+
+use self::command::{Command, Handle};
+use crate::engine::context::Engine;
+use crate::engine::context::outbox::Outbox;
+use crate::engine::ops::{deadlock, first, release, renew};
+use crate::engine::panics;
+use crate::engine::shared::Shared;
+
+/// Opens the store. Runs on the engine's thread, because opening may block.
+pub(crate) type Opener = Box<dyn FnOnce() -> Result<Arc<dyn Store>> + Send>;
+
+/// Receives the store once it is open.
+pub(crate) type Opening = oneshot::Receiver<Result<Arc<dyn Store>>>;
+
+/// Starts the engine's thread or task.
+pub(crate) fn start(shared: Arc<Shared>, open: Opener) -> Result<(Handle, Opening)> {
+    let (handle, commands) = mpsc::unbounded_channel();
+    let (opened, opening) = oneshot::channel();
+    if shared.on_local_set {
+        let store = open()?;
+        drop(opened.send(Ok(store.clone())));
+        tokio::task::spawn_local(run(shared, store, commands, None));
+        return Ok((handle, opening));
+    }
+    // No exit hook for a simulation, whose clock stands still at exit.
+    let at_exit = shared.idle.is_none().then(|| exit::register(&handle)).flatten();
+    let body = move || match open() {
+        Ok(store) => {
+            // The caller may have gone away, in which case no commands follow either.
+            drop(opened.send(Ok(store.clone())));
+            serve(shared, store, commands, at_exit);
+        }
+        Err(error) => drop(opened.send(Err(error))),
+    };
+    match std::thread::Builder::new().name("leasehold".to_owned()).spawn(body) {
+        Ok(_) => Ok((handle, opening)),
+        Err(error) => Err(ConfigError::new(format!("cannot start the client's thread: {error}")).into()),
+    }
+}
+
+fn serve(
+    shared: Arc<Shared>,
+    store: Arc<dyn Store>,
+    commands: mpsc::UnboundedReceiver<Command>,
+    at_exit: Option<exit::Registration>,
+) {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    if let Some(idle) = &shared.idle {
+        runtime.on_thread_park(idle.park_hook());
+    }
+    let runtime = match runtime.enable_all().build() {
+        Ok(runtime) => runtime,
+        // For example, out of file descriptors. Dropping the commands fails each of them.
+        Err(error) => return tracing::error!(%error, "the client's runtime could not be started"),
+    };
+    tokio::task::LocalSet::new().block_on(&runtime, run(shared, store, commands, at_exit));
+}
+
+/// Runs the engine, from the first command until the last lease ends.
+async fn run(
+    shared: Arc<Shared>,
+    store: Arc<dyn Store>,
+    mut commands: mpsc::UnboundedReceiver<Command>,
+    mut at_exit: Option<exit::Registration>,
+) {
+    let engine = Rc::new(Engine::new(shared, store));
+    let tasks = [
+        engine.spawn(send_batches(engine.clone(), |engine| &engine.first_attempts, first::send)),
+        engine.spawn(send_batches(engine.clone(), |engine| &engine.settled_releases, release::send_settled)),
+        engine.spawn(first::serve_queues(engine.clone())),
+        engine.spawn(renew::run(engine.clone())),
+        engine.spawn(renew::watch_data_loss(engine.clone())),
+        engine.spawn(deadlock::run(engine.clone())),
+    ];
+    let (mut closing, mut timeout) = (None, engine.shared.timeout);
+    while let Some(command) = commands.recv().await {
+        if let Command::Close { within, reply } = command {
+            (closing, timeout) = (Some(reply), within);
+            // The caller decides how long to wait for this close.
+            drop(at_exit.take());
+            break;
+        }
+        command.execute(&engine);
+    }
+    // Later commands fail with "the client was closed" when their reply senders are dropped.
+    commands.close();
+    while let Ok(command) = commands.try_recv() {
+        command.execute(&engine);
+    }
+    let closed = shutdown::close(&engine, timeout).await;
+    tasks.iter().for_each(JoinHandle::abort);
+    engine.shared.events.flush();
+    drop(at_exit);
+    if let Some(reply) = closing {
+        panics::contain(|| drop(reply.send(closed)));
+    }
+    shutdown::expire_remaining(&engine).await;
+}
+
+/// Passes each batch of an outbox to `send`, which runs as a task. Never returns.
+async fn send_batches<T: 'static, F: Future<Output = ()> + 'static>(
+    engine: Rc<Engine>,
+    outbox: fn(&Engine) -> &Outbox<T>,
+    send: fn(Rc<Engine>, Vec<T>) -> F,
+) {
+    loop {
+        let (batch, owned) = (outbox(&engine).next(&engine.clock).await, engine.clone());
+        engine.spawn(send(engine.clone(), batch).map(move |()| outbox(&owned).done()));
+    }
+}

@@ -1,0 +1,66 @@
+//! Closes a client: finishes its releases and reports the locks that may remain. Leases that are still held
+//! are no longer renewed, so their holders are warned, and notified when they expire.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use leasehold_core::{LostReason, Op, Result, fault};
+
+use crate::engine::context::Engine;
+use crate::engine::context::watchdog::Key;
+use crate::engine::errors;
+use crate::store::leftovers::may_remain;
+
+/// The minimum time for cleanup, whatever the timeout, so that releases still reach a slow server.
+const MIN_CLEANUP: Duration = Duration::from_secs(1);
+/// The extra time for closing connections.
+const DISCONNECT: Duration = Duration::from_millis(250);
+
+/// Withdraws all waiters, waits up to `timeout` for releases to be acknowledged, and closes the store.
+pub(crate) async fn close(engine: &Engine, timeout: Duration) -> Result<()> {
+    let (clock, timeout) = (&engine.clock, timeout.max(MIN_CLEANUP));
+    let deadline = clock.now().after(timeout);
+    engine.refuse_waiters(errors::client_closed());
+    let drain = async {
+        // First attempts now go to their drivers, which withdraw them.
+        engine.first_attempts.idle().await;
+        engine.cleanup.idle().await;
+    };
+    let left = match clock.within(timeout, drain).await {
+        // A quorum finishes its releases on slow nodes while it closes.
+        Some(()) => deadline.since(clock.now()).max(MIN_CLEANUP),
+        None => Duration::ZERO,
+    };
+    let left = left.saturating_add(DISCONNECT);
+    let closed = clock.within(left, engine.guarded(Op::Close, None, engine.store.close())).await;
+    let leftovers = engine.cleanup.leftovers(clock.now());
+    if !leftovers.is_empty() {
+        return Err(may_remain(&engine.store_name, &leftovers));
+    }
+    closed.unwrap_or_else(|| Err(engine.no_response(Op::Close, None, left)))
+}
+
+/// Marks the leases that are still held as endangered, and reports each as lost when it expires.
+pub(crate) async fn expire_remaining(engine: &Rc<Engine>) {
+    if fault!("closes_in_silence") {
+        return;
+    }
+    let mut ends = BTreeMap::new();
+    for lease in engine.watchdog.leases(|_| true).await {
+        if lease.endanger() {
+            engine.emit_endangered(&lease);
+        }
+        ends.insert((lease.valid_until(), lease.id), lease);
+    }
+    while let Some(((end, id), lease)) = ends.pop_first() {
+        // A lease that has already ended is not waited for.
+        engine.clock.sleep_until(end.min(lease.valid_until())).await;
+        if engine.clock.now() < lease.valid_until() {
+            // A renewal that was in flight has extended it.
+            ends.insert((lease.valid_until(), id), lease);
+        } else if lease.reason().is_none() {
+            engine.lose(Key::of(&lease), LostReason::Expired);
+        }
+    }
+}

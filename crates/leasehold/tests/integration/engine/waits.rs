@@ -1,0 +1,108 @@
+//! When an acquire gives up: deadlines, outages, and jobs behind dead waiters.
+
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{join, join_all};
+use leasehold::sim::{Mishap, Sim};
+use leasehold::{Error, OnceOutcome, Op};
+
+use crate::engine::common::{ms, queued, timed};
+
+const WAIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+#[tokio::test]
+async fn only_a_timed_wait_without_a_timeout_or_a_fallback_outlasts_an_outage() {
+    for fault in [Mishap::Refused, Mishap::Silent] {
+        let sim = Sim::new();
+        let (client, strict) = (sim.client(), sim.host_with("strict", |builder| builder.timeout(TIMEOUT)));
+        let held = sim.host("other").lock("x").acquire().await.unwrap();
+        let (lock, all, read) = (client.lock("x"), client.lock_all(["a", "x"]), client.rwlock("x").read());
+        let (open, strict_lock) = (client.lock("x").fail_open(), strict.lock("x"));
+        let waits = join_all([
+            lock.run_within(WAIT, async |_| true).boxed_local(),
+            lock.run(async |_| true).boxed_local(),
+            open.run_within(WAIT, async |held| held.lease().is_some()).boxed_local(),
+            strict_lock.run_within(WAIT, async |_| true).boxed_local(),
+            lock.run_within(WAIT, async |_| true).boxed_local(),
+            all.run_within(WAIT, async |_| true).boxed_local(),
+            read.run_within(WAIT, async |_| true).boxed_local(),
+        ]);
+        let waits = queued(&sim, waits).await;
+        let wires = [sim.wire(&client), sim.wire(&strict)];
+        wires.iter().for_each(|wire| wire.always(Op::Claim, fault));
+        let recovery = async {
+            sim.sleep(ms(12_000)).await;
+            wires.iter().for_each(|wire| wire.heal());
+            held.release().await.unwrap();
+        };
+        let (results, ()) = sim.until(join(waits, recovery)).await;
+        let results: Vec<_> = results.into_iter().map(Result::ok).collect();
+        assert_eq!(
+            results,
+            [Some(true), None, Some(false), None, Some(true), Some(true), Some(true)],
+            "{fault:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_timed_wait_makes_a_last_attempt() {
+    let sim = Sim::new();
+    let (client, held) = (sim.client(), sim.host("other").lock("x").acquire().await.unwrap());
+    // No notification arrives, as when another library deletes its key.
+    sim.wire(&client).always(Op::Wait, Mishap::Silent);
+    let release = sim.sleep(ms(150)).then(|()| held.release());
+    let (lease, released) = sim.until(join(client.lock("x").acquire_within(ms(500)), release)).await;
+    released.and(lease).unwrap().check().unwrap();
+}
+
+#[tokio::test]
+async fn each_call_to_a_store_that_is_down_takes_one_timeout() {
+    for fault in [Mishap::Refused, Mishap::Silent] {
+        let sim = Sim::new();
+        let client = sim.client();
+        let lease = client.lock("held").acquire().await.unwrap();
+        let mut reader = client.rwlock("read").upgradeable().acquire().await.unwrap();
+        sim.wire(&client).always(Op::Claim, fault);
+        sim.wire(&client).always(Op::Release, fault);
+        let (lock, open, all) = (client.lock("x"), client.lock("y").fail_open(), client.lock_all(["a", "b"]));
+        let calls = [
+            lease.release().map(|result| result.is_err()).boxed_local(),
+            lock.try_acquire().map(|result| result.is_err()).boxed_local(),
+            lock.acquire_within(WAIT).map(|result| result.is_err()).boxed_local(),
+            open.acquire().map(|held| held.unwrap().lease().is_none()).boxed_local(),
+            all.attempt().map(|result| result.is_err()).boxed_local(),
+            reader.try_upgrade().map(|result| result.is_err()).boxed_local(),
+        ];
+        for (index, call) in calls.into_iter().enumerate() {
+            assert_eq!(timed(&sim, call).await, (true, TIMEOUT), "call {index}, {fault:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_dead_waiter_refuses_a_try_but_does_not_skip_a_job() {
+    let sim = Sim::new();
+    let (client, dead) = (sim.client(), sim.host("dead"));
+    let (held, lock) = (client.lock("x").acquire().await.unwrap(), dead.lock("x").fair());
+    let job = async || timed(&sim, client.once("x").run(async |_| Ok::<_, ()>(()))).await;
+    assert!(matches!(job().await, (Ok(OnceOutcome::InProgress(_)), Duration::ZERO)));
+    let _waiting = queued(&sim, lock.acquire()).await;
+    sim.cut_off(&dead);
+    held.release().await.unwrap();
+    assert!(matches!(client.lock("x").attempt().await, Err(Error::Busy(_))));
+    assert!(matches!(job().await, (Ok(OnceOutcome::Ran(Ok(()))), _)));
+}
+
+#[tokio::test]
+async fn invalid_options_fail_only_their_own_waiter() {
+    let sim = Sim::new();
+    let lock = sim.client().lock("x");
+    let (held, invalid) = (lock.acquire().await.unwrap(), lock.clone().ttl(Duration::ZERO));
+    let waits = queued(&sim, join(invalid.acquire(), lock.acquire())).await;
+    held.release().await.unwrap();
+    let results = sim.until(waits).await;
+    assert!(matches!(results, (Err(Error::Unsupported(_)), Ok(_))), "{results:?}");
+}
