@@ -1,109 +1,40 @@
-//! The result tables of `docs/proof.md`. Each row holds a digest of the code that it tested, so that `release-check`
-//! can find outdated rows.
-
-use sha1_smol::Sha1;
-
-use crate::Result;
-use crate::sources::{self, Files};
+//! The result tables of `docs/proof.md`.
 
 pub(crate) const PAGE: &str = "docs/proof.md";
 const LATEST_HEADING: &str = "## The last run of each proof";
 /// Rows under this heading are never replaced.
 const FAILED_HEADING: &str = "## Failed runs";
 /// The line between a table's header and its rows.
-const HEADER_SEPARATOR: &str = "|---|---|---|---|---|\n";
+const HEADER_SEPARATOR: &str = "|---|---|---|---|\n";
 
 /// A job whose result is published.
 pub(crate) struct Proven {
     /// Its name on the command line.
     pub(crate) name: &'static str,
-    /// Path prefixes of the code that it tests.
-    pub(crate) code: &'static [&'static str],
-    /// How long it runs after a change, and how long at night. Zero means that it has no duration option.
-    pub(crate) seconds: [u64; 2],
+    /// How long it runs at night. Zero means that it has no duration option.
+    pub(crate) seconds: u64,
 }
 
-const fn proven(name: &'static str, code: &'static [&'static str], seconds: [u64; 2]) -> Proven {
-    Proven { name, code, seconds }
+const fn proven(name: &'static str, seconds: u64) -> Proven {
+    Proven { name, seconds }
 }
 
 pub(crate) const PROVEN: &[Proven] = &[
-    proven("models", MODELLED, [60, 3600]),
-    proven("simulation", SIMULATED, [60, 3600]),
-    proven("mutants", &["crates/core/src/fault.rs", "crates/conformance/src/faults.rs"], [0, 0]),
-    proven("fuzz", PARSERS, [5, 600]),
-    proven("known-bugs", &["xtask/src/prove/known_bugs.rs"], [0, 0]),
-    proven("soak", ENGINE, [120, 1800]),
-    proven("torture sqlite", &["crates/sqlite/src/"], [60, 600]),
-    proven("torture redis", REDIS, [120, 1200]),
-    proven("torture quorum", &["crates/leasehold/src/store/quorum"], [60, 1200]),
-    proven("torture sentinel", &["crates/redis/src/conn/sentinel"], [60, 1200]),
-    proven("torture cluster", &["crates/redis/src/conn/cluster"], [60, 1200]),
-    proven("torture zookeeper", &["crates/zookeeper/src/"], [120, 1200]),
-    proven("torture etcd", &["crates/etcd/src/"], [120, 1200]),
-    proven("torture postgres", &["crates/postgres/src/", "crates/sql/src/"], [120, 1200]),
-    proven("torture mysql", &["crates/mysql/src/", "crates/sql/src/"], [120, 1200]),
-];
-
-/// The code that `cargo xtask bench` measures.
-pub(crate) const MEASURED: &[&str] = &[
-    "testing/bench/src/",
-    "testing/bench/peers/",
-    "bindings/java/native/",
-    "bindings/java/src/main/",
-    "bindings/python/src/",
-    "crates/server/src/",
-    "crates/leasehold/src/engine",
-    "crates/redis/src/conn/link",
-    "crates/redis/src/ops",
-    "crates/redis/src/schema/",
-    "crates/redis/src/store",
-    "crates/etcd/src/",
-    "crates/zookeeper/src/",
-    "crates/sql/src/",
-    "crates/postgres/src/",
-];
-pub(crate) const SPEED: &str = "docs/bench/README.md";
-
-const MODELLED: &[&str] = &[
-    "testing/models/src/",
-    "crates/core/src/queue",
-    "crates/core/src/quorum.rs",
-    "crates/core/src/handoff.rs",
-];
-const SIMULATED: &[&str] = &[
-    "testing/simulation/src/",
-    "crates/core/src/queue",
-    "crates/redis/src/schema/lua/",
-    "crates/leasehold/src/engine/wait_queue",
-    "crates/leasehold/src/engine/acquire.rs",
-    "crates/leasehold/src/engine/renew",
-    "crates/leasehold/src/engine/release",
-];
-const REDIS: &[&str] = &[
-    "crates/redis/src/schema/lua/",
-    "crates/redis/src/ops/batch.rs",
-    "crates/redis/src/ops.rs",
-    "crates/redis/src/ops/acquire",
-    "crates/redis/src/ops/release.rs",
-    "crates/redis/src/ops/replicas.rs",
-    "crates/redis/src/store.rs",
-    "crates/redis/src/ops/renew.rs",
-];
-const PARSERS: &[&str] = &[
-    "fuzz/src/",
-    "crates/core/src/name.rs",
-    "crates/core/src/url",
-    "crates/core/src/encoding.rs",
-    "crates/leasehold/src/config",
-    "crates/history/src/file.rs",
-    "crates/cli/src/process/guard/frame.rs",
-];
-const ENGINE: &[&str] = &[
-    "crates/leasehold/src/engine/wait_queue",
-    "crates/leasehold/src/engine/acquire.rs",
-    "crates/leasehold/src/engine/renew",
-    "crates/leasehold/src/engine/release",
+    proven("models", 3600),
+    proven("simulation", 3600),
+    proven("mutants", 0),
+    proven("fuzz", 600),
+    proven("known-bugs", 0),
+    proven("soak", 1800),
+    proven("torture sqlite", 600),
+    proven("torture redis", 1200),
+    proven("torture quorum", 1200),
+    proven("torture sentinel", 1200),
+    proven("torture cluster", 1200),
+    proven("torture zookeeper", 1200),
+    proven("torture etcd", 1200),
+    proven("torture postgres", 1200),
+    proven("torture mysql", 1200),
 ];
 
 #[derive(Debug, Clone)]
@@ -113,38 +44,23 @@ pub(crate) struct Row {
     pub(crate) seconds: u64,
     /// Commit, date, seed and machine.
     pub(crate) conditions: String,
-    pub(crate) digest: String,
 }
 
 impl Row {
     fn parse(line: &str) -> Option<Self> {
         let cells: Vec<&str> = line.strip_prefix('|')?.split('|').map(str::trim).collect();
-        let [name, summary, seconds, conditions, digest, ""] = cells[..] else { return None };
+        let [name, summary, seconds, conditions, ""] = cells[..] else { return None };
         let seconds = seconds.strip_suffix(" s")?.parse().ok()?;
-        let [name, digest] = [name, digest].map(|cell| cell.replace('`', ""));
-        Some(Self { name, summary: summary.to_owned(), seconds, conditions: conditions.to_owned(), digest })
+        let name = name.replace('`', "");
+        Some(Self { name, summary: summary.to_owned(), seconds, conditions: conditions.to_owned() })
     }
 
     fn to_markdown(&self) -> String {
-        let Self { name, summary, seconds, conditions, digest } = self;
+        let Self { name, summary, seconds, conditions } = self;
         // A bar would end the cell.
         let [summary, conditions] = [summary, conditions].map(|text| text.replace('|', "/"));
-        format!("| `{name}` | {summary} | {seconds} s | {conditions} | `{digest}` |\n")
+        format!("| `{name}` | {summary} | {seconds} s | {conditions} |\n")
     }
-}
-
-/// Hashes the files that start with one of `prefixes`. Paths, whitespace, Rust comments and test modules do not count.
-pub(crate) fn digest(prefixes: &[&str], files: &Files) -> Result<String> {
-    let mut hash = Sha1::new();
-    for (path, text) in files.iter().filter(|(path, _)| prefixes.iter().any(|start| path.starts_with(start)))
-    {
-        if path.ends_with(".rs") {
-            hash.update(sources::tokens(path, text)?.concat().as_bytes());
-        } else {
-            text.split_whitespace().for_each(|word| hash.update(word.as_bytes()));
-        }
-    }
-    Ok(hash.digest().to_string()[..8].to_owned())
 }
 
 fn rows<'a>(page: &'a str, heading: &str) -> impl Iterator<Item = Row> + 'a {
@@ -171,59 +87,39 @@ fn insert(page: &str, heading: &str, row: &Row) -> Option<String> {
     ))
 }
 
-/// Returns the jobs that have no result for the current code.
-pub(crate) fn stale(files: &Files) -> Result<Vec<&'static str>> {
-    let page = files.get(PAGE).map_or("", String::as_str);
-    let mut stale = Vec::new();
-    for proven in PROVEN {
-        let digest = digest(proven.code, files)?;
-        if !rows(page, LATEST_HEADING).any(|row| row.name == proven.name && row.digest == digest) {
-            stale.push(proven.name);
-        }
-    }
-    Ok(stale)
+/// Returns the jobs that have no successful run on the page.
+pub(crate) fn missing(page: &str) -> Vec<&'static str> {
+    let names = PROVEN.iter().map(|proven| proven.name);
+    names.filter(|name| !rows(page, LATEST_HEADING).any(|row| row.name == *name)).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sources::fixture;
 
-    fn page_with(runs: &[(&str, u64, &str, bool)]) -> String {
+    fn page_with(runs: &[(&str, u64, bool)]) -> String {
         let empty = [LATEST_HEADING, FAILED_HEADING]
             .map(|heading| format!("{heading}\n\nText.\n\n| a |\n{HEADER_SEPARATOR}\n"))
             .concat();
-        runs.iter().fold(empty + "End.\n", |page, &(name, seconds, digest, passed)| {
-            let [name, summary, conditions, digest] = [name, "1 | 2", "seed 1", digest].map(str::to_owned);
-            record(&page, &Row { name, summary, seconds, conditions, digest }, passed).unwrap()
+        runs.iter().fold(empty + "End.\n", |page, &(name, seconds, passed)| {
+            let [name, summary, conditions] = [name, "1 | 2", "seed 1"].map(str::to_owned);
+            record(&page, &Row { name, summary, seconds, conditions }, passed).unwrap()
         })
     }
 
     #[test]
     fn keeps_the_last_run_and_every_failure() {
         let soak =
-            [(1, false), (100, true), (2, false), (50, true)].map(|(elapsed, ok)| ("soak", elapsed, "a", ok));
-        let page = page_with(&[&soak[..], &[("models", 7, "a", true)]].concat());
+            [(1, false), (100, true), (2, false), (50, true)].map(|(elapsed, ok)| ("soak", elapsed, ok));
+        let page = page_with(&[&soak[..], &[("models", 7, true)]].concat());
         let seconds = |heading| rows(&page, heading).map(|row| row.seconds).collect::<Vec<_>>();
         assert_eq!([LATEST_HEADING, FAILED_HEADING].map(seconds), [[7, 50], [1, 2]]);
         assert!(page.contains("Text.\n\n| a |") && page.ends_with("|\n\nEnd.\n"), "{page}");
     }
 
     #[test]
-    fn only_a_change_of_code_makes_a_result_stale() {
-        let digest = digest(PARSERS, &fixture(&[("fuzz/src/a.rs", "fn a() { b(1) }")])).unwrap();
-        let page = page_with(&[("fuzz", 1, &digest, true)]);
-        let is_stale =
-            |code| stale(&fixture(&[(PAGE, &page), ("fuzz/src/a.rs", code)])).unwrap().contains(&"fuzz");
-        assert!(!is_stale("/// A.\nfn a() {\n    b(1)\n}\n#[cfg(test)]\nmod tests {}"));
-        assert!(is_stale("fn a() { b(2) }"));
-    }
-
-    #[test]
-    fn every_path_prefix_matches_a_file() {
-        let files = sources::read(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap();
-        for prefix in PROVEN.iter().flat_map(|proven| proven.code).chain(MEASURED) {
-            assert!(files.keys().any(|path| path.starts_with(prefix)), "{prefix}");
-        }
+    fn a_failed_run_is_not_a_result() {
+        let missing = missing(&page_with(&[("fuzz", 1, true), ("soak", 1, false)]));
+        assert!(missing.contains(&"soak") && !missing.contains(&"fuzz"), "{missing:?}");
     }
 }

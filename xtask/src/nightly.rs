@@ -2,27 +2,22 @@
 
 use std::process::Command;
 
-use crate::ledger::{self, PROVEN, Proven};
-use crate::workspace::Workspace;
-use crate::{Result, sources};
+use crate::Result;
+use crate::ledger::{PROVEN, Proven};
 
 /// Runs every test that has a row in docs/proof.md; takes most of a night.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Runs only the tests whose code has changed, in their short form
-    #[arg(long)]
-    stale: bool,
     /// The random seed, to repeat a run
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
 }
 
 pub(crate) fn run(args: &Args) -> Result<bool> {
-    let stale = ledger::stale(&sources::read(&Workspace::load(false)?.workspace_root)?)?;
     let mut failed = Vec::new();
-    for proven in PROVEN.iter().filter(|proven| !args.stale || stale.contains(&proven.name)) {
+    for proven in PROVEN {
         let mut command = Command::new(std::env::current_exe()?);
-        command.args(arguments(proven, args.stale));
+        command.args(arguments(proven));
         command.args(args.seed.iter().flat_map(|seed| ["--seed".to_owned(), seed.to_string()]));
         if !command.status()?.success() {
             failed.push(proven.name);
@@ -36,8 +31,8 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
 }
 
 /// Returns the xtask arguments that run a job.
-fn arguments(proven: &Proven, short: bool) -> Vec<String> {
-    let seconds = proven.seconds[usize::from(!short)];
+fn arguments(proven: &Proven) -> Vec<String> {
+    let seconds = proven.seconds;
     let line = match proven.name.split_once(' ') {
         Some((torture, store)) => format!("{torture} --store {store} --for {seconds}s"),
         None if seconds == 0 => format!("prove {}", proven.name),
@@ -53,11 +48,9 @@ mod tests {
     #[test]
     fn every_command_line_parses() {
         for proven in PROVEN {
-            for short in [true, false] {
-                let arguments = [vec!["cargo xtask".to_owned()], arguments(proven, short)].concat();
-                <crate::Cli as clap::Parser>::try_parse_from(&arguments)
-                    .unwrap_or_else(|error| panic!("{arguments:?}: {error}"));
-            }
+            let arguments = [vec!["cargo xtask".to_owned()], arguments(proven)].concat();
+            <crate::Cli as clap::Parser>::try_parse_from(&arguments)
+                .unwrap_or_else(|error| panic!("{arguments:?}: {error}"));
         }
     }
 }

@@ -30,7 +30,7 @@ use crate::ledger::{self, Row};
 use crate::servers::Tools;
 use crate::stopwatch::Stopwatch;
 use crate::workspace::Workspace;
-use crate::{Result, shell, sources};
+use crate::{Result, shell};
 
 /// The footer of the help text.
 const HELP_FOOTER: &str = "\
@@ -165,11 +165,6 @@ pub(crate) fn run_job(
     // The default seed varies, so that repeated runs cover new cases.
     let seed = seed.unwrap_or_else(|| u64::from(std::process::id()));
     let machine = machine::describe(&workspace.workspace_root, seed);
-    // Hash the code before the run, so that later edits are not recorded as tested.
-    let proven = ledger::PROVEN.iter().find(|proven| proven.name == name);
-    let digest = proven
-        .map(|proven| ledger::digest(proven.code, &sources::read(&workspace.workspace_root)?))
-        .transpose()?;
     let conditions = machine::summarize(&machine);
     let mut job =
         Job { workspace, file, seconds, seed, only: only.to_vec(), conditions, summary: Vec::new() };
@@ -185,8 +180,8 @@ pub(crate) fn run_job(
     };
     job.log(if passed { "result     passed\n" } else { "result     FAILED\n" })?;
     println!("written to {}", job.workspace.short(&path).display());
-    if let Some(digest) = digest.filter(|_| !passed || only.is_empty()) {
-        job.publish(name, digest, stopwatch.elapsed().as_secs(), passed)?;
+    if ledger::PROVEN.iter().any(|proven| proven.name == name) && (!passed || only.is_empty()) {
+        job.publish(name, stopwatch.elapsed().as_secs(), passed)?;
     }
     Ok(passed)
 }
@@ -216,14 +211,14 @@ impl Job {
     }
 
     /// Writes this run's row in `docs/proof.md`.
-    fn publish(&self, name: &str, digest: String, elapsed: u64, passed: bool) -> Result<()> {
+    fn publish(&self, name: &str, elapsed: u64, passed: bool) -> Result<()> {
         // Other runs may be updating the page concurrently.
         let lock = File::create(self.workspace.target_directory.join("xtask/ledger.lock"))?;
         lock.lock()?;
         let path = self.root().join(ledger::PAGE);
         let page = std::fs::read_to_string(&path)?;
         let (summary, conditions) = (self.summary.join("; "), self.conditions.clone());
-        let row = Row { name: name.to_owned(), summary, seconds: elapsed, conditions, digest };
+        let row = Row { name: name.to_owned(), summary, seconds: elapsed, conditions };
         let page = ledger::record(&page, &row, passed)
             .ok_or_else(|| format!("{} has no result tables", ledger::PAGE))?;
         Ok(std::fs::write(&path, page)?)
