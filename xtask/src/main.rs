@@ -12,6 +12,7 @@ mod package;
 mod parts;
 mod prove;
 mod release_check;
+mod releases;
 mod report;
 mod servers;
 mod shell;
@@ -49,17 +50,17 @@ struct Cli {
 enum Command {
     /// Runs the default tier of tests, or the quick or the full one
     Test(test::Args),
-    /// Runs the command's sweeps over every store: faults, limits, combined features, old and new binaries
+    /// Runs the command's sweeps over every store: faults, limits, combined features, old and new clients
     Extended(extended::Args),
     /// Runs an extended test or a measurement, and records the result
     Prove(prove::Args),
     /// Injects every known fault into a store, and reports the results
     Torture(torture::Args),
-    /// Runs every test that has a row in docs/proof.md, or those whose code has changed since
+    /// Runs every test that has a row in docs/proof.md
     Nightly(nightly::Args),
     /// Benchmarks Leasehold, other libraries and a raw socket, and writes docs/bench
     Bench(bench::Args),
-    /// Checks that docs/proof.md and docs/bench describe the current code
+    /// Checks that docs/proof.md and docs/bench have every result
     ReleaseCheck,
     /// Builds an archive, a Debian package or a container image
     Package(package::Args),

@@ -21,6 +21,10 @@ fn released_features_still_exist() {
         &["sqlite"],
         &[&STORES[..], &["metrics"]].concat(),
     );
-    check(include_str!("../../../crates/cli/Cargo.toml"), &[&STORES[..], &["top"]].concat(), &["otel"]);
+    check(
+        include_str!("../../../crates/cli/Cargo.toml"),
+        &[&STORES[..], &["serve", "top"]].concat(),
+        &["otel"],
+    );
     check(include_str!("../../../crates/fence/Cargo.toml"), &[], &["http"]);
 }

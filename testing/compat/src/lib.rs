@@ -1,6 +1,6 @@
-//! Compile-time pins of the public Rust API as released in commit 45515a8.
+//! Compile-time pins of the public Rust API as released in commits 45515a8 and fd507719.
 //!
-//! Nothing here runs. Each item uses the API as a downstream program can: it calls a function with the released
+//! No pin runs. Each uses the API as a downstream program can: it calls a function with the released
 //! signature, builds a struct from all its fields, matches an enum without a wildcard, implements a trait with only
 //! the required methods, or requires a trait such as `Send`. An addition still compiles, and so does an item that
 //! moved and is re-exported at its old path.
@@ -25,6 +25,9 @@ macro_rules! same_type {
 }
 
 mod api;
+mod api_0_1_1;
 #[cfg(test)]
 mod features;
+#[cfg(all(test, feature = "metrics"))]
+mod metric_names;
 mod special;

@@ -8,9 +8,8 @@ use std::time::Duration;
 use super::Job;
 use super::overhead::{Bench, start_redis};
 use super::samples::Samples;
-use crate::Result;
-use crate::extended::released_binary;
 use crate::stopwatch::Stopwatch;
+use crate::{Result, releases};
 
 const LOCKS: usize = 10_000;
 const OTHER_KEYS: usize = 5_000_000;
@@ -21,7 +20,7 @@ const MAX_MEGABYTES: f64 = 50.0;
 pub(super) fn run(job: &mut Job) -> Result<bool> {
     let dir = tempfile::tempdir()?;
     let new = job.build_release("leasehold-cli", "leasehold")?;
-    let old = released_binary(job.root(), &job.workspace.target_directory, "release")?;
+    let old = releases::build_optimized(&job.workspace, releases::COMMITS[0])?;
     let Some(mut server) = start_redis(job, dir.path())? else { return Ok(false) };
     let store = format!("redis://127.0.0.1:{}", server.port());
     let [old, new] =

@@ -1,17 +1,21 @@
-//! Pins the promises of commit 45515a8: its stored data still counts, and its command line, configuration and JSON
-//! still work. `testing/compat` pins the Rust API. [README.md](README.md) says how the data was recorded.
+//! Pins the promises of each release: its stored data still counts, and its command line, configuration, JSON and
+//! HTTP service still work. [README.md](README.md) lists the other pins, and says how the data was recorded.
 #![expect(clippy::unwrap_used, reason = "test helpers fail the test by panicking")]
 
 mod commands;
 mod dump;
+mod facts;
 #[expect(dead_code, reason = "shared with other test targets")]
 #[path = "../command/fixture.rs"]
 mod fixture;
+mod http;
 mod json;
+mod service;
 mod stored;
 #[expect(dead_code, reason = "shared with other test targets")]
 #[path = "../command/tools.rs"]
 mod tools;
+mod version;
 
 /// The path of a file in the `data` directory.
 fn data(name: &str) -> std::path::PathBuf {

@@ -1,14 +1,19 @@
-//! Data that commit 45515a8 wrote still counts, on every store.
+//! Data that a release wrote still counts, on every store.
 
+mod clients;
+
+use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use leasehold::LeaseTicket;
 use leasehold::blocking::Leasehold;
-use leasehold::{LeaseTicket, Token};
 use regex::{Captures, Regex};
 use serde_json::Value;
 
-use crate::fixture::{Fixture, Kind};
+use crate::fixture::{Finished, Fixture, Kind, Process, binary};
+use crate::version::Version;
 use crate::{data, dump};
 
 /// Each lock that has a marker, and the arguments that wrote it.
@@ -23,8 +28,51 @@ const MARKERS: [(&str, &[&str]); 6] = [
 /// Tokens are at least the time in microseconds, so only a counter far ahead of the clock shows that it is read.
 const COUNTER: u64 = 8_000_000_000_000_000;
 
-fn file(kind: Kind) -> std::path::PathBuf {
-    data(&format!("{kind:?}.txt").to_lowercase())
+/// The release that `record` writes the dumps of.
+const LATEST: Version = Version::RELEASES[Version::RELEASES.len() - 1];
+
+/// A store with the URL option `layout`, if any.
+struct Store {
+    kind: Kind,
+    layout: Option<&'static str>,
+    fixture: Fixture,
+}
+
+impl Store {
+    fn start(kind: Kind, layout: Option<&'static str>) -> Option<Self> {
+        Fixture::start(kind).map(|fixture| Self { kind, layout, fixture })
+    }
+
+    fn file(&self, release: Version) -> PathBuf {
+        let kind = format!("{:?}", self.kind).to_lowercase();
+        data(&format!("{}/{}.txt", release.name(), self.layout.unwrap_or(&kind)))
+    }
+
+    fn url(&self) -> String {
+        self.fixture.url() + &self.layout.map(|layout| format!("?layout={layout}")).unwrap_or_default()
+    }
+
+    fn restores_leases(&self) -> bool {
+        !matches!(self.kind, Kind::Sqlite | Kind::Zookeeper)
+    }
+
+    fn leasehold(&self, args: &[&str]) -> Command {
+        let mut command = self.fixture.leasehold(args);
+        command.env("LEASEHOLD_STORE", self.url());
+        command
+    }
+
+    fn run(&self, args: &[&str]) -> Finished {
+        Process::spawn(&mut self.leasehold(args)).wait()
+    }
+
+    /// Runs the library client of the latest release, and returns the line that it prints.
+    fn released_client(&self, args: &[&str]) -> String {
+        let mut command = self.fixture.command(LATEST.client());
+        let finished = Process::spawn(command.args(args).env("LEASEHOLD_STORE", self.url())).wait();
+        assert_eq!(finished.code, Some(0), "{args:?}: {finished:?}");
+        finished.stdout.trim().to_owned()
+    }
 }
 
 fn has_counter(kind: Kind) -> bool {
@@ -56,128 +104,146 @@ fn shift(dump: &str, recorded: Timestamp, now: Timestamp) -> String {
         let number: i64 = text.parse().unwrap_or(0);
         let is_time = |per_second: &i64| (number / per_second - recorded.as_second()).abs() < 100 * 86_400;
         let unit = [1000, 1_000_000].into_iter().find(is_time);
-        unit.map_or_else(|| text.to_owned(), |per_second| (number + delta * per_second).to_string())
+        // Some fields have a fixed width.
+        let width = text.len();
+        unit.map_or_else(|| text.to_owned(), |per_second| format!("{:0width$}", number + delta * per_second))
     });
     shifted.into_owned()
 }
 
-fn json_lines(fixture: &Fixture, args: &[&str]) -> Vec<Value> {
-    let finished = fixture.run(&[args, &["--json"]].concat());
+fn json_lines(store: &Store, args: &[&str]) -> Vec<Value> {
+    let finished = store.run(&[args, &["--json"]].concat());
     assert!(!finished.stdout.is_empty(), "{args:?}: {finished:?}");
     finished.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 /// Runs `true` under a lock and returns the report.
-fn report(fixture: &Fixture, name: &str, flags: &[&str]) -> Value {
-    let finished = fixture.run(&[&["run", name, "--report", "report"], flags, &["--", "true"]].concat());
+fn report(store: &Store, name: &str, flags: &[&str]) -> Value {
+    let finished = store.run(&[&["run", name, "--report", "report"], flags, &["--", "true"]].concat());
     assert_eq!(finished.code, Some(0), "{name}: {finished:?}");
-    serde_json::from_str(&fixture.read("report")).unwrap()
+    serde_json::from_str(&store.fixture.read("report")).unwrap()
 }
 
-fn check(kind: Kind) {
-    let Some(fixture) = Fixture::start(kind) else { return };
-    let text = std::fs::read_to_string(file(kind)).unwrap();
+fn check(release: Version, kind: Kind, layout: Option<&'static str>) {
+    let Some(store) = Store::start(kind, layout) else { return };
+    let text = std::fs::read_to_string(store.file(release)).unwrap();
     let (recorded, rest) = text.split_once('\n').unwrap();
     let rest = shift(rest, recorded.parse().unwrap(), now_within_one_hour());
-    let (ticket, contents) = rest.split_once('\n').unwrap();
-    dump::load(kind, &fixture, contents);
+    let (ticket, rest) = rest.split_once('\n').unwrap();
+    let (kept, contents) =
+        if release == Version::V0_1_0 { ("", rest) } else { rest.split_once('\n').unwrap() };
+    dump::load(kind, &store.fixture, contents);
 
     for (name, flags) in MARKERS {
-        assert_eq!(report(&fixture, name, flags)["reason"], "done", "the marker of {name}");
+        assert_eq!(report(&store, name, flags)["reason"], "done", "the marker of {name}");
     }
-    assert_eq!(report(&fixture, "keyed", &["--once", "order-18"])["outcome"], "ok");
-    assert_eq!(fixture.run(&["forget", "daily", "--once", "daily"]).code, Some(0));
-    assert_eq!(report(&fixture, "daily", &["--once", "daily"])["outcome"], "ok");
+    assert_eq!(report(&store, "keyed", &["--once", "order-18"])["outcome"], "ok");
+    assert_eq!(store.run(&["forget", "daily", "--once", "daily"]).code, Some(0));
+    assert_eq!(report(&store, "daily", &["--once", "daily"])["outcome"], "ok");
 
-    assert_eq!(report(&fixture, "paused:job", &[])["reason"], "paused");
-    assert!(fixture.run(&["status", "paused:job"]).stdout.contains("maintenance"));
-    assert_eq!(fixture.run(&["resume", "paused:*"]).code, Some(0));
-    assert_eq!(report(&fixture, "paused:job", &[])["outcome"], "ok");
+    assert_eq!(report(&store, "paused:job", &[])["reason"], "paused");
+    assert!(store.run(&["status", "paused:job"]).stdout.contains("maintenance"));
+    assert_eq!(store.run(&["resume", "paused:*"]).code, Some(0));
+    assert_eq!(report(&store, "paused:job", &[])["outcome"], "ok");
 
-    assert_eq!(json_lines(&fixture, &["status", "history"])[0]["last_ok"]["exit_code"], 0);
-    report(&fixture, "history", &[]);
-    let runs = json_lines(&fixture, &["history", "history"]);
+    assert_eq!(json_lines(&store, &["status", "history"])[0]["last_ok"]["exit_code"], 0);
+    report(&store, "history", &[]);
+    let runs = json_lines(&store, &["history", "history"]);
     assert_eq!(runs.iter().map(|run| run["exit_code"].clone()).collect::<Vec<_>>(), [0, 3, 0], "{runs:?}");
 
-    check_lease(kind, &fixture, LeaseTicket::from_bytes(ticket.as_bytes()).unwrap());
+    check_lease(&store, LeaseTicket::from_bytes(ticket.as_bytes()).unwrap());
+    if release > Version::V0_1_0 {
+        clients::check(&store, &serde_json::from_str(kept).unwrap());
+    }
 
     if has_counter(kind) {
-        let last = json_lines(&fixture, &["history", "counter"])[0]["token"].as_u64().unwrap();
-        let next = report(&fixture, "counter", &[])["token"].as_u64().unwrap();
+        let last = json_lines(&store, &["history", "counter"])[0]["token"].as_u64().unwrap();
+        let next = report(&store, "counter", &[])["token"].as_u64().unwrap();
         assert!(COUNTER < last && last < next, "{last}, then {next}");
     }
 }
 
-fn check_lease(kind: Kind, fixture: &Fixture, ticket: LeaseTicket) {
+fn check_lease(store: &Store, ticket: LeaseTicket) {
     assert_eq!(ticket.name().as_str(), "held");
-    if matches!(kind, Kind::Sqlite | Kind::Zookeeper) {
+    if !store.restores_leases() {
         return;
     }
-    assert_eq!(report(fixture, "held", &[])["reason"], "busy");
-    let status = json_lines(fixture, &["status", "held"]).remove(0);
+    assert_eq!(report(store, "held", &[])["reason"], "busy");
+    let status = json_lines(store, &["status", "held"]).remove(0);
     assert_eq!(status["holders"][0]["id"], ticket.owner_id());
     assert_eq!(status["holders"][0]["note"], "import");
-    let mut renew = fixture.leasehold(&["renew", "held"]);
+    let mut renew = store.leasehold(&["renew", "held"]);
     let renewed = renew.env("LEASE_TOKEN", status["token"].to_string()).output().unwrap();
     assert!(renewed.status.success(), "{renewed:?}");
-    if has_counter(kind) {
+    if has_counter(store.kind) {
         assert_eq!(status["token"], ticket.token().get());
-        let client = Leasehold::connect(&fixture.url()).unwrap();
+        let client = Leasehold::connect(&store.url()).unwrap();
         client.resume(ticket).unwrap().release().unwrap();
-        assert_eq!(report(fixture, "held", &[])["outcome"], "ok");
+        assert_eq!(report(store, "held", &[])["outcome"], "ok");
     }
 }
 
-fn record(kind: Kind) {
-    let fixture = Fixture::start(kind).unwrap();
+fn record(kind: Kind, layout: Option<&'static str>) {
+    assert_eq!(binary(), LATEST.binary(), "LEASEHOLD_TEST_BINARY must name the latest release");
+    let store = Store::start(kind, layout).unwrap();
     let started = now_within_one_hour();
     for (name, flags) in MARKERS {
-        report(&fixture, name, flags);
+        report(&store, name, flags);
     }
-    assert_eq!(fixture.run(&["pause", "paused:*", "--for", "2h", "--note", "maintenance"]).code, Some(0));
-    report(&fixture, "history", &[]);
-    assert_eq!(fixture.run(&["run", "history", "-c", "exit 3"]).code, Some(3));
-    let token = fixture.run(&["acquire", "held", "--ttl", "10m", "--note", "import"]).stdout;
-    let client = Leasehold::connect(&fixture.url()).unwrap();
-    let token = Token::new(token.trim().parse().unwrap()).unwrap();
-    let ticket = client.find("held", token).unwrap().unwrap().to_bytes();
-    client.close().unwrap();
+    assert_eq!(store.run(&["pause", "paused:*", "--for", "2h", "--note", "maintenance"]).code, Some(0));
+    report(&store, "history", &[]);
+    assert_eq!(store.run(&["run", "history", "-c", "exit 3"]).code, Some(3));
+    let token = store.run(&["acquire", "held", "--ttl", "10m", "--note", "import"]).stdout;
+    let ticket = store.released_client(&["find", "held", token.trim()]);
+    let kept = clients::record(&store);
 
     if has_counter(kind) {
-        report(&fixture, "counter", &[]);
+        report(&store, "counter", &[]);
         let sql = match kind {
             Kind::Sqlite => format!("UPDATE state SET last = {COUNTER}, high_water = {COUNTER}"),
             _ => format!("UPDATE leasehold_name SET last_token = {COUNTER} WHERE name = 'counter'"),
         };
         if kind == Kind::Redis {
-            let mut connection = dump::redis_connection(&fixture);
-            redis::cmd("SET").arg("leasehold:tokens").arg(COUNTER).exec(&mut connection).unwrap();
+            let mut connection = dump::redis_connection(&store.fixture);
+            let is_fenced = layout == Some("redisson-fenced");
+            let key = if is_fenced { "redisson_lock_token:{counter}" } else { "leasehold:tokens" };
+            redis::cmd("SET").arg(key).arg(COUNTER).exec(&mut connection).unwrap();
         } else {
-            dump::execute(kind, &fixture, &sql);
+            dump::execute(kind, &store.fixture, &sql);
         }
-        report(&fixture, "counter", &[]);
+        report(&store, "counter", &[]);
     }
-    let (ticket, contents) = (String::from_utf8(ticket).unwrap(), dump::save(kind, &fixture));
+    let contents = dump::save(kind, &store.fixture);
     let ended = Timestamp::now();
     assert!(ended.duration_since(started).as_secs() < 30, "the dump would not fit into one period");
-    std::fs::write(file(kind), format!("{ended}\n{ticket}\n{contents}\n")).unwrap();
+    std::fs::write(store.file(LATEST), format!("{ended}\n{ticket}\n{kept}\n{contents}\n")).unwrap();
 }
 
-macro_rules! stores {
-    ($($name:ident: $kind:ident),+) => {$(
+macro_rules! store {
+    ($name:ident: $kind:ident, $layout:expr, $($test:ident: $release:ident),+) => {
         mod $name {
-            #[test]
-            fn released_data_still_counts() {
-                super::check(super::Kind::$kind);
-            }
+            $(#[test]
+            fn $test() {
+                super::check(super::Version::$release, super::Kind::$kind, $layout);
+            })+
 
             #[test]
-            #[ignore = "overwrites the dump; run on 45515a8 (see README.md): cargo test -p leasehold-cli --test compat -- --ignored record"]
+            #[ignore = "overwrites the dump; see README.md: cargo test -p leasehold-cli --test compat -- --ignored record"]
             fn record() {
-                super::record(super::Kind::$kind);
+                super::record(super::Kind::$kind, $layout);
             }
         }
-    )+};
+    };
+    ($name:ident: $kind:ident) => {
+        store!($name: $kind, None, data_of_0_1_0_still_counts: V0_1_0, data_of_0_1_1_still_counts: V0_1_1);
+    };
 }
 
-stores!(sqlite: Sqlite, redis_server: Redis, etcd: Etcd, zookeeper: Zookeeper, postgres: Postgres, mysql: Mysql);
+store!(sqlite: Sqlite);
+store!(redis_server: Redis);
+store!(redis_redisson: Redis, Some("redisson"), data_of_0_1_1_still_counts: V0_1_1);
+store!(redis_redisson_fenced: Redis, Some("redisson-fenced"), data_of_0_1_1_still_counts: V0_1_1);
+store!(etcd: Etcd);
+store!(zookeeper: Zookeeper);
+store!(postgres: Postgres);
+store!(mysql: Mysql);

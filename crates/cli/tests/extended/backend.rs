@@ -18,6 +18,15 @@ pub(crate) enum Store {
     MariaDb,
     MySql,
     Redlock,
+    Redisson,
+    RedissonFenced,
+}
+
+impl Store {
+    /// Whether it has a wait queue, and with it shared and fair locks.
+    pub(crate) fn has_queue(self) -> bool {
+        !matches!(self, Self::Redlock | Self::Redisson | Self::RedissonFenced)
+    }
 }
 
 pub(crate) struct Backend {
@@ -34,7 +43,7 @@ impl Backend {
         let plain = |kind, count| (0..count).map(|_| Fixture::start(kind)).collect::<Option<Vec<_>>>();
         let servers = match store {
             Store::Sqlite => Vec::new(),
-            Store::Redis => plain(Kind::Redis, 1)?,
+            Store::Redis | Store::Redisson | Store::RedissonFenced => plain(Kind::Redis, 1)?,
             Store::Redlock => plain(Kind::Redis, 3)?,
             Store::Etcd => plain(Kind::Etcd, 1)?,
             Store::Zookeeper => plain(Kind::Zookeeper, 1)?,
@@ -52,11 +61,22 @@ impl Backend {
     /// The store's URL with its servers at these addresses. `None` for SQLite.
     pub(crate) fn url(&self, addresses: &[SocketAddr]) -> Option<String> {
         let first = self.servers.first()?;
-        Some(if self.store == Store::Redlock {
+        let url =
+            first.direct_url().replace(&first.server().address().to_string(), &addresses[0].to_string());
+        Some(match self.store {
             // The nodes have only just started, and the machine may be busy.
-            nodes::url(addresses.iter().map(ToString::to_string), "?restart_delay=0s&node_timeout=1s")
-        } else {
-            first.direct_url().replace(&first.server().address().to_string(), &addresses[0].to_string())
+            Store::Redlock => {
+                nodes::url(addresses.iter().map(ToString::to_string), "?restart_delay=0s&node_timeout=1s")
+            }
+            Store::Redisson => url + "?layout=redisson",
+            Store::RedissonFenced => url + "?layout=redisson-fenced",
+            Store::Sqlite
+            | Store::Redis
+            | Store::Etcd
+            | Store::Zookeeper
+            | Store::Postgres
+            | Store::MariaDb
+            | Store::MySql => url,
         })
     }
 }

@@ -30,6 +30,10 @@ mod limits;
 mod old_and_new;
 mod runner;
 mod sandbox;
+#[path = "../compat/service.rs"]
+mod service;
 #[expect(dead_code, reason = "shared with other test targets")]
 #[path = "../command/tools.rs"]
 mod tools;
+#[path = "../compat/version.rs"]
+mod version;

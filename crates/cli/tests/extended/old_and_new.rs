@@ -1,30 +1,22 @@
-//! The released binary and the current one share each store, as in a half-upgraded fleet.
+//! Each release and the current code share each store, as in a half-upgraded fleet.
 
-use std::ffi::OsString;
+mod http;
+mod library;
+
 use std::time::Duration;
 
 use crate::backend::{Backend, Store};
-use crate::fixture::{binary, wait_until};
+use crate::fixture::wait_until;
 use crate::runner::Case;
 use crate::sandbox::{Running, Sandbox};
+use crate::version::Version;
 
 sweep!(6 at once, also on redlock: Redlock);
+sweep!(6 at once on redisson: Redisson, redisson_fenced: RedissonFenced);
 
-#[derive(Debug, Clone, Copy)]
-enum Version {
-    Old,
-    New,
-}
+const SHORT_JOB: &str = "sh job $$ & sleep 0.05; touch $$.stop; wait";
 
 impl Version {
-    fn binary(self) -> OsString {
-        match self {
-            Self::Old => std::env::var_os("LEASEHOLD_RELEASED_BINARY")
-                .unwrap_or_else(|| panic!("set LEASEHOLD_RELEASED_BINARY, or use `cargo xtask extended`")),
-            Self::New => binary(),
-        }
-    }
-
     fn spawn<'a>(self, sandbox: &'a Sandbox, line: &str) -> Running<'a> {
         sandbox.start(&mut sandbox.command_line(self.binary(), line))
     }
@@ -45,46 +37,84 @@ const PERIODS: [&[&str]; 10] = [
 ];
 
 fn cases(backend: &Backend) -> Vec<Case> {
-    // The released binary cannot create the tables on MySQL 9.6. Elsewhere, the new one has to accept its tables.
-    let creator = if backend.store == Store::MySql { Version::New } else { Version::Old };
+    let store = backend.store;
+    let oldest = if matches!(store, Store::Redisson | Store::RedissonFenced) {
+        Version::V0_1_1
+    } else {
+        Version::V0_1_0
+    };
+    // Later versions have to accept the tables of the oldest. 0.1.0 cannot create them on MySQL 9.6.
+    let creator = if store == Store::MySql { Version::V0_1_1 } else { oldest };
     creator.spawn(&Sandbox::new(backend, "setup"), "run NAME -- true").exits(0);
 
-    let mut cases = vec![Case::new("contention", contention)];
-    for (first, second) in [(Version::Old, Version::New), (Version::New, Version::Old)] {
-        let mut add = |what: &str, body: fn(&Sandbox, Version, Version)| {
-            let label = format!("{what}, {first:?} then {second:?}");
-            cases.push(Case::new(label, move |sandbox| body(sandbox, first, second)));
-        };
-        add("holder", holder);
-        add("script lease", script_lease);
-        // The old version has no ledger on Redlock.
-        if backend.store == Store::Redlock {
-            continue;
+    let mut cases = Vec::new();
+    for release in Version::RELEASES.into_iter().filter(|release| *release >= oldest) {
+        cases.push(Case::new(format!("contention, {}", release.name()), move |sandbox| {
+            contention(sandbox, release)
+        }));
+        let queued: &[&str] = if store.has_queue() { &["fair", "semaphore"] } else { &[] };
+        for primitive in [&["mutex", "blocking", "multi", "leader"], queued].concat() {
+            let label = format!("library contention, {primitive}, {}", release.name());
+            cases.push(Case::new(label, move |sandbox| library::contention(sandbox, primitive, release)));
         }
-        add("cooldown", cooldown);
-        add("pause", pause);
-        add("history", history);
-        for period in PERIODS {
-            let label = format!("--once {}, {first:?} then {second:?}", period.join(" "));
-            cases.push(Case::new(label, move |sandbox| once(sandbox, period, first, second)));
-        }
+        cases.extend(in_turn(store, release, Version::Current));
+        cases.extend(in_turn(store, Version::Current, release));
     }
     cases
 }
 
-fn contention(sandbox: &Sandbox) {
+/// The cases in which one version acts after the other.
+fn in_turn(store: Store, first: Version, second: Version) -> Vec<Case> {
+    let has_service = first.min(second) >= Version::V0_1_1;
+    let has_ledger = first.min(second) >= Version::V0_1_1 || store != Store::Redlock;
+    let has_idempotency = has_service && store.has_queue() && store != Store::Zookeeper;
+    let label = |what: &str| format!("{what}, {} then {}", first.name(), second.name());
+    let mut cases = Vec::new();
+    let mut add = |what: &str, is_supported: bool, body: fn(&Sandbox, Version, Version)| {
+        cases.extend(
+            is_supported.then(|| Case::new(label(what), move |sandbox| body(sandbox, first, second))),
+        );
+    };
+    add("holder", true, holder);
+    add("script lease", true, script_lease);
+    add("cooldown", has_ledger, cooldown);
+    add("pause", has_ledger, pause);
+    add("history", has_ledger, history);
+    add("library holder", true, library::holder);
+    add("library ticket", true, library::ticket);
+    add("library readers", store.has_queue(), library::readers);
+    add("library semaphore", store.has_queue(), library::semaphore);
+    add("library once", has_ledger, library::once);
+    add("HTTP handle", has_service, http::handle);
+    add("HTTP once", has_service, http::once);
+    add("HTTP Idempotency-Key", has_idempotency, http::idempotency_key);
+    for period in PERIODS.into_iter().filter(|_| has_ledger) {
+        let label = label(&format!("--once {}", period.join(" ")));
+        cases.push(Case::new(label, move |sandbox| once(sandbox, period, first, second)));
+    }
+    cases
+}
+
+fn contention(sandbox: &Sandbox, release: Version) {
     const ROUNDS: usize = 8;
     let script = format!(
-        "for round in $(seq {ROUNDS}); do \"$0\" run {} --wait 50s -c 'sh job $$ & sleep 0.05; touch $$.stop; wait' \
-         || exit; done",
+        "for round in $(seq {ROUNDS}); do \"$0\" run {} --wait 50s -c '{SHORT_JOB}' || exit; done",
         sandbox.name
     );
-    let workers = [Version::Old, Version::New, Version::Old, Version::New]
+    let workers = [release, Version::Current, release, Version::Current]
         .map(|version| sandbox.start(sandbox.command("sh").args(["-c", &script]).arg(version.binary())));
     for worker in workers {
         worker.exits(0);
     }
     assert_eq!((sandbox.logged("overlap"), sandbox.logged("start")), (0, 4 * ROUNDS));
+    assert_tokens_rise(sandbox);
+}
+
+fn wait_until_queued(sandbox: &Sandbox) {
+    wait_until("the waiter is queued", || !sandbox.store.has_queue() || sandbox.inspect().waiters.len() == 1);
+}
+
+fn assert_tokens_rise(sandbox: &Sandbox) {
     let log = sandbox.read("log");
     let starts = log.lines().filter(|line| line.starts_with("start"));
     let tokens: Vec<u64> = starts.map(|line| line.rsplit(' ').next().unwrap().parse().unwrap()).collect();
@@ -97,10 +127,7 @@ fn holder(sandbox: &Sandbox, first: Version, second: Version) {
     second.spawn(sandbox, "run NAME --busy fail -- true").exits(75);
     second.spawn(sandbox, "status NAME").exits(0);
     let waiter = second.spawn(sandbox, "run NAME --wait 50s -- sh job waiter");
-    // Redlock has no queue.
-    wait_until("the waiter is queued", || {
-        sandbox.store == Store::Redlock || sandbox.inspect().waiters.len() == 1
-    });
+    wait_until_queued(sandbox);
     sandbox.stop("all");
     holder.exits(0);
     waiter.exits(0);

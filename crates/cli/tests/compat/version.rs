@@ -1,0 +1,42 @@
+//! The releases and the current code, and their programs. `cargo xtask extended old-and-new` builds these.
+
+use std::path::{Path, PathBuf};
+
+use crate::fixture::binary;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Version {
+    V0_1_0,
+    V0_1_1,
+    Current,
+}
+
+impl Version {
+    pub(crate) const RELEASES: [Self; 2] = [Self::V0_1_0, Self::V0_1_1];
+
+    /// The commit of a release.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::V0_1_0 => "45515a8",
+            Self::V0_1_1 => "fd507719",
+            Self::Current => "current",
+        }
+    }
+
+    /// The `leasehold` command.
+    pub(crate) fn binary(self) -> PathBuf {
+        if self == Self::Current { binary().into() } else { built(&format!("leasehold-{}", self.name())) }
+    }
+
+    /// The library client of `testing/compat`.
+    pub(crate) fn client(self) -> PathBuf {
+        let released = format!("examples/compat-client-{}", self.name());
+        built(if self == Self::Current { "compat-client" } else { &released })
+    }
+}
+
+fn built(name: &str) -> PathBuf {
+    let path = Path::new(env!("CARGO_BIN_EXE_leasehold")).with_file_name(name);
+    assert!(path.exists(), "{} is missing: run `cargo xtask extended old-and-new`", path.display());
+    path
+}

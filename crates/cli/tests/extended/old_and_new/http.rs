@@ -1,0 +1,43 @@
+//! A server grants a lease and is killed. A server of the other version takes its place.
+
+use serde_json::Value;
+
+use crate::sandbox::Sandbox;
+use crate::service::Service;
+use crate::version::Version;
+
+const LONG: &str = r#"{"ttl": "5m"}"#;
+
+fn serve(sandbox: &Sandbox, version: Version) -> Service {
+    Service::start(sandbox.command(version.binary()), &[])
+}
+
+fn renew_and_release(sandbox: &Sandbox, service: &Service, lease: &Value, body: &str) {
+    assert_eq!(service.acquire(&sandbox.name, &[], LONG).json(409)["reason"], "held");
+    assert_eq!(service.renew(lease).json(200)["token"], lease["token"]);
+    service.release(lease, body).text(204);
+    service.renew(lease).text(410);
+}
+
+pub(super) fn handle(sandbox: &Sandbox, first: Version, second: Version) {
+    let lease = serve(sandbox, first).acquire(&sandbox.name, &[], LONG).json(201);
+    renew_and_release(sandbox, &serve(sandbox, second), &lease, "");
+    first.spawn(sandbox, "run NAME --busy fail -- true").exits(0);
+}
+
+pub(super) fn once(sandbox: &Sandbox, first: Version, second: Version) {
+    let acquire = |status| {
+        serve(sandbox, first).acquire(&sandbox.name, &[], r#"{"ttl": "5m", "once_key": "k"}"#).json(status)
+    };
+    let lease = acquire(201);
+    renew_and_release(sandbox, &serve(sandbox, second), &lease, r#"{"succeeded": true}"#);
+    assert_eq!(acquire(409)["reason"], "done");
+}
+
+pub(super) fn idempotency_key(sandbox: &Sandbox, first: Version, second: Version) {
+    let key = ["Idempotency-Key: 2c9e41d7-6b3a-4e58-9f10-c47ad8e2b365"];
+    let lease = serve(sandbox, first).acquire(&sandbox.name, &key, LONG).json(201);
+    let service = serve(sandbox, second);
+    assert_eq!(service.acquire(&sandbox.name, &key, LONG).json(201)["token"], lease["token"]);
+    renew_and_release(sandbox, &service, &lease, "");
+}
