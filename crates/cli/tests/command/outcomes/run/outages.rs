@@ -122,3 +122,34 @@ fn silence_counts_from_the_ttl_that_the_server_granted_on_zookeeper() {
     let silence = run.stderr.split_once("not responding for ").and_then(|(_, rest)| rest.split_once("s,"));
     assert!(silence.is_some_and(|(seconds, _)| seconds.parse::<f64>().is_ok()), "not in seconds: {run:?}");
 }
+
+#[test]
+fn nothing_may_remain_in_a_store_that_never_completed_a_connection() {
+    let fixture = Fixture::sqlite();
+    let silent = [(); 3].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let [one, two, three] = silent.each_ref().map(|listener| listener.local_addr().unwrap());
+    let urls = [
+        format!("redis://{one}"),
+        format!("redis+cluster://{one}"),
+        format!("redis+sentinel://{one}/primary"),
+        format!("redlock+redis://{one},{two},{three}"),
+        format!("etcd://{one}"),
+        format!("zookeeper://{one}/locks"),
+        format!("postgres://locks@{one}/locks"),
+        format!("mysql://locks@{one}/locks"),
+    ];
+    let runs = urls.map(|url| fixture.spawn(&["run", "job", "-s", &url, "--timeout", "2s", "--", "true"]));
+    let runs = runs.map(|run| run.wait());
+    assert!(runs.iter().all(|run| run.code == Some(69) && !run.stderr.contains("may remain")), "{runs:#?}");
+}
+
+#[test]
+fn a_write_locked_file_is_named_as_the_cause_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    assert_eq!(fixture.run(&["run", "job", "--", "true"]).code, Some(0));
+    let writer = rusqlite::Connection::open(fixture.path("locks.db")).unwrap();
+    writer.execute_batch("BEGIN IMMEDIATE").unwrap();
+    let run = fixture.run(&["run", "job", "--timeout", "2s", "--", "true"]);
+    assert!(run.code == Some(69) && run.stderr.contains("another process keeps writing"), "{run:?}");
+    assert!(!run.stderr.contains("may remain"), "{run:?}");
+}
