@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import threading
 from types import SimpleNamespace, TracebackType
 from typing import TYPE_CHECKING, Literal
@@ -88,15 +87,14 @@ class Lock:
         timeout = self._timeout()
         lock = self._describe(timeout)
         try:
-            lease = None
-            if blocking and (wait is None or wait > 0):
-                with contextlib.suppress(leasehold.Busy):
-                    lease = lock.acquire(None if wait is None else min(wait, _LONGEST_WAIT))
-            # After a wait too: redis-py does not announce a release, which may have come since the last poll.
-            if lease is None and (lease := lock.try_acquire()) is None:
+            waits = blocking and (wait is None or wait > 0)
+            lease = lock.acquire(None if wait is None else min(wait, _LONGEST_WAIT)) if waits else lock.try_acquire()
+            if lease is None:
                 return False
             if timeout is not None:
                 lease.set_deadline(timeout)
+        except leasehold.Busy:
+            return False
         except (leasehold.LeaseLost, leasehold.StoreError) as error:
             raise self._translate(error) from error
         unreleased.add(lease)
