@@ -69,8 +69,11 @@ fn read_description(request: &mut Request<'_>) -> Description {
 /// The result says whether there is a lease, and then describes it.
 pub(crate) fn acquire(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let (client, description) = (client::get(client)?, read_description(&mut request));
-    let (is_try, limit) = (request.flag(), request.duration());
-    let wait = if is_try { Wait::Try } else { limit.map_or(Wait::Forever, Wait::Within) };
+    let wait = match (request.text().as_str(), request.duration()) {
+        ("TRY", _) => Wait::Try,
+        ("JOB", _) => Wait::Job,
+        (_, limit) => limit.map_or(Wait::Forever, Wait::Within),
+    };
     call::start(async move {
         Ok(match description.acquire(&client, None, wait).await? {
             Some(leases) => hold(Reply::done().flag(true), description.names(), leases, None).await,

@@ -46,7 +46,10 @@ impl Lock {
                 let lease = Box::pin(acquire_or_fail_open(description.lock(client, scope), wait)).await?;
                 lease.map(|lease| vec![lease])
             } else {
-                description.acquire(client, scope, wait).await?
+                match description.acquire(client, scope, wait).await {
+                    Err(Error::Busy(_)) if matches!(wait, Wait::Job) => None,
+                    acquired => acquired?,
+                }
             };
             let holder = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
             Ok(leases.map(|leases| Lease::new(description.names(), leases, holder)))
@@ -104,6 +107,11 @@ impl Lock {
     /// The result is `None` if the lock is busy.
     fn try_acquire(&self, py: Python<'_>) -> Call {
         self.start(py, Wait::Try, false)
+    }
+
+    /// The result is `None` if the lock has a holder or is in cooldown.
+    fn try_acquire_for_job(&self, py: Python<'_>) -> Call {
+        self.start(py, Wait::Job, false)
     }
 
     /// The result is `None` if the store is unreachable.

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from conftest import TIMEOUT, is_free, until
+from stores import url_of
 
 import leasehold
 
@@ -142,3 +143,20 @@ def test_a_loss_can_cancel_the_block(leasehold_sim):
     asyncio.run(main())
     with pytest.raises(ValueError, match="on_lost"):
         leasehold_sim.aio_client().lock("x", on_lost="stop")
+
+
+def test_a_dead_waiter_does_not_skip_a_job(python, name):
+    async def job():
+        return "ran"
+
+    async def main():
+        async with await leasehold.aio.connect(store) as client:
+            return await client.only_one(name)(job)()
+
+    store = url_of("redis")
+    with leasehold.connect(store) as other, other.lock(name):
+        waiter = python(f"leasehold.connect(URL).lock({name!r}, fair=True).acquire()", store)
+        until(lambda: other.inspect(name).waiters)
+        waiter.kill()
+        waiter.wait()
+    assert asyncio.run(main()) == "ran"

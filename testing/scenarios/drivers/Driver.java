@@ -74,7 +74,7 @@ final class Driver {
         Optional<Duration> wait = duration("wait");
         Optional<Lease> lease = switch (kind) {
             case "try" -> lock.tryAcquire();
-            case "job" -> lock.tryAcquire();
+            case "job" -> lock.tryAcquireForJob();
             default -> Optional.of(wait.isPresent() ? lock.acquire(wait.get()) : lock.acquire());
         };
         if (lease.isEmpty()) {

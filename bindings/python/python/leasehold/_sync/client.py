@@ -96,7 +96,7 @@ class Client(_Locks):
     def only_one(
         self, name: str, **options: Unpack[LockOptions]
     ) -> Callable[[Callable[_P, _R]], Callable[_P, _R | None]]:
-        """Returns a decorator. While the lock is busy, a call is skipped and returns `None`."""
+        """Returns a decorator. While the lock is held or in cooldown, a call is skipped and returns `None`."""
         lock = self.lock(name, **options)
 
         def decorate(function: Callable[_P, _R]) -> Callable[_P, _R | None]:
@@ -104,7 +104,7 @@ class Client(_Locks):
 
             @functools.wraps(function)
             def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R | None:
-                with lock.if_free() as lease:
+                with lock._for_job() as lease:
                     return None if lease is None else _base.check_result(function(*args, **kwargs))
 
             return locked

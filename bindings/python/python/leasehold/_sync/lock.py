@@ -137,6 +137,10 @@ class Lock(_ContextManager[_L]):
         """Returns a context manager that gives `None` if the store is unreachable. The block then runs unprotected."""
         return OptionalLock(self._native.acquire_or_fail_open, self._wrap)
 
+    def _for_job(self) -> OptionalLock[_L]:
+        """Like `if_free`, but a waiter that has died does not make the lock busy."""
+        return OptionalLock(self._native.try_acquire_for_job, self._wrap)
+
     def _enter(self) -> _L:
         return self.acquire()
 

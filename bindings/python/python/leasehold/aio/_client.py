@@ -110,7 +110,7 @@ class Client(_Locks):
     def only_one(
         self, name: str, **options: Unpack[LockOptions]
     ) -> Callable[[Callable[_P, Awaitable[_R]]], Callable[_P, Coroutine[Any, Any, _R | None]]]:
-        """Returns a decorator. While the lock is busy, a call is skipped and returns `None`."""
+        """Returns a decorator. While the lock is held or in cooldown, a call is skipped and returns `None`."""
         lock = self.lock(name, **options)
 
         def decorate(function: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, _R | None]]:
@@ -118,7 +118,7 @@ class Client(_Locks):
 
             @functools.wraps(function)
             async def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R | None:
-                async with lock.if_free() as lease:
+                async with lock._for_job() as lease:
                     return None if lease is None else _base.check_result(await function(*args, **kwargs))
 
             return locked

@@ -30,6 +30,9 @@ public final class LeaseLock {
         }
     }
 
+    /** What an acquire does if the lock is not free. {@code lease.rs} reads the names. */
+    enum Mode { WAIT, TRY, JOB }
+
     LeaseLock(long client, ThreadHolds holds, Target target, LockOptions options) {
         this.client = client;
         this.holds = holds;
@@ -94,7 +97,7 @@ public final class LeaseLock {
      * @throws InterruptedException if the thread is interrupted
      */
     public Lease acquire() throws InterruptedException {
-        return read(start(false, null).await());
+        return read(start(Mode.WAIT, null).await());
     }
 
     /**
@@ -106,17 +109,31 @@ public final class LeaseLock {
      * @throws InterruptedException if the thread is interrupted
      */
     public Lease acquire(Duration wait) throws InterruptedException {
-        return read(start(false, Request.checked(wait)).await());
+        return read(start(Mode.WAIT, Request.checked(wait)).await());
     }
 
     /** {@return the lease if the lock is free now} An unreachable store is an exception, never an empty result. */
     public Optional<Lease> tryAcquire() {
-        return Optional.ofNullable(read(start(true, null).awaitUninterruptibly()));
+        return Optional.ofNullable(read(start(Mode.TRY, null).awaitUninterruptibly()));
+    }
+
+    /**
+     * Like {@link #tryAcquire()}, for a job that is skipped if it runs elsewhere. If the lock is free but has a waiter,
+     * this waits briefly to see whether that waiter is alive, so that a dead one does not make every node skip the job.
+     *
+     * @return the lease, or nothing if the lock has a holder or is in cooldown
+     */
+    public Optional<Lease> tryAcquireForJob() {
+        try {
+            return Optional.of(read(start(Mode.JOB, null).awaitUninterruptibly()));
+        } catch (BusyException busy) {
+            return Optional.empty();
+        }
     }
 
     /** {@return a future of <code>acquire()</code>} */
     public CompletableFuture<Lease> acquireAsync() {
-        return Call.async(() -> start(false, null), LeaseLock::read, Lease::discard);
+        return Call.async(() -> start(Mode.WAIT, null), LeaseLock::read, Lease::discard);
     }
 
     /**
@@ -126,13 +143,13 @@ public final class LeaseLock {
      * @return a future of the lease
      */
     public CompletableFuture<Lease> acquireAsync(Duration wait) {
-        return Call.async(() -> start(false, Request.checked(wait)), LeaseLock::read, Lease::discard);
+        return Call.async(() -> start(Mode.WAIT, Request.checked(wait)), LeaseLock::read, Lease::discard);
     }
 
     /** {@return a future of <code>tryAcquire()</code>} */
     public CompletableFuture<Optional<Lease>> tryAcquireAsync() {
         return Call.async(
-                () -> start(true, null),
+                () -> start(Mode.TRY, null),
                 reply -> Optional.ofNullable(read(reply)),
                 lease -> lease.ifPresent(Lease::discard));
     }
@@ -169,18 +186,18 @@ public final class LeaseLock {
     }
 
     Lease acquireUninterruptibly() {
-        return read(start(false, null).awaitUninterruptibly());
+        return read(start(Mode.WAIT, null).awaitUninterruptibly());
     }
 
     private LeaseLock with(LockOptions changed) {
         return new LeaseLock(client, holds, target, changed);
     }
 
-    Call start(boolean isTry, Duration wait) {
+    Call start(Mode mode, Duration wait) {
         Request request = new Request().number(target.names().size());
         target.names().forEach(request::text);
         options.write(request.text(target.kind()).number(target.permits()));
-        return new Call(Native::acquire, client, request.flag(isTry).duration(wait));
+        return new Call(Native::acquire, client, request.text(mode.name()).duration(wait));
     }
 
     static Lease read(Reply reply) {

@@ -7,6 +7,7 @@ import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import io.leasehold.LeaseLock.Mode;
 import io.leasehold.support.Environment;
 import io.leasehold.support.WithClients;
 import java.util.concurrent.CompletableFuture;
@@ -37,7 +38,7 @@ class DeliveryTest extends WithClients {
 
     @Test
     void aLeaseThatEndsOnItsWayToTheCallerIsReleasedInstead() throws Exception {
-        Reply granted = client.lock("a").ttl(ofMinutes(10)).maxHold(ofSeconds(1)).start(false, null).await();
+        Reply granted = client.lock("a").ttl(ofMinutes(10)).maxHold(ofSeconds(1)).start(Mode.WAIT, null).await();
         Thread.sleep(1100);
         assertThrows(LeaseLostException.class, () -> LeaseLock.read(granted));
         until(() -> isFree("a"));

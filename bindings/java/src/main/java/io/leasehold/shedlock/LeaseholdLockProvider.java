@@ -77,7 +77,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     }
 
     /**
-     * Makes one attempt to take a lock.
+     * Takes a lock, without waiting for a holder.
      *
      * @param configuration the lock's name and times
      * @return the lock, or nothing if it is held or in cooldown
@@ -89,7 +89,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
         Limits limits = Limits.of(configuration);
         Optional<Lease> lease;
         try {
-            lease = client.lock(name).ttl(ttlFor(configuration)).atLeast(limits.atLeastLeft()).tryAcquire();
+            lease = client.lock(name).ttl(ttlFor(configuration)).atLeast(limits.atLeastLeft()).tryAcquireForJob();
         } catch (LeaseholdException error) {
             throw new LockException("cannot lock " + name + ": " + error.getMessage(), error);
         }

@@ -15,6 +15,7 @@ import io.leasehold.LeaseLostException;
 import io.leasehold.Leasehold;
 import io.leasehold.StoreException;
 import io.leasehold.support.Await;
+import io.leasehold.support.Child;
 import io.leasehold.support.Environment;
 import io.leasehold.support.RedisServer;
 import io.leasehold.support.WithClients;
@@ -61,6 +62,20 @@ class ProviderTest extends WithClients {
     @AfterEach
     void restoreLogger() {
         LOGGER.setFilter(null);
+    }
+
+    @Test
+    void aDeadWaiterDoesNotSkipAJob() throws Exception {
+        String store = Environment.url("redis");
+        try (Leasehold node = Leasehold.connect(store)) {
+            Lease held = node.lock(name).acquire();
+            try (Child waiter = Child.cli(directory, "run", "-s", store, "--fair", "-w", "1h", name, "--", "true")) {
+                Await.until(() -> !node.inspect(name).waiters().isEmpty());
+                waiter.process().destroyForcibly().waitFor();
+            }
+            held.release();
+            assertThat(new LeaseholdLockProvider(node).lock(forAnHour(name))).hasValueSatisfying(SimpleLock::unlock);
+        }
     }
 
     @ParameterizedTest
