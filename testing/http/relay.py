@@ -17,6 +17,7 @@ class Relay(contextlib.AbstractContextManager):
         self._sockets, self._is_cut, self._lock = set(), False, threading.Lock()
         self._stall_when, self._resumed = None, threading.Event()
         self.before_request = lambda: None
+        self._connections = []
         self._acceptor = threading.Thread(target=self._accept, daemon=True)
         self._acceptor.start()
 
@@ -39,7 +40,8 @@ class Relay(contextlib.AbstractContextManager):
         with contextlib.suppress(OSError):
             while True:
                 client, _ = self._listener.accept()
-                threading.Thread(target=self._connect, args=[client], daemon=True).start()
+                self._connections.append(threading.Thread(target=self._connect, args=[client], daemon=True))
+                self._connections[-1].start()
 
     def _connect(self, client):
         with client, socket.create_connection(self._target) as store:
@@ -72,6 +74,8 @@ class Relay(contextlib.AbstractContextManager):
         self.cut()
         self._stall_when = None
         self._resumed.set()
+        for connection in self._connections:
+            connection.join()
 
 
 def shut_down(*sockets):

@@ -185,5 +185,6 @@ class Processes(contextlib.AbstractContextManager):
             for call in server.calls:
                 call.close()
             # pytest shows this with a failure.
-            print(f"stderr of {server.url}:\n{server.stderr()[-4000:]}")
+            if stderr := server.stderr():
+                print(f"stderr of {server.url}:\n{stderr[-4000:]}")
         assert not any("panicked" in server.stderr() for server in self._servers)

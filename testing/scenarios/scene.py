@@ -64,7 +64,9 @@ class Scene:
     def enqueue(self, **options: Unpack[Options]) -> Call:
         """Returns a call that waits in the store's queue."""
         call = self.start("lock", **options)
-        until(lambda: self.state().waiters)
+        [first] = until(lambda: self.state().waiters)
+        # Only a renewal of its entry shows that the caller has received the store's response.
+        until(lambda: any(now.age + now.left > first.age + first.left + 0.1 for now in self.state().waiters))
         return call
 
     def enter(self, kind: Kind, **options: Unpack[Options]) -> Call:

@@ -188,14 +188,17 @@ def a_timed_wait_finds_a_foreign_lock_freed_before_its_deadline(scene: Scene) ->
     return call.outcome()
 
 
-@row("lost broken")
+NO_REASON = Differs(HTTP, "lost", "A server keeps no state for a lease, so it cannot tell a break from an expiry.")
+
+
+@row("lost broken", NO_REASON)
 def a_renewal_reports_a_break(scene: Scene) -> object:
     call = scene.enter("lock", ttl=6 * SECOND)
     scene.break_lease()
     return call.end("await_loss")
 
 
-@row("lost broken")
+@row("lost broken", NO_REASON)
 def a_release_reports_a_break(scene: Scene) -> object:
     call = scene.enter("lock", ttl=10 * MINUTE)
     scene.break_lease()
@@ -239,7 +242,7 @@ def behind_dead_waiter(scene: Scene, call: Call) -> str:
     return call.outcome()
 
 
-@row("held", Differs(HTTP, "skipped", "An acquire without `once` is a plain try."))
+@row("held", Differs(("rust", *HTTP), "skipped", "`try_run`, and an acquire without `once`, are plain tries."))
 def a_dead_waiter_does_not_skip_a_job(scene: Scene) -> object:
     return behind_dead_waiter(scene, scene.prepare("job"))
 
