@@ -2,7 +2,7 @@
 //!
 //! Each process writes a [`Record`] before and after each call, stamped with the boot clock, which all processes of
 //! a host share. [`check_history`] then checks all records together: no two leases that exclude each other were valid
-//! at once, tokens rose, and waiters were served in queue order.
+//! at once, each was valid when its caller received it, tokens rose, and waiters were served in queue order.
 //!
 //! # What this crate does not do
 //!
@@ -22,7 +22,7 @@ mod violation;
 pub use checker::{MinActivity, Report, check as check_history};
 pub use failure::{Check, Failure};
 pub use file::{FileError, HistoryWriter, read_history};
-pub use record::{EventKind, FaultKind, Record, RecordError};
+pub use record::{DELIVERED_LOST, EventKind, FaultKind, Record, RecordError};
 pub use recorder::Recorder;
 pub use violation::{ClaimKey, Violation};
 

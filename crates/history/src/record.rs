@@ -9,6 +9,10 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_enco
 /// The characters to percent-encode: field and line separators, and `%` itself.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
+/// The deadline to record for a lease that was certainly lost before its caller received it. Any other past deadline
+/// is no violation, because the caller may have been frozen just after receiving the lease.
+pub const DELIVERED_LOST: BootTime = BootTime::from_nanos(0);
+
 /// One event in a history.
 ///
 /// Its text form is `<nanoseconds> <process> <claim> <kind> <details>`, with single spaces between fields.
@@ -46,7 +50,7 @@ pub enum EventKind {
     Granted {
         /// The fencing token.
         token: Token,
-        /// Until when the holder may act on the lease.
+        /// Until when the holder may act on the lease, or [`DELIVERED_LOST`].
         valid_until: BootTime,
     },
     /// A renewal succeeded.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, LockMode, LockName, QueuePolicy, Token, WAITER_TTL};
 
-use crate::{ClaimKey, EventKind, FaultKind, Record, Violation};
+use crate::{ClaimKey, DELIVERED_LOST, EventKind, FaultKind, Record, Violation};
 
 /// A queue entry was certainly refreshed in time if its responses are closer together than this. The margin
 /// allows for a store clock that runs slightly fast.
@@ -131,6 +131,9 @@ impl Timeline {
                 self.note_response(at);
                 self.granted = Some((at, *token));
                 self.valid_until = *valid_until;
+                if *valid_until == DELIVERED_LOST {
+                    return Err(Violation::DeliveredLost { key });
+                }
             }
             EventKind::Renewed { .. } if self.granted.is_none() => {
                 return impossible("renewed, never granted");

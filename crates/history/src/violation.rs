@@ -46,4 +46,9 @@ pub enum Violation {
         /// The inconsistency.
         why: &'static str,
     },
+    /// A lease was already lost when its caller received it.
+    DeliveredLost {
+        /// The claim.
+        key: ClaimKey,
+    },
 }

@@ -12,6 +12,7 @@ use leasehold_core::QueuePolicy;
 use leasehold_history::{EventKind, HistoryWriter, Record};
 
 use crate::BoxError;
+use crate::caller::{Delivery, call, receive};
 
 /// The delay before retrying after a store error.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -67,9 +68,9 @@ impl FileRecorder {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn granted(&self, lease: &Lease) {
+    fn granted(&self, delivery: &Delivery) {
         let (mut held, now) = (self.held(), self.clock.now());
-        let (token, valid_until) = *held.insert((lease.token(), now.after(lease.remaining())));
+        let (token, valid_until) = *held.insert((delivery.lease.token(), delivery.valid_until(now)));
         self.write_at(now, EventKind::Granted { token, valid_until });
     }
 
@@ -128,7 +129,7 @@ impl ContenderArgs {
     }
 
     /// Contends for the lock until the deadline. `open` must connect a client that has the given recorder as
-    /// its observer.
+    /// its observer. Every third process is a blocking caller, which may do its I/O on this thread.
     ///
     /// # Errors
     ///
@@ -198,22 +199,23 @@ impl ContenderArgs {
         let (name, share) = (LockName::parse(&self.name)?, LockMode::EXCLUSIVE);
         let turn = if self.fair { QueuePolicy::Fifo } else { QueuePolicy::Any };
         recorder.write(EventKind::Asked { name, attempt: 1, turn, share });
+        let blocking = self.process % 3 == 2;
         let acquired = tokio::select! {
-            lease = lock.acquire() => lease.map(Some),
+            delivery = receive(clock, blocking, lock.acquire()) => delivery.map(Some),
             () = clock.sleep_until(until) => Ok(None),
         };
-        let Ok(Some(lease)) = acquired else {
+        let Ok(Some(delivery)) = acquired else {
             recorder.write(EventKind::GaveUp);
             return acquired.map(drop);
         };
-        recorder.granted(&lease);
+        recorder.granted(&delivery);
         // Occasionally hold long enough to need a renewal, so that renewing holders are killed and frozen
         // too.
         let long = fastrand::u32(..200) == 0;
         let max_hold = if long { self.ttl_ms * 600 } else { self.hold_us };
         let hold = Duration::from_micros(if long { max_hold } else { fastrand::u64(0..=max_hold) });
         clock.sleep_until(clock.now().after(hold)).await;
-        release(lease, recorder).await
+        call(blocking, release(delivery.lease, recorder)).await
     }
 }
 
@@ -262,9 +264,10 @@ mod tests {
         let lease = Leasehold::memory().lock("x").acquire().await.unwrap();
         let (name, token, left) = (lease.name().clone(), lease.token(), lease.remaining());
         let renewed = Event::Renewed { name, token, left, remaining: left };
-        recorder.granted(&lease);
+        let delivery = Delivery { lease, was_lost: false };
+        recorder.granted(&delivery);
         recorder.on(&renewed);
-        release(lease, &recorder).await.unwrap();
+        release(delivery.lease, &recorder).await.unwrap();
         recorder.on(&renewed);
         let history = leasehold_history::read_history(&path).unwrap();
         std::fs::remove_file(path).unwrap();

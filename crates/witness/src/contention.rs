@@ -274,8 +274,17 @@ impl Supervisor<'_> {
     /// Stops the current holder and returns its process id. Leases are held so briefly that a running holder
     /// would release before it could be killed.
     async fn stop_holder(&self, client: &Leasehold) -> Result<Option<u32>, BoxError> {
+        let end = self.clock.now().after(self.test.rest);
         for _ in 0..MAX_STOP_ATTEMPTS {
-            let Some(pid) = self.running_holder(client).await? else { return Ok(None) };
+            let pid = match self.running_holder(client).await? {
+                Some(pid) => pid,
+                // All contenders may be resting.
+                None if self.clock.now() < end => {
+                    tokio::time::sleep(self.test.rest / MAX_STOP_ATTEMPTS).await;
+                    continue;
+                }
+                None => return Ok(None),
+            };
             let process = self.contenders[&pid].pid;
             kill_process(process, Signal::STOP)?;
             let still = self.running_holder(client).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold::{Clock, Event, Lease, LockMode, LockName, Observer, Token};
 use leasehold_core::{BootTime, QueuePolicy};
-use leasehold_history::{EventKind, Record};
+use leasehold_history::{DELIVERED_LOST, EventKind, Record};
 
 /// The history recorder of a client that acquires one lock at a time.
 #[derive(Debug)]
@@ -74,9 +74,15 @@ impl MemoryRecorder {
 
     /// Records a grant.
     pub fn got(&self, lease: &Lease) {
+        self.granted(lease, false);
+    }
+
+    /// Records a grant, and whether it was lost before its delivery.
+    pub(crate) fn granted(&self, lease: &Lease, was_lost: bool) {
         let mut inner = self.lock();
         let at = self.clock.now();
-        let (token, valid_until) = (lease.token(), self.until(at, lease.remaining()));
+        let token = lease.token();
+        let valid_until = if was_lost { DELIVERED_LOST } else { self.until(at, lease.remaining()) };
         inner.held = Some((token, valid_until));
         inner.write(at, self.process, EventKind::Granted { token, valid_until });
     }

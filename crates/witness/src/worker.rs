@@ -5,11 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use leasehold::{Error, Lease, Leasehold, LockName};
+use leasehold::{Error, Leasehold, LockName};
 use leasehold_history::Check;
 use tokio::sync::watch;
 
+use crate::caller::{Delivery, call, receive, stall_lengths, with_stall};
 use crate::{Fence, MemoryRecorder};
+
+/// A stalling worker stalls in one of this many acquires.
+const STALL_ONE_IN: u8 = 12;
 
 /// The state that all contenders share.
 #[derive(Debug)]
@@ -54,6 +58,8 @@ pub struct Worker {
     workload: Arc<Workload>,
     seed: u64,
     brief: AtomicBool,
+    blocking: AtomicBool,
+    stalling: watch::Sender<bool>,
     /// Its history recorder, which must observe the client passed to [`fight`](Self::fight).
     pub pen: Arc<MemoryRecorder>,
 }
@@ -62,7 +68,15 @@ impl Worker {
     /// Creates the contender with the given zero-based number.
     #[must_use]
     pub fn new(number: usize, workload: Arc<Workload>, seed: u64, recorder: MemoryRecorder) -> Arc<Self> {
-        Arc::new(Self { number, workload, seed, brief: AtomicBool::new(false), pen: Arc::new(recorder) })
+        Arc::new(Self {
+            number,
+            workload,
+            seed,
+            brief: AtomicBool::new(false),
+            blocking: AtomicBool::new(false),
+            stalling: watch::Sender::new(false),
+            pen: Arc::new(recorder),
+        })
     }
 
     /// Keeps every later hold short. Behind long holds, a client that times out and queues again can be unlucky for
@@ -71,8 +85,40 @@ impl Worker {
         self.brief.store(true, Ordering::Relaxed);
     }
 
-    async fn hold(&self, name: usize, lease: Lease, rng: &mut fastrand::Rng, new: u64) -> Check {
-        self.pen.got(&lease);
+    /// Sets whether the worker acquires and releases as a blocking caller. One that does needs a thread of its own.
+    pub fn set_blocking(&self, blocking: bool) {
+        self.blocking.store(blocking, Ordering::Relaxed);
+    }
+
+    /// Sets whether the worker sometimes stops polling an acquire, so that a grant waits for it. `false` also ends
+    /// the current stall.
+    pub fn set_stalling(&self, stalling: bool) {
+        self.stalling.send_replace(stalling);
+    }
+
+    async fn acquire(
+        &self,
+        client: &Leasehold,
+        name: &str,
+        rng: &mut fastrand::Rng,
+    ) -> Result<Delivery, Error> {
+        let ttl = self.workload.ttl;
+        let lock = client.lock(name).ttl(ttl);
+        let acquire =
+            receive(client.clock(), self.blocking.load(Ordering::Relaxed), lock.acquire_within(ttl * 2));
+        if self.number < self.workload.keepers || rng.u8(..STALL_ONE_IN) > 0 {
+            return acquire.await;
+        }
+        let after = if rng.bool() { Duration::ZERO } else { (ttl / 10).mul_f64(rng.f64()) };
+        let length = rng.choice(stall_lengths(ttl)).unwrap_or(ttl).mul_f64(0.6 + 0.6 * rng.f64());
+        let mut stalling = self.stalling.subscribe();
+        let stall = async { drop(tokio::time::timeout(length, stalling.wait_for(|on| !on)).await) };
+        with_stall(acquire, after, stall).await
+    }
+
+    async fn hold(&self, name: usize, delivery: Delivery, rng: &mut fastrand::Rng, new: u64) -> Check {
+        let Delivery { lease, was_lost } = delivery;
+        self.pen.granted(&lease, was_lost);
         let read = self.workload.fence.read(name, lease.token());
         // Occasionally hold long enough for another holder to overlap, or to need a renewal.
         let hold = match rng.u8(..20) {
@@ -95,7 +141,7 @@ impl Worker {
         if !self.pen.gives_back() {
             return Ok(());
         }
-        match lease.release().await {
+        match call(self.blocking.load(Ordering::Relaxed), lease.release()).await {
             Ok(()) => self.pen.given_back(),
             // The lease ended during the release, or the engine will retry it in the background.
             Err(Error::Lost(_) | Error::Store(_)) => {}
@@ -111,7 +157,7 @@ impl Worker {
     /// Returns any error that a store fault does not explain.
     pub async fn fight(&self, client: &Leasehold) -> Check {
         let Self { number, workload, seed, pen: recorder, .. } = self;
-        let Workload { names, keepers, ttl, .. } = &**workload;
+        let Workload { names, keepers, .. } = &**workload;
         let mut rng = fastrand::Rng::with_seed(*seed);
         let mut written = 0_u64;
         while workload.is_running() {
@@ -121,20 +167,19 @@ impl Worker {
                 0 if *keepers > 0 => rng.usize(..keepers),
                 _ => rng.usize(keepers..&names.len()),
             };
-            let lock = client.lock(names[name]).ttl(*ttl);
             recorder.asks(&LockName::parse(names[name])?);
             let acquired = tokio::select! {
-                acquired = lock.acquire_within(*ttl * 2) => acquired,
+                acquired = self.acquire(client, names[name], &mut rng) => acquired,
                 () = workload.stopped() => {
                     recorder.gives_up();
                     break;
                 }
             };
             match acquired {
-                Ok(lease) => {
+                Ok(delivery) => {
                     written += 1;
                     let new = written * 1000 + *number as u64;
-                    self.hold(name, lease, &mut rng, new).await?;
+                    self.hold(name, delivery, &mut rng, new).await?;
                 }
                 // Back off before retrying, as a real program would.
                 Err(Error::TimedOut { .. } | Error::Busy(_) | Error::Store(_) | Error::Lost(_)) => {

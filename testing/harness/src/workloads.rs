@@ -7,4 +7,5 @@ pub mod lock_process;
 pub mod once;
 pub mod resource;
 pub mod soak;
+pub mod stalls;
 pub mod waiting;

@@ -18,7 +18,7 @@ use leasehold_simulation::buggify::Point;
 use leasehold_simulation::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
-/// Every buggify point must fire within this many scenarios.
+/// Every buggify point must fire, and every path be taken, within this many scenarios.
 const ALL_POINTS_IN: usize = 500;
 
 /// Simulates hosts that contend for locks in Redis under injected faults.
@@ -53,6 +53,7 @@ struct Summary {
     refused: u64,
     faults: Vec<String>,
     fired: BTreeMap<Point, u64>,
+    paths: BTreeMap<String, u64>,
     /// A hash of all events, with nanosecond timestamps.
     digest: String,
 }
@@ -90,6 +91,7 @@ fn run(seed: u64, json: bool) -> ExitCode {
         refused: outcome.writes.refused,
         faults: outcome.windows.iter().map(|window| format!("{:?}", window.what)).collect(),
         fired: outcome.fired.clone(),
+        paths: outcome.paths.clone(),
         digest: format!("{:016x}", hasher.finish()),
         violations,
     };
@@ -197,6 +199,12 @@ fn report(summaries: &[Result<Summary, (u64, String)>]) -> ExitCode {
         |point| summaries.iter().flatten().filter_map(|scenario| scenario.fired.get(&point)).sum::<u64>();
     let fired = Point::ALL.map(|point| format!("{point:?} {}", times(point)));
     println!("buggify points: {}", fired.join(", "));
+    let mut paths: BTreeMap<&str, u64> = BTreeMap::new();
+    for (path, count) in summaries.iter().flatten().flat_map(|scenario| &scenario.paths) {
+        *paths.entry(path).or_default() += count;
+    }
+    let taken: Vec<_> = paths.iter().map(|(path, count)| format!("{path} {count}")).collect();
+    println!("paths: {}", taken.join(", "));
     let points = Point::ALL.into_iter().filter(|point| times(*point) > 0).count();
     println!(
         "in all: {} scenarios, {:.1} simulated hours, {} kinds of faults, {points} buggify points: {grants} grants, \
@@ -205,6 +213,7 @@ fn report(summaries: &[Result<Summary, (u64, String)>]) -> ExitCode {
         seconds / 3600.0,
         kinds.len(),
     );
-    let enough = contended > 0 && (points == Point::ALL.len() || summaries.len() < ALL_POINTS_IN);
+    let covered = points == Point::ALL.len() && paths.values().all(|count| *count > 0);
+    let enough = contended > 0 && (covered || summaries.len() < ALL_POINTS_IN);
     if bad == 0 && enough { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -2,6 +2,7 @@
 //! seed.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,7 +13,7 @@ use leasehold::{Clock, Leasehold};
 use leasehold_conformance::Check;
 use leasehold_core::{BootTime, StoreUrl};
 use leasehold_redis::RedisStore;
-use leasehold_witness::{MemoryRecorder, Worker, Workload};
+use leasehold_witness::{MemoryRecorder, Worker, Workload, paths};
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -64,6 +65,8 @@ struct Machine {
     handle: RefCell<HostHandle>,
     workers: RefCell<Vec<Arc<Worker>>>,
     processes: RefCell<Vec<JoinHandle<()>>>,
+    /// The leases on each path, of the processes that were not killed.
+    paths: Rc<RefCell<Vec<(&'static str, u64)>>>,
 }
 
 impl Scenario {
@@ -138,6 +141,9 @@ impl Scenario {
         }
         let windows = self.inject(&server, &machines, &workload, &time, &errors).await;
         let (healed, fired) = (time.now(), self.points.end());
+        for machine in &machines {
+            machine.workers.borrow().iter().for_each(|worker| worker.set_stalling(false));
+        }
         let recovered = self.recover(&machines, healed).await;
         workload.stop.send_replace(true);
         for task in machines.iter().flat_map(|machine| machine.processes.take()) {
@@ -148,12 +154,20 @@ impl Scenario {
         let leaked = self.leaked(&server).await;
         let workers = machines.iter().flat_map(|machine| machine.workers.take());
         let history = workers.flat_map(|worker| worker.pen.take()).collect();
+        let mut paths = BTreeMap::new();
+        // Direct requests need real sockets and the machine's clock.
+        for (path, count) in
+            machines.iter().flat_map(|machine| machine.paths.take()).filter(|(path, _)| *path != "direct")
+        {
+            *paths.entry(path.to_owned()).or_default() += count;
+        }
         Outcome {
             seed: self.seed,
             ttl: self.ttl,
             lasted: start.elapsed(),
             windows,
             fired,
+            paths,
             writes: workload.fence.books(),
             recovered,
             leaked,
@@ -178,6 +192,7 @@ impl Scenario {
             // A host's first task may get the keeper role.
             let number = number + task * self.hosts;
             let worker = Worker::new(number, workload.clone(), self.seed ^ u64::from(process), recorder);
+            worker.set_stalling(true);
             machine.workers.borrow_mut().push(worker.clone());
             tasks.push(worker);
         }
@@ -185,7 +200,7 @@ impl Scenario {
         let url = format!("redis://server?restart_delay={}ms", delay.as_millis());
         let (clock, link, ttl, errors) =
             (machine.clock.clone(), machine.link.clone(), self.ttl, errors.clone());
-        let points = self.points.clone();
+        let (points, taken) = (self.points.clone(), machine.paths.clone());
         let program = async move {
             let result: Check = async {
                 let store =
@@ -197,6 +212,7 @@ impl Scenario {
                 let client = builder.store(Arc::new(Buggified::new(store, points, ttl)));
                 let loops = tasks.iter().map(|worker| worker.fight(&client));
                 let result = futures_util::future::try_join_all(loops).await;
+                taken.borrow_mut().extend(paths::counts(&client));
                 // Ignore failures to close: the server may be down.
                 drop(client.close().await);
                 result.map(drop)
@@ -303,6 +319,7 @@ impl Machine {
             handle: RefCell::default(),
             workers: RefCell::default(),
             processes: RefCell::default(),
+            paths: Rc::default(),
         }
     }
 }

@@ -41,6 +41,8 @@ pub struct Outcome {
     pub windows: Vec<FaultWindow>,
     /// How often each buggify point fired.
     pub fired: BTreeMap<Point, u64>,
+    /// How many leases took each path to their callers.
+    pub paths: BTreeMap<String, u64>,
     /// The ledger of protected writes.
     pub writes: WriteTotals,
     /// Each host's time to acquire a lock after the last fault, or `None` if it never did.
@@ -131,5 +133,45 @@ impl Outcome {
                 .filter(|window| window.breaks)
                 .any(|window| (window.from..=window.to.after(self.ttl)).contains(&record.at))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// After losing a lease, the store grants the lock to host 2, while host 1 keeps handing it off locally with its
+    /// lower, reserved tokens.
+    #[test]
+    fn local_handoff_after_data_loss_is_not_a_new_grant() {
+        let violations = |process: u32| {
+            let history = format!(
+                "1 1 1 asked x 1 any 1 1,2 1 1 granted 10 900,20 2 1 asked x 1 any 1 1,21 2 1 granted 500 920,\
+                 30 {process} 1 asked x 1 any 1 1,31 1 1 release_called,32 {process} 1 granted 11 900"
+            );
+            let at = BootTime::from_nanos(10);
+            let outcome = Outcome {
+                seed: 0,
+                ttl: Duration::from_nanos(900),
+                lasted: Duration::ZERO,
+                windows: vec![FaultWindow {
+                    what: Fault::Flushed,
+                    breaks: true,
+                    from: at,
+                    to: at,
+                    stolen: false,
+                }],
+                fired: BTreeMap::new(),
+                paths: BTreeMap::new(),
+                writes: WriteTotals::default(),
+                recovered: Vec::new(),
+                leaked: Vec::new(),
+                errors: Vec::new(),
+                history: history.split(',').map(|line| line.parse().unwrap()).collect(),
+            };
+            outcome.verify().0
+        };
+        assert_eq!(violations(101), [""; 0]);
+        assert_eq!(violations(3), ["TokenOrder { keys: [(2, 1), (3, 1)] }"]);
     }
 }

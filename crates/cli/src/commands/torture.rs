@@ -12,11 +12,12 @@ use std::time::Duration;
 use clap::Args;
 pub(crate) use contender::main;
 use leasehold::config::exact;
-use leasehold::{Code, ConfigError, Leasehold, Reach};
+use leasehold::{Builder, Code, ConfigError, Leasehold, Reach};
 use leasehold_query::format;
 use leasehold_witness::BoxError;
 use leasehold_witness::contender::ContenderArgs;
 use leasehold_witness::contention::{self, ContentionTest};
+use leasehold_witness::stalls::{self, StallTest};
 use tokio::process::Command;
 
 use self::verdict::Verdict;
@@ -38,6 +39,9 @@ Processes contend for one test lock, leasehold-torture:.., and are killed and fr
 records when it believed it held the lock, and the records are then compared. During the test you
 can stop, kill, restart or disconnect the store's servers. For the guarantees under such faults, see
 leasehold explain LH0212.
+
+On three more test locks, callers stall while they wait, for up to 1.25 times the TTL. Every lease
+must be valid when its caller receives it.
 
 Examples:
   leasehold torture
@@ -106,8 +110,11 @@ pub(crate) async fn torture(args: TortureArgs, global: &Global, printer: Printer
             format::store(client.store()),
         ),
     );
+    let open = async |builder: Builder| {
+        builder.namespace(client.namespace()).timeout(choice.timeout.value).open(choice.url.clone()).await
+    };
     let code = tokio::select! {
-        done = run_test(&client, &plan, global) => {
+        done = Box::pin(run_test(&client, &plan, global, open)) => {
             let verdict = done.map_err(|error| {
                 Failure::new(Code::UNREACHABLE, exit::UNAVAILABLE, format!("the test ended early: {error}"))
                     .row("effect", NOT_COMPLETED)
@@ -125,8 +132,13 @@ pub(crate) async fn torture(args: TortureArgs, global: &Global, printer: Printer
     Ok(code)
 }
 
-/// Runs copies of this program as contenders and checks their records.
-async fn run_test(client: &Leasehold, plan: &ContentionTest, global: &Global) -> Result<Verdict, BoxError> {
+/// Runs copies of this program as contenders, and the stall test beside them, and checks their records.
+async fn run_test(
+    client: &Leasehold,
+    plan: &ContentionTest,
+    global: &Global,
+    open: impl AsyncFn(Builder) -> leasehold::Result<Leasehold>,
+) -> Result<Verdict, BoxError> {
     let directory = tempfile::tempdir()?;
     let command = |args: &ContenderArgs| {
         let mut command = Command::new("/proc/self/exe");
@@ -143,8 +155,11 @@ async fn run_test(client: &Leasehold, plan: &ContentionTest, global: &Global) ->
         command.envs(variables.into_iter().filter_map(|(name, value)| Some((name, value?))));
         command
     };
-    let result = contention::run(plan, client, directory.path(), &command).await?;
-    Ok(Verdict::of(&result, plan))
+    let stall_test = StallTest::new(&plan.name, plan.ttl, plan.lasting);
+    let stalled = Box::pin(async { Ok(stalls::run(&stall_test, open).await?) });
+    let (result, stalled) =
+        tokio::try_join!(contention::run(plan, client, directory.path(), &command), stalled)?;
+    Ok(Verdict::of(&result, &stalled, plan))
 }
 
 fn parse_processes(text: &str) -> Result<u32, ConfigError> {

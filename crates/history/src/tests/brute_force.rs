@@ -285,6 +285,7 @@ fn kind(violation: &Violation) -> &'static str {
         Violation::Revived { .. } => "revived",
         Violation::GrantedTwice { .. } => "granted twice",
         Violation::Impossible { .. } => "impossible",
+        Violation::DeliveredLost { .. } => "delivered lost",
     }
 }
 

@@ -166,7 +166,10 @@ fn run_round(
         .map(|number| {
             let rng = seed.wrapping_mul(0x9E37_79B9).wrapping_add(number as u64);
             let recorder = MemoryRecorder::new(u32::try_from(number).unwrap_or(u32::MAX) + 1);
-            Worker::new(number, workload.clone(), rng, recorder)
+            let worker = Worker::new(number, workload.clone(), rng, recorder);
+            worker.set_blocking(number % 3 == 0);
+            worker.set_stalling(true);
+            worker
         })
         .collect();
     let running: Vec<_> = workers
@@ -179,7 +182,10 @@ fn run_round(
     let injected = env.inject(&clock, duration, &workers);
     // The fault is over, so every client must acquire a lock again.
     let healed = clock.now();
-    workers.iter().for_each(|worker| worker.hold_briefly());
+    for worker in &workers {
+        worker.hold_briefly();
+        worker.set_stalling(false);
+    }
     let deadline = healed.after(fault.ttl * fault.recovery());
     let recovered = loop {
         let waits: Vec<Option<_>> = workers.iter().map(|worker| worker.pen.granted_after(healed)).collect();

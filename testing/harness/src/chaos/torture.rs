@@ -15,6 +15,7 @@ use crate::chaos::runner::{ChaosError, Fault, Tally, run_chaos_test};
 use crate::faults::host::{HostEnv, HostFault};
 use crate::servers::standalone::{Kind, Standalone};
 use crate::workloads::contention::run_until_conclusive;
+use crate::workloads::stalls;
 
 /// The maximum time per fault.
 const MAX_SLICE: Duration = Duration::from_secs(30);
@@ -30,6 +31,8 @@ pub enum TestCase {
     Fault(&'static Fault),
     /// Holders and waiters are killed and frozen.
     Clients(Kind),
+    /// Callers stall between grant and delivery, on every path.
+    Stalls(Kind),
     /// A host fault that affects half of the client processes.
     Host(Kind, HostFault),
 }
@@ -41,6 +44,7 @@ impl TestCase {
         match self {
             Self::Fault(fault) => fault.name,
             Self::Clients(_) => "clients_killed_or_frozen",
+            Self::Stalls(_) => "callers_stalled",
             Self::Host(_, host_fault) => host_fault.name(),
         }
     }
@@ -48,7 +52,7 @@ impl TestCase {
     fn guarantees_exclusion(self) -> bool {
         match self {
             Self::Fault(fault) => fault.exclusion,
-            Self::Clients(_) | Self::Host(..) => true,
+            Self::Clients(_) | Self::Stalls(_) | Self::Host(..) => true,
         }
     }
 
@@ -60,6 +64,9 @@ impl TestCase {
                 tally
             }),
             Self::Clients(kind) => run_contention(kind, None, lasting, seed),
+            Self::Stalls(kind) => {
+                run_stalls(&Standalone::open(kind, PROCESSES)?, lasting).map_err(ChaosError::Broken)
+            }
             Self::Host(kind, host_fault) => run_contention(kind, Some(host_fault), lasting, seed),
         }
     }
@@ -191,6 +198,17 @@ impl fmt::Display for Summary {
             failures.len(),
         )
     }
+}
+
+fn run_stalls(store: &Standalone, lasting: Duration) -> Check<Tally> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (result, report) = runtime.block_on(stalls::run_on(&store.url(), lasting))?;
+    Ok(Tally {
+        injected: result.stalls,
+        grants: report.grants,
+        contended: report.contended,
+        ..Tally::default()
+    })
 }
 
 /// Runs a contention test on a fresh store, under `host_fault` or else with kills and freezes.

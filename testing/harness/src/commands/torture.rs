@@ -62,7 +62,8 @@ impl Target {
             PARTITIONS.iter().filter(|fault| network.is_some_and(|network| fault.name.starts_with(network)));
         let faults = faults.iter().chain(splits).map(TestCase::Fault);
         let hosts = clients.map(|kind| HostFault::ALL.map(|host_fault| TestCase::Host(kind, host_fault)));
-        faults.chain(clients.map(TestCase::Clients)).chain(hosts.into_iter().flatten()).collect()
+        let callers = clients.into_iter().flat_map(|kind| [TestCase::Clients(kind), TestCase::Stalls(kind)]);
+        faults.chain(callers).chain(hosts.into_iter().flatten()).collect()
     }
 }
 

@@ -18,3 +18,4 @@ mod primitives;
 mod redis;
 mod redlock;
 mod sqlite;
+mod stalls;

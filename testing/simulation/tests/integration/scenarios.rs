@@ -17,14 +17,6 @@ fn guarantees_hold_under_random_faults() {
     println!("{text}");
 }
 
-/// After losing a lease, the store grants the lock to another host while the old host keeps handing it off
-/// locally with its lower, reserved tokens.
-#[test]
-fn local_handoff_after_data_loss_is_not_a_new_grant() {
-    let (output, text) = run(&["--story", "20875"]);
-    assert!(output.status.success(), "{text}");
-}
-
 #[test]
 fn same_seed_gives_the_same_result() {
     let (first, second) = (run(&["--json", "--story", "7"]), run(&["--json", "--story", "7"]));

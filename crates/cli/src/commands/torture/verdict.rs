@@ -9,6 +9,7 @@ use leasehold_query::format::{self, humanize, millis};
 use leasehold_query::json::{self, V1, Version};
 use leasehold_witness::contention::{ContentionResult, ContentionTest};
 use leasehold_witness::latency::takeovers;
+use leasehold_witness::stalls::StallResult;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -28,10 +29,12 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
-    pub(super) fn of(result: &ContentionResult, plan: &ContentionTest) -> Self {
-        let report = check_history(&result.history);
+    pub(super) fn of(result: &ContentionResult, stalled: &StallResult, plan: &ContentionTest) -> Self {
+        let mut report = check_history(&result.history);
+        report.violations.extend(check_history(&stalled.history).violations);
         let slowest_takeover = takeovers(&result.history).pop();
-        let checks = checks(&report, slowest_takeover, result.orphans, plan);
+        let mut checks = checks(&report, slowest_takeover, result.orphans, plan);
+        checks.extend([delivery(&report, stalled), paths(stalled)]);
         Self { report, kills: result.kills, freezes: result.freezes, checks }
     }
 
@@ -117,7 +120,7 @@ fn checks(
     };
     let overlaps = found(|found| matches!(found, Violation::Overlap { .. }));
     let tokens = found(|found| matches!(found, Violation::TokenTwice { .. } | Violation::TokenOrder { .. }));
-    let others = report.violations.len() - overlaps - tokens;
+    let others = report.violations.len() - overlaps - tokens - delivered_lost(report);
     let violated = |name, message: String| Check::failed(name, Code::PROMISE, message, FIX);
     let exclusion = match overlaps {
         0 if report.contended < MIN_CONTENDED => Check::unknown(
@@ -161,6 +164,35 @@ fn checks(
     vec![exclusion, tokens, ordering, takeover, leftovers]
 }
 
+fn delivered_lost(report: &Report) -> usize {
+    report.violations.iter().filter(|found| matches!(found, Violation::DeliveredLost { .. })).count()
+}
+
+fn delivery(report: &Report, stalled: &StallResult) -> Check {
+    match (delivered_lost(report), stalled.stalls) {
+        (0, 0) => Check::skipped("delivery", "not tested: no caller received a lease after a stall"),
+        (0, stalls) => {
+            Check::ok("delivery", format!("every lease was valid when received, {stalls} after a stall"))
+        }
+        (times, _) => Check::failed(
+            "delivery",
+            Code::PROMISE,
+            format!("{times} leases were already lost when received"),
+            FIX,
+        ),
+    }
+}
+
+/// A path that was not taken is no fault of the store: the run may be short, or the link slow.
+fn paths(stalled: &StallResult) -> Check {
+    let counts: Vec<_> = stalled.paths.iter().map(|(path, count)| format!("{count} {path}")).collect();
+    if stalled.paths.iter().all(|(_, count)| *count > 0) {
+        Check::ok("paths", format!("every acquire path was taken: {}", counts.join(", ")))
+    } else {
+        Check::skipped("paths", format!("not all tested in this run: {}", counts.join(", ")))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -200,6 +232,19 @@ mod tests {
         assert_eq!(health(&bad, Some(second * 5), 1), [Health::Failed; 5]);
         let inconclusive = health(&Report::default(), None, 0);
         assert_eq!((inconclusive[0], inconclusive[3]), (Health::Unknown, Health::Unknown));
+    }
+
+    #[test]
+    fn lost_delivery_fails_and_an_untaken_path_is_skipped() {
+        let mut stalled = StallResult::default();
+        let report =
+            Report { violations: vec![Violation::DeliveredLost { key: (1, 1) }], ..Report::default() };
+        assert_eq!(delivery(&report, &stalled).health, Health::Failed);
+        assert!(checks(&report, None, 0, &plan()).iter().all(|check| check.health != Health::Failed));
+        stalled.paths.push(("queued", 3));
+        assert!(!paths(&stalled).skipped);
+        stalled.paths.push(("direct", 0));
+        assert!(paths(&stalled).skipped);
     }
 
     #[test]

@@ -17,6 +17,8 @@ fn healthy_store_passes_on_redis() {
     let report: Value = serde_json::from_str(&stdout(&output)).unwrap();
     assert_eq!(code(output.status), 0, "{report}");
     assert!(report["good"] == true && report["killed"].as_u64() > Some(0), "{report}");
+    assert!(stdout(&output).contains("every lease was valid when received"), "{report}");
+    assert!(stdout(&output).contains(" direct, "), "{report}");
     assert!(stderr(&output).contains("16 processes contend for the lock leasehold-torture:"), "{output:?}");
     assert_eq!(keys(&server, "lock:*"), [""; 0]);
 }

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use leasehold_conformance::{Check, ClaimKey, EventKind, Record, Report, Violation, check_history, ensure};
-use leasehold_core::BootTime;
+use leasehold_core::{BootTime, Token};
 use leasehold_witness::WriteTotals;
 
 use super::catalog::{ConsensusFault, Fault, Injection, SqlFault};
@@ -57,6 +57,7 @@ struct DuringFault {
 /// A lease, reconstructed from the history.
 #[derive(Debug, Clone, Copy)]
 struct LeaseSpan {
+    token: Token,
     from: BootTime,
     until: BootTime,
     /// When it was released or reported lost.
@@ -204,10 +205,16 @@ fn leases(history: &[Record]) -> HashMap<ClaimKey, LeaseSpan> {
     for record in ordered {
         let key = (record.process, record.claim);
         match (&record.what, held.get_mut(&key)) {
-            (EventKind::Granted { valid_until, .. }, _) => {
+            (EventKind::Granted { token, valid_until }, _) => {
                 held.insert(
                     key,
-                    LeaseSpan { from: record.at, until: *valid_until, ended: None, lost: false },
+                    LeaseSpan {
+                        token: *token,
+                        from: record.at,
+                        until: *valid_until,
+                        ended: None,
+                        lost: false,
+                    },
                 );
             }
             (EventKind::Renewed { valid_until }, Some(lease)) => lease.until = *valid_until,
@@ -258,8 +265,10 @@ fn unexplained(
     let explains = |window: &FaultWindow, key: &ClaimKey, others: &[ClaimKey]| {
         let history = window.to.after(history + SCHEDULING_SLACK);
         let within = |lease: &LeaseSpan| (window.from..=history).contains(&lease.from);
-        let over = |lease: &LeaseSpan| over(lease) <= history;
-        held.get(key).is_some_and(within) && others.iter().all(|other| held.get(other).is_some_and(over))
+        let Some(lease) = held.get(key).filter(|lease| within(lease)) else { return false };
+        // The store forgot the lease with the lower token. A stalled caller may have received that one last.
+        let over = |other: &LeaseSpan| over(if lease.token < other.token { lease } else { other }) <= history;
+        others.iter().all(|other| held.get(other).is_some_and(over))
     };
     let push = |key: &ClaimKey, others: &[ClaimKey]| {
         let from = held.get(key)?.from;
@@ -298,7 +307,7 @@ fn during_fault(history: &[Record], windows: &[FaultWindow]) -> DuringFault {
 
 #[cfg(test)]
 mod tests {
-    use leasehold_core::{LockMode, LockName, QueuePolicy, Token};
+    use leasehold_core::{LockMode, LockName, QueuePolicy};
 
     use super::*;
     use crate::chaos::runner::TTL;
@@ -399,6 +408,20 @@ mod tests {
         assert!(
             verify("failover_behind", &history).unwrap_err().to_string().contains("no failover explains")
         );
+    }
+
+    #[test]
+    fn the_deadline_applies_to_the_forgotten_lease_even_if_it_was_received_last() {
+        let overlap = |old_until: u64| {
+            let mut history = History(Vec::new());
+            history.request(900, 7, 1);
+            history.request(1000, 8, 1);
+            history.grant(1005, 8, 1, 2, 2500);
+            history.grant(1100, 7, 1, 1, old_until);
+            verify("failover_behind", &history)
+        };
+        overlap(1700).unwrap();
+        assert!(overlap(1900).unwrap_err().to_string().contains("no failover explains"));
     }
 
     #[test]
