@@ -174,7 +174,9 @@ pub(crate) fn failure(error: &Error, effect: &str, during_run: bool) -> Failure 
             _ => &error.message,
         };
         if during_run && failure.code == Code::UNREACHABLE {
-            failure.message = format!("cannot reach the store {} ({})", error.store, without_errno(reason));
+            // A file may be there, and locked by another writer.
+            let verb = if error.store.starts_with("sqlite:") { "use" } else { "reach" };
+            failure.message = format!("cannot {verb} the store {} ({})", error.store, without_errno(reason));
         }
     }
     if matches!(error, Error::Lost(_)) {

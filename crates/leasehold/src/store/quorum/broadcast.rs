@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use leasehold_core::store_support::never_connected;
 use leasehold_core::{
     BootTime, Code, Effect, Error, ErrorDetail, LockName, Op, Result, Store, StoreError, StoreErrorKind,
 };
@@ -123,21 +124,22 @@ impl Quorum {
     }
 
     /// Builds the error for a request that the caller gave up on while nodes were still connecting. Returns `None`
-    /// unless enough nodes are known to be unresponsive to block a majority.
+    /// unless enough nodes are known to be unresponsive to block a majority, or a claim has reached none.
     pub(super) fn silent_majority(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
         // The abandoned request may still take effect, unless it is a claim that has reached no node.
         let mut report = Report { unknown: true, ..Report::default() };
         for node in &self.0.nodes {
-            match node.failure().or_else(|| node.unsent(op, name)) {
+            match node.failure() {
                 Some(error) => report.failed(node, &error),
                 None => report.ok(node),
             }
         }
-        let mut error = (report.ok < self.majority_size()).then(|| self.no_majority(op, name, &report))?;
-        if let Error::Store(error) = &mut error
-            && op == Op::Claim
-            && self.0.nodes.iter().all(|node| node.unsent(op, name).is_some())
-        {
+        let is_unsent = op == Op::Claim && self.0.nodes.iter().all(|node| node.unsent(op, name).is_some());
+        if report.ok >= self.majority_size() {
+            return is_unsent.then(|| never_connected(op, name, &self.to_string()));
+        }
+        let mut error = self.no_majority(op, name, &report);
+        if let (Error::Store(error), true) = (&mut error, is_unsent) {
             error.effect = Effect::None;
         }
         Some(error)

@@ -151,5 +151,5 @@ fn a_write_locked_file_is_named_as_the_cause_on_sqlite() {
     writer.execute_batch("BEGIN IMMEDIATE").unwrap();
     let run = fixture.run(&["run", "job", "--timeout", "2s", "--", "true"]);
     assert!(run.code == Some(69) && run.stderr.contains("another process keeps writing"), "{run:?}");
-    assert!(!run.stderr.contains("may remain"), "{run:?}");
+    assert!(!run.stderr.contains("may remain") && !run.stderr.contains("cannot reach"), "{run:?}");
 }
