@@ -1,5 +1,7 @@
 """Once, pause and break, beside the CLI."""
 
+import uuid
+
 from api import acquire, enqueue, expect, history, output, path, post, problem, refused, release, renew, status, waiting
 from support import until
 
@@ -114,6 +116,16 @@ def test_a_pause_of_the_cli_binds_a_request_that_already_waits(serve, cli):
 
     assert cli("pause", "other", "--for", "1h").returncode == 0
     refused(server, "other", "paused")
+
+
+def test_a_keyed_waiter_that_meets_a_pause_leaves_no_lasting_lease(serve, cli):
+    server = serve()
+    lease = acquire(server, "job")
+    waiter = enqueue(server, "job", {"Idempotency-Key": str(uuid.uuid4())})
+    assert cli("pause", "job", "--for", "1h").returncode == 0
+    expect(release(server, lease), 204)
+    until(lambda: (seen := status(server, "job"))["state"] == "paused" and not seen["waiters"])
+    assert waiting(server) == 1, waiter
 
 
 def test_break_needs_the_current_token_and_is_recorded(serve, cli):

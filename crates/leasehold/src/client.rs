@@ -161,13 +161,24 @@ impl Client {
                     self.send(Command::Recheck(vec![next]))?
                 }
                 Ok(_) => {}
-                Err(unwanted) => self.send(Command::Undelivered(unwanted))?,
+                Err(unwanted) => self.discard(unwanted),
             }
             return Ok(None);
+        }
+        if !awaited {
+            // The caller may ask for the lock again before the engine has seen this.
+            self.shared.queues.mark_releasing(shared);
         }
         let (reply, response) = if awaited { Some(oneshot::channel()).unzip() } else { (None, None) };
         self.send(Command::Release { lease: shared.clone(), mode, reply })?;
         Ok(response)
+    }
+
+    /// Disposes of a retracted lease.
+    pub(crate) fn discard(&self, lease: Arc<LeaseInner>) {
+        self.shared.queues.mark_releasing(&lease);
+        // A closed client has released what it could.
+        drop(self.send(Command::Undelivered(lease)));
     }
 
     /// Releases any client's claim, even if the future is never polled. The store keeps it for at most `ttl`. The

@@ -214,9 +214,7 @@ impl Lease {
                 format!("cannot ensure {min_validity:?} of validity: the deadline is in {left:.1?}");
             return Err(ConfigError::new(message).help("move the lease's deadline first").into());
         }
-        let (reply, response) = oneshot::channel();
-        self.client.send(Command::Ensure { lease: self.shared.clone(), reply })?;
-        response.await.map_err(|_| errors::client_closed())??;
+        self.renew_now().await?;
         self.check()?;
         let remaining = self.remaining();
         if remaining >= min_validity {
@@ -228,6 +226,13 @@ impl Lease {
             self.shared.ttl()
         );
         Err(ConfigError::new(message).help("acquire the lock with a longer TTL").into())
+    }
+
+    /// Has the watchdog make one renewal now, and returns its result.
+    pub(crate) async fn renew_now(&self) -> Result<()> {
+        let (reply, response) = oneshot::channel();
+        self.client.send(Command::Ensure { lease: self.shared.clone(), reply })?;
+        response.await.map_err(|_| errors::client_closed())?
     }
 
     /// Waits until the lease is lost and returns the reason. Suitable for `select!`.
@@ -370,7 +375,8 @@ impl Lease {
     }
 
     /// Stops renewing the lease without releasing it. It expires at the end of its TTL unless a client
-    /// [resumes](crate::Leasehold::resume) it.
+    /// [resumes](crate::Leasehold::resume) it. On SQLite it also ends with this process, unless the client is
+    /// [detached](crate::Builder::detached).
     ///
     /// In a [scope](crate::Scope), this takes effect when the scope's last lease on the lock ends.
     pub fn keep(mut self) {

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use leasehold::{Busy, Code, ConfigError, Error, Holder, LockName, NameError};
+use leasehold::{Busy, Code, ConfigError, Error, Holder, LockName, LostReason, NameError};
 use leasehold_query::format::millis;
 use leasehold_query::json::{ErrorCode, FencingToken};
 use schemars::JsonSchema;
@@ -150,6 +150,9 @@ impl From<Error> for Problem {
         let status = match &error {
             Error::Busy(busy) => return Self::busy(busy, false),
             Error::TimedOut { busy, .. } => return Self::busy(busy, true),
+            Error::Lost(lost) if lost.reason == LostReason::Broken => {
+                return Self::lost("the lease was broken by another client");
+            }
             Error::Lost(_) => return Self::lost("the lease has expired, was released, or was broken"),
             // The caller must not take a wrong number of slots for a busy lock or for an outage.
             _ if error.code() == Code::DISAGREES => StatusCode::BAD_REQUEST,

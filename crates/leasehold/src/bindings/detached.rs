@@ -15,6 +15,7 @@ use leasehold_core::{
 use tokio::sync::watch;
 
 use crate::client::Leasehold;
+use crate::engine::claim::is_full;
 use crate::engine::ops::renew;
 pub use crate::engine::options::Validity;
 use crate::engine::options::{AcquireOptions, DetachedOptions, Sharing};
@@ -83,6 +84,7 @@ pub struct Request<'a> {
 pub struct Detached {
     lease: Lease,
     reports: watch::Receiver<Report>,
+    sharing: Option<Sharing>,
     /// For how long an earlier request with the same id has held it.
     pub held_for: Option<Duration>,
 }
@@ -106,12 +108,20 @@ impl Detached {
         self.reports.borrow().validity
     }
 
-    /// Checks that the lease is valid, just before its holder is told of it.
+    /// Ensures that the lease is valid and has had its full TTL, just before its holder is told of it.
     pub async fn hand_out(&mut self) -> Result<Validity> {
-        match self.held_for {
-            Some(_) => drop(self.lease.check()?),
+        match self.sharing {
             None => revalidate(&[&self.lease]).await?,
+            Some(Sharing::New | Sharing::Listed) if !is_full(self.validity().ttl, self.lease.ttl()) => {
+                let mut renewed = self.lease.renew_now().await;
+                while let Err(Error::Store(_)) = renewed {
+                    renewed = self.renewed().await.map(drop);
+                }
+                renewed?;
+            }
+            Some(_) => {}
         }
+        self.lease.check()?;
         self.lease.keeps_on_drop = true;
         Ok(self.reports.borrow_and_update().validity)
     }
@@ -149,7 +159,7 @@ async fn claim(Request { name: _, lock, owner, wait, id }: Request<'_>) -> Resul
     let mut lease = Acquire::new(lock.client().clone(), options, wait, true).one().await?;
     lease.keeps_on_drop = id.is_some();
     let reports = lease.shared().reports().ok_or_else(errors::client_closed)?.subscribe();
-    Ok(Detached { lease, reports, held_for })
+    Ok(Detached { lease, reports, sharing: id.map(|id| id.sharing), held_for })
 }
 
 /// Returns how many requests for a lock wait in this client, without a claim in the store.

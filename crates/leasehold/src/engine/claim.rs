@@ -223,9 +223,13 @@ impl Machine {
         (self.began, self.due) = (sent, Some(sent.after(timeout)));
     }
 
-    /// Abandons the current step, and keeps the claim for another caller. The next input is [`Input::Time`].
-    pub(crate) fn pass_to(&mut self, policy: Policy) {
-        (self.policy, self.due) = (policy, None);
+    /// Abandons the current step, and keeps the claim for a caller that has waited `since`. The next input is
+    /// [`Input::Time`].
+    pub(crate) fn pass_to(&mut self, policy: Policy, since: BootTime) {
+        (self.policy, self.due, self.abandoned) = (policy, None, None);
+        if let Some(outage) = &mut self.outage {
+            (outage.sent, outage.failed) = (outage.sent.max(since), outage.failed.max(since));
+        }
     }
 
     /// Returns whether the claim must be released if the acquire ends now without a delivery.
@@ -353,8 +357,9 @@ impl Machine {
         if self.policy.kind == Kind::Repeat && now >= options::valid_until(self.began, ttl) {
             return Step::Fail(Failure::Ended);
         }
+        let is_final = is_full || self.policy.kind == Kind::SharedId;
         if matches!(self.policy.kind, Kind::Repeat | Kind::Conversion)
-            || is_full && is_recent(ttl, self.sent(now), now)
+            || is_final && is_recent(ttl, self.sent(now), now)
         {
             return self.deliver(now);
         }
@@ -445,6 +450,9 @@ impl Machine {
     fn on_failed(&mut self, error: Error, now: BootTime, timing: &Timing) -> Step {
         let (has_timed_out, earlier) = (self.due.is_some_and(|due| now >= due), self.outage.take());
         let is_first = earlier.is_none();
+        // A store that has kept answering other requests is behind with its work, not unreachable.
+        self.policy.has_reached |=
+            has_timed_out && timing.last_response > Some(now.before(timing.attempt).max(self.began));
         let mut outage = match earlier {
             // A request that the deadline has cut short says less than the failure before it.
             Some(earlier) if has_timed_out && error.outcome_unknown() => earlier,

@@ -78,7 +78,13 @@ impl Engine {
 
     pub(super) fn timing(&self) -> Timing {
         let (attempt, shortest) = (self.latency.first_attempt(), self.latency.lookup());
-        Timing { timeout: self.shared.timeout, attempt, shortest, extra: self.store.extra_time() }
+        Timing {
+            timeout: self.shared.timeout,
+            attempt,
+            shortest,
+            extra: self.store.extra_time(),
+            last_response: self.latency.last_response(),
+        }
     }
 
     pub(super) fn emit(&self, event: &Event) {

@@ -78,6 +78,8 @@ struct Extras {
     nesting: OnceLock<Arc<Nesting>>,
     mode_state: OnceLock<ModeState>,
     deadline: Deadline,
+    /// Set once the store has reported the lease gone, while the reason is looked up.
+    is_gone: AtomicBool,
     reports: OnceLock<watch::Sender<Report>>,
 }
 
@@ -235,7 +237,11 @@ impl LeaseInner {
     }
 
     pub(crate) fn remaining(&self) -> Duration {
-        if self.is_forked() { Duration::ZERO } else { self.valid_until().since(self.clock().now()) }
+        if self.is_forked() || self.is_gone() {
+            Duration::ZERO
+        } else {
+            self.valid_until().since(self.clock().now())
+        }
     }
 
     /// Returns when the lease is to be released, if its holder has set that.
@@ -271,7 +277,16 @@ impl LeaseInner {
             // If the lease already ended for another reason, that reason is kept.
             return Err(self.end(LostReason::Expired));
         }
-        Ok(self.token())
+        if self.is_gone() { Err(Lost::new(LostReason::StoreForgot)) } else { Ok(self.token()) }
+    }
+
+    /// Makes every check fail at once. Listeners are notified when the lease is [ended](Self::end) with its reason.
+    pub(crate) fn mark_gone(&self) {
+        self.extras().is_gone.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_gone(&self) -> bool {
+        self.extras.get().is_some_and(|extras| extras.is_gone.load(Ordering::SeqCst))
     }
 
     /// Returns the current token. It increases on an upgrade.

@@ -64,7 +64,12 @@ fn serve(
     let runtime = match runtime.enable_all().build() {
         Ok(runtime) => runtime,
         // For example, out of file descriptors. Dropping the commands fails each of them.
-        Err(error) => return tracing::error!(%error, "the client's runtime could not be started"),
+        Err(error) => {
+            tracing::error!(%error, "the client's runtime could not be started");
+            return shared
+                .queues
+                .close(ConfigError::new(format!("cannot start the client's runtime: {error}")).into());
+        }
     };
     tokio::task::LocalSet::new().block_on(&runtime, run(shared, store, commands, at_exit));
 }

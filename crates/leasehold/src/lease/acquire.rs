@@ -12,7 +12,6 @@ use leasehold_core::{BootTime, Error, Lost, QueuePolicy, Result, fault};
 use tracing::Span;
 
 use crate::client::Client;
-use crate::engine::Command;
 use crate::engine::options::AcquireOptions;
 use crate::engine::shared::paths::Path;
 use crate::engine::shared::waiter::{PerLock, Reply, ReplySlot, Request, Waiter};
@@ -117,11 +116,6 @@ impl Acquire {
         }
     }
 
-    fn discard(&self, leases: impl IntoIterator<Item = Arc<LeaseInner>>) {
-        // A stopped engine has nothing to release.
-        leases.into_iter().for_each(|lease| drop(self.client.send(Command::Undelivered(lease))));
-    }
-
     fn acquired(&self, waiter: &Waiter, lease: Arc<LeaseInner>) -> Lease {
         lease.set_caller(&waiter.caller);
         let (name, token, now) = (lease.name.clone(), lease.token(), self.client.clock().now());
@@ -160,7 +154,7 @@ impl Future for Acquire {
                     }
                     (_, since, Err(stale)) => {
                         self.client.shared.paths.count(Path::Stale);
-                        self.discard(stale);
+                        stale.into_iter().for_each(|lease| self.client.discard(lease));
                         since
                     }
                 },
@@ -187,7 +181,7 @@ impl Drop for Acquire {
         }
         self.client.shared.queues.leave(&waiter);
         if let Some(Reply::Offer(offer)) = waiter.reply.abandon() {
-            self.discard(offer.retract());
+            offer.retract().for_each(|lease| self.client.discard(lease));
         }
     }
 }

@@ -71,11 +71,14 @@ pub(crate) async fn acquire(
     };
     let clock = client.clock();
     let start = clock.now();
+    let mut is_reachable = true;
     // A free lock needs no helper. A fair request must always go through the queue.
     if !plan.fair {
         match locks.acquire_within(Wait::For(Duration::ZERO)).await {
             Err(Error::Busy(_) | Error::TimedOut { .. }) => {}
             Err(error) if error.is_server_full() => {}
+            // The wait below decides whether this is an outage.
+            Err(error) if error.is_retryable() || error.outcome_unknown() => is_reachable = false,
             result => return (result, None),
         }
     }
@@ -84,7 +87,7 @@ pub(crate) async fn acquire(
         Wait::Forever => None,
     };
     let name = plan.name.as_str();
-    if until.is_none_or(|until| clock.now() < until) {
+    if is_reachable && until.is_none_or(|until| clock.now() < until) {
         match async {
             QueueHelper::start(client, &lock_request, global, printer)?.lease(client, name, until).await
         }

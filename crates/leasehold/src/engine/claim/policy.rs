@@ -15,7 +15,8 @@ pub(crate) enum Kind {
     Set,
     /// A claim that takes over another's lease.
     Takeover,
-    /// A claim whose id other clients may send too, and may hold by now.
+    /// A claim whose id other clients may send too, and may hold by now. It cannot be withdrawn, so a short grant
+    /// stays short until the service has decided to hand it out.
     SharedId,
     /// Such a claim that holds its lock already. It gets no extra time.
     Repeat,
@@ -113,6 +114,8 @@ pub(crate) struct Timing {
     pub(crate) shortest: Duration,
     /// How much the store extends each of these on a slow link.
     pub(crate) extra: Duration,
+    /// When the store last answered any request of the client.
+    pub(crate) last_response: Option<BootTime>,
 }
 
 impl Timing {

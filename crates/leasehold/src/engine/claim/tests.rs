@@ -9,8 +9,13 @@ use super::policy::Outlasts;
 use super::*;
 
 const SEEDS: u64 = 5000;
-const TIMING: Timing =
-    Timing { timeout: ms(5000), attempt: ms(2000), shortest: ms(250), extra: Duration::ZERO };
+const TIMING: Timing = Timing {
+    timeout: ms(5000),
+    attempt: ms(2000),
+    shortest: ms(250),
+    extra: Duration::ZERO,
+    last_response: None,
+};
 const START: BootTime = BootTime::from_nanos(1 << 40);
 
 const fn ms(millis: u64) -> Duration {
@@ -196,14 +201,15 @@ impl World {
                     let (Input::Granted { ttl, .. } | Input::Renewed { ttl }) = input else {
                         panic!("seed {seed}: {input:?}")
                     };
-                    let Stored::Held { until, is_full: true } = self.stored else {
+                    let Stored::Held { until, is_full: was_full } = self.stored else {
                         panic!("seed {seed}: {:?}", self.stored)
                     };
-                    let valid_until = options::valid_until(sent, ttl);
                     assert!(
-                        is_full(ttl, self.ttl) && self.now < valid_until && valid_until < until,
+                        was_full && is_full(ttl, self.ttl) || self.policy.kind == Kind::SharedId,
                         "seed {seed}"
                     );
+                    let valid_until = options::valid_until(sent, ttl);
+                    assert!(self.now < valid_until && valid_until < until, "seed {seed}");
                     return Ok(());
                 }
                 Step::Fail(failure) => return Err(failure),

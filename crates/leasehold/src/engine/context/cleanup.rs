@@ -1,7 +1,7 @@
 //! Tracks the work that closing waits for, and the releases that the store has not acknowledged.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use tokio::sync::{Notify, oneshot};
 use crate::engine::state::LeaseInner;
 use crate::engine::state::renewal::RenewalState;
 
-/// The map capacity that is kept after a burst of releases.
-const SPARE_CAPACITY: usize = 1024;
+/// Expired claims are pruned only once there are this many.
+const MIN_PRUNED: usize = 1024;
 
 /// A lease that has ended for its holder, and has yet to be released in the store.
 #[derive(Debug)]
@@ -45,7 +45,8 @@ pub(crate) struct PendingRelease {
 #[derive(Debug, Default)]
 pub(crate) struct CleanupTracker {
     progress: Rc<Progress>,
-    unacknowledged: RefCell<HashMap<ClaimId, Unacknowledged>>,
+    /// By lock name and claim id.
+    unacknowledged: RefCell<BTreeMap<(LockName, [u8; 16]), Unacknowledged>>,
 }
 
 #[derive(Debug, Default)]
@@ -74,7 +75,6 @@ impl Drop for Tracked {
 /// A claim whose release the store has not acknowledged.
 #[derive(Debug)]
 pub(crate) struct Unacknowledged {
-    pub(crate) name: LockName,
     pub(crate) ttl: Duration,
     /// When the claim expires in the store, or `None` if it lasts as long as its session.
     pub(crate) expires: Option<BootTime>,
@@ -101,8 +101,8 @@ impl CleanupTracker {
         tracked
     }
 
-    pub(crate) fn track_release(&self, id: ClaimId, claim: Unacknowledged) -> Tracked {
-        self.unacknowledged.borrow_mut().insert(id, claim);
+    pub(crate) fn track_release(&self, name: &LockName, id: ClaimId, claim: Unacknowledged) -> Tracked {
+        self.unacknowledged.borrow_mut().insert((name.clone(), id.to_bytes()), claim);
         self.track_until_exit()
     }
 
@@ -124,39 +124,39 @@ impl CleanupTracker {
 
     /// Waits until the store has acknowledged the releases of this lock that are in progress now.
     pub(crate) async fn released(&self, name: &LockName) {
-        let of_lock = |(id, claim): (&ClaimId, &Unacknowledged)| (claim.name == *name).then_some(*id);
-        let ids: Vec<_> = self.unacknowledged.borrow().iter().filter_map(of_lock).collect();
+        let of_lock = (name.clone(), [0; 16])..=(name.clone(), [u8::MAX; 16]);
+        let ids: Vec<_> = self.unacknowledged.borrow().range(of_lock).map(|(key, _)| key.clone()).collect();
         self.until(|| !ids.iter().any(|id| self.unacknowledged.borrow().contains_key(id))).await;
     }
 
     /// Returns the locks that this client may leave behind if it ends now, and for how long.
     pub(crate) fn leftovers(&self, now: BootTime) -> BTreeMap<LockName, Duration> {
         let mut locks = BTreeMap::<LockName, Duration>::new();
-        for claim in self.unacknowledged.borrow().values() {
-            let longest = locks.entry(claim.name.clone()).or_default();
+        for ((name, _), claim) in &*self.unacknowledged.borrow() {
+            let longest = locks.entry(name.clone()).or_default();
             *longest = claim.remaining(now).max(*longest);
         }
         locks.retain(|_, remaining| !remaining.is_zero());
         locks
     }
 
-    pub(crate) fn acknowledged(&self, id: ClaimId) {
-        let mut claims = self.unacknowledged.borrow_mut();
-        claims.remove(&id);
-        if claims.is_empty() {
-            claims.shrink_to(SPARE_CAPACITY);
-        }
+    pub(crate) fn acknowledged(&self, name: &LockName, id: ClaimId) {
+        self.unacknowledged.borrow_mut().remove(&(name.clone(), id.to_bytes()));
     }
 
     /// Records that a release was abandoned. The claim stays tracked until it expires, and expired claims are
     /// pruned occasionally.
-    pub(crate) fn gave_up(&self, id: ClaimId, now: BootTime) {
+    pub(crate) fn gave_up(&self, name: &LockName, id: ClaimId, now: BootTime) {
         let mut claims = self.unacknowledged.borrow_mut();
-        let Some(claim) = claims.remove(&id).filter(|claim| !claim.remaining(now).is_zero()) else { return };
-        if claims.len() >= SPARE_CAPACITY && claims.len().is_power_of_two() {
+        let Some(claim) =
+            claims.remove(&(name.clone(), id.to_bytes())).filter(|claim| !claim.remaining(now).is_zero())
+        else {
+            return;
+        };
+        if claims.len() >= MIN_PRUNED && claims.len().is_power_of_two() {
             claims.retain(|_, claim| !claim.remaining(now).is_zero());
         }
         let expires = Some(now.after(claim.remaining(now)));
-        claims.insert(id, Unacknowledged { expires, ..claim });
+        claims.insert((name.clone(), id.to_bytes()), Unacknowledged { expires, ..claim });
     }
 }

@@ -19,20 +19,28 @@ pub(crate) struct Latency {
     timeout: Duration,
     /// A decaying maximum of the durations, and the time of the last response.
     measured: Cell<Option<(Duration, BootTime)>>,
+    /// When the newest of the successful requests was sent.
+    newest: Cell<BootTime>,
 }
 
 impl Latency {
     pub(super) fn new(timeout: Duration) -> Self {
-        Self { timeout, measured: Cell::default() }
+        Self { timeout, measured: Cell::default(), newest: Cell::default() }
     }
 
     pub(crate) fn record(&self, sent: BootTime, answered: BootTime) {
         let before = self.measured.get().map_or(Duration::ZERO, |(slowest, _)| slowest - slowest / 4);
         self.measured.set(Some((before.max(answered.since(sent)), answered)));
+        self.newest.update(|newest| newest.max(sent));
     }
 
-    pub(crate) fn has_responded(&self) -> bool {
-        self.measured.get().is_some()
+    pub(crate) fn last_response(&self) -> Option<BootTime> {
+        Some(self.measured.get()?.1)
+    }
+
+    /// Returns whether the store has answered a request that was sent after `sent`.
+    pub(crate) fn has_overtaken(&self, sent: BootTime) -> bool {
+        self.newest.get() > sent
     }
 
     /// Returns the timeout for looking up who holds a lock.

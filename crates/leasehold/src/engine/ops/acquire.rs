@@ -81,7 +81,8 @@ fn policy(engine: &Engine, waiter: &Waiter) -> Policy {
         _ => Outlasts::Nothing,
     };
     // A job reads its pauses or its marker just before it claims.
-    let has_reached = waiter.has_reached.load(Ordering::Relaxed) || is_job && engine.latency.has_responded();
+    let has_reached =
+        waiter.has_reached.load(Ordering::Relaxed) || is_job && engine.latency.last_response().is_some();
     Policy { kind, on_busy, deadline, outlasts, has_fallback, has_reached }
 }
 
@@ -115,7 +116,7 @@ async fn serve(engine: Rc<Engine>, mut waiter: Admitted, mut driver: Box<Driver>
             refusal::report(&engine, waiter, refusal);
         }
         let Some(successor) = successor else { return };
-        driver.pass_to(policy(&engine, &successor));
+        driver.pass_to(policy(&engine, &successor), successor.requested_at, &successor.options().note);
         waiter = successor;
     }
 }
@@ -158,7 +159,7 @@ fn report_waiting(engine: &Engine, waiter: &Admitted, ahead: Option<u32>) {
     let queues = &engine.shared.queues;
     queues.report(waiter.options(), waiter.seq, Status::Blocked(ahead));
     if engine.blocked.borrow_mut().insert(waiter.seq, waiter.0.clone()).is_none() {
-        waiter.has_reached.store(true, Ordering::Relaxed);
+        waiter.mark_reached();
         queues.waiter_added.notify_one();
         engine.emit(&Event::Waiting { name: waiter.options().name.clone(), ahead });
     }

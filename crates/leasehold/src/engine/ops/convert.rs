@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use leasehold_core::{
-    Busy, Claim, ConfigError, Error, LockMode, Lost, LostReason, ReleaseMode, Result, Token, Unsupported,
-    fault,
+    Busy, Claim, ConfigError, Error, LockMode, Lost, LostReason, QueuePolicy, ReleaseMode, Result, Token,
+    Unsupported, fault,
 };
 use tokio::sync::{OwnedMutexGuard, oneshot, watch};
 
@@ -58,7 +58,7 @@ pub(crate) async fn upgrade(
         engine.clock.sleep_until(engine.clock.now().after(limit.max(engine.latency.first_attempt()))).await;
         Error::TimedOut { waited: limit, busy: Box::new(Busy::unknown(lease.name.clone(), None)) }
     };
-    let conversion = tokio::select! {
+    let mut conversion = tokio::select! {
         biased;
         conversion = Conversion::begin(&engine, &lease) => conversion,
         error = queued => return drop(reply.send(Err(error))),
@@ -74,6 +74,7 @@ pub(crate) async fn upgrade(
         Ok(token) => return conversion.deliver(token, reply).await,
         Err(refusal) => refusal,
     };
+    conversion.is_cancelled = reply.is_closed();
     let (settled, is_settled) = oneshot::channel();
     let report = async {
         let mut snapshot = match refusal.lock() {
@@ -128,6 +129,8 @@ async fn wait_for_end(lease: &LeaseInner) -> Lost {
 struct Conversion<'a> {
     engine: &'a Rc<Engine>,
     lease: &'a Arc<LeaseInner>,
+    /// Whether the caller has dropped an upgrade. If the store has granted it, the lease keeps its token.
+    is_cancelled: bool,
     /// Excludes other conversions of the same lease.
     _guard: OwnedMutexGuard<()>,
 }
@@ -137,7 +140,7 @@ impl<'a> Conversion<'a> {
     async fn begin(engine: &'a Rc<Engine>, lease: &'a Arc<LeaseInner>) -> Self {
         let mode_state = lease.mode_state();
         let _waiting = WaitGuard::new(&mode_state.waiting);
-        Self { engine, lease, _guard: mode_state.guard.clone().lock_owned().await }
+        Self { engine, lease, is_cancelled: false, _guard: mode_state.guard.clone().lock_owned().await }
     }
 
     fn set_unsettled(&self, is_unsettled: bool) {
@@ -154,8 +157,14 @@ impl<'a> Conversion<'a> {
         // The claim succeeds itself, so a store that has lost the lease reports that. An ordinary claim would
         // be granted again or queued, and a lost lease would seem to have been held throughout.
         let (succeeds, seen) = (Some(claim.id), engine.shared.claims.highest_token());
-        let mut driver =
-            Driver::new(engine, [Claim { share, succeeds, tokens: 1, seen, ..claim.clone() }].into(), policy);
+        // A lease that was taken with a try must still queue its upgrade, or new readers would overtake it.
+        let must_queue = policy.on_busy == OnBusy::Wait && claim.turn == QueuePolicy::Now;
+        let turn = if must_queue { QueuePolicy::Any } else { claim.turn };
+        let mut driver = Driver::new(
+            engine,
+            [Claim { share, turn, succeeds, tokens: 1, seen, ..claim.clone() }].into(),
+            policy,
+        );
         if record != Record::Kept {
             driver.persist_first(claim);
         }
@@ -190,7 +199,7 @@ impl<'a> Conversion<'a> {
 
     /// Ends the lease, because the store no longer has it.
     async fn lose(&self) -> Error {
-        self.engine.spawn(renew::on_lost(self.engine.clone(), Key::of(self.lease)));
+        renew::on_lost(self.engine, Key::of(self.lease));
         wait_for_end(self.lease).await.into()
     }
 
@@ -259,8 +268,9 @@ impl<'a> Conversion<'a> {
             return Ok(());
         }
         match self.request(lease.mode(), Policy::new(Kind::Conversion, OnBusy::Fail)).await {
-            // The store has granted an abandoned upgrade, whose token stays.
-            Ok(token) if token > lease.token() => self.apply_mode(lease.mode(), Some(token)),
+            Ok(token) if self.is_cancelled && token > lease.token() => {
+                self.apply_mode(lease.mode(), Some(token))
+            }
             Ok(_) => {}
             Err(Refusal::Busy(_)) => {
                 if let Some(claim) = engine.watchdog.claim_of(lease) {

@@ -75,7 +75,7 @@ impl Granted {
             if grant.tokens.min(claim.tokens) > 1 {
                 shared.queues.enable_handoffs(Handoff::new(lease.clone(), options.clone(), grant, sent));
             }
-            shared.queues.set_held(&claim.name, true);
+            shared.queues.mark_held(&lease);
         }
         (lease, RenewalState { renewals, record, occupies_name, ..RenewalState::begun(claim, validity) })
     }

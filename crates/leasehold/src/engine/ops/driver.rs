@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use leasehold_core::{
-    BatchResult, BootTime, Busy, Claim, ClaimId, ClaimStatus, Cursor, Error, Grant, Lost, LostReason, Op,
-    ReleaseMode, Renew, Result, State, StoreError, StoreErrorKind, WAITER_TTL, fault,
+    BatchResult, BootTime, Busy, Claim, ClaimId, ClaimStatus, Cursor, Error, Grant, Lost, LostReason, Note,
+    Op, ReleaseMode, Renew, Result, State, StoreError, StoreErrorKind, WAITER_TTL, fault,
 };
 
 use crate::engine::claim::policy::{Outage, Policy};
@@ -32,6 +32,8 @@ pub(super) struct Driver {
     claims: PerLock<Claim>,
     /// The claim as the store has it, if that must be persisted before a conversion.
     held: Option<Box<Claim>>,
+    /// The note of a caller that has inherited the claim.
+    note: Option<Note>,
     machine: Machine,
     /// The next step, or `None` if the machine must be asked for one.
     step: Option<Step>,
@@ -46,7 +48,18 @@ impl Driver {
     pub(super) fn new(engine: &Rc<Engine>, claims: PerLock<Claim>, policy: Policy) -> Self {
         let (machine, busy) = (Machine::new(policy), Box::new(Busy::unknown(claims[0].name.clone(), None)));
         let (step, grants, is_inspected, cursor) = Default::default();
-        Self { engine: engine.clone(), claims, held: None, machine, step, grants, busy, is_inspected, cursor }
+        Self {
+            engine: engine.clone(),
+            claims,
+            held: None,
+            note: None,
+            machine,
+            step,
+            grants,
+            busy,
+            is_inspected,
+            cursor,
+        }
     }
 
     /// Continues from a first attempt.
@@ -66,8 +79,9 @@ impl Driver {
     }
 
     /// Keeps the claim, and so its position in the store's queue, for another caller.
-    pub(super) fn pass_to(&mut self, policy: Policy) {
-        self.machine.pass_to(policy);
+    pub(super) fn pass_to(&mut self, policy: Policy, since: BootTime, note: &Note) {
+        self.machine.pass_to(policy, since);
+        self.note = Some(note.clone());
         self.step.take_if(|step| !matches!(step, Step::NewId { .. }));
     }
 
@@ -76,8 +90,9 @@ impl Driver {
         matches!(self.step, Some(Step::Wait { .. })).then_some((&*self.busy, &self.cursor))
     }
 
+    /// Returns the outage if a request has just failed. After the backoff, it may be over.
     pub(super) fn outage(&self) -> Option<&Outage> {
-        self.machine.outage()
+        self.machine.outage().filter(|_| matches!(self.step, Some(Step::BackOff { .. } | Step::Fail(_))))
     }
 
     /// Runs until the claims are granted or have failed. The caller then owns the grants.
@@ -126,7 +141,6 @@ impl Driver {
         let Self { engine, claims, held, .. } = self;
         let (store, name) = (&engine.store, claims[0].name.clone());
         let request = async {
-            let _permit = engine.claim_permits.acquire().await;
             if let Some(claim) = held.as_deref().or(persist.then_some(&claims[0])) {
                 store.persist(claim).await?;
                 *held = None;
@@ -139,7 +153,7 @@ impl Driver {
             };
             Ok(BatchResult::All(vec![standing]))
         };
-        match engine.call(Op::Claim, Some(&name), timeout, request).await {
+        match engine.call(Op::Claim, Some(&name), timeout, engine.with_room_for(1, request)).await {
             Ok(BatchResult::All(statuses)) => self.on_statuses(statuses.into_iter().enumerate()),
             Ok(BatchResult::None { index, standing }) => self.on_statuses([(index, standing)]),
             Err(error) => self.on_response(Err(error)),
@@ -194,12 +208,15 @@ impl Driver {
     }
 
     async fn confirm(&mut self, timeout: Duration) -> Input {
-        let renews: Vec<_> = self
+        let mut renews: Vec<_> = self
             .claims
             .iter()
             .zip(&self.grants)
             .map(|(claim, grant)| Renew::first(claim, grant.token))
             .collect();
+        if let Some(note) = &self.note {
+            renews[0].tenure.note = note.clone();
+        }
         let request = async { renew::send(&self.engine, &renews).await.into_iter().collect() };
         match self
             .engine

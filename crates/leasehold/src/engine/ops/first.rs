@@ -78,9 +78,10 @@ pub(crate) async fn send(engine: Rc<Engine>, batch: Vec<Admitted>) {
         }
     };
     let call = async |on_result: OnResult<'_, ClaimStatus>| {
-        let _permits = engine.claim_permits.acquire_many(u32::try_from(claims.len()).unwrap_or(1)).await;
-        engine.store.claim_fresh(&claims, on_result).await;
+        engine.with_room_for(claims.len(), engine.store.claim_fresh(&claims, on_result)).await;
     };
+    let on_response = |index, response| on_result(index, Some(response));
+    let batch = engine.call_batch(Op::Claim, &claims, |claim| &claim.name, call, on_response);
     let abandoned = poll_fn(|context| {
         let is_wanted =
             members.borrow().iter().flatten().any(|waiter| waiter.reply.poll_over(context).is_pending());
@@ -88,7 +89,7 @@ pub(crate) async fn send(engine: Rc<Engine>, batch: Vec<Admitted>) {
     });
     tokio::select! {
         biased;
-        () = engine.call_batch(Op::Claim, &claims, |claim| &claim.name, call, |index, response| on_result(index, Some(response))) => return,
+        () = batch => return,
         () = time_out(&engine, &members, sent) => {}
         () = abandoned => {}
         () = engine.closing.cancelled() => {}

@@ -84,7 +84,7 @@ async fn report_lock(engine: Rc<Engine>, name: LockName, waiters: Vec<TimedOut>)
     let (snapshot, now) = (look_up(&engine, &name).await, engine.clock.now());
     for TimedOut { waiter, ahead, status } in waiters {
         let silence = match status {
-            Status::Held => None,
+            Status::Held(_) => None,
             Status::Blocked(_) => engine.latency.silence(now),
             Status::Unknown | Status::Failing(_) => Some(now.since(waiter.requested_at)),
         };

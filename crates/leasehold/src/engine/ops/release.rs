@@ -91,13 +91,14 @@ fn send_reply(engine: &Engine, reply: Reply, result: Result<()>) {
 impl Ending {
     /// Ends a lease that is no longer renewed.
     pub(crate) fn new(lease: Arc<LeaseInner>, mut renewal: RenewalState, shared: &Shared) -> Self {
-        let (lost, ended_at) = (lease.reason(), shared.clock.now());
-        lease.end(LostReason::Released);
+        let (lost, ended_at) =
+            (lease.reason().or(lease.is_gone().then_some(LostReason::StoreForgot)), shared.clock.now());
+        lease.end(lost.unwrap_or(LostReason::Released));
         // The holder may have noticed a loss before the watchdog. Local waiters need not wait for that release.
         if lost.is_some() && std::mem::take(&mut renewal.occupies_name) {
             shared.queues.vacate(&lease.name);
         } else if renewal.occupies_name {
-            shared.queues.set_held(&lease.name, false);
+            shared.queues.mark_releasing(&lease);
         }
         Self { lease, renewal, lost, ended_at }
     }
@@ -154,8 +155,7 @@ impl PendingRelease {
     /// Starts to track a release that was requested at `since`.
     fn new(engine: &Engine, name: &LockName, id: ClaimId, ttl: Duration, since: BootTime) -> Self {
         let expires = since.after(ttl);
-        let claim =
-            Unacknowledged { name: name.clone(), ttl, expires: expires_itself(engine).then_some(expires) };
+        let claim = Unacknowledged { ttl, expires: expires_itself(engine).then_some(expires) };
         Self {
             name: name.clone(),
             id,
@@ -165,7 +165,7 @@ impl PendingRelease {
             failures: 0,
             ending: None,
             reply: None,
-            _tracked: engine.cleanup.track_release(id, claim),
+            _tracked: engine.cleanup.track_release(name, id, claim),
         }
     }
 
@@ -199,7 +199,7 @@ impl PendingRelease {
     fn on_response(&mut self, engine: &Rc<Engine>, response: Result<Release>) -> bool {
         let error = match response {
             Ok(release) => {
-                engine.cleanup.acknowledged(self.id);
+                engine.cleanup.acknowledged(&self.name, self.id);
                 // After a failure, an earlier attempt may have released it.
                 self.report(engine, Ok(release == Release::Released || self.failures > 0));
                 return true;
@@ -217,7 +217,7 @@ impl PendingRelease {
         }
         let gives_up = is_permanent || now >= self.expires && expires_itself(engine);
         if gives_up {
-            engine.cleanup.gave_up(self.id, now);
+            engine.cleanup.gave_up(&self.name, self.id, now);
         }
         gives_up
     }

@@ -220,7 +220,7 @@ async fn renew(engine: Rc<Engine>, batch: Batch) {
         engine.shared.report_request(Op::Renew, Some(name), sent, response.as_ref().err());
         match response {
             Ok(Some(ttl)) => on_renewed(&engine, key, Validity { sent, ttl }),
-            Ok(None) => drop(engine.spawn(on_lost(engine.clone(), key))),
+            Ok(None) => on_lost(&engine, key),
             Err(error) => on_failed(&engine, key, error),
         }
     }
@@ -228,17 +228,30 @@ async fn renew(engine: Rc<Engine>, batch: Batch) {
 }
 
 /// Ends a lease that the store no longer has.
-pub(super) async fn on_lost(engine: Rc<Engine>, key: Key) {
+pub(super) fn on_lost(engine: &Rc<Engine>, key: Key) {
     let found = engine.watchdog.inner.borrow_mut().entry(key).map(|(entry, _)| {
         entry.stop_handoffs(&engine.shared.queues);
         (entry.lease.clone(), entry.renewal.transferring)
     });
-    let reason = match found {
-        Some((_, true)) => LostReason::Superseded,
-        Some((lease, false)) if lease.is_received() => breaks::loss_reason(&engine, &lease).await,
-        _ => LostReason::StoreForgot,
-    };
-    engine.lose(key, reason);
+    match found {
+        Some((_, true)) => engine.lose(key, LostReason::Superseded),
+        Some((lease, false)) => {
+            lease.mark_gone();
+            let owned = engine.clone();
+            engine.spawn(async move {
+                let reason = breaks::loss_reason(&owned, &lease).await;
+                // The holder may have noticed the loss and released the lease meanwhile.
+                if owned.watchdog.update(&lease, |_| ()).is_none() {
+                    owned.emit_for(
+                        &lease,
+                        &Event::Lost { name: lease.name.clone(), token: lease.token(), reason },
+                    );
+                }
+                owned.lose(key, reason);
+            });
+        }
+        None => {}
+    }
 }
 
 fn on_renewed(engine: &Engine, key: Key, validity: Validity) {

@@ -17,7 +17,24 @@ use crate::engine::context::outbox::MAX_BATCH;
 use crate::engine::errors::{call_panicked, is_permanent};
 use crate::engine::options::STORE_BACKOFF;
 
+/// How long claims are in flight before they may count as stuck.
+const STUCK_AFTER: Duration = Duration::from_millis(500);
+
 impl Engine {
+    /// Sends this many claims once there is room for them. Claims that later requests have overtaken, as on one hung node
+    /// of a cluster, are no backlog, and give up their room.
+    pub(super) async fn with_room_for<T>(&self, claims: usize, send: impl Future<Output = T>) -> T {
+        let permits = self.claim_permits.acquire_many(u32::try_from(claims).unwrap_or(1)).await;
+        let (sent, mut send) = (self.clock.now(), pin!(send));
+        while !self.latency.has_overtaken(sent) {
+            if let Some(response) = self.clock.within(STUCK_AFTER, send.as_mut()).await {
+                return response;
+            }
+        }
+        drop(permits);
+        send.await
+    }
+
     /// Awaits a store request for at most `deadline`, plus the store's extra time on a slow link. A request
     /// that times out has an unknown outcome.
     pub(crate) async fn call<T>(

@@ -68,7 +68,7 @@ impl<'a> Trial<'a> {
             engine.call(Op::Wait, Some(&name), engine.shared.timeout, engine.store.changed(&name, &cursor));
         let (woken, released) = tokio::join!(woken, self.clean_up());
         released?;
-        waiter.pass_to(self.policy());
+        waiter.pass_to(self.policy(), engine.clock.now(), &self.options.note);
         self.hold(waiter.run().await)?;
         Ok(woken)
     }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use leasehold_core::{BootTime, Error, LockName, QueuePolicy};
+use leasehold_core::{BootTime, Error, LockMode, LockName, QueuePolicy};
 
 use crate::engine::options::{AcquireOptions, Sharing};
 use crate::engine::shared::handoff::{Handoff, INITIAL_RESERVE};
@@ -32,7 +32,7 @@ pub(super) enum Class {
     Mutex,
     /// Up to `limit` tasks are admitted, each until it is granted. Each mode has its own queue, so that the store orders
     /// readers and writers.
-    Other { take: u32, of: u32, is_fair: bool, limit: u32 },
+    Other { take: u32, of: u32, in_order: bool, limit: u32 },
 }
 
 impl Key {
@@ -58,7 +58,9 @@ impl Key {
             (false, true) => (of / take).clamp(MIN_DETACHED, MAX_CLAIMS),
             (false, false) => (of / take).min(MAX_CLAIMS),
         };
-        Some(Self { name: options.name.clone(), class: Class::Other { take, of, is_fair, limit } })
+        // Readers do not exclude each other, so their order among themselves does not matter.
+        let in_order = is_fair && options.mode != LockMode::SHARED;
+        Some(Self { name: options.name.clone(), class: Class::Other { take, of, in_order, limit } })
     }
 }
 
@@ -70,8 +72,8 @@ pub(crate) enum Status {
     Unknown,
     /// A claim waits in the store, behind this many others.
     Blocked(Option<u32>),
-    /// A task of this client holds the mutex.
-    Held,
+    /// A task of this client holds the mutex, under the claim with this renewal id.
+    Held(u64),
     /// The last request failed.
     Failing(Box<Error>),
 }
@@ -82,6 +84,8 @@ pub(super) struct Queue {
     pub(super) waiters: BTreeMap<u64, (Arc<Waiter>, Option<BootTime>)>,
     /// Those of them whose wait ends as soon as the status is known.
     pub(super) overdue: BTreeSet<u64>,
+    /// The waits with a lower sequence number are known to have reached the store.
+    pub(super) reached: u64,
     pub(super) admitted: u32,
     /// The fair task whose claim has yet to reach the store. A claim that is sent meanwhile could overtake it.
     pub(super) submitting: Option<u64>,
@@ -100,6 +104,7 @@ impl Queue {
         Self {
             waiters,
             overdue,
+            reached: 0,
             admitted,
             submitting,
             status,
@@ -118,7 +123,7 @@ impl Queue {
 
     pub(super) fn admit(&mut self, class: Class, seq: u64) {
         self.admitted += 1;
-        self.submitting = matches!(class, Class::Other { is_fair: true, .. }).then_some(seq);
+        self.submitting = matches!(class, Class::Other { in_order: true, .. }).then_some(seq);
     }
 
     pub(super) fn head(&self) -> Option<&Arc<Waiter>> {
@@ -131,7 +136,7 @@ impl Queue {
         const MAX_COUNTED: usize = 1000;
         let in_store = match self.status {
             Status::Blocked(ahead) => ahead?.saturating_add(1).max(self.admitted),
-            Status::Held => 1,
+            Status::Held(_) => 1,
             Status::Unknown | Status::Failing(_) => return None,
         };
         let local = self.waiters.range(..seq).take(MAX_COUNTED).count();

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::num::NonZeroU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use leasehold_core::{BootTime, Busy, Error, LockName, LostReason, Result, fault};
@@ -28,8 +29,8 @@ pub(crate) struct LocalQueues {
 /// The maps are B-trees, because rehashing a million entries would delay renewals by a third of a second or more.
 #[derive(Debug, Default)]
 struct Inner {
-    /// The mutexes with one admitted task and no queue, and whether that task holds the lock.
-    uncontended: BTreeMap<LockName, bool>,
+    /// The mutexes with one admitted task and no queue, and the renewal id of its lease while it holds the lock.
+    uncontended: BTreeMap<LockName, Option<NonZeroU64>>,
     queues: BTreeMap<Key, Queue>,
     /// The queue of each waiter that has a deadline, by time and sequence number.
     timers: BTreeMap<(BootTime, u64), Key>,
@@ -87,7 +88,7 @@ impl LocalQueues {
             return Ok(Some(Admitted(waiter.clone())));
         };
         let (deadline, queue) = (waiter.deadline(), inner.queue(&key));
-        if matches!(queue.status, Status::Blocked(_) | Status::Held) {
+        if matches!(queue.status, Status::Blocked(_) | Status::Held(_)) {
             waiter.mark_reached();
         }
         queue.waiters.insert(waiter.seq, (waiter.clone(), deadline));
@@ -119,13 +120,27 @@ impl LocalQueues {
         });
     }
 
-    /// Records that the occupant of a mutex holds it, or is releasing it. A short wait then ends as busy, or goes on.
-    pub(crate) fn set_held(&self, name: &LockName, is_held: bool) {
+    /// Records that the occupant of a mutex holds it, so that a short wait ends as busy.
+    pub(crate) fn mark_held(&self, lease: &LeaseInner) {
         let mut inner = self.lock();
-        if let Some(occupant) = inner.uncontended.get_mut(name) {
-            return *occupant = is_held;
+        match inner.uncontended.get_mut(&lease.name) {
+            Some(holder) => *holder = NonZeroU64::new(lease.renewal_id),
+            None => self.update(inner, &Key::mutex(&lease.name), |queue| {
+                queue.status = Status::Held(lease.renewal_id)
+            }),
         }
-        self.update(inner, &Key::mutex(name), |queue| queue.status = held_or_unknown(is_held));
+    }
+
+    /// Undoes that if this lease is the occupant, so that a short wait goes on until the release is over.
+    pub(crate) fn mark_releasing(&self, lease: &LeaseInner) {
+        let mut inner = self.lock();
+        if let Some(holder) = inner.uncontended.get_mut(&lease.name) {
+            holder.take_if(|id| id.get() == lease.renewal_id);
+        } else if let Some(queue) = inner.queues.get_mut(&Key::mutex(&lease.name))
+            && matches!(queue.status, Status::Held(id) if id == lease.renewal_id)
+        {
+            queue.status = Status::Unknown;
+        }
     }
 
     /// Lets the next waiter proceed in place of an admitted one.
@@ -272,6 +287,7 @@ impl LocalQueues {
         let queue = inner.queues.get_mut(&key)?;
         let waiter = queue.head()?.clone();
         let next = queue.handoff.as_mut()?.advance(from, &waiter, now)?;
+        queue.status = Status::Held(next.renewal_id);
         inner.remove(&key, waiter.seq);
         Some((waiter, next, from.end_deferred(LostReason::Released).1))
     }
@@ -284,16 +300,15 @@ impl LocalQueues {
     }
 }
 
-fn held_or_unknown(is_held: bool) -> Status {
-    if is_held { Status::Held } else { Status::Unknown }
-}
-
 impl Inner {
     /// Returns a queue, and creates it if necessary.
     fn queue(&mut self, key: &Key) -> &mut Queue {
         self.queues.entry(key.clone()).or_insert_with(|| {
             let occupant = (key.class == Class::Mutex).then(|| self.uncontended.remove(&key.name)).flatten();
-            Queue::new(occupant.is_some().into(), held_or_unknown(occupant == Some(true)))
+            Queue::new(
+                occupant.is_some().into(),
+                occupant.flatten().map_or(Status::Unknown, |id| Status::Held(id.get())),
+            )
         })
     }
 
@@ -309,7 +324,7 @@ impl Inner {
             && !self.queues.contains_key(key)
             && let Entry::Vacant(vacant) = self.uncontended.entry(key.name.clone())
         {
-            vacant.insert(false);
+            vacant.insert(None);
             return true;
         }
         let queue = self.queue(key);
@@ -335,9 +350,11 @@ impl Inner {
     /// Applies a queue's status to its waiters, admits those that have room, and removes it if it is not needed.
     fn settle(&mut self, key: &Key) {
         let queue = self.queue(key);
-        if matches!(queue.status, Status::Blocked(_) | Status::Held) {
-            // The waiters ahead of one that is marked are marked too.
-            queue.waiters.values().rev().all(|(waiter, _)| waiter.mark_reached());
+        if matches!(queue.status, Status::Blocked(_) | Status::Held(_)) {
+            for (seq, (waiter, _)) in queue.waiters.range(queue.reached..) {
+                waiter.mark_reached();
+                queue.reached = seq + 1;
+            }
         }
         if !matches!(queue.status, Status::Unknown) {
             std::mem::take(&mut queue.overdue).into_iter().for_each(|seq| self.time_out(key, seq));
@@ -350,8 +367,8 @@ impl Inner {
             self.due.admitted.extend(admitted);
         }
         let queue = self.queue(key);
-        if matches!(queue.status, Status::Held) && queue.handoff.is_none() {
-            self.uncontended.insert(key.name.clone(), true);
+        if let (&Status::Held(id), None) = (&queue.status, &queue.handoff) {
+            self.uncontended.insert(key.name.clone(), NonZeroU64::new(id));
         } else if queue.admitted > 0 || fault!("single_stays") {
             return;
         }

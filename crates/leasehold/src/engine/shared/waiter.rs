@@ -63,9 +63,8 @@ impl Waiter {
         usual.max(self.stall_allowance.unwrap_or_default())
     }
 
-    /// Records that the wait has reached the store, and returns whether that is new.
-    pub(super) fn mark_reached(&self) -> bool {
-        !self.has_reached.swap(true, Ordering::Relaxed)
+    pub(crate) fn mark_reached(&self) {
+        self.has_reached.store(true, Ordering::Relaxed);
     }
 }
 
@@ -159,8 +158,8 @@ struct Slot {
     waker: Option<Waker>,
     /// When the engine woke the future, if it has not been polled since.
     probed: Option<BootTime>,
-    /// The engine's task to wake if the future is dropped.
-    on_abandon: Option<Waker>,
+    /// The engine's task to wake when the wait is over. It keeps the engine's runtime alive, so it must not stay here.
+    engine_task: Option<Waker>,
 }
 
 impl ReplySlot {
@@ -182,19 +181,19 @@ impl ReplySlot {
     pub(crate) fn abandon(&self) -> Option<Reply> {
         let mut slot = self.lock();
         slot.is_over = true;
-        let (reply, on_abandon, _waker) = (slot.reply.take(), slot.on_abandon.take(), slot.waker.take());
+        let (reply, engine_task, _waker) = (slot.reply.take(), slot.engine_task.take(), slot.waker.take());
         drop(slot);
-        on_abandon.into_iter().for_each(Waker::wake);
+        engine_task.into_iter().for_each(Waker::wake);
         reply
     }
 
-    /// Is ready once the wait is over. Otherwise has this task woken if the future is dropped.
+    /// Is ready once the wait is over. Otherwise has this task woken then.
     pub(crate) fn poll_over(&self, context: &Context<'_>) -> Poll<()> {
         let mut slot = self.lock();
         if slot.is_over {
             return Poll::Ready(());
         }
-        slot.on_abandon = Some(context.waker().clone());
+        slot.engine_task = Some(context.waker().clone());
         Poll::Pending
     }
 
@@ -209,7 +208,10 @@ impl ReplySlot {
             return Err(value);
         }
         slot.reply = Some(reply(value));
-        Ok(slot.waker.take())
+        let (waker, engine_task) = (slot.waker.take(), slot.engine_task.take());
+        drop(slot);
+        engine_task.into_iter().for_each(Waker::wake);
+        Ok(waker)
     }
 
     /// Stores leases. The caller must wake the future, or retract the offer if it comes back.

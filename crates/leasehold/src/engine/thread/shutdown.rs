@@ -10,6 +10,7 @@ use leasehold_core::{LostReason, Op, Result, fault};
 use crate::engine::context::Engine;
 use crate::engine::context::watchdog::Key;
 use crate::engine::errors;
+use crate::engine::ops::release;
 use crate::store::leftovers::may_remain;
 
 /// The minimum time for cleanup, whatever the timeout, so that releases still reach a slow server.
@@ -18,13 +19,19 @@ const MIN_CLEANUP: Duration = Duration::from_secs(1);
 const DISCONNECT: Duration = Duration::from_millis(250);
 
 /// Withdraws all waiters, waits up to `timeout` for releases to be acknowledged, and closes the store.
-pub(crate) async fn close(engine: &Engine, timeout: Duration) -> Result<()> {
+pub(crate) async fn close(engine: &Rc<Engine>, timeout: Duration) -> Result<()> {
     let (clock, timeout) = (&engine.clock, timeout.max(MIN_CLEANUP));
     let deadline = clock.now().after(timeout);
     engine.refuse_waiters(errors::client_closed());
     let drain = async {
         // First attempts now go to their drivers, which withdraw them.
         engine.first_attempts.idle().await;
+        // No handoff can happen any more, so this also takes those that a caller has retracted too late for its command.
+        for lease in engine.watchdog.unfinished() {
+            if lease.retract() || !lease.is_received() {
+                release::undelivered(engine, lease);
+            }
+        }
         engine.cleanup.idle().await;
     };
     let left = match clock.within(timeout, drain).await {

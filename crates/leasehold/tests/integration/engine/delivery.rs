@@ -166,3 +166,39 @@ async fn a_break_is_reported_as_one_by_a_renewal_and_by_a_release() {
     let ran = client.lock("y").run(async |lease| admin.break_lease("y", lease.token()).await).await;
     assert!(matches!(&ran, Err(Error::Lost(lost)) if lost.reason == LostReason::Broken), "{ran:?}");
 }
+
+#[tokio::test]
+async fn a_lease_is_invalid_while_the_reason_for_its_loss_is_looked_up() {
+    let sim = Sim::new();
+    let client = sim.client();
+    let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
+    sim.break_lease(&lease).await;
+    sim.wire(&client).always(Op::Ledger, Mishap::Late(ms(200)));
+    sim.advance(TTL / 3 + ms(1)).await;
+    assert!(lease.check().is_err() && lease.remaining().is_zero());
+    assert_eq!(sim.until(lease.lost()).await.reason, LostReason::Broken);
+}
+
+#[tokio::test]
+async fn closing_releases_a_lease_that_was_not_received() {
+    let sim = Sim::new();
+    let (client, other) = (sim.client(), sim.host("other"));
+    let (first, lock) = (other.lock("x").acquire().await.unwrap(), client.lock("x"));
+    let waiting = queued(&sim, lock.acquire()).await;
+    first.release().await.unwrap();
+    sim.advance(ms(10)).await;
+    sim.until(client.close()).await.unwrap();
+    assert!(is_free(&other, "x").await && waiting.await.is_err());
+}
+
+#[tokio::test]
+async fn an_inherited_claim_shows_the_note_of_its_holder() {
+    let sim = Sim::new();
+    let (client, first) = (sim.client(), sim.host("other").lock("x").acquire().await.unwrap());
+    let [leaves, stays] = ["leaves", "stays"].map(|note| client.lock("x").note(note));
+    let (cancelled, waiting) = (queued(&sim, leaves.acquire()).await, queued(&sim, stays.acquire()).await);
+    drop(cancelled);
+    first.release().await.unwrap();
+    let _lease = sim.until(waiting).await.unwrap();
+    assert_eq!(client.inspect("x").await.unwrap().holders[0].note.text(), Some("stays"));
+}

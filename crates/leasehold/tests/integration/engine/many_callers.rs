@@ -7,7 +7,7 @@ use futures_util::future::{join_all, try_join_all};
 use leasehold::Op;
 use leasehold::sim::{Mishap, Sim};
 
-use crate::engine::common::{ms, queued};
+use crate::engine::common::{ms, queued, timed};
 
 const TASKS: usize = 300;
 
@@ -46,7 +46,7 @@ async fn sets_do_not_ask_the_store_for_a_lock_that_the_client_is_waiting_for() {
 #[tokio::test]
 async fn readers_beyond_the_limit_hold_a_free_lock_together_without_a_wait() {
     let sim = Sim::new();
-    sim.delay(ms(5));
+    sim.delay(ms(50));
     let lock = sim.client().rwlock("x").read();
     let leases =
         sim.until(try_join_all((0..TASKS).map(|_| lock.acquire_within(Duration::ZERO)))).await.unwrap();
@@ -79,4 +79,26 @@ async fn renewals_overtake_a_backlog_of_claims() {
     sim.advance(ms(3000)).await;
     assert!(sim.wire(&client).asked(Op::Claim) <= 1 + 1024, "the store's backlog must be bounded");
     lease.check().unwrap();
+}
+
+#[tokio::test]
+async fn stuck_claims_do_not_hold_up_those_that_the_store_would_answer() {
+    let sim = Sim::new();
+    let client = sim.client();
+    sim.wire(&client).next(Op::Claim, Mishap::Silent, 1024);
+    let locks: Vec<_> = (0..1024).map(|number| client.lock(number.to_string())).collect();
+    let _stuck = queued(&sim, join_all(locks.iter().map(|lock| lock.try_acquire()))).await;
+    client.inspect("healthy").await.unwrap();
+    let (lease, took) = timed(&sim, client.lock("healthy").attempt()).await;
+    assert!(lease.is_ok() && took <= ms(500), "{lease:?} after {took:?}");
+}
+
+#[tokio::test]
+async fn waits_outlast_a_backlog_that_is_longer_than_the_timeout() {
+    let sim = Sim::new();
+    let client = sim.client();
+    sim.wire(&client).always(Op::Claim, Mishap::Late(ms(2000)));
+    let locks: Vec<_> = (0..2100).map(|number| client.lock(number.to_string())).collect();
+    let (leases, took) = timed(&sim, try_join_all(locks.iter().map(|lock| lock.acquire()))).await;
+    assert!(took > ms(5000) && leases.unwrap().iter().all(|lease| lease.check().is_ok()));
 }

@@ -106,3 +106,29 @@ async fn invalid_options_fail_only_their_own_waiter() {
     let results = sim.until(waits).await;
     assert!(matches!(results, (Err(Error::Unsupported(_)), Ok(_))), "{results:?}");
 }
+
+#[tokio::test]
+async fn a_caller_that_arrives_after_an_outage_does_not_fail_open() {
+    let sim = Sim::new();
+    let (client, held) = (sim.client(), sim.host("other").lock("x").acquire().await.unwrap());
+    let lock = client.lock("x");
+    let ahead = queued(&sim, lock.run_within(WAIT, async |_| ())).await;
+    sim.wire(&client).always(Op::Claim, Mishap::Refused);
+    let newcomer = async {
+        sim.sleep(TIMEOUT * 2).await;
+        sim.wire(&client).heal();
+        held.release().await?;
+        lock.clone().fail_open().run(async |held| held.lease().is_some()).await
+    };
+    assert!(matches!(sim.until(join(ahead, newcomer)).await, (Ok(()), Ok(true))));
+}
+
+#[tokio::test]
+async fn the_upgrade_of_a_lease_from_a_try_keeps_new_readers_out() {
+    let sim = Sim::new();
+    let lock = sim.client().rwlock("x");
+    let (_reader, mut lease) =
+        (lock.read().attempt().await.unwrap(), lock.upgradeable().attempt().await.unwrap());
+    let _upgrade = queued(&sim, lease.upgrade()).await;
+    assert!(lock.read().try_acquire().await.unwrap().is_none());
+}
