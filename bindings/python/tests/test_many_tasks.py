@@ -50,3 +50,16 @@ def test_a_semaphore_serves_every_task(store: str, name: str) -> None:
 @pytest.mark.parametrize("kind", ["readers", "fair", "multi"])
 def test_other_locks_serve_every_task(store: str, name: str, kind: str) -> None:
     assert asyncio.run(contend(store, name, kind)) == [None] * TASKS
+
+
+@on_stores(default_tier=["etcd"])
+def test_concurrent_readers_and_tries_are_not_taken_for_an_outage(store: str, name: str) -> None:
+    async def main() -> None:
+        async with await aio.connect(store) as client:
+            readers = await asyncio.gather(*(client.rwlock(name, wait="20s").read().acquire() for _ in range(50)))
+            tries = await asyncio.gather(*(client.semaphore(f"{name}:s", SLOTS).try_acquire() for _ in range(100)))
+            granted = [lease for lease in tries if lease is not None]
+            assert len(granted) == SLOTS
+            await asyncio.gather(*(lease.release() for lease in readers + granted))
+
+    asyncio.run(main())

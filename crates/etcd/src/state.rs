@@ -4,6 +4,7 @@ pub(crate) mod claims;
 mod hints;
 pub(crate) mod leases;
 pub(crate) mod queue;
+mod tries;
 pub(crate) mod waiters;
 
 use std::collections::btree_set;
@@ -19,6 +20,7 @@ use crate::schema::keys::LockKeys;
 use crate::state::claims::LocalClaims;
 use crate::state::hints::{BatchLimit, Contention, LongQueue};
 use crate::state::leases::SharedLeases;
+use crate::state::tries::Tries;
 use crate::state::waiters::Waiters;
 
 /// What the operations of one store share.
@@ -29,6 +31,7 @@ pub(crate) struct Context {
     pub(crate) claims: LocalClaims,
     pub(crate) leases: SharedLeases,
     pub(crate) contention: Contention,
+    pub(crate) tries: Tries,
     pub(crate) long_queue: LongQueue,
     pub(crate) batch_limit: BatchLimit,
     pub(crate) listings: Listings<btree_set::IntoIter<LockName>>,
@@ -43,6 +46,7 @@ impl Context {
             claims: LocalClaims::default(),
             leases: SharedLeases::new(conn.clone(), clock.clone()),
             contention: Contention::default(),
+            tries: Tries::default(),
             long_queue: LongQueue::default(),
             batch_limit: BatchLimit::default(),
             listings: Listings::default(),

@@ -179,7 +179,8 @@ async fn evaluate(
 ) -> Result<Outcome> {
     let ClaimRequest { claim, keys, own, started, .. } = request;
     let Context { conn, claims, .. } = cx;
-    for _ in 0..MAX_ATTEMPTS {
+    let (is_try, mut try_guard, mut has_lost_race) = (claim.turn == QueuePolicy::Now, None, false);
+    for attempt in 0..MAX_ATTEMPTS {
         let (ahead, position) = match view.find_claim(own, claim.id)? {
             Some((_, entry, value)) if value.is_granted() && value.mode == claim.share => {
                 let waiting = claims.get(claim.id).filter(|local| local.granted.is_none());
@@ -229,14 +230,28 @@ async fn evaluate(
             return Ok(Err(rejection));
         }
         let admitted = admit(&modes, claim.share) == Verdict::Admit && view.no_cooldown();
+        if admitted && is_try && position.is_none() && try_guard.is_none() {
+            let mutex = cx.tries.mutex(&claim.name);
+            try_guard = mutex.clone().try_lock_owned().ok();
+            if try_guard.is_none() {
+                // Once the lock is busy, the remaining tries can read that concurrently.
+                try_guard = Some(mutex.lock_owned().await).filter(|was_busy| !**was_busy || attempt > 0);
+                view = read_queue_for_claim(conn, keys, own).await?;
+                continue;
+            }
+        }
+        try_guard.iter_mut().for_each(|was_busy| **was_busy = !admitted);
         let next = match position {
             Some(position) if admitted => {
                 acquire_queued(cx, request, &view, vec![absent(&own.tombstone)], position).await?
             }
-            None if admitted => acquire_free(cx, request, &view).await?,
-            None if claim.turn != QueuePolicy::Now => {
-                enqueue(cx, request, None, &mut refreshed_lease).await?
+            None if admitted && (is_try || !has_lost_race) => {
+                let step = acquire_free(cx, request, &view).await?;
+                // Concurrent readers would keep failing each other's condition. Joining the queue has none.
+                has_lost_race = matches!(step, Step::Retry(Some(_)));
+                step
             }
+            None if !is_try => enqueue(cx, request, None, &mut refreshed_lease).await?,
             Some(Position { created, .. }) if refreshed_lease.is_none() => {
                 enqueue(cx, request, Some(created), &mut refreshed_lease).await?
             }
