@@ -122,7 +122,7 @@ async fn serve(engine: Rc<Engine>, mut waiter: Admitted, mut driver: Box<Driver>
 }
 
 fn finish(engine: &Engine, waiter: &Waiter) {
-    waiter.request.locks.iter().for_each(|options| engine.shared.queues.finish(options, waiter.seq));
+    waiter.request.locks.iter().for_each(|options| engine.shared.queues.finish(options, waiter.seq, false));
 }
 
 /// Runs the driver. Returns `None` if the waiter's future is no longer polled, and so would not take the lease.

@@ -70,7 +70,7 @@ impl Granted {
             lease.start_reports(Report { id: claim.id, has_shared_id, validity, error: None });
         }
         if !occupies_name {
-            shared.queues.finish(options, waiter.seq);
+            shared.queues.finish(options, waiter.seq, true);
         } else {
             if grant.tokens.min(claim.tokens) > 1 {
                 shared.queues.enable_handoffs(Handoff::new(lease.clone(), options.clone(), grant, sent));

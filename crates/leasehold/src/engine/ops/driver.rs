@@ -156,6 +156,9 @@ impl Driver {
         match engine.call(Op::Claim, Some(&name), timeout, engine.with_room_for(1, request)).await {
             Ok(BatchResult::All(statuses)) => self.on_statuses(statuses.into_iter().enumerate()),
             Ok(BatchResult::None { index, standing }) => self.on_statuses([(index, standing)]),
+            Err(Error::Store(error)) if error.name.is_none() => {
+                self.on_response(Err(StoreError::clone(&error).about(&name).into()))
+            }
             Err(error) => self.on_response(Err(error)),
         }
     }

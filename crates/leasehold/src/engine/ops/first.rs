@@ -15,7 +15,7 @@ use crate::engine::ops::{acquire, refusal};
 use crate::engine::shared::Status;
 use crate::engine::shared::paths::Path;
 use crate::engine::shared::queues::{Due, TimedOut};
-use crate::engine::shared::waiter::{Admitted, Waiter};
+use crate::engine::shared::waiter::Admitted;
 
 /// The members of a batch whose result is outstanding.
 type Members = RefCell<Vec<Option<Admitted>>>;
@@ -33,9 +33,7 @@ pub(crate) async fn serve_queues(engine: Rc<Engine>) {
     let queues = &engine.shared.queues;
     loop {
         let (now, timing) = (engine.clock.now(), engine.timing());
-        let extended = |waiter: &Waiter| {
-            timing.wait_ends(now.after(timing.shortest), waiter.requested_at).after(timing.extra)
-        };
+        let extended = now.after(timing.attempt).after(timing.extra);
         let Due { admitted, timed_out, next } = queues.take_due(now, extended);
         admitted.into_iter().for_each(|waiter| start(&engine, waiter));
         refusal::report_timeouts(&engine, timed_out);

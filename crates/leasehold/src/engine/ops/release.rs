@@ -188,7 +188,12 @@ impl PendingRelease {
                     self.report_by.map_or(timeout, |by| by.since(clock.now()).max(engine.latency.lookup()));
             }
             let request = engine.store.release(&self.name, self.id, self.mode.clone());
-            let response = engine.call(Op::Release, Some(&self.name), timeout, request).await;
+            let cut_off = clock.now().after(timeout);
+            let mut response = engine.call(Op::Release, Some(&self.name), timeout, request).await;
+            if response.is_err() && timeout < engine.shared.timeout && clock.now() >= cut_off {
+                // Report how long the caller has waited, not how much was left for the last attempt.
+                response = Err(engine.no_response(Op::Release, Some(&self.name), engine.shared.timeout));
+            }
             if self.on_response(&engine, response) {
                 return;
             }

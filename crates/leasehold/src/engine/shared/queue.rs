@@ -3,7 +3,7 @@
 //! A queue admits only a few of them to the store, in arrival order. Thousands of entries in the store's queue would
 //! each need a refresh three times in two seconds.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use leasehold_core::{BootTime, Error, LockMode, LockName, QueuePolicy};
@@ -18,6 +18,8 @@ const MAX_CLAIMS: u32 = 16;
 const MAX_FAIR_DETACHED: u32 = 64;
 /// The fewest that the service admits: a detached lease has no handoff, so its successor should be queued already.
 const MIN_DETACHED: u32 = 4;
+/// While claims are granted without waiting, each grant admits one more at a time, up to this many.
+const MAX_WHILE_FREE: u32 = 64;
 
 /// Identifies a queue.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,8 +84,10 @@ pub(crate) enum Status {
 pub(super) struct Queue {
     /// The tasks that are not admitted yet, by sequence number, each with the time of its timer.
     pub(super) waiters: BTreeMap<u64, (Arc<Waiter>, Option<BootTime>)>,
-    /// Those of them whose wait ends as soon as the status is known.
-    pub(super) overdue: BTreeSet<u64>,
+    /// Those of them whose wait ends as soon as the status is known, each with the `grants` at its last timer.
+    pub(super) overdue: BTreeMap<u64, u32>,
+    /// The number of grants since a claim was last blocked or failed.
+    pub(super) grants: u32,
     /// The waits with a lower sequence number are known to have reached the store.
     pub(super) reached: u64,
     pub(super) admitted: u32,
@@ -105,6 +109,7 @@ impl Queue {
             waiters,
             overdue,
             reached: 0,
+            grants: 0,
             admitted,
             submitting,
             status,
@@ -117,7 +122,10 @@ impl Queue {
     pub(super) fn has_room(&self, class: Class) -> bool {
         match class {
             Class::Mutex => self.admitted == 0,
-            Class::Other { limit, .. } => self.admitted < limit && self.submitting.is_none(),
+            Class::Other { take, of, limit, .. } => {
+                let while_free = limit.saturating_add(self.grants).min(MAX_WHILE_FREE).min(of / take);
+                self.admitted < limit.max(while_free) && self.submitting.is_none()
+            }
         }
     }
 

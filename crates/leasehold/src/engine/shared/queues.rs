@@ -116,7 +116,7 @@ impl LocalQueues {
         let Some(key) = Key::of(options) else { return };
         self.update(self.lock(), &key, |queue| {
             queue.submitting.take_if(|other| *other == seq && matches!(status, Status::Blocked(_)));
-            queue.status = status;
+            (queue.status, queue.grants) = (status, 0);
         });
     }
 
@@ -144,22 +144,23 @@ impl LocalQueues {
     }
 
     /// Lets the next waiter proceed in place of an admitted one.
-    pub(crate) fn finish(&self, options: &AcquireOptions, seq: u64) {
-        Key::of(options).inspect(|key| self.admit_next(key, Some(seq)));
+    pub(crate) fn finish(&self, options: &AcquireOptions, seq: u64, is_granted: bool) {
+        Key::of(options).inspect(|key| self.admit_next(key, Some(seq), is_granted));
     }
 
     /// Lets the next waiter proceed in place of the lease that occupies a mutex.
     pub(crate) fn vacate(&self, name: &LockName) {
-        self.admit_next(&Key::mutex(name), None);
+        self.admit_next(&Key::mutex(name), None, false);
     }
 
-    fn admit_next(&self, key: &Key, seq: Option<u64>) {
+    fn admit_next(&self, key: &Key, seq: Option<u64>, is_granted: bool) {
         let mut inner = self.lock();
         if key.class == Class::Mutex && inner.uncontended.remove(&key.name).is_some() {
             return;
         }
         self.update(inner, key, |queue| {
             queue.submitting.take_if(|other| Some(*other) == seq);
+            queue.grants = queue.grants.wrapping_add(is_granted.into());
             (queue.admitted, queue.status) = (queue.admitted.saturating_sub(1), Status::Unknown);
         });
     }
@@ -185,17 +186,17 @@ impl LocalQueues {
     }
 
     /// Returns the waiters that have been admitted or have timed out. While a lock may be free, a wait is extended
-    /// to the time that `extended` returns.
-    pub(crate) fn take_due(&self, now: BootTime, extended: impl Fn(&Waiter) -> BootTime) -> Due {
+    /// to `extended`, and again for as long as the tasks ahead are being granted it.
+    pub(crate) fn take_due(&self, now: BootTime, extended: BootTime) -> Due {
         let inner = &mut *self.lock();
         while let Some(timer) = inner.timers.first_entry().filter(|timer| timer.key().0 <= now) {
             let ((_, seq), key) = timer.remove_entry();
             let queue = inner.queue(&key);
-            if let (Status::Unknown, Some((waiter, timer))) = (&queue.status, queue.waiters.get_mut(&seq))
-                && queue.overdue.insert(seq)
+            if let (Status::Unknown, Some((_, timer))) = (&queue.status, queue.waiters.get_mut(&seq))
+                && queue.overdue.insert(seq, queue.grants) != Some(queue.grants)
             {
-                let at = *timer.insert(extended(waiter));
-                inner.timers.insert((at, seq), key);
+                *timer = Some(extended);
+                inner.timers.insert((extended, seq), key);
             } else {
                 inner.time_out(&key, seq);
                 inner.settle(&key);
@@ -357,7 +358,7 @@ impl Inner {
             }
         }
         if !matches!(queue.status, Status::Unknown) {
-            std::mem::take(&mut queue.overdue).into_iter().for_each(|seq| self.time_out(key, seq));
+            std::mem::take(&mut queue.overdue).into_keys().for_each(|seq| self.time_out(key, seq));
         }
         while let Some(seq) = self.queue(key).head().map(|head| head.seq) {
             if !self.try_admit(key, seq) {

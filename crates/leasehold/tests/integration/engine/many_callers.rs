@@ -44,13 +44,15 @@ async fn sets_do_not_ask_the_store_for_a_lock_that_the_client_is_waiting_for() {
 }
 
 #[tokio::test]
-async fn readers_beyond_the_limit_hold_a_free_lock_together_without_a_wait() {
+async fn a_long_queue_for_a_free_lock_does_not_time_out_on_a_slow_link() {
     let sim = Sim::new();
-    sim.delay(ms(50));
-    let lock = sim.client().rwlock("x").read();
-    let leases =
-        sim.until(try_join_all((0..TASKS).map(|_| lock.acquire_within(Duration::ZERO)))).await.unwrap();
-    assert!(leases.iter().all(|lease| lease.check().is_ok()));
+    sim.delay(ms(600));
+    for lock in [sim.client().rwlock("x").read(), sim.client().semaphore("y", 1000)] {
+        let tasks = try_join_all((0..TASKS).map(|_| lock.acquire_within(Duration::ZERO)));
+        let (leases, took) = timed(&sim, tasks).await;
+        assert!(leases.unwrap().iter().all(|lease| lease.check().is_ok()));
+        assert_eq!(took, ms(600) * 6, "16, 32 and then 64 claims per round trip");
+    }
 }
 
 #[tokio::test]
