@@ -8,7 +8,7 @@ use leasehold_harness::servers::redis::Redis;
 use leasehold_harness::workloads::waiting::{Plan, WaitMode, measure};
 
 #[tokio::test]
-async fn handoff_takes_two_commands_and_one_push() {
+async fn handoff_takes_three_commands_and_one_push() {
     let Some(server) = or_skip(Redis::default().start()) else { return };
     for waiters in [1, 16] {
         let (hold, duration) = (Duration::from_millis(1), Duration::from_secs(30));
@@ -19,8 +19,8 @@ async fn handoff_takes_two_commands_and_one_push() {
         // Allow for loading the scripts, the initial enqueues, and long-time waiters refreshing their queue
         // entries.
         let overhead = 8.0 + waiters as f64 * (2.0 + notified.lasted.as_secs_f64() / 0.5);
-        // One of the three commands per handoff re-enqueues the client.
-        assert!(notified.sent * handoffs <= 3.0 * handoffs + overhead, "{notified}");
+        // A release, a claim and the renewal of its short grant. The fourth command re-enqueues the client.
+        assert!(notified.sent * handoffs <= 4.0 * handoffs + overhead, "{notified}");
         assert!(notified.pushed * handoffs <= handoffs + overhead, "{notified}");
         let min = notified.turns.iter().min().unwrap();
         assert!(notified.gaps.len() >= 200 && *min > 0, "{notified}");
