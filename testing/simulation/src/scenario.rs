@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use fastrand::Rng;
-use leasehold::{Clock, Leasehold};
+use leasehold::{Clock, Leasehold, Owner};
 use leasehold_conformance::Check;
 use leasehold_core::{BootTime, StoreUrl};
 use leasehold_redis::RedisStore;
@@ -201,11 +201,15 @@ impl Scenario {
         let (clock, link, ttl, errors) =
             (machine.clock.clone(), machine.link.clone(), self.ttl, errors.clone());
         let (points, taken) = (self.points.clone(), machine.paths.clone());
+        // The real identity would reach the network, where the length of a message changes its timing.
+        let (host, user, pid) = (format!("host-{number}"), "user".to_owned(), 1);
+        let tag = format!("p{}", machine.processes.borrow().len());
+        let owner = Owner { host, user, pid, program: "simulation".to_owned(), tag };
         let program = async move {
             let result: Check = async {
                 let store =
                     RedisStore::open_through(&url.parse::<StoreUrl>()?, clock.clone(), Arc::new(link))?;
-                let mut builder = Leasehold::builder().on_local_set().clock(clock).timeout(ttl);
+                let mut builder = Leasehold::builder().on_local_set().owner(owner).clock(clock).timeout(ttl);
                 for worker in &tasks {
                     builder = builder.observer(worker.pen.clone());
                 }

@@ -1,9 +1,15 @@
 //! Checks that the guarantees hold under simulated host, network and server faults.
 
+use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Output};
 
 fn run(args: &[&str]) -> (Output, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_leasehold-simulation")).args(args).output().unwrap();
+    run_as("simulation", args)
+}
+
+fn run_as(program: &str, args: &[&str]) -> (Output, String) {
+    let output =
+        Command::new(env!("CARGO_BIN_EXE_leasehold-simulation")).arg0(program).args(args).output().unwrap();
     let text =
         String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
     (output, text)
@@ -17,9 +23,11 @@ fn guarantees_hold_under_random_faults() {
     println!("{text}");
 }
 
+/// The program's name stands for the pid, host and user, which differ between runs too.
 #[test]
 fn same_seed_gives_the_same_result() {
-    let (first, second) = (run(&["--json", "--story", "7"]), run(&["--json", "--story", "7"]));
+    let args = ["--json", "--story", "7"];
+    let (first, second) = (run(&args), run_as(&"long-name-".repeat(10), &args));
     assert!(first.0.status.success(), "{}", first.1);
     assert_eq!(first.1, second.1);
     assert_ne!(first.1, run(&["--json", "--story", "8"]).1);
