@@ -6,9 +6,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
+use leasehold::history::History;
 use leasehold::{LockName, Record, RecordId, RecordKind};
 use leasehold_query::format::command_line;
-use leasehold_query::summary::History;
 
 use crate::cli::args::Cli;
 use crate::cli::{missing_separator, usage};

@@ -16,6 +16,7 @@ use leasehold_core::{Check, Result};
 
 use crate::client::Leasehold;
 use crate::client::builder::Builder;
+pub use crate::client::shared_read::SharedRead;
 pub use crate::engine::claim::is_unconfirmed;
 pub use crate::engine::shared::paths::Paths;
 use crate::engine::state::caller::poll_as_thread;

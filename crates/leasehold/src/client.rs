@@ -5,6 +5,7 @@ mod direct;
 mod identity;
 mod inspect;
 pub(crate) mod ledger;
+pub(crate) mod shared_read;
 
 use std::fmt;
 use std::os::fd::OwnedFd;
@@ -369,6 +370,7 @@ impl Leasehold {
         timeout: Option<Duration>,
     ) -> Result<Self> {
         let config = Config::load(Overrides::default())?;
+        config.warnings().for_each(|warning| tracing::warn!("{warning}"));
         let store = config.store(None)?;
         let builder = builder.namespace(namespace.unwrap_or_else(|| config.namespace().value));
         let timeout = timeout.or((store.timeout.origin != Origin::Default).then_some(store.timeout.value));

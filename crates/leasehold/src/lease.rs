@@ -3,6 +3,7 @@
 pub(crate) mod acquire;
 pub(crate) mod admin;
 mod deadline;
+pub(crate) mod outer;
 pub(crate) mod refcount;
 pub(crate) mod set;
 pub(crate) mod span;

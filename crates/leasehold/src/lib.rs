@@ -76,8 +76,8 @@
 //!
 //! # Pauses
 //!
-//! The library does not read pauses. `leasehold pause NAME` stops the `leasehold` command from running jobs;
-//! a program that uses this crate still acquires a paused name.
+//! `leasehold pause NAME` stops a [`Job`], and a [`Once`] that [respects pauses](Once::respect_pauses). Plain locks
+//! read no pause, so that they stay fast.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![deny(unsafe_code)]
 
@@ -95,6 +95,9 @@ pub mod sim;
 
 mod doctor;
 
+#[doc(hidden)]
+pub mod jobs;
+
 mod primitives;
 
 #[doc(hidden)]
@@ -110,6 +113,9 @@ mod store;
 
 mod telemetry;
 
+#[doc(hidden)]
+pub mod history;
+
 pub mod config;
 
 pub use client::Leasehold;
@@ -118,6 +124,9 @@ pub use client::ledger::AsyncLedger;
 pub use config::period::{Period, Zone};
 pub use doctor::Baseline;
 pub use engine::state::status::LeaseState;
+pub use jobs::job::{Job, JobOutcome, Skip};
+pub use jobs::once::{Once, OnceOutcome, Remembered};
+pub use jobs::run::{JobRun, JobRun as OnceRun};
 pub use lease::Lease;
 pub use lease::set::LeaseSet;
 pub use lease::ticket::LeaseTicket;
@@ -137,7 +146,6 @@ pub use primitives::election::{AfterTerm, Election};
 pub use primitives::fallback::{FailOpenLock, FailOpenRun, FallbackLease, FallbackLock, Held};
 pub use primitives::multi::LockAll;
 pub use primitives::mutex::Lock;
-pub use primitives::once::{Once, OnceOutcome, OnceRun, Remembered};
 pub use primitives::pair::{LeasePair, LockPair};
 pub use primitives::reentrant::Scope;
 pub use primitives::run::Outcome;

@@ -5,7 +5,6 @@ pub(crate) mod election;
 pub(crate) mod fallback;
 pub(crate) mod multi;
 pub(crate) mod mutex;
-pub(crate) mod once;
 pub(crate) mod pair;
 pub(crate) mod reentrant;
 pub(crate) mod run;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use leasehold::history::RecordText;
 use leasehold::{Leasehold, LockName, Record, RecordId, RecordKind, Token};
-use serde_json::Value;
 
 use crate::format::{humanize, sanitize};
 use crate::ledger;
@@ -17,27 +17,29 @@ pub async fn broken_by(client: &Leasehold, name: &LockName, token: Token) -> Opt
         .await
         .ok()?
         .ok()?;
-    let (_, text) = breaks(&records).find(|(_, text)| text["token"] == token.get())?;
+    let (_, text) = breaks(&records).find(|(_, text)| text.token == Some(token.get()))?;
     Some(format!("broken by {}", who_and_why(&text)))
 }
 
 /// Describes who last ended a cooldown, if these records include that.
 pub fn last_ended_cooldown(records: &[(RecordId, Record)]) -> Option<String> {
-    let (age, text) = breaks(records).find(|(_, text)| text["cooldown_ms"].is_u64())?;
+    let (age, text) = breaks(records).find(|(_, text)| text.cooldown_ms.is_some())?;
     Some(format!("a cooldown was ended {} ago by {}", humanize(age), who_and_why(&text)))
 }
 
 /// Returns the age and text of each `broken` record, newest first.
-fn breaks(records: &[(RecordId, Record)]) -> impl Iterator<Item = (Duration, Value)> {
+fn breaks(records: &[(RecordId, Record)]) -> impl Iterator<Item = (Duration, RecordText)> {
     let events =
         records.iter().rev().map(|(_, record)| record).filter(|record| record.kind == RecordKind::Event);
-    let events =
-        events.filter_map(|record| Some((record.age, serde_json::from_str::<Value>(&record.text).ok()?)));
-    events.filter(|(_, text)| text["event"] == "broken")
+    events.map(|record| (record.age, RecordText::of(record))).filter(|(_, text)| text.is_event("broken"))
 }
 
-fn who_and_why(text: &Value) -> String {
-    let field = |key: &str| text[key].as_str().unwrap_or("?");
-    let note = text["note"].as_str().map_or_else(String::new, |note| format!(" ({note:?})"));
-    sanitize(&format!("{}@{}{note}", field("user"), field("host")))
+/// Returns who caused an event: `user@host`.
+pub(crate) fn who(text: &RecordText) -> String {
+    format!("{}@{}", text.user.as_deref().unwrap_or("?"), text.host())
+}
+
+fn who_and_why(text: &RecordText) -> String {
+    let note = text.note.as_ref().map_or_else(String::new, |note| format!(" ({note:?})"));
+    sanitize(&format!("{}{note}", who(text)))
 }

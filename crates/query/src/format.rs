@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use leasehold::config::redact;
+pub use leasehold::history::{host_of, micros, millis, utc};
 use leasehold::shell;
 
 /// Formats a measured duration: `0.4s`, `12s`, `3m12s`, `29h05m`, `5d03h`.
@@ -25,22 +26,6 @@ pub fn hms(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let (hours, minutes, seconds) = (seconds / 3600, seconds % 3600 / 60, seconds % 60);
     if hours == 0 { format!("{minutes}:{seconds:02}") } else { format!("{hours}:{minutes:02}:{seconds:02}") }
-}
-
-/// Returns whole milliseconds, for JSON output.
-pub fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// Returns whole milliseconds in microseconds, the unit of wall-clock times.
-pub fn micros(duration: Duration) -> u64 {
-    millis(duration).saturating_mul(1000)
-}
-
-/// Formats a time as RFC 3339 in UTC with millisecond precision. Returns `None` if it is out of range.
-pub fn utc(micros: u64) -> Option<String> {
-    let millis = i64::try_from(micros / 1000).ok()?;
-    Timestamp::from_millisecond(millis).ok().map(|time| time.to_string())
 }
 
 /// Formats a UTC time to the second: `2025-06-03 16:10:05Z`.
@@ -115,11 +100,6 @@ pub fn ordinal(number: u32) -> String {
         _ => "th",
     };
     format!("{number}{ending}")
-}
-
-/// Returns the host part of `host/pid/tag`.
-pub fn host_of(id: &str) -> &str {
-    id.split('/').next().unwrap_or(id)
 }
 
 #[cfg(test)]

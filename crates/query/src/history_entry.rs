@@ -30,6 +30,8 @@ pub struct HistoryEntry {
     /// The signal that ended the command.
     #[schemars(range(min = 0))]
     signal: Option<i64>,
+    /// Why a job in a program failed, such as the type of its exception.
+    error: Option<String>,
     token: Option<FencingToken>,
     /// How long the run waited for the lock.
     waited_ms: Option<u64>,
@@ -64,6 +66,7 @@ impl HistoryEntry {
             reserved: run.waiting_for.is_some(),
             exit_code: run.code,
             signal: run.signal,
+            error: run.error.clone(),
             token: run.token.map(FencingToken),
             waited_ms: run.waited.map(millis),
             slot: run.slot.clone(),

@@ -1,34 +1,22 @@
 //! Ledger queries for pauses, `--once` markers and history. Each is a single call to the store's ledger.
 
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::sync::Arc;
 
 use futures_util::future::{try_join_all, try_join3};
-use leasehold::config::Pattern;
+use leasehold::history::{History, RecordText, WINDOW};
+use leasehold::jobs::pauses;
 use leasehold::markers::{PeriodSlot, is_alias};
 use leasehold::{
     AsyncLedger, Error, Leasehold, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, NameError, Record,
     RecordId, RecordKind, Result,
 };
-use serde_json::Value;
-
-use crate::format::millis;
-use crate::summary::{History, WINDOW};
-
-/// Each host raises the overdue warning at most once in this interval.
-const OVERDUE_INTERVAL: Duration = Duration::from_secs(3600);
 
 type LedgerFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
 
 /// Returns the name with its namespace prefix, as stored.
 pub fn full_name(client: &Leasehold, name: &LockName) -> Result<LockName, NameError> {
     name.within(client.namespace())
-}
-
-/// Returns the name under which this namespace's pauses are stored.
-pub fn pauses_name(client: &Leasehold) -> Result<LockName, NameError> {
-    LockName::parse(Marker::PAUSES)?.within(client.namespace())
 }
 
 /// The pause, markers and history of one lock.
@@ -61,7 +49,7 @@ impl AsyncLedger<LedgerState> for ReadState {
         Box::pin(async move {
             let Self { name, short_name, pauses, markers, history } = self;
             let paused =
-                longest_pause(&ledger.marks(MarkerKind::Pause, &pauses).await?, &short_name).cloned();
+                pauses::longest(&ledger.marks(MarkerKind::Pause, &pauses).await?, &short_name).cloned();
             let deadlines = read_deadlines(ledger, &name, markers && history).await;
             let markers = if markers { once_markers(ledger, &name).await? } else { Vec::new() };
             let history = if history { read_history(ledger, &name).await? } else { History::default() };
@@ -108,12 +96,6 @@ async fn read_history(ledger: &dyn Ledger, name: &LockName) -> Result<History> {
     Ok(History::of(&ledger.records(Some(name), RecordId(0), WINDOW).await?))
 }
 
-/// Returns the pause of this lock that ends last.
-pub fn longest_pause<'a>(pauses: &'a [Marker], name: &str) -> Option<&'a Marker> {
-    let matches = |marker: &&Marker| Pattern::parse(&marker.key).is_ok_and(|pattern| pattern.matches(name));
-    pauses.iter().filter(matches).max_by_key(|marker| marker.lasting)
-}
-
 /// Reads the pause and the marker of `slot`. With `with_history`, also reads all markers and the history.
 /// Without a slot, a store that has no ledger gives an empty result.
 pub async fn read_state(
@@ -125,7 +107,7 @@ pub async fn read_state(
     let query = ReadState {
         name: full_name(client, name)?,
         short_name: name.to_string(),
-        pauses: pauses_name(client)?,
+        pauses: pauses::name(client)?,
         markers: with_history || slot.is_some(),
         history: with_history,
     };
@@ -161,9 +143,8 @@ pub async fn records(client: &Leasehold, name: &LockName, limit: usize) -> Resul
 }
 
 /// Records an event other than a finished or skipped run.
-pub async fn record_event(client: &Leasehold, name: &LockName, text: &Value) -> Result<()> {
-    let (name, by, text) = (full_name(client, name)?, client.owner().id(), text.to_string());
-    let record = Record { kind: RecordKind::Event, name, by, text, age: Duration::ZERO };
+pub async fn record_event(client: &Leasehold, name: &LockName, text: &RecordText) -> Result<()> {
+    let record = text.record(RecordKind::Event, full_name(client, name)?, client.owner().id());
     client.with_ledger(WriteRecord(record)).await
 }
 
@@ -209,70 +190,5 @@ pub struct ListMarkers {
 impl AsyncLedger<Vec<Marker>> for ListMarkers {
     fn run(self, ledger: &dyn Ledger) -> LedgerFuture<'_, Vec<Marker>> {
         Box::pin(async move { ledger.marks(self.kind, &self.name).await })
-    }
-}
-
-/// Query that records how a run ended and checks whether the lock is overdue. A clone can retry it without
-/// writing the record twice.
-#[derive(Debug, Clone)]
-pub struct RecordOutcome {
-    pub kind: RecordKind,
-    pub name: LockName,
-    pub by: String,
-    pub host: String,
-    /// A JSON object.
-    pub text: Value,
-    /// The `--overdue` limit, if set.
-    pub limit: Option<Duration>,
-    /// The newest record before the first attempt to write.
-    pub after: Arc<OnceLock<RecordId>>,
-}
-
-/// The data for an overdue warning.
-#[derive(Debug)]
-pub struct Overdue {
-    pub limit: Duration,
-    pub history: History,
-}
-
-impl AsyncLedger<Option<Overdue>> for RecordOutcome {
-    fn run(self, ledger: &dyn Ledger) -> LedgerFuture<'_, Option<Overdue>> {
-        Box::pin(async move {
-            let Self { kind, name, by, host, mut text, limit, after } = self;
-            let mut records = ledger.records(Some(&name), RecordId(0), WINDOW).await?;
-            let after = *after.get_or_init(|| records.last().map(|(id, _)| *id).unwrap_or_default());
-            if !records.iter().any(|(id, record)| *id > after && record.kind == kind && record.by == by) {
-                if let Some(limit) = limit {
-                    text["overdue_ms"] = millis(limit).into();
-                }
-                text["so_far"] = History::of(&records).to_json();
-                let text = text.to_string();
-                let record = Record { kind, name: name.clone(), by: by.clone(), text, age: Duration::ZERO };
-                records.push((ledger.record(&record).await?, record));
-            }
-            let Some(limit) = limit else { return Ok(None) };
-            let history = History::of(&records);
-            if history.since_last_success().is_none_or(|since| since <= limit) {
-                return Ok(None);
-            }
-            let stamp = Marker {
-                kind: MarkerKind::Overdue,
-                name,
-                key: host,
-                by,
-                text: String::new(),
-                lasting: OVERDUE_INTERVAL,
-                age: Duration::ZERO,
-            };
-            let is_first = async {
-                // Read first, to avoid a write if the stamp exists.
-                let exists =
-                    ledger.marks(stamp.kind, &stamp.name).await?.iter().any(|marker| marker.key == stamp.key);
-                Ok::<_, Error>(!exists && ledger.mark(&stamp).await? == MarkerOutcome::Made)
-            };
-            // The stamp only limits repeats. Without it the alarm is still raised.
-            let first = is_first.await.unwrap_or(true);
-            Ok(first.then_some(Overdue { limit, history }))
-        })
     }
 }

@@ -23,8 +23,6 @@ pub mod listing;
 #[doc(hidden)]
 pub mod lock_status;
 #[doc(hidden)]
-pub mod once;
-#[doc(hidden)]
 pub mod patterns;
 #[doc(hidden)]
 pub mod pauses;
@@ -32,8 +30,6 @@ pub mod pauses;
 pub mod reservation;
 #[doc(hidden)]
 pub mod runs;
-#[doc(hidden)]
-pub mod summary;
 #[doc(hidden)]
 pub mod view;
 #[doc(hidden)]

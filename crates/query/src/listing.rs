@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use leasehold::{Code, ConfigError, Leasehold, Snapshot};
 
-pub use self::read::{Listing, ReadError, Request, names, names_in_history, pauses};
+pub use self::read::{Listing, ReadError, Request, names, names_in_history};
 use crate::format::{self, ago, hms, humanize};
 use crate::ledger::LedgerState;
 use crate::lock_status::LockStatus;
-use crate::once::Once;
 use crate::pauses::paused_by;
 use crate::view::{self, State, ledger_rows};
+use leasehold::jobs::OnceSettings;
 
 /// A lock is stale once it has been held this many times its usual duration, plus `STALE_SLACK`.
 const STALE_FACTOR: u32 = 3;
@@ -52,7 +52,7 @@ impl FromStr for SortOrder {
 pub struct ListedLock {
     pub snapshot: Snapshot,
     pub ledger_state: LedgerState,
-    pub once: Option<Once>,
+    pub once: Option<OnceSettings>,
     /// The lock that its holder still waits for, if this one is only reserved.
     pub waiting_for: Option<String>,
 }

@@ -10,8 +10,8 @@ use crate::deadlines::Deadline;
 use crate::format::{micros, millis};
 use crate::json::{FencingToken, Time, V1, Version};
 use crate::ledger::LedgerState;
-use crate::once::Once;
 use crate::view::{self, Scope, State};
+use leasehold::jobs::OnceSettings;
 
 /// The status of one lock. Every key is always present, and unknown values are null.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -117,7 +117,7 @@ impl LockStatus {
         client: &Leasehold,
         snapshot: &Snapshot,
         ledger_state: &LedgerState,
-        once: Option<&Once>,
+        once: Option<&OnceSettings>,
         reserved: bool,
     ) -> Self {
         let now =

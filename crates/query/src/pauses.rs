@@ -3,15 +3,13 @@
 use std::time::Duration;
 
 use leasehold::config::Pattern;
+use leasehold::jobs::pauses::MAX_CACHE_AGE;
+pub use leasehold::jobs::pauses::{longest, name, note, paused_by, read};
 use leasehold::{Clock, Error, ErrorDetail, Leasehold, Marker, MarkerKind, MarkerOutcome, Note, Owner};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::format::{micros, sanitize, utc_minutes};
-use crate::ledger::{self, DeleteMarker, WriteMarker};
-
-/// How long a server may go on believing that a lock is not paused. A writer waits this long, so that its pause is in
-/// effect everywhere when it returns.
-pub const MAX_CACHE_AGE: Duration = Duration::from_millis(50);
+use crate::ledger::{DeleteMarker, WriteMarker};
 
 /// How often a waiter polls a pause. It can be resumed early, and no store sends a notification for that.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -52,7 +50,7 @@ async fn replace_marker(
 ) -> Result<(), WriteFailed> {
     let uncertain = |error| WriteFailed::new(error, "it may or may not be paused; run this again");
     let text = json!({"v": 1, "by": format!("{}@{}", by.user, by.host), "note": note.text()}).to_string();
-    let name = ledger::pauses_name(client).map_err(|error| uncertain(error.into()))?;
+    let name = name(client).map_err(|error| uncertain(error.into()))?;
     let (kind, key) = (MarkerKind::Pause, pattern.as_str().to_owned());
     let delete = DeleteMarker { kind, name: name.clone(), key: key.clone() };
     let marker = Marker { kind, name, key, by: by.id(), text, lasting: duration, age: Duration::ZERO };
@@ -73,18 +71,6 @@ async fn replace_marker(
 pub fn describe(marker: &Marker, clock: &Clock) -> String {
     let note = note(marker).map_or_else(String::new, |note| format!(" ({note:?})"));
     sanitize(&format!("paused until {} by {}{note}", until(marker.lasting, clock), paused_by(marker)))
-}
-
-/// Returns who created the pause: `alice@web-1`.
-pub fn paused_by(marker: &Marker) -> String {
-    let text: Value = serde_json::from_str(&marker.text).unwrap_or(Value::Null);
-    text["by"].as_str().unwrap_or(&marker.by).to_owned()
-}
-
-/// Returns the pause's note, if any.
-pub fn note(marker: &Marker) -> Option<String> {
-    let text: Value = serde_json::from_str(&marker.text).ok()?;
-    text["note"].as_str().map(str::to_owned)
 }
 
 /// Formats the end of a pause by this host's clock: `16:10Z`, with the date unless it is today.

@@ -6,6 +6,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use leasehold::history::{RecordText, SeenRun};
 use leasehold::{Entry, Leasehold, LockName, Record, RecordId, RecordKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,7 +14,7 @@ use serde_json::Value;
 
 use crate::format::{micros, sanitize};
 use crate::json::display_json_name;
-use crate::{ledger, reservation};
+use crate::{breaks, ledger, reservation};
 
 /// Tolerance for comparing ages. Some stores report whole seconds, and a command starts slightly after its
 /// lease.
@@ -28,9 +29,9 @@ const AT_MOST_EXIT_CODE: u8 = 124;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RunOutcome {
-    /// The command exited with 0.
+    /// The command exited with 0, or the job succeeded.
     Ok,
-    /// The command exited with another code, or was ended by a signal.
+    /// The command exited with another code or was ended by a signal, or the job failed.
     Failed,
     /// The command was stopped by `--at-most`.
     AtMost,
@@ -74,6 +75,8 @@ pub struct Run {
     pub outcome: RunOutcome,
     pub code: Option<i64>,
     pub signal: Option<i64>,
+    /// Why a job in a program failed, such as the type of its exception.
+    pub error: Option<String>,
     pub token: Option<u64>,
     pub waited: Option<Duration>,
     pub slot: Option<String>,
@@ -104,6 +107,9 @@ impl Run {
         if let Some(other) = &self.waiting_for {
             return format!("reserved (waiting for {other})");
         }
+        if let (RunOutcome::Failed, Some(error)) = (&self.outcome, &self.error) {
+            return sanitize(&format!("failed: {error}"));
+        }
         match (&self.outcome, self.code, self.signal) {
             (RunOutcome::Failed, Some(code), _) => format!("exit {code}"),
             (RunOutcome::Failed, None, Some(signal)) => format!("signal {signal}"),
@@ -113,24 +119,24 @@ impl Run {
         }
     }
 
-    fn from_record(id: RecordId, record: &Record, text: &Value, now: u64) -> Self {
-        let ms = |key: &str| text[key].as_u64().map(Duration::from_millis);
-        let took = ms("ms");
+    fn from_record(id: RecordId, record: &Record, text: &RecordText, now: u64) -> Self {
+        let took = text.ms.map(Duration::from_millis);
         let age_at_start = record.age + took.unwrap_or_default();
-        let started = text["started_at"].as_str().and_then(|time| time.parse::<jiff::Timestamp>().ok());
+        let started = text.started_at.as_ref().and_then(|time| time.parse::<jiff::Timestamp>().ok());
         let started = started.and_then(|time| u64::try_from(time.as_microsecond()).ok());
         Self {
             id,
             age_at_start,
             started: started.unwrap_or_else(|| before(now, age_at_start)),
-            host: text["host"].as_str().unwrap_or("?").to_owned(),
+            host: text.host().to_owned(),
             took,
-            outcome: RunOutcome::parse(text["outcome"].as_str().unwrap_or("?")),
-            code: text["exit_code"].as_i64(),
-            signal: text["signal"].as_i64(),
-            token: text["token"].as_u64(),
-            waited: ms("waited_ms"),
-            slot: text["slot"].as_str().map(str::to_owned),
+            outcome: RunOutcome::parse(text.outcome.as_deref().unwrap_or("?")),
+            code: text.exit_code,
+            signal: text.signal,
+            error: text.error.clone(),
+            token: text.token,
+            waited: text.waited_ms.map(Duration::from_millis),
+            slot: text.slot.clone(),
             broken_by: None,
             waiting_for: None,
             skipped: Vec::new(),
@@ -138,10 +144,11 @@ impl Run {
     }
 
     /// Returns the holder that the record's writer saw, as a run with an unknown outcome.
-    fn seen(record: &Record, text: &Value, now: u64) -> Option<Self> {
-        let seen = text.get("held_by").filter(|seen| seen.is_object())?;
+    fn seen(record: &Record, text: &RecordText, now: u64) -> Option<Self> {
+        let SeenRun { host, token, started_at, ms } = text.held_by.clone()?;
+        let seen = RecordText { host, token, started_at, ms, ..RecordText::default() };
         let (took, outcome) = (None, RunOutcome::Unknown);
-        Some(Self { took, outcome, ..Self::from_record(RecordId(0), record, seen, now) })
+        Some(Self { took, outcome, ..Self::from_record(RecordId(0), record, &seen, now) })
     }
 
     /// Marks the run as broken, which its own record cannot say.
@@ -163,6 +170,7 @@ impl Run {
             outcome: RunOutcome::Running,
             code: None,
             signal: None,
+            error: None,
             token: entry.token.map(leasehold::Token::get),
             waited: None,
             slot: None,
@@ -200,9 +208,9 @@ pub fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -> Vec<
     let (mut known, mut broken, mut recorded) = (HashSet::new(), HashMap::new(), HashSet::new());
     for (id, record) in records {
         // A record in an unknown format still counts, with fewer details.
-        let text = serde_json::from_str(&record.text).unwrap_or(Value::Null);
+        let text = RecordText::of(record);
         // A holder that was seen very recently may still write its own record.
-        let is_settled = record.age > AGE_TOLERANCE || text["event"] == "broken";
+        let is_settled = record.age > AGE_TOLERANCE || text.is_event("broken");
         seen.extend(Run::seen(record, &text, now).filter(|_| is_settled));
         match record.kind {
             RecordKind::Run => {
@@ -215,16 +223,11 @@ pub fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -> Vec<
             RecordKind::Skip => {
                 // A run can acquire the lock and then skip because the slot is done. Its token is not an
                 // unknown run.
-                known.extend(text["token"].as_u64());
+                known.extend(text.token);
                 skips.push((*id, record.age, text));
             }
-            RecordKind::Event if text["event"] == "broken" => {
-                let field = |key: &str| text[key].as_str().unwrap_or("?").to_owned();
-                broken.extend(
-                    text["token"]
-                        .as_u64()
-                        .map(|token| (token, format!("{}@{}", field("user"), field("host")))),
-                );
+            RecordKind::Event if text.is_event("broken") => {
+                broken.extend(text.token.map(|token| (token, breaks::who(&text))));
             }
             _ => {}
         }
@@ -252,11 +255,11 @@ pub fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -> Vec<
     }
     for (id, age, text) in skips {
         // No run caused these skips.
-        if matches!(text["reason"].as_str(), Some("paused" | "store_down")) {
+        if matches!(text.reason.as_deref(), Some("paused" | "store_down")) {
             continue;
         }
         if let Some(run) = skip_cause(&runs, id, age, &text).and_then(|at| runs.get_mut(at)) {
-            let host = text["host"].as_str().unwrap_or("?");
+            let host = text.host();
             match run.skipped.iter_mut().find(|(known, _)| known == host) {
                 Some((_, times)) => *times += 1,
                 None => run.skipped.push((host.to_owned(), 1)),
@@ -267,9 +270,10 @@ pub fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -> Vec<
 }
 
 /// Returns the index of the run that caused a skip.
-fn skip_cause(runs: &[Run], id: RecordId, age: Duration, skip: &Value) -> Option<usize> {
+fn skip_cause(runs: &[Run], id: RecordId, age: Duration, skip: &RecordText) -> Option<usize> {
     // A run that waited for one holder may have found the slot done by another.
-    let holder = skip["held_by"]["token"].as_u64().filter(|_| skip["reason"] != "done");
+    let holder =
+        skip.held_by.as_ref().and_then(|seen| seen.token).filter(|_| skip.reason.as_deref() != Some("done"));
     if let Some(at) = runs.iter().position(|run| holder.is_some() && run.token == holder) {
         return Some(at);
     }

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::json::display_json_name;
 use crate::ledger::LedgerState;
-use crate::once::Once;
+use leasehold::jobs::OnceSettings;
 
 /// The state of a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
@@ -127,7 +127,7 @@ pub struct Slot {
 }
 
 /// Returns the current slot, using the configured period or else that of the newest marker.
-pub fn slot(ledger_state: &LedgerState, once: Option<&Once>) -> Option<Slot> {
+pub fn slot(ledger_state: &LedgerState, once: Option<&OnceSettings>) -> Option<Slot> {
     let wall = Clock::system().wall_micros();
     let slot = match once {
         Some(once) => once.slot(wall),

@@ -118,7 +118,7 @@ impl WatchState {
 
     /// Queues events for pauses that began or ended.
     async fn pauses(&mut self, watcher: &Watcher<'_>) -> leasehold::Result<()> {
-        let active = ListMarkers { kind: MarkerKind::Pause, name: ledger::pauses_name(watcher.client)? };
+        let active = ListMarkers { kind: MarkerKind::Pause, name: pauses::name(watcher.client)? };
         let markers = match watcher.client.read_ledger(active).await {
             Err(Error::Unsupported(_)) => return Ok(()),
             markers => markers?,

@@ -11,27 +11,26 @@ use std::time::Duration;
 
 use leasehold::bindings::detached::{self, Validity};
 use leasehold::config::Config;
+use leasehold::jobs::pauses;
 use leasehold::{
-    Error, Expiry, Leasehold, LockModeSupport, LockName, LostReason, Marker, Queueing, Reach, StoreUrl,
-    Unsupported,
+    Error, Expiry, Leasehold, LockModeSupport, LockName, LostReason, Queueing, Reach, StoreUrl, Unsupported,
 };
-use leasehold_query::listing;
 
 pub(crate) use self::acquire::Acquired;
 use self::handle::Handle;
 use crate::options::Log;
 use crate::problem::{Problem, Result};
-use crate::shared_read::SharedRead;
 use crate::stats::Stats;
 
 #[derive(Debug)]
 pub(crate) struct Leases {
     client: Leasehold,
-    /// The configuration and the server's store, if a rule puts some locks into another store.
-    routing: Option<(Arc<Config>, StoreUrl)>,
+    config: Arc<Config>,
+    /// The server's store, if a rule puts some locks into another store.
+    routing: Option<StoreUrl>,
     stats: Arc<Stats>,
     log: Arc<dyn Log>,
-    pauses: SharedRead<leasehold::Result<Arc<[Marker]>>>,
+    pauses: pauses::Cache,
     /// The longest TTL, once the store has cut one short.
     ttl_cap: OnceLock<Duration>,
 }
@@ -43,9 +42,9 @@ impl Leases {
         stats: Arc<Stats>,
         log: Arc<dyn Log>,
     ) -> Self {
-        let routing = (!config.rule_stores().is_empty()).then(|| (config.clone(), url.clone()));
+        let routing = (!config.rule_stores().is_empty()).then(|| url.clone());
         let (pauses, ttl_cap) = Default::default();
-        Self { client, routing, stats, log, pauses, ttl_cap }
+        Self { client, config: config.clone(), routing, stats, log, pauses, ttl_cap }
     }
 
     fn has_sessions(&self) -> bool {
@@ -78,7 +77,7 @@ impl Leases {
     /// Refuses a name that the CLI would look for in another store.
     pub(crate) fn check_store(&self, name: &str) -> Result<()> {
         match &self.routing {
-            Some((config, url)) if !config.store(Some(name)).is_ok_and(|choice| choice.url == *url) => {
+            Some(url) if !self.config.store(Some(name)).is_ok_and(|choice| choice.url == *url) => {
                 let what = format!("{name} here: the configuration puts it into another store");
                 Err(Error::from(Unsupported::new(what).help("use a server that was started with that store"))
                     .into())
@@ -87,20 +86,13 @@ impl Leases {
         }
     }
 
-    /// Returns the pauses from a read that began at most `max_age` ago.
-    async fn pauses(&self, max_age: Duration) -> Result<Arc<[Marker]>> {
-        let clock = self.client.clock();
-        let read = || async { listing::pauses(&self.client).await.map(Arc::from) };
-        Ok(self.pauses.get(clock, clock.now().before(max_age), read).await?)
-    }
-
     /// Renews a lease for the TTL that the store has for it. Also returns the token that the store has.
     pub(crate) async fn renew(
         &self,
         name: &LockName,
         handle: &Handle,
     ) -> Result<(leasehold::Token, Validity)> {
-        let renewed = detached::renew(&self.client, name, handle.id).await;
+        let renewed = detached::renew(&self.client, name, handle.id, handle.at_most()).await;
         self.stats.renewed(name, handle.token, renewed.as_ref().map(|(entry, _)| entry.left));
         let (entry, validity) = renewed?;
         Ok((entry.token.unwrap_or(handle.token), validity))
@@ -127,27 +119,44 @@ impl Leases {
         }
     }
 
-    /// Releases a lease. If the client says whether its job `succeeded`, that is recorded too.
+    /// Releases a lease. If the client says whether its job `succeeded`, that is recorded too, with the `error` of a
+    /// failure.
     pub(crate) async fn release(
         &self,
         name: &LockName,
         handle: &Handle,
         succeeded: Option<bool>,
+        error: Option<String>,
     ) -> Result<()> {
-        match succeeded {
-            Some(succeeded) => self.finish_job(name, handle, succeeded).await,
-            None if handle.once.is_some() => {
-                Err(Problem::invalid("the release of a once lease must say whether the job succeeded")
-                    .hint("add ?succeeded=true or ?succeeded=false"))
-            }
-            None => self.release_claim(name, handle).await,
+        match (succeeded, &handle.job) {
+            (None, Some(job)) if job.needs_outcome() => Err(Problem::invalid(
+                "the release of a once lease or a job must say whether the job succeeded",
+            )
+            .hint("add ?succeeded=true or ?succeeded=false")),
+            (None, None) => self.release_claim(name, handle, None).await,
+            (succeeded, _) => self.finish_job(name, handle, succeeded, error).await,
         }
     }
 
-    pub(crate) async fn release_claim(&self, name: &LockName, handle: &Handle) -> Result<()> {
-        let released = detached::release(&self.client, name, handle.id).await;
+    /// Releases a lease, with a cooldown and its note if one is given.
+    async fn release_claim(
+        &self,
+        name: &LockName,
+        handle: &Handle,
+        cooldown: Option<(Duration, &str)>,
+    ) -> Result<()> {
+        let (cooldown, note) = cooldown.unwrap_or_default();
+        let released = detached::release_with_cooldown(&self.client, name, handle.id, cooldown, note).await;
         self.stats.released(name, handle.token, &released);
         Ok(released?)
+    }
+
+    /// Releases the lease of a client that has gone without saying how its work ended.
+    pub(crate) async fn abandon(&self, name: &LockName, handle: &Handle) -> Result<()> {
+        match handle.job {
+            Some(_) => self.finish_job(name, handle, None, None).await,
+            None => self.release_claim(name, handle, None).await,
+        }
     }
 
     /// Returns the number of this server's requests that wait behind another of its requests for this lock.

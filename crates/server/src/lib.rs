@@ -12,7 +12,6 @@ mod options;
 mod problem;
 mod routes;
 mod server;
-mod shared_read;
 mod stats;
 
 pub use options::{Action, Address, Log, Options};

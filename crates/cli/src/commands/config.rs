@@ -129,6 +129,10 @@ fn rows(config: &Config, name: Option<&str>) -> Result<Vec<Row>, Failure> {
         row("once_key", once_key, |key| format::sanitize(key)).unwrap_or_else(|| default("once_key", "")),
         row("paused", lock.paused, ToString::to_string)
             .unwrap_or_else(|| default("paused", OnPaused::Skip.word())),
+        row("once_tolerance", lock.once_tolerance, |early| exact(*early))
+            .unwrap_or_else(|| default("once_tolerance", "0")),
+        row("respect_pauses", lock.respect_pauses, ToString::to_string)
+            .unwrap_or_else(|| default("respect_pauses", "false")),
     ])
 }
 

@@ -4,12 +4,12 @@ use std::ffi::OsString;
 use std::str::FromStr;
 
 use clap::Args;
+use leasehold::jobs::OnceSettings;
 use leasehold::markers::{self, OnceSpec};
 use leasehold::{Clock, MarkerKind};
 use leasehold_query::format::sanitize;
 use leasehold_query::json::{self, V1, Version};
 use leasehold_query::ledger::{self, ListMarkers};
-use leasehold_query::once::Once;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -58,7 +58,8 @@ pub(crate) async fn forget(args: ForgetArgs, global: &Global, printer: Printer) 
     let ForgetArgs { name, once, once_key, tz } = args;
     let name = settings::name(&name, global.raw_name)?;
     let config = settings::config(global)?;
-    let Some(once) = Once::of(once.or(once_key), tz, &config.lock(name.as_str()))? else {
+    let tz = tz.map(|zone| zone.parse()).transpose()?;
+    let Some(once) = OnceSettings::of(once.or(once_key), tz, &config.lock(name.as_str()))? else {
         return Err(Failure::usage(
             leasehold::Code::VALUE,
             "nothing to forget: --once is not given, and no rule sets it",

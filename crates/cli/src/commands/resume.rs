@@ -5,8 +5,8 @@ use leasehold::config::Pattern;
 use leasehold::{Clock, Leasehold, Marker, MarkerKind};
 use leasehold_query::format::sanitize;
 use leasehold_query::json::{self, V1, Version};
-use leasehold_query::ledger::{self, DeleteMarker, ListMarkers};
-use leasehold_query::pauses::describe;
+use leasehold_query::ledger::{DeleteMarker, ListMarkers};
+use leasehold_query::pauses::{self, describe};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -41,7 +41,7 @@ pub(crate) async fn resume(args: ResumeArgs, global: &Global, printer: Printer) 
     let pattern = Pattern::parse(&args.pattern)?;
     let shown = pattern.as_str();
     let resume_in = async |client: &Leasehold| -> Result<(bool, Vec<Marker>), Failure> {
-        let (kind, name) = (MarkerKind::Pause, ledger::pauses_name(client)?);
+        let (kind, name) = (MarkerKind::Pause, pauses::name(client)?);
         let existed =
             client.with_ledger(DeleteMarker { kind, name: name.clone(), key: shown.to_owned() }).await;
         let existed = existed

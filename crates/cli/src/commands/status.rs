@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::config::exact;
+use leasehold::jobs::OnceSettings;
 use leasehold::{Clock, Entry, Leasehold, Snapshot};
 use leasehold_query::advice::{self, Advice};
 use leasehold_query::format::{self, hms, humanize, sanitize};
 use leasehold_query::json;
 use leasehold_query::lock_status::LockStatus;
-use leasehold_query::once::Once;
 use leasehold_query::view::{self, State, ledger_rows};
 use leasehold_query::{ledger, reservation};
 
@@ -51,7 +51,7 @@ pub(crate) async fn status(args: StatusArgs, global: &Global, printer: Printer) 
         .await
         .map_err(|error| connect::failure(&error, NOTHING_SHOWN, false))?;
     let rules = config.lock(name.as_str());
-    let once = Once::new(None, None, &rules)?;
+    let once = OnceSettings::of(None, None, &rules)?;
     let state = State::with(&snapshot, &ledger_state);
     let waiting_for =
         if printer.level < 0 { None } else { reservation::waiting_for(&client, &snapshot).await };

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::config::{Config, Pattern, exact, parse_duration};
+use leasehold::jobs::OnceSettings;
 use leasehold::{BootTime, Clock, Code, ConfigError, Error, LockName, Period, Snapshot};
 use leasehold_query::events::WatchEvent;
 use leasehold_query::format::millis;
 use leasehold_query::json::{self, V1, Version};
 use leasehold_query::ledger;
-use leasehold_query::once::Once;
 use leasehold_query::patterns::is_name;
 use leasehold_query::view::State;
 use leasehold_query::watcher::{WatchState, Watcher};
@@ -242,7 +242,8 @@ impl Poller<'_> {
         if let Until::Done(period) = until {
             for pattern in self.patterns {
                 let name = LockName::parse(pattern.as_str())?;
-                let Some(once) = Once::new(Some(period.clone()), None, &self.config.lock(name.as_str()))?
+                let Some(once) =
+                    OnceSettings::of(Some(period.clone().into()), None, &self.config.lock(name.as_str()))?
                 else {
                     return Ok(false);
                 };

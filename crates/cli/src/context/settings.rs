@@ -20,8 +20,9 @@ pub(crate) fn config(global: &Global) -> Result<Config, Failure> {
     Ok(Config::load(Overrides { store, namespace, scope, timeout, config, log })?)
 }
 
-/// Warns when the local default file is used although the configuration suggests another store.
+/// Warns of suspect settings, and when the local default file is used although the configuration suggests another store.
 pub(crate) fn warn_about_fallback(config: &Config, choice: &StoreChoice, printer: Printer) {
+    config.warnings().for_each(|warning| printer.warn(warning));
     if choice.is_default()
         && let Some(reason) = config.ineffective_store_setting()
     {

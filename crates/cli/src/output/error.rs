@@ -3,10 +3,10 @@
 use std::fmt::Write as _;
 
 use leasehold::config::Origin;
+use leasehold::jobs::InvalidSetting;
 use leasehold::{Code, ConfigError, Error, NameError, StoreErrorKind};
 use leasehold_query::format::sanitize_lines;
 use leasehold_query::json::{self, ErrorCode, Time, V1, Version};
-use leasehold_query::once::InvalidOnce;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -165,8 +165,8 @@ impl From<ConfigError> for Failure {
     }
 }
 
-impl From<InvalidOnce> for Failure {
-    fn from(InvalidOnce { error, origin }: InvalidOnce) -> Self {
+impl From<InvalidSetting> for Failure {
+    fn from(InvalidSetting { error, origin }: InvalidSetting) -> Self {
         let failure = Self::from(error);
         match origin {
             None => failure,

@@ -1,23 +1,19 @@
-//! The bookkeeping of a `run`: checks pauses and `--once` markers, writes markers, and records the outcome.
+//! The bookkeeping of a `run`: takes the library's steps of a job, and reports their results.
 
 mod once_marker;
 
 use std::cell::{Cell, Ref, RefCell};
-use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::config::{OnBusy, OnFail, OnPaused, OnceAfter, exact};
-use leasehold::markers::{PeriodSlot, SlotMarker, eviction_warning};
+use leasehold::config::{OnBusy, OnPaused};
+use leasehold::history::{History, RecordText, SeenRun};
+use leasehold::jobs::{Attempt, Refusal, Runner};
+use leasehold::markers::{PeriodSlot, eviction_warning};
 use leasehold::{
-    BootTime, Busy, Clock, Code, Error, Leasehold, LockName, LostReason, Marker, Op, RecordKind, Result,
-    StoreError, StoreErrorKind,
+    BootTime, Busy, Clock, Code, Error, Leasehold, LockName, LostReason, Marker, Op, Result, StoreError,
+    StoreErrorKind, Token,
 };
-use leasehold_query::format;
-use leasehold_query::ledger::{self, LedgerState, RecordOutcome};
-use leasehold_query::once::Once;
-use leasehold_query::pauses;
-use leasehold_query::summary::History;
-use serde_json::json;
+use leasehold_query::{format, ledger, pauses};
 
 use crate::context::connect;
 use crate::context::leases::Leases;
@@ -37,12 +33,7 @@ pub(crate) struct Bookkeeper<'a> {
     clock: Clock,
     printer: Printer,
     requested: BootTime,
-    /// The `--once` slot. Computed once, so that a long wait cannot move the run into the next slot.
-    slot: Option<PeriodSlot>,
-    /// This run's marker, from when the store may have it until it is withdrawn.
-    marker: RefCell<Option<SlotMarker>>,
-    /// Whether a write of the marker has begun and not returned. It goes on if its future is dropped.
-    writing_marker: Cell<bool>,
+    attempt: Attempt,
     /// Whether the lease held until the command ended, and was then kept to write or withdraw a marker.
     kept_for_marker: Cell<bool>,
     /// The failure that replaces a skip's exit code 0.
@@ -53,23 +44,30 @@ pub(crate) struct Bookkeeper<'a> {
 impl<'a> Bookkeeper<'a> {
     pub(crate) fn new(plan: &'a Plan, clock: Clock, printer: Printer) -> Self {
         let wall = clock.wall_micros();
-        let slot = plan.options.once.as_ref().map(|once| once.slot(wall));
-        if let Some(warning) = plan.options.once.as_ref().and_then(|once| once.spec.lookalike_warning()) {
+        if let Some(warning) = plan.options.job.once.as_ref().and_then(|once| once.spec.lookalike_warning()) {
             printer.warn(format_args!("{}: --once {warning}. For a key, use --once-key", plan.name));
         }
-        let key = slot.as_ref().map(|slot| (slot.key().to_owned(), false));
+        let attempt = Attempt::new(plan.name.clone(), plan.also.clone(), plan.options.job.clone(), wall);
         Self {
             plan,
             requested: clock.now(),
             clock,
             printer,
-            slot,
-            marker: RefCell::default(),
-            writing_marker: Cell::default(),
+            attempt: attempt
+                .on_retry(move |error| printer.debug(format_args!("retrying the marker: {error}"))),
             kept_for_marker: Cell::default(),
             refusal: RefCell::default(),
-            info: RefCell::new(RunInfo { requested_at: wall, slot: key, ..RunInfo::default() }),
+            info: RefCell::new(RunInfo { requested_at: wall, ..RunInfo::default() }),
         }
+    }
+
+    /// Returns the key of the `--once` slot.
+    pub(crate) fn slot(&self) -> Option<&str> {
+        self.attempt.slot().map(PeriodSlot::key)
+    }
+
+    fn runner<'c>(&self, client: &'c Leasehold, token: Token) -> Runner<'c> {
+        Runner { owner: client.owner(), token, retry_for: self.plan.ttl }
     }
 
     /// Turns a skip into a failure under `--paused fail`, or if a pause was unreadable.
@@ -84,7 +82,7 @@ impl<'a> Bookkeeper<'a> {
     }
 
     fn checks_under_lock(&self) -> bool {
-        self.slot.is_none() && self.plan.wait.is_none()
+        self.slot().is_none() && self.plan.wait.is_none()
     }
 
     /// Returns whether a lock that was found busy is also paused. The pause takes precedence over `--busy`.
@@ -105,24 +103,16 @@ impl<'a> Bookkeeper<'a> {
 
     /// Returns `false` and reports the skip if a lock is paused or the `--once` slot is done.
     async fn may_run(&self, client: &Leasehold) -> Result<bool> {
-        let state = ledger::read_state(client, &self.plan.name, self.slot.as_ref(), false).await?;
-        let LedgerState { paused, done, .. } = state;
-        let mut paused = paused.map(|marker| (&self.plan.name, marker));
-        for name in &self.plan.also {
-            if paused.is_none() {
-                paused =
-                    ledger::read_state(client, name, None, false).await?.paused.map(|marker| (name, marker));
-            }
+        Ok(self.is_allowed(self.attempt.check(client).await?))
+    }
+
+    fn is_allowed(&self, refusal: Option<Refusal>) -> bool {
+        match &refusal {
+            Some(Refusal::Paused { name, pause, is_done }) => self.report_paused(name, pause, *is_done),
+            Some(Refusal::Done(marker)) => self.report_done(marker),
+            None => {}
         }
-        if let Some((name, marker)) = paused {
-            self.report_paused(name, &marker, done.is_some());
-            return Ok(false);
-        }
-        if let Some(marker) = done {
-            self.report_done(&marker);
-            return Ok(false);
-        }
-        Ok(true)
+        refusal.is_none()
     }
 
     /// Reports a skip because of a pause. If the slot is done anyway, the pause cost nothing and is no failure.
@@ -154,13 +144,12 @@ impl<'a> Bookkeeper<'a> {
             info.token = Some(lease.token().get());
             info.holder = Some(lease.primary().owner_id().to_owned());
         }
-        if !self.may_run(client).await? {
-            return Ok(false);
+        let started =
+            self.attempt.start(client, self.runner(client, lease.token()), || lease.check().is_ok()).await;
+        if started.is_err() {
+            self.withdraw_start_marker(client).await;
         }
-        if self.once().is_some_and(|once| once.after == OnceAfter::Start)
-            && let Some(existing) = self.write_start_marker(client, lease).await?
-        {
-            self.report_done(&existing);
+        if !self.is_allowed(started?) {
             return Ok(false);
         }
         if self.plan.is_leader {
@@ -172,9 +161,9 @@ impl<'a> Bookkeeper<'a> {
     /// Records the start of a leader's term. Standbys do not poll the leader, so a leader that dies would
     /// otherwise leave no record. Terms are rare, so the write is cheap.
     async fn record_term_start(&self, client: &Leasehold, lease: &Leases) {
-        let (host, started_at) = (&client.owner().host, format::utc(self.clock.wall_micros()));
-        let term = json!({"host": host, "token": lease.token().get(), "started_at": started_at, "ms": 0});
-        let text = json!({"v": 1, "event": "leads", "held_by": term});
+        let term =
+            SeenRun::new(&client.owner().host, lease.token().get(), Duration::ZERO, self.clock.wall_micros());
+        let text = RecordText { held_by: Some(term), ..RecordText::event("leads") };
         // Spend at most a tenth of the TTL on this.
         let written =
             tokio::time::timeout(self.plan.ttl / 10, ledger::record_event(client, &self.plan.name, &text));
@@ -188,10 +177,6 @@ impl<'a> Bookkeeper<'a> {
                 self.printer.warn(format_args!("the start of this term may not be recorded: {error}"))
             }
         }
-    }
-
-    fn once(&self) -> Option<&Once> {
-        self.plan.options.once.as_ref()
     }
 
     /// Returns the facts collected so far.
@@ -244,16 +229,12 @@ impl<'a> Bookkeeper<'a> {
     }
 
     async fn release_or_cool_down(&self, lease: Leases, code: u8) -> Result<()> {
-        let options = &self.plan.options;
-        let started = self.info.borrow().started;
+        let (job, started) = (self.attempt.settings(), self.info.borrow().started);
         let ran = started.map_or(Duration::MAX, |(start, _)| self.clock.now().since(start));
-        let left = options.at_least.saturating_sub(ran);
-        if left.is_zero() || (code != exit::OK && options.on_fail == OnFail::Release) {
-            // No cooldown is due, or a failed run may be retried. `unused` skips the library's `at_least`.
-            return lease.unused().release().await;
-        }
-        self.info.borrow_mut().cooldown = Some(left);
-        lease.release_with_cooldown(left, &format!("at-least {}", exact(options.at_least))).await
+        let left = job.cooldown(ran, code == exit::OK);
+        self.info.borrow_mut().cooldown = Some(left).filter(|left| !left.is_zero());
+        // `unused` skips the cooldown that applies if the run is killed.
+        lease.unused().release_with_cooldown(left, &job.cooldown_note()).await
     }
 
     /// Returns the lock's history for use in a message, or an empty one if it is unreadable.
@@ -271,8 +252,8 @@ impl<'a> Bookkeeper<'a> {
         store: &str,
         result: &Result<u8, Failure>,
     ) {
-        let period = self.once().map(|once| once.spec.period().to_string());
-        let info = RunReport::new(&self.info.borrow(), result, self.plan.name.as_str(), store, period);
+        let info =
+            RunReport::new(&self.info.borrow(), result, self.plan.name.as_str(), store, Some(&self.attempt));
         if let Err(error) = report.write(&info) {
             self.printer.warn(error);
         }
@@ -285,39 +266,25 @@ impl<'a> Bookkeeper<'a> {
         result: &Result<u8, Failure>,
         timeout: Duration,
     ) {
-        let owner = client.owner();
-        let (kind, mut text, busy) = {
+        let (kind, text, busy) = {
             let info = self.info.borrow();
             let Some(kind) = info.kind(result) else { return };
-            (kind, info.record(result, &owner.host, self.clock.now()), info.busy.clone())
+            (kind, info.record(result, self.clock.now()), info.busy.clone())
         };
-        let Ok(name) = ledger::full_name(client, &self.plan.name) else { return };
-        if !self.plan.also.is_empty() {
-            // The other locks get no record of their own, so this is how `list --all` finds them.
-            let also = self.plan.also.iter().filter_map(|name| ledger::full_name(client, name).ok());
-            text["also"] = also.map(|name| name.to_string()).collect();
-        }
-        let (by, host, limit) = (owner.id(), owner.host.clone(), self.plan.options.overdue);
-        let request = RecordOutcome { kind, name, by, host, text, limit, after: Arc::default() };
-        // A run's record is retried, because `--overdue` raises a false alarm without it.
-        let retry = kind == RecordKind::Run && self.info.borrow().token.is_some();
-        let record_outcome = async {
-            if retry { client.read_ledger(request).await } else { client.with_ledger(request).await }
-        };
+        let record_outcome = self.attempt.record(client, client.owner(), kind, text);
         let end = self.clock.now().after(timeout);
         match tokio::time::timeout(timeout, record_outcome).await {
             Ok(Ok(Some(overdue))) => {
                 overdue::warn(self.plan, &overdue, busy.as_ref(), &self.clock, self.printer);
             }
             Ok(Ok(None)) => {}
-            Ok(Err(error @ Error::Unsupported(_))) if limit.is_none() => {
+            Ok(Err(error @ Error::Unsupported(_))) if self.plan.options.job.overdue.is_none() => {
                 return self.printer.debug(format_args!("this run is not recorded: {error}"));
             }
             Ok(Err(error)) => self.warn_unrecorded(&error),
             Err(_) => return self.warn_unrecorded(&"the store did not respond"),
         }
-        let has_marker = self.marker.borrow().is_some();
-        if has_marker
+        if self.attempt.has_marker()
             && let Ok(Some(warning)) =
                 tokio::time::timeout(end.since(self.clock.now()), eviction_warning(client, "marker")).await
         {
@@ -327,7 +294,8 @@ impl<'a> Bookkeeper<'a> {
     }
 
     fn warn_unrecorded(&self, reason: &dyn std::fmt::Display) {
-        let suffix = if self.plan.options.overdue.is_some() { ", and --overdue was not checked" } else { "" };
+        let suffix =
+            if self.plan.options.job.overdue.is_some() { ", and --overdue was not checked" } else { "" };
         let text = format!("{}: this run may be missing from the history{suffix}: {reason}", self.plan.name);
         // `--store-down skip` suppresses warnings about an outage.
         if self.info.borrow().skipped == Some(Skipped::StoreDown) {

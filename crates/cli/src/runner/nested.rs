@@ -23,7 +23,7 @@ use crate::runner::script_lease::exports;
 use crate::sys::ffi;
 
 /// The environment variable that lists the enclosing runs. Its format is private.
-pub(crate) const VARIABLE: &str = "LEASE_CHAIN";
+pub(crate) const VARIABLE: &str = leasehold::jobs::CHAIN_VARIABLE;
 const VERSION: &str = "v1";
 /// Default ports and key prefix for Redis.
 const REDIS_PORT: u16 = 6379;

@@ -1,9 +1,9 @@
 //! The `--overdue` warning. It usually arrives as cron mail, so it includes what to do.
 
 use leasehold::config::exact;
+use leasehold::jobs::Overdue;
 use leasehold::{Busy, Clock, Code, LockName};
 use leasehold_query::format::{command_line, humanize, sanitize, utc_seconds};
-use leasehold_query::ledger::Overdue;
 
 use crate::output::error::format_rows;
 use crate::output::printer::Printer;
@@ -97,7 +97,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use leasehold_query::summary::{History, PastRun, SuccessfulRun};
+    use leasehold::history::{EndedRun, History, PastRun};
 
     #[test]
     fn host_in_the_suggested_command_is_only_a_host() {
@@ -109,8 +109,12 @@ mod tests {
     #[test]
     fn warning_shows_age_cause_and_action() {
         let name = LockName::parse("report:daily").unwrap();
-        let ok =
-            Some(SuccessfulRun { ago: Duration::from_secs(111_600), host: "web-1".to_owned(), ms: 250_000 });
+        let ok = Some(EndedRun {
+            ago: Duration::from_secs(111_600),
+            host: "web-1".to_owned(),
+            ms: 250_000,
+            reason: None,
+        });
         let run = PastRun { outcome: "failed".to_owned(), code: Some(3), ms: 9000, host: "web-3".to_owned() };
         let mut history = History::default();
         history.ok = ok;

@@ -105,7 +105,6 @@ impl Plan {
         let also = lock_mode::also(&mode_args, &mode, &name, config, global.raw_name)?;
         let LockSettings {
             ttl: file_ttl,
-            wait: file_wait,
             fair: file_fair,
             grace: file_grace,
             busy: file_busy,
@@ -113,7 +112,6 @@ impl Plan {
             note: file_note,
             on_lost: file_on_lost,
             descendants: file_descendants,
-            at_most: file_at_most,
             ..
         } = rules.clone();
         let command = match shell {
@@ -140,17 +138,14 @@ impl Plan {
             Some(grace) => checked_grace(&grace, &ttl)?,
         };
         let busy = busy.or(file_busy.map(|busy| busy.value)).unwrap_or(DEFAULTS.1);
+        let store = config.store(Some(name.as_str()))?;
+        // This comes last because it truncates the previous report, which an invalid plan must not do.
+        let file = lock_mode::check(&mode, &options, rules)?;
+        let options = Options::new(options, wait, at_most, file)?;
         Ok(Self {
-            store: config.store(Some(name.as_str()))?,
-            // This comes last because it truncates the previous report, which an invalid plan must not do.
-            options: {
-                let file = lock_mode::check(&mode, &options, rules)?;
-                Options::new(options, file)?
-            },
+            store,
             // `--busy replace` implies waiting for the lock.
-            wait: wait
-                .or(file_wait.map(|wait| wait.value))
-                .or((busy == OnBusy::Replace).then_some(Wait::Forever)),
+            wait: options.job.wait.or((busy == OnBusy::Replace).then_some(Wait::Forever)),
             // Shared locks are always fair. Otherwise a stream of readers would starve a waiting writer.
             fair: fair || file_fair.is_some_and(|fair| fair.value) || mode.value == LockMode::SHARED,
             mode: mode.value,
@@ -162,7 +157,8 @@ impl Plan {
             descendants: descendants
                 .or(file_descendants.map(|descendants| descendants.value))
                 .unwrap_or(Descendants::Wait),
-            at_most: at_most.or(file_at_most.map(|max| max.value)).filter(|max| !max.is_zero()),
+            at_most: options.job.at_most,
+            options,
             ttl: ttl.value,
             also,
             name,

@@ -8,19 +8,17 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold::bindings::{Broken, break_lease, is_unconfirmed};
+use leasehold::history::{RecordText, WINDOW};
+use leasehold::jobs::replace::{self, NOTE, is_replacement};
 use leasehold::{
-    AsyncLedger, BootTime, Cooldown, Entry, Leasehold, Ledger, LockMode, LockName, RecordId, RecordKind,
-    Result, Snapshot, Token,
+    AsyncLedger, BootTime, Entry, Leasehold, Ledger, LockMode, LockName, RecordId, RecordKind, Result,
+    Snapshot, Token,
 };
-use leasehold_query::summary::WINDOW;
-use serde_json::Value;
 
 use crate::output::printer::Printer;
 use crate::process::deadlines;
 use crate::runner::plan::{Plan, lock_mode};
 
-/// The note of the cooldown, and of the history record of each lease that is ended.
-const NOTE: &str = "--busy replace";
 /// The shortest cooldown: the time that a command gets to stop, plus one second.
 const MIN_COOLDOWN: Duration = deadlines::GRACE_AFTER_LOSS.saturating_add(Duration::from_secs(1));
 
@@ -87,11 +85,6 @@ async fn stable_snapshots(client: &Leasehold, plan: &Plan) -> Result<Vec<Snapsho
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-}
-
-/// Whether a cooldown was started by `--busy replace`.
-pub(crate) fn is_replacement(cooldown: &Cooldown) -> bool {
-    cooldown.note.text() == Some(NOTE)
 }
 
 fn is_being_replaced(snapshot: &Snapshot) -> bool {
@@ -173,6 +166,12 @@ impl Stopping {
             }
             tokio::time::sleep(POLL_INTERVAL.min(until.since(clock.now()))).await;
         }
+        if !self.have_reported(client).await {
+            printer.warn(format_args!(
+                "{name}: the replaced holder has not reported that it stopped. Its lease has ended, but a program that \
+                 does not check its lease may still be working"
+            ));
+        }
     }
 
     /// Returns whether every holder has written its history record. Always `false` on a store with no ledger.
@@ -183,14 +182,12 @@ impl Stopping {
     }
 }
 
-/// Ends the cooldown that a replacement put on this run's locks, now that its command has stopped. This needs
-/// no history records, and works even if the replacing run has died. It skips non-exclusive locks, because
+/// Ends the cooldown that a replacement put on this run's locks, now that its command has stopped. It skips
+/// non-exclusive locks, because
 /// only the replacing run knows when all their holders have stopped.
 pub(crate) async fn report_stopped(client: &Leasehold, plan: &Plan) -> Result<()> {
     for name in plan.names().filter(|_| plan.mode == LockMode::EXCLUSIVE) {
-        if is_being_replaced(&client.inspect(name).await?) {
-            client.end_cooldown(name, client.owner()).await?;
-        }
+        replace::report_stopped(client, name).await?;
     }
     Ok(())
 }
@@ -207,9 +204,7 @@ impl AsyncLedger<bool> for HaveRecorded {
         Box::pin(async move {
             let records = ledger.records(Some(&self.name), RecordId(0), WINDOW).await?;
             let ends = records.iter().filter(|(_, record)| record.kind != RecordKind::Event);
-            let ended: Vec<_> = ends
-                .filter_map(|(_, record)| serde_json::from_str::<Value>(&record.text).ok()?["token"].as_u64())
-                .collect();
+            let ended: Vec<_> = ends.filter_map(|(_, record)| RecordText::of(record).token).collect();
             Ok(self.tokens.iter().all(|token| ended.contains(&token.get())))
         })
     }

@@ -7,12 +7,12 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use leasehold::history::{RecordText, SeenRun};
 use leasehold::{BootTime, Busy, Clock, Code, RecordKind};
 use leasehold_query::format::{micros, millis, utc};
 use leasehold_query::json::display_json_name;
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::{Value, json};
 
 use crate::output::error::Failure;
 use crate::output::exit;
@@ -59,6 +59,7 @@ pub(crate) enum Outcome {
     Error,
 }
 
+display_json_name!(Skipped);
 display_json_name!(Outcome);
 
 /// The facts collected so far about one run.
@@ -76,8 +77,6 @@ pub(crate) struct RunInfo {
     /// Why the command was stopped, if it was.
     pub(crate) stop_reason: Option<StopReason>,
     pub(crate) skipped: Option<Skipped>,
-    /// The `--once` slot, and whether it is known to be done.
-    pub(crate) slot: Option<(String, bool)>,
     /// The length of the cooldown that the run left behind.
     pub(crate) cooldown: Option<Duration>,
     /// The holder that made the lock busy.
@@ -142,18 +141,23 @@ impl RunInfo {
     }
 
     /// Builds the history record. It is short because the store retains it and other runs read it.
-    pub(crate) fn record(&self, result: &Result<u8, Failure>, host: &str, now: BootTime) -> Value {
-        let outcome = self.outcome(result);
-        let seen = self.seen.as_ref().map(|SeenHolder { host, token, since: (since, at) }| {
-            json!({"host": host, "token": token, "started_at": utc(*at), "ms": millis(now.since(*since))})
-        });
-        let started = self.started.map(|(_, at)| at);
-        json!({
-            "v": 1, "host": host, "outcome": outcome, "ok": outcome == Outcome::Ok, "reason": self.skipped,
-            "token": self.token, "started_at": started.and_then(utc), "ms": self.ran.map(millis),
-            "waited_ms": self.waited.map(millis), "exit_code": self.code(), "signal": self.signal(),
-            "slot": self.slot.as_ref().map(|(slot, _)| slot), "held_by": seen,
-        })
+    pub(crate) fn record(&self, result: &Result<u8, Failure>, now: BootTime) -> RecordText {
+        let seen = |SeenHolder { host, token, since: (since, at) }: &SeenHolder| {
+            let held = now.since(*since);
+            SeenRun::new(host, *token, held, at.saturating_add(micros(held)))
+        };
+        RecordText {
+            outcome: Some(self.outcome(result).to_string()),
+            reason: self.skipped.map(|reason| reason.to_string()),
+            token: self.token,
+            started_at: self.started.and_then(|(_, at)| utc(at)),
+            ms: self.ran.map(millis),
+            waited_ms: self.waited.map(millis),
+            exit_code: self.code().map(i64::from),
+            signal: self.signal().map(i64::from),
+            held_by: self.seen.as_ref().map(seen),
+            ..RecordText::default()
+        }
     }
 
     fn code(&self) -> Option<i32> {
@@ -191,9 +195,9 @@ mod tests {
         ] {
             assert_eq!(info.outcome(&result).to_string(), outcome);
             assert_eq!(info.kind(&result), kind, "{outcome}");
-            assert_eq!(info.record(&result, "h", now)["ok"], outcome == "ok");
+            assert_eq!(info.record(&result, now).is_success(), outcome == "ok");
         }
         let report = json::RunReport::new(&ended(9), &Ok(137), "n", "s", None);
-        assert_eq!(json!(report)["signal"], 9);
+        assert_eq!(serde_json::json!(report)["signal"], 9);
     }
 }

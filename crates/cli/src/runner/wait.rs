@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::config::{OnBusy, Wait, exact};
+use leasehold::jobs::replace::is_replacement;
 use leasehold::{BootTime, Busy, Clock, Code, Entry, Error, Holder, Leasehold, Snapshot};
 use leasehold_query::format::{hms, humanize, ordinal, sanitize};
 
@@ -16,7 +17,6 @@ use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::Printer;
 use crate::runner::plan::Plan;
-use crate::runner::replace;
 use crate::runner::report::SeenHolder;
 use crate::sys::signals::Signals;
 
@@ -131,7 +131,7 @@ impl Progress<'_> {
             self.refresh().await;
             // Waiting for the replaced command to stop is expected, and should not trigger cron mail.
             let cooldown = self.busy.as_ref().and_then(|busy| busy.closed.as_ref());
-            if self.plan.busy == OnBusy::Replace && cooldown.is_some_and(replace::is_replacement) {
+            if self.plan.busy == OnBusy::Replace && cooldown.is_some_and(is_replacement) {
                 continue;
             }
             let text = self.text();

@@ -22,6 +22,8 @@ pub enum MarkerKind {
     Pause,
     /// A holder or waiter will give up when the marker expires. It is only shown, and has no effect.
     Deadline,
+    /// A part of the list of jobs, such as a job's schedule or its last success.
+    Job,
 }
 
 impl MarkerKind {
@@ -33,6 +35,7 @@ impl MarkerKind {
             Self::Overdue => "overdue",
             Self::Pause => "pause",
             Self::Deadline => "deadline",
+            Self::Job => "job",
         }
     }
 }

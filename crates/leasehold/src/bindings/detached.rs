@@ -10,7 +10,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{Either, select};
 pub use leasehold_core::ClaimId;
 use leasehold_core::{
-    Entry, Error, LockName, Lost, LostReason, Owner, ReleaseMode, Renew, Result, Token, Unsupported,
+    Entry, Error, LockName, Lost, LostReason, Note, Owner, ReleaseMode, Renew, Result, Token, Unsupported,
 };
 use tokio::sync::watch;
 
@@ -158,6 +158,8 @@ async fn claim(Request { name: _, lock, owner, wait, id }: Request<'_>) -> Resul
         Arc::new(AcquireOptions { detached: Some(Box::new(detached)), ..lock.options(wait.is_none())? });
     let mut lease = Acquire::new(lock.client().clone(), options, wait, true).one().await?;
     lease.keeps_on_drop = id.is_some();
+    // Its holder chooses the cooldown when it releases the lease.
+    lease.shared().mark_unused();
     let reports = lease.shared().reports().ok_or_else(errors::client_closed)?.subscribe();
     Ok(Detached { lease, reports, sharing: id.map(|id| id.sharing), held_for })
 }
@@ -174,10 +176,19 @@ pub async fn find(client: &Leasehold, name: &LockName, id: ClaimId) -> Result<Op
     Ok(client.inspect(name).await?.holders.into_iter().find(|holder| holder.id == id))
 }
 
-/// Renews the lease with this id, for the TTL that the store has for it. Also returns its entry before the renewal.
-pub async fn renew(client: &Leasehold, name: &LockName, id: ClaimId) -> Result<(Entry, Validity)> {
+/// Renews the lease with this id, for the TTL that the store has for it. Also returns its entry before the renewal. A
+/// lease that is older than `max_hold` is lost.
+pub async fn renew(
+    client: &Leasehold,
+    name: &LockName,
+    id: ClaimId,
+    max_hold: Option<Duration>,
+) -> Result<(Entry, Validity)> {
     let lost = || Lost::new(LostReason::StoreForgot);
     let entry = find(client, name, id).await?.ok_or_else(lost)?;
+    if max_hold.is_some_and(|limit| entry.age >= limit) {
+        return Err(Lost::new(LostReason::HeldTooLong).into());
+    }
     let LeaseTicket { claim, tenure, .. } =
         LeaseTicket::of(&name.within(&client.namespace)?, &entry).ok_or_else(lost)?;
     let request = Renew { claim: Arc::new(claim), tenure, renewals: 0 };
@@ -187,9 +198,21 @@ pub async fn renew(client: &Leasehold, name: &LockName, id: ClaimId) -> Result<(
 
 /// Releases the lease with this id, even if the future is never polled. The result is `Error::Lost` if it had ended.
 pub fn release(client: &Leasehold, name: &LockName, id: ClaimId) -> impl Future<Output = Result<()>> + use<> {
+    release_with_cooldown(client, name, id, Duration::ZERO, "")
+}
+
+/// Like [`release`], and starts a cooldown unless it is zero.
+pub fn release_with_cooldown(
+    client: &Leasehold,
+    name: &LockName,
+    id: ClaimId,
+    lasting: Duration,
+    note: &str,
+) -> impl Future<Output = Result<()>> + use<> {
+    let note = Note::parse(note).unwrap_or(Note::NONE);
+    let mode = if lasting.is_zero() { ReleaseMode::Open } else { ReleaseMode::Closed { lasting, note } };
     // The lease's TTL is not known, so the release is retried for the client's timeout.
-    let release =
-        |name| client.client.release_by_id(name, id, client.client.shared.timeout, ReleaseMode::Open);
+    let release = |name| client.client.release_by_id(name, id, client.client.shared.timeout, mode);
     let released = name.within(&client.namespace).map(release);
     async move { released?.await }
 }

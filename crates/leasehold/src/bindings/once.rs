@@ -3,13 +3,13 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use leasehold_core::{Code, ConfigError, Result};
+use leasehold_core::Result;
 
-use crate::Period;
 use crate::client::Leasehold;
+use crate::jobs::job::{JobOutcome, parse_period};
+use crate::jobs::once::{Once, OnceOutcome};
+use crate::jobs::run::{Ending, JobRun};
 use crate::lease::Lease;
-use crate::markers::{OnceSpec, Slot};
-use crate::primitives::once::{Once, OnceOutcome, OnceRun};
 
 /// A job that is not yet bound to a client.
 #[derive(Debug)]
@@ -40,39 +40,34 @@ impl Description {
     /// Takes the job's lock, or returns why the job should not run.
     pub async fn begin(&self, client: &Leasehold) -> Result<ControlFlow<OnceOutcome<(), ()>, Attempt>> {
         let once = self.once(client);
-        Ok(once.begin(self.wait).await?.map_continue(|(slot, run)| Attempt { once, slot, run }))
+        Ok(match self.wait.into_iter().fold(once.0.clone(), crate::Job::wait).begin().await? {
+            ControlFlow::Continue(run) => ControlFlow::Continue(Attempt(run)),
+            ControlFlow::Break(skip) => ControlFlow::Break(once.outcome(JobOutcome::Skipped(skip))?),
+        })
     }
 }
 
 /// Rejects text that the library would take for a key, which would stop a job for good if the caller had swapped the
 /// period and the name. `method` is the caller's name for [`Leasehold::once_per`].
 pub fn check_period(text: &str, method: &str) -> Result<()> {
-    if !text.parse().is_ok_and(|spec: OnceSpec| matches!(spec.period(), Period::Text(_))) {
-        return Ok(());
+    if text.parse::<crate::markers::OnceSpec>().is_ok() {
+        parse_period(text, &format!("{method}(\"daily\", NAME)"))?;
     }
-    let help = format!(
-        "write {method}(\"daily\", NAME), or hourly, weekly, monthly, a duration or a five-field cron expression"
-    );
-    Err(ConfigError::new(format!("{text:?} is not a period")).code(Code::VALUE).help(help).into())
+    Ok(())
 }
 
-/// The right to run a job. If it is dropped, the job counts as not done.
+/// The right to run a job. If it is dropped, the job counts as failed.
 #[derive(Debug)]
-pub struct Attempt {
-    once: Once,
-    slot: Slot,
-    run: OnceRun,
-}
+pub struct Attempt(JobRun);
 
 impl Attempt {
     /// Returns a handle to the job's lease, which does not release it when it is dropped.
     pub fn lease(&self) -> Lease {
-        self.run.lease().view()
+        self.0.lease().view()
     }
 
-    /// Marks a successful job as done, and releases its lock. Fails if the lease was lost.
+    /// Marks a successful job as done, releases its lock and records it. Fails if the lease was lost.
     pub async fn end(self, succeeded: bool) -> Result<()> {
-        self.run.check()?;
-        self.once.end(&self.slot, self.run, if succeeded { Ok(()) } else { Err(()) }).await.map(drop)
+        self.0.finish(if succeeded { Ending::default() } else { Ending::failed("exception") }).await
     }
 }

@@ -7,6 +7,7 @@ use leasehold_core::{Capabilities, Check, Clock, Holder, LockName, Owner, Result
 
 use super::builder::Builder;
 use super::election::Election;
+use super::job::Job;
 use super::lease::Lease;
 use super::mirror::{conversions, mirror};
 use super::multi::LockAll;
@@ -62,6 +63,7 @@ impl Leasehold {
         describe semaphore(name: impl AsRef<str>, permits: u32) -> Lock;
         describe lock_all(names: impl IntoIterator<Item = impl AsRef<str>>) -> LockAll;
         describe election(name: impl AsRef<str>) -> Election;
+        describe job(name: impl AsRef<str>) -> Job;
         describe once(key: impl AsRef<str>) -> Once;
         describe once_per(period: impl AsRef<str>, name: impl AsRef<str>) -> Once;
         describe scope(label: impl AsRef<str>) -> Scope;

@@ -1,18 +1,13 @@
 //! Blocking run-once jobs.
 
-use std::fmt;
-use std::ops::ControlFlow;
 use std::time::Duration;
 
-use leasehold_core::{Lost, Result, Token};
-use serde::Serialize;
+use leasehold_core::Result;
 
-use super::lease::Lease;
+use super::job::{Job, JobRun as OnceRun};
 use super::mirror::{conversions, mirror};
-use super::wait;
 use crate::config::OnceAfter;
-use crate::primitives::once::OnceOutcome;
-use crate::primitives::run::call_under;
+use crate::jobs::once::OnceOutcome;
 
 /// A reusable handle to a job that should run once. Blocking version of [`crate::Once`].
 ///
@@ -48,6 +43,7 @@ impl Once {
         option ttl(ttl: Duration);
         option max_hold(limit: Duration);
         option note(note: impl AsRef<str>);
+        option respect_pauses(respect: bool);
         wait forget() -> Result<bool>;
     }
 
@@ -66,7 +62,7 @@ impl Once {
     /// Propagates a panic in `work`, and releases the lease. No marker is left, unless the job is marked at
     /// its start.
     pub fn run<T, E>(&self, work: impl FnOnce(&OnceRun) -> Result<T, E>) -> Result<OnceOutcome<T, E>> {
-        self.run_when(None, work)
+        self.0.outcome(Job::from(self.0.0.clone()).run(work)?)
     }
 
     /// Like [`run`](Self::run), but waits up to `timeout` for a run in progress elsewhere.
@@ -79,55 +75,8 @@ impl Once {
         timeout: Duration,
         work: impl FnOnce(&OnceRun) -> Result<T, E>,
     ) -> Result<OnceOutcome<T, E>> {
-        self.run_when(Some(timeout), work)
-    }
-
-    fn run_when<T, E>(
-        &self,
-        timeout: Option<Duration>,
-        work: impl FnOnce(&OnceRun) -> Result<T, E>,
-    ) -> Result<OnceOutcome<T, E>> {
-        let (slot, run) = match wait(self.0.begin(timeout))? {
-            ControlFlow::Continue(begun) => begun,
-            ControlFlow::Break(outcome) => return Ok(outcome),
-        };
-        let view = run.lease().view().into();
-        let run = OnceRun(run, view);
-        let result = call_under(&[run.0.lease()], || work(&run));
-        run.check()?;
-        wait(self.0.end(&slot, run.0, result))
+        self.0.outcome(Job::from(self.0.0.clone()).wait(timeout).run(work)?)
     }
 }
 
 conversions!(Once);
-
-/// The context that a [`Once`] passes to its job. Blocking version of [`crate::OnceRun`].
-pub struct OnceRun(crate::OnceRun, Lease);
-
-impl OnceRun {
-    mirror! { "OnceRun"
-        look token() -> Token;
-        call remember_text(text: impl Into<String>) -> Result<()>;
-        call remember_value(value: &impl Serialize) -> Result<()>;
-    }
-
-    /// Returns the lease that prevents concurrent runs.
-    pub fn lease(&self) -> &Lease {
-        &self.1
-    }
-
-    /// Returns the fencing token if the lease is still valid.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Lost`] if the lease is lost. A loss is permanent.
-    pub fn check(&self) -> Result<Token, Lost> {
-        self.0.check()
-    }
-}
-
-impl fmt::Debug for OnceRun {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}

@@ -193,6 +193,14 @@ impl Builder {
     /// Dropping the future closes the store.
     pub async fn connect(self, url: &str) -> Result<Leasehold> {
         let url: StoreUrl = url.parse().map_err(leasehold_core::Error::from)?;
+        if self.namespace.is_empty()
+            && std::env::var_os("LEASEHOLD_NAMESPACE").is_some_and(|set| !set.is_empty())
+        {
+            tracing::warn!(
+                "LEASEHOLD_NAMESPACE is ignored because this client was given a URL, so its locks are not those of \
+                 the leasehold command; pass the namespace too"
+            );
+        }
         self.open(url).await
     }
 

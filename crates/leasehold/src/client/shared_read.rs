@@ -1,11 +1,11 @@
 //! Lets concurrent requests share one read of the store.
 
-use leasehold::{BootTime, Clock};
+use leasehold_core::{BootTime, Clock};
 use tokio::sync::Mutex;
 
 /// The result of the latest read, and when that read began.
 #[derive(Debug)]
-pub(crate) struct SharedRead<T>(Mutex<Option<(BootTime, T)>>);
+pub struct SharedRead<T>(Mutex<Option<(BootTime, T)>>);
 
 impl<T> Default for SharedRead<T> {
     fn default() -> Self {
@@ -15,7 +15,7 @@ impl<T> Default for SharedRead<T> {
 
 impl<T: Clone> SharedRead<T> {
     /// Returns the result of a read that began after `since`. Only one read runs at a time.
-    pub(crate) async fn get<F: Future<Output = T>>(
+    pub async fn get<F: Future<Output = T>>(
         &self,
         clock: &Clock,
         since: BootTime,

@@ -64,7 +64,7 @@ choices! {
         /// End the current holder's lease and wait for the lock.
         Replace = "replace",
     }
-    /// What `leasehold run` does when the lock is paused. The library does not read pauses.
+    /// What `leasehold run` does when the lock is paused.
     OnPaused {
         /// Exit 0 without running the command.
         Skip = "skip",

@@ -102,6 +102,8 @@ lock_tables! {
     once_key: String,
     once_after: OnceAfter,
     once_keep: DurationValue,
+    once_tolerance: DurationValue,
+    respect_pauses: bool,
     tz: String,
     overdue: DurationValue,
     on_fail: OnFail,

@@ -43,6 +43,10 @@ pub struct LockSettings {
     pub once_after: Option<Setting<OnceAfter>>,
     /// How long the run-once marker is kept.
     pub once_keep: Option<Setting<Duration>>,
+    /// How early a run may start and still count for the next period.
+    pub once_tolerance: Option<Setting<Duration>>,
+    /// Whether `once_per`, `only_one` and the ShedLock provider obey pauses, as other jobs always do.
+    pub respect_pauses: Option<Setting<bool>>,
     /// The time zone of the period.
     pub tz: Option<Setting<String>>,
     /// The time without a successful run after which the job is reported as overdue.
@@ -101,6 +105,30 @@ impl Config {
         stores
     }
 
+    /// Returns the names that a rule declares to be jobs, by giving exactly that name a period or an overdue limit.
+    pub(crate) fn named_jobs(&self) -> impl Iterator<Item = &str> {
+        let rules = self.files.iter().flat_map(|file| &file.contents.rules);
+        let is_job = |rule: &&Rule| {
+            let LockOptions { once, overdue, .. } = rule.options();
+            rule.pattern.prefix() == rule.pattern.as_str() && (once.is_some() || overdue.is_some())
+        };
+        rules.filter(is_job).map(|rule| rule.pattern.as_str())
+    }
+
+    /// Returns a warning for each setting that is valid, but probably not what was meant.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let rules =
+            self.files.iter().flat_map(|file| file.contents.rules.iter().map(move |rule| (file, rule)));
+        // Trimming the pattern could move a lock to another store than the one in which older versions look.
+        rules.filter(|(_, rule)| rule.pattern.as_str().trim() != rule.pattern.as_str()).map(|(file, rule)| {
+            let (path, pattern) = (file.path.display(), rule.pattern.as_str());
+            format!(
+                "{path}: match = {pattern:?} has surrounding spaces, so it does not match {:?}",
+                pattern.trim()
+            )
+        })
+    }
+
     fn settings(&self, name: Option<&str>) -> LockSettings {
         let mut layers: Vec<(LockOptions, &File, String)> = Vec::new();
         if let Some(name) = name {
@@ -143,7 +171,7 @@ impl LockSettings {
         }
         fill! {
             ttl wait fair grace busy paused store_down note at_least once once_after once_keep tz overdue
-            on_fail only_errors on_lost descendants at_most shared slots also log
+            once_tolerance respect_pauses on_fail only_errors on_lost descendants at_most shared slots also log
         }
     }
 }

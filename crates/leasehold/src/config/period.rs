@@ -176,6 +176,25 @@ impl Period {
         }
     }
 
+    /// Returns when the slot after that of `now` begins, or `None` for a constant key.
+    pub(crate) fn next_start(&self, now: Timestamp, zone: &Zone) -> Option<Timestamp> {
+        match self {
+            Self::Text(_) => return None,
+            Self::Cron(expression) => return cron::Schedule::parse(expression)?.next(now, &zone.rules),
+            Self::Hourly | Self::Daily | Self::Weekly | Self::Monthly | Self::Every(_) => {}
+        }
+        // A search, so that the result agrees with `slot_at` across every clock change.
+        let (slot, mut inside) = (self.slot_at(now, zone), now.as_millisecond());
+        let mut after =
+            inside.checked_add(i64::try_from(self.keep().saturating_add(HOUR).as_millis()).ok()?)?;
+        while after - inside > 1 {
+            let middle = inside.midpoint(after);
+            let is_inside = self.slot_at(Timestamp::from_millisecond(middle).ok()?, zone) == slot;
+            *(if is_inside { &mut inside } else { &mut after }) = middle;
+        }
+        Timestamp::from_millisecond(after).ok()
+    }
+
     /// Returns the default time zone: the host's for a cron expression, because cron uses it, and UTC
     /// otherwise.
     #[must_use]

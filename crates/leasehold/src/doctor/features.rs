@@ -14,6 +14,7 @@ use crate::client::Leasehold;
 use crate::engine::Engine;
 use crate::engine::ops::trial::Trial;
 use crate::engine::options::parse_note;
+use crate::history::RecordText;
 
 /// The TTL of the trial lock, if the store allows it, and the lifetime of the trial marker.
 const TRIAL_TTL: Duration = Duration::from_secs(30);
@@ -91,8 +92,7 @@ async fn try_ledger(engine: &Engine, name: &LockName, pauses: &LockName, key: St
         lasting: TRIAL_TTL,
         age,
     };
-    let text = r#"{"event":"doctor"}"#.to_owned();
-    let record = Record { kind: RecordKind::Event, name: name.clone(), by, text, age };
+    let record = RecordText::event("doctor").record(RecordKind::Event, name.clone(), by);
     [
         check(
             "markers",

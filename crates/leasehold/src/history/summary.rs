@@ -1,15 +1,14 @@
 //! A summary of a lock's past runs, for use in messages.
 //!
-//! A store retains the last 1000 records of a lock. If five hosts skip every minute, the last successful run
-//! is evicted within hours. Each record therefore embeds the summary of all earlier ones. The summary holds
-//! ages rather than timestamps, because host clocks differ.
+//! Each record embeds the summary of all earlier ones, so that a reader needs only the newest few, and so that it
+//! outlasts their eviction. The summary holds ages rather than timestamps, because host clocks differ.
 
 use std::time::Duration;
 
-use leasehold::{Record, RecordId, RecordKind};
+use leasehold_core::{Record, RecordId, RecordKind};
 use serde_json::{Value, json};
 
-use crate::format::millis;
+use super::{RecordText, millis};
 
 /// Number of recent records to read. Concurrent writers miss each other's records, and this window recovers
 /// them unless more than this many write at once.
@@ -24,31 +23,64 @@ const MAX_HOSTS: usize = 64;
 /// An entry in the list of recent runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PastRun {
+    /// How it ended.
     pub outcome: String,
+    /// The command's exit code.
     pub code: Option<u64>,
+    /// How long it took.
     pub ms: u64,
+    /// Where it ran.
     pub host: String,
 }
 
 impl PastRun {
+    /// Returns whether it succeeded.
+    #[must_use]
     pub fn ok(&self) -> bool {
         self.outcome == "ok"
     }
 
     /// Returns the outcome for display: `failed`, `lost`, `not started`, `at-most`.
+    #[must_use]
     pub fn outcome_text(&self) -> String {
         // Spelled like the flag that caused it.
         if self.outcome == "at_most" { "at-most".to_owned() } else { self.outcome.replace('_', " ") }
     }
 }
 
-/// A successful run.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SuccessfulRun {
+/// A run that has ended.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct EndedRun {
     /// How long ago it ended.
     pub ago: Duration,
+    /// Where it ran.
     pub host: String,
+    /// How long it took.
     pub ms: u64,
+    /// Why it failed, if it did: `exit 3`, `ValueError`, `lost`.
+    pub reason: Option<String>,
+}
+
+impl EndedRun {
+    /// Describes the run of a record of age `ago`.
+    #[must_use]
+    pub fn of(text: &RecordText, ago: Duration) -> Self {
+        let reason = match (text.outcome.as_deref(), &text.error, text.exit_code, text.signal) {
+            (Some("ok") | None, ..) => None,
+            (Some("failed"), Some(error), ..) => Some(error.clone()),
+            (Some("failed"), _, Some(code), _) => Some(format!("exit {code}")),
+            (Some("failed"), _, _, Some(signal)) => Some(format!("signal {signal}")),
+            (Some("at_most"), ..) => Some("at-most".to_owned()),
+            (Some(outcome), ..) => Some(outcome.replace('_', " ")),
+        };
+        Self { ago, host: text.host().to_owned(), ms: text.ms.unwrap_or(0), reason }
+    }
+
+    /// Returns how long ago it started.
+    #[must_use]
+    pub fn started_ago(&self) -> Duration {
+        self.ago.saturating_add(Duration::from_millis(self.ms))
+    }
 }
 
 /// The summary of a lock's past runs.
@@ -57,9 +89,13 @@ pub struct History {
     upto: RecordId,
     /// The age of the lock's first record.
     pub first_ago: Option<Duration>,
-    pub ok: Option<SuccessfulRun>,
-    /// The number of skips since the last successful run. `hosts` lists the hosts that skipped.
+    /// The last successful run.
+    pub ok: Option<EndedRun>,
+    /// The last failed run among the recent records.
+    pub failed: Option<EndedRun>,
+    /// The number of skips since the last successful run.
     pub skips: u64,
+    /// The hosts that skipped.
     pub hosts: Vec<String>,
     /// Durations of the last successful runs in milliseconds, newest first.
     success_ms: Vec<u64>,
@@ -69,41 +105,49 @@ pub struct History {
     pub overdue_limit: Option<Duration>,
     /// Whether a recent record is that of a `--once` job.
     pub has_slot: bool,
+    /// Whether the newest run is that of a program that runs even while it is paused.
+    pub ignores_pauses: bool,
 }
 
 impl History {
     /// Builds the summary from a lock's most recent records, given oldest first.
+    #[must_use]
     pub fn of(records: &[(RecordId, Record)]) -> Self {
-        let texts = records.iter().map(|(id, record)| {
-            (*id, record, serde_json::from_str::<Value>(&record.text).unwrap_or(Value::Null))
-        });
-        let texts: Vec<_> = texts.collect();
-        let embedded =
-            texts.iter().rev().find_map(|(_, record, text)| Self::from_json(&text["so_far"], record.age));
+        let texts: Vec<_> =
+            records.iter().map(|(id, record)| (*id, record, RecordText::of(record))).collect();
+        let embedded = texts
+            .iter()
+            .rev()
+            .find_map(|(_, record, text)| Self::from_json(text.so_far.as_ref()?, record.age));
         let mut history = embedded.unwrap_or_default();
         for (id, record, text) in texts.iter().filter(|(id, ..)| *id > history.upto).collect::<Vec<_>>() {
             history.add(record.kind, text, record.age);
             history.upto = *id;
         }
-        let limit = texts.iter().rev().find_map(|(.., text)| text["overdue_ms"].as_u64());
+        let limit = texts.iter().rev().find_map(|(.., text)| text.overdue_ms);
         history.overdue_limit = limit.map(Duration::from_millis);
-        history.has_slot = texts.iter().any(|(.., text)| text["slot"].is_string());
+        history.has_slot = texts.iter().any(|(.., text)| text.slot.is_some());
+        let mut runs = texts.iter().rev().filter(|(_, record, _)| record.kind == RecordKind::Run);
+        history.ignores_pauses =
+            runs.clone().next().is_some_and(|(.., text)| text.ignores_pauses == Some(true));
+        history.failed =
+            runs.find(|(.., text)| text.is_failure()).map(|(_, record, text)| EndedRun::of(text, record.age));
         // If the store reports ages in whole seconds, each embedded summary loses up to one second.
         history.first_ago = history.first_ago.max(records.first().map(|(_, oldest)| oldest.age));
         history
     }
 
     /// Adds a record of age `ago`.
-    fn add(&mut self, kind: RecordKind, text: &Value, ago: Duration) {
-        let host = text["host"].as_str().unwrap_or("?").to_owned();
+    fn add(&mut self, kind: RecordKind, text: &RecordText, ago: Duration) {
+        let host = text.host().to_owned();
         self.first_ago.get_or_insert(ago);
         match kind {
             RecordKind::Run => {
-                let ms = text["ms"].as_u64().unwrap_or(0);
-                let outcome = text["outcome"].as_str().unwrap_or("?").to_owned();
-                let past = PastRun { outcome, code: text["exit_code"].as_u64(), ms, host: host.clone() };
+                let (ms, outcome) = (text.ms.unwrap_or(0), text.outcome.as_deref().unwrap_or("?").to_owned());
+                let code = text.exit_code.and_then(|code| u64::try_from(code).ok());
+                let past = PastRun { outcome, code, ms, host };
                 if past.ok() {
-                    self.ok = Some(SuccessfulRun { ago, host, ms });
+                    self.ok = Some(EndedRun::of(text, ago));
                     self.skips = 0;
                     self.hosts.clear();
                     self.success_ms.insert(0, ms);
@@ -123,6 +167,7 @@ impl History {
     }
 
     /// Returns the median duration of the last successful runs.
+    #[must_use]
     pub fn median_duration(&self) -> Option<Duration> {
         let mut success_ms = self.success_ms.clone();
         success_ms.sort_unstable();
@@ -130,14 +175,16 @@ impl History {
     }
 
     /// Returns the time since the last successful run, or since the first record if there was none.
+    #[must_use]
     pub fn since_last_success(&self) -> Option<Duration> {
-        self.ok.as_ref().map(|success_ms| success_ms.ago).or(self.first_ago)
+        self.ok.as_ref().map(|run| run.ago).or(self.first_ago)
     }
 
     /// Serializes the summary for embedding in a record.
+    #[must_use]
     pub fn to_json(&self) -> Value {
         let Self { upto, first_ago, ok, skips, hosts, success_ms, recent, .. } = self;
-        let ok = ok.as_ref().map(|SuccessfulRun { ago, host, ms }| json!([millis(*ago), host, ms]));
+        let ok = ok.as_ref().map(|EndedRun { ago, host, ms, reason: _ }| json!([millis(*ago), host, ms]));
         let recent =
             recent.iter().map(|PastRun { outcome, code, ms, host }| json!([outcome, code, ms, host]));
         json!({
@@ -170,7 +217,7 @@ impl History {
             upto: RecordId(value["upto"].as_u64()?),
             first_ago: aged(&value["first_ago_ms"]),
             ok: aged(&ok[0]).and_then(|ago| {
-                Some(SuccessfulRun { ago, host: ok[1].as_str()?.to_owned(), ms: ok[2].as_u64()? })
+                Some(EndedRun { ago, host: ok[1].as_str()?.to_owned(), ms: ok[2].as_u64()?, reason: None })
             }),
             skips: value["skips"].as_u64().unwrap_or(0),
             hosts: texts(&value["hosts"]),
@@ -183,7 +230,7 @@ impl History {
 
 #[cfg(test)]
 mod tests {
-    use leasehold::LockName;
+    use leasehold_core::LockName;
 
     use super::*;
 
@@ -203,7 +250,7 @@ mod tests {
         let seen = History::of(&[record(1, RecordKind::Run, &one, 10)]);
         assert_eq!(
             seen.ok,
-            Some(SuccessfulRun { ago: Duration::from_secs(10), host: "a".to_owned(), ms: 4000 })
+            Some(EndedRun { ago: Duration::from_secs(10), host: "a".to_owned(), ms: 4000, reason: None })
         );
         // The first record has been evicted. The second was written 10 s after it, 90 s ago.
         let two = json!({"host": "b", "so_far": seen.to_json()});
@@ -220,7 +267,7 @@ mod tests {
         let skip = json!({"host": "b", "so_far": unseen});
         let both = [record(7, RecordKind::Run, &ok, 3), record(8, RecordKind::Skip, &skip, 3)];
         let history = History::of(&both);
-        assert_eq!(history.ok.as_ref().map(|success_ms| success_ms.ms), Some(5));
+        assert_eq!(history.ok.as_ref().map(|run| run.ms), Some(5));
         assert_eq!(history.skips, 1);
     }
 

@@ -1,26 +1,20 @@
-//! Running a job once. A marker in the store records completion, and a lock prevents concurrent runs.
+//! Running a job once: a [`Job`] with a period or key, and with the outcomes and rules of the first release.
 
-use std::ops::ControlFlow;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{Busy, Code, ConfigError, Error, LockName, Lost, Marker, NameError, Result, Token};
-use serde::Serialize;
+use leasehold_core::{Busy, Code, ConfigError, Cooldown, Note, Result};
 use serde::de::DeserializeOwned;
 
+use super::Rules;
+use super::job::{Job, JobOutcome, Skip};
+use super::run::JobRun as OnceRun;
 use crate::client::Leasehold;
 use crate::config::OnceAfter;
-use crate::config::period::{Period, Zone};
-use crate::lease::Lease;
-use crate::lease::acquire::revalidate;
-use crate::markers::{self, OnceSpec, Slot};
-use crate::primitives::mutex::Lock;
-use crate::primitives::run::work_under;
+use crate::config::period::Period;
+use crate::markers::OnceSpec;
 
 /// The marker key of a job that has no period. `leasehold run NAME --once done` uses the same key.
 const DONE: &str = "done";
-/// Maximum size of a remembered result, in bytes. Larger results belong in a database.
-const MAX_REMEMBERED_BYTES: usize = 64 << 10;
 
 /// A handle to a job that should run once. The handle does nothing by itself and can be reused.
 ///
@@ -41,19 +35,11 @@ const MAX_REMEMBERED_BYTES: usize = 64 << 10;
 /// # Interoperability with the CLI
 ///
 /// The library uses the same markers as `leasehold run NAME --once PERIOD`, so each sees the other's
-/// completed runs. `leasehold status NAME` shows the markers.
+/// completed runs. `leasehold status NAME` shows the markers. A job with a period records its runs as a [`Job`] does;
+/// one with a key writes only its marker.
 #[derive(Debug, Clone)]
 #[must_use = "this does nothing until you call `run`"]
-pub struct Once {
-    client: Leasehold,
-    lock: Lock,
-    name: Result<LockName, NameError>,
-    period: Result<OnceSpec, ConfigError>,
-    /// `None` for the period's default.
-    zone: Result<Option<Zone>, ConfigError>,
-    remember: Option<Duration>,
-    after: OnceAfter,
-}
+pub struct Once(pub(crate) Job);
 
 impl Leasehold {
     /// Returns a handle to a job that runs once for `key`, such as an order ID or a report date. This does
@@ -114,16 +100,8 @@ impl Leasehold {
     }
 
     fn once_in(&self, short_name: &str, period: Result<OnceSpec, ConfigError>) -> Once {
-        let settings = self.config.as_ref().map(|config| config.lock(short_name)).unwrap_or_default();
-        Once {
-            client: self.clone(),
-            lock: self.lock(short_name).for_job(),
-            name: LockName::parse(short_name).and_then(|name| name.within(&self.namespace)),
-            period,
-            zone: settings.tz.map(|zone| zone.value.parse()).transpose(),
-            remember: settings.once_keep.map(|keep| keep.value),
-            after: settings.once_after.map_or(OnceAfter::Success, |after| after.value),
-        }
+        let job = Job::new(self, short_name, self.lock(short_name), Rules::Once);
+        Once(job.with(|options| period.map(|spec| options.once = Some(spec))))
     }
 }
 
@@ -149,7 +127,7 @@ pub enum OnceOutcome<T, E> {
 
 /// A result that a completed run stored for later callers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Remembered(String);
+pub struct Remembered(pub(super) String);
 
 impl Remembered {
     /// Returns the text passed to [`OnceRun::remember_text`], or the JSON from [`OnceRun::remember_value`].
@@ -170,125 +148,77 @@ impl Remembered {
     }
 }
 
-/// The context that a [`Once`] passes to its job.
-#[derive(Debug)]
-pub struct OnceRun {
-    lease: Lease,
-    remembered: Mutex<Option<String>>,
-}
-
-impl OnceRun {
-    /// Returns the lease that prevents concurrent runs.
-    pub fn lease(&self) -> &Lease {
-        &self.lease
-    }
-
-    /// Returns the fencing token. Send it with every write.
-    #[must_use]
-    pub fn token(&self) -> Token {
-        self.lease.token()
-    }
-
-    /// Returns the fencing token if the lease is still valid. Call it before each critical step.
-    ///
-    /// # Errors
-    ///
-    /// Same as [`Lease::check`].
-    pub fn check(&self) -> Result<Token, Lost> {
-        self.lease.check()
-    }
-
-    fn remembered(&self) -> Option<String> {
-        self.remembered.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// Stores a text, such as a receipt, for callers that later find the job done. A second call replaces it.
-    /// Anyone with read access to the store can read the text.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the text is longer than 64 KiB.
-    pub fn remember_text(&self, text: impl Into<String>) -> Result<()> {
-        let text = text.into();
-        if text.len() > MAX_REMEMBERED_BYTES {
-            let message = format!(
-                "the result is too large to remember: {} bytes, the limit is {MAX_REMEMBERED_BYTES}",
-                text.len()
-            );
-            let help = "store it elsewhere and remember its location";
-            return Err(ConfigError::new(message).code(Code::VALUE).help(help).into());
-        }
-        *self.remembered.lock().unwrap_or_else(PoisonError::into_inner) = Some(text);
-        Ok(())
-    }
-
-    /// Like [`remember_text`](Self::remember_text), but stores a value as JSON. Read it with
-    /// [`Remembered::value`].
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the value cannot be serialized, or its JSON is longer than 64 KiB.
-    pub fn remember_value(&self, value: &impl Serialize) -> Result<()> {
-        let invalid = |error| {
-            ConfigError::new(format!("cannot serialize the value to remember: {error}")).code(Code::VALUE)
-        };
-        self.remember_text(serde_json::to_string(value).map_err(invalid)?)
-    }
-}
-
 impl Once {
     /// Sets how long the marker is kept. Defaults to two periods, or to 30 days if there is no period.
-    pub fn remember(mut self, duration: Duration) -> Self {
-        self.remember = Some(duration);
-        self
+    pub fn remember(self, duration: Duration) -> Self {
+        Self(self.0.remember(duration))
     }
 
     /// Sets the time zone of the period, such as `Europe/Berlin`, or `local` for the host's zone. Defaults to
     /// UTC, or to the host's zone for a five-field cron expression.
-    pub fn tz(mut self, zone: impl AsRef<str>) -> Self {
-        self.zone = zone.as_ref().parse().map(Some);
-        self
+    pub fn tz(self, zone: impl AsRef<str>) -> Self {
+        Self(self.0.tz(zone))
     }
 
     /// Sets when the marker is written: after success (the default), or before the job starts. In the second
     /// case the job never starts twice, but may never finish.
-    pub fn after(mut self, after: OnceAfter) -> Self {
-        self.after = after;
-        self
+    pub fn after(self, after: OnceAfter) -> Self {
+        Self(self.0.after(after))
     }
 
-    /// Sets how long other callers are blocked if this machine dies during the job. See [`Lock::ttl`].
-    pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.lock = self.lock.ttl(ttl);
-        self
+    /// Sets how long other callers are blocked if this machine dies during the job. See
+    /// [`Lock::ttl`](crate::Lock::ttl).
+    pub fn ttl(self, ttl: Duration) -> Self {
+        Self(self.0.ttl(ttl))
     }
 
     /// Cancels the job after `limit`, so that another caller can try. Defaults to no limit. See
-    /// [`Lock::max_hold`].
-    pub fn max_hold(mut self, limit: Duration) -> Self {
-        self.lock = self.lock.max_hold(limit);
-        self
+    /// [`Lock::max_hold`](crate::Lock::max_hold).
+    pub fn max_hold(self, limit: Duration) -> Self {
+        Self(self.0.with_lock(|lock| lock.max_hold(limit)))
     }
 
-    /// Attaches a note that other clients can read while the job runs. See [`Lock::note`].
-    pub fn note(mut self, note: impl AsRef<str>) -> Self {
-        self.lock = self.lock.note(note);
-        self
+    /// Attaches a note that other clients can read while the job runs. See [`Lock::note`](crate::Lock::note).
+    pub fn note(self, note: impl AsRef<str>) -> Self {
+        Self(self.0.note(note))
+    }
+
+    /// Sets whether `leasehold pause` stops the job. Defaults to the configuration key `respect_pauses` for a job with
+    /// a period, and otherwise to `false`. A paused job returns [`OnceOutcome::InProgress`], with the pause as the cooldown.
+    pub fn respect_pauses(self, respect: bool) -> Self {
+        Self(self.0.set(|options| options.respect_pauses = Some(respect)))
+    }
+
+    /// Gives the outcome of the job the form that this type returns.
+    pub(crate) fn outcome<T, E>(&self, outcome: JobOutcome<T, E>) -> Result<OnceOutcome<T, E>> {
+        Ok(match outcome {
+            JobOutcome::Ran(result) => OnceOutcome::Ran(result),
+            JobOutcome::Skipped(Skip::Held(busy) | Skip::Cooldown(busy)) => OnceOutcome::InProgress(busy),
+            JobOutcome::Skipped(Skip::Done { by, age, remembered }) => {
+                OnceOutcome::AlreadyDone { by, age, remembered }
+            }
+            JobOutcome::Skipped(Skip::Paused { by, note: _, left }) => {
+                let mut busy = Busy::unknown(self.0.lock.full_name()?.clone(), None);
+                let note = Note::parse(&format!("paused by {by}")).unwrap_or(Note::NONE);
+                busy.closed = Some(Cooldown { left, by: self.0.client.owner().clone(), note });
+                OnceOutcome::InProgress(Box::new(busy))
+            }
+        })
     }
 
     /// Runs the job unless it is already done or running elsewhere.
     ///
-    /// The marker is written while the lease is held, with retries until the store acknowledges it or the
-    /// lease ends. The lease is then released; a release failure is logged.
+    /// The marker is written before the release, with retries for up to one TTL. A failure to release the lease, or to
+    /// record the run, is logged.
     ///
     /// # Errors
     ///
-    /// - The errors of [`Lock::attempt`], except [`Error::Busy`].
+    /// - The errors of [`Lock::attempt`](crate::Lock::attempt), except [`Error::Busy`](crate::Error::Busy).
     /// - An error if the period or time zone is invalid, or the store does not support markers.
-    /// - [`Error::Lost`] if the job was cancelled because its lease was lost.
-    /// - [`Error::Store`] if the job finished but the marker could not be written, with [`Code::LOST`] if the
-    ///   lease ended first. The message says that the job finished. Another caller may run it again, or may
-    ///   already have.
+    /// - [`Error::Lost`](crate::Error::Lost) if the job was cancelled because its lease was lost.
+    /// - [`Error::Store`](crate::Error::Store) if the job finished but the marker could not be written, with
+    ///   [`Code::LOST`] if the lease ended first. The message says that the job finished. Another caller may run it
+    ///   again, or may already have.
     ///
     /// # Cancel safety
     ///
@@ -320,7 +250,7 @@ impl Once {
         &self,
         work: impl AsyncFnOnce(&OnceRun) -> Result<T, E>,
     ) -> Result<OnceOutcome<T, E>> {
-        self.run_when(None, work).await
+        self.outcome(self.0.run(work).await?)
     }
 
     /// Like [`run`](Self::run), but waits up to `wait` for a run in progress elsewhere, then runs the job if
@@ -338,7 +268,7 @@ impl Once {
         wait: Duration,
         work: impl AsyncFnOnce(&OnceRun) -> Result<T, E>,
     ) -> Result<OnceOutcome<T, E>> {
-        self.run_when(Some(wait), work).await
+        self.outcome(self.0.clone().wait(wait).run(work).await?)
     }
 
     /// Deletes the marker, so that the next caller runs the job again. Returns whether there was a marker.
@@ -352,127 +282,6 @@ impl Once {
     ///
     /// If the future is dropped, the marker may have been deleted.
     pub async fn forget(&self) -> Result<bool> {
-        self.slot()?.forget().await
+        self.0.forget().await
     }
-
-    /// Resolves the current period. Called once per run, so that a long wait cannot move the run into the
-    /// next period.
-    fn slot(&self) -> Result<Slot> {
-        let (period, zone) = (self.period.clone()?, self.zone.clone()?);
-        let zone = zone.unwrap_or_else(|| period.period().default_zone());
-        let slot = period.slot(self.client.clock().wall_micros(), &zone);
-        let keep = self.remember.unwrap_or_else(|| slot.keep());
-        if keep.is_zero() {
-            let error = ConfigError::new("the marker's lifetime is 0, so every caller would repeat the work");
-            return Err(error
-                .code(Code::VALUE)
-                .help("keep the marker for as long as the work may be requested again")
-                .into());
-        }
-        Ok(Slot { client: self.client.clone(), name: self.name.clone()?, slot, keep, after: self.after })
-    }
-
-    async fn run_when<T, E>(
-        &self,
-        wait: Option<Duration>,
-        work: impl AsyncFnOnce(&OnceRun) -> Result<T, E>,
-    ) -> Result<OnceOutcome<T, E>> {
-        let (slot, run) = match self.begin(wait).await? {
-            ControlFlow::Continue(begun) => begun,
-            ControlFlow::Break(outcome) => return Ok(outcome),
-        };
-        let result = work_under(&[&run.lease], work(&run)).await?;
-        self.end(&slot, run, result).await
-    }
-
-    /// Checks the marker and acquires the lock. Returns `Break` with the outcome if the job must not run.
-    pub(crate) async fn begin<T, E>(
-        &self,
-        wait: Option<Duration>,
-    ) -> Result<ControlFlow<OnceOutcome<T, E>, (Slot, OnceRun)>> {
-        let slot = self.slot()?;
-        if let Some(warning) = self.period.as_ref().ok().and_then(OnceSpec::lookalike_warning) {
-            tracing::warn!(target: "leasehold::once", name = %slot.name, "{warning}");
-        }
-        if let Some(marker) = slot.read_marker().await? {
-            return Ok(ControlFlow::Break(already_done(marker)));
-        }
-        let (clock, started) = (self.client.clock(), self.client.clock().now());
-        let mut was_lost = false;
-        let lease = loop {
-            let lease = match wait {
-                None => self.lock.attempt().await,
-                Some(wait) => self.lock.acquire_within(wait.saturating_sub(clock.now().since(started))).await,
-            };
-            let lease = match lease {
-                Ok(lease) => lease,
-                Err(Error::Busy(busy) | Error::TimedOut { busy, .. }) => {
-                    return Ok(ControlFlow::Break(OnceOutcome::InProgress(busy)));
-                }
-                Err(error) => return Err(error),
-            };
-            // The previous holder may have just completed the job.
-            if let Some(marker) = slot.read_marker().await? {
-                unused(lease).await;
-                return Ok(ControlFlow::Break(already_done(marker)));
-            }
-            match revalidate(&[&lease]).await {
-                Ok(()) => break lease,
-                // A second loss is no accident: `max_hold` may be too short, or renewals fail.
-                Err(lost) if std::mem::replace(&mut was_lost, true) => return Err(lost.into()),
-                Err(_) => drop(lease.unused().release().await),
-            }
-        };
-        let run = OnceRun { lease, remembered: Mutex::default() };
-        if self.after == OnceAfter::Start {
-            if let Some(marker) = slot.write_marker(&run.lease, run.remembered()).await? {
-                unused(run.lease).await;
-                return Ok(ControlFlow::Break(already_done(marker)));
-            }
-            revalidate(&[&run.lease]).await?;
-        }
-        Ok(ControlFlow::Continue((slot, run)))
-    }
-
-    /// Writes the marker if the result calls for one, and releases the lease.
-    pub(crate) async fn end<T, E>(
-        &self,
-        slot: &Slot,
-        run: OnceRun,
-        result: Result<T, E>,
-    ) -> Result<OnceOutcome<T, E>> {
-        if result.is_ok() && self.after == OnceAfter::Success {
-            // An existing marker means that this lease ended during the write, and the next holder also ran
-            // the job.
-            if let Some(marker) = slot.write_marker(&run.lease, run.remembered()).await? {
-                return Err(slot.ran_twice_error(&marker));
-            }
-        }
-        let (name, token) = (run.lease.name().clone(), run.token());
-        if let Err(error) = run.lease.release().await {
-            tracing::warn!(
-                target: "leasehold::once",
-                %name, %token, %error, "the work is done, but its lease could not be released"
-            );
-        } else if result.is_ok() || self.after == OnceAfter::Start {
-            slot.warn_of_eviction().await;
-        }
-        Ok(OnceOutcome::Ran(result))
-    }
-}
-
-/// Releases a lease under which no work ran.
-async fn unused(lease: Lease) {
-    let (name, token) = (lease.name().clone(), lease.token());
-    if let Err(error) = lease.unused().release().await {
-        tracing::warn!(
-            target: "leasehold::once",
-            %name, %token, %error, "an unused lease could not be released"
-        );
-    }
-}
-
-fn already_done<T, E>(marker: Marker) -> OnceOutcome<T, E> {
-    let Marker { by, text, age, .. } = marker;
-    OnceOutcome::AlreadyDone { by, age, remembered: markers::remembered(&text).map(Remembered) }
 }

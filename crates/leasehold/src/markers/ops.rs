@@ -10,7 +10,7 @@ use crate::engine::options::STORE_BACKOFF;
 
 /// The result of [`write()`].
 #[derive(Debug)]
-pub enum Written {
+pub(crate) enum Written {
     /// The marker is stored.
     Made,
     /// The marker is stored, but its alias is not: an older version may repeat the job.
@@ -28,12 +28,13 @@ pub enum Written {
 /// # Cancel safety
 ///
 /// The marker may still be written.
-pub async fn write(
+pub(crate) async fn write(
     client: &Leasehold,
     slot_marker: &SlotMarker,
     mut retry: impl FnMut(&Error) -> bool,
 ) -> Result<Written> {
-    if let Some(existing) = put(client, &slot_marker.marker, is_alias, &mut retry).await? {
+    let is_irrelevant = |marker: &Marker| !slot_marker.slot.is_done_by(marker, client.clock().wall_micros());
+    if let Some(existing) = put(client, &slot_marker.marker, is_irrelevant, &mut retry).await? {
         return Ok(Written::Already(existing));
     }
     let Some(alias) = &slot_marker.alias else { return Ok(Written::Made) };
@@ -48,7 +49,7 @@ pub async fn write(
 async fn put(
     client: &Leasehold,
     marker: &Marker,
-    replaceable: fn(&Marker) -> bool,
+    replaceable: impl Fn(&Marker) -> bool,
     retry: &mut impl FnMut(&Error) -> bool,
 ) -> Result<Option<Box<Marker>>> {
     let mut replaced = false;
@@ -77,7 +78,7 @@ async fn put(
 /// # Cancel safety
 ///
 /// The marker may still be removed.
-pub async fn withdraw(
+pub(crate) async fn withdraw(
     client: &Leasehold,
     slot_marker: &SlotMarker,
     mut retry: impl FnMut(&Error) -> bool,
@@ -99,7 +100,7 @@ pub async fn withdraw(
 ///
 /// Some of the markers may have been removed.
 pub async fn forget(client: &Leasehold, name: &LockName, slot: &PeriodSlot) -> Result<bool> {
-    let markers = client.read_ledger(List(name.clone())).await?;
+    let markers = list(client, MarkerKind::Once, name).await?;
     let now = client.clock().wall_micros();
     let (mut was_done, mut changed) = (false, false);
     for marker in &markers {
@@ -119,6 +120,11 @@ pub async fn forget(client: &Leasehold, name: &LockName, slot: &PeriodSlot) -> R
         was_done = client.with_ledger(Remove(name.clone(), slot.key().to_owned())).await?;
     }
     Ok(was_done)
+}
+
+/// Reads the markers of one kind under a full name.
+pub(crate) async fn list(client: &Leasehold, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+    client.read_ledger(List(kind, name.clone())).await
 }
 
 /// Returns a warning if the server may evict `what` before it expires.
@@ -152,11 +158,11 @@ async fn persist<T: Send + 'static>(
 }
 
 #[derive(Clone)]
-pub(super) struct List(pub(super) LockName);
+struct List(MarkerKind, LockName);
 
 impl AsyncLedger<Vec<Marker>> for List {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Vec<Marker>>> {
-        Box::pin(async move { ledger.marks(MarkerKind::Once, &self.0).await })
+        Box::pin(async move { ledger.marks(self.0, &self.1).await })
     }
 }
 

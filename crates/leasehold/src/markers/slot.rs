@@ -19,6 +19,10 @@ use crate::config::period::{Period, Zone, format_in, hour_key, timestamp};
 const ALIAS: &str = "alias";
 /// The maximum by which a store overstates a marker's age. etcd reports whole seconds.
 const AGE_TOLERANCE: Duration = Duration::from_secs(2);
+/// How early a scheduler may seem to fire. It is under a minute, so that a job that retries each minute is not suspect.
+const MAX_EARLY: Duration = Duration::from_secs(30);
+/// Shorter periods are polled rather than scheduled.
+const MIN_SUSPECT_PERIOD: Duration = Duration::from_secs(5);
 
 /// The slot of a period at one moment.
 #[derive(Debug, Clone)]
@@ -27,13 +31,28 @@ pub struct PeriodSlot {
     zone: Zone,
     at: Timestamp,
     key: String,
+    /// The zone in which older versions ran the same request.
+    old_zone: Option<Zone>,
+}
+
+/// What a marker says about the run that wrote it.
+#[derive(Debug, Clone)]
+pub(crate) struct Stamp {
+    /// The id of the run's owner.
+    pub(crate) by: String,
+    /// It makes the marker's text unique, so that a retry recognises it.
+    pub(crate) token: Token,
+    /// Whether the work has yet to start.
+    pub(crate) is_from_start: bool,
+    pub(crate) remembered: Option<String>,
 }
 
 /// What one run writes to record that its slot is done.
 #[derive(Debug, Clone)]
-pub struct SlotMarker {
+pub(crate) struct SlotMarker {
     pub(super) marker: Marker,
     pub(super) alias: Option<Marker>,
+    pub(super) slot: PeriodSlot,
 }
 
 /// Whether the marker only exists for older versions.
@@ -45,6 +64,26 @@ pub fn is_alias(marker: &Marker) -> bool {
 /// Whether an older version wrote the marker.
 pub(super) fn is_old(marker: &Marker) -> bool {
     fields(marker)["kind"].is_null()
+}
+
+/// Whether the marker is known to have been written before the work, and so does not show that it succeeded.
+pub(crate) fn is_from_start(marker: &Marker) -> bool {
+    fields(marker)["after"] == "start"
+}
+
+pub(crate) fn token_of(marker: &Marker) -> Option<Token> {
+    fields(marker)["token"].as_u64().and_then(Token::new)
+}
+
+/// Returns the result that the run stored.
+pub(crate) fn remembered(marker: &Marker) -> Option<String> {
+    fields(marker)["remembered"].as_str().map(str::to_owned)
+}
+
+/// Returns when the marker's run determined its slot.
+fn started(marker: &Marker, now_micros: u64) -> Timestamp {
+    let recorded = fields(marker)["at_ms"].as_i64().and_then(|at| Timestamp::from_millisecond(at).ok());
+    recorded.unwrap_or_else(|| shifted(timestamp(now_micros), -millis(marker.age)))
 }
 
 fn fields(marker: &Marker) -> Value {
@@ -62,7 +101,18 @@ fn millis(duration: Duration) -> i64 {
 impl PeriodSlot {
     pub(super) fn new(spec: OnceSpec, wall_micros: u64, zone: Zone) -> Self {
         let at = timestamp(wall_micros);
-        Self { key: spec.period.slot_at(at, &zone), spec, zone, at }
+        Self { key: spec.period.slot_at(at, &zone), spec, zone, at, old_zone: None }
+    }
+
+    /// Makes a marker from `zone` count for the slot in which its run began, whatever its key.
+    pub(crate) fn with_old_zone(self, zone: Option<Zone>) -> Self {
+        Self { old_zone: zone.filter(|zone| *zone != self.zone), ..self }
+    }
+
+    /// The time zone of its period.
+    #[must_use]
+    pub fn zone(&self) -> &Zone {
+        &self.zone
     }
 
     /// Returns the slot at `wall_micros`, using the period and zone recorded in `marker`.
@@ -106,10 +156,21 @@ impl PeriodSlot {
     }
 
     pub(super) fn is_done_by(&self, marker: &Marker, now_micros: u64) -> bool {
+        if self.is_from_old_zone(marker) {
+            return !is_alias(marker)
+                && self.period().slot_at(started(marker, now_micros), &self.zone) == self.key;
+        }
         if marker.key == self.key {
             return !is_alias(marker);
         }
         is_old(marker) && self.contains_old(marker, shifted(timestamp(now_micros), -millis(marker.age)))
+    }
+
+    fn is_from_old_zone(&self, marker: &Marker) -> bool {
+        self.old_zone.as_ref().is_some_and(|zone| {
+            let fields = fields(marker);
+            fields["tz"] == zone.to_string() && fields["period"] == self.period().to_string()
+        })
     }
 
     /// Returns whether an older version's marker, under a different key, may belong to a run that began in
@@ -154,20 +215,16 @@ impl PeriodSlot {
         (is_alias(marker) || is_old(marker)) && self.old_key().is_some_and(|key| key == marker.key)
     }
 
-    /// Builds the marker of one run. The token makes its text unique, so a retry recognises it.
-    #[must_use]
-    pub fn marker(
-        &self,
-        name: LockName,
-        by: String,
-        token: Token,
-        duration: Duration,
-        remembered: Option<String>,
-    ) -> SlotMarker {
+    /// Builds the marker of one run, which lasts for `duration`.
+    pub(crate) fn marker(&self, name: LockName, duration: Duration, stamp: Stamp) -> SlotMarker {
+        let Stamp { by, token, is_from_start, remembered } = stamp;
         let mut text = json!({
             "v": 1, "period": self.period().to_string(), "tz": self.zone.to_string(), "token": token.get(),
             "kind": if self.spec.literal { "key" } else { "slot" }, "at_ms": self.at.as_millisecond(),
         });
+        if is_from_start {
+            text["after"] = "start".into();
+        }
         if let Some(remembered) = remembered {
             text["remembered"] = remembered.into();
         }
@@ -178,7 +235,26 @@ impl PeriodSlot {
             text["slot"] = self.key.as_str().into();
             Marker { key, text: text.to_string(), ..marker.clone() }
         });
-        SlotMarker { marker, alias }
+        SlotMarker { marker, alias, slot: self.clone() }
+    }
+
+    /// Returns a warning if this run was probably meant for the next slot: that begins in a moment, and the marker is
+    /// almost a period old.
+    #[must_use]
+    pub fn boundary_warning(&self, marker: &Marker) -> Option<String> {
+        let next = self.period().next_start(self.at, &self.zone)?;
+        let early = Duration::try_from(next.duration_since(self.at)).ok()?;
+        let length = self.keep() / 2;
+        let is_suspect = length >= MIN_SUSPECT_PERIOD
+            && early <= MAX_EARLY.min(length / 10)
+            && marker.age >= length / 5 * 4;
+        is_suspect.then(|| {
+            format!(
+                "this run began {:.1}s before the end of the slot {}, which is done, so the next slot may get no run",
+                early.as_secs_f64(),
+                self.key
+            )
+        })
     }
 
     /// Returns a warning if this slot is done only because the host's UTC offset changed since the marker's run.
@@ -188,9 +264,7 @@ impl PeriodSlot {
         if matches!(period, Period::Text(_)) {
             return None;
         }
-        let started = fields(marker)["at_ms"].as_i64().and_then(|at| Timestamp::from_millisecond(at).ok());
-        let then = started.unwrap_or_else(|| shifted(timestamp(now_micros), -millis(marker.age)));
-        let host = Zone::local();
+        let (then, host) = (started(marker, now_micros), Zone::local());
         let offset = |time| i64::from(host.rules.to_offset(time).seconds()) * 1000;
         // The moment at which the host's clock would show the same time under the earlier offset.
         let unchanged = shifted(self.at, offset(self.at) - offset(then));

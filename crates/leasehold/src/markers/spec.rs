@@ -55,6 +55,17 @@ impl OnceSpec {
         self.literal
     }
 
+    /// Returns a text that parses to the same value.
+    pub(crate) fn text(&self) -> String {
+        self.old_key.clone().unwrap_or_else(|| self.period.to_string())
+    }
+
+    /// Whether it is a constant key, which has a single slot.
+    #[must_use]
+    pub fn is_constant(&self) -> bool {
+        matches!(self.period, Period::Text(_))
+    }
+
     /// Returns a warning if this is a constant key that was probably meant as a schedule.
     #[must_use]
     pub fn lookalike_warning(&self) -> Option<String> {

@@ -10,8 +10,8 @@ use leasehold_core::{
 use crate::client::{Client, Leasehold};
 use crate::config::{Config, DEFAULT_TTL};
 use crate::engine::options::{self, AcquireOptions};
-use crate::lease::Lease;
 use crate::lease::acquire::Acquire;
+use crate::lease::{Lease, outer};
 use crate::primitives::reentrant::Scope;
 use crate::primitives::run::{Outcome, run_under};
 
@@ -173,6 +173,12 @@ impl Lock {
         Self { has_fallback, ..self }.clear_cache()
     }
 
+    /// Keeps the options, for the lock of `other`.
+    pub(crate) fn in_place_of(self, other: &Self) -> Self {
+        let config_error = self.config_error.or_else(|| other.config_error.clone());
+        Self { name: other.name.clone(), config_error, ..self }.clear_cache()
+    }
+
     /// Sets the lock mode.
     pub(crate) fn with_mode(mut self, mode: Result<LockMode, ConfigError>) -> Self {
         self.mode = mode;
@@ -265,6 +271,9 @@ impl Lock {
         identify_holder: bool,
     ) -> Result<Lease> {
         let options = self.cached_options(no_wait)?;
+        if !self.is_job && outer::may_hold(&options.name) {
+            Box::pin(outer::warn_if_held(&self.client, &options.name)).await;
+        }
         match &self.scope {
             // Boxed to keep the future small for callers that use no scope.
             Some(scope) => Box::pin(scope.acquire(&self.client, options, wait, identify_holder)).await,

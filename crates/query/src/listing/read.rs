@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use futures_util::future::try_join;
 use leasehold::config::{Config, Pattern};
-use leasehold::{Code, Error, Leasehold, LockName, Marker, MarkerKind, Record, RecordId, Result, Snapshot};
-use serde_json::Value;
+use leasehold::history::RecordText;
+use leasehold::{Code, Error, Leasehold, LockName, Marker, Record, RecordId, Result, Snapshot};
 
 use super::ListedLock;
-use crate::ledger::{self, LedgerState, ListMarkers, ListRecords, ReadStates};
-use crate::once::{InvalidOnce, Once};
+use crate::ledger::{self, LedgerState, ListRecords, ReadStates};
 use crate::patterns::is_name;
-use crate::{reservation, view};
+use crate::{pauses, reservation, view};
+use leasehold::jobs::{InvalidSetting, OnceSettings};
 
 /// How many locks are read at once. It bounds the memory that their history records take.
 const BATCH_SIZE: usize = 500;
@@ -44,7 +44,7 @@ pub struct Listing {
 #[derive(Debug)]
 pub enum ReadError {
     Store(Error),
-    Setting(InvalidOnce),
+    Setting(InvalidSetting),
 }
 
 impl From<Error> for ReadError {
@@ -77,7 +77,7 @@ impl Listing {
         let total = known.len();
         // Only a full scan shows which holders have announced a wait.
         let hidden = Some(&hidden).filter(|_| prefix == Some(""));
-        let pauses = pauses(client).await?;
+        let pauses = pauses::read(client).await?;
         known.extend(paused_names(client, &pauses));
         known.retain(|full| is_selected(patterns, view::short_name(client, full.as_str())));
         let exact =
@@ -131,8 +131,9 @@ impl Listing {
                     Err(error) => return Err(error.into()),
                 };
                 if known.contains(*full) || is_in_use(&snapshot) {
-                    ledger_state.paused = ledger::longest_pause(&pauses, name).cloned();
-                    let once = Once::new(None, None, &config.lock(name)).map_err(ReadError::Setting)?;
+                    ledger_state.paused = pauses::longest(&pauses, name).cloned();
+                    let once =
+                        OnceSettings::of(None, None, &config.lock(name)).map_err(ReadError::Setting)?;
                     listing.locks.push(ListedLock { snapshot, ledger_state, once, waiting_for: None });
                 }
             }
@@ -186,13 +187,12 @@ fn paused_names(client: &Leasehold, pauses: &[Marker]) -> Vec<LockName> {
 
 /// Returns the locks that a record shows to have been used.
 fn names_in(record: Record) -> Vec<LockName> {
-    let text: Value = serde_json::from_str(&record.text).unwrap_or_default();
+    let text = RecordText::of(&record);
     // `doctor` writes a record to test that it can; that is no lock.
-    if text["event"] == "doctor" {
+    if text.is_event("doctor") {
         return Vec::new();
     }
-    let also = text["also"].as_array().into_iter().flatten();
-    also.filter_map(|name| LockName::parse(name.as_str()?).ok()).chain([record.name]).collect()
+    text.also.iter().flatten().filter_map(|name| LockName::parse(name).ok()).chain([record.name]).collect()
 }
 
 /// Returns the prefix to scan for, or `None` if only exact names are wanted.
@@ -219,12 +219,6 @@ fn is_in_use(snapshot: &Snapshot) -> bool {
 
 fn full_name(client: &Leasehold, name: &str) -> Option<LockName> {
     ledger::full_name(client, &LockName::parse(name).ok()?).ok()
-}
-
-/// Returns the current pauses of the namespace.
-pub async fn pauses(client: &Leasehold) -> Result<Vec<Marker>> {
-    let query = ListMarkers { kind: MarkerKind::Pause, name: ledger::pauses_name(client)? };
-    or_empty(client.read_ledger(query).await)
 }
 
 async fn read_states(client: &Leasehold, query: ReadStates) -> Result<Vec<LedgerState>> {

@@ -7,14 +7,14 @@ use leasehold::{Clock, Marker, Snapshot};
 
 use crate::format::{host_of, humanize, micros, utc_seconds};
 use crate::ledger::LedgerState;
-use crate::once::Once;
-use crate::summary::PastRun;
 use crate::{pauses, view};
+use leasehold::history::PastRun;
+use leasehold::jobs::OnceSettings;
 
 /// Returns the additional rows of `status`.
 pub fn rows(
     ledger_state: &LedgerState,
-    once: Option<&Once>,
+    once: Option<&OnceSettings>,
     limit: Option<Duration>,
     clock: &Clock,
 ) -> Vec<(&'static str, String)> {

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use leasehold::bindings::detached::{self, Detached, SharedId, Validity};
 use leasehold::config::exact;
-use leasehold::{Error, Unsupported};
-use leasehold_query::format::{host_of, humanize};
-use leasehold_query::{ledger, pauses};
+use leasehold::jobs::{Attempt, Refusal as JobRefusal, Runner};
+use leasehold::{Busy, Error, Unsupported};
+use leasehold_query::pauses;
 
 use super::Leases;
 use super::handle::Handle;
@@ -26,7 +26,11 @@ pub(crate) struct Acquired {
 impl Leases {
     /// Dropping the future leaves the queue, and releases a grant that has no idempotency key.
     pub(crate) async fn acquire(&self, request: &Request) -> Result<Acquired> {
-        let result = self.outlast_pauses(request).await;
+        let mut busy = None;
+        let result = self.outlast_pauses(request, &mut busy).await;
+        if let Some(reason) = result.as_ref().err().and_then(|problem| problem.0.reason) {
+            Box::pin(self.record_skip(request, reason, busy.as_deref())).await;
+        }
         let waited = self.client.clock().now().since(request.received);
         match &result {
             Ok(acquired) => self.stats.acquired(&request.name, acquired.handle.token, &request.owner, waited),
@@ -38,7 +42,8 @@ impl Leases {
         result
     }
 
-    async fn outlast_pauses(&self, request: &Request) -> Result<Acquired> {
+    /// Sets `busy` if another holder or a cooldown refuses the request.
+    async fn outlast_pauses(&self, request: &Request, busy: &mut Option<Box<Busy>>) -> Result<Acquired> {
         let (clock, deadline) = (self.client.clock(), request.received.after(request.wait));
         let _waiting = (!request.wait.is_zero()).then(|| self.stats.waiting());
         let id = match request.id {
@@ -46,7 +51,7 @@ impl Leases {
             None => None,
         };
         loop {
-            match self.attempt(request, id).await {
+            match self.attempt(request, id, busy).await {
                 Err(problem) if problem.0.reason == Some(Refusal::Paused) && clock.now() < deadline => {
                     clock.sleep_until(clock.now().after(pauses::POLL_INTERVAL).min(deadline)).await;
                 }
@@ -55,7 +60,12 @@ impl Leases {
         }
     }
 
-    async fn attempt(&self, request: &Request, id: Option<SharedId>) -> Result<Acquired> {
+    async fn attempt(
+        &self,
+        request: &Request,
+        id: Option<SharedId>,
+        busy: &mut Option<Box<Busy>>,
+    ) -> Result<Acquired> {
         // A retry must get its lease even if the lock is paused.
         if id.is_none_or(|id| id.held_for.is_none()) {
             Box::pin(self.check_pause(request)).await?;
@@ -65,7 +75,7 @@ impl Leases {
         let wait = request.received.after(request.wait).since(self.client.clock().now());
         match detached::acquire(&self.client, detached::Request { name, lock, owner, wait, id }).await {
             Ok(lease) => Box::pin(self.finish(request, lease)).await,
-            Err(Error::Busy(busy)) => Err(Problem::busy(&busy, !request.wait.is_zero())),
+            Err(Error::Busy(found)) => Err(Problem::busy(busy.insert(found), !request.wait.is_zero())),
             Err(error) => Err(error.into()),
         }
     }
@@ -75,24 +85,28 @@ impl Leases {
             self.check_pause(request).await?;
         }
         self.check_not_capped(request, &lease).await?;
-        // The previous holder may have finished the job. No server gives out a lease then, so releasing is safe.
-        self.check_not_done(request).await.inspect_err(|problem| {
-            if problem.0.reason.is_some() && request.id.is_some() {
-                drop(detached::release(&self.client, &request.name, lease.id()));
+        let earlier = request.job.as_ref().zip(lease.held_for).and_then(|(job, age)| job.backdated(age));
+        let job = earlier.as_ref().or(request.job.as_deref());
+        let handed_out = async {
+            if let Some(job) = job {
+                self.start_job(request, job, &lease).await?;
             }
-        })?;
-        let (mut once, mut slot) =
-            request.once.as_ref().map(|(job, slot)| (job.clone(), slot.key().to_owned())).unzip();
-        if let (Some(job), Some(held_for)) = (&mut once, lease.held_for) {
-            slot = Some(job.backdate(held_for)?.key().to_owned());
+            lease.hand_out().await.map_err(|error| match request.id {
+                Some(_) => error.into(),
+                None => {
+                    Problem::unavailable("the store is too slow: the lease ended before it could be returned")
+                }
+            })
+        };
+        let validity = handed_out.await;
+        // A repeat of a request with a key would get the same lease.
+        if let Some(job) = job.filter(|_| validity.is_err() && request.id.is_none()) {
+            self.warn(&request.name, job.withdraw_marker(&self.client, Duration::ZERO).await);
         }
-        let validity = lease.hand_out().await.map_err(|error| match request.id {
-            Some(_) => error.into(),
-            None => {
-                Problem::unavailable("the store is too slow: the lease ended before it could be returned")
-            }
-        })?;
-        Ok(Acquired { handle: Handle { id: lease.id(), token: lease.token(), once }, lease, validity, slot })
+        let slot = job.and_then(Attempt::slot).map(|slot| slot.key().to_owned());
+        let handle =
+            Handle { id: lease.id(), token: lease.token(), job: job.map(|job| Box::new(job.save())) };
+        Ok(Acquired { handle, lease, validity: validity?, slot })
     }
 
     /// Refuses a TTL that is longer than the store's longest session.
@@ -121,28 +135,24 @@ impl Leases {
     }
 
     async fn check_pause(&self, request: &Request) -> Result<()> {
-        let cached = self.pauses(pauses::MAX_CACHE_AGE).await?;
-        if ledger::longest_pause(&cached, request.name.as_str()).is_none() {
-            return Ok(());
-        }
-        // The pause may just have been resumed.
-        let all = self.pauses(Duration::ZERO).await?;
-        let Some(pause) = ledger::longest_pause(&all, request.name.as_str()) else { return Ok(()) };
-        let detail = format!("{} is {}", request.name, pauses::describe(pause, self.client.clock()));
-        Err(Problem::refused(Refusal::Paused, !request.wait.is_zero(), detail))
+        let pause = self.pauses.find(&self.client, request.name.as_str()).await?;
+        let refusal = |pause| JobRefusal::Paused { name: request.name.clone(), pause, is_done: false };
+        self.refuse(request, pause.map(refusal))
     }
 
     async fn check_not_done(&self, request: &Request) -> Result<()> {
-        let Some((_, slot)) = &request.once else { return Ok(()) };
-        let Some(done) = ledger::read_state(&self.client, &request.name, Some(slot), false).await?.done
-        else {
-            return Ok(());
-        };
-        let (by, ago) = (host_of(&done.by), humanize(done.age));
-        Err(Problem::refused(
-            Refusal::Done,
-            false,
-            format!("{} is done for {}, by {by} {ago} ago", request.name, slot.key()),
-        ))
+        let Some(job) = &request.job else { return Ok(()) };
+        self.refuse(request, job.check(&self.client).await?)
+    }
+
+    /// Checks the marker again, because the previous holder may have finished the job, and notes the start.
+    async fn start_job(&self, request: &Request, job: &Attempt, lease: &Detached) -> Result<()> {
+        let runner = Runner { owner: &request.owner, token: lease.token(), retry_for: Duration::ZERO };
+        let refusal = job.start(&self.client, runner, || false).await?;
+        // No server gives out a lease once the job is done, so releasing is safe.
+        if refusal.is_some() && request.id.is_some() {
+            drop(detached::release(&self.client, &request.name, lease.id()));
+        }
+        self.refuse(request, refusal)
     }
 }

@@ -1,23 +1,24 @@
-//! The secret with which a client renews and releases its lease: `v1.ID.TOKEN`, and `.JOB` for a once lease.
+//! The secret with which a client renews and releases its lease: `v1.ID.TOKEN`, and `.JOB` for a job.
 //!
-//! A client can edit it, so only the id has any authority. The token is for metrics, and the job names the slot that
+//! A client can edit it, so only the id has any authority. The token is for metrics, and the job has the options that
 //! the client asked for.
 
 use std::fmt;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use leasehold::Token;
 use leasehold::bindings::detached::ClaimId;
+use leasehold::jobs::SavedAttempt;
 
-use super::job::OnceJob;
 use crate::problem::{Problem, Result};
 
 #[derive(Clone)]
 pub(crate) struct Handle {
     pub(super) id: ClaimId,
     pub(crate) token: Token,
-    pub(super) once: Option<OnceJob>,
+    pub(super) job: Option<Box<SavedAttempt>>,
 }
 
 impl Handle {
@@ -32,15 +33,20 @@ impl Handle {
         let mut parts = text.strip_prefix("v1.")?.splitn(3, '.');
         let id = ClaimId::from_bytes(BASE64.decode(parts.next()?).ok()?.try_into().ok()?);
         let token = Token::new(parts.next()?.parse().ok()?)?;
-        let once = match parts.next() {
+        let job = match parts.next() {
             Some(job) => Some(serde_json::from_slice(&BASE64.decode(job).ok()?).ok()?),
             None => None,
         };
-        Some(Self { id, token, once })
+        Some(Self { id, token, job })
+    }
+
+    /// Returns the job's time limit.
+    pub(super) fn at_most(&self) -> Option<Duration> {
+        self.job.as_ref()?.at_most()
     }
 
     pub(crate) fn encode(&self) -> String {
-        let job = self.once.as_ref().and_then(|job| serde_json::to_vec(job).ok());
+        let job = self.job.as_ref().and_then(|job| serde_json::to_vec(job).ok());
         let job = job.map_or_else(String::new, |job| format!(".{}", BASE64.encode(job)));
         format!("v1.{}.{}{job}", BASE64.encode(self.id.to_bytes()), self.token)
     }

@@ -1,121 +1,136 @@
-//! Jobs: the slot of a once lease, and the marker and history record that a release writes.
+//! Takes the library's steps of a job for a lease that only the store knows.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::bindings::detached;
-use leasehold::markers::{self, OnceSpec, PeriodSlot, Written};
-use leasehold::{Entry, Error, LockName, RecordKind, Token};
-use leasehold_query::format::{host_of, micros, millis, utc};
-use leasehold_query::ledger::{self, RecordOutcome};
-use serde::{Deserialize, Serialize};
-use serde_json::json;
+use leasehold::history::{RecordText, SeenRun};
+use leasehold::jobs::{Attempt, Recording, Refusal as JobRefusal, Runner, SavedAttempt, Warning};
+use leasehold::{Busy, Entry, Error, LockName, LostReason, Owner, RecordKind};
+use leasehold_query::format::{host_of, humanize, micros, millis, utc};
+use leasehold_query::pauses;
 
 use super::Leases;
 use super::handle::Handle;
-use crate::problem::{Problem, Result};
-
-/// What identifies a slot, in the words of the request.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct OnceJob {
-    once: String,
-    is_key: bool,
-    tz: Option<String>,
-    /// The wall-clock time of the acquire, in microseconds.
-    at: u64,
-}
-
-impl OnceJob {
-    pub(super) fn new(
-        period: Option<String>,
-        key: Option<String>,
-        tz: Option<String>,
-        at: u64,
-    ) -> Result<Option<(Self, PeriodSlot)>> {
-        let job = match (period, key) {
-            (Some(_), Some(_)) => return Err(Problem::invalid("once and once_key cannot be combined")),
-            (Some(once), None) => Self { once, is_key: false, tz, at },
-            (None, _) if tz.is_some() => return Err(Problem::invalid("tz needs once")),
-            (None, Some(once)) => Self { once, is_key: true, tz, at },
-            (None, None) => return Ok(None),
-        };
-        job.slot().map(|slot| Some((job, slot)))
-    }
-
-    fn slot(&self) -> Result<PeriodSlot> {
-        let spec = if self.is_key { OnceSpec::key(&self.once) } else { self.once.parse() };
-        let spec = spec.map_err(|error| Problem::from(error).in_field("once"))?;
-        let zone = self.tz.as_deref().map_or_else(|| Ok(spec.period().default_zone()), str::parse);
-        Ok(spec.slot(self.at, &zone.map_err(|error| Problem::from(error).in_field("tz"))?))
-    }
-
-    /// Moves the job of a retry to the time of the grant, whose period may be over by now. Returns its slot.
-    pub(super) fn backdate(&mut self, age: Duration) -> Result<PeriodSlot> {
-        let now = self.slot()?;
-        let earlier = Self { at: self.at.saturating_sub(micros(age)), ..self.clone() };
-        if earlier.slot()?.key() != now.key() {
-            *self = earlier;
-        }
-        self.slot()
-    }
-}
+use super::request::Request;
+use crate::problem::{Problem, Refusal, Result};
 
 impl Leases {
-    /// Marks a successful once job as done, releases the lease, and records the run.
-    pub(super) async fn finish_job(&self, name: &LockName, handle: &Handle, succeeded: bool) -> Result<()> {
-        let slot = handle.once.as_ref().map(OnceJob::slot).transpose()?;
-        // The renewal proves that the lease is held, and keeps it while the marker is written.
-        let renewed = detached::renew(&self.client, name, handle.id).await;
-        let (entry, _) =
-            renewed.inspect_err(|error| self.stats.released(name, handle.token, &Err(error.clone())))?;
-        let full_name = ledger::full_name(&self.client, name)?;
-        if let Some(slot) = slot.as_ref().filter(|_| succeeded) {
-            let token = entry.token.unwrap_or(handle.token);
-            self.mark_done(&full_name, slot, &entry, token).await?;
+    /// Turns the reason why a job must not start into an error.
+    pub(super) fn refuse(&self, request: &Request, refusal: Option<JobRefusal>) -> Result<()> {
+        match refusal {
+            None => Ok(()),
+            Some(JobRefusal::Paused { name, pause, .. }) => {
+                let detail = format!("{name} is {}", pauses::describe(&pause, self.client.clock()));
+                Err(Problem::refused(Refusal::Paused, !request.wait.is_zero(), detail))
+            }
+            Some(JobRefusal::Done(marker)) => {
+                let (name, job) = (&request.name, request.job.as_deref());
+                let now = self.client.clock().wall_micros();
+                if let Some((warning, remedy)) = job.and_then(|job| job.skip_warning(&marker, now)) {
+                    self.log.warn(&format!("{name} was skipped: {warning}; {remedy}"));
+                }
+                let slot = job.and_then(Attempt::slot).map_or("", |slot| slot.key());
+                let (by, ago) = (host_of(&marker.by), humanize(marker.age));
+                Err(Problem::refused(
+                    Refusal::Done,
+                    false,
+                    format!("{name} is done for {slot}, by {by} {ago} ago"),
+                ))
+            }
         }
-        let released = self.release_claim(name, handle).await;
-        let record = self.run_record(full_name, &entry, slot.as_ref(), succeeded);
-        match self.client.read_ledger(record).await {
-            Ok(_) | Err(Error::Unsupported(_)) => {}
-            Err(error) => self.log.warn(&format!("{name}: a run may be missing from the history: {error}")),
+    }
+
+    /// Records that a job in the list of jobs was skipped. Other refusals stay as cheap as those of a plain lock.
+    pub(super) async fn record_skip(&self, request: &Request, reason: Refusal, busy: Option<&Busy>) {
+        let Some(job) = request.job.as_ref().filter(|job| job.settings().recording == Recording::List) else {
+            return;
+        };
+        let (outcome, reason) = match reason {
+            Refusal::Paused => ("skipped", Some("paused")),
+            Refusal::Done => ("skipped", Some("done")),
+            _ if request.wait.is_zero() => ("skipped", Some("busy")),
+            _ => ("timed_out", None),
+        };
+        let clock = self.client.clock();
+        let text = RecordText {
+            outcome: Some(outcome.to_owned()),
+            reason: reason.map(str::to_owned),
+            waited_ms: Some(millis(clock.now().since(request.received))),
+            held_by: busy
+                .and_then(|busy| busy.holder.as_ref())
+                .map(|holder| SeenRun::of(holder, clock.wall_micros())),
+            ..RecordText::default()
+        };
+        self.record(job, &request.owner, RecordKind::Skip, text).await;
+    }
+
+    /// Writes or withdraws the marker, releases the lease, and records the run if the client says whether it `succeeded`.
+    /// If the marker cannot be written, the lease stays held, so that the client can repeat the release.
+    pub(super) async fn finish_job(
+        &self,
+        name: &LockName,
+        handle: &Handle,
+        succeeded: Option<bool>,
+        error: Option<String>,
+    ) -> Result<()> {
+        let (client, file) = (&self.client, self.config.lock(name.as_str()));
+        let job = handle.job.as_deref().unwrap_or(&SavedAttempt::default()).restore(name, &file)?;
+        // The renewal proves that the lease is held, and keeps it while the marker is written.
+        let (entry, _) = detached::renew(client, name, handle.id, None)
+            .await
+            .inspect_err(|error| self.stats.released(name, handle.token, &Err(error.clone())))?;
+        let is_late = handle.at_most().is_some_and(|limit| entry.age >= limit);
+        let has_succeeded = succeeded == Some(true) && !is_late;
+        let token = entry.token.unwrap_or(handle.token);
+        let runner = Runner { owner: &entry.owner, token, retry_for: Duration::ZERO };
+        job.resume(client, runner)?;
+        let warning = match has_succeeded {
+            true => job.mark_done(client, runner, None).await?,
+            false => job.mark_failed(client, Duration::ZERO).await,
+        };
+        self.warn(name, warning);
+        let settings = job.settings();
+        let cooldown = settings.cooldown(entry.age, has_succeeded);
+        let released = self.release_claim(name, handle, Some((cooldown, &settings.cooldown_note()))).await;
+        let outcome = match succeeded {
+            _ if is_late => Some("at_most"),
+            Some(true) => Some("ok"),
+            Some(false) => Some("failed"),
+            None => None,
+        };
+        if let Some(outcome) = outcome {
+            let text =
+                RecordText { error: error.filter(|_| !has_succeeded), ..self.run_text(&entry, outcome) };
+            self.record(&job, &entry.owner, RecordKind::Run, text).await;
+        }
+        if is_late {
+            return Err(Error::from(leasehold::Lost::new(LostReason::HeldTooLong)).into());
         }
         released
     }
 
-    /// After an error the lease stays held, so that the client can repeat the release.
-    async fn mark_done(&self, name: &LockName, slot: &PeriodSlot, entry: &Entry, token: Token) -> Result<()> {
-        let marker = slot.marker(name.clone(), entry.owner.id(), token, slot.keep(), None);
-        match markers::write(&self.client, &marker, |_| false).await? {
-            Written::Already(other) => {
-                self.log.warn(&format!(
-                    "{name} ran twice: {} has marked the same slot as done",
-                    host_of(&other.by)
-                ));
-            }
-            Written::WithoutAlias(error) => {
-                self.log.warn(&format!("{name} is marked as done, but an older version may run it: {error}"));
-            }
-            Written::Made => {}
+    pub(super) fn warn(&self, name: &LockName, warning: Option<Warning>) {
+        if let Some(warning) = warning {
+            self.log.warn(&format!("{name} {warning}"));
         }
-        Ok(())
     }
 
-    /// Builds a record in the format of `leasehold run`.
-    fn run_record(
-        &self,
-        name: LockName,
-        entry: &Entry,
-        slot: Option<&PeriodSlot>,
-        succeeded: bool,
-    ) -> RecordOutcome {
-        let started = self.client.clock().wall_micros().saturating_sub(micros(entry.age));
-        let host = entry.owner.host.clone();
-        let text = json!({
-            "v": 1, "host": host, "outcome": if succeeded { "ok" } else { "failed" }, "ok": succeeded,
-            "token": entry.token.map(Token::get), "started_at": utc(started), "ms": millis(entry.age),
-            "slot": slot.map(PeriodSlot::key),
-        });
-        let (kind, by) = (RecordKind::Run, entry.owner.id());
-        RecordOutcome { kind, name, by, host, text, limit: None, after: Arc::default() }
+    fn run_text(&self, entry: &Entry, outcome: &str) -> RecordText {
+        RecordText {
+            outcome: Some(outcome.to_owned()),
+            token: entry.token.map(leasehold::Token::get),
+            started_at: utc(self.client.clock().wall_micros().saturating_sub(micros(entry.age))),
+            ms: Some(millis(entry.age)),
+            ..RecordText::default()
+        }
+    }
+
+    async fn record(&self, job: &Attempt, owner: &Owner, kind: RecordKind, text: RecordText) {
+        let name = job.name();
+        match job.record(&self.client, owner, kind, text).await {
+            Ok(None) | Err(Error::Unsupported(_)) => {}
+            Ok(Some(overdue)) => self.log.warn(&format!("{name} {overdue}")),
+            Err(error) => self.log.warn(&format!("{name}: a run may be missing from the history: {error}")),
+        }
     }
 }

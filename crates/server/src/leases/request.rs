@@ -4,17 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::bindings::detached::{ClaimId, unsupported};
-use leasehold::bindings::for_job;
-use leasehold::config::{DEFAULT_TTL, parse_duration};
-use leasehold::markers::PeriodSlot;
-use leasehold::{BootTime, Code, ConfigError, Error, Lock, LockName, Note, Owner, Queueing};
+use leasehold::config::{DEFAULT_TTL, LockSettings, Wait, parse_duration};
+use leasehold::jobs::{Attempt, JobOptions, JobSettings, Rules, lock_mode};
+use leasehold::markers::OnceSpec;
+use leasehold::{
+    BootTime, Code, ConfigError, Error, Lock, LockMode, LockName, Note, Owner, Queueing, Unsupported,
+};
 use ring::digest::{Context, SHA256};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use uuid::{Uuid, Variant, Version};
 
 use super::Leases;
-use super::job::OnceJob;
 use crate::access::Caller;
 use crate::problem::{Problem, Result};
 
@@ -41,12 +42,20 @@ pub(crate) struct AcquireOptions {
     pub(crate) slots: Option<u32>,
     /// Whether waiters are served strictly in order. Across servers, this holds for the first 64 of each.
     pub(crate) fair: Option<bool>,
+    /// Whether this is a job that takes every `[[lock]]` rule of the server's configuration, as `leasehold run` does.
+    pub(crate) job: Option<bool>,
     /// A period such as `daily`, in which the job must succeed only once.
     pub(crate) once: Option<String>,
     /// A key for which the job must succeed only once.
     pub(crate) once_key: Option<String>,
-    /// The time zone of the period.
+    /// The time zone of the period. The default is that of a `[[lock]]` rule, or else UTC.
     pub(crate) tz: Option<String>,
+    /// For how long after the grant other runs are kept out, even after a release.
+    pub(crate) at_least: Option<String>,
+    /// The job's time limit, after which the lease cannot be renewed.
+    pub(crate) at_most: Option<String>,
+    /// The time without a success after which the job is overdue.
+    pub(crate) overdue: Option<String>,
 }
 
 /// A valid acquire.
@@ -58,7 +67,7 @@ pub(crate) struct Request {
     pub(crate) ttl: Duration,
     pub(crate) wait: Duration,
     pub(crate) received: BootTime,
-    pub(super) once: Option<(OnceJob, PeriodSlot)>,
+    pub(super) job: Option<Box<Attempt>>,
     /// The claim's id, if a retry must find it.
     pub(super) id: Option<ClaimId>,
     /// The mode, as part of that id.
@@ -72,23 +81,67 @@ impl Leases {
         options: AcquireOptions,
         mut owner: Owner,
     ) -> Result<Request> {
-        let AcquireOptions { ttl, wait, note, holder, shared, slots, fair, once, once_key, tz } = options;
-        let (client, shared) = (&self.client, shared.unwrap_or_default());
-        let mut ttl = ttl.map_or(Ok(DEFAULT_TTL), |text| duration("ttl", &text))?;
+        let AcquireOptions {
+            ttl,
+            wait,
+            note,
+            holder,
+            shared,
+            slots,
+            fair,
+            job,
+            once,
+            once_key,
+            tz,
+            at_least,
+            at_most,
+            overdue,
+        } = options;
+        let (client, rules) = (&self.client, if job == Some(true) { Rules::All } else { Rules::Http });
+        let optional = |field, text: Option<String>| text.map(|text| duration(field, &text)).transpose();
+        let options = JobOptions {
+            once: parse_once(once, once_key)?,
+            tz: tz.map(|tz| tz.parse().map_err(|error| Problem::from(error).in_field("tz"))).transpose()?,
+            wait: optional("wait", wait)?.map(Wait::For),
+            at_least: optional("at_least", at_least)?,
+            at_most: optional("at_most", at_most)?,
+            overdue: optional("overdue", overdue)?,
+            ..JobOptions::default()
+        };
+        let wait = options.wait;
+        let (job, file) = self.job(&name, options, rules)?;
+        let settings = job.as_deref().map(Attempt::settings);
+        let wait = settings.map_or(wait, |job| job.wait);
+        let (mut shared, mut slots) = (shared, slots);
+        if let Some(file) = file.as_ref().filter(|_| shared.is_none() && slots.is_none()) {
+            let mode = lock_mode(file).map_err(Error::from)?.value;
+            (shared, slots) =
+                (Some(mode == LockMode::SHARED), file.slots.as_ref().map(|slots| slots.value.get()));
+        }
+        let (file, shared) = (file.unwrap_or_default(), shared.unwrap_or_default());
+        let (note, fair) =
+            (note.or(file.note.map(|note| note.value)), fair.or(file.fair.map(|fair| fair.value)));
+        let mut ttl = optional("ttl", ttl)?.or(file.ttl.map(|ttl| ttl.value)).unwrap_or(DEFAULT_TTL);
         if self.has_sessions() {
             // Each value costs a session.
             ttl = Duration::from_secs(ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0)));
         }
         self.check_ttl(ttl)?;
-        let wait = wait.map_or(Ok(Duration::ZERO), |text| duration("wait", &text))?;
+        let wait = match wait {
+            None => Duration::ZERO,
+            Some(Wait::For(wait)) => wait,
+            Some(Wait::Forever) => MAX_WAIT,
+        };
         if wait > MAX_WAIT {
             return Err(ConfigError::new("wait: the longest is 24h").code(Code::VALUE).into());
         }
-        let once = OnceJob::new(once, once_key, tz, client.clock().wall_micros())?;
+        let needs_exclusion = settings.is_some_and(|job| job.once.is_some() || !job.at_least.is_zero());
         let lock = match (shared, slots) {
             (true, Some(_)) => return Err(Problem::invalid("shared and slots cannot be combined")),
-            (true, _) | (_, Some(_)) if once.is_some() => {
-                return Err(Problem::invalid("once needs an exclusive lock, without shared or slots"));
+            (true, _) | (_, Some(_)) if needs_exclusion => {
+                return Err(Problem::invalid(
+                    "once and at_least need an exclusive lock, without shared or slots",
+                ));
             }
             (true, None) => client.rwlock(&name).read(),
             (false, Some(slots)) => client.semaphore(&name, slots),
@@ -100,12 +153,39 @@ impl Leases {
             return Err(Error::from(unsupported(client, "fair")).into());
         }
         let lock = if is_fair { lock.fair() } else { lock };
-        let lock = if once.is_some() { for_job(lock, false) } else { lock };
+        let lock = settings.into_iter().fold(lock, |lock, job| job.apply_to(lock, client));
         if let Some(holder) = holder {
             owner.host = parse_label("holder", &holder)?;
         }
         let (owner, received, mode) = (Arc::new(owner), client.clock().now(), (shared, slots.unwrap_or(0)));
-        Ok(Request { name, lock, owner, ttl, wait, received, once, id: None, mode })
+        Ok(Request { name, lock, owner, ttl, wait, received, job, id: None, mode })
+    }
+
+    /// Returns the run of a request that is a job, and the configuration of its lock if that applies too.
+    fn job(
+        &self,
+        name: &LockName,
+        options: JobOptions,
+        rules: Rules,
+    ) -> Result<(Option<Box<Attempt>>, Option<LockSettings>)> {
+        let JobOptions { once, tz, at_least, at_most, overdue, .. } = &options;
+        if tz.is_some() && once.as_ref().map_or(rules != Rules::All, OnceSpec::is_literal) {
+            return Err(Problem::invalid("tz needs once"));
+        }
+        if rules != Rules::All && once.is_none() && at_least.or(*at_most).or(*overdue).is_none() {
+            return Ok((None, None));
+        }
+        let file = self.config.lock(name.as_str());
+        if let Some(also) = file.also.as_ref().filter(|also| rules == Rules::All && !also.value.is_empty()) {
+            let what = format!("{name} as a job here: {} gives it further locks", also.origin);
+            return Err(Error::from(
+                Unsupported::new(what).help("a request takes one lock; use leasehold run"),
+            )
+            .into());
+        }
+        let settings = JobSettings::resolve(options, &file, rules).map_err(Error::from)?;
+        let attempt = Attempt::new(name.clone(), Vec::new(), settings, self.client.clock().wall_micros());
+        Ok((Some(Box::new(attempt.without_reading_pauses())), (rules == Rules::All).then_some(file)))
     }
 
     /// Derives the claim's id from an `Idempotency-Key`, so that every server arrives at the same one.
@@ -134,6 +214,16 @@ impl Leases {
         request.id = hash.finish().as_ref().first_chunk().copied().map(ClaimId::from_bytes);
         Ok(())
     }
+}
+
+fn parse_once(period: Option<String>, key: Option<String>) -> Result<Option<OnceSpec>> {
+    let spec = match (period, key) {
+        (Some(_), Some(_)) => return Err(Problem::invalid("once and once_key cannot be combined")),
+        (Some(period), None) => period.parse(),
+        (None, Some(key)) => OnceSpec::key(&key),
+        (None, None) => return Ok(None),
+    };
+    spec.map(Some).map_err(|error| Problem::from(error).in_field("once"))
 }
 
 pub(crate) fn duration(field: &str, text: &str) -> Result<Duration> {

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold::bindings::SharedRead;
 use leasehold::config::DEFAULT_TTL;
 use leasehold::markers::eviction_warning;
 use leasehold::{BootTime, Check, Code, Leasehold};
@@ -12,7 +13,6 @@ use serde::Serialize;
 
 use super::lock;
 use crate::problem::{Problem, Result};
-use crate::shared_read::SharedRead;
 use crate::stats::Stats;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);

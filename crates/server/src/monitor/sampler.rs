@@ -56,7 +56,7 @@ impl Monitor {
         let everything = [Pattern::parse("*")?];
         let watcher = Watcher::new(client, &everything);
         // This also waits out a reconnect, which should not count as the cost of a read.
-        let pauses = listing::pauses(client).await?;
+        let pauses = leasehold_query::pauses::read(client).await?;
         sampler.watch.prepare(&watcher).await?;
         if sampler.next_scan.is_none_or(|next| clock.now() >= next) {
             if sampler.next_scan.is_none() {

@@ -6,6 +6,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::Response;
 use leasehold::config::{Pattern, exact};
+use leasehold::history::RecordText;
 use leasehold::{Code, Error, LockName, Marker, MarkerKind, Note, Owner, Token, bindings};
 use leasehold_query::format::micros;
 use leasehold_query::json::{FencingToken, Time};
@@ -13,7 +14,6 @@ use leasehold_query::ledger::{self, DeleteMarker};
 use leasehold_query::pauses;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::call::{Call, answer};
 use crate::access::Right;
@@ -131,7 +131,13 @@ impl Call {
         pattern: &Pattern,
         Actor { owner, note }: &Actor,
     ) -> Result<()> {
-        let text = json!({"event": event, "pattern": pattern.as_str(), "user": owner.user, "host": owner.host, "note": note.text()});
+        let text = RecordText {
+            pattern: Some(pattern.as_str().to_owned()),
+            user: Some(owner.user.clone()),
+            host: Some(owner.host.clone()),
+            note: note.text().map(str::to_owned),
+            ..RecordText::event(event)
+        };
         self.warn_if_unrecorded(
             ledger::record_event(&self.app.client, &LockName::parse(Marker::PAUSES)?, &text).await,
         );
@@ -183,7 +189,7 @@ pub(super) async fn resume(call: Call) -> Result<Json<Resumed>> {
     let (pattern, client) = (call.pause_pattern()?, &call.app.client);
     let ResumeOptions { note, by } = call.json(r#"{"note":"done"}"#)?;
     let (actor, key) = (call.actor(by, note)?, pattern.as_str().to_owned());
-    let name = ledger::pauses_name(client).map_err(Error::from)?;
+    let name = pauses::name(client).map_err(Error::from)?;
     let was_paused =
         client.with_ledger(DeleteMarker { kind: MarkerKind::Pause, name, key: key.clone() }).await?;
     if was_paused {

@@ -62,7 +62,7 @@ impl Holder {
                 // Unless it closed the connection itself, the client may count on the validity that it was told.
                 if let Some(acquired) = acquired.filter(|_| !peer.has_failed()) {
                     // A lease that cannot be released expires.
-                    drop(app.leases.release_claim(&request.name, &acquired.handle).await);
+                    drop(app.leases.abandon(&request.name, &acquired.handle).await);
                 }
                 return;
             }

@@ -4,10 +4,10 @@ use axum::Json;
 use axum::response::Response;
 use leasehold::LockName;
 use leasehold::config::Pattern;
+use leasehold::jobs::OnceSettings;
 use leasehold_query::history_entry::HistoryEntry;
 use leasehold_query::listing::{Listing, ReadError, Request};
 use leasehold_query::lock_status::LockStatus;
-use leasehold_query::once::Once;
 use leasehold_query::{ledger, reservation, runs, view};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -54,7 +54,7 @@ pub(super) async fn status(call: Call) -> Result<Response> {
         call.query([])?;
         let snapshot = client.inspect(&name).await?;
         let ledger_state = ledger::read_state(client, &name, None, true).await?;
-        let once = Once::new(None, None, &config.lock(name.as_str())).map_err(ReadError::Setting)?;
+        let once = OnceSettings::of(None, None, &config.lock(name.as_str())).map_err(ReadError::Setting)?;
         let is_reserved = reservation::waiting_for(client, &snapshot).await.is_some();
         Ok(Json(LockStatus::new(client, &snapshot, &ledger_state, once.as_ref(), is_reserved)))
     };

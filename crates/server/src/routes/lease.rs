@@ -70,8 +70,10 @@ pub(super) struct Valid {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ReleaseOptions {
-    /// Whether the job succeeded. It is required for a once lease, and records a run in the history.
+    /// Whether the job succeeded. It records a run in the history, and is required after `once`, `once_key` or `overdue`.
     succeeded: Option<bool>,
+    /// Why the job failed, for the history. Its first line is kept, up to 200 bytes.
+    error: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -161,7 +163,7 @@ pub(super) async fn release(call: Call) -> Result<Response> {
     let name = call.name(Right::Lock)?;
     let result = async {
         let [in_query] = call.query(["succeeded"])?;
-        let ReleaseOptions { succeeded } = call.json(r#"{"succeeded":true}"#)?;
+        let ReleaseOptions { succeeded, error } = call.json(r#"{"succeeded":true}"#)?;
         let succeeded = match (succeeded, parse_bool("succeeded", in_query.as_deref())?) {
             (Some(one), Some(other)) if one != other => {
                 return Err(Problem::invalid("the body and the query disagree"));
@@ -169,7 +171,7 @@ pub(super) async fn release(call: Call) -> Result<Response> {
             (one, other) => one.or(other),
         };
         let (app, name, handle) = (call.app.clone(), name.clone(), handle(&call)?);
-        let release = async move { app.leases.release(&name, &handle, succeeded).await };
+        let release = async move { app.leases.release(&name, &handle, succeeded, error).await };
         if succeeded.is_none() {
             return release.await.map(|()| StatusCode::NO_CONTENT);
         }

@@ -1,10 +1,10 @@
 //! `leasehold break` on a lock with no holder: ends its cooldown.
 
+use leasehold::history::RecordText;
 use leasehold::{Code, Cooldown};
 use leasehold_query::format::{humanize, millis, sanitize};
 use leasehold_query::json::{self, V1};
 use leasehold_query::ledger;
-use serde_json::json;
 
 use super::{BreakOutput, Breaker};
 use crate::context::connect;
@@ -33,10 +33,14 @@ impl Breaker<'_> {
             let message = format!("there is nothing to break: the cooldown of {name} has ended already");
             return Err(Failure::new(Code::STALE_TOKEN, exit::TEMPFAIL, message).hint(self.status_hint()));
         }
-        let text = json!({
-            "event": "broken", "token": null, "holder": started_by, "user": by.user, "host": by.host,
-            "note": self.note.text(), "cooldown_ms": millis(cooldown.left),
-        });
+        let text = RecordText {
+            holder: Some(started_by.clone()),
+            user: Some(by.user.clone()),
+            host: Some(by.host.clone()),
+            note: self.note.text().map(str::to_owned),
+            cooldown_ms: Some(millis(cooldown.left)),
+            ..RecordText::event("broken")
+        };
         let recorded = self.record_suffix(ledger::record_event(client, name, &text).await);
         if printer.json {
             print(&json::line(&BreakOutput {

@@ -58,7 +58,7 @@ pub(crate) async fn run(config: &Config, plan: &Plan, printer: Printer) -> Resul
 
 async fn show(client: &Leasehold, source: &Source, plan: &Plan, printer: Printer) -> Result<()> {
     let clock = &Clock::system();
-    let slot = plan.options.once.as_ref().map(|once| once.slot(clock.wall_micros()));
+    let slot = plan.options.job.once.as_ref().map(|once| once.slot(clock.wall_micros()));
     let snapshot = client.inspect(&plan.name).await?;
     let ledger_state = ledger::read_state(client, &plan.name, slot.as_ref(), false).await?;
     let slot = slot.as_ref().map(leasehold::markers::PeriodSlot::key);
@@ -113,7 +113,7 @@ async fn show(client: &Leasehold, source: &Source, plan: &Plan, printer: Printer
     if let Some(marker) = &ledger_state.paused {
         rows.push(("pause", pauses::describe(marker, clock)));
     }
-    if let (Some(once), Some(slot)) = (&plan.options.once, &slot) {
+    if let (Some(once), Some(slot)) = (&plan.options.job.once, &slot) {
         let done = match &ledger_state.done {
             Some(marker) => format!("done {} ago by {}", humanize(marker.age), host_of(&marker.by)),
             None => "not done yet".to_owned(),
@@ -163,7 +163,7 @@ fn timeline(plan: &Plan) -> String {
     let after = |at: BootTime| format!("+{:.1}s", at.since(zero).as_secs_f64());
     let third = ttl / 3;
     let mut text = format!("--ttl {} --grace {}", exact(ttl), exact(grace));
-    let at_least = plan.options.at_least;
+    let at_least = plan.options.job.at_least;
     if !at_least.is_zero() {
         text.push_str(&format!(" --at-least {}", exact(at_least)));
     }

@@ -5,10 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use leasehold::config::{Config, Overrides};
+use leasehold::history::{RecordText, SeenRun};
 use leasehold::{BootTime, Leasehold, LockName, Token};
-use leasehold_query::format;
 use leasehold_query::ledger;
-use serde_json::json;
 use tokio::runtime::Runtime;
 
 use super::protocol::LeaseTransfer;
@@ -73,13 +72,9 @@ impl AdoptedLease {
             };
             // Record the killed run. It wrote no record itself, and no later run will see it as the holder.
             if let Some(age) = age {
-                let started_at =
-                    format::utc(client.clock().wall_micros().saturating_sub(format::micros(age)));
-                let (host, ms) = (&client.owner().host, format::millis(age));
-                let run = json!({"host": host, "token": token.get(), "started_at": started_at, "ms": ms});
-                let _ =
-                    ledger::record_event(&client, &name, &json!({"v": 1, "event": "killed", "held_by": run}))
-                        .await;
+                let run = SeenRun::new(&client.owner().host, token.get(), age, client.clock().wall_micros());
+                let text = RecordText { held_by: Some(run), ..RecordText::event("killed") };
+                let _ = ledger::record_event(&client, &name, &text).await;
             }
             tokio::time::timeout(CLOSE_TIMEOUT, client.close()).await
         });

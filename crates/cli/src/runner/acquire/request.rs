@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::bindings::{all_for_job, for_job};
-use leasehold::config::{OnFail, StoreDown, Wait};
+use leasehold::config::{StoreDown, Wait};
 use leasehold::{Leasehold, Lock, LockAll, LockMode, LockName, Note, Result};
 use leasehold_query::reservation;
 
@@ -28,7 +28,7 @@ pub(crate) struct LockRequest<'a> {
 impl<'a> LockRequest<'a> {
     pub(crate) fn of(plan: &'a Plan) -> Self {
         let Plan { name, also, mode, ttl, grace, fair, note, options, .. } = plan;
-        let at_least = if options.on_fail == OnFail::Hold { options.at_least } else { Duration::ZERO };
+        let at_least = options.job.at_least_after_death();
         let has_fallback = plan.store_down != StoreDown::Fail || plan.is_leader;
         Self { name, also, mode: *mode, ttl: *ttl, grace: *grace, fair: *fair, note, at_least, has_fallback }
     }

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use clap::Args;
 use leasehold::config::{Config, LockSettings, Origin, Setting};
-use leasehold::{Code, ConfigError, Entry, LockMode, LockName, Snapshot};
+use leasehold::{Code, ConfigError, Entry, LockMode, LockName, Snapshot, jobs};
 
 use super::options::OptionArgs;
 use crate::context::settings;
@@ -29,36 +29,19 @@ pub(crate) struct LockModeArgs {
 
 /// Returns the lock mode. Flags override the configuration.
 pub(crate) fn resolve(args: &LockModeArgs, file: &LockSettings) -> Result<Setting<LockMode>, Failure> {
-    let semaphore = |slots: NonZeroU32, origin: Origin| {
-        let mode = LockMode::permits(1, slots.get());
-        let value = mode.map_err(|error| {
-            let message = format!("{origin} {slots}: {error}");
-            Failure::new(Code::VALUE, exit_code_for(&origin), message).hint("write a number such as 5")
-        })?;
-        Ok(Setting { value, origin })
-    };
     let LockModeArgs { shared, slots, also: _ } = args;
     match (*shared, *slots) {
         (true, Some(_)) => {
             let failure = Failure::usage(Code::FLAG, "--shared cannot be used with --slots");
-            return Err(failure.hint("--shared admits any number of holders, --slots N at most N"));
+            Err(failure.hint("--shared admits any number of holders, --slots N at most N"))
         }
-        (true, None) => {
-            return Ok(Setting { value: LockMode::SHARED, origin: Origin::Flag("--shared") });
+        (true, None) => Ok(Setting { value: LockMode::SHARED, origin: Origin::Flag("--shared") }),
+        (false, Some(slots)) => {
+            let mut flag = LockSettings::default();
+            flag.slots = Some(Setting { value: slots, origin: Origin::Flag("--slots") });
+            Ok(jobs::lock_mode(&flag)?)
         }
-        (false, Some(slots)) => return semaphore(slots, Origin::Flag("--slots")),
-        (false, None) => {}
-    }
-    let shared = file.shared.as_ref().filter(|shared| shared.value);
-    match (shared, &file.slots) {
-        (Some(shared), Some(slots)) => {
-            let message = format!("{} cannot be used with {}", shared.origin, slots.origin);
-            Err(Failure::new(Code::CONFIG, exit::CONFIG, message)
-                .hint("set shared = false for a lock that has slots"))
-        }
-        (Some(shared), None) => Ok(Setting { value: LockMode::SHARED, origin: shared.origin.clone() }),
-        (None, Some(slots)) => semaphore(slots.value, slots.origin.clone()),
-        (None, None) => Ok(Setting { value: LockMode::EXCLUSIVE, origin: Origin::Default }),
+        (false, None) => Ok(jobs::lock_mode(file)?),
     }
 }
 

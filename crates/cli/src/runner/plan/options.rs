@@ -4,10 +4,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::config::{LockSettings, OnFail, OnPaused, OnceAfter, Setting, parse_duration};
+use leasehold::config::{LockSettings, OnFail, OnPaused, OnceAfter, Setting, Wait, parse_duration};
+use leasehold::jobs::{JobOptions, JobSettings, Rules};
 use leasehold::markers::OnceSpec;
 use leasehold::{Code, ConfigError, Zone};
-use leasehold_query::once::Once;
 
 use crate::output::error::Failure;
 use crate::runner::report::destination::Report;
@@ -30,6 +30,9 @@ pub(crate) struct OptionArgs {
     /// How long to keep the done marker [default: two periods, 30d for a key]
     #[arg(long, help_heading = "Timing", value_name = "DUR", value_parser = parse_keep, hide_short_help = true)]
     pub(crate) once_keep: Option<Duration>,
+    /// Count a run that starts this early for the next period [default: 0]
+    #[arg(long, help_heading = "Timing", value_name = "DUR", value_parser = parse_duration, hide_short_help = true)]
+    pub(crate) once_tolerance: Option<Duration>,
     /// Time zone of the period: a name, or local [default: UTC; local for a cron expression]
     #[arg(long, help_heading = "Timing", value_name = "ZONE", value_parser = parse_zone, hide_short_help = true)]
     pub(crate) tz: Option<String>,
@@ -56,10 +59,7 @@ pub(crate) struct OptionArgs {
 /// The effective options.
 #[derive(Debug)]
 pub(crate) struct Options {
-    pub(crate) at_least: Duration,
-    pub(crate) once: Option<Once>,
-    pub(crate) overdue: Option<Duration>,
-    pub(crate) on_fail: OnFail,
+    pub(crate) job: JobSettings,
     pub(crate) paused: OnPaused,
     pub(crate) report: Option<Report>,
     pub(crate) only_errors: bool,
@@ -68,13 +68,19 @@ pub(crate) struct Options {
 
 impl Options {
     /// Merges flags and config. Flags take precedence.
-    pub(crate) fn new(args: OptionArgs, file: LockSettings) -> Result<Self, Failure> {
+    pub(crate) fn new(
+        args: OptionArgs,
+        wait: Option<Wait>,
+        at_most: Option<Duration>,
+        file: LockSettings,
+    ) -> Result<Self, Failure> {
         let OptionArgs {
             at_least,
             once,
             once_key,
             once_after,
             once_keep,
+            once_tolerance,
             tz,
             overdue,
             on_fail,
@@ -83,16 +89,21 @@ impl Options {
             only_errors,
             dry_run,
         } = args;
-        let once = Once::of(once.or(once_key), tz, &file)?.map(|once| Once {
-            after: once_after.or(value(file.once_after)).unwrap_or(OnceAfter::Success),
-            keep: once_keep.or(value(file.once_keep)),
-            ..once
-        });
+        let job = JobOptions {
+            once: once.or(once_key),
+            tz: tz.as_deref().map(str::parse).transpose()?,
+            once_after,
+            once_keep,
+            once_tolerance,
+            wait,
+            at_least,
+            at_most,
+            overdue,
+            on_fail,
+            respect_pauses: None,
+        };
         Ok(Self {
-            at_least: at_least.or(value(file.at_least)).unwrap_or_default(),
-            once,
-            overdue: overdue.or(value(file.overdue)).filter(|limit| !limit.is_zero()),
-            on_fail: on_fail.or(value(file.on_fail)).unwrap_or(OnFail::Hold),
+            job: JobSettings::resolve(job, &file, Rules::All)?,
             paused: paused.or(value(file.paused)).unwrap_or(OnPaused::Skip),
             // A dry run must not empty the report of a real one.
             report: report.filter(|_| !dry_run).map(|to| Report::open(&to)).transpose()?,

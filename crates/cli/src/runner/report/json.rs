@@ -1,5 +1,6 @@
 //! The JSON object that `run --report` writes.
 
+use leasehold::jobs::Attempt;
 use leasehold_query::format::millis;
 use leasehold_query::json::{ErrorCode, FencingToken, Time, V1, Version};
 use schemars::JsonSchema;
@@ -67,7 +68,7 @@ impl RunReport {
         result: &Result<u8, Failure>,
         name: &str,
         store: &str,
-        period: Option<String>,
+        attempt: Option<&Attempt>,
     ) -> Self {
         let started = info.started.map(|(_, at)| at);
         let ended = started.zip(info.ran).map(|(at, ran)| at.saturating_add(millis(ran) * 1000));
@@ -93,7 +94,11 @@ impl RunReport {
             exit_code: info.code(),
             signal: info.signal(),
             exit,
-            once: info.slot.clone().map(|(slot, done)| ReportedSlot { period, slot, done }),
+            once: attempt.and_then(|attempt| {
+                let slot = attempt.slot()?;
+                let (period, slot) = (Some(slot.period().to_string()), slot.key().to_owned());
+                Some(ReportedSlot { period, slot, done: attempt.is_done() })
+            }),
             shut_ms: info.cooldown.map(millis),
             error,
         }

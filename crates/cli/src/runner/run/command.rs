@@ -4,7 +4,6 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use leasehold::config::{OnFail, exact};
 use leasehold::{BootTime, Leasehold};
 use leasehold_query::deadlines::Deadline;
 
@@ -110,9 +109,8 @@ impl Run<'_> {
 
     /// Returns how the guard releases the lease if this process is killed: as if the command had failed.
     fn release_on_death(&self, lease: LeaseTransfer, started: BootTime) -> Release {
-        let options = &self.plan.options;
-        let cooldown = (options.on_fail != OnFail::Release)
-            .then(|| (started.after(options.at_least), format!("at-least {}", exact(options.at_least))));
+        let job = &self.plan.options.job;
+        let cooldown = Some((started.after(job.at_least_after_death()), job.cooldown_note()));
         Release { lease, timeout: self.plan.store.timeout.value, cooldown }
     }
 
@@ -126,7 +124,7 @@ impl Run<'_> {
         signals: &Signals,
     ) -> Result<Option<Started>, Failure> {
         let (plan, clock) = (self.plan, &self.clock);
-        let variables = variables(plan, lease, socket, clock);
+        let variables = variables(plan, lease, self.bookkeeper.slot(), socket, clock);
         // Before the capture replaces stdout and stderr.
         let placement = Placement::choose(Terminal::open().as_ref());
         let capture_failed =

@@ -113,7 +113,7 @@ impl Run<'_> {
         };
         tokio::select! {
             biased;
-            () = self.bookkeeper.settle_marker(client, code, lease_check.is_ok()) => {}
+            () = self.bookkeeper.settle_marker(client, token, code, lease_check.is_ok()) => {}
             () = interrupted => {}
         }
         let released = match lease {

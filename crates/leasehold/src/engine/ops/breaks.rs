@@ -1,13 +1,11 @@
 //! Tells a broken lease from one that the store has lost. Stores do not know the difference, so the client that breaks
 //! a lease records that in the lock's history.
 
-use std::time::Duration;
-
 use leasehold_core::{Clock, Holder, LockName, LostReason, Op, Owner, Record, RecordId, RecordKind};
-use serde_json::{Value, json};
 
 use crate::engine::context::Engine;
 use crate::engine::state::LeaseInner;
+use crate::history::{RecordText, SeenRun};
 
 /// How many of a lock's newest records are searched.
 const RECENT_RECORDS: usize = 32;
@@ -20,14 +18,16 @@ pub(crate) fn record(
     note: Option<&str>,
     clock: &Clock,
 ) -> Record {
-    let (token, ms) = (holder.token.get(), u64::try_from(holder.held.as_millis()).unwrap_or(u64::MAX));
-    let started = i64::try_from((clock.wall_micros() / 1000).saturating_sub(ms)).unwrap_or_default();
-    let started = jiff::Timestamp::from_millisecond(started).ok().map(|time| time.to_string());
-    let text = json!({
-        "event": "broken", "token": token, "holder": holder.id, "user": by.user, "host": by.host, "note": note,
-        "held_by": {"host": holder.host, "token": token, "started_at": started, "ms": ms},
-    });
-    Record { kind: RecordKind::Event, name, by: by.id(), text: text.to_string(), age: Duration::ZERO }
+    let text = RecordText {
+        token: Some(holder.token.get()),
+        holder: Some(holder.id.clone()),
+        user: Some(by.user.clone()),
+        host: Some(by.host.clone()),
+        note: note.map(str::to_owned),
+        held_by: Some(SeenRun::of(holder, clock.wall_micros())),
+        ..RecordText::event("broken")
+    };
+    text.record(RecordKind::Event, name, by.id())
 }
 
 /// Returns why the store no longer has a lease. The holder is waiting for this, so the lookup is short.
@@ -42,9 +42,8 @@ pub(super) async fn loss_reason(engine: &Engine, lease: &LeaseInner) -> LostReas
     // After local handoffs, the store may have shown the token of an earlier tenure.
     let tokens =
         lease.token().get().saturating_sub(lease.count.saturating_sub(1).into())..=lease.token().get();
-    let is_break = |text: Value| {
-        text["event"] == "broken" && text["token"].as_u64().is_some_and(|token| tokens.contains(&token))
-    };
-    let mut texts = records.iter().filter_map(|(_, record)| serde_json::from_str(&record.text).ok());
+    let is_break =
+        |text: RecordText| text.is_event("broken") && text.token.is_some_and(|token| tokens.contains(&token));
+    let mut texts = records.iter().map(|(_, record)| RecordText::of(record));
     if texts.any(is_break) { LostReason::Broken } else { LostReason::StoreForgot }
 }

@@ -1,9 +1,9 @@
 //! Checks the `--once` of a crontab line against the line's schedule.
 
 use leasehold::config::{Config, LockSettings, Overrides, exact};
+use leasehold::jobs::OnceSettings;
 use leasehold::markers::first_skipped_firing;
 use leasehold::{Clock, Period, Zone};
-use leasehold_query::once::Once;
 
 use super::{Invocation, Parser, Problem, parse};
 use crate::commands::doctor::shell_words::Word;
@@ -41,8 +41,9 @@ pub(super) fn check(schedule: &str, words: &[Word], zones: &Zones, parser: Parse
     let config = if has_own_config { None } else { Config::load(Overrides::default()).ok() };
     let rules: LockSettings = config.map(|config| config.lock(&name)).unwrap_or_default();
     let tz = options.tz.or_else(|| rules.tz.as_ref().map(|tz| tz.value.clone()));
-    let once = Once::of(options.once.or(options.once_key), tz.clone(), &rules).ok()??;
-    let keep = options.once_keep.or(rules.once_keep.map(|keep| keep.value));
+    let zone = tz.as_deref().map(str::parse).transpose().ok()?;
+    let once = OnceSettings::of(options.once.or(options.once_key), zone, &rules).ok()??;
+    let keep = options.once_keep.or(once.keep);
     let period = once.spec.period();
 
     if let Period::Text(key) = period {

@@ -84,8 +84,8 @@ pub(super) async fn run(
         InheritedLease::Refused(failure) => Some(Err(failure)),
         InheritedLease::Usable(lease) => {
             let applies = |flag: &str| match flag {
-                "--once" => plan.options.once.is_some(),
-                "--at-least" => !plan.options.at_least.is_zero(),
+                "--once" => plan.options.job.once.is_some(),
+                "--at-least" => !plan.options.job.at_least.is_zero(),
                 "--ttl" => has_flag(argv, flag) && plan.ttl > lease.ttl(),
                 _ => false,
             };

@@ -1,0 +1,117 @@
+//! Blocking jobs.
+
+use std::fmt;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use leasehold_core::{Lost, Result, Token};
+use serde::Serialize;
+
+use super::lease::Lease;
+use super::mirror::{conversions, mirror};
+use super::wait;
+use crate::config::{OnFail, OnceAfter};
+use crate::jobs::job::JobOutcome;
+use crate::jobs::run::Ending;
+use crate::primitives::run::call_under;
+
+/// A reusable handle to a job. Blocking version of [`crate::Job`].
+///
+/// ```
+/// # fn main() -> leasehold::Result<()> {
+/// use leasehold::blocking::{JobRun, Leasehold};
+/// use leasehold::{JobOutcome, Skip};
+///
+/// # let client = Leasehold::memory();
+/// let report = client.job("report").period("daily");
+/// let build = |run: &JobRun| run.check().map(|token| println!("building under token {token}"));
+/// assert!(matches!(report.run(build)?, JobOutcome::Ran(Ok(()))));
+/// assert!(matches!(report.run(build)?, JobOutcome::Skipped(Skip::Done { .. })));
+/// # Ok(()) }
+/// ```
+#[derive(Debug, Clone)]
+#[must_use = "this does nothing until you call `run`"]
+pub struct Job(crate::Job);
+
+impl Job {
+    mirror! { "Job"
+        option period(period: impl AsRef<str>);
+        option key(key: impl AsRef<str>);
+        option tz(zone: impl AsRef<str>);
+        option tolerance(early: Duration);
+        option remember(duration: Duration);
+        option after(after: OnceAfter);
+        option wait(wait: Duration);
+        option at_least(duration: Duration);
+        option at_most(limit: Duration);
+        option overdue(limit: Duration);
+        option on_fail(on_fail: OnFail);
+        option ttl(ttl: Duration);
+        option note(note: impl AsRef<str>);
+        wait forget() -> Result<bool>;
+    }
+
+    /// Runs the job, unless it is running elsewhere, in cooldown, paused or done.
+    ///
+    /// `work` cannot be interrupted, so it runs to completion even if the lease is lost. It should
+    /// [check](JobRun::check) the lease before each critical step. A run that lost its lease is not marked as done.
+    ///
+    /// # Errors
+    ///
+    /// Same as the async [`Job::run`](crate::Job::run).
+    ///
+    /// # Panics
+    ///
+    /// Propagates a panic in `work`, after releasing the lease and recording a failed run.
+    pub fn run<T, E>(&self, work: impl FnOnce(&JobRun) -> Result<T, E>) -> Result<JobOutcome<T, E>> {
+        let run = match wait(self.0.begin())? {
+            ControlFlow::Continue(run) => run,
+            ControlFlow::Break(skip) => return Ok(JobOutcome::Skipped(skip)),
+        };
+        let view = run.lease().view().into();
+        let run = JobRun(run, view);
+        let work = std::panic::AssertUnwindSafe(|| call_under(&run.0.leases(), || work(&run)));
+        match std::panic::catch_unwind(work) {
+            Ok(result) => wait(run.0.finish(Ending::of(&result))).map(|()| JobOutcome::Ran(result)),
+            // The panic may end the process, so the record cannot be left to the background.
+            Err(panic) => {
+                drop(wait(run.0.finish(Ending::failed("panic"))));
+                std::panic::resume_unwind(panic)
+            }
+        }
+    }
+}
+
+conversions!(Job);
+
+/// The context that a [`Job`] or a [`Once`](super::Once) passes to its work. Blocking version of [`crate::JobRun`].
+pub struct JobRun(crate::JobRun, Lease);
+
+impl JobRun {
+    mirror! { "JobRun"
+        look token() -> Token;
+        call set_failure_reason(reason: impl AsRef<str>) -> ();
+        call remember_text(text: impl Into<String>) -> Result<()>;
+        call remember_value(value: &impl Serialize) -> Result<()>;
+    }
+
+    /// Returns the lease that prevents concurrent runs.
+    pub fn lease(&self) -> &Lease {
+        &self.1
+    }
+
+    /// Returns the fencing token if the lease is still valid.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Lost`] if the lease is lost. A loss is permanent.
+    pub fn check(&self) -> Result<Token, Lost> {
+        self.0.check()
+    }
+}
+
+impl fmt::Debug for JobRun {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}

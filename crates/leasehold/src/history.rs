@@ -1,0 +1,36 @@
+//! The text of history records, and the summary that each of them carries.
+//!
+//! The public items are shared with the `leasehold` command and its service. They are not part of the stable API.
+
+mod record;
+mod summary;
+
+use std::time::Duration;
+
+pub use record::{RecordText, SeenRun};
+pub use summary::{EndedRun, History, PastRun, WINDOW};
+
+/// Returns whole milliseconds.
+#[must_use]
+pub fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Returns whole milliseconds in microseconds, the unit of wall-clock times.
+#[must_use]
+pub fn micros(duration: Duration) -> u64 {
+    millis(duration).saturating_mul(1000)
+}
+
+/// Formats a time as RFC 3339 in UTC with millisecond precision. Returns `None` if it is out of range.
+#[must_use]
+pub fn utc(micros: u64) -> Option<String> {
+    let millis = i64::try_from(micros / 1000).ok()?;
+    jiff::Timestamp::from_millisecond(millis).ok().map(|time| time.to_string())
+}
+
+/// Returns the host of an owner's id, `host/pid/tag`.
+#[must_use]
+pub fn host_of(id: &str) -> &str {
+    id.split('/').next().unwrap_or(id)
+}

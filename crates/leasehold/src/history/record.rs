@@ -1,0 +1,169 @@
+//! The JSON text of every kind of history record.
+
+use std::time::Duration;
+
+use leasehold_core::{Holder, LockName, Record, RecordKind};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{micros, millis, utc};
+
+/// The longest reason for a failure, in bytes.
+const MAX_ERROR_BYTES: usize = 200;
+
+/// The text of a record. Every key is optional, and unknown keys are ignored.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RecordText {
+    /// What happened, in an event: `broken`, `killed`, `leads`, `doctor`, or the start or end of a pause.
+    pub event: Option<String>,
+    /// The host of the run, or of the user that caused an event.
+    pub host: Option<String>,
+    /// The user that caused an event.
+    pub user: Option<String>,
+    /// How a run or a skip ended, such as `ok`, `failed` or `skipped`.
+    pub outcome: Option<String>,
+    /// Why a run was skipped: `busy`, `done`, `paused` or `store_down`.
+    pub reason: Option<String>,
+    /// The fencing token of the run, or of the lease that was broken.
+    pub token: Option<u64>,
+    /// When the work started, by its host's clock.
+    pub started_at: Option<String>,
+    /// How long the work took.
+    pub ms: Option<u64>,
+    /// How long the run waited for the lock.
+    pub waited_ms: Option<u64>,
+    /// The command's exit code.
+    pub exit_code: Option<i64>,
+    /// The signal that ended the command.
+    pub signal: Option<i64>,
+    /// Why the work failed, such as the type of an exception. See [`short_error`](Self::short_error).
+    pub error: Option<String>,
+    /// The slot of a job with a period or key.
+    pub slot: Option<String>,
+    /// Another holder's lease. A holder that dies or is partitioned writes no record of its own.
+    pub held_by: Option<SeenRun>,
+    /// The full names of the run's other locks, which get no record of their own.
+    pub also: Option<Vec<String>>,
+    /// The run's overdue limit.
+    pub overdue_ms: Option<u64>,
+    /// Set if the job runs even while it is paused.
+    pub ignores_pauses: Option<bool>,
+    /// The owner whose lease or cooldown was ended.
+    pub holder: Option<String>,
+    /// The note of the user that caused an event.
+    pub note: Option<String>,
+    /// What was left of the cooldown that was ended.
+    pub cooldown_ms: Option<u64>,
+    /// The pattern of a pause.
+    pub pattern: Option<String>,
+    /// The [summary](super::History) of all earlier records.
+    pub so_far: Option<Value>,
+}
+
+/// A lease as another client saw it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SeenRun {
+    /// The holder's host.
+    pub host: Option<String>,
+    /// Its fencing token.
+    pub token: Option<u64>,
+    /// When it was acquired, by the clock of the client that saw it.
+    pub started_at: Option<String>,
+    /// How long it had been held.
+    pub ms: Option<u64>,
+}
+
+impl SeenRun {
+    /// Describes a lease that has been `held` for this long at the wall-clock time `now`.
+    #[must_use]
+    pub fn new(host: &str, token: u64, held: Duration, now: u64) -> Self {
+        let started_at = utc(now.saturating_sub(micros(held)));
+        Self { host: Some(host.to_owned()), token: Some(token), started_at, ms: Some(millis(held)) }
+    }
+
+    /// Describes a holder at the wall-clock time `now`.
+    #[must_use]
+    pub fn of(holder: &Holder, now: u64) -> Self {
+        Self::new(&holder.host, holder.token.get(), holder.held, now)
+    }
+}
+
+impl RecordText {
+    /// Returns the text of an event, to which the caller adds the details.
+    #[must_use]
+    pub fn event(name: &str) -> Self {
+        Self { event: Some(name.to_owned()), ..Self::default() }
+    }
+
+    /// Parses a record's text. A text in an unknown format has no details.
+    #[must_use]
+    pub fn of(record: &Record) -> Self {
+        serde_json::from_str(&record.text).unwrap_or_default()
+    }
+
+    /// Returns whether this is the event `name`.
+    #[must_use]
+    pub fn is_event(&self, name: &str) -> bool {
+        self.event.as_deref() == Some(name)
+    }
+
+    /// Returns whether this is a run that succeeded.
+    #[must_use]
+    pub fn is_success(&self) -> bool {
+        self.outcome.as_deref() == Some("ok")
+    }
+
+    /// Returns whether this is a run that did not do its work. A leader that steps down has not failed.
+    #[must_use]
+    pub fn is_failure(&self) -> bool {
+        !matches!(self.outcome.as_deref(), None | Some("ok" | "resigned" | "skipped" | "busy" | "timed_out"))
+    }
+
+    /// Returns the host, or `?`.
+    #[must_use]
+    pub fn host(&self) -> &str {
+        self.host.as_deref().unwrap_or("?")
+    }
+
+    /// Makes the reason for a failure one short line.
+    #[must_use]
+    pub fn short_error(text: &str) -> String {
+        let line = text.trim().lines().next().unwrap_or_default();
+        let line = &line[..line.floor_char_boundary(MAX_ERROR_BYTES)];
+        line.replace(char::is_control, " ")
+    }
+
+    /// Builds the record that the owner with the id `by` writes for the lock with this full name.
+    #[must_use]
+    pub fn record(&self, kind: RecordKind, name: LockName, by: String) -> Record {
+        let mut text = serde_json::to_value(self).unwrap_or_default();
+        text["v"] = 1.into();
+        text["ok"] = self.outcome.as_ref().map(|_| self.is_success()).into();
+        text.as_object_mut().into_iter().for_each(|keys| keys.retain(|_, value| !value.is_null()));
+        Record { kind, name, by, text: text.to_string(), age: Duration::ZERO }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_has_only_the_keys_that_are_set() {
+        let text = RecordText { outcome: Some("failed".to_owned()), ms: Some(5), ..RecordText::default() };
+        let record = text.record(RecordKind::Run, LockName::parse("a").unwrap(), String::new());
+        let stored: Value = serde_json::from_str(&record.text).unwrap();
+        assert_eq!(stored, serde_json::json!({"v": 1, "outcome": "failed", "ok": false, "ms": 5}));
+        assert_eq!(RecordText::of(&record), text);
+        let later = Record { text: r#"{"outcome":"ok","token":null,"new":[1]}"#.to_owned(), ..record };
+        assert!(RecordText::of(&later).is_success());
+    }
+
+    #[test]
+    fn an_error_is_one_short_line() {
+        assert_eq!(RecordText::short_error("\n bad\u{1b}[0m\nsecond line"), "bad [0m");
+        assert_eq!(RecordText::short_error(&format!("a{}", "é".repeat(500))).len(), 199);
+    }
+}

@@ -1,0 +1,163 @@
+//! Writes and withdraws the marker of a run.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::future::{Either, select};
+use leasehold_core::{BootTime, Error, Op, Result, StoreError, StoreErrorKind};
+
+use super::{Attempt, Runner, Warning};
+use crate::client::Leasehold;
+use crate::config::{OnFail, OnceAfter, exact};
+use crate::markers::{self, SlotMarker, Stamp, Written};
+
+impl Attempt {
+    /// Writes the marker after a success under a valid lease, unless it was written at the start. The lease may run out
+    /// during the retries: a late marker still stops the next run.
+    pub async fn mark_done(
+        &self,
+        client: &Leasehold,
+        runner: Runner<'_>,
+        remembered: Option<String>,
+    ) -> Result<Option<Warning>> {
+        if !self.marks_after(OnceAfter::Success) {
+            return Ok(None);
+        }
+        self.write_marker(client, runner, remembered, || true).await
+    }
+
+    /// Returns whether a failure withdraws a marker.
+    pub fn withdraws_after_failure(&self) -> bool {
+        self.settings.on_fail == OnFail::Release && self.has_marker()
+    }
+
+    /// Withdraws the start marker after a failure, if the job may then be retried.
+    pub async fn mark_failed(&self, client: &Leasehold, retry_for: Duration) -> Option<Warning> {
+        if self.withdraws_after_failure() { self.withdraw_marker(client, retry_for).await } else { None }
+    }
+
+    /// Withdraws this run's marker, if the store may have it.
+    pub async fn withdraw_marker(&self, client: &Leasehold, retry_for: Duration) -> Option<Warning> {
+        let marker = self.state().marker.take()?;
+        let mut retries = Retries::new(self, client, retry_for);
+        let withdrawn = within(
+            client,
+            retry_for,
+            Box::pin(markers::withdraw(client, &marker, |error| retries.allow(error))),
+        )
+        .await;
+        let mut state = self.state();
+        match withdrawn.unwrap_or_else(|limit| Err(retries.timed_out(limit))) {
+            Ok(false) if state.is_writing => {
+                Some(Warning::MayStayDone("the write was interrupted".to_owned()))
+            }
+            Ok(_) => {
+                state.is_done = false;
+                None
+            }
+            Err(error) => Some(Warning::MayStayDone(error.to_string())),
+        }
+    }
+
+    pub(super) fn marker(
+        &self,
+        client: &Leasehold,
+        runner: Runner<'_>,
+        remembered: Option<String>,
+    ) -> Result<Option<SlotMarker>> {
+        let (Some(once), Some(slot)) = (&self.settings.once, &self.slot) else { return Ok(None) };
+        let is_from_start = once.after == OnceAfter::Start;
+        let stamp = Stamp { by: runner.owner.id(), token: runner.token, is_from_start, remembered };
+        let name = self.marker_name.within(client.namespace())?;
+        Ok(Some(slot.marker(name, once.keep.unwrap_or_else(|| slot.keep()), stamp)))
+    }
+
+    pub(super) async fn write_marker(
+        &self,
+        client: &Leasehold,
+        runner: Runner<'_>,
+        remembered: Option<String>,
+        may_retry: impl Fn() -> bool,
+    ) -> Result<Option<Warning>> {
+        let Some(marker) = self.marker(client, runner, remembered)? else { return Ok(None) };
+        {
+            let mut state = self.state();
+            (state.marker, state.is_writing) = (Some(marker.clone()), true);
+        }
+        let mut retries = Retries::new(self, client, runner.retry_for);
+        let write = markers::write(client, &marker, |error| retries.allow(error) && may_retry());
+        let written = within(client, runner.retry_for, Box::pin(write)).await;
+        let written = written.unwrap_or_else(|limit| Err(retries.timed_out(limit)));
+        let mut state = self.state();
+        (state.is_writing, state.is_done, state.has_failed_to_mark) =
+            (false, written.is_ok(), written.is_err());
+        match written {
+            Ok(Written::Made) => Ok(None),
+            Ok(Written::WithoutAlias(error)) => Ok(Some(Warning::WithoutAlias(error))),
+            Ok(Written::Already(existing)) => {
+                state.marker = None;
+                Ok(Some(Warning::RanTwice(existing)))
+            }
+            Err(error) => {
+                state.marker.take_if(|_| !retries.was_unknown && !error.outcome_unknown());
+                Err(error)
+            }
+        }
+    }
+}
+
+/// The failed requests of one change to a marker.
+struct Retries<'a> {
+    attempt: &'a Attempt,
+    client: &'a Leasehold,
+    until: BootTime,
+    last_error: Option<String>,
+    /// Whether one of them may have taken effect.
+    was_unknown: bool,
+}
+
+impl<'a> Retries<'a> {
+    fn new(attempt: &'a Attempt, client: &'a Leasehold, time: Duration) -> Self {
+        Self {
+            attempt,
+            client,
+            until: client.clock().now().after(time),
+            last_error: None,
+            was_unknown: false,
+        }
+    }
+
+    /// Notes a failure, and returns whether there is time for another request.
+    fn allow(&mut self, error: &Error) -> bool {
+        self.attempt.on_retry.0(error);
+        self.was_unknown |= error.outcome_unknown();
+        self.last_error =
+            Some(if let Error::Store(error) = error { error.message.clone() } else { error.to_string() });
+        self.client.clock().now() < self.until
+    }
+
+    fn timed_out(&self, limit: Duration) -> Error {
+        let reason = self.last_error.as_deref().unwrap_or("no response");
+        let error = StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, self.client.store());
+        error.saying(format!("{reason}; gave up after {}", exact(limit))).unknown().into()
+    }
+}
+
+/// Runs `work`, or returns the limit that it exceeded. However short the time for retries, the first attempt gets the
+/// client's whole timeout. Without retries, each request has only its own timeout.
+async fn within<T>(
+    client: &Leasehold,
+    retry_for: Duration,
+    work: impl Future<Output = T>,
+) -> Result<T, Duration> {
+    if retry_for.is_zero() {
+        return Ok(work.await);
+    }
+    let limit = retry_for.max(client.client.shared.timeout);
+    match select(pin!(work), pin!(client.client.sleep(limit))).await {
+        Either::Left((done, _)) => Ok(done),
+        Either::Right((Ok(()), _)) => Err(limit),
+        // The client is closed, which the work reports.
+        Either::Right((Err(_), work)) => Ok(work.await),
+    }
+}

@@ -1,0 +1,155 @@
+//! Records a run or a skip in the history and in the list of jobs, and checks whether the job is overdue.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join};
+use leasehold_core::{
+    Code, Error, Ledger, Marker, MarkerKind, MarkerOutcome, Owner, RecordId, RecordKind, Result,
+};
+
+use super::Attempt;
+use crate::client::Leasehold;
+use crate::client::ledger::AsyncLedger;
+use crate::config::exact;
+use crate::history::{History, RecordText, WINDOW, millis};
+use crate::jobs::list::entry::{self, Entry, Names};
+use crate::jobs::list::status::allowed_gap;
+use crate::jobs::{JobSettings, Recording};
+
+/// Each host raises the overdue warning at most once in this interval.
+const OVERDUE_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// The data for an overdue warning.
+#[derive(Debug)]
+pub struct Overdue {
+    /// The longest time allowed without a success.
+    pub limit: Duration,
+    /// The job's past runs.
+    pub history: History,
+}
+
+impl fmt::Display for Overdue {
+    /// Writes a sentence without its subject, which is the job's name.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let since =
+            exact(Duration::from_secs(self.history.since_last_success().unwrap_or_default().as_secs()));
+        write!(
+            f,
+            "is overdue: no successful run for {since} (limit {}) [{}]",
+            exact(self.limit),
+            Code::OVERDUE
+        )
+    }
+}
+
+impl Attempt {
+    /// Writes the record of a run or a skip by `owner`, and returns a warning if the job is overdue. The record of a run
+    /// under a lease is retried for the client's timeout, because the job would seem overdue without it.
+    pub async fn record(
+        &self,
+        client: &Leasehold,
+        owner: &Owner,
+        kind: RecordKind,
+        text: RecordText,
+    ) -> Result<Option<Overdue>> {
+        let settings = self.settings.clone();
+        if settings.recording == Recording::Off {
+            return Ok(None);
+        }
+        let also =
+            self.also.iter().filter_map(|name| Some(name.within(client.namespace()).ok()?.to_string()));
+        let text = RecordText {
+            host: Some(owner.host.clone()),
+            slot: self.slot.as_ref().map(|slot| slot.key().to_owned()),
+            also: Some(also.collect()).filter(|_| !self.also.is_empty()),
+            overdue_ms: settings.overdue.map(millis),
+            ignores_pauses: (!settings.respects_pauses).then_some(true),
+            error: text.error.as_deref().map(RecordText::short_error),
+            ..text
+        };
+        let is_retried = kind == RecordKind::Run && text.token.is_some();
+        let (name, now) = (Names::new(client, &self.name)?, client.clock().wall_micros());
+        let request = WriteRecord { kind, name, by: owner.id(), text, settings, now, after: Arc::default() };
+        if is_retried { client.read_ledger(request).await } else { client.with_ledger(request).await }
+    }
+}
+
+/// A clone can retry this without writing the record twice.
+#[derive(Debug, Clone)]
+struct WriteRecord {
+    kind: RecordKind,
+    name: Names,
+    by: String,
+    text: RecordText,
+    settings: JobSettings,
+    /// The wall-clock time, in microseconds.
+    now: u64,
+    /// The newest record before the first attempt to write.
+    after: Arc<OnceLock<RecordId>>,
+}
+
+impl AsyncLedger<Option<Overdue>> for WriteRecord {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Option<Overdue>>> {
+        Box::pin(async move {
+            let (history, listed) = join(self.write_history(ledger), self.write_list(ledger)).await;
+            let mut history = history?;
+            match listed {
+                Ok(listed) => listed.complete(&mut history),
+                Err(error) if error.is_retryable() || error.outcome_unknown() => return Err(error),
+                // A user with an older version's permissions. Readers of the list find the job in the history.
+                Err(_) => {}
+            }
+            let Some(limit) = self.settings.overdue else { return Ok(None) };
+            let since = history.since_last_success().unwrap_or_default();
+            let is_overdue = allowed_gap(self.settings.once.as_ref(), limit, since, self.now) < since;
+            // The stamp only limits repeats. Without it the alarm is still raised.
+            let is_reported = is_overdue && self.is_first_warning(ledger).await.unwrap_or(true);
+            Ok(is_reported.then_some(Overdue { limit, history }))
+        })
+    }
+}
+
+impl WriteRecord {
+    async fn write_history(&self, ledger: &dyn Ledger) -> Result<History> {
+        let Self { kind, name, by, text, after, .. } = self;
+        let mut records = ledger.records(Some(&name.full), RecordId(0), WINDOW).await?;
+        let is_repeat = after.get().is_some();
+        let after = *after.get_or_init(|| records.last().map(|(id, _)| *id).unwrap_or_default());
+        let is_own = |record: &leasehold_core::Record| {
+            record.kind == *kind && record.by == *by && RecordText::of(record).token == text.token
+        };
+        if !is_repeat || !records.iter().any(|(id, record)| *id > after && is_own(record)) {
+            let text = RecordText { so_far: Some(History::of(&records).to_json()), ..text.clone() };
+            let record = text.record(*kind, name.full.clone(), by.clone());
+            records.push((ledger.record(&record).await?, record));
+        }
+        Ok(History::of(&records))
+    }
+
+    async fn write_list(&self, ledger: &dyn Ledger) -> Result<Entry> {
+        if self.settings.recording != Recording::List {
+            return Ok(Entry::default());
+        }
+        let known = entry::Read(self.name.full.clone()).run(ledger).await?;
+        let facts = known.on_record(&self.settings, self.kind, &self.text, self.now);
+        entry::Write { name: self.name.clone(), by: self.by.clone(), known, facts }.run(ledger).await
+    }
+
+    async fn is_first_warning(&self, ledger: &dyn Ledger) -> Result<bool, Error> {
+        let stamp = Marker {
+            kind: MarkerKind::Overdue,
+            name: self.name.full.clone(),
+            key: self.text.host().to_owned(),
+            by: self.by.clone(),
+            text: String::new(),
+            lasting: OVERDUE_INTERVAL,
+            age: Duration::ZERO,
+        };
+        // Read first, to avoid a write if the stamp exists.
+        let exists =
+            ledger.marks(stamp.kind, &stamp.name).await?.iter().any(|marker| marker.key == stamp.key);
+        Ok(!exists && ledger.mark(&stamp).await? == MarkerOutcome::Made)
+    }
+}

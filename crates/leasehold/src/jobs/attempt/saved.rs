@@ -1,0 +1,130 @@
+//! A run that another process finishes. The HTTP service keeps it in the lease's handle.
+
+use std::time::Duration;
+
+use leasehold_core::{LockName, Result};
+use serde::{Deserialize, Serialize};
+
+use super::{Attempt, Runner};
+use crate::client::Leasehold;
+use crate::config::{LockSettings, OnFail, OnceAfter};
+use crate::history::{micros, millis};
+use crate::jobs::{JobOptions, JobSettings, Rules};
+use crate::markers::OnceSpec;
+
+/// What finishing a run needs. Older versions read the first four keys, and ignore the others.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SavedAttempt {
+    once: Option<String>,
+    is_key: bool,
+    tz: Option<String>,
+    /// The wall-clock time that determines the slot, in microseconds.
+    at: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    old_tz: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    after: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keep_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tolerance_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    at_least_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    at_most_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    overdue_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    on_fail: Option<String>,
+}
+
+impl SavedAttempt {
+    /// Returns the time limit of the run.
+    #[must_use]
+    pub fn at_most(&self) -> Option<Duration> {
+        self.at_most_ms.map(Duration::from_millis)
+    }
+
+    /// Returns whether its release must say if the work succeeded.
+    #[must_use]
+    pub fn needs_outcome(&self) -> bool {
+        self.once.is_some() || self.overdue_ms.is_some()
+    }
+
+    /// Rebuilds the run. `file` supplies the overdue limit if the run has none.
+    pub fn restore(&self, name: &LockName, file: &LockSettings) -> Result<Attempt> {
+        let duration = |ms: Option<u64>| ms.map(Duration::from_millis);
+        let once =
+            self.once.as_deref().map(|text| if self.is_key { OnceSpec::key(text) } else { text.parse() });
+        let once = once.transpose()?;
+        // An older version's handle names a zone only if its request did.
+        let default_zone = once.as_ref().map(|spec| spec.period().default_zone());
+        let options = JobOptions {
+            once,
+            tz: self.tz.as_deref().map(str::parse).transpose()?.or(default_zone),
+            once_after: self.after.as_deref().map(str::parse).transpose()?,
+            once_keep: duration(self.keep_ms),
+            once_tolerance: duration(self.tolerance_ms),
+            at_least: duration(self.at_least_ms),
+            at_most: duration(self.at_most_ms),
+            overdue: duration(self.overdue_ms),
+            on_fail: self.on_fail.as_deref().map(str::parse).transpose()?,
+            wait: None,
+            respect_pauses: None,
+        };
+        let mut settings = JobSettings::resolve(options, file, Rules::Http)?;
+        if let Some(once) = &mut settings.once {
+            once.old_zone = self.old_tz.as_deref().map(str::parse).transpose()?;
+        }
+        let requested_at = self.at.saturating_sub(duration(self.tolerance_ms).map_or(0, micros));
+        Ok(Attempt::new(name.clone(), Vec::new(), settings, requested_at))
+    }
+}
+
+impl Attempt {
+    /// Saves the run.
+    pub fn save(&self) -> SavedAttempt {
+        let JobSettings {
+            once,
+            at_least,
+            at_most,
+            overdue,
+            on_fail,
+            wait: _,
+            respects_pauses: _,
+            recording: _,
+        } = &self.settings;
+        let once = once.as_ref();
+        let unless_zero = |time: Duration| Some(millis(time)).filter(|ms| *ms > 0);
+        SavedAttempt {
+            once: once.map(|once| once.spec.text()),
+            is_key: once.is_some_and(|once| once.spec.is_literal()),
+            tz: once.map(|once| once.zone.to_string()),
+            at: self.requested_at.saturating_add(once.map_or(0, |once| micros(once.tolerance))),
+            old_tz: once.and_then(|once| once.old_zone.as_ref()).map(ToString::to_string),
+            after: self.marks_after(OnceAfter::Start).then(|| OnceAfter::Start.to_string()),
+            keep_ms: once.and_then(|once| once.keep).map(millis),
+            tolerance_ms: once.and_then(|once| unless_zero(once.tolerance)),
+            at_least_ms: unless_zero(*at_least),
+            at_most_ms: at_most.map(millis),
+            overdue_ms: overdue.map(millis),
+            on_fail: (*on_fail != OnFail::Hold).then(|| on_fail.to_string()),
+        }
+    }
+
+    /// Returns the run as it was `age` ago, if that was in another slot. A repeated request gets an earlier grant.
+    pub fn backdated(&self, age: Duration) -> Option<Self> {
+        let at = self.requested_at.saturating_sub(micros(age));
+        let earlier = Self::new(self.name.clone(), self.also.clone(), self.settings.clone(), at);
+        (earlier.slot()?.key() != self.slot()?.key()).then_some(earlier)
+    }
+
+    /// Tells a restored run who holds it, so that it knows the start marker that was written.
+    pub fn resume(&self, client: &Leasehold, runner: Runner<'_>) -> Result<()> {
+        if self.marks_after(OnceAfter::Start) {
+            self.state().marker = self.marker(client, runner, None)?;
+        }
+        Ok(())
+    }
+}

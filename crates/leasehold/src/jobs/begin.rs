@@ -1,0 +1,227 @@
+//! Begins a run of a [`Job`]: takes its locks, or finds why it must be skipped.
+
+use std::ops::ControlFlow;
+
+use leasehold_core::{Busy, Code, ConfigError, Error, LockMode, LockName, RecordKind, Result};
+
+use super::job::{Job, Skip};
+use super::once::Remembered;
+use super::run::{JobRun, Recorder, warn};
+use super::{Attempt, JobSettings, Recording, Refusal, Rules, Runner, digest, lock_mode, pauses};
+use crate::config::{LockSettings, Wait};
+use crate::history::{RecordText, SeenRun, millis};
+use crate::lease::Lease;
+use crate::lease::acquire::revalidate;
+use crate::lease::outer::{self, OuterLease};
+use crate::markers;
+use crate::primitives::mutex::Lock;
+
+/// Why a run did not start.
+enum Stop {
+    Refused(Refusal),
+    Busy(Box<Busy>),
+    TimedOut(Box<Busy>),
+}
+
+impl Job {
+    /// Resolves the settings, and fixes the period.
+    pub(super) fn attempt(&self, file: &LockSettings) -> Result<Attempt> {
+        let settings = JobSettings::resolve(self.options.clone()?, file, self.rules)?;
+        settings.check()?;
+        let name = LockName::parse(&self.name)?;
+        let also = file.also.iter().filter(|_| self.rules == Rules::All).flat_map(|also| &also.value);
+        let mut also = also.map(|other| LockName::parse(other)).collect::<Result<Vec<_>, _>>()?;
+        also.retain(|other| *other != name);
+        Ok(Attempt::new(name, also, settings, self.client.clock().wall_micros()))
+    }
+
+    /// Returns the job's own lock.
+    fn primary_lock(&self, attempt: &Attempt, file: &LockSettings) -> Result<Lock> {
+        let (settings, mut lock) = (attempt.settings(), self.lock.clone());
+        if self.rules == Rules::All {
+            let mode = lock_mode(file)?;
+            let needs_exclusion =
+                settings.once.is_some() || !settings.at_least.is_zero() || attempt.names().count() > 1;
+            if mode.value != LockMode::EXCLUSIVE && needs_exclusion {
+                let message =
+                    format!("{} cannot be used with a period, a key, at_least or also", mode.origin);
+                return Err(ConfigError::new(message)
+                    .code(Code::VALUE)
+                    .help("give the job its own lock")
+                    .into());
+            }
+            // A stream of readers would starve a waiting writer.
+            lock = if mode.value == LockMode::SHARED { lock.fair() } else { lock }.with_mode(Ok(mode.value));
+        }
+        Ok(settings.apply_to(lock, &self.client))
+    }
+
+    /// Takes the job's locks, or returns why it must not run.
+    pub(crate) async fn begin(&self) -> Result<ControlFlow<Skip, JobRun>> {
+        let (client, file) = (&self.client, self.file());
+        let mut attempt = self.attempt(&file)?;
+        let mut lock = self.primary_lock(&attempt, &file)?;
+        let once = attempt.settings().once.as_ref();
+        if let Some(warning) = once.and_then(|once| once.spec.lookalike_warning()) {
+            tracing::warn!(target: "leasehold::once", name = %lock.full_name()?, "{warning}");
+        }
+        let mut borrowed = None;
+        if let Some(outer) = outer::find(&client.client, lock.full_name()?).await? {
+            (attempt, lock) = self.within(&outer, attempt)?;
+            borrowed = Some(outer.borrow(client).await?);
+        }
+        let requested = client.clock().now();
+        let begun = Box::pin(self.start(&attempt, &lock, borrowed.as_ref())).await?;
+        let waited = client.clock().now().since(requested);
+        let recorder = Recorder { client: client.clone(), attempt, rules: self.rules, waited };
+        Ok(match begun {
+            ControlFlow::Continue(leases) => ControlFlow::Continue(JobRun::new(recorder, borrowed, leases)),
+            ControlFlow::Break(stop) => ControlFlow::Break(Box::pin(skip(&recorder, stop)).await),
+        })
+    }
+
+    /// Adapts a run to an ancestor's lease. A lock of their own lets that run's jobs take turns.
+    fn within(&self, outer: &OuterLease, attempt: Attempt) -> Result<(Attempt, Lock)> {
+        if let Some(other) = attempt.names().nth(1) {
+            return Err(
+                outer.refuse(&format!("this job also needs {other}, and both must be acquired together"))
+            );
+        }
+        let name = LockName::parse(&format!("lh:nested:{}-{}", digest(&self.name), outer.token))?;
+        let lock = Lock::new(self.client.client.clone(), name.within(self.client.namespace())).for_job();
+        let lock = attempt.settings().at_most.into_iter().fold(lock, Lock::max_hold);
+        let has_same_slot = attempt.slot().is_some_and(|slot| outer.has_slot(slot.key()));
+        Ok((attempt.within_outer_run(has_same_slot.then_some(name)), lock))
+    }
+
+    async fn start(
+        &self,
+        attempt: &Attempt,
+        lock: &Lock,
+        borrowed: Option<&Lease>,
+    ) -> Result<ControlFlow<Stop, Vec<Lease>>> {
+        let (client, wait) = (&self.client, attempt.settings().wait);
+        // Without a wait or a slot, one check under the lock is enough.
+        let is_checked = wait.is_some() || attempt.slot().is_some();
+        if is_checked && let Some(refusal) = attempt.check(client).await? {
+            return Ok(ControlFlow::Break(Stop::Refused(refusal)));
+        }
+        let (started, mut was_lost) = (client.clock().now(), false);
+        loop {
+            let left = wait.map(|wait| match wait {
+                Wait::For(wait) => Wait::For(wait.saturating_sub(client.clock().now().since(started))),
+                Wait::Forever => wait,
+            });
+            let leases = match self.acquire(attempt, lock, left).await {
+                Ok(leases) => leases,
+                Err(Error::TimedOut { busy, .. }) => return Ok(ControlFlow::Break(Stop::TimedOut(busy))),
+                Err(Error::Busy(busy)) => {
+                    let refusal = if is_checked { None } else { attempt.check(client).await.ok().flatten() };
+                    return Ok(ControlFlow::Break(refusal.map_or(Stop::Busy(busy), Stop::Refused)));
+                }
+                Err(error) => return Err(error),
+            };
+            let mut unused = Unused(leases);
+            let all: Vec<_> = borrowed.into_iter().chain(&unused.0).collect();
+            let runner = Runner { owner: client.owner(), token: all[0].token(), retry_for: all[0].ttl() };
+            let is_held = || all.iter().all(|lease| lease.check().is_ok());
+            let result = match attempt.start(client, runner, is_held).await {
+                Ok(None) => match revalidate(&all).await {
+                    Ok(()) => return Ok(ControlFlow::Continue(std::mem::take(&mut unused.0))),
+                    // A second loss is no accident: `max_hold` may be too short, or renewals fail.
+                    Err(lost) => std::mem::replace(&mut was_lost, true).then(|| Err(lost.into())),
+                },
+                Ok(Some(refusal)) => Some(Ok(ControlFlow::Break(Stop::Refused(refusal)))),
+                Err(error) if attempt.has_failed_to_mark() => {
+                    let lost = all.iter().find_map(|lease| lease.check().err());
+                    Some(Err(super::run::marker_error(client, attempt, error, lost)))
+                }
+                Err(error) => return Err(error),
+            };
+            warn(attempt, attempt.withdraw_marker(client, client.client.shared.timeout).await);
+            if !matches!(result, Some(Err(_))) {
+                unused.release().await;
+            }
+            if let Some(result) = result {
+                return result;
+            }
+        }
+    }
+
+    /// Returns the leases, with that of `lock` first.
+    async fn acquire(&self, attempt: &Attempt, lock: &Lock, wait: Option<Wait>) -> Result<Vec<Lease>> {
+        macro_rules! acquire {
+            ($lock:expr) => {
+                match wait {
+                    None => $lock.attempt().await,
+                    Some(Wait::For(wait)) => $lock.acquire_within(wait).await,
+                    Some(Wait::Forever) => $lock.acquire().await,
+                }
+            };
+        }
+        if attempt.names().count() == 1 {
+            return Ok(vec![acquire!(lock)?]);
+        }
+        let all = self.client.lock_all(attempt.names()).each(|other| lock.clone().in_place_of(&other));
+        let mut leases = Box::pin(async { acquire!(all) }).await?.into_leases();
+        leases.sort_by_key(|lease| lock.full_name().is_ok_and(|name| name != lease.name()));
+        Ok(leases)
+    }
+}
+
+/// Leases under which no work has run. They are released without a cooldown.
+struct Unused(Vec<Lease>);
+
+impl Unused {
+    async fn release(mut self) {
+        while let Some(lease) = self.0.pop() {
+            let (name, token) = (lease.name().clone(), lease.token());
+            if let Err(error @ Error::Store(_)) = lease.unused().release().await {
+                tracing::warn!(target: "leasehold::once", %name, %token, %error, "an unused lease could not be released");
+            }
+        }
+    }
+}
+
+impl Drop for Unused {
+    fn drop(&mut self) {
+        self.0.drain(..).for_each(|lease| drop(lease.unused()));
+    }
+}
+
+/// Records a skip, and describes it.
+async fn skip(recorder: &Recorder, stop: Stop) -> Skip {
+    let (Recorder { attempt, waited, .. }, now) = (recorder, recorder.client.clock().wall_micros());
+    let blocked = |busy: Box<Busy>| {
+        let holder = busy.holder.as_ref().filter(|holder| !holder.is_you && attempt.names().count() == 1);
+        let seen = holder.map(|holder| SeenRun::of(holder, now));
+        let is_cooldown = busy.holder.is_none() && busy.closed.is_some();
+        (if is_cooldown { Skip::Cooldown(busy) } else { Skip::Held(busy) }, seen)
+    };
+    let (outcome, reason, (skip, held_by)) = match stop {
+        Stop::Busy(busy) => ("skipped", Some("busy"), blocked(busy)),
+        Stop::TimedOut(busy) => ("timed_out", None, blocked(busy)),
+        Stop::Refused(Refusal::Paused { pause, .. }) => {
+            let (by, note) = (pauses::paused_by(&pause), pauses::note(&pause));
+            ("skipped", Some("paused"), (Skip::Paused { by, note, left: pause.lasting }, None))
+        }
+        Stop::Refused(Refusal::Done(marker)) => {
+            if let Some((warning, remedy)) = attempt.skip_warning(&marker, now) {
+                tracing::warn!(target: "leasehold::job", name = %attempt.name(), "{warning}; {remedy}");
+            }
+            let remembered = markers::remembered(&marker).map(Remembered);
+            ("skipped", Some("done"), (Skip::Done { by: marker.by, age: marker.age, remembered }, None))
+        }
+    };
+    if attempt.settings().recording != Recording::Off {
+        let text = RecordText {
+            outcome: Some(outcome.to_owned()),
+            reason: reason.map(str::to_owned),
+            waited_ms: Some(millis(*waited)),
+            held_by,
+            ..RecordText::default()
+        };
+        recorder.record(RecordKind::Skip, text).await;
+    }
+    skip
+}

@@ -1,0 +1,272 @@
+//! The handle to a job, its options and its outcome.
+
+use std::ops::ControlFlow;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use leasehold_core::{Busy, Code, ConfigError, Result};
+
+use super::once::Remembered;
+use super::run::{Ending, JobRun};
+use super::{JobOptions, Rules};
+use crate::client::Leasehold;
+use crate::config::{LockSettings, OnFail, OnceAfter, Wait};
+use crate::markers::OnceSpec;
+use crate::primitives::mutex::Lock;
+use crate::primitives::run::work_under;
+
+/// A handle to a job: the same job as `leasehold run NAME`. The handle does nothing by itself and can be reused.
+///
+/// A job runs under a lock, and is skipped while another client runs it or while it is paused. Each run is recorded, so
+/// `leasehold history` shows it. With a [`period`](Self::period) or an [`overdue`](Self::overdue) limit, it also joins
+/// the list that `leasehold jobs` and the alerts read.
+///
+/// Options override the `[[lock]]` rules of a client from [`Leasehold::from_env`].
+///
+/// Under a `leasehold run` of the same name, the job reuses that run's lease, and leaves the record to it.
+#[derive(Debug, Clone)]
+#[must_use = "this does nothing until you call `run`"]
+pub struct Job {
+    pub(super) client: Leasehold,
+    /// Without the namespace.
+    pub(super) name: Arc<str>,
+    pub(super) lock: Lock,
+    pub(super) rules: Rules,
+    pub(super) options: Result<JobOptions, ConfigError>,
+}
+
+/// The result of running a [`Job`].
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum JobOutcome<T, E> {
+    /// The job ran in this call.
+    Ran(Result<T, E>),
+    /// The job did not start.
+    Skipped(Skip),
+}
+
+/// Why a [`Job`] did not start.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum Skip {
+    /// Another run holds the lock, or held it for the whole wait.
+    Held(Box<Busy>),
+    /// The lock is in cooldown, as after a run with [`at_least`](Job::at_least).
+    Cooldown(Box<Busy>),
+    /// `leasehold pause` has paused the job.
+    #[non_exhaustive]
+    Paused {
+        /// Who paused it: `user@host`.
+        by: String,
+        /// The reason that was given.
+        note: Option<String>,
+        /// The time until the pause ends.
+        left: Duration,
+    },
+    /// The job has already succeeded in this period, or for this key.
+    #[non_exhaustive]
+    Done {
+        /// The public ID of the client that ran it: `host/pid/tag`.
+        by: String,
+        /// The time since it was marked as done.
+        age: Duration,
+        /// The result that the run stored, if any.
+        remembered: Option<Remembered>,
+    },
+}
+
+impl Leasehold {
+    /// Returns a handle to the job `name`. This does not contact the store. An invalid name or option is reported on
+    /// first use.
+    ///
+    /// ```
+    /// # leasehold::doc_test(async {
+    /// use std::time::Duration;
+    /// use leasehold::{JobOutcome, JobRun, Skip};
+    ///
+    /// async fn build_report(run: &JobRun) -> std::io::Result<()> {
+    ///     println!("building under token {}", run.token());
+    ///     Ok(())
+    /// }
+    ///
+    /// let client = leasehold::Leasehold::memory();
+    /// let report = client.job("report").period("daily").overdue(Duration::from_secs(26 * 3600));
+    /// assert!(matches!(report.run(build_report).await?, JobOutcome::Ran(Ok(()))));
+    /// assert!(matches!(report.run(build_report).await?, JobOutcome::Skipped(Skip::Done { .. })));
+    /// # Ok(()) });
+    /// ```
+    pub fn job(&self, name: impl AsRef<str>) -> Job {
+        Job::new(self, name.as_ref(), self.lock(name.as_ref()), Rules::All)
+    }
+}
+
+/// Rejects text that would be taken for a key, which would stop a job for good if it were meant as a name. `example`
+/// shows a valid call.
+pub(crate) fn parse_period(text: &str, example: &str) -> Result<OnceSpec, ConfigError> {
+    let spec: OnceSpec = text.parse()?;
+    if !spec.is_constant() {
+        return Ok(spec);
+    }
+    let help =
+        format!("write {example}, or hourly, weekly, monthly, a duration or a five-field cron expression");
+    Err(ConfigError::new(format!("{text:?} is not a period")).code(Code::VALUE).help(help))
+}
+
+impl Job {
+    /// Creates a job that runs under `lock`, which has the name `name`.
+    pub(crate) fn new(client: &Leasehold, name: &str, lock: Lock, rules: Rules) -> Self {
+        Self { client: client.clone(), name: name.into(), lock, rules, options: Ok(JobOptions::default()) }
+    }
+
+    /// Changes the options. The first error is reported on use.
+    pub(crate) fn with(mut self, change: impl FnOnce(&mut JobOptions) -> Result<(), ConfigError>) -> Self {
+        self.options = self.options.and_then(|mut options| change(&mut options).map(|()| options));
+        self
+    }
+
+    pub(crate) fn set(self, change: impl FnOnce(&mut JobOptions)) -> Self {
+        self.with(|options| {
+            change(options);
+            Ok(())
+        })
+    }
+
+    pub(crate) fn with_lock(self, change: impl FnOnce(Lock) -> Lock) -> Self {
+        Self { lock: change(self.lock), ..self }
+    }
+
+    pub(super) fn file(&self) -> LockSettings {
+        self.client.config.as_ref().map(|config| config.lock(&self.name)).unwrap_or_default()
+    }
+
+    /// Skips the job once it has succeeded in the current period, on any host.
+    ///
+    /// `period` is `hourly`, `daily`, `weekly`, `monthly`, a duration such as `15m`, or a crontab schedule such as
+    /// `30 2 * * 1-5`. Like cron, each run determines the current period from this host's wall clock.
+    pub fn period(self, period: impl AsRef<str>) -> Self {
+        self.with(|options| parse_period(period.as_ref(), "daily").map(|spec| options.once = Some(spec)))
+    }
+
+    /// Skips the job once it has succeeded for this key, such as the version of a migration. It replaces a period.
+    pub fn key(self, key: impl AsRef<str>) -> Self {
+        self.with(|options| OnceSpec::key(key.as_ref()).map(|spec| options.once = Some(spec)))
+    }
+
+    /// Sets the time zone of the period, such as `Europe/Berlin`, or `local` for the host's zone. Defaults to UTC, or to
+    /// the host's zone for a five-field cron expression.
+    pub fn tz(self, zone: impl AsRef<str>) -> Self {
+        self.with(|options| zone.as_ref().parse().map(|zone| options.tz = Some(zone)))
+    }
+
+    /// Counts a run that starts at most this long before a period for that period. Use it if the scheduler may fire
+    /// early, as for a daily job at midnight. Defaults to zero.
+    pub fn tolerance(self, early: Duration) -> Self {
+        self.set(|options| options.once_tolerance = Some(early))
+    }
+
+    /// Sets how long the marker of a period or key is kept. Defaults to two periods, or to 30 days for a key.
+    pub fn remember(self, duration: Duration) -> Self {
+        self.set(|options| options.once_keep = Some(duration))
+    }
+
+    /// Sets when the marker is written: after success (the default), or before the job starts. In the second case the
+    /// job never starts twice, but may never finish.
+    pub fn after(self, after: OnceAfter) -> Self {
+        self.set(|options| options.once_after = Some(after))
+    }
+
+    /// Waits up to `wait` for a run in progress elsewhere, instead of skipping at once.
+    pub fn wait(self, wait: Duration) -> Self {
+        self.set(|options| options.wait = Some(Wait::For(wait)))
+    }
+
+    /// Keeps other runs out until `duration` after the start, even if the job ends earlier. Defaults to zero.
+    pub fn at_least(self, duration: Duration) -> Self {
+        self.set(|options| options.at_least = Some(duration))
+    }
+
+    /// Ends the lease after `limit`, which cancels an async job. Defaults to no limit. See [`Lock::max_hold`].
+    pub fn at_most(self, limit: Duration) -> Self {
+        self.set(|options| options.at_most = Some(limit))
+    }
+
+    /// Reports the job as overdue once it has not succeeded for this long: in a warning here, in `leasehold jobs`, and
+    /// in the metrics of `leasehold serve`.
+    pub fn overdue(self, limit: Duration) -> Self {
+        self.set(|options| options.overdue = Some(limit))
+    }
+
+    /// Sets whether a failed run keeps its cooldown and its start marker (the default), or lets another run try at once.
+    pub fn on_fail(self, on_fail: OnFail) -> Self {
+        self.set(|options| options.on_fail = Some(on_fail))
+    }
+
+    /// Sets how long other runs are blocked if this machine dies during the job. See [`Lock::ttl`].
+    pub fn ttl(self, ttl: Duration) -> Self {
+        self.with_lock(|lock| lock.ttl(ttl))
+    }
+
+    /// Attaches a note that other clients can read while the job runs. See [`Lock::note`].
+    pub fn note(self, note: impl AsRef<str>) -> Self {
+        self.with_lock(|lock| lock.note(note))
+    }
+
+    /// Runs the job, unless it is running elsewhere, in cooldown, paused or done.
+    ///
+    /// An `Err` from `work` is a failed run. It is recorded with the name of the error's type, unless the job has
+    /// [set a reason](JobRun::set_failure_reason). A failure to record the run, or to release its lease, is only logged.
+    ///
+    /// # Errors
+    ///
+    /// - The errors of [`Lock::attempt`], except [`Error::Busy`](crate::Error::Busy).
+    /// - An error if an option is invalid, or if an enclosing `leasehold run` has a lease that cannot be reused.
+    /// - [`Error::Lost`](crate::Error::Lost) if the lease was lost or [`at_most`](Self::at_most) has passed. That
+    ///   cancels the job.
+    /// - [`Error::Store`](crate::Error::Store) if the job succeeded but could not be marked as done within one TTL.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future drops the job, releases the lease and records a failed run in the background.
+    pub async fn run<T, E>(
+        &self,
+        work: impl AsyncFnOnce(&JobRun) -> Result<T, E>,
+    ) -> Result<JobOutcome<T, E>> {
+        let run = match Box::pin(self.begin()).await? {
+            ControlFlow::Continue(run) => run,
+            ControlFlow::Break(skip) => return Ok(JobOutcome::Skipped(skip)),
+        };
+        let leases = run.leases();
+        // A panic may end the process, so its record cannot be left to the background.
+        let worked = AssertUnwindSafe(work_under(&leases, work(&run))).catch_unwind().await;
+        match worked {
+            Ok(Ok(result)) => {
+                Box::pin(run.finish(Ending::of(&result))).await.map(|()| JobOutcome::Ran(result))
+            }
+            Ok(Err(lost)) => {
+                Err(Box::pin(run.finish(Ending::failed("lost"))).await.err().unwrap_or_else(|| lost.into()))
+            }
+            Err(panic) => {
+                drop(Box::pin(run.finish(Ending::failed("panic"))).await);
+                std::panic::resume_unwind(panic)
+            }
+        }
+    }
+
+    /// Deletes the marker of the current period or key, so that the job can run again. Returns whether there was one.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the name or an option is invalid, or the store request fails.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the marker may have been deleted.
+    pub async fn forget(&self) -> Result<bool> {
+        match self.attempt(&self.file())?.slot() {
+            Some(slot) => crate::markers::forget(&self.client, self.lock.full_name()?, slot).await,
+            None => Ok(false),
+        }
+    }
+}

@@ -1,0 +1,246 @@
+//! The list of jobs. It lasts until a job is retired, whatever becomes of the history.
+//!
+//! A job joins it at its first run or skip, if it has a period or an overdue limit, or is a ShedLock job. A reader adds
+//! the jobs that only the configuration or older versions' records show, and those versions' runs.
+
+mod days;
+pub(crate) mod entry;
+pub(crate) mod status;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join_all, try_join, try_join_all, try_join3};
+use leasehold_core::{Error, Ledger, LockName, Marker, MarkerKind, RecordId, Result};
+
+use self::entry::{Dated, Definition, Entry, Fact, Names, newer};
+pub use self::status::{DAYS, Day, JobState, JobStatus};
+use super::{JobOptions, JobSettings, Rules, pauses};
+use crate::client::Leasehold;
+use crate::client::ledger::AsyncLedger;
+use crate::config::{Config, LockSettings};
+use crate::history::{EndedRun, History, RecordText, WINDOW, host_of, millis};
+use crate::markers::{self, PeriodSlot};
+
+/// How many jobs are read at once. They share round trips and one timeout.
+const BATCH_SIZE: usize = 100;
+/// Ages that are closer than this may be those of one run, because some stores report whole seconds.
+const AGE_TOLERANCE: Duration = Duration::from_secs(2);
+
+/// Searches the newest `limit` records after `after` for names that may be jobs. Also returns the newest record's id.
+pub async fn search_history(
+    client: &Leasehold,
+    after: RecordId,
+    limit: usize,
+) -> Result<(BTreeSet<LockName>, RecordId)> {
+    let records = match client.read_ledger(Records { after, limit }).await {
+        Err(Error::Unsupported(_)) => Vec::new(),
+        records => records?,
+    };
+    let is_dated = |slot: &str| {
+        slot.split_once('-').is_some_and(|(year, _)| year.len() == 4 && year.parse::<u16>().is_ok())
+    };
+    let prefix =
+        if client.namespace().is_empty() { String::new() } else { format!("{}:", client.namespace()) };
+    let names = records.iter().filter_map(|(_, record)| {
+        let text = RecordText::of(record);
+        let is_job = text.overdue_ms.is_some() || text.slot.as_deref().is_some_and(is_dated);
+        LockName::parse(record.name.as_str().strip_prefix(&prefix).filter(|_| is_job)?).ok()
+    });
+    Ok((names.collect(), records.last().map_or(after, |(id, _)| *id)))
+}
+
+/// Reads the jobs of the client's namespace, in name order. `candidates` come from [`search_history`].
+///
+/// What it finds out is written to the list, if the store allows that.
+pub async fn read(
+    client: &Leasehold,
+    config: &Config,
+    candidates: BTreeSet<LockName>,
+) -> Result<Vec<JobStatus>> {
+    let index =
+        entry::index_names(client).map(async |name| markers::list(client, MarkerKind::Job, &name?).await);
+    let (index, pauses) = match try_join(try_join_all(index), pauses::read(client)).await {
+        Err(Error::Unsupported(_)) => return Ok(Vec::new()),
+        read => read?,
+    };
+    let indexed: BTreeSet<_> =
+        index.iter().flatten().filter_map(|marker| LockName::parse(&marker.text).ok()).collect();
+    let mut names: BTreeSet<_> = configured(config).chain(candidates).collect();
+    names.extend(indexed.iter().cloned());
+    let names: Vec<_> = names.iter().filter_map(|name| Names::new(client, name).ok()).collect();
+    let mut jobs = Vec::new();
+    let configured: BTreeSet<_> = configured(config).collect();
+    for batch in names.chunks(BATCH_SIZE) {
+        let found = client.read_ledger(ReadAll(batch.into())).await?;
+        let (now, mut writes) = (client.clock().wall_micros(), Vec::new());
+        for (name, found) in batch.iter().zip(found) {
+            let (file, known) = (config.lock(name.short.as_str()), found.entry.clone());
+            let is_configured = configured.contains(&name.short);
+            let Some((job, facts)) = found.status(name, &file, is_configured, now) else { continue };
+            if !facts.is_empty() || !indexed.contains(&name.short) {
+                writes.push(entry::Write { name: name.clone(), by: client.owner().id(), known, facts });
+            }
+            jobs.push(JobStatus { pause: pauses::longest(&pauses, name.short.as_str()).cloned(), ..job });
+        }
+        if !writes.is_empty()
+            && let Err(error) = client.with_ledger(WriteAll(writes)).await
+        {
+            tracing::debug!(target: "leasehold::job", %error, "cannot update the list of jobs");
+        }
+    }
+    Ok(jobs)
+}
+
+/// Reads one job. Returns `None` if it is not a job, or is retired. It writes nothing.
+pub async fn read_one(client: &Leasehold, config: &Config, name: &LockName) -> Result<Option<JobStatus>> {
+    let names = Names::new(client, name)?;
+    let (mut found, pauses) =
+        match try_join(client.read_ledger(ReadAll([names.clone()].into())), pauses::read(client)).await {
+            Err(Error::Unsupported(_)) => return Ok(None),
+            read => read?,
+        };
+    let (file, is_configured) = (config.lock(name.as_str()), configured(config).any(|other| other == *name));
+    let job = found
+        .pop()
+        .and_then(|found| found.status(&names, &file, is_configured, client.clock().wall_micros()));
+    Ok(job.map(|(job, _)| JobStatus { pause: pauses::longest(&pauses, name.as_str()).cloned(), ..job }))
+}
+
+/// Removes a job from the list until it runs again, and returns whether it was there. Its history stays.
+pub async fn retire(client: &Leasehold, config: &Config, name: &LockName) -> Result<bool> {
+    if read_one(client, config, name).await?.is_none() {
+        return Ok(false);
+    }
+    let name = Names::new(client, name)?;
+    let known = client.read_ledger(entry::Read(name.full.clone())).await?;
+    let facts = vec![Fact::Retired.dated(Duration::ZERO)];
+    client.with_ledger(entry::Write { name, by: client.owner().id(), known, facts }).await.map(|_| true)
+}
+
+/// Returns the jobs that rules name, except those that a rule puts into another store.
+fn configured(config: &Config) -> impl Iterator<Item = LockName> {
+    let url = |name: Option<&str>| config.store(name).ok().map(|choice| choice.url);
+    let is_here = move |name: &&str| !config.has_store_rule(name) || url(Some(name)) == url(None);
+    config.named_jobs().filter(is_here).filter_map(|name| LockName::parse(name).ok())
+}
+
+/// Everything that the store has about a name.
+struct Found {
+    entry: Entry,
+    history: History,
+    /// Its run-once markers, newest first.
+    markers: Vec<Marker>,
+}
+
+impl Found {
+    /// Returns the job, and the facts that its entry lacks.
+    fn status(
+        self,
+        name: &Names,
+        file: &LockSettings,
+        is_configured: bool,
+        now: u64,
+    ) -> Option<(JobStatus, Vec<Dated>)> {
+        let Self { mut entry, mut history, markers } = self;
+        // Older libraries write only the marker. After a recorded run, it says nothing new.
+        let is_unrecorded = |marker: &&Marker| {
+            let ends = [&history.ok, &history.failed, &entry.succeeded, &entry.failed];
+            !markers::is_from_start(marker)
+                && ends.into_iter().flatten().all(|run| marker.age + AGE_TOLERANCE < run.ago)
+        };
+        let marked = markers.first().filter(is_unrecorded).filter(|_| !marks_at_start(file));
+        let marked = marked.map(|marker| EndedRun {
+            ago: marker.age,
+            host: host_of(&marker.by).to_owned(),
+            ..EndedRun::default()
+        });
+        history.ok = newer(history.ok.take(), marked);
+        entry.complete(&mut history);
+        let mut facts = Vec::new();
+        if entry.definition.is_none() {
+            let starts = [&history.ok, &history.failed].into_iter().flatten().map(EndedRun::started_ago);
+            let first_seen = match (entry.retired, starts.min()) {
+                (None, _) => history.first_ago.unwrap_or_default(),
+                (Some(retired), Some(started)) if started + AGE_TOLERANCE < retired => started,
+                (Some(_), _) => return None,
+            };
+            let definition = infer(&history, &markers, Some(file).filter(|_| is_configured), now)?;
+            facts.push(Fact::Known(definition).dated(first_seen));
+        }
+        for (run, listed) in [(&history.ok, &entry.succeeded), (&history.failed, &entry.failed)] {
+            let is_new =
+                |run: &EndedRun| listed.as_ref().is_none_or(|listed| run.ago + AGE_TOLERANCE < listed.ago);
+            facts.extend(run.clone().filter(is_new).map(|run| entry.end(run, now)));
+        }
+        facts.iter().for_each(|fact| entry.add(String::new(), fact.clone(), Duration::ZERO));
+        entry.complete(&mut history);
+        Some((
+            JobStatus::new(name.short.clone(), (&entry, entry.definition.as_ref()?), &history, file, now),
+            facts,
+        ))
+    }
+}
+
+fn marks_at_start(file: &LockSettings) -> bool {
+    file.once_after.as_ref().is_some_and(|after| after.value == crate::config::OnceAfter::Start)
+}
+
+/// Returns the definition of a job that has not written one, or `None` if the name is not a job.
+fn infer(history: &History, markers: &[Marker], rule: Option<&LockSettings>, now: u64) -> Option<Definition> {
+    let settings = rule.and_then(|file| JobSettings::resolve(JobOptions::default(), file, Rules::All).ok());
+    let mut definition = settings.as_ref().map(Definition::of).unwrap_or_default();
+    let slot = markers.first().and_then(|marker| PeriodSlot::like(marker, now));
+    if let Some(slot) = slot.filter(|slot| !matches!(slot.period(), crate::Period::Text(_))) {
+        (definition.period, definition.tz) = (Some(slot.period().to_string()), Some(slot.zone().to_string()));
+    }
+    definition.overdue_ms = definition.overdue_ms.or(history.overdue_limit.map(millis));
+    let is_job = definition.period.is_some() || definition.overdue_ms.is_some();
+    is_job.then_some(Definition { ignores_pauses: history.ignores_pauses, is_inferred: true, ..definition })
+}
+
+#[derive(Clone)]
+struct ReadAll(Arc<[Names]>);
+
+impl AsyncLedger<Vec<Found>> for ReadAll {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Vec<Found>>> {
+        Box::pin(async move { try_join_all(self.0.iter().map(|name| find(ledger, &name.full))).await })
+    }
+}
+
+async fn find(ledger: &dyn Ledger, name: &LockName) -> Result<Found> {
+    let (entry, records) =
+        (entry::Read(name.clone()).run(ledger), ledger.records(Some(name), RecordId(0), WINDOW));
+    let (entry, records, mut markers) =
+        try_join3(entry, records, ledger.marks(MarkerKind::Once, name)).await?;
+    markers.retain(|marker| !markers::is_alias(marker));
+    Ok(Found { entry, history: History::of(&records), markers })
+}
+
+struct WriteAll(Vec<entry::Write>);
+
+impl AsyncLedger<()> for WriteAll {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            join_all(self.0.into_iter().map(|write| repair(ledger, write))).await.into_iter().collect()
+        })
+    }
+}
+
+/// Without facts, the job is only missing from the index, which the store may have evicted.
+async fn repair(ledger: &dyn Ledger, write: entry::Write) -> Result<()> {
+    if write.facts.is_empty() { write.index(ledger).await } else { write.run(ledger).await.map(drop) }
+}
+
+#[derive(Clone)]
+struct Records {
+    after: RecordId,
+    limit: usize,
+}
+
+impl AsyncLedger<Vec<(RecordId, leasehold_core::Record)>> for Records {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Vec<(RecordId, leasehold_core::Record)>>> {
+        Box::pin(async move { ledger.records(None, self.after, self.limit).await })
+    }
+}

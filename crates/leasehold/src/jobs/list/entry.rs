@@ -1,0 +1,296 @@
+//! How the list of jobs is stored.
+//!
+//! A job's entry is a few markers under its name, one for each [`Fact`]. Markers cannot be changed, so a writer adds a
+//! new one and then removes those that it replaces. A reader merges whatever it finds, so no fact is lost to a crash or
+//! to a concurrent writer. Times are the markers' ages, because host clocks differ.
+//!
+//! An index, under `lh:jobs:0` to `lh:jobs:f`, has one marker for each name.
+
+use std::mem::{Discriminant, discriminant};
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join_all, try_join_all};
+use leasehold_core::{Ledger, LockName, MAX_DURATION, Marker, MarkerKind, NameError, RecordKind, Result};
+use serde::{Deserialize, Serialize};
+
+use super::days::Days;
+use crate::client::Leasehold;
+use crate::client::ledger::AsyncLedger;
+use crate::history::{EndedRun, History, RecordText, micros, millis};
+use crate::jobs::{JobSettings, digest};
+
+/// Returns the names under which a namespace has its index. Several keep each read and write small.
+pub(super) fn index_names(client: &Leasehold) -> impl Iterator<Item = Result<LockName, NameError>> {
+    (0..16).map(|part| index_name(client, &format!("{part:x}")))
+}
+
+fn index_name(client: &Leasehold, part: &str) -> Result<LockName, NameError> {
+    LockName::parse(&format!("lh:jobs:{part}"))?.within(client.namespace())
+}
+
+/// Where a job is stored.
+#[derive(Debug, Clone)]
+pub(crate) struct Names {
+    pub(super) short: LockName,
+    pub(crate) full: LockName,
+    index: LockName,
+    key: String,
+}
+
+impl Names {
+    pub(crate) fn new(client: &Leasehold, name: &LockName) -> Result<Self, NameError> {
+        let key = digest(name.as_str());
+        let (full, index) = (name.within(client.namespace())?, index_name(client, &key[key.len() - 1..])?);
+        Ok(Self { short: name.clone(), full, index, key })
+    }
+}
+
+/// What a job is expected to do.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Definition {
+    pub(super) period: Option<String>,
+    pub(super) tz: Option<String>,
+    pub(super) tolerance_ms: u64,
+    pub(super) overdue_ms: Option<u64>,
+    pub(super) ignores_pauses: bool,
+    /// Whether a reader of the list inferred it, from the configuration or from older versions' records.
+    pub(super) is_inferred: bool,
+}
+
+impl Definition {
+    pub(super) fn of(settings: &JobSettings) -> Self {
+        let once = settings.once.as_ref().filter(|once| !once.spec.is_constant());
+        Self {
+            period: once.map(|once| once.spec.period().to_string()),
+            tz: once.map(|once| once.zone.to_string()),
+            tolerance_ms: once.map_or(0, |once| millis(once.tolerance)),
+            overdue_ms: settings.overdue.map(millis),
+            ignores_pauses: !settings.respects_pauses,
+            is_inferred: false,
+        }
+    }
+
+    /// Keeps what a run does not state, so that starting a job in another way does not silence its alert. The limit
+    /// of another period no longer applies.
+    fn over(mut self, old: &Self) -> Self {
+        if self.period.is_none() {
+            (self.period, self.tz, self.tolerance_ms) =
+                (old.period.clone(), old.tz.clone(), old.tolerance_ms);
+        }
+        if self.period == old.period || old.period.is_none() {
+            self.overdue_ms = self.overdue_ms.or(old.overdue_ms);
+        }
+        self
+    }
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct End {
+    host: String,
+    ms: u64,
+    reason: Option<String>,
+    /// The days on which a run ended like this one.
+    days: Days,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(tag = "fact", rename_all = "snake_case")]
+pub(crate) enum Fact {
+    /// Its time is when the job was first seen.
+    Known(Definition),
+    Started {
+        host: String,
+    },
+    Succeeded(End),
+    Failed(End),
+    /// It stays, so that the job's history does not bring it back.
+    Retired,
+}
+
+/// A marker's text.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Dated {
+    #[serde(flatten)]
+    pub(super) fact: Fact,
+    /// How long before the marker was written it happened.
+    pub(super) ago_ms: u64,
+}
+
+impl Fact {
+    pub(super) fn dated(self, ago: Duration) -> Dated {
+        Dated { fact: self, ago_ms: millis(ago) }
+    }
+}
+
+/// What the store has about one job. Each duration is an age.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Entry {
+    /// `None` unless the job is in the list.
+    pub(super) definition: Option<Definition>,
+    pub(super) first_seen: Option<Duration>,
+    pub(super) started: Option<(Duration, String)>,
+    pub(super) succeeded: Option<EndedRun>,
+    pub(super) failed: Option<EndedRun>,
+    pub(super) good_days: Days,
+    pub(super) bad_days: Days,
+    pub(super) retired: Option<Duration>,
+    keys: Vec<(Discriminant<Fact>, String)>,
+}
+
+impl Entry {
+    /// Merges the markers of a job, given newest first. Those of a later version are ignored.
+    fn of(markers: &[Marker]) -> Self {
+        let mut entry = Self::default();
+        for marker in markers.iter().rev() {
+            if let Ok(dated) = serde_json::from_str(&marker.text) {
+                entry.add(marker.key.clone(), dated, marker.age);
+            }
+        }
+        entry
+    }
+
+    /// Adds a fact that was written after all the others.
+    pub(super) fn add(&mut self, key: String, Dated { fact, ago_ms }: Dated, age: Duration) {
+        self.keys.push((discriminant(&fact), key));
+        let ago = age.saturating_add(Duration::from_millis(ago_ms));
+        let end = |last: &mut Option<EndedRun>, all: &mut Days, End { host, ms, reason, days }| {
+            *all = all.union(days);
+            *last = newer(last.take(), Some(EndedRun { ago, host, ms, reason }));
+        };
+        match fact {
+            Fact::Known(definition) => {
+                (self.definition, self.first_seen) = (Some(definition), self.first_seen.max(Some(ago)));
+            }
+            Fact::Started { host } => self.started = Some((ago, host)),
+            Fact::Succeeded(run) => end(&mut self.succeeded, &mut self.good_days, run),
+            Fact::Failed(run) => end(&mut self.failed, &mut self.bad_days, run),
+            Fact::Retired => {
+                *self = Self { retired: Some(ago), keys: std::mem::take(&mut self.keys), ..Self::default() };
+            }
+        }
+    }
+
+    /// Returns the fact that adds the job to the list or changes its definition, unless the list has that.
+    fn definition_change(&self, settings: &JobSettings, started: Duration) -> Option<Dated> {
+        let definition = self.definition.iter().fold(Definition::of(settings), Definition::over);
+        (self.definition.as_ref() != Some(&definition))
+            .then(|| Fact::Known(definition).dated(self.first_seen.unwrap_or(started)))
+    }
+
+    /// Returns the facts to write when a run starts.
+    pub(crate) fn on_start(&self, settings: &JobSettings, host: &str) -> Vec<Dated> {
+        let started = Fact::Started { host: host.to_owned() }.dated(Duration::ZERO);
+        self.definition_change(settings, Duration::ZERO).into_iter().chain([started]).collect()
+    }
+
+    /// Returns the facts to write with a history record, at the wall-clock time `now`.
+    pub(crate) fn on_record(
+        &self,
+        settings: &JobSettings,
+        kind: RecordKind,
+        text: &RecordText,
+        now: u64,
+    ) -> Vec<Dated> {
+        let run = EndedRun::of(text, Duration::ZERO);
+        if self.definition.is_none() && self.retired.is_some_and(|retired| retired < run.started_ago()) {
+            return Vec::new();
+        }
+        let change = self.definition_change(settings, run.started_ago());
+        let has_ended = kind == RecordKind::Run && (text.is_success() || text.is_failure());
+        change.into_iter().chain(has_ended.then(|| self.end(run, now))).collect()
+    }
+
+    /// Returns the fact that a run has ended.
+    pub(super) fn end(&self, run: EndedRun, now: u64) -> Dated {
+        let day = Days::of(now.saturating_sub(micros(run.started_ago())));
+        let EndedRun { ago, host, ms, reason } = run;
+        match reason {
+            None => Fact::Succeeded(End { host, ms, reason, days: self.good_days.union(day) }),
+            Some(_) => Fact::Failed(End { host, ms, reason, days: self.bad_days.union(day) }),
+        }
+        .dated(ago)
+    }
+
+    /// Adds what the history has lost, and removes what came before the job was retired.
+    pub(crate) fn complete(&self, history: &mut History) {
+        if let Some(retired) = self.retired {
+            history.ok.take_if(|run| run.ago > retired);
+            history.failed.take_if(|run| run.ago > retired);
+            history.first_ago = None;
+        }
+        history.ok = newer(history.ok.take(), self.succeeded.clone());
+        history.failed = newer(history.failed.take(), self.failed.clone());
+        history.first_ago = history.first_ago.max(self.first_seen);
+    }
+}
+
+pub(super) fn newer(one: Option<EndedRun>, other: Option<EndedRun>) -> Option<EndedRun> {
+    other.into_iter().chain(one).min_by_key(|run| run.ago)
+}
+
+/// Reads the entry of the job with this full name.
+#[derive(Debug, Clone)]
+pub(crate) struct Read(pub(crate) LockName);
+
+impl AsyncLedger<Entry> for Read {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Entry>> {
+        Box::pin(async move { Ok(Entry::of(&ledger.marks(MarkerKind::Job, &self.0).await?)) })
+    }
+}
+
+/// Adds facts to the entry that was read as `known`, and returns the result.
+#[derive(Debug)]
+pub(crate) struct Write {
+    pub(crate) name: Names,
+    pub(crate) by: String,
+    pub(crate) known: Entry,
+    pub(crate) facts: Vec<Dated>,
+}
+
+impl Write {
+    fn marker(&self, name: &LockName, key: String, text: String) -> Marker {
+        let (name, by) = (name.clone(), self.by.clone());
+        Marker { kind: MarkerKind::Job, name, key, by, text, lasting: MAX_DURATION, age: Duration::ZERO }
+    }
+
+    /// Adds the job to the index, which changes nothing if it is there.
+    pub(super) async fn index(&self, ledger: &dyn Ledger) -> Result<()> {
+        let Names { short, index, key, full: _ } = &self.name;
+        ledger.mark(&self.marker(index, key.clone(), short.to_string())).await.map(drop)
+    }
+}
+
+impl AsyncLedger<Entry> for Write {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Entry>> {
+        Box::pin(async move {
+            let has = |is_wanted: fn(&Fact) -> bool| self.facts.iter().any(|dated| is_wanted(&dated.fact));
+            // First, so that a job with a definition is always in the index.
+            if has(|fact| matches!(fact, Fact::Known(_))) {
+                self.index(ledger).await?;
+            }
+            let marker = |dated: &Dated| {
+                let (key, text) = (format!("{:016x}", fastrand::u64(..)), serde_json::to_string(dated));
+                self.marker(&self.name.full, key, text.unwrap_or_default())
+            };
+            let markers: Vec<_> = self.facts.iter().map(marker).collect();
+            try_join_all(markers.iter().map(|marker| ledger.mark(marker))).await?;
+            let is_retired = has(|fact| matches!(fact, Fact::Retired));
+            let is_replaced =
+                |kind| is_retired || self.facts.iter().any(|new| discriminant(&new.fact) == kind);
+            let mut entry = self.known.clone();
+            let replaced: Vec<_> = entry.keys.extract_if(.., |(kind, _)| is_replaced(*kind)).collect();
+            let full = self.name.full.clone();
+            // A marker that stays is harmless, and the next writer removes it.
+            join_all(replaced.iter().map(|(_, key)| ledger.unmark(MarkerKind::Job, &full, key))).await;
+            if is_retired {
+                drop(ledger.unmark(MarkerKind::Job, &self.name.index, &self.name.key).await);
+            }
+            for (marker, dated) in markers.into_iter().zip(self.facts) {
+                entry.add(marker.key, dated, Duration::ZERO);
+            }
+            Ok(entry)
+        })
+    }
+}

@@ -1,0 +1,207 @@
+//! Decides whether a job is healthy.
+
+use std::time::Duration;
+
+use leasehold_core::{LockName, Marker};
+
+use super::entry::{Definition, Entry};
+use crate::config::period::{Period, timestamp};
+use crate::config::{LockSettings, OnceAfter};
+use crate::history::{EndedRun, History, micros};
+use crate::jobs::OnceSettings;
+
+/// The number of days in [`JobStatus::days`].
+pub const DAYS: u64 = 30;
+/// How many firings of a cron expression are compared to find its usual interval.
+const FIRINGS: usize = 8;
+
+/// The worst that is true of a job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JobState {
+    /// It is paused and obeys pauses, so nothing is expected of it.
+    Paused,
+    /// It has not succeeded within its limit.
+    Overdue,
+    /// Its last run failed.
+    Failed,
+    /// A whole period has passed without a success.
+    Late,
+    /// It has never succeeded, and is none of the above.
+    New,
+    /// Its last run succeeded.
+    Ok,
+}
+
+/// How the runs that began on one day ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Day {
+    /// Whether one succeeded.
+    pub succeeded: bool,
+    /// Whether one failed.
+    pub failed: bool,
+}
+
+/// A job in the list. Ages and times are as of [`at`](Self::at); times are wall-clock microseconds.
+#[derive(Debug, Clone)]
+pub struct JobStatus {
+    /// Its name, without the namespace.
+    pub name: LockName,
+    /// When it was read.
+    pub at: u64,
+    /// Its period and time zone.
+    pub schedule: Option<OnceSettings>,
+    /// The longest time allowed without a success.
+    pub overdue_limit: Option<Duration>,
+    /// How long ago it was first known.
+    pub first_seen: Duration,
+    /// How long ago the last run started, and on which host.
+    pub last_start: Option<(Duration, String)>,
+    /// The last successful run.
+    pub last_success: Option<EndedRun>,
+    /// The last failed run.
+    pub last_failure: Option<EndedRun>,
+    /// The number of skips since the last success.
+    pub skips: u64,
+    /// When the first period without a success begins, or began.
+    pub next_due: Option<u64>,
+    /// When that period ends.
+    pub late_at: Option<u64>,
+    /// When it is overdue unless it succeeds.
+    pub overdue_at: Option<u64>,
+    /// The matching pause that ends last.
+    pub pause: Option<Marker>,
+    /// Whether it runs even while it is paused.
+    pub ignores_pauses: bool,
+    /// The last [`DAYS`] days in UTC, ending with today.
+    pub days: Vec<Day>,
+}
+
+impl JobStatus {
+    /// `history` must have been [completed](Entry::complete).
+    pub(super) fn new(
+        name: LockName,
+        (entry, definition): (&Entry, &Definition),
+        history: &History,
+        file: &LockSettings,
+        at: u64,
+    ) -> Self {
+        let recorded = (definition.overdue_ms.map(Duration::from_millis), history.overdue_limit);
+        let recorded =
+            if definition.is_inferred { recorded.1.or(recorded.0) } else { recorded.0.or(recorded.1) };
+        let overdue_limit =
+            file.overdue.as_ref().map(|limit| limit.value).or(recorded).filter(|limit| !limit.is_zero());
+        let (schedule, first_seen) = (schedule(definition), history.first_ago.unwrap_or_default());
+        let before = |age: Duration| at.saturating_sub(micros(age));
+        let next_start = |after: u64| {
+            let OnceSettings { spec, zone, .. } = schedule.as_ref()?;
+            u64::try_from(spec.period().next_start(timestamp(after), zone)?.as_microsecond()).ok()
+        };
+        let counted_from = before(history.ok.as_ref().map_or(first_seen, EndedRun::started_ago));
+        let next_due = next_start(counted_from.saturating_add(definition.tolerance_ms.saturating_mul(1000)));
+        let since = history.since_last_success().unwrap_or_default();
+        let allowed = overdue_limit.map(|limit| allowed_gap(schedule.as_ref(), limit, since, at));
+        let starts = [&history.ok, &history.failed]
+            .into_iter()
+            .flatten()
+            .map(|run| (run.started_ago(), run.host.clone()));
+        let day = |before| Day {
+            succeeded: entry.good_days.has(at, before),
+            failed: entry.bad_days.has(at, before),
+        };
+        Self {
+            name,
+            at,
+            overdue_limit,
+            first_seen,
+            last_start: starts.chain(entry.started.clone()).min(),
+            last_success: history.ok.clone(),
+            last_failure: history.failed.clone(),
+            skips: history.skips,
+            next_due,
+            late_at: next_due.and_then(next_start),
+            overdue_at: allowed.map(|allowed| before(since).saturating_add(micros(allowed))),
+            pause: None,
+            ignores_pauses: definition.ignores_pauses,
+            days: (0..DAYS).rev().map(day).collect(),
+            schedule,
+        }
+    }
+
+    /// Returns whether it is paused and obeys pauses.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.pause.is_some() && !self.ignores_pauses
+    }
+
+    /// Returns whether it has not succeeded within its limit, and is not paused.
+    #[must_use]
+    pub fn is_overdue(&self) -> bool {
+        !self.is_paused() && self.overdue_at.is_some_and(|due| due < self.at)
+    }
+
+    /// Returns whether a whole period has passed without a success, and it is not paused. A job with an overdue limit
+    /// is not late before that has passed too.
+    #[must_use]
+    pub fn is_late(&self) -> bool {
+        !self.is_paused() && self.late_at.is_some_and(|late| late.max(self.overdue_at.unwrap_or(0)) < self.at)
+    }
+
+    /// Returns whether its last run failed.
+    #[must_use]
+    pub fn has_failed(&self) -> bool {
+        let is_newest = |failed: &EndedRun| self.last_success.as_ref().is_none_or(|ok| failed.ago < ok.ago);
+        self.last_failure.as_ref().is_some_and(is_newest)
+    }
+
+    /// Returns the worst that is true of it.
+    #[must_use]
+    pub fn state(&self) -> JobState {
+        let states = [
+            (self.is_paused(), JobState::Paused),
+            (self.is_overdue(), JobState::Overdue),
+            (self.has_failed(), JobState::Failed),
+            (self.is_late(), JobState::Late),
+            (self.last_success.is_none(), JobState::New),
+        ];
+        states.into_iter().find(|(is, _)| *is).map_or(JobState::Ok, |(_, state)| state)
+    }
+}
+
+fn schedule(definition: &Definition) -> Option<OnceSettings> {
+    Some(OnceSettings {
+        spec: definition.period.as_ref()?.parse().ok()?,
+        // This host may not know the zone.
+        zone: definition.tz.as_ref()?.parse().unwrap_or_default(),
+        after: OnceAfter::Success,
+        keep: None,
+        tolerance: Duration::from_millis(definition.tolerance_ms),
+        old_zone: None,
+    })
+}
+
+/// Returns how long a job may go without a success, if its last one was `since` before the wall-clock time `now`.
+///
+/// That is its limit, unless its cron expression does not fire in all that time, as at night or on a weekend. It then
+/// gets as long after its next firing as it usually does.
+pub(crate) fn allowed_gap(
+    once: Option<&OnceSettings>,
+    limit: Duration,
+    since: Duration,
+    now: u64,
+) -> Duration {
+    let Some(OnceSettings { spec, zone, .. }) =
+        once.filter(|once| matches!(once.spec.period(), Period::Cron(_)))
+    else {
+        return limit;
+    };
+    let last = timestamp(now.saturating_sub(micros(since)));
+    let times = std::iter::successors(Some(last), |time| spec.period().next_start(*time, zone));
+    let times: Vec<_> = times.take(FIRINGS + 2).collect();
+    let mut gaps = times.windows(2).map(|pair| pair[1].duration_since(pair[0]).unsigned_abs());
+    match (gaps.next(), gaps.min()) {
+        (Some(until_next), Some(usual)) if until_next >= limit && limit >= usual => {
+            until_next + (limit - usual)
+        }
+        _ => limit,
+    }
+}

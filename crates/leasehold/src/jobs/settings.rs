@@ -1,0 +1,288 @@
+//! Resolves the settings of a job from its explicit options and the configuration, for every front end.
+
+use std::time::Duration;
+
+use leasehold_core::{Code, ConfigError, Error, LockMode};
+
+use crate::client::Leasehold;
+use crate::config::period::Zone;
+use crate::config::{LockSettings, OnFail, OnceAfter, Origin, Setting, Wait, exact};
+use crate::history::micros;
+use crate::markers::{OnceSpec, PeriodSlot};
+use crate::primitives::mutex::Lock;
+
+/// The options that a caller gave. They override the configuration.
+#[derive(Debug, Clone, Default)]
+#[expect(missing_docs, reason = "`LockSettings` describes the keys of the same names")]
+pub struct JobOptions {
+    pub once: Option<OnceSpec>,
+    pub tz: Option<Zone>,
+    pub once_after: Option<OnceAfter>,
+    pub once_keep: Option<Duration>,
+    pub once_tolerance: Option<Duration>,
+    pub wait: Option<Wait>,
+    pub at_least: Option<Duration>,
+    pub at_most: Option<Duration>,
+    pub overdue: Option<Duration>,
+    pub on_fail: Option<OnFail>,
+    pub respect_pauses: Option<bool>,
+}
+
+/// Which keys of the configuration apply. An API keeps ignoring the keys that it ignored when it was released.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rules {
+    /// `leasehold run`, `job`, and an HTTP request with `job`.
+    All,
+    /// `once` and `once_per`.
+    Once,
+    /// `only_one`.
+    OnlyOne,
+    /// The ShedLock provider.
+    ShedLock,
+    /// Any other HTTP request.
+    Http,
+}
+
+/// What a job writes besides its marker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Recording {
+    /// Nothing.
+    Off,
+    /// History records.
+    History,
+    /// Those, and its entry in the list of jobs.
+    List,
+}
+
+/// An invalid option or configuration key.
+#[derive(Debug)]
+pub struct InvalidSetting {
+    /// What is wrong.
+    pub error: ConfigError,
+    /// The setting that has it, unless the caller gave it.
+    pub origin: Option<Origin>,
+}
+
+impl InvalidSetting {
+    fn of<T: std::fmt::Display>(setting: &Setting<T>, mut error: ConfigError) -> Self {
+        error.message = format!("{} {}: {}", setting.origin, setting.value, error.message);
+        Self { error, origin: Some(setting.origin.clone()) }
+    }
+
+    fn value(message: impl Into<String>, help: &str) -> Self {
+        Self { error: ConfigError::new(message).code(Code::VALUE).help(help), origin: None }
+    }
+}
+
+impl From<InvalidSetting> for Error {
+    fn from(invalid: InvalidSetting) -> Self {
+        invalid.error.into()
+    }
+}
+
+/// The period or key of a job, and how its marker is written.
+#[derive(Debug, Clone)]
+pub struct OnceSettings {
+    /// The period or key.
+    pub spec: OnceSpec,
+    /// The period's time zone.
+    pub zone: Zone,
+    /// When the marker is written.
+    pub after: OnceAfter,
+    /// The marker's lifetime, if it is not the slot's default.
+    pub keep: Option<Duration>,
+    /// How early a run may start and still count for the next slot.
+    pub tolerance: Duration,
+    /// The zone in which older versions ran the same request.
+    pub(super) old_zone: Option<Zone>,
+}
+
+impl OnceSettings {
+    /// Returns the given period or key, or else the configured one, as `leasehold run` would use it.
+    pub fn of(
+        once: Option<OnceSpec>,
+        tz: Option<Zone>,
+        file: &LockSettings,
+    ) -> Result<Option<Self>, InvalidSetting> {
+        Ok(JobSettings::resolve(JobOptions { once, tz, ..JobOptions::default() }, file, Rules::All)?.once)
+    }
+
+    /// Returns the slot of a run that begins at this wall-clock time.
+    #[must_use]
+    pub fn slot(&self, wall_micros: u64) -> PeriodSlot {
+        let at = wall_micros.saturating_add(micros(self.tolerance));
+        self.spec.slot(at, &self.zone).with_old_zone(self.old_zone.clone())
+    }
+}
+
+/// The effective settings of a job.
+#[derive(Debug, Clone)]
+pub struct JobSettings {
+    /// The period or key.
+    pub once: Option<OnceSettings>,
+    /// How long to wait for the lock.
+    pub wait: Option<Wait>,
+    /// For how long after its start a run keeps others out.
+    pub at_least: Duration,
+    /// The time limit of a run.
+    pub at_most: Option<Duration>,
+    /// The longest time allowed without a success.
+    pub overdue: Option<Duration>,
+    /// Whether a failed run keeps its cooldown and its start marker.
+    pub on_fail: OnFail,
+    /// Whether a pause skips it.
+    pub respects_pauses: bool,
+    /// What it writes besides its marker.
+    pub recording: Recording,
+}
+
+impl JobSettings {
+    /// Combines the options with those keys of `file` that `rules` selects.
+    pub fn resolve(options: JobOptions, file: &LockSettings, rules: Rules) -> Result<Self, InvalidSetting> {
+        // No `..`, so that a new key must be used or declined.
+        let LockSettings {
+            once,
+            once_is_key,
+            tz,
+            once_after,
+            once_keep,
+            once_tolerance,
+            wait,
+            at_least,
+            at_most,
+            overdue,
+            on_fail,
+            respect_pauses,
+            // These belong to the lock.
+            ttl: _,
+            grace: _,
+            fair: _,
+            note: _,
+            shared: _,
+            slots: _,
+            also: _,
+            // These choose an exit code or a way to go on. A program gets the outcome, and decides for itself.
+            busy: _,
+            paused: _,
+            store_down: _,
+            // These are about a child process.
+            only_errors: _,
+            on_lost: _,
+            descendants: _,
+            log: _,
+        } = file;
+        let (all, markers) = (rules == Rules::All, matches!(rules, Rules::All | Rules::Once));
+        let spec = match (options.once, once) {
+            (None, Some(setting)) if all => {
+                let parsed = if *once_is_key { OnceSpec::key(&setting.value) } else { setting.value.parse() };
+                Some(parsed.map_err(|error| InvalidSetting::of(setting, error))?)
+            }
+            (given, _) => given,
+        };
+        let once = spec.map(|spec| {
+            let default_zone = spec.period().default_zone();
+            let (zone, old_zone) = match (options.tz, tz) {
+                (Some(zone), _) => (zone, None),
+                (None, Some(setting)) => (
+                    setting.value.parse().map_err(|error| InvalidSetting::of(setting, error))?,
+                    (rules == Rules::Http).then_some(default_zone),
+                ),
+                (None, None) => (default_zone, None),
+            };
+            let after = options.once_after.or(value(once_after, markers)).unwrap_or(OnceAfter::Success);
+            let keep = options.once_keep.or(value(once_keep, markers));
+            let tolerance = options.once_tolerance.or(value(once_tolerance, all)).unwrap_or_default();
+            Ok(OnceSettings { spec, zone, after, keep, tolerance, old_zone })
+        });
+        let once = once.transpose()?;
+        if let Some(OnceSettings { spec, tolerance, .. }) = &once
+            && !spec.is_constant()
+            && tolerance.saturating_mul(4) > spec.period().keep()
+        {
+            let message = format!("the tolerance of {} is more than half the period", exact(*tolerance));
+            return Err(InvalidSetting::value(
+                message,
+                "write how early the scheduler may fire, such as 30s",
+            ));
+        }
+        let overdue = options.overdue.or(value(overdue, true)).filter(|limit| !limit.is_zero());
+        let has_key = once.as_ref().map(|once| once.spec.is_constant());
+        Ok(Self {
+            wait: options.wait.or(value(wait, all)),
+            at_least: options.at_least.or(value(at_least, all)).unwrap_or_default(),
+            at_most: options.at_most.or(value(at_most, all)).filter(|limit| !limit.is_zero()),
+            on_fail: options.on_fail.or(value(on_fail, all)).unwrap_or(OnFail::Hold),
+            respects_pauses: matches!(rules, Rules::All | Rules::Http)
+                || options.respect_pauses.or(value(respect_pauses, has_key != Some(true))).unwrap_or(false),
+            recording: match has_key {
+                Some(true) if rules == Rules::Once => Recording::Off,
+                Some(false) => Recording::List,
+                _ if overdue.is_some() || rules == Rules::ShedLock => Recording::List,
+                _ => Recording::History,
+            },
+            once,
+            overdue,
+        })
+    }
+
+    /// Rejects settings under which a job would always run again.
+    pub fn check(&self) -> Result<(), InvalidSetting> {
+        if self.once.as_ref().is_some_and(|once| once.keep == Some(Duration::ZERO)) {
+            return Err(InvalidSetting::value(
+                "the marker's lifetime is 0, so every caller would repeat the work",
+                "keep the marker for as long as the work may be requested again",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Gives a lock the job's limits, and the rule that only a holder or a cooldown skips a job.
+    pub fn apply_to(&self, lock: Lock, client: &Leasehold) -> Lock {
+        let has_cooldown = !self.at_least.is_zero() && client.capabilities().aftermath;
+        let lock = if has_cooldown { lock.at_least(self.at_least_after_death()) } else { lock };
+        self.at_most.into_iter().fold(lock.for_job(), Lock::max_hold)
+    }
+
+    /// Returns the cooldown that the store should apply if the run dies.
+    #[must_use]
+    pub fn at_least_after_death(&self) -> Duration {
+        if self.on_fail == OnFail::Hold { self.at_least } else { Duration::ZERO }
+    }
+
+    /// Returns the note of the cooldown.
+    #[must_use]
+    pub fn cooldown_note(&self) -> String {
+        format!("at-least {}", exact(self.at_least))
+    }
+
+    /// Returns the cooldown after a run that took this long. It is zero if none is due.
+    #[must_use]
+    pub fn cooldown(&self, ran: Duration, succeeded: bool) -> Duration {
+        if succeeded { self.at_least } else { self.at_least_after_death() }.saturating_sub(ran)
+    }
+}
+
+#[expect(clippy::ref_option, reason = "it takes the fields of a destructured reference")]
+fn value<T: Copy>(setting: &Option<Setting<T>>, applies: bool) -> Option<T> {
+    setting.as_ref().filter(|_| applies).map(|setting| setting.value)
+}
+
+/// Returns the lock mode that the configuration gives a job.
+pub fn lock_mode(file: &LockSettings) -> Result<Setting<LockMode>, InvalidSetting> {
+    match (file.shared.as_ref().filter(|shared| shared.value), &file.slots) {
+        (Some(shared), Some(slots)) => {
+            let error = ConfigError::new(format!("{} cannot be used with {}", shared.origin, slots.origin));
+            let error = error.help("set shared = false for a lock that has slots");
+            Err(InvalidSetting { error, origin: Some(shared.origin.clone()) })
+        }
+        (Some(shared), None) => Ok(Setting { value: LockMode::SHARED, origin: shared.origin.clone() }),
+        (None, Some(slots)) => match LockMode::permits(1, slots.value.get()) {
+            Ok(value) => Ok(Setting { value, origin: slots.origin.clone() }),
+            Err(error) => {
+                let error = ConfigError::new(error.to_string()).code(Code::VALUE);
+                Err(InvalidSetting::of(slots, error.help("write a number such as 5")))
+            }
+        },
+        (None, None) => Ok(Setting { value: LockMode::EXCLUSIVE, origin: Origin::Default }),
+    }
+}
