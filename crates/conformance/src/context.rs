@@ -72,8 +72,17 @@ impl Context {
     pub(crate) async fn set_up(factory: &Factory, calls: &InFlightCalls) -> Check<Self> {
         let fixture =
             (factory.fresh)().await.map_err(|failure| failure.during("setting up a fresh store"))?;
-        let Fixture { store, second, clock, one_clock, quorum, direct_handoff, client_expiry, guard } =
-            fixture;
+        let Fixture {
+            store,
+            second,
+            clock,
+            one_clock,
+            quorum,
+            direct_handoff,
+            client_expiry,
+            trims_skips_first,
+            guard,
+        } = fixture;
         let features = Features {
             capabilities: (factory.override_capabilities)(store.capabilities()),
             ledger: store.ledger().is_some(),
@@ -83,6 +92,7 @@ impl Context {
             quorum,
             direct_handoff,
             client_expiry,
+            trims_skips_first,
         };
         let watch = |inner| Client(Arc::new(TrackedStore { inner, calls: calls.clone() }) as Arc<dyn Store>);
         let two = watch(second.unwrap_or_else(|| Arc::clone(&store)));

@@ -17,6 +17,7 @@ pub struct Fixture {
     pub(crate) quorum: bool,
     pub(crate) direct_handoff: bool,
     pub(crate) client_expiry: bool,
+    pub(crate) trims_skips_first: bool,
     pub(crate) guard: Box<dyn Any + Send + Sync>,
 }
 
@@ -32,6 +33,7 @@ impl Fixture {
             quorum: false,
             direct_handoff: false,
             client_expiry: false,
+            trims_skips_first: false,
             guard: Box::new(()),
         }
     }
@@ -88,6 +90,14 @@ impl Fixture {
         self
     }
 
+    /// Declares that the ledger removes a lock's oldest skips before its other records, as
+    /// [`Ledger::record`](leasehold_core::Ledger::record) recommends.
+    #[must_use]
+    pub fn trims_skips_first(mut self) -> Self {
+        self.trims_skips_first = true;
+        self
+    }
+
     /// Keeps a value alive for the duration of the case, such as a temporary directory.
     #[must_use]
     pub fn guard(mut self, guard: impl Any + Send + Sync) -> Self {
@@ -98,7 +108,17 @@ impl Fixture {
 
 impl fmt::Debug for Fixture {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { store, second, clock, one_clock, quorum, direct_handoff, client_expiry, guard: _ } = self;
+        let Self {
+            store,
+            second,
+            clock,
+            one_clock,
+            quorum,
+            direct_handoff,
+            client_expiry,
+            trims_skips_first,
+            guard: _,
+        } = self;
         let second = second.is_some();
         f.debug_struct("Fixture")
             .field("store", store)
@@ -108,6 +128,7 @@ impl fmt::Debug for Fixture {
             .field("quorum", quorum)
             .field("direct_handoff", direct_handoff)
             .field("client_expiry", client_expiry)
+            .field("trims_skips_first", trims_skips_first)
             .finish()
     }
 }

@@ -29,6 +29,8 @@ pub(crate) enum Requirement {
     Push,
     /// Markers and records.
     Ledger,
+    /// A ledger that removes skips before other records.
+    SkipsFirst,
     /// One copy of the data, so that concurrent writes have one order.
     OneCopy,
     /// A second client.
@@ -52,6 +54,7 @@ pub(crate) struct Features {
     pub(crate) quorum: bool,
     pub(crate) direct_handoff: bool,
     pub(crate) client_expiry: bool,
+    pub(crate) trims_skips_first: bool,
 }
 
 impl Requirement {
@@ -89,6 +92,7 @@ impl Requirement {
             Self::PerClaim => (*expiry == Expiry::PerClaim, "the store has no expiry per claim"),
             Self::Push => (*wake == Wake::Push, "the store's waiters poll"),
             Self::Ledger => (features.ledger, "the store has no ledger"),
+            Self::SkipsFirst => (features.trims_skips_first, "the ledger does not remove skips first"),
             Self::OneCopy => (!features.quorum, "the nodes of a quorum order concurrent writes differently"),
             Self::Second => (features.second, "the fixture has no second client"),
             Self::Movable => (features.clock.is_some(), "the store's clock cannot be advanced"),

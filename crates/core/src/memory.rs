@@ -10,7 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::sync::Notify;
 
-use crate::store_support::{batch_result, check_distinct_names, queue_claim_status};
+use crate::store_support::{batch_result, check_distinct_names, queue_claim_status, retention};
 use crate::{
     BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Counters, Cursor, Expiry,
     Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Moment, Queue, QueueEntry,
@@ -348,10 +348,9 @@ impl Ledger for MemoryStore {
         let last = inner.records.last_key_value().map_or(0, |(id, _)| id.0);
         let id = RecordId(last + 1);
         inner.records.insert(id, (record.clone(), now));
-        let same =
-            inner.records.iter().filter(|(_, (other, _))| other.name == record.name).map(|(id, _)| *id);
-        let same: Vec<RecordId> = same.collect();
-        for old in same.iter().take(same.len().saturating_sub(Record::MAX_PER_LOCK.into())) {
+        let same = inner.records.iter().filter(|(_, (other, _))| other.name == record.name);
+        let same: Vec<_> = same.map(|(id, (other, _))| (*id, other.kind)).collect();
+        for (old, _) in retention::excess(&same, |(_, kind)| Some(*kind)) {
             inner.records.remove(old);
         }
         Ok(id)

@@ -8,6 +8,7 @@ mod failure;
 mod foreign;
 mod listings;
 mod names;
+pub mod retention;
 pub mod row_limits;
 pub mod shell;
 mod tls;

@@ -5,6 +5,7 @@ mod age;
 
 use std::time::Duration;
 
+use leasehold_core::store_support::retention::{MAX_RECORDS, TRIM_EVERY, excess_with_headroom};
 use leasehold_core::{LockName, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, Record, RecordId};
 
 use crate::conn::proto::range_request::SortOrder;
@@ -17,8 +18,10 @@ use crate::state::Context;
 
 /// How long a record is kept, unless newer records of the same lock displace it.
 const RECORD_TTL: Duration = Duration::from_secs(30 * 24 * 3600);
-/// On average, one write in this many counts a lock's records and removes the excess.
-const PRUNE_EVERY: i64 = 100;
+/// The number of records that a trim reads in one request.
+const TRIM_PAGE: i64 = 100;
+/// The number of records that a trim removes concurrently.
+const CONCURRENT_REMOVALS: usize = 16;
 
 pub(crate) async fn create_marker(cx: &Context, marker: &Marker) -> Result<MarkerOutcome> {
     let marker = Marker { lasting: marker.lasting.min(MAX_DURATION), ..marker.clone() };
@@ -80,26 +83,36 @@ pub(crate) async fn append_record(cx: &Context, record: &Record) -> Result<Recor
     let lease = cx.conn.grant(0, RECORD_TTL).await?;
     let stored_key = [&prefix[..], format!("{:x}", lease.id).as_bytes()].concat();
     let count = RangeRequest { count_only: true, ..key_range(&prefix, &prefix_end(&prefix)) };
-    let txn = TxnRequest {
-        success: put_with_timestamp(cx, &stored_key, record.to_words(), lease),
-        ..TxnRequest::default()
-    };
-    let result = cx.conn.txn(txn).await?;
-    if fastrand::i64(..PRUNE_EVERY) == 0 {
-        let count = cx.conn.range(count).await?.count;
-        let max = Record::MAX_PER_LOCK.into();
-        if count > max {
-            let oldest = RangeRequest {
-                limit: count - max,
-                keys_only: true,
-                ..key_range(&prefix, &prefix_end(&prefix))
-            };
-            for old in cx.conn.range(oldest).await?.kvs {
-                cx.conn.revoke(old.lease).await?;
-            }
-        }
+    let mut success = vec![get(count)];
+    success.extend(put_with_timestamp(cx, &stored_key, record.to_words(), lease));
+    let mut result = cx.conn.txn(TxnRequest { success, ..TxnRequest::default() }).await?;
+    let count = result.count()? + 1;
+    if count >= MAX_RECORDS && count.is_multiple_of(TRIM_EVERY) {
+        trim_records(cx, &prefix).await?;
     }
     u64::try_from(result.revision).map(RecordId).map_err(|_| Failure::malformed("negative revision"))
+}
+
+/// Removes the excess of the records under `prefix`, which are those of one lock.
+async fn trim_records(cx: &Context, prefix: &[u8]) -> Result<()> {
+    let (mut records, mut key) = (Vec::new(), prefix.to_vec());
+    loop {
+        let page =
+            RangeRequest { key, range_end: prefix_end(prefix), limit: TRIM_PAGE, ..RangeRequest::default() };
+        let page = cx.conn.range(page).await?;
+        records.extend(page.kvs.iter().map(|kv| {
+            let kind = Record::from_words(&kv.value, Duration::ZERO).map(|record| record.kind);
+            (kv.create_revision, kv.lease, kind)
+        }));
+        let Some(last) = page.kvs.last().filter(|_| page.more) else { break };
+        key = [&last.key[..], &[0]].concat();
+    }
+    records.sort_unstable();
+    for batch in excess_with_headroom(&records, |(_, _, kind)| *kind).chunks(CONCURRENT_REMOVALS) {
+        let removals: Vec<_> = batch.iter().map(|(_, lease, _)| cx.conn.revoke(*lease)).collect();
+        futures_util::future::try_join_all(removals).await?;
+    }
+    Ok(())
 }
 
 pub(crate) async fn read_records(

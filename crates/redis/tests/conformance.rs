@@ -56,7 +56,9 @@ fn by_url(url: String) -> Suite {
             let mut url = url?;
             url.options
                 .insert("prefix".to_owned(), format!("{{leasehold-test-{}}}:", hex_id(ClaimId::random()?)));
-            Check::Ok(Fixture::new(RedisStore::open(&url)?).second(RedisStore::open(&url)?))
+            Check::Ok(
+                Fixture::new(RedisStore::open(&url)?).second(RedisStore::open(&url)?).trims_skips_first(),
+            )
         }
     };
     Suite::new("redis by URL", fixture).called("by_url").as_one()
@@ -66,13 +68,17 @@ fn fixture(setup: Setup) -> Check<Fixture> {
     let (pooled, server) = Pooled::or_start(setup, || setup.start())?;
     if setup == Setup::RealTime {
         let url = server.url(setup).parse()?;
-        return Ok(Fixture::new(RedisStore::open(&url)?).second(RedisStore::open(&url)?).guard(pooled));
+        return Ok(Fixture::new(RedisStore::open(&url)?)
+            .second(RedisStore::open(&url)?)
+            .trims_skips_first()
+            .guard(pooled));
     }
     let clock = Clock::frozen();
     server.set_time(clock.wall_micros());
     let second_setup = if setup == Setup::Endpoint { Setup::Cluster } else { setup };
     let (store, second) = (synced(&server, setup, &clock), synced(&server, second_setup, &clock));
     // The guard is dropped last, after every other reference to the server.
-    let fixture = Fixture::new(store).second(second).clock(clock).one_clock().guard(pooled);
+    let fixture =
+        Fixture::new(store).second(second).clock(clock).one_clock().trims_skips_first().guard(pooled);
     Ok(if setup.has_direct_handoff() { fixture.passes_on() } else { fixture })
 }

@@ -70,10 +70,7 @@ pub(crate) async fn append_record<D: Database>(client: &Client<D>, record: &Reco
     let values = vec![kind.word().into(), name.clone(), by.into(), text.into()];
     batch.push(Statement::new(&client.queries.put_record, values));
     batch.push(Statement::new(&client.queries.last_record_id, Vec::new()));
-    batch.push(Statement::new(
-        &client.queries.trim_records,
-        vec![name.clone(), name, i64::from(Record::MAX_PER_LOCK).into()],
-    ));
+    batch.push(Statement::new(&client.queries.trim_records, vec![name.clone(), name]));
     let id_index = batch.len() - 2;
     let mut results = client.commit(&mut conn, batch).await?;
     conn.recycle();

@@ -1,5 +1,6 @@
 //! The ledger: markers and records, stored alongside claims.
 
+use leasehold_core::store_support::retention;
 use leasehold_core::store_support::row_limits::{
     MAX_MARKER_BYTES, MAX_MARKERS, MAX_RECORD_BYTES, MAX_TEXT_CHARS,
 };
@@ -101,11 +102,8 @@ pub(crate) async fn append_record(client: &Client, record: &Record) -> Result<Re
                 let now = to_sql(tx.at.boot.as_nanos());
                 let wall = to_sql(tx.time.wall_micros());
                 let id = insert.insert(params![kind.word(), name.as_str(), by, text, now, wall])?;
-                let mut trim = tx.connection.prepare_cached(
-                    "DELETE FROM record WHERE name = ?1 AND id <=
-                       (SELECT id FROM record WHERE name = ?1 ORDER BY id DESC LIMIT 1 OFFSET ?2)",
-                )?;
-                trim.execute(params![name.as_str(), Record::MAX_PER_LOCK])?;
+                let mut trim = tx.connection.prepare_cached(&retention::trim_statement("record"))?;
+                trim.execute([name.as_str(), name.as_str()])?;
                 Ok(RecordId(u64::try_from(id).unwrap_or(0)))
             })
         })

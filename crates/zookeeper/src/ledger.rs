@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use leasehold_core::store_support::retention::{MAX_RECORDS, TRIM_EVERY, excess_with_headroom};
 use leasehold_core::{LockName, Marker, MarkerKind, MarkerOutcome, Record, RecordId, StoreErrorKind};
 
 use crate::conn::Session;
@@ -14,8 +15,6 @@ use crate::state::Context;
 use crate::state::cooldown::server_time;
 
 const MAX_ATTEMPTS: usize = 8;
-/// One write in this many removes a lock's excess records.
-const PRUNE_EVERY: i64 = 100;
 /// The maximum number of concurrent reads.
 const MAX_CONCURRENT: usize = 64;
 /// The maximum number of locks whose history is read concurrently.
@@ -111,15 +110,35 @@ pub(crate) async fn append_record(cx: &Context, record: &Record) -> Result<Recor
         }
     }
     let (stat, number) = created?;
-    if number % PRUNE_EVERY == PRUNE_EVERY - 1 {
-        let mut nodes = session.directory(&directory).await?;
-        nodes.sort_unstable();
-        let excess = nodes.len().saturating_sub(Record::MAX_PER_LOCK.into());
-        for old in &nodes[..excess] {
-            session.delete(&format!("{directory}/{old}")).await?;
-        }
+    if usize::try_from(number).is_ok_and(|number| number % TRIM_EVERY == TRIM_EVERY - 1) {
+        trim_records(&session, &directory).await?;
     }
     record_id(&stat)
+}
+
+/// Removes the excess of one lock's records.
+async fn trim_records(session: &Session, directory: &str) -> Result<()> {
+    let mut nodes = session.directory(directory).await?;
+    if nodes.len() <= MAX_RECORDS - TRIM_EVERY {
+        return Ok(());
+    }
+    nodes.sort_unstable();
+    let mut records = Vec::new();
+    for batch in nodes.chunks(MAX_CONCURRENT) {
+        records.extend(read_all(session, directory, batch.to_vec()).await?.into_iter().map(
+            |(node, data, _)| {
+                (
+                    format!("{directory}/{node}"),
+                    Record::from_words(&data, Duration::ZERO).map(|record| record.kind),
+                )
+            },
+        ));
+    }
+    for batch in excess_with_headroom(&records, |(_, kind)| *kind).chunks(MAX_CONCURRENT) {
+        let removals: Vec<_> = batch.iter().map(|(path, _)| session.delete(path)).collect();
+        futures_util::future::try_join_all(removals).await?;
+    }
+    Ok(())
 }
 
 pub(crate) async fn read_records(

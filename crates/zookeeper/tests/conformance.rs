@@ -46,7 +46,10 @@ fn fixture(shared: &SharedCluster, members: usize) -> Check<Fixture> {
     };
     let url =
         servers.url(&format!("/case{}?timeout=10s", NEXT.fetch_add(1, Ordering::Relaxed))).parse().unwrap();
-    Ok(Fixture::new(ZooKeeperStore::open(&url)?).second(ZooKeeperStore::open(&url)?).client_expiry())
+    Ok(Fixture::new(ZooKeeperStore::open(&url)?)
+        .second(ZooKeeperStore::open(&url)?)
+        .client_expiry()
+        .trims_skips_first())
 }
 
 fn start(members: usize) -> Result<Ensemble, StartError> {

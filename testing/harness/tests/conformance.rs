@@ -65,7 +65,7 @@ fn in_real_time() -> Check<Fixture> {
     let client = || {
         Ok::<_, leasehold_conformance::Failure>(client(&url, &Clock::system(), |_, store| store)?.build()?)
     };
-    Ok(Fixture::new(client()?).second(client()?).of_several())
+    Ok(Fixture::new(client()?).second(client()?).of_several().trims_skips_first())
 }
 
 fn with_fake_clock() -> Check<Fixture> {
@@ -91,7 +91,7 @@ fn with_fake_clock() -> Check<Fixture> {
     };
     let fixture = Fixture::new(client()?).second(client()?);
     // A node whose clock steps is excluded from voting for a while; the quorum's own tests cover that.
-    Ok(fixture.clock(clock.clone()).one_clock().of_several())
+    Ok(fixture.clock(clock.clone()).one_clock().of_several().trims_skips_first())
 }
 
 /// The nodes of one case, returned to the pool on drop.

@@ -18,6 +18,7 @@ super::cases! {
     ledger_records_are_read_in_their_order [Ledger],
     ledger_the_newest_records_of_a_page [Ledger],
     ledger_the_last_thousand_records_are_kept [Ledger],
+    ledger_runs_outlast_skips [Ledger, SkipsFirst],
 }
 
 /// How many times two clients race.
@@ -196,12 +197,40 @@ async fn ledger_the_last_thousand_records_are_kept(ctx: &Context) -> Check {
     let (busy, quiet) = (name("busy")?, name("quiet")?);
     one.record(&record(&quiet, "kept".to_owned())).await?;
     for number in 0..1010 {
-        one.record(&record(&busy, number.to_string())).await?;
+        // The newest records are kept even if they are the only skips.
+        let kind = if number < 910 { RecordKind::Run } else { RecordKind::Skip };
+        one.record(&Record { kind, ..record(&busy, number.to_string()) }).await?;
     }
     let kept = two.records(Some(&busy), RecordId::default(), 5000).await?;
-    ensure!(kept.len() >= 1000, "the last thousand are kept: {} are", kept.len());
-    ensure!(kept.last().is_some_and(|(_, record)| record.text == "1009"), "the newest record must be kept");
+    let kept: Vec<usize> = kept.iter().filter_map(|(_, record)| record.text.parse().ok()).collect();
+    ensure!(kept.ends_with(&Vec::from_iter(10..1010)), "the last thousand must be kept: {kept:?}");
     let quiet = two.records(Some(&quiet), RecordId::default(), 5000).await?;
     ensure!(quiet.len() == 1, "a busy lock must evict only its own records: {quiet:?}");
+    Ok(())
+}
+
+async fn ledger_runs_outlast_skips(ctx: &Context) -> Check {
+    let (one, two) = ledger(ctx)?;
+    let name = name("busy")?;
+    let kind_of = |number: usize| match number {
+        0 | 1 | 50 | 1020 => RecordKind::Run,
+        2 => RecordKind::Event,
+        _ => RecordKind::Skip,
+    };
+    for number in 0..1110 {
+        one.record(&Record { kind: kind_of(number), ..record(&name, number.to_string()) }).await?;
+        // Some stores trim in batches, so look before, between and after two of them.
+        if ![1005, 1098, 1109].contains(&number) {
+            continue;
+        }
+        // Readers ask for no more than this.
+        let kept = two.records(Some(&name), RecordId::default(), Record::MAX_PER_LOCK.into()).await?;
+        let kept: Vec<usize> = kept.iter().filter_map(|(_, record)| record.text.parse().ok()).collect();
+        ensure!(kept.len() >= 900, "only {} records are kept", kept.len());
+        let is_skip = |number: usize| kind_of(number) == RecordKind::Skip;
+        let oldest_skip = kept.iter().copied().find(|number| is_skip(*number)).unwrap_or(0);
+        let expected = (0..=number).filter(|number| !is_skip(*number) || *number >= oldest_skip);
+        ensure!(expected.eq(kept.iter().copied()), "only the oldest skips may be removed: {kept:?}");
+    }
     Ok(())
 }

@@ -132,6 +132,9 @@ impl Record {
     /// The number of records kept per lock.
     pub const MAX_PER_LOCK: u16 = 1000;
 
+    /// The number of a lock's newest records that are kept even if they are skips.
+    pub const MIN_PER_LOCK: u16 = 100;
+
     // The released name.
     #[doc(hidden)]
     pub const MOST: u16 = Self::MAX_PER_LOCK;
@@ -164,8 +167,12 @@ pub trait Ledger: Send + Sync {
     /// [`ErrorDetail::MissedNodes`](crate::ErrorDetail::MissedNodes) if it reached a majority.
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool>;
 
-    /// Appends a history record. A store keeps the last [1,000](Record::MAX_PER_LOCK) records of a lock for at least
-    /// a day.
+    /// Appends a history record.
+    ///
+    /// For at least a day, a store keeps the last [100](Record::MIN_PER_LOCK) records of a lock, and those of the last
+    /// [1,000](Record::MAX_PER_LOCK) that are not [skips](RecordKind::Skip). Keeping the last 1,000 of any kind
+    /// satisfies this. It is better to remove the oldest skips first, as Leasehold's own stores do, so that frequent
+    /// skips do not displace the runs.
     ///
     /// # Errors
     ///

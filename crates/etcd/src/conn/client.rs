@@ -274,6 +274,14 @@ impl TxnResult {
         }
     }
 
+    /// Returns the number of keys in the range that the next operation read.
+    pub(crate) fn count(&mut self) -> Result<usize> {
+        match self.responses.next().and_then(|response| response.response) {
+            Some(OpResponse::ResponseRange(range)) => Ok(usize::try_from(range.count).unwrap_or(0)),
+            _ => Err(Failure::malformed("a transaction has no range result")),
+        }
+    }
+
     /// Returns the result of the next operation, which is a nested transaction.
     pub(crate) fn nested(&mut self) -> Result<Self> {
         match self.responses.next().and_then(|response| response.response) {

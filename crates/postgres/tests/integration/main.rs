@@ -5,6 +5,7 @@ mod advisory;
 mod deployments;
 mod faults;
 mod handoff;
+mod history;
 mod migration;
 mod round_trips;
 mod shedlock;

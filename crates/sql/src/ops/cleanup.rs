@@ -9,6 +9,7 @@ use crate::error::Result;
 use crate::ops::Context;
 use crate::ops::list::decode_name;
 use crate::ops::transaction::WaitFor;
+use crate::schema::rows::number;
 use crate::schema::statement::Statement;
 
 /// A busy client cleans up after this many operations.
@@ -74,6 +75,12 @@ impl<D: Database> Context<D> {
         let mut conn = self.client.pool.checkout(Priority::Normal).await?;
         for text in &self.client.queries.cleanup {
             conn.run(&[Statement::new(text, Vec::new())]).await?;
+        }
+        let excess =
+            conn.run(&[Statement::new(&self.client.queries.newest_excess_record, Vec::new())]).await?;
+        if let Some(mut row) = excess.into_iter().flatten().next() {
+            conn.run(&[Statement::new(&self.client.queries.delete_old_records, vec![number(row.count()?)])])
+                .await?;
         }
         conn.recycle();
         Ok(())

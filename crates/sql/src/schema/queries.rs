@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use leasehold_core::store_support::retention;
 use leasehold_core::store_support::row_limits::{
     MAX_MARKER_BYTES, MAX_MARKERS, MAX_QUEUE_ENTRIES, MAX_RECORD_BYTES, select_list,
 };
@@ -57,6 +58,8 @@ pub(crate) struct Queries {
     pub(crate) records: Arc<str>,
     pub(crate) records_by_name: Arc<str>,
     pub(crate) trim_records: Arc<str>,
+    pub(crate) newest_excess_record: Arc<str>,
+    pub(crate) delete_old_records: Arc<str>,
     pub(crate) expired_locks: Arc<str>,
     pub(crate) cleanup: Vec<Arc<str>>,
     pub(crate) schema_version: Arc<str>,
@@ -173,10 +176,12 @@ impl Queries {
             last_record_id: expand(dialect.number),
             records: expand(&format!("{record} AND id > ? ORDER BY id DESC LIMIT ?")),
             records_by_name: expand(&format!("{record} AND id > ? AND name = ? ORDER BY id DESC LIMIT ?")),
-            trim_records: expand(
-                "DELETE FROM {t}record WHERE name = ? AND id <= (SELECT id FROM (
-                   SELECT id FROM {t}record WHERE name = ? ORDER BY id DESC LIMIT 1 OFFSET ?) old)",
+            trim_records: expand(&retention::trim_statement("{t}record")),
+            // Skips do not count, so that they cannot displace runs.
+            newest_excess_record: expand(
+                "SELECT id FROM {t}record WHERE kind <> 'skip' ORDER BY id DESC LIMIT 1 OFFSET 100000",
             ),
+            delete_old_records: expand("DELETE FROM {t}record WHERE made <= {now} - 86400000000 AND id <= ?"),
             expired_locks: expand(
                 "SELECT name FROM (SELECT DISTINCT name FROM {t}claim WHERE until_at <= {now}
                    UNION SELECT name FROM {t}name WHERE shut_until <= {now}) lapsed LIMIT ?",
@@ -190,7 +195,7 @@ impl Queries {
                 "DELETE FROM {t}name WHERE used <= {now} - 86400000000 AND last_token <= {now} - 86400000000
                    AND shut_until IS NULL
                    AND NOT EXISTS (SELECT 1 FROM {t}claim WHERE {t}claim.name = {t}name.name)",
-                "DELETE FROM {t}record WHERE made <= {now} - 86400000000
+                "DELETE FROM {t}record WHERE kind = 'skip' AND made <= {now} - 86400000000
                    AND id <= (SELECT most FROM (SELECT max(id) - 100000 AS most FROM {t}record) newest)",
             ]),
             schema_version: expand("SELECT version, compatible FROM {t}layout LIMIT 1"),

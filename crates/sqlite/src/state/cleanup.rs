@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rusqlite::params;
+use rusqlite::{OptionalExtension, params};
 
 use crate::error::{Result, is_busy};
 use crate::schema::rows::parse_name;
@@ -19,8 +19,11 @@ const CLEANUP_ONE_IN: u32 = 256;
 const SHORT_LIVED_OPS: u32 = 32;
 /// Maximum locks swept per cleanup.
 const MAX_SWEPT_LOCKS: u32 = 200;
-/// How many records to keep across all locks. Records beyond this are kept until they are a day old.
+/// Across all locks, a skip is kept until this many records follow it, and any other record until this many follow it
+/// that are not skips. Both are kept until they are a day old.
 const MAX_RECORDS: i64 = 100_000;
+/// A client looks for old records again after this many new ones, because that reads the whole table.
+const RECORDS_BETWEEN_CLEANUPS: i64 = 1000;
 /// An idle worker truncates a WAL of more pages than this.
 const MAX_IDLE_WAL_PAGES: i64 = 4000;
 /// A closing client truncates a WAL of more pages than this. The next sole client reads the whole WAL on
@@ -60,12 +63,9 @@ impl Db {
             let connection = tx.connection;
             connection.prepare_cached("DELETE FROM tombstone WHERE until <= ?")?.execute([now])?;
             connection.prepare_cached("DELETE FROM mark WHERE until <= ?")?.execute([now])?;
-            let mut trim = connection.prepare_cached(
-                "DELETE FROM record WHERE id <= (SELECT max(id) FROM record) - ? AND made < ?",
-            )?;
-            trim.execute([MAX_RECORDS, now.saturating_sub(DAY_NANOS)])?;
             Ok(())
         })?;
+        self.remove_old_records()?;
         self.liveness.dir().reserve_space();
         self.liveness.find_dead();
         self.remove_dead_clients();
@@ -73,6 +73,35 @@ impl Db {
             self.liveness.clear_cache();
             self.truncate_wal_above("PASSIVE", MAX_IDLE_WAL_PAGES)?;
         }
+        Ok(())
+    }
+
+    fn remove_old_records(&mut self) -> Result<()> {
+        let checked = self.checked_record;
+        let excess = self.read(&|| false, |db, _| {
+            let mut newest = db.connection.prepare_cached("SELECT coalesce(max(id), 0) FROM record")?;
+            let newest: i64 = newest.query_row([], |row| row.get(0))?;
+            if newest <= MAX_RECORDS || newest - checked < RECORDS_BETWEEN_CLEANUPS {
+                return Ok(None);
+            }
+            let mut other = db.connection.prepare_cached(
+                "SELECT id FROM record WHERE kind <> 'skip' ORDER BY id DESC LIMIT 1 OFFSET ?",
+            )?;
+            Ok(Some((newest, other.query_row([MAX_RECORDS], |row| row.get(0)).optional()?.unwrap_or(0_i64))))
+        })?;
+        let Some((newest, other)) = excess else { return Ok(()) };
+        self.write(WriteOptions::LEASE, &|| false, |tx| {
+            let mut trim = tx.connection.prepare_cached(
+                "DELETE FROM record WHERE id <= ? AND (kind = 'skip' OR id <= ?) AND made < ?",
+            )?;
+            trim.execute([
+                newest - MAX_RECORDS,
+                other,
+                to_sql(tx.at.boot.as_nanos()).saturating_sub(DAY_NANOS),
+            ])?;
+            Ok(())
+        })?;
+        self.checked_record = newest;
         Ok(())
     }
 

@@ -40,6 +40,8 @@ pub(crate) struct Db {
     pub(crate) writes: u32,
     /// When the last cleanup ran.
     pub(crate) last_cleanup: BootTime,
+    /// The newest record when a cleanup last removed old ones.
+    pub(crate) checked_record: i64,
     /// Prevents recursion while dead clients are removed, because removing them detects them again.
     pub(crate) removing_dead: bool,
     pub(crate) progress: Arc<Progress>,
@@ -110,6 +112,7 @@ impl Db {
             pending,
             writes: 0,
             last_cleanup: BootTime::default(),
+            checked_record: 0,
             removing_dead: false,
             progress: Arc::default(),
         };

@@ -7,6 +7,7 @@ mod cooldowns;
 mod faults;
 #[cfg(target_os = "linux")]
 mod file_locks;
+mod history;
 mod liveness;
 mod opening;
 mod support;

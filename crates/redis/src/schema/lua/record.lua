@@ -1,6 +1,7 @@
 -- Appends a history record. KEYS: last id, all ids, all records, this name's ids. ARGV: kind, name, author, text, and
 -- the key prefix of the per-name ids. Ids increase across all names, even after data loss.
-local MAX_RECORDS = 200000
+-- The limits per name are those of retention.rs in leasehold-core. Readers build a summary from the newest 32 records.
+local MAX_RECORDS, MAX_PER_NAME, NEWEST, SUMMARY = 200000, 1000, 100, 32
 local function ids_of_name(id)
   return ARGV[5] .. (string.match(redis.call('HGET', KEYS[3], id) or '', '^[^\31]*\31[^\31]*\31([^\31]*)\31') or '')
 end
@@ -24,12 +25,32 @@ local function forget(old, ids)
   redis.call('ZREM', KEYS[2], old)
   redis.call('ZREM', ids, old)
 end
-if redis.call('ZCARD', KEYS[4]) > 1000 then
-  forget(redis.call('ZRANGE', KEYS[4], 0, 0)[1], KEYS[4])
+local function is_skip(record)
+  return record and string.find(record, '^%d*\31skip\31')
 end
-for _, old in ipairs(oldest) do
+-- Returns a name's oldest skip, unless it is among the `newest` records.
+local function oldest_skip(ids, newest)
+  local count = math.min(redis.call('ZCARD', ids) - newest, MAX_PER_NAME)
+  for first = 0, count - 1, 50 do
+    local page = redis.call('ZRANGE', ids, first, math.min(first + 50, count) - 1)
+    for at, record in ipairs(redis.call('HMGET', KEYS[3], unpack(page))) do
+      if is_skip(record) then return page[at] end
+    end
+  end
+end
+if redis.call('ZCARD', KEYS[4]) > MAX_PER_NAME then
+  forget(oldest_skip(KEYS[4], NEWEST) or redis.call('ZRANGE', KEYS[4], 0, 0)[1], KEYS[4])
+end
+-- Before the oldest record of all goes, a skip of the writer's name or of that record's name goes in its place.
+for _ = 1, #oldest do
+  if redis.call('ZCARD', KEYS[2]) <= MAX_RECORDS then break end
+  local old = redis.call('ZRANGE', KEYS[2], 0, 0)[1]
   local ids = ids_of_name(old)
-  if redis.call('ZCARD', KEYS[2]) <= MAX_RECORDS or not is_declared(ids) then break end
+  if not is_declared(ids) then break end
+  if not is_skip(redis.call('HGET', KEYS[3], old)) then
+    local own = oldest_skip(KEYS[4], SUMMARY)
+    if own then old, ids = own, KEYS[4] else old = oldest_skip(ids, SUMMARY) or old end
+  end
   forget(old, ids)
 end
 return id

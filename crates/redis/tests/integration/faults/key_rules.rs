@@ -80,6 +80,31 @@ async fn full_history_drops_the_oldest_record_of_another_name() {
 }
 
 #[tokio::test]
+async fn full_history_drops_skips_before_the_oldest_run() {
+    let Some((servers, proxy)) = behind(Rule::DeclaredKeys, 1) else { return };
+    // `old` has a run and then 33 skips, and so has `busy`.
+    let fill = "local base, ids = 'leasehold:{records}:', {} \
+        for id = 1, 200000 do ids[#ids + 1] = id ids[#ids + 1] = id \
+            if #ids == 2000 then redis.call('ZADD', base .. 'ids', unpack(ids)) ids = {} end end \
+        for id = 1, 68 do local name, kind = id <= 34 and 'old' or 'busy', id % 34 == 1 and 'run' or 'skip' \
+            redis.call('HSET', base .. 'all', id, '01\\31' .. kind .. '\\31' .. name .. '\\31\\31') \
+            redis.call('ZADD', base .. 'of:' .. name, id, id) end return 0";
+    let _: i64 = command(&servers[0], &["EVAL", fill, "0"]);
+    let store = open(&proxy.url());
+    for (writer, removed) in [("busy", "36"), ("busy", "37"), ("new", "2"), ("new", "1"), ("busy", "3")] {
+        let is_kept = || command::<bool>(&servers[0], &["HEXISTS", "leasehold:{records}:all", removed]);
+        assert!(is_kept(), "record {removed}");
+        let (by, text) = (String::new(), String::new());
+        store
+            .record(&Record { kind: RecordKind::Skip, name: name(writer), by, text, age: Duration::ZERO })
+            .await
+            .unwrap();
+        assert!(!is_kept(), "record {removed}");
+        assert_eq!(command::<i64>(&servers[0], &["ZCARD", "leasehold:{records}:ids"]), 200_000);
+    }
+}
+
+#[tokio::test]
 async fn endpoint_and_cluster_clients_share_locks_and_tokens() {
     if let Some(reason) = skip_reason() {
         return eprintln!("skipped: {reason}");
