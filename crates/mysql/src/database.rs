@@ -27,6 +27,11 @@ impl Database for MySql {
     const DIALECT: Dialect = DIALECT;
     const SLOW_LINK: &'static [&'static str] = &["SET SESSION wait_timeout = 3"];
 
+    const LIST_SHEDLOCK: Option<&'static str> = Some(
+        "SELECT name FROM (SELECT CAST(name AS BINARY) AS name FROM {shedlock} WHERE lock_until > UTC_TIMESTAMP(6)) taken
+         WHERE name > ? AND name >= ? ORDER BY name LIMIT ?",
+    );
+
     const FIND_LAYOUT_TABLE: Option<&'static str> = Some("SHOW TABLES LIKE '{t}layout'");
 
     fn from_url(url: &StoreUrl) -> Result<Self, UrlError> {

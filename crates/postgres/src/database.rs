@@ -27,6 +27,12 @@ impl Database for Postgres {
     const SLOW_LINK: &'static [&'static str] =
         &["SELECT set_config('idle_in_transaction_session_timeout', '3000', true)"];
 
+    const LIST_SHEDLOCK: Option<&'static str> = Some(
+        r#"SELECT name FROM (SELECT name::text COLLATE "C" AS name FROM {shedlock}
+             WHERE lock_until > timezone('utc', clock_timestamp())) taken
+           WHERE name > ? AND name >= ? ORDER BY name LIMIT ?"#,
+    );
+
     const FIND_LAYOUT_TABLE: Option<&'static str> = Some(
         r#"SELECT 1 FROM pg_catalog.pg_tables WHERE '"' || schemaname || '".' || tablename = '{t}layout'"#,
     );

@@ -39,7 +39,9 @@ impl<D: Database> Client<D> {
     pub(crate) fn new(database: D, clock: Clock) -> Self {
         Self {
             queries: Queries::new(&D::DIALECT, D::SLOW_LINK, database.tables()),
-            shedlock: database.shedlock().map(|table| Shedlock::new(&D::DIALECT.shedlock, &table)),
+            shedlock: database
+                .shedlock()
+                .map(|table| Shedlock::new(&D::DIALECT.shedlock, D::LIST_SHEDLOCK, &table)),
             pool: Pool::new(Arc::new(database), clock.clone()),
             clock,
             migrated: OnceCell::new(),

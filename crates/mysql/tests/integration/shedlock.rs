@@ -66,6 +66,22 @@ async fn our_lease_blocks_shedlock_until_release_or_expiry(flavor: Flavor) {
     assert_eq!(renewed(&store, &dying, token).await.unwrap(), Renewal::Lost);
 }
 
+async fn list_includes_shedlock_holders(flavor: Flavor) {
+    let Some((_server, store, mut shedlock)) = start(flavor).await else { return };
+    let (first, last) = (claim("Zebra"), claim("kite"));
+    granted(&store, &first).await;
+    granted(&store, &last).await;
+    assert!(shedlock.try_lock().await);
+    let job = ours("job").name;
+    assert_eq!(store.list("", None).await.unwrap(), [first.name.clone(), job.clone(), last.name.clone()]);
+    assert_eq!(store.list("", Some(&job)).await.unwrap(), std::slice::from_ref(&last.name));
+    assert_eq!(store.list("j", None).await.unwrap(), [job]);
+    assert!(shedlock.execute(UNLOCK).await);
+    // The row may have been rounded up to a millisecond.
+    soon("the release", async { while store.list("j", None).await.unwrap().len() == 1 {} }).await;
+    assert_eq!(store.list("", None).await.unwrap(), [first.name, last.name]);
+}
+
 async fn shedlock_holder_blocks_us_and_is_shown(flavor: Flavor) {
     let Some((server, store, mut shedlock)) = start(flavor).await else { return };
     assert!(shedlock.try_lock().await);
@@ -100,4 +116,8 @@ async fn shedlock_holder_blocks_us_and_is_shown(flavor: Flavor) {
     assert_eq!(query(&server, "SELECT count(*) FROM shedlock").unwrap(), "1");
 }
 
-on_both_servers!(our_lease_blocks_shedlock_until_release_or_expiry, shedlock_holder_blocks_us_and_is_shown,);
+on_both_servers!(
+    our_lease_blocks_shedlock_until_release_or_expiry,
+    list_includes_shedlock_holders,
+    shedlock_holder_blocks_us_and_is_shown,
+);

@@ -197,3 +197,18 @@ async fn shedlock_holder_whose_clock_drifts_is_an_ordinary_holder() {
     assert!(shedlock.execute(&drifting).await);
     waits(&store, &ours()).await;
 }
+
+#[tokio::test]
+async fn list_includes_shedlock_holders() {
+    let Some((_server, store, shedlock)) = start().await else { return };
+    let (first, last) = (claim("Zebra"), claim("kite"));
+    granted(&store, &first).await;
+    granted(&store, &last).await;
+    assert!(shedlock.execute(LOCK).await);
+    let job = ours().name;
+    assert_eq!(store.list("", None).await.unwrap(), [first.name.clone(), job.clone(), last.name.clone()]);
+    assert_eq!(store.list("", Some(&job)).await.unwrap(), std::slice::from_ref(&last.name));
+    assert_eq!(store.list("j", None).await.unwrap(), [job]);
+    assert!(shedlock.execute(UNLOCK).await);
+    assert_eq!(store.list("", None).await.unwrap(), [first.name, last.name]);
+}

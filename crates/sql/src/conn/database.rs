@@ -28,6 +28,10 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     /// the tables needs a second connection, which a full server may never give.
     const FIND_LAYOUT_TABLE: Option<&'static str> = None;
 
+    /// A query for the names that are locked in ShedLock's table `{shedlock}`, in byte order. Its parameters are a name
+    /// that they must follow, a name that they must not precede, and a limit. Without one, a listing omits them.
+    const LIST_SHEDLOCK: Option<&'static str> = None;
+
     /// Statements for the most common requests. Not a stable interface.
     #[doc(hidden)]
     const SHORTCUTS: Option<Shortcuts> = None;

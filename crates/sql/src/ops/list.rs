@@ -20,9 +20,18 @@ pub(crate) async fn list<D: Database>(
     let after: Value = after.map_or("", LockName::as_str).into();
     let (prefixed, now): (Value, Value) = (prefix.into(), now.into());
     let holders = [after.clone(), prefixed.clone(), now.clone(), now.clone(), now.clone()];
-    let values = holders.into_iter().chain([after, prefixed, now, number(PAGE_SIZE as u64)]).collect();
+    let limit = number(PAGE_SIZE as u64);
+    let values = holders.into_iter().chain([after.clone(), prefixed.clone(), now, limit.clone()]).collect();
     let rows = client.read(Statement::new(&client.queries.list, values)).await?;
-    let names = rows.into_iter().map(decode_name).collect::<Result<Vec<_>>>()?;
+    let mut names = rows.into_iter().map(decode_name).collect::<Result<Vec<_>>>()?;
+    if let Some(query) = client.shedlock.as_ref().and_then(|table| table.list.as_ref()) {
+        let rows = client.read(Statement::new(query, vec![after, prefixed, limit])).await?;
+        // ShedLock allows names that no Leasehold lock can have.
+        names.extend(rows.into_iter().filter_map(|row| decode_name(row).ok()));
+        names.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
+        names.dedup();
+        names.truncate(PAGE_SIZE);
+    }
     Ok(names.into_iter().take_while(|name| name.as_str().starts_with(prefix)).collect())
 }
 

@@ -34,6 +34,7 @@ pub(crate) struct Shedlock {
     take: Vec<Arc<str>>,
     look: Arc<str>,
     write: Arc<str>,
+    pub(crate) list: Option<Arc<str>>,
 }
 
 /// A row of ShedLock's table.
@@ -46,12 +47,13 @@ pub(crate) struct ShedlockRow {
 }
 
 impl Shedlock {
-    pub(crate) fn new(sql: &ShedlockSql, table: &str) -> Self {
+    pub(crate) fn new(sql: &ShedlockSql, list: Option<&str>, table: &str) -> Self {
         let expand = |text: &str| -> Arc<str> { text.replace("{shedlock}", table).as_str().into() };
         Self {
             take: sql.take.iter().map(|text| expand(text)).collect(),
             look: expand(sql.look),
             write: expand(sql.write),
+            list: list.map(expand),
         }
     }
 
