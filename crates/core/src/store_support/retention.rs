@@ -1,7 +1,7 @@
 //! Which of a lock's history records to remove: the oldest skips first, so that runs outlast them.
 //!
 //! Readers rely on two consequences. The newest records, which hold the summary of all earlier ones, have no gaps. And
-//! no record is older than a run that was removed. The Redis script `record.lua` restates this rule.
+//! no record is older than a run that was removed. The Redis script `record.lua` approximates this rule.
 
 use crate::{Record, RecordKind};
 

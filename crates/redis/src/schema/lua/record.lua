@@ -28,29 +28,43 @@ end
 local function is_skip(record)
   return record and string.find(record, '^%d*\31skip\31')
 end
--- Returns a name's oldest skip, unless it is among the `newest` records.
-local function oldest_skip(ids, newest)
-  local count = math.min(redis.call('ZCARD', ids) - newest, MAX_PER_NAME)
-  for first = 0, count - 1, 50 do
-    local page = redis.call('ZRANGE', ids, first, math.min(first + 50, count) - 1)
-    for at, record in ipairs(redis.call('HMGET', KEYS[3], unpack(page))) do
-      if is_skip(record) then return page[at] end
-    end
+-- Removes up to 100 of a name's oldest skips that are not among its `newest` records, and returns whether there were
+-- any. Reading all records takes milliseconds, so that is done only if a sample has a skip. The sample leaves out the
+-- newest ninth, so that the next skips gather there and go in one batch.
+local function forget_skips(ids, newest)
+  local count, skips = math.min(redis.call('ZCARD', ids) - newest, MAX_PER_NAME), {}
+  local function read(first, last)
+    local page = redis.call('ZRANGE', ids, math.max(first, 0), last)
+    return page, redis.call('HMGET', KEYS[3], unpack(page))
   end
+  local has_skips = false
+  for last = count - 1 - math.floor(math.max(count, 0) / 9), 0, -100 do
+    local _, records = read(last - 1, last)
+    has_skips = is_skip(records[1]) or is_skip(records[2])
+    if has_skips then break end
+  end
+  if not has_skips then return false end
+  for first = 0, count - 1, 50 do
+    local page, records = read(first, math.min(first + 50, count) - 1)
+    for at, record in ipairs(records) do
+      if #skips < 100 and is_skip(record) then skips[#skips + 1] = page[at] end
+    end
+    if #skips == 100 then break end
+  end
+  for _, old in ipairs(skips) do forget(old, ids) end
+  return true
 end
-if redis.call('ZCARD', KEYS[4]) > MAX_PER_NAME then
-  forget(oldest_skip(KEYS[4], NEWEST) or redis.call('ZRANGE', KEYS[4], 0, 0)[1], KEYS[4])
+if redis.call('ZCARD', KEYS[4]) > MAX_PER_NAME and not forget_skips(KEYS[4], NEWEST) then
+  forget(redis.call('ZRANGE', KEYS[4], 0, 0)[1], KEYS[4])
 end
--- Before the oldest record of all goes, a skip of the writer's name or of that record's name goes in its place.
+-- Unless the oldest record of all is a skip, skips of the writer's name or of that record's name go in its place.
 for _ = 1, #oldest do
   if redis.call('ZCARD', KEYS[2]) <= MAX_RECORDS then break end
   local old = redis.call('ZRANGE', KEYS[2], 0, 0)[1]
   local ids = ids_of_name(old)
   if not is_declared(ids) then break end
-  if not is_skip(redis.call('HGET', KEYS[3], old)) then
-    local own = oldest_skip(KEYS[4], SUMMARY)
-    if own then old, ids = own, KEYS[4] else old = oldest_skip(ids, SUMMARY) or old end
+  if is_skip(redis.call('HGET', KEYS[3], old)) or not (forget_skips(KEYS[4], SUMMARY) or forget_skips(ids, SUMMARY)) then
+    forget(old, ids)
   end
-  forget(old, ids)
 end
 return id

@@ -82,11 +82,11 @@ async fn full_history_drops_the_oldest_record_of_another_name() {
 #[tokio::test]
 async fn full_history_drops_skips_before_the_oldest_run() {
     let Some((servers, proxy)) = behind(Rule::DeclaredKeys, 1) else { return };
-    // `old` has a run and then 33 skips, and so has `busy`.
+    // `old` has a run and then 33 skips. `busy` has one skip fewer.
     let fill = "local base, ids = 'leasehold:{records}:', {} \
         for id = 1, 200000 do ids[#ids + 1] = id ids[#ids + 1] = id \
             if #ids == 2000 then redis.call('ZADD', base .. 'ids', unpack(ids)) ids = {} end end \
-        for id = 1, 68 do local name, kind = id <= 34 and 'old' or 'busy', id % 34 == 1 and 'run' or 'skip' \
+        for id = 1, 67 do local name, kind = id <= 34 and 'old' or 'busy', id % 34 == 1 and 'run' or 'skip' \
             redis.call('HSET', base .. 'all', id, '01\\31' .. kind .. '\\31' .. name .. '\\31\\31') \
             redis.call('ZADD', base .. 'of:' .. name, id, id) end return 0";
     let _: i64 = command(&servers[0], &["EVAL", fill, "0"]);
