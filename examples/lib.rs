@@ -9,5 +9,9 @@ mod readme {}
 mod library {}
 
 #[cfg(doctest)]
+#[doc = include_str!("../docs/guide/jobs.md")]
+mod jobs {}
+
+#[cfg(doctest)]
 #[doc = include_str!("../docs/guide/fencing.md")]
 mod fencing {}

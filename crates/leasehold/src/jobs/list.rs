@@ -11,8 +11,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all, try_join, try_join_all, try_join3};
-use leasehold_core::{Error, Ledger, LockName, Marker, MarkerKind, RecordId, Result};
+use leasehold_core::{Error, Ledger, LockName, Marker, MarkerKind, RecordId, Result, StoreErrorKind};
 
 use self::entry::{Dated, Definition, Entry, Fact, Names, newer};
 pub use self::status::{DAYS, Day, JobState, JobStatus};
@@ -59,8 +60,8 @@ pub async fn read(
     config: &Config,
     candidates: BTreeSet<LockName>,
 ) -> Result<Vec<JobStatus>> {
-    let index =
-        entry::index_names(client).map(async |name| markers::list(client, MarkerKind::Job, &name?).await);
+    let index = entry::index_names(client)
+        .map(async |name| unless_refused(markers::list(client, MarkerKind::Job, &name?).await));
     let (index, pauses) = match try_join(try_join_all(index), pauses::read(client)).await {
         Err(Error::Unsupported(_)) => return Ok(Vec::new()),
         read => read?,
@@ -73,7 +74,7 @@ pub async fn read(
     let mut jobs = Vec::new();
     let configured: BTreeSet<_> = configured(config).collect();
     for batch in names.chunks(BATCH_SIZE) {
-        let found = client.read_ledger(ReadAll(batch.into())).await?;
+        let found = read_all(client, batch).await?;
         let (now, mut writes) = (client.clock().wall_micros(), Vec::new());
         for (name, found) in batch.iter().zip(found) {
             let (file, known) = (config.lock(name.short.as_str()), found.entry.clone());
@@ -97,7 +98,7 @@ pub async fn read(
 pub async fn read_one(client: &Leasehold, config: &Config, name: &LockName) -> Result<Option<JobStatus>> {
     let names = Names::new(client, name)?;
     let (mut found, pauses) =
-        match try_join(client.read_ledger(ReadAll([names.clone()].into())), pauses::read(client)).await {
+        match try_join(read_all(client, std::slice::from_ref(&names)), pauses::read(client)).await {
             Err(Error::Unsupported(_)) => return Ok(None),
             read => read?,
         };
@@ -132,9 +133,22 @@ struct Found {
     history: History,
     /// Its run-once markers, newest first.
     markers: Vec<Marker>,
+    /// Whether the run that wrote the newest of them still holds the lock.
+    is_marked_by_holder: bool,
 }
 
 impl Found {
+    /// Returns the newest marker if it is the only trace of a run, as older libraries leave it.
+    fn unrecorded_marker(&self) -> Option<&Marker> {
+        let Self { entry, history, markers, is_marked_by_holder } = self;
+        let ends = [&history.ok, &history.failed, &entry.succeeded, &entry.failed];
+        let is_recorded =
+            |marker: &Marker| ends.into_iter().flatten().any(|run| run.ago <= marker.age + AGE_TOLERANCE);
+        markers
+            .first()
+            .filter(|marker| !is_marked_by_holder && !markers::is_from_start(marker) && !is_recorded(marker))
+    }
+
     /// Returns the job, and the facts that its entry lacks.
     fn status(
         self,
@@ -143,19 +157,13 @@ impl Found {
         is_configured: bool,
         now: u64,
     ) -> Option<(JobStatus, Vec<Dated>)> {
-        let Self { mut entry, mut history, markers } = self;
-        // Older libraries write only the marker. After a recorded run, it says nothing new.
-        let is_unrecorded = |marker: &&Marker| {
-            let ends = [&history.ok, &history.failed, &entry.succeeded, &entry.failed];
-            !markers::is_from_start(marker)
-                && ends.into_iter().flatten().all(|run| marker.age + AGE_TOLERANCE < run.ago)
-        };
-        let marked = markers.first().filter(is_unrecorded).filter(|_| !marks_at_start(file));
+        let marked = self.unrecorded_marker().filter(|_| !marks_at_start(file));
         let marked = marked.map(|marker| EndedRun {
             ago: marker.age,
             host: host_of(&marker.by).to_owned(),
             ..EndedRun::default()
         });
+        let Self { mut entry, mut history, markers, is_marked_by_holder: _ } = self;
         history.ok = newer(history.ok.take(), marked);
         entry.complete(&mut history);
         let mut facts = Vec::new();
@@ -200,6 +208,31 @@ fn infer(history: &History, markers: &[Marker], rule: Option<&LockSettings>, now
     is_job.then_some(Definition { ignores_pauses: history.ignores_pauses, is_inferred: true, ..definition })
 }
 
+/// A user with an older version's permissions may be refused the list. The history then shows what it can.
+fn unless_refused<T: Default>(read: Result<T>) -> Result<T> {
+    match read {
+        Err(Error::Store(error)) if error.kind == StoreErrorKind::Denied => Ok(T::default()),
+        read => read,
+    }
+}
+
+async fn read_all(client: &Leasehold, names: &[Names]) -> Result<Vec<Found>> {
+    let mut all = client.read_ledger(ReadAll(names.into())).await?;
+    // An older version's marker does not say whether it was written before the work.
+    let (names, suspects): (Vec<_>, Vec<_>) = names
+        .iter()
+        .map(|name| &name.short)
+        .zip(&mut all)
+        .filter(|(_, found)| found.unrecorded_marker().is_some())
+        .unzip();
+    for (found, snapshot) in suspects.into_iter().zip(client.inspect_many(&names).await?) {
+        let token = found.markers.first().and_then(markers::token_of);
+        found.is_marked_by_holder =
+            snapshot.is_ok_and(|lock| lock.holders.iter().any(|holder| holder.token == token));
+    }
+    Ok(all)
+}
+
 #[derive(Clone)]
 struct ReadAll(Arc<[Names]>);
 
@@ -210,12 +243,14 @@ impl AsyncLedger<Vec<Found>> for ReadAll {
 }
 
 async fn find(ledger: &dyn Ledger, name: &LockName) -> Result<Found> {
-    let (entry, records) =
-        (entry::Read(name.clone()).run(ledger), ledger.records(Some(name), RecordId(0), WINDOW));
+    let (entry, records) = (
+        entry::Read(name.clone()).run(ledger).map(unless_refused),
+        ledger.records(Some(name), RecordId(0), WINDOW),
+    );
     let (entry, records, mut markers) =
         try_join3(entry, records, ledger.marks(MarkerKind::Once, name)).await?;
     markers.retain(|marker| !markers::is_alias(marker));
-    Ok(Found { entry, history: History::of(&records), markers })
+    Ok(Found { entry, history: History::of(&records), markers, is_marked_by_holder: false })
 }
 
 struct WriteAll(Vec<entry::Write>);

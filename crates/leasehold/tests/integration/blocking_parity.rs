@@ -6,10 +6,6 @@ use std::path::{Path, PathBuf};
 /// Methods without a blocking counterpart, and why. `Type::*` exempts a whole type.
 const EXEMPT: &[(&str, &str)] = &[
     ("Sim::*", "tests drive these futures with a block_on"),
-    ("Attempt::*", "bindings drive these futures themselves"),
-    ("Description::*", "bindings drive these futures themselves"),
-    ("Detached::*", "only the HTTP service uses it"),
-    ("SharedId::*", "only the HTTP service uses it"),
     ("Config::*", "it returns the setting `config::Scope`, which is not async"),
     ("Builder::on_local_set", "the tasks of a `LocalSet` must not block"),
     ("Builder::here", "the released name of `on_local_set`"),
@@ -108,7 +104,7 @@ fn missing(async_api: &BTreeMap<String, Methods>, blocking_api: &BTreeMap<String
 fn every_async_method_has_a_blocking_counterpart() {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let (mut async_api, mut blocking_api) = (BTreeMap::new(), BTreeMap::new());
-    for path in sources(&src) {
+    for path in sources(&src).into_iter().filter(|path| !crate::is_for_front_ends(path)) {
         let text = std::fs::read_to_string(&path).unwrap();
         read(&text, if path.starts_with(src.join("blocking")) { &mut blocking_api } else { &mut async_api });
     }

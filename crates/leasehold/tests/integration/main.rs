@@ -4,6 +4,21 @@
 mod blocking;
 mod blocking_parity;
 mod engine;
+mod jobs;
 mod pins;
 mod quorum;
 mod sim;
+
+/// Returns whether a source file has only items for the bindings, the CLI and the service, which are no public API.
+fn is_for_front_ends(path: &std::path::Path) -> bool {
+    let modules = [
+        "bindings",
+        "client/shared_read",
+        "jobs/attempt",
+        "jobs/list",
+        "jobs/pauses",
+        "jobs/replace",
+        "jobs/settings",
+    ];
+    modules.iter().any(|module| path.to_string_lossy().contains(&format!("/src/{module}")))
+}

@@ -62,6 +62,10 @@ fn types_are_send_and_sync() {
     thread_safe::<Leasehold>();
     thread_safe::<Lock>();
     thread_safe::<LockAll>();
+    thread_safe::<leasehold::Job>();
+    thread_safe::<leasehold::JobOutcome<u8, u8>>();
+    thread_safe::<leasehold::JobRun>();
+    thread_safe::<leasehold::Skip>();
     thread_safe::<Once>();
     thread_safe::<OnceOutcome<u8, u8>>();
     thread_safe::<OnceRun>();
@@ -105,6 +109,8 @@ fn blocking_types_are_send_and_sync() {
     thread_safe::<blocking::Leasehold>();
     thread_safe::<blocking::Lock>();
     thread_safe::<blocking::LockAll>();
+    thread_safe::<blocking::Job>();
+    thread_safe::<blocking::JobRun>();
     thread_safe::<blocking::Once>();
     thread_safe::<blocking::OnceRun>();
     thread_safe::<blocking::FailOpenLock>();
@@ -243,6 +249,9 @@ fn election_and_once_futures_are_send() {
     drop(send(term.ends()));
     drop(send(term.resign()));
 
+    let job = client.job("j");
+    drop(send(job.run(async |run| run.check())));
+    drop(send(job.forget()));
     let once = client.once("y");
     drop(send(once.run(async |run| run.check())));
     drop(send(once.run_within(second, async |run| run.lease().ensure(Duration::ZERO).await)));
@@ -273,9 +282,7 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// Compiles only if the marker operations can move between threads.
-const _: fn(&Leasehold, &leasehold::markers::SlotMarker) = |client, marker| {
-    drop(send(leasehold::markers::write(client, marker, |_| false)));
-    drop(send(leasehold::markers::withdraw(client, marker, |_| false)));
+const _: fn(&Leasehold) = |client| {
     drop(send(leasehold::markers::eviction_warning(client, "marker")));
 };
 
@@ -301,9 +308,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 fn every_public_item_has_a_pin() {
     let (here, src) = (include_str!("pins.rs"), Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
     let mut missing = BTreeSet::new();
-    // The module for the language bindings is not part of the public API.
-    let is_public =
-        |path: &PathBuf| !path.ends_with("bindings.rs") && !path.starts_with(src.join("bindings"));
+    let is_public = |path: &PathBuf| !crate::is_for_front_ends(path);
     for path in sources(&src).into_iter().filter(is_public) {
         for line in std::fs::read_to_string(&path).unwrap().lines() {
             if let Some(rest) = line.trim_start().strip_prefix("pub async fn ") {

@@ -31,7 +31,7 @@ fn readme() {
 
 #[test]
 fn guides() {
-    for page in ["cli", "fencing", "operations"] {
+    for page in ["cli", "fencing", "jobs", "operations"] {
         run_samples(&format!("docs/guide/{page}.md"));
     }
 }

@@ -1,0 +1,118 @@
+//! Jobs and the list of jobs, on a clock that the tests advance. It starts on Thursday, 2026-01-01, at midnight UTC.
+
+mod list;
+mod runs;
+mod zones;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use leasehold::config::{Config, Overrides};
+use leasehold::history::RecordText;
+use leasehold::jobs::list::{self as job_list, JobStatus};
+use leasehold::{
+    Clock, Job, JobOutcome, Leasehold, Ledger as _, LockName, Marker, MarkerKind, MemoryStore, RecordId,
+    RecordKind, Skip,
+};
+
+const MINUTE: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3600);
+const DAY: Duration = Duration::from_secs(86_400);
+
+struct World {
+    clock: Clock,
+    store: Arc<MemoryStore>,
+    client: Leasehold,
+    config: Config,
+}
+
+impl World {
+    fn new() -> Self {
+        Self::configured("")
+    }
+
+    /// Only readers of the list use the configuration.
+    fn configured(text: &str) -> Self {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, text).unwrap();
+        let config =
+            Config::load(Overrides { config: Some(file.path().into()), ..Overrides::default() }).unwrap();
+        let clock = Clock::frozen();
+        let store = Arc::new(MemoryStore::with_clock(clock.clone()));
+        let client = Leasehold::builder().clock(clock.clone()).store(store.clone());
+        Self { clock, store, client, config }
+    }
+
+    fn other_client(&self) -> Leasehold {
+        Leasehold::builder().clock(self.clock.clone()).store(self.store.clone())
+    }
+
+    async fn pause(&self, pattern: &str) {
+        let (by, text) = (String::new(), r#"{"by":"ann@ops","note":"migration"}"#.to_owned());
+        let (kind, name, key) = (MarkerKind::Pause, name(Marker::PAUSES), pattern.to_owned());
+        self.store
+            .mark(&Marker { kind, name, key, by, text, lasting: 10 * DAY, age: Duration::ZERO })
+            .await
+            .unwrap();
+    }
+
+    async fn records(&self, of: &str) -> Vec<RecordText> {
+        let records = self.store.records(Some(&name(of)), RecordId(0), 1000).await.unwrap();
+        records.iter().map(|(_, record)| RecordText::of(record)).collect()
+    }
+
+    /// Returns each record's outcome, with its reason or error.
+    async fn outcomes(&self, of: &str) -> Vec<String> {
+        let words = |text: RecordText| {
+            [text.outcome, text.reason, text.error].into_iter().flatten().collect::<Vec<_>>()
+        };
+        self.records(of).await.into_iter().map(|text| words(text).join(" ")).collect()
+    }
+
+    /// Writes a run as fd507719 does, without a change to the list of jobs.
+    async fn old_run(&self, of: &str, outcome: &str, overdue: Option<Duration>) {
+        let (outcome, overdue_ms) = (Some(outcome.to_owned()), overdue.map(leasehold::history::millis));
+        let text = RecordText { outcome, overdue_ms, ms: Some(5), ..RecordText::default() };
+        self.store.record(&text.record(RecordKind::Run, name(of), "old/1/a".to_owned())).await.unwrap();
+    }
+
+    async fn jobs(&self) -> Vec<JobStatus> {
+        let (candidates, _) = job_list::search_history(&self.client, RecordId(0), 1000).await.unwrap();
+        job_list::read(&self.client, &self.config, candidates).await.unwrap()
+    }
+
+    /// Reads the list without searching the history.
+    async fn listed(&self) -> Vec<JobStatus> {
+        job_list::read(&self.client, &self.config, BTreeSet::new()).await.unwrap()
+    }
+
+    async fn job(&self) -> JobStatus {
+        let [job] = self.jobs().await.try_into().unwrap();
+        job
+    }
+}
+
+fn name(text: &str) -> LockName {
+    LockName::parse(text).unwrap()
+}
+
+fn label<T, E>(outcome: &JobOutcome<T, E>) -> &'static str {
+    match outcome {
+        JobOutcome::Ran(Ok(_)) => "ran",
+        JobOutcome::Ran(Err(_)) => "failed",
+        JobOutcome::Skipped(Skip::Held(_)) => "held",
+        JobOutcome::Skipped(Skip::Cooldown(_)) => "cooldown",
+        JobOutcome::Skipped(Skip::Paused { .. }) => "paused",
+        JobOutcome::Skipped(Skip::Done { .. }) => "done",
+        _ => unreachable!(),
+    }
+}
+
+async fn succeed(job: &Job) -> &'static str {
+    label(&job.run(async |_| Ok::<(), ()>(())).await.unwrap())
+}
+
+async fn fail(job: &Job) -> &'static str {
+    label(&job.run(async |_| "secret".parse::<u8>()).await.unwrap())
+}

@@ -1,0 +1,60 @@
+"""The job fields of an acquire."""
+
+import uuid
+
+from api import acquire, expect, history, problem, refused, release, renew, status
+from support import until
+
+LEAP_DAYS = "0 0 29 2 *"
+
+
+def serve_with(serve, tmp_path, rule):
+    config = tmp_path / "config.toml"
+    config.write_text(f'[[lock]]\nmatch = "*"\n{rule}\n')
+    return serve("--config", config)
+
+
+def test_at_least_starts_a_cooldown_on_any_server(serve):
+    server, other = serve(), serve()
+    expect(release(other, acquire(server, "a", at_least="10m")), 204)
+    refused(server, "a", "cooldown")
+
+
+def test_at_most_ends_the_renewals_and_is_no_success(serve):
+    server = serve()
+    lease = acquire(server, "a", at_most="1s", once=LEAP_DAYS)
+    until(lambda: renew(server, lease).status == 410)
+    problem(release(server, lease, {"succeeded": True}), 410)
+    assert history(server, "a")[0]["outcome"] == "at_most"
+    acquire(server, "a", once=LEAP_DAYS)
+
+
+def test_a_failure_is_recorded_with_a_short_reason(serve):
+    server = serve()
+    lease = acquire(server, "a", overdue="1h")
+    problem(release(server, lease), 400)
+    expect(release(server, lease, {"succeeded": False, "error": "x" * 300 + "\nsecond line"}), 204)
+    [run] = history(server, "a")
+    assert (run["outcome"], run["error"]) == ("failed", "x" * 200)
+
+
+def test_only_a_job_takes_every_rule(serve, tmp_path):
+    server = serve_with(serve, tmp_path, f'once = "{LEAP_DAYS}"\nttl = "10m"\nnote = "from a rule"')
+    assert acquire(server, "plain")["slot"] is None
+    assert status(server, "plain")["holders"][0]["note"] is None
+    lease = expect(server.request("POST", "/v1/locks/a", {"job": True}), 201)
+    assert lease["left_ms"] > 60_000
+    assert status(server, "a")["holders"][0]["note"] == "from a rule"
+    expect(release(server, lease, {"succeeded": True}), 204)
+    refused(server, "a", "done", job=True)
+    assert history(server, "a")[0]["skipped_by"][0]["times"] == 1
+
+
+def test_a_repeated_request_is_not_refused_by_its_own_start_marker(serve, tmp_path):
+    server = serve_with(serve, tmp_path, f'once = "{LEAP_DAYS}"\nonce_after = "start"\non_fail = "release"')
+    key = {"Idempotency-Key": str(uuid.uuid4())}
+    first, second = (acquire(server, "a", key, job=True) for _ in range(2))
+    assert first["token"] == second["token"]
+    refused(server, "a", "done", job=True)
+    expect(release(server, second, {"succeeded": False}), 204)
+    acquire(server, "a", job=True)
