@@ -31,6 +31,13 @@
       <version>${shedlock.version}</version>
       <optional>true</optional>
     </dependency>
+    <!-- Only FailureRecordingPostProcessor needs it. -->
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-aop</artifactId>
+      <version>7.0.8</version>
+      <optional>true</optional>
+    </dependency>
   </dependencies>
 
   <build>

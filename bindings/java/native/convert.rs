@@ -35,7 +35,7 @@ pub(crate) fn token(reply: Reply, token: Token) -> Reply {
 }
 
 /// Writes the holder and the cooldown, each as a list of at most one.
-pub(crate) fn busy(reply: Reply, busy: &Busy) -> Reply {
+fn busy(reply: Reply, busy: &Busy) -> Reply {
     cooldown(reply.list(&busy.holder, holder), busy.closed.as_ref())
 }
 
@@ -47,7 +47,7 @@ fn cooldown(reply: Reply, cooldown: Option<&Cooldown>) -> Reply {
     reply.duration(cooldown.map(|cooldown| cooldown.left))
 }
 
-fn holder(reply: Reply, holder: &Holder) -> Reply {
+pub(crate) fn holder(reply: Reply, holder: &Holder) -> Reply {
     let Holder { host, user, pid, program, note, token: number, held, left, .. } = holder;
     let reply =
         reply.text(host).text(user).number((*pid).into()).text(program).text(note.text().unwrap_or_default());

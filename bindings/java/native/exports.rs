@@ -12,7 +12,7 @@ use leasehold::Result;
 use crate::convert::{error_reply, panic_reply};
 use crate::handles::Handle;
 use crate::message::{Reply, Request};
-use crate::{call, client, election, lease, log, once};
+use crate::{call, client, election, job, lease, log};
 
 type Operation = fn(Handle, Request<'_>) -> Result<Reply>;
 
@@ -66,9 +66,10 @@ export! {
     Java_io_leasehold_Native_lost => lease::lost,
     Java_io_leasehold_Native_release => lease::release,
     Java_io_leasehold_Native_discard => lease::discard,
-    Java_io_leasehold_Native_beginOnce => once::begin,
-    Java_io_leasehold_Native_endOnce => once::end,
-    Java_io_leasehold_Native_forgetOnce => once::forget,
+    Java_io_leasehold_Native_beginJob => job::begin,
+    Java_io_leasehold_Native_setFailureReason => job::set_failure_reason,
+    Java_io_leasehold_Native_endJob => job::end,
+    Java_io_leasehold_Native_forgetJob => job::forget,
     Java_io_leasehold_Native_campaign => election::campaign,
     Java_io_leasehold_Native_checkTerm => election::check,
     Java_io_leasehold_Native_termEnding => election::ending,

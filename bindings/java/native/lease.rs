@@ -4,7 +4,8 @@ use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
 use leasehold::bindings::lock::{Description, Kind, Setting, Wait};
-use leasehold::bindings::{leases, once};
+use leasehold::bindings::{job, leases};
+use leasehold::jobs::Ending;
 use leasehold::{Lease, Lost, LostReason, Result};
 
 use crate::handles::{Handle, Table};
@@ -16,8 +17,8 @@ use crate::{call, client, convert};
 pub(crate) struct Held {
     /// Never empty.
     leases: Vec<Lease>,
-    /// The owner of the lease, if that belongs to a job that runs once.
-    pub(crate) attempt: Option<once::Attempt>,
+    /// The owner of the lease, if that belongs to a job.
+    pub(crate) run: Option<job::Run>,
     /// The engine knows the holder by the address of this waker, which therefore must not be reused.
     _holder: Waker,
 }
@@ -25,20 +26,20 @@ pub(crate) struct Held {
 static HELD: Table<Held> = Table::new();
 
 /// Keeps the leases for Java, and writes their handle, names and tokens.
-pub(crate) async fn hold(
-    reply: Reply,
-    names: &[String],
-    leases: Vec<Lease>,
-    attempt: Option<once::Attempt>,
-) -> Reply {
+pub(crate) async fn hold(reply: Reply, names: &[String], leases: Vec<Lease>, run: Option<job::Run>) -> Reply {
     let holder = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
     let named = names.iter().zip(&leases);
     let reply = reply.list(named, |reply, (name, lease)| convert::token(reply.text(name), lease.token()));
-    reply.number(HELD.add(Held { leases, attempt, _holder: holder }))
+    reply.number(HELD.add(Held { leases, run, _holder: holder }))
 }
 
 pub(crate) fn take(lease: Handle) -> Option<Held> {
     HELD.remove(lease)
+}
+
+/// Calls `use_run` if the lease belongs to a run that has not ended.
+pub(crate) fn with_run(lease: Handle, use_run: impl FnOnce(&job::Run)) {
+    HELD.read(lease, |held| held.run.as_ref().map(use_run));
 }
 
 /// Returns handles that do not release the leases.
@@ -71,7 +72,6 @@ pub(crate) fn acquire(client: Handle, mut request: Request<'_>) -> Result<Reply>
     let (client, description) = (client::get(client)?, read_description(&mut request));
     let wait = match (request.text().as_str(), request.duration()) {
         ("TRY", _) => Wait::Try,
-        ("JOB", _) => Wait::Job,
         (_, limit) => limit.map_or(Wait::Forever, Wait::Within),
     };
     call::start(async move {
@@ -119,8 +119,13 @@ pub(crate) fn lost(lease: Handle, _: Request<'_>) -> Result<Reply> {
 pub(crate) fn release(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     let (cooldown, held) = (request.duration().unwrap_or_default(), take(lease));
     call::start(async move {
-        if let Some(Held { leases, attempt: _attempt, _holder }) = held {
-            leases::release(leases, cooldown).await?;
+        match held {
+            Some(Held { run: Some(run), .. }) => {
+                let cooldown = Some(cooldown).filter(|cooldown| !cooldown.is_zero());
+                run.finish(Ending { cooldown, ..Ending::failed("the job released its own lease") }).await?;
+            }
+            Some(Held { leases, run: None, _holder }) => leases::release(leases, cooldown).await?,
+            None => {}
         }
         Ok(Reply::done())
     })
@@ -128,6 +133,9 @@ pub(crate) fn release(lease: Handle, mut request: Request<'_>) -> Result<Reply> 
 
 /// Releases leases that no caller has seen, in the background and without their cooldown.
 pub(crate) fn discard(lease: Handle, _: Request<'_>) -> Result<Reply> {
-    take(lease).into_iter().flat_map(|held| held.leases).for_each(|lease| drop(lease.unused()));
+    if let Some(Held { leases, run, _holder }) = take(lease) {
+        leases.into_iter().for_each(|lease| drop(lease.unused()));
+        run.into_iter().for_each(job::Run::discard);
+    }
     Ok(Reply::done())
 }

@@ -7,7 +7,7 @@
 mod exports;
 
 mod election;
-mod once;
+mod job;
 
 mod lease;
 

@@ -16,6 +16,8 @@ pub(crate) struct Lease {
     /// Never empty. They are released if they are dropped here.
     leases: Owned<Vec<leasehold::Lease>>,
     tokens: Vec<(String, u64)>,
+    /// Whether the leases belong to a run of a job, which releases them.
+    is_view: bool,
     /// The engine knows the holder by the address of this waker, which therefore must not be reused.
     _holder: Waker,
 }
@@ -36,7 +38,14 @@ impl Lease {
     pub(crate) fn new(names: &[String], leases: Vec<leasehold::Lease>, holder: Waker) -> Self {
         let tokens =
             names.iter().zip(&leases).map(|(name, lease)| (name.clone(), lease.token().get())).collect();
-        Self { leases: Owned::new(leases), tokens, _holder: holder }
+        Self { leases: Owned::new(leases), tokens, is_view: false, _holder: holder }
+    }
+
+    /// `views` has the lease of the job `name` first.
+    pub(crate) fn of_job(name: &str, views: Vec<leasehold::Lease>) -> Self {
+        let mut lease = Self::new(&[name.to_owned()], views, Waker::noop().clone());
+        lease.is_view = true;
+        lease
     }
 
     /// Returns handles that do not release the leases.
@@ -52,7 +61,8 @@ impl Lease {
 impl Drop for Lease {
     /// After `if lock.try_acquire():`, the work would otherwise run without the lock and without a sign of that.
     fn drop(&mut self) {
-        for lease in self.leases.dropped_value().into_iter().flatten().filter(|lease| lease.check().is_ok()) {
+        let dropped = self.leases.dropped_value().filter(|_| !self.is_view);
+        for lease in dropped.into_iter().flatten().filter(|lease| lease.check().is_ok()) {
             tracing::warn!(name = %lease.name(), "a lease was garbage collected, which releases it; keep it in a variable");
         }
     }

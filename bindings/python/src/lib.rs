@@ -5,8 +5,8 @@
 
 // Layers, from top to bottom. A module imports only from those below it.
 mod election;
+mod job;
 mod lock;
-mod once;
 mod sim;
 
 mod lease;
@@ -32,11 +32,11 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<client::Scope>()?;
     module.add_class::<election::Election>()?;
     module.add_class::<election::Term>()?;
+    module.add_class::<job::Job>()?;
+    module.add_class::<job::JobRun>()?;
     module.add_class::<lease::Lease>()?;
     module.add_class::<lock::Lock>()?;
     module.add_class::<notifier::Notifier>()?;
-    module.add_class::<once::Once>()?;
-    module.add_class::<once::OnceRun>()?;
     module.add_class::<sim::Sim>()?;
     module.add_function(wrap_pyfunction!(convert::seconds, module)?)?;
     module.add_function(wrap_pyfunction!(log::start_logging, module)?)?;

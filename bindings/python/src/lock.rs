@@ -20,7 +20,7 @@ async fn acquire_or_fail_open(lock: leasehold::Lock, wait: Wait) -> Result<Optio
     let lock = lock.fail_open();
     let held = match wait {
         Wait::Forever => lock.acquire().await,
-        Wait::Within(Duration::ZERO) | Wait::Try | Wait::Job => lock.attempt().await,
+        Wait::Within(Duration::ZERO) | Wait::Try => lock.attempt().await,
         Wait::Within(wait) => lock.acquire_within(wait).await,
     };
     Ok(if let Held::Lease(lease) = held? { Some(lease) } else { None })
@@ -46,10 +46,7 @@ impl Lock {
                 let lease = Box::pin(acquire_or_fail_open(description.lock(client, scope), wait)).await?;
                 lease.map(|lease| vec![lease])
             } else {
-                match description.acquire(client, scope, wait).await {
-                    Err(Error::Busy(_)) if matches!(wait, Wait::Job) => None,
-                    acquired => acquired?,
-                }
+                description.acquire(client, scope, wait).await?
             };
             let holder = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
             Ok(leases.map(|leases| Lease::new(description.names(), leases, holder)))
@@ -107,11 +104,6 @@ impl Lock {
     /// The result is `None` if the lock is busy.
     fn try_acquire(&self, py: Python<'_>) -> Call {
         self.start(py, Wait::Try, false)
-    }
-
-    /// The result is `None` if the lock has a holder or is in cooldown.
-    fn try_acquire_for_job(&self, py: Python<'_>) -> Call {
-        self.start(py, Wait::Job, false)
     }
 
     /// The result is `None` if the store is unreachable.

@@ -23,7 +23,7 @@ async def async_generator():
 
 
 def decorators(client):
-    return [client.lock("x"), client.only_one("x"), client.once("x"), client.once_per("daily", "x")]
+    return [client.lock("x"), client.only_one("x"), client.once("x"), client.once_per("daily", "x"), client.job("x")]
 
 
 def test_a_job_runs_once_and_a_failure_does_not_count(client, other):
@@ -103,7 +103,7 @@ def test_async_decorators_hold_the_lock_while_the_body_runs(url, other):
     async def main():
         async with await leasehold.aio.connect(url) as client:
             results = [await decorator(body)() for decorator in decorators(client)]
-            assert results == [False, False, Ran(False), Ran(False)]
+            assert results == [False, False, Ran(False), Ran(False), Ran(False)]
             assert isinstance(await client.once("x").run(body), AlreadyDone)
 
     asyncio.run(main())

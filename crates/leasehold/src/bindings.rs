@@ -2,10 +2,10 @@
 //! any release.
 
 pub mod detached;
+pub mod job;
 pub mod leases;
 pub mod lock;
 pub mod log;
-pub mod once;
 
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};

@@ -14,11 +14,12 @@
 from leasehold import aio
 from leasehold._base import Duration, JobLease, LockOptions
 from leasehold._fence import fence, fence_table
+from leasehold._jobs import JobOptions, OnlyOneOptions
 from leasehold._native import VERSION
 from leasehold._sync.client import Client, RwLock, Scope, connect
 from leasehold._sync.election import Election, Term
+from leasehold._sync.job import Job, JobRun, Once
 from leasehold._sync.lock import Lease, LeaseSet, Lock, OptionalLock
-from leasehold._sync.once import Once
 from leasehold.errors import (
     Busy,
     ConfigError,
@@ -30,7 +31,7 @@ from leasehold.errors import (
     TimedOut,
     Unsupported,
 )
-from leasehold.info import AlreadyDone, BusyInfo, Cooldown, Entry, Holder, InProgress, Ran, Snapshot
+from leasehold.info import AlreadyDone, BusyInfo, Cooldown, Entry, Holder, InProgress, Ran, Skipped, Snapshot
 
 __version__ = VERSION
 
@@ -47,7 +48,10 @@ __all__ = [
     "ForkedLease",
     "Holder",
     "InProgress",
+    "Job",
     "JobLease",
+    "JobOptions",
+    "JobRun",
     "Lease",
     "LeaseLost",
     "LeaseSet",
@@ -55,10 +59,12 @@ __all__ = [
     "Lock",
     "LockOptions",
     "Once",
+    "OnlyOneOptions",
     "OptionalLock",
     "Ran",
     "RwLock",
     "Scope",
+    "Skipped",
     "Snapshot",
     "StaleToken",
     "StoreError",

@@ -43,22 +43,6 @@ class LockOptions(TypedDict, total=False):
     at_least: Duration | None
 
 
-class OnceOptions(TypedDict, total=False):
-    """The keyword arguments of `once` and `once_per`.
-
-    Attributes:
-        remember: How long a success is remembered.
-        ttl: The TTL of the job's lock.
-        tz: The time zone of the period, such as ``"Europe/Berlin"``.
-        wait: How long to wait for a run that is in progress elsewhere. The default is not to wait.
-    """
-
-    remember: Duration | None
-    ttl: Duration | None
-    tz: str | None
-    wait: Duration | None
-
-
 def new_client(url: str | None, namespace: str | None, timeout: Duration | None) -> _native.Client:
     """Creates a client that has not connected yet."""
     start_logging()
@@ -134,9 +118,20 @@ class HeldOne(Held):
 
 
 class JobLease(HeldOne):
-    """The lease under which a `Once` runs its job. The `Once` releases it."""
+    """The lease under which a job runs. The end of the run releases it."""
 
-    __slots__ = ()
+    __slots__ = ("_run",)
+
+    def __init__(self, run: _native.JobRun) -> None:
+        super().__init__(run.lease())
+        self._run = run
+
+    def set_failure_reason(self, reason: str) -> None:
+        """Sets what is recorded if the job raises, instead of the exception's type.
+
+        Only the first line is kept, up to 200 bytes. Anyone who can read the store can read it.
+        """
+        self._run.set_failure_reason(reason)
 
 
 class HeldMany(Held):

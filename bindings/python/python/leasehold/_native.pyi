@@ -4,7 +4,7 @@ from typing import Any, Generic, Literal, TypeAlias, TypeVar, final
 
 from typing_extensions import Self
 
-from leasehold.info import AlreadyDone, InProgress, Snapshot
+from leasehold.info import Snapshot
 
 __all__ = [
     "FENCE_SQL",
@@ -14,11 +14,11 @@ __all__ = [
     "Call",
     "Client",
     "Election",
+    "Job",
+    "JobRun",
     "Lease",
     "Lock",
     "Notifier",
-    "Once",
-    "OnceRun",
     "Scope",
     "Sim",
     "Term",
@@ -90,28 +90,20 @@ class Lock:
     ) -> Self: ...
     def acquire(self, wait: _Duration | None = None) -> Call[Lease]: ...
     def try_acquire(self) -> Call[Lease | None]: ...
-    def try_acquire_for_job(self) -> Call[Lease | None]: ...
     def acquire_or_fail_open(self) -> Call[Lease | None]: ...
 
 @final
-class OnceRun:
+class JobRun:
     def lease(self) -> Lease: ...
-    def end(self, succeeded: bool) -> Call[None]: ...
+    def set_failure_reason(self, reason: str) -> None: ...
+    def end(self, failure: str | None) -> Call[None]: ...
 
 @final
-class Once:
-    def __new__(
-        cls,
-        client: Client,
-        name: str,
-        period: str | None,
-        *,
-        remember: _Duration | None = None,
-        ttl: _Duration | None = None,
-        tz: str | None = None,
-        wait: _Duration | None = None,
-    ) -> Self: ...
-    def begin(self) -> Call[OnceRun | AlreadyDone | InProgress]: ...
+class Job(Generic[_T_co]):
+    def __new__(cls, client: Client, method: str, name: str, options: dict[str, Any]) -> Self: ...
+    @property
+    def method(self) -> str: ...
+    def begin(self) -> Call[JobRun | _T_co]: ...
     def forget(self) -> Call[bool]: ...
 
 @final

@@ -71,6 +71,27 @@ class Ran(Generic[_T_co]):
 
 
 @dataclass(frozen=True)
+class Skipped:
+    """A `Job` did not start. A field that does not apply to the reason is `None`.
+
+    Attributes:
+        reason: Why. Later releases may add reasons.
+        busy: The state of a lock that is held or in cooldown.
+        by: Who paused the job, or the process that did it.
+        note: The note of the pause or cooldown.
+        left: The time until the pause or cooldown ends.
+        age: The time since the job was done.
+    """
+
+    reason: Literal["held", "cooldown", "paused", "done"]
+    busy: BusyInfo | None = None
+    by: str | None = None
+    note: str | None = None
+    left: float | None = None
+    age: float | None = None
+
+
+@dataclass(frozen=True)
 class AlreadyDone:
     """The job was done `age` seconds ago, by the process that `by` names."""
 
@@ -80,6 +101,6 @@ class AlreadyDone:
 
 @dataclass(frozen=True)
 class InProgress:
-    """Another caller is running the job."""
+    """Another caller is running the job, or its lock is in cooldown. A pause that it respects shows as a cooldown."""
 
     busy: BusyInfo

@@ -10,7 +10,14 @@ use crate::lease::Lease;
 
 /// Returns second handles to the leases, which do not release them when they are dropped.
 pub fn views(leases: &[Lease]) -> Vec<Lease> {
-    leases.iter().map(Lease::view).collect()
+    leases.iter().map(view).collect()
+}
+
+/// The handle still shows whether the lease is that of an enclosing `leasehold run`.
+pub(super) fn view(lease: &Lease) -> Lease {
+    let mut view = lease.view();
+    view.keeps_on_drop = lease.keeps_on_drop;
+    view
 }
 
 /// Fails if any lease is lost.
@@ -23,9 +30,9 @@ pub fn remaining(leases: &[Lease]) -> Duration {
     leases.iter().map(Lease::remaining).min().unwrap_or_default()
 }
 
-/// Sets or removes the deadline of each lease.
+/// Sets or removes the deadline of each lease, except one that belongs to an enclosing `leasehold run`.
 pub fn set_deadline(leases: &[Lease], after: Option<Duration>) -> Result<()> {
-    leases.iter().try_for_each(|lease| lease.set_deadline(after))
+    leases.iter().filter(|lease| !lease.keeps_on_drop).try_for_each(|lease| lease.set_deadline(after))
 }
 
 /// Renews each lease that has less than `validity` left.

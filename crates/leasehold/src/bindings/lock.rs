@@ -46,8 +46,6 @@ pub enum Wait {
     Within(Duration),
     /// One attempt, which does not look up the holder.
     Try,
-    /// Like a wait of zero, with the [rules for a job](super::for_job).
-    Job,
 }
 
 /// Applies settings to a `Lock` or a `LockAll`, which have the same methods for them.
@@ -63,12 +61,16 @@ macro_rules! configured {
     };
 }
 
+pub(super) fn configure(lock: Lock, settings: &[Setting]) -> Lock {
+    configured!(lock, settings)
+}
+
 /// Acquires a `Lock` or a `LockAll`.
 macro_rules! acquired {
     ($lock:expr, $wait:expr) => {
         match $wait {
             Wait::Forever => $lock.acquire().await.map(Some),
-            Wait::Within(Duration::ZERO) | Wait::Job => $lock.attempt().await.map(Some),
+            Wait::Within(Duration::ZERO) => $lock.attempt().await.map(Some),
             Wait::Within(wait) => $lock.acquire_within(wait).await.map(Some),
             Wait::Try => $lock.try_acquire().await,
         }
@@ -112,7 +114,7 @@ impl Description {
             Kind::Write => client.rwlock(name).write(),
             Kind::Semaphore(permits) => client.semaphore(name, permits),
         };
-        scope.into_iter().fold(configured!(lock, self.settings), Lock::within)
+        scope.into_iter().fold(configure(lock, &self.settings), Lock::within)
     }
 
     /// Returns one lease for each name, or `None` if [`Wait::Try`] finds the lock busy.
@@ -122,12 +124,11 @@ impl Description {
         scope: Option<&Scope>,
         wait: Wait,
     ) -> Result<Option<Vec<Lease>>> {
-        let for_wait = |lock: Lock| if matches!(wait, Wait::Job) { lock.for_job() } else { lock };
         if self.kind == Kind::All {
             let locks = configured!(client.lock_all(&self.names), self.settings);
-            return Box::pin(acquire_all(locks.each(for_wait), wait)).await;
+            return Box::pin(acquire_all(locks, wait)).await;
         }
-        let lock = for_wait(self.lock(client, scope));
+        let lock = self.lock(client, scope);
         Ok(acquired!(lock, wait)?.map(|lease| vec![lease]))
     }
 }

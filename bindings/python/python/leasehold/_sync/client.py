@@ -7,13 +7,14 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, ParamSpec, TypeVar
 
 from leasehold import _base, _native
-from leasehold._base import Duration, LockOptions, OnceOptions
+from leasehold._base import Duration, LockOptions
+from leasehold._jobs import JobOptions, OnceOptions, OnlyOneOptions
 from leasehold._sync.election import Election
+from leasehold._sync.job import Job, Once, Runner
 from leasehold._sync.lock import Lease, LeaseSet, Lock
-from leasehold._sync.once import Once
 from leasehold._sync.wait import wait
 from leasehold.errors import LeaseholdError
-from leasehold.info import Snapshot
+from leasehold.info import Ran, Skipped, Snapshot
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -93,19 +94,23 @@ class Client(_Locks):
         """Returns the scope of the enclosing `with client.scope()` block, or else a new one."""
         return Scope._current(self._client) or Scope(self._client, label)
 
+    def job(self, name: str, **options: Unpack[JobOptions]) -> Job:
+        """Describes the same job as ``leasehold run NAME``. See `JobOptions`."""
+        return Job(_native.Job(self._client, "job", name, dict(options)))
+
     def only_one(
-        self, name: str, **options: Unpack[LockOptions]
+        self, name: str, **options: Unpack[OnlyOneOptions]
     ) -> Callable[[Callable[_P, _R]], Callable[_P, _R | None]]:
         """Returns a decorator. While the lock is held or in cooldown, a call is skipped and returns `None`."""
-        lock = self.lock(name, **options)
+        runner: Runner[Skipped] = Runner(_native.Job(self._client, "only_one", name, dict(options)))
 
         def decorate(function: Callable[_P, _R]) -> Callable[_P, _R | None]:
             _base.check_function(function, is_async=False)
 
             @functools.wraps(function)
             def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R | None:
-                with lock._for_job() as lease:
-                    return None if lease is None else _base.check_result(function(*args, **kwargs))
+                outcome = runner.run_with_lease(lambda _: function(*args, **kwargs))
+                return outcome.value if isinstance(outcome, Ran) else None
 
             return locked
 
@@ -113,11 +118,11 @@ class Client(_Locks):
 
     def once(self, key: str, **options: Unpack[OnceOptions]) -> Once:
         """Describes a job that runs once for this key. See `OnceOptions`."""
-        return Once(_native.Once(self._client, key, None, **options))
+        return Once(_native.Job(self._client, "once", key, dict(options)))
 
     def once_per(self, period: str, name: str, **options: Unpack[OnceOptions]) -> Once:
         """Describes a job that runs once in each period, such as ``"daily"``, as with ``leasehold run --once``."""
-        return Once(_native.Once(self._client, name, period, **options))
+        return Once(_native.Job(self._client, "once_per", name, dict(period=period, **options)))
 
     def election(self, name: str, *, ttl: Duration | None = None, note: str | None = None) -> Election:
         """Describes an election. `inspect` shows its leader as the holder of `name`."""

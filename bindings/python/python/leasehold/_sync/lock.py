@@ -18,7 +18,7 @@ _P = ParamSpec("_P")
 _R = TypeVar("_R")
 
 
-class _LostEvent(threading.Event):
+class LostEvent(threading.Event):
     """An event that reads the lease's own state, so that no thread has to set it."""
 
     def __init__(self, lease: _native.Lease) -> None:
@@ -38,7 +38,7 @@ class _Held(_base.Held):
     @property
     def lost(self) -> threading.Event:
         """An event that is set when the lease ends, by a loss or by its release."""
-        return _LostEvent(self._native)
+        return LostEvent(self._native)
 
     def ensure(self, validity: Duration) -> None:
         """Renews the lease now if less than `validity` is left. Raises `LeaseLost` if it has ended."""
@@ -136,10 +136,6 @@ class Lock(_ContextManager[_L]):
     def fail_open(self) -> OptionalLock[_L]:
         """Returns a context manager that gives `None` if the store is unreachable. The block then runs unprotected."""
         return OptionalLock(self._native.acquire_or_fail_open, self._wrap)
-
-    def _for_job(self) -> OptionalLock[_L]:
-        """Like `if_free`, but a waiter that has died does not make the lock busy."""
-        return OptionalLock(self._native.try_acquire_for_job, self._wrap)
 
     def _enter(self) -> _L:
         return self.acquire()

@@ -2,12 +2,14 @@
 
 from leasehold.aio._client import Client, LockOptions, RwLock, Scope, connect
 from leasehold.aio._election import Election, Term
+from leasehold.aio._job import Job, JobRun, Once
 from leasehold.aio._lock import Lease, LeaseSet, Lock, LostEvent, OptionalLock
-from leasehold.aio._once import Once
 
 __all__ = [
     "Client",
     "Election",
+    "Job",
+    "JobRun",
     "Lease",
     "LeaseSet",
     "Lock",

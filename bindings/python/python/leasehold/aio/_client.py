@@ -6,14 +6,15 @@ import functools
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
-from leasehold import _base, _native
-from leasehold._base import Duration, OnceOptions
+from leasehold import _base, _jobs, _native
+from leasehold._base import Duration
+from leasehold._jobs import JobOptions, OnceOptions
 from leasehold.aio._election import Election
+from leasehold.aio._job import Job, Once, Runner
 from leasehold.aio._lock import Lease, LeaseSet, Lock, OnLost
-from leasehold.aio._once import Once
 from leasehold.aio._wait import wait
 from leasehold.errors import LeaseholdError
-from leasehold.info import Snapshot
+from leasehold.info import Ran, Skipped, Snapshot
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -31,6 +32,10 @@ class LockOptions(_base.LockOptions, total=False):
     """
 
     on_lost: OnLost
+
+
+class OnlyOneOptions(LockOptions, _jobs.OnlyOneOptions, total=False):
+    """The options of `leasehold.OnlyOneOptions`, and `on_lost`."""
 
 
 async def connect(url: str | None = None, *, namespace: str | None = None, timeout: Duration | None = None) -> Client:
@@ -107,19 +112,24 @@ class Client(_Locks):
         """Returns the scope of the enclosing `with client.scope()` block, or else a new one."""
         return Scope._current(self._client) or Scope(self._client, label)
 
+    def job(self, name: str, **options: Unpack[JobOptions]) -> Job:
+        """Describes the same job as ``leasehold run NAME``. See `JobOptions`."""
+        return Job(_native.Job(self._client, "job", name, dict(options)), "cancel")
+
     def only_one(
-        self, name: str, **options: Unpack[LockOptions]
+        self, name: str, **options: Unpack[OnlyOneOptions]
     ) -> Callable[[Callable[_P, Awaitable[_R]]], Callable[_P, Coroutine[Any, Any, _R | None]]]:
         """Returns a decorator. While the lock is held or in cooldown, a call is skipped and returns `None`."""
-        lock = self.lock(name, **options)
+        on_lost = options.pop("on_lost", "raise")
+        runner: Runner[Skipped] = Runner(_native.Job(self._client, "only_one", name, dict(options)), on_lost)
 
         def decorate(function: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, _R | None]]:
             _base.check_decorated_async(function)
 
             @functools.wraps(function)
             async def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R | None:
-                async with lock._for_job() as lease:
-                    return None if lease is None else _base.check_result(await function(*args, **kwargs))
+                outcome = await runner.run_with_lease(lambda _: function(*args, **kwargs))
+                return outcome.value if isinstance(outcome, Ran) else None
 
             return locked
 
@@ -127,11 +137,11 @@ class Client(_Locks):
 
     def once(self, key: str, **options: Unpack[OnceOptions]) -> Once:
         """Describes a job that runs once for this key. See `OnceOptions`."""
-        return Once(_native.Once(self._client, key, None, **options))
+        return Once(_native.Job(self._client, "once", key, dict(options)), "raise")
 
     def once_per(self, period: str, name: str, **options: Unpack[OnceOptions]) -> Once:
         """Describes a job that runs once in each period, such as ``"daily"``, as with ``leasehold run --once``."""
-        return Once(_native.Once(self._client, name, period, **options))
+        return Once(_native.Job(self._client, "once_per", name, dict(period=period, **options)), "raise")
 
     def election(self, name: str, *, ttl: Duration | None = None, note: str | None = None) -> Election:
         """Describes an election. `inspect` shows its leader as the holder of `name`."""

@@ -70,34 +70,54 @@ _L = TypeVar("_L", bound=_Held)
 _E = TypeVar("_E", bound=_Held | None)
 
 
-class _Block:
-    """An open `async with` block."""
+def check_on_lost(on_lost: OnLost) -> OnLost:
+    """Checks the value of the option."""
+    if on_lost not in _ON_LOST:
+        raise ValueError(f"on_lost must be 'raise' or 'cancel', not {on_lost!r}")
+    return on_lost
 
-    __slots__ = ("_cancelled", "_lease", "_watcher")
 
-    def __init__(self, lease: _Held | None, on_lost: OnLost) -> None:
-        self._lease = lease
+class LossWatcher:
+    """Cancels the current task when a lease is lost, if `on_lost` says so."""
+
+    __slots__ = ("_cancelled", "_watcher")
+
+    def __init__(self, lease: _base.Held | None, on_lost: OnLost) -> None:
         self._cancelled: asyncio.Task[object] | None = None
         self._watcher: asyncio.Task[None] | None = None
         if on_lost == "cancel" and lease is not None and (task := asyncio.current_task()) is not None:
-            self._watcher = asyncio.create_task(self._cancel_on_loss(lease, task))
+            self._watcher = asyncio.create_task(self._cancel_on_loss(lease._native, task))
 
-    async def _cancel_on_loss(self, lease: _Held, task: asyncio.Task[object]) -> None:
-        await lease.lost.wait()
+    async def _cancel_on_loss(self, lease: _native.Lease, task: asyncio.Task[object]) -> None:
+        await wait_for(lease.lost())
         try:
-            lease._native.check()
+            lease.check()
         except LeaseLost as lost:
             if lost.reason != "released" and task.cancel():
                 self._cancelled = task
 
-    async def end(self, body_error: BaseException | None) -> None:
-        if self._watcher is not None:
+    def stop(self, body_error: BaseException | None) -> BaseException | None:
+        """Stops watching. Returns `body_error`, or `None` if that is only this watcher's cancellation."""
+        if self._watcher is not None and not self._watcher.get_loop().is_closed():
             self._watcher.cancel()
-        if self._cancelled is not None:
-            # If somebody else has cancelled the task too, their cancellation goes on.
-            is_only_ours = sys.version_info < (3, 11) or self._cancelled.uncancel() == 0
-            if is_only_ours and isinstance(body_error, asyncio.CancelledError):
-                body_error = None
+        if self._cancelled is None:
+            return body_error
+        # If somebody else has cancelled the task too, their cancellation goes on.
+        is_only_ours = sys.version_info < (3, 11) or self._cancelled.uncancel() == 0
+        return None if is_only_ours and isinstance(body_error, asyncio.CancelledError) else body_error
+
+
+class _Block:
+    """An open `async with` block."""
+
+    __slots__ = ("_lease", "_watcher")
+
+    def __init__(self, lease: _Held | None, on_lost: OnLost) -> None:
+        self._lease = lease
+        self._watcher = LossWatcher(lease, on_lost)
+
+    async def end(self, body_error: BaseException | None) -> None:
+        body_error = self._watcher.stop(body_error)
         try:
             if self._lease is not None:
                 await self._lease.release()
@@ -111,9 +131,7 @@ class _ContextManager(Generic[_E]):
     __slots__ = ("_entered", "_on_lost")
 
     def __init__(self, on_lost: OnLost) -> None:
-        if on_lost not in _ON_LOST:
-            raise ValueError(f"on_lost must be 'raise' or 'cancel', not {on_lost!r}")
-        self._on_lost: OnLost = on_lost
+        self._on_lost = check_on_lost(on_lost)
         self._entered: _base.Entered[_Block] = _base.Entered()
 
     async def _enter(self) -> _E:
@@ -156,10 +174,6 @@ class Lock(_ContextManager[_L]):
     def fail_open(self) -> OptionalLock[_L]:
         """Returns a context manager that gives `None` if the store is unreachable. The block then runs unprotected."""
         return OptionalLock(self._native.acquire_or_fail_open, self._wrap, self._on_lost)
-
-    def _for_job(self) -> OptionalLock[_L]:
-        """Like `if_free`, but a waiter that has died does not make the lock busy."""
-        return OptionalLock(self._native.try_acquire_for_job, self._wrap, self._on_lost)
 
     async def _enter(self) -> _L:
         return await self.acquire()

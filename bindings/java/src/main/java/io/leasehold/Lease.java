@@ -191,8 +191,13 @@ public final class Lease implements AutoCloseable {
         Native.invoke(Native::discard, handle);
     }
 
-    private Call startRelease(Duration cooldown) {
+    /** Starts a call that releases the lease. */
+    Call handOff(Native.Function function, Request request) {
         HANDOFFS.incrementAndGet();
-        return new Call(Native::release, handle, new Request().duration(cooldown));
+        return new Call(function, handle, request);
+    }
+
+    private Call startRelease(Duration cooldown) {
+        return handOff(Native::release, new Request().duration(cooldown));
     }
 }

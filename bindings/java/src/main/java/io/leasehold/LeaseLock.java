@@ -31,7 +31,7 @@ public final class LeaseLock {
     }
 
     /** What an acquire does if the lock is not free. {@code lease.rs} reads the names. */
-    enum Mode { WAIT, TRY, JOB }
+    enum Mode { WAIT, TRY }
 
     LeaseLock(long client, ThreadHolds holds, Target target, LockOptions options) {
         this.client = client;
@@ -115,20 +115,6 @@ public final class LeaseLock {
     /** {@return the lease if the lock is free now} An unreachable store is an exception, never an empty result. */
     public Optional<Lease> tryAcquire() {
         return Optional.ofNullable(read(start(Mode.TRY, null).awaitUninterruptibly()));
-    }
-
-    /**
-     * Like {@link #tryAcquire()}, for a job that is skipped if it runs elsewhere. If the lock is free but has a waiter,
-     * this waits briefly to see whether that waiter is alive, so that a dead one does not make every node skip the job.
-     *
-     * @return the lease, or nothing if the lock has a holder or is in cooldown
-     */
-    public Optional<Lease> tryAcquireForJob() {
-        try {
-            return Optional.of(read(start(Mode.JOB, null).awaitUninterruptibly()));
-        } catch (BusyException busy) {
-            return Optional.empty();
-        }
     }
 
     /** {@return a future of <code>acquire()</code>} */

@@ -140,13 +140,23 @@ public final class Leasehold implements AutoCloseable {
     }
 
     /**
+     * Returns the same job as {@code leasehold run NAME}.
+     *
+     * @param name its name
+     * @return the job
+     */
+    public Job job(String name) {
+        return new Job(spec(JobSpec.Rules.ALL, name));
+    }
+
+    /**
      * Returns a job that succeeds once. Its marker is that of {@code leasehold run KEY --once-key done}.
      *
      * @param key its name
      * @return the job
      */
     public Once once(String key) {
-        return new Once(handle, key, null);
+        return new Once(spec(JobSpec.Rules.ONCE, key));
     }
 
     /**
@@ -158,7 +168,7 @@ public final class Leasehold implements AutoCloseable {
      * @return the job
      */
     public Once oncePer(String period, String name) {
-        return new Once(handle, name, Objects.requireNonNull(period, "period"));
+        return new Once(spec(JobSpec.Rules.ONCE, name).with(JobSpec.Option.PERIOD, period));
     }
 
     /**
@@ -204,6 +214,10 @@ public final class Leasehold implements AutoCloseable {
     @Override
     public String toString() {
         return "Leasehold[" + store + "]";
+    }
+
+    JobSpec spec(JobSpec.Rules rules, String name) {
+        return new JobSpec(handle, rules, name);
     }
 
     private LeaseLock lockOf(Target target) {

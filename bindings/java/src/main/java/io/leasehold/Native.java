@@ -57,11 +57,13 @@ final class Native {
 
     static native byte[] discard(long handle, byte[] request);
 
-    static native byte[] beginOnce(long handle, byte[] request);
+    static native byte[] beginJob(long handle, byte[] request);
 
-    static native byte[] endOnce(long handle, byte[] request);
+    static native byte[] setFailureReason(long handle, byte[] request);
 
-    static native byte[] forgetOnce(long handle, byte[] request);
+    static native byte[] endJob(long handle, byte[] request);
+
+    static native byte[] forgetJob(long handle, byte[] request);
 
     static native byte[] campaign(long handle, byte[] request);
 

@@ -1,20 +1,13 @@
 package io.leasehold;
 
+import io.leasehold.JobSpec.Option;
 import java.time.Duration;
 import java.time.ZoneId;
-import java.time.ZoneOffset;
 import java.util.Objects;
 
 /** A job that succeeds once, or once per period. It is immutable, and shares its markers with {@code leasehold run}. */
 public final class Once {
-    private final long client;
-    private final String name;
-    private final String period;
-    private final Options options;
-
-    /** {@code null} stands for the engine's default. */
-    private record Options(String zone, Duration remember, Duration ttl, Duration maxWait) {
-    }
+    private final JobSpec spec;
 
     /**
      * The work of a job.
@@ -34,15 +27,8 @@ public final class Once {
         T run(Lease lease) throws E;
     }
 
-    Once(long client, String name, String period) {
-        this(client, Objects.requireNonNull(name, "name"), period, new Options(null, null, null, null));
-    }
-
-    private Once(long client, String name, String period, Options options) {
-        this.client = client;
-        this.name = name;
-        this.period = period;
-        this.options = options;
+    Once(JobSpec spec) {
+        this.spec = spec;
     }
 
     /**
@@ -52,7 +38,7 @@ public final class Once {
      * @return a copy with this option
      */
     public Once zone(ZoneId zone) {
-        return with(new Options(ianaName(zone), options.remember(), options.ttl(), options.maxWait()));
+        return new Once(spec.in(zone));
     }
 
     /**
@@ -62,7 +48,7 @@ public final class Once {
      * @return a copy with this option
      */
     public Once remember(Duration time) {
-        return with(new Options(options.zone(), Request.checked(time), options.ttl(), options.maxWait()));
+        return new Once(spec.with(Option.REMEMBER, time));
     }
 
     /**
@@ -72,7 +58,7 @@ public final class Once {
      * @return a copy with this option
      */
     public Once ttl(Duration time) {
-        return with(new Options(options.zone(), options.remember(), Request.checked(time), options.maxWait()));
+        return new Once(spec.with(Option.TTL, time));
     }
 
     /**
@@ -82,7 +68,18 @@ public final class Once {
      * @return a copy with this option
      */
     public Once waitFor(Duration time) {
-        return with(new Options(options.zone(), options.remember(), options.ttl(), Request.checked(time)));
+        return new Once(spec.with(Option.WAIT, time));
+    }
+
+    /**
+     * Sets whether {@code leasehold pause} stops the job, which then returns {@link OnceResult.InProgress}. The default
+     * is the configuration key {@code respect_pauses} for a job with a period, and otherwise {@code false}.
+     *
+     * @param respect whether to obey pauses
+     * @return a copy with this option
+     */
+    public Once respectPauses(boolean respect) {
+        return new Once(spec.with(Option.RESPECT_PAUSES, respect));
     }
 
     /**
@@ -101,12 +98,14 @@ public final class Once {
      */
     public <T, E extends Exception> OnceResult<T> run(Job<T, E> job) throws E, InterruptedException {
         Objects.requireNonNull(job, "job");
-        Reply reply = new Call(Native::beginOnce, client, request()).await();
-        return switch (reply.text()) {
-            case "run" -> new OnceResult.Ran<>(runUnder(Lease.receive(reply), job));
-            case "done" -> new OnceResult.AlreadyDone<>(reply.text(), reply.duration());
-            default -> new OnceResult.InProgress<>(Holder.readOptional(reply));
-        };
+        Reply reply = spec.begin().await();
+        if (reply.flag()) {
+            return new OnceResult.Ran<>(runUnder(new JobRun(reply), job));
+        }
+        JobResult.Skipped<T> skip = new JobResult.Skipped<>(reply);
+        return skip.reason() == JobResult.Reason.DONE
+                ? new OnceResult.AlreadyDone<>(skip.by().orElseThrow(), skip.age().orElseThrow())
+                : new OnceResult.InProgress<>(skip.holder());
     }
 
     /**
@@ -115,47 +114,18 @@ public final class Once {
      * @return whether there was one
      */
     public boolean forget() {
-        return new Call(Native::forgetOnce, client, request()).awaitUninterruptibly().flag();
+        return spec.forget();
     }
 
-    private static String ianaName(ZoneId zone) {
-        if (ZoneId.getAvailableZoneIds().contains(zone.getId()) || !(zone.normalized() instanceof ZoneOffset offset)) {
-            return zone.getId();
-        }
-        Duration ahead = Duration.ofSeconds(offset.getTotalSeconds());
-        if (!ahead.equals(Duration.ofHours(ahead.toHours()))) {
-            throw new IllegalArgumentException("use a region such as Asia/Kolkata instead of the offset " + offset);
-        }
-        // These names have the opposite sign.
-        return ahead.isZero() ? "UTC" : "Etc/GMT" + (ahead.isNegative() ? "+" : "") + -ahead.toHours();
-    }
-
-    private static <T, E extends Exception> T runUnder(Lease lease, Job<T, E> job) throws E {
+    private static <T, E extends Exception> T runUnder(JobRun run, Job<T, E> job) throws E {
         T value;
         try {
-            value = job.run(lease);
+            value = job.run(run.lease());
         } catch (Throwable failure) {
-            try {
-                end(lease, false);
-            } catch (LeaseholdException error) {
-                failure.addSuppressed(error);
-            }
+            run.fail(failure);
             throw failure;
         }
-        end(lease, true);
+        run.end(null, null);
         return value;
-    }
-
-    private static void end(Lease lease, boolean succeeded) {
-        new Call(Native::endOnce, lease.handle(), new Request().flag(succeeded)).awaitUninterruptibly();
-    }
-
-    private Once with(Options changed) {
-        return new Once(client, name, period, changed);
-    }
-
-    private Request request() {
-        Request request = new Request().text(name).text(period).text(options.zone());
-        return request.duration(options.remember()).duration(options.ttl()).duration(options.maxWait());
     }
 }

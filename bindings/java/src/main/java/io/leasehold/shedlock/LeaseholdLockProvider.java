@@ -3,6 +3,7 @@ package io.leasehold.shedlock;
 import io.leasehold.Lease;
 import io.leasehold.Leasehold;
 import io.leasehold.LeaseholdException;
+import io.leasehold.ShedLockRun;
 import java.time.Duration;
 import java.time.ZoneId;
 import java.util.Objects;
@@ -21,6 +22,9 @@ import net.javacrumbs.shedlock.support.LockException;
  *
  * <p>A lock is a lease that is renewed until {@code unlock} or {@code lockAtMostFor}. After a crash it is free once its
  * TTL and {@code lockAtLeastFor} have passed. The provider is thread-safe, and does not close its client.
+ *
+ * <p>Each run is recorded. It counts as a success unless its lock was lost, or {@link FailureRecordingPostProcessor},
+ * {@link FailureRecordingExecutor} or {@link #recordFailure} reports a failure.
  */
 public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     private static final Duration DEFAULT_TTL = Duration.ofSeconds(30);
@@ -31,6 +35,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
 
     private final Leasehold client;
     private final Duration ttl;
+    private final Optional<Boolean> respectPauses;
 
     /**
      * Creates a provider with the default options.
@@ -45,6 +50,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     private LeaseholdLockProvider(Builder builder) {
         client = builder.client;
         ttl = builder.ttl;
+        respectPauses = builder.respectPauses;
         if (client.sharesShedLockTable()) {
             SharedTable.checkNamespace(client.namespace());
             if (!builder.jdbcNodesUseDbTime) {
@@ -72,7 +78,23 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
      * @throws IllegalStateException if this thread did not take that lock, or it was unlocked
      */
     public static Lease currentLease(String name) {
-        return ThreadRuns.find(name).map(Run::lease).orElseThrow(() -> new IllegalStateException(
+        return currentRun(name).lease();
+    }
+
+    /**
+     * Records the job that runs on this thread as failed, whether it throws or not. Anyone who can read the store can
+     * read the reason.
+     *
+     * @param name the lock's name, as in {@code @SchedulerLock}
+     * @param reason text of which the first line is kept, up to 200 bytes
+     * @throws IllegalStateException if this thread did not take that lock, or it was unlocked
+     */
+    public static void recordFailure(String name, String reason) {
+        currentRun(name).fail(Objects.requireNonNull(reason, "reason"));
+    }
+
+    private static Run currentRun(String name) {
+        return ThreadRuns.find(name).orElseThrow(() -> new IllegalStateException(
                 "this thread does not hold the lock " + name + " through a LeaseholdLockProvider"));
     }
 
@@ -80,20 +102,20 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
      * Takes a lock, without waiting for a holder.
      *
      * @param configuration the lock's name and times
-     * @return the lock, or nothing if it is held or in cooldown
+     * @return the lock, or nothing if it is held, in cooldown, or paused and the provider respects pauses
      * @throws LockException if the store is unreachable or refuses the request; the cause has the details
      */
     @Override
     public Optional<SimpleLock> lock(LockConfiguration configuration) {
         String name = configuration.getName();
         Limits limits = Limits.of(configuration);
-        Optional<Lease> lease;
+        Optional<ShedLockRun> begun;
         try {
-            lease = client.lock(name).ttl(ttlFor(configuration)).atLeast(limits.atLeastLeft()).tryAcquireForJob();
+            begun = ShedLockRun.begin(client, name, ttlFor(configuration), limits.atLeastLeft(), respectPauses);
         } catch (LeaseholdException error) {
             throw new LockException("cannot lock " + name + ": " + error.getMessage(), error);
         }
-        return lease.map(granted -> {
+        return begun.map(granted -> {
             Run run = Run.start(granted, limits.restartIfOver());
             ThreadRuns.add(name, run);
             return new RunLock(run);
@@ -111,6 +133,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     public static final class Builder {
         private final Leasehold client;
         private Duration ttl = DEFAULT_TTL;
+        private Optional<Boolean> respectPauses = Optional.empty();
         private boolean jdbcNodesUseDbTime;
 
         private Builder(Leasehold client) {
@@ -129,6 +152,18 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
                 throw new IllegalArgumentException("the TTL must be from 100 ms to 24 h, not " + value);
             }
             ttl = value;
+            return this;
+        }
+
+        /**
+         * Sets whether {@code leasehold pause} skips a job. The default is the configuration key
+         * {@code respect_pauses}, and otherwise {@code false}.
+         *
+         * @param value whether to obey pauses
+         * @return this builder
+         */
+        public Builder respectPauses(boolean value) {
+            respectPauses = Optional.of(value);
             return this;
         }
 

@@ -3,6 +3,7 @@ package io.leasehold.shedlock;
 import io.leasehold.Lease;
 import io.leasehold.LeaseLostException;
 import io.leasehold.LeaseholdException;
+import io.leasehold.ShedLockRun;
 import java.lang.System.Logger;
 import java.lang.System.Logger.Level;
 import java.lang.ref.Cleaner;
@@ -14,18 +15,25 @@ final class Run {
     private static final Logger LOGGER = System.getLogger("io.leasehold.shedlock");
     private static final Cleaner CLEANER = Cleaner.create();
 
+    private final ShedLockRun job;
     private final Lease lease;
     private final AtomicBoolean lossLogged = new AtomicBoolean();
     private volatile Limits limits;
     private volatile boolean finished;
+    /** The reason that the job itself gave for a failure, or {@code null}. */
+    private volatile String reason;
+    /** The class of the task's exception, or {@code null}. */
+    private volatile String thrown;
 
-    private Run(Lease lease, Limits limits) {
-        this.lease = lease;
+    private Run(ShedLockRun job, Limits limits) {
+        this.job = job;
+        this.lease = job.lease();
         this.limits = limits;
     }
 
-    static Run start(Lease lease, Limits limits) {
-        Run run = new Run(lease, limits);
+    static Run start(ShedLockRun job, Limits limits) {
+        Run run = new Run(job, limits);
+        Lease lease = job.lease();
         try {
             lease.setDeadline(limits.atMostLeft());
         } catch (LeaseholdException error) {
@@ -50,6 +58,15 @@ final class Run {
         return finished;
     }
 
+    void fail(String why) {
+        reason = why;
+    }
+
+    /** Notes what a task threw, or {@code null}. If tasks are nested in one run, the outermost ends last and counts. */
+    void taskEnded(Throwable failure) {
+        thrown = failure == null ? null : failure.getClass().getName();
+    }
+
     /** Replaces both limits, and returns whether the lease was still held. */
     boolean extend(Limits changed) {
         // The new deadline may be earlier than the first lockAtLeastFor, and may pass at once.
@@ -67,14 +84,16 @@ final class Run {
         return true;
     }
 
-    /** Releases the lease, with the rest of {@code lockAtLeastFor} as its cooldown. A failure is only logged. */
+    /** Ends and records the run, with the rest of {@code lockAtLeastFor} as its cooldown. An error is only logged. */
     void finish() {
         finished = true;
         try {
             lease.waiveAtLeast();
-            lease.releaseWithCooldown(limits.atLeastLeft());
+            job.end(reason == null ? thrown : reason, limits.atLeastLeft());
         } catch (LeaseLostException lost) {
-            logLoss(lost);
+            if (lost.reason() != LeaseLostException.Reason.RELEASED) {
+                logLoss(lost);
+            }
         } catch (LeaseholdException error) {
             LOGGER.log(Level.WARNING, "cannot unlock {0}, which ends with its TTL: {1}", lease.name(),
                     error.getMessage());

@@ -36,6 +36,8 @@ class SpringBootTest extends WithClients {
                 instance.awaitOutput(SKIPPED);
             }
             Await.until(() -> other.inspect("report").cooldown().isPresent());
+            Await.until(() -> history("report").equals(List.of("ok")));
+            Await.until(() -> history("failing").equals(List.of("failed java.lang.IllegalStateException")));
             String output = first.output() + second.output();
             assertThat(output).containsOnlyOnce(RAN).doesNotContain("lost the lock", "WARNING in native method");
         }
@@ -45,12 +47,15 @@ class SpringBootTest extends WithClients {
         Path example = Environment.root().resolve("bindings/java/examples/spring-boot");
         Path project = Files.createDirectory(directory.resolve("project"));
         Files.copy(example.resolve("pom.xml"), project.resolve("pom.xml"));
-        try (Stream<Path> sources = Files.walk(example.resolve("src"));
-                InputStream probe = getClass().getResourceAsStream("/spring-boot/Probe.java")) {
+        try (Stream<Path> sources = Files.walk(example.resolve("src"))) {
             for (Path source : sources.toList()) {
                 Files.copy(source, project.resolve(example.relativize(source)));
             }
-            Files.copy(probe, project.resolve("src/main/java/example/Probe.java"));
+        }
+        for (String file : List.of("Probe.java", "Failing.java")) {
+            try (InputStream source = getClass().getResourceAsStream("/spring-boot/" + file)) {
+                Files.copy(source, project.resolve("src/main/java/example").resolve(file));
+            }
         }
         return project;
     }

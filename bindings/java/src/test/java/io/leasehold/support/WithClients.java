@@ -3,6 +3,8 @@ package io.leasehold.support;
 import io.leasehold.Leasehold;
 import io.leasehold.Snapshot;
 import java.nio.file.Path;
+import java.util.List;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.io.TempDir;
@@ -34,6 +36,18 @@ public abstract class WithClients {
     protected boolean isFree(String name) {
         Snapshot snapshot = other.inspect(name);
         return snapshot.holders().isEmpty() && snapshot.waiters().isEmpty() && snapshot.cooldown().isEmpty();
+    }
+
+    /** Runs the command on this store. */
+    protected void cli(String... arguments) throws Exception {
+        String[] all = Stream.concat(Stream.of(arguments), Stream.of("-s", url)).toArray(String[]::new);
+        try (Child command = Child.cli(directory, all)) {
+            command.succeed();
+        }
+    }
+
+    protected List<String> history(String name) throws Exception {
+        return History.of(directory, url, name);
     }
 
     protected void awaitWaiters(String name, int count) throws Exception {

@@ -1,0 +1,283 @@
+package io.leasehold;
+
+import io.leasehold.JobSpec.Option;
+import java.time.Duration;
+import java.time.ZoneId;
+import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
+
+/**
+ * The same job as {@code leasehold run NAME}: it obeys pauses, and each run is recorded. It is immutable. Its options
+ * override the {@code [[lock]]} rules of the configuration, and are checked when it runs.
+ */
+public final class Job {
+    private final JobSpec spec;
+
+    /**
+     * The work of a job.
+     *
+     * @param <T> the type of its result
+     * @param <E> the type of its checked exception
+     */
+    @FunctionalInterface
+    public interface Work<T, E extends Exception> {
+        /**
+         * Does the work.
+         *
+         * @param run this run
+         * @return any value; if it is a future, the run lasts until that is done
+         * @throws E if the job failed
+         * @throws InterruptedException if the job was told to stop
+         */
+        T run(JobRun run) throws E, InterruptedException;
+    }
+
+    /** What a failed run leaves behind. */
+    public enum OnFail {
+        /** Its cooldown and its start marker. */
+        HOLD,
+        /** Neither, so that another run can try at once. */
+        RELEASE
+    }
+
+    /** When a job is marked as done. */
+    public enum After {
+        /** After it has succeeded. */
+        SUCCESS,
+        /** Before it starts. It then never starts twice, but may never finish. */
+        START
+    }
+
+    Job(JobSpec spec) {
+        this.spec = spec;
+    }
+
+    /**
+     * Skips the job once it has succeeded in the current period, on any host.
+     *
+     * @param period {@code hourly}, {@code daily}, {@code weekly}, {@code monthly}, a duration, or a cron
+     *     expression with five fields (no seconds)
+     * @return a copy with this option
+     */
+    public Job period(String period) {
+        return new Job(spec.with(Option.PERIOD, period));
+    }
+
+    /**
+     * Skips the job once it has succeeded for a key. A job cannot have both a period and a key.
+     *
+     * @param key such as the version of a migration
+     * @return a copy with this option
+     */
+    public Job key(String key) {
+        return new Job(spec.with(Option.KEY, key));
+    }
+
+    /**
+     * Sets the zone in which periods begin. The default is UTC, or the host's zone for a five-field cron expression.
+     *
+     * @param zone a region such as {@code Europe/Berlin}, or an offset of whole hours
+     * @return a copy with this option
+     */
+    public Job zone(ZoneId zone) {
+        return new Job(spec.in(zone));
+    }
+
+    /**
+     * Counts a run that starts shortly before a period for that period. The default is zero.
+     *
+     * @param early how early the scheduler may fire
+     * @return a copy with this option
+     */
+    public Job tolerance(Duration early) {
+        return new Job(spec.with(Option.TOLERANCE, early));
+    }
+
+    /**
+     * Waits for a run in progress elsewhere. The default is not to wait.
+     *
+     * @param time the longest wait
+     * @return a copy with this option
+     */
+    public Job waitFor(Duration time) {
+        return new Job(spec.with(Option.WAIT, time));
+    }
+
+    /**
+     * Keeps other runs out even if the job ends early. The default is zero.
+     *
+     * @param time the time from the start
+     * @return a copy with this option
+     */
+    public Job atLeast(Duration time) {
+        return new Job(spec.with(Option.AT_LEAST, time));
+    }
+
+    /**
+     * Ends the lease after a time, which interrupts the work. The default is no limit.
+     *
+     * @param limit the time from the start
+     * @return a copy with this option
+     */
+    public Job atMost(Duration limit) {
+        return new Job(spec.with(Option.AT_MOST, limit));
+    }
+
+    /**
+     * Sets when a warning, {@code leasehold jobs} and the metrics report the job as overdue.
+     *
+     * @param limit the longest time without a success
+     * @return a copy with this option
+     */
+    public Job overdue(Duration limit) {
+        return new Job(spec.with(Option.OVERDUE, limit));
+    }
+
+    /**
+     * Sets whether a failed run keeps its cooldown and its start marker.
+     *
+     * @param choice the default is {@link OnFail#HOLD}
+     * @return a copy with this option
+     */
+    public Job onFail(OnFail choice) {
+        return new Job(spec.with(Option.ON_FAIL, choice));
+    }
+
+    /**
+     * Sets when the job is marked as done.
+     *
+     * @param choice the default is {@link After#SUCCESS}
+     * @return a copy with this option
+     */
+    public Job after(After choice) {
+        return new Job(spec.with(Option.AFTER, choice));
+    }
+
+    /**
+     * Sets how long the job stays marked as done. The default is two periods, or 30 days for a key.
+     *
+     * @param time the marker's lifetime
+     * @return a copy with this option
+     */
+    public Job remember(Duration time) {
+        return new Job(spec.with(Option.REMEMBER, time));
+    }
+
+    /**
+     * Sets how long the job's lock outlives a holder that dies. The default is 30 s.
+     *
+     * @param time the TTL
+     * @return a copy with this option
+     */
+    public Job ttl(Duration time) {
+        return new Job(spec.with(Option.TTL, time));
+    }
+
+    /**
+     * Sets text that other clients can read during a run.
+     *
+     * @param note up to 1,000 bytes
+     * @return a copy with this option
+     */
+    public Job note(String note) {
+        return new Job(spec.with(Option.NOTE, note));
+    }
+
+    /**
+     * Does the work on this thread, unless the job is running elsewhere, in cooldown, paused or done. If the lease is
+     * lost or {@link #atMost} passes, the thread is interrupted, and that interrupt is cleared before this returns.
+     *
+     * @param <T> the type of the job's result
+     * @param <E> the type of its checked exception
+     * @param work the work
+     * @return what happened
+     * @throws E what the work threw; the run is recorded as failed, and the job is not marked as done
+     * @throws InterruptedException if other code interrupts the thread before the work starts, or the work throws it
+     * @throws CompletionException if the work returned a future that failed
+     * @throws LeaseLostException if the lease was lost or {@link #atMost} passed; the job is not marked as done
+     * @throws StoreException before the work, or after work that succeeded if the marker could not be written within
+     *     the lease's TTL; the job may then run again
+     */
+    public <T, E extends Exception> JobResult<T> run(Work<T, E> work) throws E, InterruptedException {
+        Objects.requireNonNull(work, "work");
+        Reply reply = spec.begin().await();
+        return reply.flag() ? new JobResult.Ran<>(runUnder(new JobRun(reply), work)) : new JobResult.Skipped<>(reply);
+    }
+
+    /**
+     * Like {@link #run}, on a daemon thread of its own. Cancelling the future, or ending it with {@code orTimeout},
+     * interrupts that thread. The lock is held until the work has stopped.
+     *
+     * @param <T> the type of the job's result
+     * @param work the work
+     * @return a future of what {@link #run} returns or throws
+     */
+    public <T> CompletableFuture<JobResult<T>> runAsync(Work<T, ? extends Exception> work) {
+        Objects.requireNonNull(work, "work");
+        CompletableFuture<JobResult<T>> future = new CompletableFuture<>();
+        FutureTask<JobResult<T>> task = new FutureTask<>(() -> run(work)) {
+            @Override
+            protected void set(JobResult<T> result) {
+                super.set(result);
+                future.complete(result);
+            }
+
+            @Override
+            protected void setException(Throwable failure) {
+                super.setException(failure);
+                future.completeExceptionally(failure);
+            }
+        };
+        future.whenComplete((result, error) -> task.cancel(true));
+        Threads.CALLBACKS.execute(task);
+        return future;
+    }
+
+    /**
+     * Removes the marker of the current period or key, so that the job runs again.
+     *
+     * @return whether there was one
+     */
+    public boolean forget() {
+        return spec.forget();
+    }
+
+    private static <T, E extends Exception> T runUnder(JobRun run, Work<T, E> work) throws E, InterruptedException {
+        Interrupter interrupter = Interrupter.watch(run.lease());
+        T value;
+        try {
+            value = work.run(run);
+            complete(value);
+        } catch (Throwable failure) {
+            LeaseLostException loss = interrupter.stop();
+            boolean isWrapped = failure instanceof CompletionException && failure.getCause() != null;
+            run.fail(isWrapped ? failure.getCause() : failure);
+            if (loss != null && !(failure instanceof Error)) {
+                loss.addSuppressed(failure);
+                throw loss;
+            }
+            throw failure;
+        }
+        interrupter.stop();
+        run.end(null, null);
+        return value;
+    }
+
+    /** Waits for work that was left to a future. An interrupt cancels that. */
+    private static void complete(Object value) throws InterruptedException {
+        if ((value instanceof CompletionStage<?> stage ? stage.toCompletableFuture() : value) instanceof Future<?> it) {
+            try {
+                it.get();
+            } catch (ExecutionException failed) {
+                throw new CompletionException(failed.getCause());
+            } finally {
+                it.cancel(true);
+            }
+        }
+    }
+}

@@ -1,0 +1,91 @@
+package io.leasehold;
+
+import java.time.Duration;
+import java.util.Locale;
+import java.util.Optional;
+
+/**
+ * What {@link Job#run} did.
+ *
+ * @param <T> the type of the job's result
+ */
+public sealed interface JobResult<T> {
+    /**
+     * This caller ran the job.
+     *
+     * @param <T> the type of the job's result
+     * @param value what the job returned
+     */
+    record Ran<T>(T value) implements JobResult<T> {
+    }
+
+    /** Why a job did not start. Later releases may add reasons. */
+    enum Reason {
+        /** Another run holds the lock, or held it for the whole wait. */
+        HELD,
+        /** The lock is in cooldown, as after a run with {@link Job#atLeast}. */
+        COOLDOWN,
+        /** {@code leasehold pause} has paused the job. */
+        PAUSED,
+        /** The job has already succeeded in this period, or for this key. */
+        DONE
+    }
+
+    /**
+     * The job did not start.
+     *
+     * @param <T> the type of the job's result
+     */
+    final class Skipped<T> implements JobResult<T> {
+        private final Reason reason;
+        private final Optional<Holder> holder;
+        private final Optional<String> by;
+        private final Optional<String> note;
+        private final Duration remaining;
+        private final Duration age;
+
+        Skipped(Reply reply) {
+            reason = Reason.valueOf(reply.text().toUpperCase(Locale.ROOT));
+            holder = Holder.readOptional(reply);
+            by = reply.list(Reply::text).stream().findFirst();
+            note = reply.list(Reply::text).stream().findFirst();
+            remaining = reply.duration();
+            age = reply.duration();
+        }
+
+        /** {@return why} */
+        public Reason reason() {
+            return reason;
+        }
+
+        /** {@return the holder of the lock, if there is one and it is known} */
+        public Optional<Holder> holder() {
+            return holder;
+        }
+
+        /** {@return who paused the job, or the process that did it} */
+        public Optional<String> by() {
+            return by;
+        }
+
+        /** {@return the note of the pause or cooldown} */
+        public Optional<String> note() {
+            return note;
+        }
+
+        /** {@return the time until the pause or cooldown ends} */
+        public Optional<Duration> remaining() {
+            return Optional.ofNullable(remaining);
+        }
+
+        /** {@return the time since the job was done} */
+        public Optional<Duration> age() {
+            return Optional.ofNullable(age);
+        }
+
+        @Override
+        public String toString() {
+            return "Skipped[" + reason + holder.map(Holder::toString).or(() -> by).map(" by "::concat).orElse("") + "]";
+        }
+    }
+}

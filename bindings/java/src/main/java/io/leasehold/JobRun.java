@@ -1,0 +1,61 @@
+package io.leasehold;
+
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.Objects;
+
+/** One run of a {@link Job}, as its work receives it. Any thread may use it. */
+public final class JobRun {
+    private final Lease lease;
+
+    /** Reads a grant, and fails if it has already ended. */
+    JobRun(Reply reply) {
+        lease = Lease.receive(reply);
+    }
+
+    /** {@return the lease that prevents concurrent runs} The work must not release it. */
+    public Lease lease() {
+        return lease;
+    }
+
+    /**
+     * Checks the lease, as {@link Lease#check()} does. Call it before each write.
+     *
+     * @return the fencing token
+     * @throws LeaseLostException if the lease is lost, or the job's time limit has passed
+     */
+    public long check() {
+        return lease.check();
+    }
+
+    /**
+     * Sets what is recorded if the work throws, instead of the exception's class. Anyone who can read the store can
+     * read it.
+     *
+     * @param reason text of which the first line is kept, up to 200 bytes
+     */
+    public void setFailureReason(String reason) {
+        Request request = new Request().text(wellFormed(Objects.requireNonNull(reason, "reason")));
+        Native.invoke(Native::setFailureReason, lease.handle(), request);
+    }
+
+    /** Finishes the run, as a success if {@code failure} is {@code null}. A cooldown replaces the job's own. */
+    void end(String failure, Duration cooldown) {
+        Request request = new Request().text(failure == null ? null : wellFormed(failure)).duration(cooldown);
+        lease.handOff(Native::endJob, request).awaitUninterruptibly();
+    }
+
+    /** Finishes a run whose work threw. An error in doing so is added to that exception. */
+    void fail(Throwable failure) {
+        try {
+            end(failure.getClass().getName(), null);
+        } catch (LeaseholdException error) {
+            failure.addSuppressed(error);
+        }
+    }
+
+    /** Replaces halves of surrogate pairs, so that the report of a failure cannot cause another. */
+    private static String wellFormed(String text) {
+        return new String(text.getBytes(StandardCharsets.UTF_8), StandardCharsets.UTF_8);
+    }
+}

@@ -1,0 +1,87 @@
+package io.leasehold;
+
+import java.time.Duration;
+import java.time.ZoneId;
+import java.time.ZoneOffset;
+import java.util.EnumMap;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Objects;
+
+/** The description of a job of any kind. {@code job.rs} reads it, with the names of both enums. */
+record JobSpec(long client, Rules rules, String name, Map<Option, Object> options) {
+    /** Which keys of the configuration apply. */
+    enum Rules { ALL, ONCE, SHEDLOCK }
+
+    enum Option {
+        PERIOD, KEY, ZONE, ON_FAIL, AFTER, TOLERANCE, WAIT, AT_LEAST, AT_MOST, OVERDUE, REMEMBER, RESPECT_PAUSES,
+        TTL, LOCK_AT_LEAST, NOTE
+    }
+
+    JobSpec(long client, Rules rules, String name) {
+        this(client, rules, Objects.requireNonNull(name, "name"), Map.of());
+    }
+
+    JobSpec with(Option option, Duration time) {
+        return set(option, Request.checked(time));
+    }
+
+    JobSpec with(Option option, String text) {
+        return set(option, Objects.requireNonNull(text, option.name().toLowerCase(Locale.ROOT)));
+    }
+
+    JobSpec with(Option option, Enum<?> choice) {
+        return set(option, choice.name().toLowerCase(Locale.ROOT));
+    }
+
+    JobSpec with(Option option, boolean flag) {
+        return set(option, flag);
+    }
+
+    JobSpec in(ZoneId zone) {
+        return set(Option.ZONE, ianaName(zone));
+    }
+
+    /** Starts a call whose result is a flag, and then a lease if that is set or else a skip. */
+    Call begin() {
+        return new Call(Native::beginJob, client, request());
+    }
+
+    boolean forget() {
+        return new Call(Native::forgetJob, client, request()).awaitUninterruptibly().flag();
+    }
+
+    private JobSpec set(Option option, Object value) {
+        Map<Option, Object> changed = new EnumMap<>(Option.class);
+        changed.putAll(options);
+        changed.put(option, value);
+        return new JobSpec(client, rules, name, changed);
+    }
+
+    private Request request() {
+        Request request = new Request().text(rules.name()).text(name).number(options.size());
+        options.forEach((option, value) -> {
+            request.text(option.name());
+            if (value instanceof Duration time) {
+                request.duration(time);
+            } else if (value instanceof Boolean flag) {
+                request.flag(flag);
+            } else {
+                request.text((String) value);
+            }
+        });
+        return request;
+    }
+
+    private static String ianaName(ZoneId zone) {
+        if (ZoneId.getAvailableZoneIds().contains(zone.getId()) || !(zone.normalized() instanceof ZoneOffset offset)) {
+            return zone.getId();
+        }
+        Duration ahead = Duration.ofSeconds(offset.getTotalSeconds());
+        if (!ahead.equals(Duration.ofHours(ahead.toHours()))) {
+            throw new IllegalArgumentException("use a region such as Asia/Kolkata instead of the offset " + offset);
+        }
+        // These names have the opposite sign.
+        return ahead.isZero() ? "UTC" : "Etc/GMT" + (ahead.isNegative() ? "+" : "") + -ahead.toHours();
+    }
+}

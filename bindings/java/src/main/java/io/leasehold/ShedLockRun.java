@@ -1,0 +1,48 @@
+package io.leasehold;
+
+import io.leasehold.JobSpec.Option;
+import java.time.Duration;
+import java.util.Optional;
+
+/** A run as the ShedLock provider begins and ends it. This is public only for that package, and may change. */
+public final class ShedLockRun {
+    private final JobRun run;
+
+    private ShedLockRun(JobRun run) {
+        this.run = run;
+    }
+
+    /**
+     * Begins a run, without waiting for a holder.
+     *
+     * @param client the store's client
+     * @param name the lock's name
+     * @param ttl the lease's TTL
+     * @param atLeast how long after the grant a crashed run keeps others out
+     * @param respectPauses whether a pause skips the run; if it is empty, the configuration decides
+     * @return the run, or nothing if it is skipped
+     */
+    public static Optional<ShedLockRun> begin(
+            Leasehold client, String name, Duration ttl, Duration atLeast, Optional<Boolean> respectPauses) {
+        JobSpec spec = client.spec(JobSpec.Rules.SHEDLOCK, name);
+        JobSpec timed = spec.with(Option.TTL, ttl).with(Option.LOCK_AT_LEAST, atLeast);
+        Reply reply = respectPauses.map(respect -> timed.with(Option.RESPECT_PAUSES, respect)).orElse(timed)
+                .begin().awaitUninterruptibly();
+        return reply.flag() ? Optional.of(new ShedLockRun(new JobRun(reply))) : Optional.empty();
+    }
+
+    /** {@return the run's lease} */
+    public Lease lease() {
+        return run.lease();
+    }
+
+    /**
+     * Releases the lease and records the run.
+     *
+     * @param failure why it failed, or {@code null} for a success
+     * @param cooldown the time from now for which other runs are kept out
+     */
+    public void end(String failure, Duration cooldown) {
+        run.end(failure, cooldown);
+    }
+}

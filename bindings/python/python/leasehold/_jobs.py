@@ -1,0 +1,109 @@
+"""What blocking and asyncio jobs share: their options, and what each way of leaving a function means for a run."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+import traceback
+from collections.abc import Iterator
+from typing import Literal, TypedDict
+
+from leasehold import _native
+from leasehold._base import Duration, LockOptions, report_end
+from leasehold.errors import ForkedLease, LeaseholdError
+
+
+class JobOptions(TypedDict, total=False):
+    """The keyword arguments of `job`. They override the ``[[lock]]`` rules of the configuration.
+
+    Attributes:
+        period: The job is skipped once it has succeeded in this period: ``"hourly"``, ``"daily"``, ``"weekly"``,
+            ``"monthly"``, a duration such as ``"15m"``, or a cron expression.
+        key: The job is skipped once it has succeeded for this key, such as the version of a migration.
+        tz: The time zone of the period, such as ``"Europe/Berlin"`` or ``"local"``.
+        tolerance: A run that starts at most this long before a period counts for that period.
+        wait: How long to wait for a run that is in progress elsewhere. The default is not to wait.
+        at_least: For how long after its start a run keeps others out, even if it ends sooner.
+        at_most: The time after which a run loses its lease.
+        overdue: The time without a success after which the job is reported as overdue.
+        on_fail: Whether a failed run keeps its cooldown and its start marker (``"hold"``, the default).
+        after: Whether the job is marked as done after its ``"success"`` (the default) or before its ``"start"``.
+        remember: How long that mark is kept. The default is two periods, or 30 days for a key.
+        ttl: How long the job's lock outlives a process that dies.
+        note: Text that `inspect` and ``leasehold status`` show during a run.
+    """
+
+    period: str | None
+    key: str | None
+    tz: str | None
+    tolerance: Duration | None
+    wait: Duration | None
+    at_least: Duration | None
+    at_most: Duration | None
+    overdue: Duration | None
+    on_fail: Literal["hold", "release"] | None
+    after: Literal["success", "start"] | None
+    remember: Duration | None
+    ttl: Duration | None
+    note: str | None
+
+
+class OnceOptions(TypedDict, total=False):
+    """The keyword arguments of `once` and `once_per`.
+
+    Attributes:
+        remember: How long a success is remembered.
+        ttl: The TTL of the job's lock.
+        tz: The time zone of the period, such as ``"Europe/Berlin"``.
+        wait: How long to wait for a run that is in progress elsewhere. The default is not to wait.
+        respect_pauses: Whether ``leasehold pause`` makes a call return `InProgress`. With a period, the default is the
+            configuration key of the same name.
+    """
+
+    remember: Duration | None
+    ttl: Duration | None
+    tz: str | None
+    wait: Duration | None
+    respect_pauses: bool | None
+
+
+class OnlyOneOptions(LockOptions, total=False):
+    """The keyword arguments of `only_one`: those of a lock, of which `wait` is ignored with a warning, and one more.
+
+    Attributes:
+        respect_pauses: Whether ``leasehold pause`` skips a call. The default is the configuration key of the same name.
+    """
+
+    respect_pauses: bool | None
+
+
+def _is_from_signal_handler(error: BaseException) -> bool:
+    handlers = [signal.getsignal(number) for number in signal.valid_signals()]
+    # A handler may be a `functools.partial`.
+    codes = {getattr(getattr(handler, "func", handler), "__code__", None) for handler in handlers}
+    return any(frame.f_code in codes for frame, _ in traceback.walk_tb(error.__traceback__))
+
+
+def _failure(method: str, error: BaseException | None) -> str | None:
+    """Returns what is recorded about a run that raised `error`, or `None` for a success. A message may have secrets."""
+    if not isinstance(error, SystemExit):
+        return None if error is None else type(error).__name__
+    if error.code is not None and not isinstance(error.code, int):
+        return "SystemExit"
+    if _is_from_signal_handler(error):
+        return "SystemExit in a signal handler"
+    # A `Once` promises that a function that raises is not marked as done.
+    return None if not error.code and method in ("job", "only_one") else f"SystemExit({int(error.code or 0)})"
+
+
+@contextlib.contextmanager
+def ending(method: str, run: _native.JobRun, error: BaseException | None) -> Iterator[_native.Call[None]]:
+    """Gives the call that ends a run whose function raised `error` or returned, and handles that call's error."""
+    failure = _failure(method, error)
+    try:
+        yield run.end(failure)
+    except LeaseholdError as problem:
+        is_exit_of_child = error is not None and isinstance(problem, ForkedLease)
+        if failure is None and method != "only_one" and not is_exit_of_child:
+            raise
+        report_end(problem, error)

@@ -1,0 +1,100 @@
+"""Jobs."""
+
+from __future__ import annotations
+
+import concurrent.futures
+import functools
+import inspect
+import threading
+from collections.abc import Callable
+from typing import Generic, ParamSpec, TypeVar
+
+from leasehold import _base, _jobs, _native
+from leasehold._sync.lock import LostEvent
+from leasehold._sync.wait import wait
+from leasehold.info import AlreadyDone, InProgress, Ran, Skipped
+
+_P = ParamSpec("_P")
+_R = TypeVar("_R")
+_S = TypeVar("_S")
+
+
+class JobRun(_base.JobLease):
+    """The lease of one run, as `run_with_lease` passes it to a job."""
+
+    __slots__ = ()
+
+    @property
+    def lost(self) -> threading.Event:
+        """An event that is set when the job must stop: its lease is lost, or `at_most` has passed."""
+        return LostEvent(self._native)
+
+
+def _complete(value: object) -> None:
+    """Waits for work that a function has left to a future."""
+    if isinstance(value, concurrent.futures.Future):
+        value.result()
+    elif inspect.isawaitable(value):
+        raise TypeError(f"the function returned a {type(value).__name__}, which needs a client from `leasehold.aio`")
+
+
+class Runner(Generic[_S]):
+    """Runs functions as a job whose skips have the type `_S`."""
+
+    def __init__(self, native: _native.Job[_S]) -> None:
+        self._native = native
+
+    def run(self, job: Callable[_P, _R], *args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | _S:
+        """Calls `job`, unless the run is skipped. If it raises, it is not marked as done.
+
+        Raises:
+            LeaseLost: The lease was lost. If the job had started by then, another caller may have run it too.
+            StoreError: The store failed, before the job or while it was being marked.
+        """
+        _base.check_function(job, is_async=False)
+        return self.run_with_lease(lambda _: job(*args, **kwargs))
+
+    def run_with_lease(self, job: Callable[[JobRun], _R]) -> Ran[_R] | _S:
+        """Like `run`, for a job that takes its lease, to check it, read its token or set a reason for a failure."""
+        _base.check_function(job, is_async=False)
+        run, method = wait(self._native.begin()), self._native.method
+        if not isinstance(run, _native.JobRun):
+            return run
+        lease = JobRun(run)
+        try:
+            value = _base.check_result(job(lease))
+            if method == "job":
+                _complete(value)
+        except BaseException as error:
+            with _jobs.ending(method, run, error) as end:
+                wait(end)
+            raise
+        with _jobs.ending(method, run, None) as end:
+            wait(end)
+        return Ran(value)
+
+    def forget(self) -> bool:
+        """Removes the mark of the period or key, so that the job can run again. Returns whether there was one."""
+        return wait(self._native.forget())
+
+    def __call__(self, job: Callable[_P, _R]) -> Callable[_P, Ran[_R] | _S]:
+        """Decorates a function, so that each call goes through `run`."""
+        _base.check_function(job, is_async=False)
+
+        @functools.wraps(job)
+        def run(*args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | _S:
+            return self.run(functools.partial(job, *args, **kwargs))
+
+        return run
+
+
+class Job(Runner[Skipped]):
+    """The same job as ``leasehold run NAME``: it obeys pauses, and each run is recorded. It can decorate a function.
+
+    ``sys.exit(0)`` is a success, unless a signal handler called it. A run lasts until a returned future is done.
+    A function cannot be interrupted, so a long one should watch `JobRun.lost`.
+    """
+
+
+class Once(Runner[AlreadyDone | InProgress]):
+    """A job that one caller runs, however many ask for it. It can also decorate a function."""

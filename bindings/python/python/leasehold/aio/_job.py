@@ -1,0 +1,97 @@
+"""Jobs."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import functools
+import inspect
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, Generic, ParamSpec, TypeVar
+
+from leasehold import _base, _jobs, _native
+from leasehold.aio._lock import LossWatcher, LostEvent, OnLost, check_on_lost
+from leasehold.aio._wait import wait
+from leasehold.info import AlreadyDone, InProgress, Ran, Skipped
+
+_P = ParamSpec("_P")
+_R = TypeVar("_R")
+_S = TypeVar("_S")
+
+
+class JobRun(_base.JobLease):
+    """The lease of one run, as `run_with_lease` passes it to a job."""
+
+    __slots__ = ()
+
+    @property
+    def lost(self) -> LostEvent:
+        """An event that is set when the job must stop: its lease is lost, or `at_most` has passed."""
+        return LostEvent(self._native)
+
+
+class Runner(Generic[_S]):
+    """Runs functions as a job whose skips have the type `_S`."""
+
+    def __init__(self, native: _native.Job[_S], on_lost: OnLost) -> None:
+        self._native = native
+        self._on_lost = check_on_lost(on_lost)
+
+    async def run(self, job: Callable[_P, Awaitable[_R]], *args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | _S:
+        """Awaits `job`, unless the run is skipped. If it raises, it is not marked as done.
+
+        Raises:
+            LeaseLost: The lease was lost. If the job had started by then, another caller may have run it too.
+            StoreError: The store failed, before the job or while it was being marked.
+        """
+        _base.check_function(job, is_async=True)
+        return await self.run_with_lease(lambda _: job(*args, **kwargs))
+
+    async def run_with_lease(self, job: Callable[[JobRun], Awaitable[_R]]) -> Ran[_R] | _S:
+        """Like `run`, for a job that takes its lease, to check it, read its token or set a reason for a failure."""
+        _base.check_function(job, is_async=True)
+        run, method = await wait(self._native.begin()), self._native.method
+        if not isinstance(run, _native.JobRun):
+            return run
+        lease = JobRun(run)
+        watcher = LossWatcher(lease, self._on_lost)
+        try:
+            result = job(lease)
+            # A plain function has done its work by now, so it must be marked as done too.
+            value = _base.check_result(await result if inspect.isawaitable(result) else result)
+            if method == "job" and isinstance(value, asyncio.Future | concurrent.futures.Future):
+                await asyncio.wrap_future(value)
+        except GeneratorExit:
+            # A coroutine that is being closed cannot wait. The engine ends a dropped run in the background.
+            run.end("GeneratorExit").cancel()
+            watcher.stop(None)
+            raise
+        except BaseException as error:
+            with _jobs.ending(method, run, watcher.stop(error)) as end:
+                await wait(end)
+            raise
+        with _jobs.ending(method, run, watcher.stop(None)) as end:
+            await wait(end)
+        return Ran(value)
+
+    async def forget(self) -> bool:
+        """Removes the mark of the period or key, so that the job can run again. Returns whether there was one."""
+        return await wait(self._native.forget())
+
+    def __call__(self, job: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, Ran[_R] | _S]]:
+        """Decorates a function, so that each call goes through `run`."""
+        _base.check_decorated_async(job)
+
+        @functools.wraps(job)
+        async def run(*args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | _S:
+            return await self.run(functools.partial(job, *args, **kwargs))
+
+        return run
+
+
+class Job(Runner[Skipped]):
+    """A job, as `leasehold.Job` is. A loss or `at_most` cancels its function, and `run` then raises `LeaseLost`."""
+
+
+class Once(Runner[AlreadyDone | InProgress]):
+    """A job that one caller runs, however many ask for it. It can also decorate a function."""

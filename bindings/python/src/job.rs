@@ -1,0 +1,165 @@
+//! Jobs of every kind. Python runs the work between `begin` and `end`.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use leasehold::bindings::job::{Description, Options, Run, Skipped, check_period};
+use leasehold::bindings::leases;
+use leasehold::bindings::lock::Setting;
+use leasehold::jobs::{Ending, Rules};
+use leasehold::{Lost, LostReason};
+use pyo3::exceptions::PyTypeError;
+use pyo3::prelude::*;
+use pyo3::types::PyDict;
+
+use crate::call::Call;
+use crate::client::Client;
+use crate::convert::{ToPython, check_name, duration, info, to_exception};
+use crate::lease::Lease;
+use crate::process::Owned;
+
+/// Returns the rules of the client's method with this name, and the names of its options.
+fn method_rules(method: &str) -> (Rules, &'static str) {
+    match method {
+        "once" => (Rules::Once, "remember ttl tz wait respect_pauses"),
+        "once_per" => (Rules::Once, "period remember ttl tz wait respect_pauses"),
+        "only_one" => (Rules::OnlyOne, "ttl wait max_hold at_least note fair respect_pauses"),
+        _ => (
+            Rules::All,
+            "period key tz tolerance wait at_least at_most overdue on_fail after remember ttl note",
+        ),
+    }
+}
+
+fn read_options(given: &Bound<'_, PyDict>, rules: Rules, names: &str) -> PyResult<Options> {
+    let mut options = Options::default();
+    for (option, value) in given {
+        let option = option.extract::<&str>()?;
+        match names.split(' ').find(|name| *name == option) {
+            Some(_) if value.is_none() => {}
+            Some("period") => options.period = Some(value.extract()?),
+            Some("key") => options.key = Some(value.extract()?),
+            Some("tz") => options.tz = Some(value.extract()?),
+            Some("on_fail") => options.on_fail = Some(value.extract()?),
+            Some("after") => options.after = Some(value.extract()?),
+            Some("tolerance") => options.tolerance = Some(duration(&value)?),
+            Some("wait") => options.wait = Some(duration(&value)?),
+            Some("at_least") if rules == Rules::All => options.at_least = Some(duration(&value)?),
+            Some("at_most") => options.at_most = Some(duration(&value)?),
+            Some("overdue") => options.overdue = Some(duration(&value)?),
+            Some("remember") => options.remember = Some(duration(&value)?),
+            Some("respect_pauses") => options.respect_pauses = Some(value.extract()?),
+            Some("ttl") => options.lock.push(Setting::Ttl(duration(&value)?)),
+            Some("max_hold") => options.lock.push(Setting::MaxHold(duration(&value)?)),
+            Some("at_least") => options.lock.push(Setting::AtLeast(duration(&value)?)),
+            Some("note") => options.lock.push(Setting::Note(value.extract()?)),
+            Some("fair") => options.lock.extend(value.extract::<bool>()?.then_some(Setting::Fair)),
+            _ => return Err(PyTypeError::new_err(format!("unexpected keyword argument '{option}'"))),
+        }
+    }
+    Ok(options)
+}
+
+#[pyclass(frozen, module = "leasehold._native")]
+#[derive(Debug)]
+pub(crate) struct Job {
+    client: Py<Client>,
+    /// The method of the client that described the job.
+    #[pyo3(get)]
+    method: String,
+    description: Arc<Description>,
+}
+
+#[pymethods]
+impl Job {
+    #[new]
+    fn new(client: Py<Client>, method: String, name: String, options: &Bound<'_, PyDict>) -> PyResult<Self> {
+        let (py, (rules, names)) = (options.py(), method_rules(&method));
+        check_name(py, &name)?;
+        let options = read_options(options, rules, names)?;
+        if let Some(period) = options.period.as_ref().filter(|_| rules == Rules::Once) {
+            check_period(period, &method).map_err(|error| to_exception(py, &error))?;
+        }
+        let description = Description::new(name, rules, options).map_err(|error| to_exception(py, &error))?;
+        Ok(Self { client, method, description: Arc::new(description) })
+    }
+
+    /// The result is a `JobRun` if the caller should do the work, and otherwise the outcome.
+    fn begin(&self, py: Python<'_>) -> Call {
+        let (connection, description) = (self.client.get().connection(py), self.description.clone());
+        let is_once = method_rules(&self.method).0 == Rules::Once;
+        Call::new(async move {
+            Ok(match description.begin(connection.client().await?).await? {
+                ControlFlow::Continue(run) => {
+                    // The lease of a `Once` was released with the namespace in its name.
+                    let full_name = is_once.then(|| run.leases()[0].name().to_string());
+                    let name = full_name.unwrap_or_else(|| description.name().to_owned());
+                    Begun::Run(JobRun { name, run: Owned::new(run) })
+                }
+                ControlFlow::Break(skip) if is_once => Begun::OnceSkipped(skip.into()),
+                ControlFlow::Break(skip) => Begun::Skipped(skip.into()),
+            })
+        })
+    }
+
+    fn forget(&self, py: Python<'_>) -> Call {
+        let (connection, description) = (self.client.get().connection(py), self.description.clone());
+        Call::new(async move { description.job(connection.client().await?).forget().await })
+    }
+}
+
+enum Begun {
+    Run(JobRun),
+    Skipped(Skipped),
+    OnceSkipped(Skipped),
+}
+
+impl ToPython for Begun {
+    fn to_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        let seconds = |time: Option<std::time::Duration>| time.map(|time| time.as_secs_f64());
+        match self {
+            Self::Run(run) => Ok(Py::new(py, run)?.into_any()),
+            Self::Skipped(Skipped { reason, busy, by, note, left, age }) => {
+                info(py, "Skipped", (reason, busy.to_python(py)?, by, note, seconds(left), seconds(age)))
+            }
+            Self::OnceSkipped(Skipped { busy: Some(busy), .. }) => {
+                info(py, "InProgress", (busy.to_python(py)?,))
+            }
+            Self::OnceSkipped(Skipped { by, age, .. }) => info(py, "AlreadyDone", (by, seconds(age))),
+        }
+    }
+}
+
+/// A run that has begun. If it is dropped, it is recorded as failed.
+#[pyclass(frozen, module = "leasehold._native")]
+#[derive(Debug)]
+pub(crate) struct JobRun {
+    name: String,
+    run: Owned<Run>,
+}
+
+#[pymethods]
+impl JobRun {
+    /// Returns a handle that does not release the leases. Gives up the run if one has already ended.
+    fn lease(&self, py: Python<'_>) -> PyResult<Lease> {
+        let views = self.run.read(py, Run::leases).and_then(|views| leases::check(&views).map(|()| views));
+        views.map(|views| Lease::of_job(&self.name, views)).map_err(|lost| {
+            self.run.take(py).into_iter().for_each(Run::discard);
+            to_exception(py, &lost.into())
+        })
+    }
+
+    /// It does nothing once the run has ended.
+    fn set_failure_reason(&self, py: Python<'_>, reason: &Bound<'_, pyo3::types::PyString>) {
+        // The text of an exception may contain surrogates, which must not cause a second exception.
+        let reason = reason.to_string_lossy();
+        drop(self.run.read(py, |run| run.set_failure_reason(&reason)));
+    }
+
+    /// Finishes the run. It has succeeded if there is no `failure` and its lease is valid.
+    fn end(&self, py: Python<'_>, failure: Option<String>) -> Call {
+        let reason = if self.run.is_inherited() { LostReason::Forked } else { LostReason::Released };
+        let run = self.run.take(py).ok_or(Lost::new(reason));
+        Call::new(async move { run?.finish(Ending { failure, cooldown: None }).await })
+    }
+}

@@ -1,0 +1,285 @@
+"""How a job is skipped, each way in which a run can end, and what is recorded."""
+
+import asyncio
+import concurrent.futures
+import json
+import os
+import subprocess
+import sys
+import threading
+
+import pytest
+from conftest import TIMEOUT, is_free, output, until
+
+import leasehold
+from leasehold import AlreadyDone, InProgress, Ran
+
+# A period that does not end during a test.
+PERIOD = "365d"
+
+
+@pytest.fixture
+def cli(url):
+    def run(*arguments):
+        command = [os.environ["LEASEHOLD_TEST_EXECUTABLE"], "--store", url, *arguments]
+        return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, timeout=TIMEOUT).stdout
+
+    return run
+
+
+@pytest.fixture
+def history(cli):
+    """Returns the outcome and error of each run of the job `x`, oldest first."""
+
+    def read():
+        runs = map(json.loads, reversed(cli("history", "x", "--json").splitlines()))
+        return [(run["outcome"], run["error"]) for run in runs]
+
+    return read
+
+
+def raises(error):
+    raise error
+
+
+def test_a_skip_says_why(client, other, cli):
+    job = client.job("x", period=PERIOD)
+    with other.lock("x", note="by hand"):
+        held = job.run(pytest.fail)
+    assert (held.reason, held.busy.holder.note) == ("held", "by hand")
+    cli("pause", "x", "--for=10m", "--note=maintenance")
+    paused = job.run(pytest.fail)
+    assert (paused.reason, paused.note, paused.left > 300) == ("paused", "maintenance", True)
+    cli("resume", "x")
+    assert job(int)("7") == Ran(7)
+    done = job.run(pytest.fail)
+    assert (done.reason, f"/{os.getpid()}/" in done.by) == ("done", True)
+    assert job.forget()
+    assert client.job("x", period=PERIOD, at_least="10m").run(int) == Ran(0)
+    cooling = client.job("x").run(pytest.fail)
+    assert (cooling.reason, cooling.left > 300) == ("cooldown", True)
+
+
+@pytest.mark.parametrize(
+    ("options", "error"),
+    [
+        ({"period": "report"}, leasehold.ConfigError),
+        ({"period": "daily", "key": "v2"}, leasehold.ConfigError),
+        ({"period": "daily", "tz": "Mars/Base"}, leasehold.ConfigError),
+        ({"on_fail": "retry"}, leasehold.ConfigError),
+        ({"at_most": -1}, ValueError),
+        ({"period": 5}, TypeError),
+        ({"respect_pauses": False}, TypeError),
+    ],
+)
+def test_an_invalid_option_is_refused_where_it_is_written(client, options, error):
+    with pytest.raises(error):
+        client.job("x", **options)
+
+
+def test_a_key_and_a_start_marker_outlast_a_failure_unless_it_releases(client):
+    for on_fail, outcome in [("hold", leasehold.Skipped), ("release", Ran)]:
+        job = client.job("x", key=on_fail, after="start", on_fail=on_fail)
+        with pytest.raises(ZeroDivisionError):
+            job.run(lambda: 1 / 0)
+        assert type(job.run(int)) is outcome
+
+
+@pytest.mark.parametrize(
+    ("error", "recorded"),
+    [
+        (ValueError("a secret"), "ValueError"),
+        (KeyboardInterrupt(), "KeyboardInterrupt"),
+        (SystemExit(3), "SystemExit(3)"),
+        (SystemExit("a secret"), "SystemExit"),
+        (SystemExit(0), None),
+        (SystemExit(), None),
+    ],
+)
+def test_an_exception_is_recorded_without_its_message(client, history, error, recorded):
+    job = client.job("x", period=PERIOD)
+    with pytest.raises(type(error)):
+        job.run(raises, error)
+    assert history() == [("failed" if recorded else "ok", recorded)]
+    assert job.forget() == (recorded is None)
+
+
+def test_a_job_can_give_a_reason(client, history):
+    def work(run, fails):
+        run.set_failure_reason("no rows\nsecond line \ud800")
+        assert not fails
+
+    with pytest.raises(AssertionError):
+        client.job("x").run_with_lease(lambda run: work(run, True))
+    client.job("x").run_with_lease(lambda run: work(run, False))
+    assert history() == [("failed", "no rows"), ("ok", None)]
+
+
+def test_an_exit_from_a_signal_handler_is_not_a_success(python, client, history):
+    process = python(f"""
+        import signal
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+        leasehold.connect(URL).job("x", period={PERIOD!r}).run(signal.raise_signal, signal.SIGTERM)
+    """)
+    assert output(process) == []
+    assert history() == [("failed", "SystemExit in a signal handler")]
+
+
+@pytest.mark.parametrize("leave", ["sys.exit(0)", "pass"])
+def test_a_forked_child_does_not_end_the_run(python, history, leave):
+    process = python(f"""
+        def work(run):
+            if os.fork() == 0:
+                {leave}
+            else:
+                print(os.wait()[1], run.state)
+
+        try:
+            leasehold.connect(URL).job("x").run_with_lease(work)
+        except leasehold.ForkedLease:
+            print("forked")
+    """)
+    assert output(process) == ["forked"] * (leave == "pass") + ["0", "held"]
+    assert history() == [("ok", None)]
+
+
+def test_a_returned_generator_is_a_failure(client, history):
+    with pytest.raises(TypeError):
+        client.job("x").run(lambda: (row for row in range(3)))
+    assert history() == [("failed", "TypeError")]
+
+
+def test_a_run_lasts_until_a_returned_future_is_done(client, url, history):
+    async def fail_later():
+        await asyncio.sleep(0)
+        raise KeyError
+
+    async def start():
+        return asyncio.create_task(fail_later())
+
+    async def main():
+        await (await leasehold.aio.connect(url)).job("x").run(start)
+
+    with concurrent.futures.ThreadPoolExecutor() as pool, pytest.raises(ZeroDivisionError):
+        client.job("x").run(pool.submit, lambda: 1 / 0)
+    with pytest.raises(KeyError):
+        asyncio.run(main())
+    assert history() == [("failed", "ZeroDivisionError"), ("failed", "KeyError")]
+
+
+def test_at_most_tells_a_blocking_job_to_stop(client, history):
+    job = client.job("x", period=PERIOD, at_most="2s")
+    with pytest.raises(leasehold.LeaseLost) as lost:
+        job.run_with_lease(lambda run: run.lost.wait(TIMEOUT) and sys.exit(0))
+    assert (lost.value.reason, history(), job.forget()) == ("held_too_long", [("at_most", None)], False)
+
+
+@pytest.mark.parametrize(("options", "reason"), [({"at_most": "2s"}, "held_too_long"), ({"ttl": "3s"}, "broken")])
+def test_a_loss_cancels_an_async_job(url, cli, history, options, reason):
+    async def work(run):
+        if reason == "broken":
+            cli("break", "x", "--yes", "--token", str(run.token))
+        await asyncio.Event().wait()
+
+    async def main():
+        job = (await leasehold.aio.connect(url)).job("x", **options)
+        with pytest.raises(leasehold.LeaseLost) as lost:
+            await job.run_with_lease(work)
+        # The task is no longer being cancelled.
+        await asyncio.sleep(0)
+        return lost.value.reason
+
+    assert asyncio.run(asyncio.wait_for(main(), TIMEOUT)) == reason
+    assert [outcome for outcome, _ in history()] == ["at_most" if reason == "held_too_long" else "lost"]
+
+
+def test_a_cancelled_or_closed_async_job_has_failed(url, other, history):
+    async def work(started):
+        started.set()
+        await asyncio.Event().wait()
+
+    async def main():
+        job, started = (await leasehold.aio.connect(url)).job("x"), asyncio.Event()
+        task = asyncio.create_task(job.run(work, started))
+        await started.wait()
+        task.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await task
+        assert is_free(other, "x")
+
+        started.clear()
+        coroutine = job.run(work, started)
+        task = asyncio.create_task(coroutine)
+        await started.wait()
+        coroutine.close()
+        until(lambda: is_free(other, "x") and [outcome for outcome, _ in history()] == ["failed"] * 2)
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+
+    asyncio.run(main())
+    assert history() == [("failed", "CancelledError"), ("failed", "cancelled")]
+
+
+def test_a_job_can_wait_for_a_run_in_progress(client, other):
+    lease = other.lock("x").acquire()
+    releaser = threading.Thread(target=lambda: until(lambda: other.inspect("x").waiters) and lease.release())
+    releaser.start()
+    assert client.job("x", wait=TIMEOUT).run(int) == Ran(0)
+    releaser.join()
+
+
+def test_the_older_forms_record_their_runs(client, history):
+    for decorator in [client.only_one("x"), client.once_per(PERIOD, "x")]:
+        with pytest.raises(KeyError):
+            decorator(raises)(KeyError())
+        with pytest.raises(SystemExit):
+            decorator(sys.exit)(0)
+    assert client.once_per(PERIOD, "x").run(int) == client.once("x").run(int) == Ran(0)
+    failed, ok = ("failed", "KeyError"), ("ok", None)
+    assert history() == [failed, ok, failed, ("failed", "SystemExit(0)"), ok]
+
+
+def test_the_older_forms_obey_a_pause_only_on_request(client, cli):
+    cli("pause", "x", "--for=10m")
+    assert client.only_one("x", respect_pauses=True)(pytest.fail)() is None
+    for once in [client.once("x", respect_pauses=True), client.once_per(PERIOD, "x", respect_pauses=True)]:
+        paused = once.run(pytest.fail)
+        assert isinstance(paused, InProgress) and paused.busy.cooldown.note.startswith("paused by ")
+    assert client.only_one("x")(int)() == 0
+    assert [type(client.once_per(PERIOD, "x").run(int)) for _ in range(2)] == [Ran, AlreadyDone]
+
+
+def test_only_one_raises_a_loss_and_skips_inside_a_scope(client, cli):
+    with client.scope() as scope, scope.lock("x"):
+        assert client.only_one("x")(pytest.fail)() is None
+    with pytest.raises(leasehold.LeaseLost):
+        client.only_one("x")(lambda: cli("break", "x", "--yes", "--token", str(client.inspect("x").holders[0].token)))()
+
+
+def test_ignored_settings_are_logged(python):
+    process = python("""
+        import logging
+        logging.basicConfig(stream=sys.stdout)
+        os.environ["LEASEHOLD_NAMESPACE"] = "staging"
+        leasehold.connect(URL).only_one("x", wait="5s")
+    """)
+    text = " ".join(output(process))
+    assert "WARNING:leasehold:LEASEHOLD_NAMESPACE is ignored" in text
+    assert "WARNING:leasehold:only_one ignores wait" in text
+
+
+def test_jobs_reuse_the_lease_of_an_enclosing_run(cli, url, history):
+    script = f"""if True:
+        import leasehold, logging, sys
+        logging.basicConfig(stream=sys.stdout)
+        client = leasehold.connect({url!r})
+        client.once_per({PERIOD!r}, "x").run(print, "once")
+        client.only_one("x")(print)("only_one")
+        client.job("x").run_with_lease(lambda run: print(run.token == client.inspect("x").holders[0].token))
+        print(client.lock("x").try_acquire())
+    """
+    text = cli("run", "x", "--once", PERIOD, "--", sys.executable, "-c", script)
+    [warning] = [line for line in text.splitlines() if line.startswith("WARNING")]
+    assert "is held by the leasehold run that started this program" in warning
+    assert text.replace(warning, "").split() == ["once", "only_one", "True", "None"]
+    assert history() == [("ok", None)]

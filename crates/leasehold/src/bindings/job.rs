@@ -1,0 +1,194 @@
+//! Jobs of every kind, whose work the caller runs itself between a begin and a finish.
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use leasehold_core::{Code, ConfigError, Result};
+
+use super::leases;
+use super::lock::{Setting, configure};
+use crate::client::Leasehold;
+use crate::config::Wait;
+use crate::jobs::job::{Job, JobOutcome, Skip, parse_period};
+use crate::jobs::once::{Once, OnceOutcome};
+use crate::jobs::run::JobRun;
+use crate::jobs::{Ending, JobOptions, Rules};
+use crate::lease::Lease;
+use crate::markers::OnceSpec;
+
+/// The options of a job, as the caller wrote them.
+#[derive(Debug, Default)]
+#[expect(missing_docs, reason = "the methods of `Job` and `Once` with the same names describe them")]
+pub struct Options {
+    pub period: Option<String>,
+    pub key: Option<String>,
+    pub tz: Option<String>,
+    pub on_fail: Option<String>,
+    pub after: Option<String>,
+    pub tolerance: Option<Duration>,
+    pub wait: Option<Duration>,
+    pub at_least: Option<Duration>,
+    pub at_most: Option<Duration>,
+    pub overdue: Option<Duration>,
+    pub remember: Option<Duration>,
+    pub respect_pauses: Option<bool>,
+    /// The options of the job's lock.
+    pub lock: Vec<Setting>,
+}
+
+impl Options {
+    fn parse(&self, rules: Rules) -> Result<JobOptions, ConfigError> {
+        let once = match (&self.period, &self.key) {
+            (Some(_), Some(_)) => {
+                return Err(ConfigError::new("a job has a period or a key, not both").code(Code::VALUE));
+            }
+            (Some(period), None) if rules == Rules::Once => Some(period.parse()?),
+            (Some(period), None) => Some(parse_period(period, "daily")?),
+            (None, key) => key.as_deref().map(OnceSpec::key).transpose()?,
+        };
+        Ok(JobOptions {
+            once,
+            tz: self.tz.as_deref().map(str::parse).transpose()?,
+            once_after: self.after.as_deref().map(str::parse).transpose()?,
+            once_keep: self.remember,
+            once_tolerance: self.tolerance,
+            wait: self.wait.map(Wait::For),
+            at_least: self.at_least,
+            at_most: self.at_most,
+            overdue: self.overdue,
+            on_fail: self.on_fail.as_deref().map(str::parse).transpose()?,
+            respect_pauses: self.respect_pauses,
+        })
+    }
+}
+
+/// A job that is not yet bound to a client.
+#[derive(Debug)]
+pub struct Description {
+    name: String,
+    rules: Rules,
+    options: Options,
+}
+
+impl Description {
+    /// Describes a job. With [`Rules::Once`] and no period, the name is its key, and an invalid option is reported on
+    /// first use.
+    pub fn new(name: String, rules: Rules, mut options: Options) -> Result<Self> {
+        if rules != Rules::Once {
+            options.parse(rules)?;
+        }
+        if rules == Rules::OnlyOne && options.wait.take().is_some_and(|wait| !wait.is_zero()) {
+            tracing::warn!(
+                target: "leasehold::job",
+                %name, "only_one ignores wait, and skips a call at once; use a job to wait for a run in progress"
+            );
+        }
+        Ok(Self { name, rules, options })
+    }
+
+    /// Returns the name without its namespace.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Binds the job to a client.
+    pub fn job(&self, client: &Leasehold) -> Job {
+        let Self { name, rules, options } = self;
+        let job = match rules {
+            Rules::Once => client.once(name).0,
+            _ => Job::new(client, name, client.lock(name), *rules),
+        };
+        job.with_lock(|lock| configure(lock, &options.lock)).with(|defaults| {
+            let given = options.parse(*rules)?;
+            *defaults = JobOptions { once: given.once.or(defaults.once.take()), ..given };
+            Ok(())
+        })
+    }
+
+    /// Takes the job's locks, or returns why it must not run. With [`Rules::Once`], a pause is reported as a cooldown.
+    pub async fn begin(&self, client: &Leasehold) -> Result<ControlFlow<Skip, Run>> {
+        let job = self.job(client);
+        Ok(match Box::pin(job.begin()).await? {
+            ControlFlow::Continue(run) => ControlFlow::Continue(Run(run)),
+            ControlFlow::Break(skip @ Skip::Paused { .. }) if self.rules == Rules::Once => {
+                ControlFlow::Break(match Once(job).outcome::<(), ()>(JobOutcome::Skipped(skip.clone()))? {
+                    OnceOutcome::InProgress(busy) => Skip::Cooldown(busy),
+                    OnceOutcome::Ran(_) | OnceOutcome::AlreadyDone { .. } => skip,
+                })
+            }
+            ControlFlow::Break(skip) => ControlFlow::Break(skip),
+        })
+    }
+}
+
+/// Rejects text that the library would take for a key, which would stop a job for good if the caller had swapped the
+/// period and the name. `method` is the caller's name for [`Leasehold::once_per`].
+pub fn check_period(text: &str, method: &str) -> Result<()> {
+    if text.parse::<OnceSpec>().is_ok() {
+        parse_period(text, &format!("{method}(\"daily\", NAME)"))?;
+    }
+    Ok(())
+}
+
+/// A skip, in the form that other languages present.
+#[derive(Debug, Default)]
+pub struct Skipped {
+    /// `held`, `cooldown`, `paused` or `done`.
+    pub reason: &'static str,
+    /// The state of a lock that is held or in cooldown.
+    pub busy: Option<leasehold_core::Busy>,
+    /// Who paused the job, or who did it.
+    pub by: Option<String>,
+    /// The note of the pause or cooldown.
+    pub note: Option<String>,
+    /// The time until the pause or cooldown ends.
+    pub left: Option<Duration>,
+    /// The time since the job was done.
+    pub age: Option<Duration>,
+}
+
+impl From<Skip> for Skipped {
+    fn from(skip: Skip) -> Self {
+        let none = Self::default();
+        match skip {
+            Skip::Held(busy) => Self { reason: "held", busy: Some(*busy), ..none },
+            Skip::Cooldown(busy) => {
+                let note = busy.closed.as_ref().and_then(|cooldown| cooldown.note.text()).map(str::to_owned);
+                let left = busy.closed.as_ref().map(|cooldown| cooldown.left);
+                Self { reason: "cooldown", busy: Some(*busy), note, left, ..none }
+            }
+            Skip::Paused { by, note, left } => {
+                Self { reason: "paused", by: Some(by), note, left: Some(left), ..none }
+            }
+            Skip::Done { by, age, remembered: _ } => {
+                Self { reason: "done", by: Some(by), age: Some(age), ..none }
+            }
+        }
+    }
+}
+
+/// A run that has begun. If it is dropped, it is recorded as failed.
+#[derive(Debug)]
+pub struct Run(JobRun);
+
+impl Run {
+    /// Returns handles that do not release the leases. The job's own comes first.
+    pub fn leases(&self) -> Vec<Lease> {
+        self.0.leases().into_iter().map(leases::view).collect()
+    }
+
+    /// See [`JobRun::set_failure_reason`].
+    pub fn set_failure_reason(&self, reason: &str) {
+        self.0.set_failure_reason(reason);
+    }
+
+    /// Gives up a run whose work has not started, without a cooldown.
+    pub fn discard(self) {
+        self.leases().into_iter().for_each(|lease| drop(lease.unused()));
+    }
+
+    /// Marks a successful job as done, releases its locks and records it. Fails if a lease was lost.
+    pub async fn finish(self, ending: Ending) -> Result<()> {
+        Box::pin(self.0.finish(ending)).await
+    }
+}
