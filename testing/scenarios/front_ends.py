@@ -4,7 +4,8 @@ Each library has a driver, which takes `KIND NAME OPTION=VALUE...` and reads its
 
 1. It prints `ready`, reads a line, and makes the call.
 2. If user code gets to run, it prints `held` or `unprotected`, and reads an `Ending`.
-3. It prints `released`, `busy`, `skipped`, `done`, or an error's code followed by `cooldown` or the reason for a loss.
+3. It prints `released`, `busy`, `skipped`, `paused`, `done`, or an error's code followed by `cooldown` or the reason
+   for a loss.
 """
 
 import json
@@ -22,10 +23,20 @@ CLI, HTTP, JAVA = ("cli",), ("http",), ("java",)
 LIBRARIES = ("rust", "python", "java")
 FRONT_ENDS = CLI + LIBRARIES + HTTP
 
-Kind = Literal["lock", "try", "job", "once", "fail_open"]
-"""`lock` waits, by default forever. `try` is a plain try. `job` and `once` are skipped while the lock is held."""
+Kind = Literal["lock", "try", "job", "once", "only_one", "fail_open"]
+"""`lock` waits, by default forever. `try` is a plain try. The jobs are skipped while the lock is held:
+
+| kind | libraries | HTTP |
+|---|---|---|
+| `job` | `client.job` | `"job": true` |
+| `once` | `once_per` | `"once"` |
+| `only_one` | Python's `only_one`, the ShedLock provider's run, Rust's `try_run` | a plain acquire |
+"""
 
 Ending = Literal["succeed", "fail", "await_loss"]
+FAILURE = "no rows"
+"""The reason that a `job` gives when it fails."""
+
 Launch = Callable[[Sequence[str]], Program]
 
 
@@ -35,6 +46,7 @@ class Options(TypedDict, total=False):
     wait: int
     ttl: int
     at_least: int
+    overdue: int
     slots: int
     shared: bool
     note: str
@@ -51,7 +63,7 @@ class Request:
 
     def fields(self) -> dict[str, object]:
         """Returns the options as the CLI and HTTP write them."""
-        names, times = {"period": "once", "url": "store"}, ("wait", "ttl", "at_least", "timeout")
+        names, times = {"period": "once", "url": "store"}, ("wait", "ttl", "at_least", "overdue", "timeout")
         return {names.get(key, key): f"{value}ms" if key in times else value for key, value in self.options.items()}
 
 
@@ -73,6 +85,7 @@ _WORDS = {
     "LH0011": "busy",
     "LH0011 cooldown": "cooldown",
     "LH0012": "timed out",
+    "LH0031 held_too_long": "stopped",
     "LH0101": "unreachable",
     "LH0111": "unsupported",
     "LH0132": "conflict",
@@ -170,7 +183,8 @@ class HttpCall:
         self._server = serve(*flags)
 
     def start(self) -> None:
-        defaults = {"wait": "24h"} if self._request.kind == "lock" else {}
+        by_kind: dict[Kind, dict[str, object]] = {"lock": {"wait": "24h"}, "job": {"job": True}}
+        defaults = by_kind.get(self._request.kind, {})
         self._call = self._server.send("POST", api.path(self._request.name), defaults | self._fields)
 
     def outcome(self) -> str:
@@ -182,19 +196,17 @@ class HttpCall:
         if ending == "await_loss":
             response = until(lambda: (renewal := api.renew(self._server, self._grant)).status != 200 and renewal)
         else:
-            body = {"succeeded": ending == "succeed"} if self._is_job() else None
+            result = {"succeeded": True} if ending == "succeed" else {"succeeded": False, "error": FAILURE}
+            body = result if self._request.kind in ("job", "once") else None
             response = api.release(self._server, self._grant, body)
         return "released" if response.status == 204 else self._problem(response.json)
 
     def messages(self) -> str:
         return str(self._server.stderr())
 
-    def _is_job(self) -> bool:
-        return self._request.kind in ("job", "once")
-
     def _problem(self, problem: dict[str, Any]) -> str:
         if problem["reason"] in ("done", "paused"):
             return str(problem["reason"])
-        if problem["reason"] and self._is_job():
+        if problem["reason"] and self._request.kind in ("job", "once", "only_one"):
             return "skipped"
         return describe_error(problem["code"], problem["reason"] or problem["detail"])

@@ -5,6 +5,10 @@ from dataclasses import dataclass
 
 from scene import Scene
 
+SECOND, MINUTE = 1000, 60_000
+# A period that does not end during a test.
+PERIOD = "365d"
+
 Scenario = Callable[[Scene], object]
 
 
@@ -38,3 +42,7 @@ class Table:
             self.rows[scenario.__name__] = Row(scenario, outcome, differences)
 
         return add
+
+
+TABLE = Table()
+row = TABLE.row

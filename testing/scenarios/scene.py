@@ -30,6 +30,7 @@ class Scene:
     ) -> None:
         self._front_end, self._drivers, self._cleanup = front_end, drivers, cleanup
         self._started: list[Call] = []
+        self._outer_run: list[str] = []
         self.directory = directory
         self.name = f"scenario-{uuid.uuid4().hex[:12]}"
         self.other = cleanup.enter_context(leasehold.connect(STORE, timeout=TIMEOUT))
@@ -50,10 +51,10 @@ class Scene:
         """Returns a call that is ready to start."""
         request = Request(kind, self.name, options)
         if self._front_end == "cli":
-            return CliCall(request, self._launch, self.directory)
+            return CliCall(request, self._launch_front_end, self.directory)
         if self._front_end == "http":
             return HttpCall(request, self._serve)
-        return LibraryCall(request, self._launch, self._drivers[self._front_end])
+        return LibraryCall(request, self._launch_front_end, self._drivers[self._front_end])
 
     def start(self, kind: Kind, **options: Unpack[Options]) -> Call:
         call = self.prepare(kind, **options)
@@ -98,6 +99,21 @@ class Scene:
         waiter.process.send_signal(signal.SIGSTOP)
         lease.release()
 
+    def nest(self, *flags: str) -> None:
+        """Makes the next call under a `leasehold run` of the same lock. An HTTP client can only call during one."""
+        self._outer_run = [EXECUTABLE, "run", *flags, self.name, "--"]
+        if self._front_end == "http":
+            self._launch([*self._outer_run, "cat"])
+            until(lambda: self.state().holders)
+
+    def replace(self) -> Program:
+        """Starts a run that replaces the holder, and prints `started`."""
+        return self._launch([EXECUTABLE, "run", "--busy=replace", "--wait=1h", self.name, "--", "echo", "started"])
+
+    def history(self, field: str = "outcome") -> list[object]:
+        """Returns a field of each run, oldest first."""
+        return [run[field] for run in reversed(self.cli("history", self.name))]
+
     def state(self) -> leasehold.Snapshot:
         return self.other.inspect(self.name)
 
@@ -117,6 +133,9 @@ class Scene:
     def messages(self) -> str:
         """Returns what the front end has written to standard error."""
         return "".join(call.messages() for call in self._started)
+
+    def _launch_front_end(self, command: Sequence[str]) -> Program:
+        return self._launch([*self._outer_run, *command])
 
     def _launch(self, command: Sequence[str]) -> Program:
         return self._cleanup.enter_context(Program(command, self.environment, self.directory))

@@ -1,22 +1,14 @@
-"""The scenarios. Each must give the same outcome in every front end, except where its row says why not."""
+"""The scenarios of locks. Each must give the same outcome in every front end, except where its row says why not."""
 
 import time
 from collections.abc import Callable
 
-from front_ends import CLI, HTTP, JAVA, LIBRARIES, Call, Kind, Options
-from rows import Differs, Table
+from front_ends import CLI, HTTP, JAVA, LIBRARIES, Kind, Options
+from rows import MINUTE, SECOND, Differs, row
 from scene import Scene
 from typing_extensions import Unpack
 
-import leasehold
-
-TABLE = Table()
-row = TABLE.row
-
-SECOND, MINUTE = 1000, 60_000
 DEFAULT_TIMEOUT_SECONDS = 5
-# A period that does not end during a test.
-PERIOD = "365d"
 
 # Outages. These rows take longest, so they start first.
 
@@ -208,10 +200,10 @@ def a_release_reports_a_break(scene: Scene) -> object:
 # Cooldowns.
 
 
-@row(("cooldown", "skipped"))
+@row(("cooldown", "skipped", "skipped"))
 def a_cooldown_refuses_a_lock_and_skips_a_job(scene: Scene) -> object:
     scene.hold().release(cooldown="10m")
-    return scene.run("lock", wait=0), scene.run("job")
+    return scene.run("lock", wait=0), scene.run("job"), scene.run("only_one")
 
 
 @row("held")
@@ -222,280 +214,6 @@ def a_wait_outlasts_a_cooldown(scene: Scene) -> object:
     return call.outcome()
 
 
-@row(("held", True), Differs(HTTP, ("invalid", False), "An acquire has no `at_least` field."))
+@row(("held", True))
 def at_least_leaves_a_cooldown(scene: Scene) -> object:
     return scene.run("lock", at_least=10 * MINUTE), scene.state().cooldown is not None
-
-
-# Jobs.
-
-
-@row(("skipped", "skipped"))
-def a_holder_skips_a_job(scene: Scene) -> object:
-    scene.hold()
-    return scene.run("job"), scene.run("once", period=PERIOD)
-
-
-def behind_dead_waiter(scene: Scene, call: Call) -> str:
-    scene.leave_dead_waiter()
-    call.start()
-    return call.outcome()
-
-
-@row("held", Differs(("rust", *HTTP), "skipped", "`try_run`, and an acquire without `once`, are plain tries."))
-def a_dead_waiter_does_not_skip_a_job(scene: Scene) -> object:
-    return behind_dead_waiter(scene, scene.prepare("job"))
-
-
-@row("held")
-def a_dead_waiter_does_not_skip_a_periodic_job(scene: Scene) -> object:
-    return behind_dead_waiter(scene, scene.prepare("once", period=PERIOD))
-
-
-@row("busy", Differs(CLI, "held", "Scripts use `try` to skip work, so it follows the rule for jobs."))
-def a_plain_try_does_not_wait_for_a_dead_waiter(scene: Scene) -> object:
-    return behind_dead_waiter(scene, scene.prepare("try"))
-
-
-@row(("held", "held", "done"))
-def a_periodic_job_runs_until_it_succeeds(scene: Scene) -> object:
-    return scene.run("once", "fail", period=PERIOD), scene.run("once", period=PERIOD), scene.run("once", period=PERIOD)
-
-
-@row("done")
-def a_marker_counts_in_every_front_end(scene: Scene) -> object:
-    scene.other.once_per(PERIOD, scene.name).run(int)
-    return scene.run("once", period=PERIOD)
-
-
-@row("invalid")
-def a_mistyped_period_is_refused(scene: Scene) -> object:
-    return scene.run("once", period="dayly")
-
-
-@row("invalid", Differs((*CLI, "rust", *HTTP), "held", "Their argument takes a period or a constant key."))
-def a_key_is_refused_as_a_period(scene: Scene) -> object:
-    return scene.run("once", period="report")
-
-
-# Pauses and history.
-
-NO_HISTORY = "The libraries neither read nor write the history."
-
-
-@row("paused", Differs(LIBRARIES, "held", "Plain library locks read no pause, so that they stay fast."))
-def a_pause_refuses_a_lock(scene: Scene) -> object:
-    scene.pause()
-    return scene.run("try")
-
-
-@row("paused", Differs(LIBRARIES, "held", "Only the CLI and the service can read pauses."))
-def a_pause_skips_a_job(scene: Scene) -> object:
-    scene.pause()
-    return scene.run("once", period=PERIOD)
-
-
-@row(["failed", "ok"], Differs(LIBRARIES, [], NO_HISTORY))
-def the_history_has_each_run_of_a_job(scene: Scene) -> object:
-    scene.run("once", "fail", period=PERIOD)
-    scene.run("once", period=PERIOD)
-    return sorted(run["outcome"] for run in scene.cli("history", scene.name))
-
-
-@row(True, Differs(LIBRARIES, False, NO_HISTORY))
-def a_success_counts_against_overdue(scene: Scene) -> object:
-    scene.run("once", period=PERIOD)
-    return scene.cli("status", scene.name)[0]["last_ok"] is not None
-
-
-# The keys of `[[lock]]`.
-
-
-def ignored_by_http(outcome: object) -> Differs:
-    return Differs(HTTP, outcome, "The service applies no `[[lock]]` rule to an acquire.")
-
-
-def only_for_run(outcome: object) -> Differs:
-    return Differs(LIBRARIES + HTTP, outcome, "Only `leasehold run` reads this key.")
-
-
-def run_with(scene: Scene, rule: str) -> str:
-    scene.configure(rule)
-    return scene.run("job")
-
-
-def holder_with(scene: Scene, rule: str) -> leasehold.Entry:
-    scene.configure(rule)
-    scene.enter("job")
-    return scene.state().holders[0]
-
-
-@row(None)
-def key_match(scene: Scene) -> object:
-    return holder_with(scene, '[[lock]]\nmatch = "other:*"\nnote = "not for this lock"').note
-
-
-@row(
-    "held",
-    Differs(LIBRARIES, "invalid", "A client has one store, and refuses the locks of another."),
-    Differs(HTTP, "unsupported", "So does a server, and the caller cannot change its configuration."),
-)
-def key_store(scene: Scene) -> object:
-    scene.hold()
-    return run_with(scene, f'store = "sqlite:{scene.directory}/other.db"')
-
-
-@row(True, ignored_by_http(False))
-def key_ttl(scene: Scene) -> object:
-    return holder_with(scene, 'ttl = "10m"').left > 60
-
-
-@row("a note", ignored_by_http(None))
-def key_note(scene: Scene) -> object:
-    return holder_with(scene, 'note = "a note"').note
-
-
-@row("unsupported", ignored_by_http("held"))
-def key_fair(scene: Scene) -> object:
-    """This layout has no queue, so its refusal shows that the key was applied."""
-    scene.configure("fair = true", store=f"{scene.relay.url}?layout=redisson")
-    return scene.run("lock", wait=MINUTE)
-
-
-@row("done", ignored_by_http("held"))
-def key_tz(scene: Scene) -> object:
-    """The zone has another date than UTC, and is at least an hour from midnight."""
-    zone = "Etc/GMT+12" if time.gmtime().tm_hour < 11 else "Etc/GMT-14"
-    scene.configure(f'tz = "{zone}"')
-    scene.other.once_per("daily", scene.name, tz=zone).run(int)
-    return scene.run("once", period="daily")
-
-
-@row("done", ignored_by_http("held"))
-def key_once_after(scene: Scene) -> object:
-    scene.configure('once_after = "start"')
-    scene.run("once", "fail", period=PERIOD)
-    return scene.run("once", period=PERIOD)
-
-
-@row("held", ignored_by_http("done"))
-def key_once_keep(scene: Scene) -> object:
-    scene.configure('once_keep = "1s"')
-    scene.run("once", period=PERIOD)
-    time.sleep(1.1)
-    return scene.run("once", period=PERIOD)
-
-
-@row(("held", "done"), only_for_run(("held", "held")))
-def key_once(scene: Scene) -> object:
-    return run_with(scene, f'once = "{PERIOD}"'), scene.run("job")
-
-
-@row(("held", "done"), only_for_run(("held", "held")))
-def key_once_key(scene: Scene) -> object:
-    return run_with(scene, 'once_key = "v2"'), scene.run("job")
-
-
-@row("timed out", only_for_run("skipped"))
-def key_wait(scene: Scene) -> object:
-    scene.hold()
-    return run_with(scene, 'wait = "1s"')
-
-
-@row("busy", only_for_run("skipped"))
-def key_busy(scene: Scene) -> object:
-    scene.hold()
-    return run_with(scene, 'busy = "fail"')
-
-
-@row(True, only_for_run(False))
-def key_paused(scene: Scene) -> object:
-    scene.pause()
-    run_with(scene, 'paused = "fail"')
-    return "LH0011" in scene.messages()
-
-
-@row("unprotected", only_for_run("unreachable"))
-def key_store_down(scene: Scene) -> object:
-    scene.configure('store_down = "run"', top='timeout = "500ms"')
-    scene.relay.cut()
-    return scene.run("job")
-
-
-@row(("held", True), only_for_run(("held", False)))
-def key_at_least(scene: Scene) -> object:
-    return run_with(scene, 'at_least = "10m"'), scene.state().cooldown is not None
-
-
-@row(
-    ("held", False),
-    Differs(LIBRARIES, ("held", True), "A lock does not know whether its block failed."),
-    Differs(HTTP, ("invalid", False), "An acquire has no `at_least` field."),
-)
-def key_on_fail(scene: Scene) -> object:
-    scene.configure('on_fail = "release"')
-    return scene.run("job", "fail", at_least=10 * MINUTE), scene.state().cooldown is not None
-
-
-@row("stopped", only_for_run("released"))
-def key_at_most(scene: Scene) -> object:
-    scene.configure('at_most = "2s"')
-    call = scene.enter("job")
-    time.sleep(4)
-    return call.end()
-
-
-@row(True, Differs(LIBRARIES, False, NO_HISTORY), Differs(HTTP, False, "It shows overdue jobs in its metrics."))
-def key_overdue(scene: Scene) -> object:
-    scene.cli("run", scene.name, "--", "true")
-    scene.hold()
-    time.sleep(1.1)
-    run_with(scene, 'overdue = "1s"')
-    return "LH0051" in scene.messages()
-
-
-@row("shared", only_for_run("exclusive"))
-def key_shared(scene: Scene) -> object:
-    return holder_with(scene, "shared = true").mode
-
-
-@row("permits", only_for_run("exclusive"))
-def key_slots(scene: Scene) -> object:
-    return holder_with(scene, "slots = 2").mode
-
-
-@row("skipped", only_for_run("held"))
-def key_also(scene: Scene) -> object:
-    scene.hold(scene.other.lock(f"{scene.name}:second"))
-    return run_with(scene, f'also = ["{scene.name}:second"]')
-
-
-@row(True, only_for_run(False))
-def key_log(scene: Scene) -> object:
-    log = scene.directory / "log"
-    scene.hold()
-    run_with(scene, f'busy = "fail"\nlog = "{log}"')
-    return log.exists()
-
-
-# These keys say how work is supervised and stopped, which the drivers do not observe. Every front end must accept them.
-
-
-@row("held")
-def key_grace(scene: Scene) -> object:
-    return run_with(scene, 'grace = "1s"')
-
-
-@row("held")
-def key_on_lost(scene: Scene) -> object:
-    return run_with(scene, 'on_lost = "kill"')
-
-
-@row("held")
-def key_descendants(scene: Scene) -> object:
-    return run_with(scene, 'descendants = "kill"')
-
-
-@row("held")
-def key_only_errors(scene: Scene) -> object:
-    return run_with(scene, "only_errors = true")

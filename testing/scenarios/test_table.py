@@ -1,6 +1,7 @@
 """Runs every row of the table through every front end."""
 
 import contextlib
+import importlib
 import re
 import sys
 from collections.abc import Iterator
@@ -11,8 +12,11 @@ import pytest
 from concurrent_cases import start_cases
 from front_ends import FRONT_ENDS
 from programs import DRIVERS, HARNESS, compile_java
+from rows import TABLE
 from scene import Scene
-from table import TABLE
+
+for module in ("table", "table_jobs", "table_keys"):
+    importlib.import_module(module)
 
 THREADS = 16
 Results = dict[str, Future[tuple[object, str]]]

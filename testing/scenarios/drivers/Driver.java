@@ -1,10 +1,13 @@
 import io.leasehold.BusyException;
+import io.leasehold.Job;
+import io.leasehold.JobResult;
 import io.leasehold.Lease;
 import io.leasehold.LeaseLock;
 import io.leasehold.LeaseLostException;
 import io.leasehold.Leasehold;
 import io.leasehold.LeaseholdException;
 import io.leasehold.OnceResult;
+import io.leasehold.ShedLockRun;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
@@ -38,7 +41,14 @@ final class Driver {
         String kind = arguments[0];
         String name = arguments[1];
         try {
-            System.out.println(kind.equals("once") ? once(client, name) : hold(kind, lock(client, name)));
+            System.out.println(switch (kind) {
+                case "job" -> job(client, name);
+                case "once" -> once(client, name);
+                case "only_one" -> onlyOne(client, name);
+                default -> hold(kind, lock(client, name));
+            });
+        } catch (CancellationException failed) {
+            System.out.println("released");
         } catch (BusyException error) {
             System.out.println(error.cooldown().isPresent() ? error.code() + " cooldown" : error.code());
         } catch (LeaseLostException error) {
@@ -74,11 +84,10 @@ final class Driver {
         Optional<Duration> wait = duration("wait");
         Optional<Lease> lease = switch (kind) {
             case "try" -> lock.tryAcquire();
-            case "job" -> lock.tryAcquireForJob();
             default -> Optional.of(wait.isPresent() ? lock.acquire(wait.get()) : lock.acquire());
         };
         if (lease.isEmpty()) {
-            return kind.equals("job") ? "skipped" : "busy";
+            return "busy";
         }
         if (userCode().equals("await_loss")) {
             CompletableFuture<LeaseLostException> lost = new CompletableFuture<>();
@@ -89,18 +98,54 @@ final class Driver {
         return "released";
     }
 
-    private static String once(Leasehold client, String name) throws IOException, InterruptedException {
-        OnceResult<String> result;
-        try {
-            result = client.oncePer(OPTIONS.get("period"), name).run(lease -> {
-                if (userCode().equals("fail")) {
-                    throw new CancellationException();
-                }
-                return "released";
-            });
-        } catch (CancellationException failed) {
+    private static String jobCode() throws IOException, InterruptedException {
+        String ending = userCode();
+        if (ending.equals("fail")) {
+            throw new CancellationException();
+        }
+        if (ending.equals("await_loss")) {
+            Thread.sleep(Long.MAX_VALUE);
+        }
+        return "released";
+    }
+
+    private static String job(Leasehold client, String name) throws IOException, InterruptedException {
+        Job job = client.job(name);
+        job = option("period").map(job::period).orElse(job);
+        job = duration("ttl").map(job::ttl).orElse(job);
+        job = duration("at_least").map(job::atLeast).orElse(job);
+        job = duration("overdue").map(job::overdue).orElse(job);
+        JobResult<String> result = job.run(run -> {
+            run.setFailureReason("no rows");
+            return jobCode();
+        });
+        if (!(result instanceof JobResult.Skipped<String> skip)) {
             return "released";
         }
+        return switch (skip.reason()) {
+            case HELD, COOLDOWN -> "skipped";
+            case PAUSED -> "paused";
+            case DONE -> "done";
+        };
+    }
+
+    private static String onlyOne(Leasehold client, String name) throws IOException {
+        Optional<ShedLockRun> run =
+                ShedLockRun.begin(client, name, Duration.ofSeconds(30), Duration.ZERO, Optional.empty());
+        if (run.isEmpty()) {
+            return "skipped";
+        }
+        run.get().end(userCode().equals("fail") ? "failed" : null, Duration.ZERO);
+        return "released";
+    }
+
+    private static String once(Leasehold client, String name) throws IOException, InterruptedException {
+        OnceResult<String> result = client.oncePer(OPTIONS.get("period"), name).run(lease -> {
+            if (userCode().equals("fail")) {
+                throw new CancellationException();
+            }
+            return "released";
+        });
         if (result instanceof OnceResult.Ran<String> ran) {
             return ran.value();
         }

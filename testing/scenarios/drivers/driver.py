@@ -23,12 +23,24 @@ def user_code(state: str = "held") -> str:
     return ending
 
 
+def job_code(run: leasehold.JobRun) -> None:
+    run.set_failure_reason("no rows")
+    if user_code() == "await_loss":
+        run.lost.wait()
+
+
 def call(client: leasehold.Client) -> str:
+    if KIND == "job":
+        times = leasehold.JobOptions(ttl=duration("ttl"), at_least=duration("at_least"), overdue=duration("overdue"))
+        result = client.job(NAME, **times | {"period": OPTIONS.get("period")}).run_with_lease(job_code)
+        if isinstance(result, leasehold.Ran):
+            return "released"
+        return "skipped" if result.reason in ("held", "cooldown") else result.reason
     if KIND == "once":
         outcome = client.once_per(OPTIONS["period"], NAME).run(user_code)
         return {leasehold.AlreadyDone: "done", leasehold.InProgress: "skipped"}.get(type(outcome), "released")
     options = leasehold.LockOptions(ttl=duration("ttl"), at_least=duration("at_least"), note=OPTIONS.get("note"))
-    if KIND == "job":
+    if KIND == "only_one":
         return "released" if client.only_one(NAME, **options)(user_code)() else "skipped"
     if "slots" in OPTIONS:
         lock = client.semaphore(NAME, int(OPTIONS["slots"]), **options)

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use leasehold::bindings::leases::reason_name;
-use leasehold::{Error, Held, Lease, Leasehold, Lock, OnceOutcome, Outcome, Result};
+use leasehold::{
+    Error, Held, Job, JobOutcome, JobRun, Lease, Leasehold, Lock, OnceOutcome, Outcome, Result, Skip,
+};
 
 /// Makes one call with the library, and prints its outcome.
 #[derive(Debug, clap::Args)]
@@ -21,6 +23,7 @@ enum Kind {
     Try,
     Job,
     Once,
+    OnlyOne,
     FailOpen,
 }
 
@@ -92,12 +95,13 @@ async fn call(client: &Leasehold, arguments: &Arguments) -> Result<&'static str>
             };
             lease
         }
-        Kind::Job => {
+        Kind::OnlyOne => {
             return Ok(match lock.try_run(async |_| prompt("held")).await? {
                 Outcome::Ran(_) => "released",
                 Outcome::Skipped(_) => "skipped",
             });
         }
+        Kind::Job => return Box::pin(job(client, arguments)).await,
         Kind::Once => return once(client, arguments).await,
     };
     hold(lease).await
@@ -108,6 +112,27 @@ async fn hold(lease: Lease) -> Result<&'static str> {
         return Err(lease.lost().await.into());
     }
     lease.release().await.map(|()| "released")
+}
+
+async fn job(client: &Leasehold, arguments: &Arguments) -> Result<&'static str> {
+    let job = arguments.option("period").into_iter().fold(client.job(&arguments.name), Job::period);
+    let job = arguments.duration("ttl").into_iter().fold(job, Job::ttl);
+    let job = arguments.duration("at_least").into_iter().fold(job, Job::at_least);
+    let job = arguments.duration("overdue").into_iter().fold(job, Job::overdue);
+    let work = async |run: &JobRun| {
+        run.set_failure_reason("no rows");
+        match prompt("held").as_str() {
+            "await_loss" => std::future::pending().await,
+            "fail" => Err(()),
+            _ => Ok(()),
+        }
+    };
+    Ok(match job.run(work).await? {
+        JobOutcome::Skipped(Skip::Paused { .. }) => "paused",
+        JobOutcome::Skipped(Skip::Done { .. }) => "done",
+        JobOutcome::Skipped(_) => "skipped",
+        _ => "released",
+    })
 }
 
 async fn once(client: &Leasehold, arguments: &Arguments) -> Result<&'static str> {

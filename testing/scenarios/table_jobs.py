@@ -1,0 +1,174 @@
+"""The scenarios of jobs: skips, periods, pauses, history and nesting."""
+
+from front_ends import CLI, FAILURE, HTTP, LIBRARIES, Call, Kind
+from rows import MINUTE, PERIOD, SECOND, Differs, row
+from scene import Scene
+from support import until
+
+PLAIN = ("rust", *HTTP)
+"""The front ends in which `only_one` is a plain try."""
+
+# Skips and periods.
+
+
+@row(("skipped", "skipped", "skipped"))
+def a_holder_skips_a_job(scene: Scene) -> object:
+    scene.hold()
+    return scene.run("job"), scene.run("once", period=PERIOD), scene.run("only_one")
+
+
+def behind_dead_waiter(scene: Scene, call: Call) -> str:
+    scene.leave_dead_waiter()
+    call.start()
+    return call.outcome()
+
+
+@row("held", Differs(PLAIN, "skipped", "`try_run`, and an acquire without a job's fields, are plain tries."))
+def a_dead_waiter_does_not_skip_only_one(scene: Scene) -> object:
+    return behind_dead_waiter(scene, scene.prepare("only_one"))
+
+
+@row("held")
+def a_dead_waiter_does_not_skip_a_job(scene: Scene) -> object:
+    return behind_dead_waiter(scene, scene.prepare("job"))
+
+
+@row("held")
+def a_dead_waiter_does_not_skip_a_periodic_job(scene: Scene) -> object:
+    return behind_dead_waiter(scene, scene.prepare("once", period=PERIOD))
+
+
+@row("busy", Differs(CLI, "held", "Scripts use `try` to skip work, so it follows the rule for jobs."))
+def a_plain_try_does_not_wait_for_a_dead_waiter(scene: Scene) -> object:
+    return behind_dead_waiter(scene, scene.prepare("try"))
+
+
+@row(("held", "held", "done"))
+def a_periodic_job_runs_until_it_succeeds(scene: Scene) -> object:
+    return scene.run("job", "fail", period=PERIOD), scene.run("job", period=PERIOD), scene.run("job", period=PERIOD)
+
+
+@row(("held", "held", "done"))
+def once_per_runs_until_it_succeeds(scene: Scene) -> object:
+    return scene.run("once", "fail", period=PERIOD), scene.run("once", period=PERIOD), scene.run("once", period=PERIOD)
+
+
+@row(("done", "done"))
+def a_marker_counts_in_every_front_end(scene: Scene) -> object:
+    scene.other.once_per(PERIOD, scene.name).run(int)
+    return scene.run("job", period=PERIOD), scene.run("once", period=PERIOD)
+
+
+@row(("invalid", "invalid"))
+def a_mistyped_period_is_refused(scene: Scene) -> object:
+    return scene.run("job", period="dayly"), scene.run("once", period="dayly")
+
+
+@row("invalid", Differs((*CLI, "rust", *HTTP), "held", "Their argument takes a period or a constant key."))
+def a_key_is_refused_as_a_period(scene: Scene) -> object:
+    return scene.run("once", period="report")
+
+
+# Pauses.
+
+
+@row("paused", Differs(LIBRARIES, "held", "Plain library locks read no pause, so that they stay fast."))
+def a_pause_refuses_a_lock(scene: Scene) -> object:
+    scene.pause()
+    return scene.run("try")
+
+
+@row(("paused", "paused"))
+def a_pause_skips_a_job(scene: Scene) -> object:
+    scene.pause()
+    return scene.run("job"), scene.run("job", period=PERIOD)
+
+
+@row(("paused", "paused"), Differs(LIBRARIES, ("held", "held"), "Released programs need `respect_pauses`."))
+def a_pause_skips_the_older_forms_of_a_job(scene: Scene) -> object:
+    scene.pause()
+    return scene.run("once", period=PERIOD), scene.run("only_one")
+
+
+# History.
+
+
+@row(["failed", "ok"])
+def the_history_has_each_run_of_a_job(scene: Scene) -> object:
+    scene.run("job", "fail")
+    scene.run("job")
+    return scene.history()
+
+
+@row(["failed", "ok"])
+def the_history_has_each_run_of_once_per(scene: Scene) -> object:
+    scene.run("once", "fail", period=PERIOD)
+    scene.run("once", period=PERIOD)
+    return scene.history()
+
+
+@row(["failed", "ok"], Differs(PLAIN, [], "A plain lock writes no record."))
+def the_history_has_each_run_of_only_one(scene: Scene) -> object:
+    scene.run("only_one", "fail")
+    scene.run("only_one")
+    return scene.history()
+
+
+@row([FAILURE], Differs(CLI, [None], "A command has an exit code instead."))
+def the_history_has_the_reason_for_a_failure(scene: Scene) -> object:
+    scene.run("job", "fail")
+    return scene.history("error")
+
+
+def has_last_success(scene: Scene, kind: Kind) -> bool:
+    scene.run(kind, period=PERIOD)
+    return scene.cli("status", scene.name)[0]["last_ok"] is not None
+
+
+@row(True)
+def a_success_counts_against_overdue(scene: Scene) -> object:
+    return has_last_success(scene, "job")
+
+
+@row(True)
+def a_success_of_once_per_counts_against_overdue(scene: Scene) -> object:
+    return has_last_success(scene, "once")
+
+
+# Beside `leasehold run`.
+
+NOT_NESTED = Differs(HTTP, "skipped", "A server cannot tell that its client descends from the holder.")
+
+
+def under_a_run(scene: Scene, kind: Kind) -> object:
+    scene.nest(f"--once={PERIOD}")
+    if (outcome := scene.run(kind, period=PERIOD)) != "held":
+        return outcome
+    until(lambda: scene.history() != ["running"] and not scene.state().holders)
+    return outcome, scene.history(), scene.other.once_per(PERIOD, scene.name).forget()
+
+
+@row(("held", ["ok"], True), NOT_NESTED)
+def a_job_runs_under_a_run_of_the_same_name(scene: Scene) -> object:
+    return under_a_run(scene, "job")
+
+
+@row(("held", ["ok"], True), NOT_NESTED)
+def once_per_runs_under_a_run_of_the_same_name(scene: Scene) -> object:
+    return under_a_run(scene, "once")
+
+
+@row(("lost broken", "started"))
+def a_replaced_job_is_told_to_stop(scene: Scene) -> object:
+    call = scene.enter("job", ttl=6 * SECOND)
+    replacement = scene.replace()
+    return call.end("await_loss"), replacement.receive()
+
+
+@row((None, "lost broken", "started"))
+def a_replacement_starts_when_the_job_has_stopped(scene: Scene) -> object:
+    """With this TTL, only the job's report can end the cooldown in time."""
+    call = scene.enter("job", ttl=10 * MINUTE)
+    replacement = scene.replace()
+    until(lambda: (state := scene.state()).cooldown and state.waiters)
+    return replacement.poll(), call.end(), replacement.receive()

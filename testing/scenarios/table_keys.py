@@ -1,0 +1,243 @@
+"""The scenarios of the keys of `[[lock]]`."""
+
+import time
+
+from front_ends import HTTP, LIBRARIES, Ending, Kind
+from rows import MINUTE, PERIOD, Differs, row
+from scene import Scene
+from support import until
+
+import leasehold
+
+
+def ignored_by_http(outcome: object) -> Differs:
+    return Differs(HTTP, outcome, "A request without `job` keeps the rules that it was released with.")
+
+
+def only_for_run(outcome: object) -> Differs:
+    return Differs(LIBRARIES + HTTP, outcome, "Only `leasehold run` reads this key.")
+
+
+def run_with(scene: Scene, rule: str) -> str:
+    scene.configure(rule)
+    return scene.run("job")
+
+
+def holder_with(scene: Scene, rule: str) -> leasehold.Entry:
+    scene.configure(rule)
+    scene.enter("job")
+    return scene.state().holders[0]
+
+
+@row(None)
+def key_match(scene: Scene) -> object:
+    return holder_with(scene, '[[lock]]\nmatch = "other:*"\nnote = "not for this lock"').note
+
+
+@row(
+    "held",
+    Differs(LIBRARIES, "invalid", "A client has one store, and refuses the locks of another."),
+    Differs(HTTP, "unsupported", "So does a server, and the caller cannot change its configuration."),
+)
+def key_store(scene: Scene) -> object:
+    scene.hold()
+    return run_with(scene, f'store = "sqlite:{scene.directory}/other.db"')
+
+
+@row(True)
+def key_ttl(scene: Scene) -> object:
+    return holder_with(scene, 'ttl = "10m"').left > 60
+
+
+@row("a note")
+def key_note(scene: Scene) -> object:
+    return holder_with(scene, 'note = "a note"').note
+
+
+@row(("unsupported", "unsupported"), ignored_by_http(("unsupported", "held")))
+def key_fair(scene: Scene) -> object:
+    """This layout has no queue, so its refusal shows that the key was applied."""
+    scene.configure('fair = true\nwait = "1m"', store=f"{scene.relay.url}?layout=redisson")
+    return scene.run("job"), scene.run("lock", wait=MINUTE)
+
+
+@row(("done", "done"))
+def key_tz(scene: Scene) -> object:
+    """The zone has another date than UTC, and is at least an hour from midnight."""
+    zone = "Etc/GMT+12" if time.gmtime().tm_hour < 11 else "Etc/GMT-14"
+    scene.configure(f'tz = "{zone}"')
+    scene.other.once_per("daily", scene.name, tz=zone).run(int)
+    return scene.run("job", period="daily"), scene.run("once", period="daily")
+
+
+def second_run(scene: Scene, kind: Kind, rule: str, ending: Ending) -> str:
+    scene.configure(rule)
+    scene.run(kind, ending, period=PERIOD)
+    time.sleep(1.1)
+    return scene.run(kind, period=PERIOD)
+
+
+@row("done")
+def key_once_after(scene: Scene) -> object:
+    return second_run(scene, "job", 'once_after = "start"', "fail")
+
+
+@row("done", ignored_by_http("held"))
+def once_per_takes_once_after(scene: Scene) -> object:
+    return second_run(scene, "once", 'once_after = "start"', "fail")
+
+
+@row("held")
+def key_once_keep(scene: Scene) -> object:
+    return second_run(scene, "job", 'once_keep = "1s"', "succeed")
+
+
+@row("held", ignored_by_http("done"))
+def once_per_takes_once_keep(scene: Scene) -> object:
+    return second_run(scene, "once", 'once_keep = "1s"', "succeed")
+
+
+@row(("held", "done"))
+def key_once_tolerance(scene: Scene) -> object:
+    """It is between 18:00 and 19:00 in the zone, so the run counts for the next day."""
+    ahead = (18 - time.gmtime().tm_hour + 11) % 24 - 11
+    zone = f"Etc/GMT{-ahead:+}"
+    scene.configure(f'tz = "{zone}"\nonce_tolerance = "8h"')
+    scene.other.once_per("daily", scene.name, tz=zone).run(int)
+    return scene.run("job", period="daily"), scene.run("job", period="daily")
+
+
+@row(
+    ("paused", "paused"),
+    Differs(("rust",), ("skipped", "held"), "As in the other libraries, and `try_run` is a plain try."),
+    Differs(("python", "java"), ("skipped", "skipped"), "Their released outcomes have no word for a pause."),
+)
+def key_respect_pauses(scene: Scene) -> object:
+    scene.configure("respect_pauses = true")
+    scene.pause()
+    return scene.run("once", period=PERIOD), scene.run("only_one")
+
+
+@row(
+    (("done", "done"), True),
+    Differs(LIBRARIES + HTTP, (("held", "held"), False), "Released programs and requests take no new rule."),
+)
+def the_older_forms_of_a_job_ignore_the_other_keys(scene: Scene) -> object:
+    scene.configure('once_key = "v2"\nat_least = "10m"')
+    scene.run("only_one")
+    return (scene.run("only_one"), scene.run("only_one")), scene.state().cooldown is not None
+
+
+@row(("held", "done"))
+def key_once(scene: Scene) -> object:
+    return run_with(scene, f'once = "{PERIOD}"'), scene.run("job")
+
+
+@row(("held", "done"))
+def key_once_key(scene: Scene) -> object:
+    return run_with(scene, 'once_key = "v2"'), scene.run("job")
+
+
+@row("held")
+def key_wait(scene: Scene) -> object:
+    scene.configure('wait = "10m"')
+    lease = scene.hold()
+    call = scene.start("job")
+    until(lambda: scene.state().waiters)
+    lease.release()
+    return call.outcome()
+
+
+@row("busy", only_for_run("skipped"))
+def key_busy(scene: Scene) -> object:
+    scene.hold()
+    return run_with(scene, 'busy = "fail"')
+
+
+@row(True, only_for_run(False))
+def key_paused(scene: Scene) -> object:
+    scene.pause()
+    run_with(scene, 'paused = "fail"')
+    return "LH0011" in scene.messages()
+
+
+@row("unprotected", only_for_run("unreachable"))
+def key_store_down(scene: Scene) -> object:
+    scene.configure('store_down = "run"', top='timeout = "500ms"')
+    scene.relay.cut()
+    return scene.run("job")
+
+
+@row(("held", True))
+def key_at_least(scene: Scene) -> object:
+    return run_with(scene, 'at_least = "10m"'), scene.state().cooldown is not None
+
+
+@row(("held", False))
+def key_on_fail(scene: Scene) -> object:
+    scene.configure('on_fail = "release"')
+    return scene.run("job", "fail", at_least=10 * MINUTE), scene.state().cooldown is not None
+
+
+@row("stopped")
+def key_at_most(scene: Scene) -> object:
+    scene.configure('at_most = "2s"')
+    call = scene.enter("job")
+    time.sleep(4)
+    return call.end()
+
+
+@row(True, Differs(HTTP, False, "It shows overdue jobs in its metrics."))
+def key_overdue(scene: Scene) -> object:
+    scene.cli("run", scene.name, "--", "true")
+    scene.hold()
+    time.sleep(1.1)
+    run_with(scene, 'overdue = "1s"')
+    return "LH0051" in scene.messages()
+
+
+@row("shared")
+def key_shared(scene: Scene) -> object:
+    return holder_with(scene, "shared = true").mode
+
+
+@row("permits")
+def key_slots(scene: Scene) -> object:
+    return holder_with(scene, "slots = 2").mode
+
+
+@row("skipped", Differs(HTTP, "unsupported", "A request takes one lock."))
+def key_also(scene: Scene) -> object:
+    scene.hold(scene.other.lock(f"{scene.name}:second"))
+    return run_with(scene, f'also = ["{scene.name}:second"]')
+
+
+@row(True, only_for_run(False))
+def key_log(scene: Scene) -> object:
+    log = scene.directory / "log"
+    scene.hold()
+    run_with(scene, f'busy = "fail"\nlog = "{log}"')
+    return log.exists()
+
+
+# These keys say how work is supervised and stopped, which the drivers do not observe. Every front end must accept them.
+
+
+@row("held")
+def key_grace(scene: Scene) -> object:
+    return run_with(scene, 'grace = "1s"')
+
+
+@row("held")
+def key_on_lost(scene: Scene) -> object:
+    return run_with(scene, 'on_lost = "kill"')
+
+
+@row("held")
+def key_descendants(scene: Scene) -> object:
+    return run_with(scene, 'descendants = "kill"')
+
+
+@row("held")
+def key_only_errors(scene: Scene) -> object:
+    return run_with(scene, "only_errors = true")
