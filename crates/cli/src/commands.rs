@@ -10,6 +10,7 @@ pub(crate) mod explain;
 pub(crate) mod forget;
 pub(crate) mod history;
 pub(crate) mod init;
+pub(crate) mod jobs;
 pub(crate) mod lead;
 pub(crate) mod list;
 pub(crate) mod pause;

@@ -15,6 +15,8 @@ pub mod format;
 #[doc(hidden)]
 pub mod history_entry;
 #[doc(hidden)]
+pub mod jobs;
+#[doc(hidden)]
 pub mod json;
 #[doc(hidden)]
 pub mod ledger;

@@ -15,6 +15,7 @@ use crate::commands::explain::ExplainArgs;
 use crate::commands::forget::{FORGET_HELP, ForgetArgs};
 use crate::commands::history::{HISTORY_HELP, HistoryArgs};
 use crate::commands::init::{INIT_HELP, InitArgs};
+use crate::commands::jobs::{JOBS_HELP, JobsArgs};
 use crate::commands::lead::args::{LEAD_HELP, LeadArgs};
 use crate::commands::list::{LIST_HELP, ListArgs};
 use crate::commands::pause::{PAUSE_HELP, PauseArgs};
@@ -83,6 +84,9 @@ pub(crate) enum Command {
     /// Show a lock's past runs: host, start, duration and outcome
     #[command(after_help = HISTORY_HELP)]
     History(HistoryArgs),
+    /// List jobs: last success, next due time and state
+    #[command(after_help = JOBS_HELP, disable_help_subcommand = true)]
+    Jobs(JobsArgs),
     /// Print lock events as they happen, or wait for a condition
     #[command(after_help = WATCH_HELP)]
     Watch(WatchArgs),

@@ -13,8 +13,8 @@ use crate::commands::lead::{self, hooks};
 #[cfg(feature = "top")]
 use crate::commands::top;
 use crate::commands::{
-    bench, break_lease, check, config, doctor, explain, forget, history, init, list, pause, release, renew,
-    resume, run, status, torture, watch,
+    bench, break_lease, check, config, doctor, explain, forget, history, init, jobs, list, pause, release,
+    renew, resume, run, status, torture, watch,
 };
 use crate::context::settings;
 use crate::output::error::Failure;
@@ -106,6 +106,7 @@ fn dispatch(cli: Cli, argv: &[OsString], printer: Printer) -> Result<u8, Failure
         Command::Keeper(args) => block_on(keeper::run(args, &global, printer)),
         Command::List(args) => block_on(list::list(args, &global, printer)),
         Command::History(args) => block_on(history::history(args, &global, printer)),
+        Command::Jobs(args) => block_on(jobs::jobs(args, &global, printer)),
         Command::Watch(args) => block_on(watch::watch(args, &global, printer)),
         #[cfg(feature = "top")]
         Command::Top(args) => block_on(top::top(args, &global, printer)),

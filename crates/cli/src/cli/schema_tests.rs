@@ -5,6 +5,7 @@ use std::path::Path;
 
 use leasehold_query::events::WatchEvent;
 use leasehold_query::history_entry::HistoryEntry;
+use leasehold_query::jobs::JobOutput;
 use leasehold_query::lock_status::LockStatus;
 use schemars::generate::SchemaSettings;
 use schemars::transform::{RecursiveTransform, RestrictFormats};
@@ -21,6 +22,7 @@ use crate::commands::config::SettingOutput;
 use crate::commands::doctor::DoctorOutput;
 use crate::commands::forget::ForgetOutput;
 use crate::commands::init::InitOutput;
+use crate::commands::jobs::RetireOutput;
 use crate::commands::pause::PauseOutput;
 use crate::commands::resume::ResumeOutput;
 use crate::commands::run::dry_run::DryRunOutput;
@@ -43,6 +45,8 @@ fn schemas() -> Vec<(&'static str, String)> {
         ("forget.json", generate::<ForgetOutput>("leasehold forget --json")),
         ("history.json", generate::<HistoryEntry>("leasehold history --json")),
         ("init.json", generate::<InitOutput>("leasehold init --json")),
+        ("jobs-retire.json", generate::<RetireOutput>("leasehold jobs retire --json")),
+        ("jobs.json", generate::<JobOutput>("leasehold jobs --json, one object per line")),
         ("list.json", generate::<LockStatus>("leasehold list --json, one object per line")),
         ("pause.json", generate::<PauseOutput>("leasehold pause --json")),
         ("report.json", generate::<RunReport>("leasehold run --report")),

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::config::{Pattern, parse_duration};
+use leasehold::config::{Config, Pattern, StoreChoice, parse_duration};
 use leasehold::markers::eviction_warning;
 use leasehold::{Clock, Code, ConfigError, Leasehold, LockName, Note};
 use leasehold_query::format::{hms, micros, sanitize};
 use leasehold_query::json::{self, Time, V1, Version};
 use leasehold_query::pauses::{self, until};
-use leasehold_query::{listing, view};
+use leasehold_query::{jobs, listing, view};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -22,6 +22,8 @@ use crate::output::printer::{Printer, print};
 
 pub(crate) const PAUSE_HELP: &str = "\
 While a lock is paused, run skips its command and exits with 0. A current holder may finish.
+A program's once or ShedLock job ignores pauses unless it has the setting respect_pauses; pause
+warns of those that it knows.
 
 Examples:
   leasehold pause 'report:*' --for 2h --note 'ledger migration'
@@ -54,6 +56,8 @@ pub(crate) struct PauseOutput<'a> {
     held: Vec<&'a str>,
     /// False if a store could not list its holders. The pause is in effect either way.
     held_complete: bool,
+    /// The matching jobs that are known to run even while they are paused.
+    ignored_by: Vec<&'a str>,
 }
 
 /// The result of a pause in one store.
@@ -61,6 +65,7 @@ struct Paused {
     /// `None` if the holders could not be listed.
     held: Option<Vec<(String, String)>>,
     names: Vec<String>,
+    ignored_by: Vec<LockName>,
 }
 
 /// Pauses all matching locks for a given time. Current holders may finish.
@@ -71,7 +76,10 @@ pub(crate) async fn pause(args: PauseArgs, global: &Global, printer: Printer) ->
         .map_err(|error| Failure::usage(leasehold::Code::VALUE, format!("--note: {error}")))?;
     let (clock, shown) = (Clock::system(), pattern.as_str());
     let ends = clock.now().after(duration);
-    let pause_in = async |client: &Leasehold| -> Result<Paused, Failure> {
+    let pause_in = async |client: &Leasehold,
+                          config: &Config,
+                          store: &StoreChoice|
+           -> Result<Paused, Failure> {
         let written = pauses::write(client, client.owner(), &pattern, duration, &note).await;
         written.map_err(|failed| connect::failure(&failed.error, failed.effect, false))?;
         if let Some(warning) = eviction_warning(client, "pause").await {
@@ -82,10 +90,22 @@ pub(crate) async fn pause(args: PauseArgs, global: &Global, printer: Printer) ->
         });
         let names =
             if held.is_ok() && !printer.json { known_names(client, &pattern).await } else { Vec::new() };
-        Ok(Paused { held: held.ok(), names })
+        // The pause is in effect even if this fails.
+        let ignored_by = match held {
+            Ok(_) => jobs::ignoring_pauses(client, config, &store.url, &pattern).await.unwrap_or_default(),
+            Err(_) => Vec::new(),
+        };
+        Ok(Paused { held: held.ok(), names, ignored_by })
     };
     let (stores, paused) = multi_store::for_each_store(&pattern, "paused", global, printer, pause_in).await?;
     let held: Vec<_> = paused.iter().flat_map(|paused| paused.held.iter().flatten()).collect();
+    let ignored_by: Vec<_> =
+        paused.iter().flat_map(|paused| &paused.ignored_by).map(LockName::as_str).collect();
+    if !ignored_by.is_empty() {
+        let verb = if ignored_by.len() == 1 { "ignores" } else { "ignore" };
+        let names = sanitize(&ignored_by.join(", "));
+        printer.warn(format_args!("{names} {verb} pauses and will still run; {}", jobs::RESPECT_PAUSES));
+    }
     let left = ends.since(clock.now());
     if printer.json {
         let end = Time::from_micros(clock.wall_micros().saturating_add(micros(left)));
@@ -96,6 +116,7 @@ pub(crate) async fn pause(args: PauseArgs, global: &Global, printer: Printer) ->
             stores: &stores,
             held: held.iter().map(|(name, _)| name.as_str()).collect(),
             held_complete: paused.iter().all(|paused| paused.held.is_some()),
+            ignored_by,
         }));
     } else if printer.level >= 0 {
         let names: Vec<_> = paused.iter().flat_map(|paused| &paused.names).map(String::as_str).collect();
@@ -103,8 +124,13 @@ pub(crate) async fn pause(args: PauseArgs, global: &Global, printer: Printer) ->
             if names.is_empty() { String::new() } else { format!(": {}", sanitize(&names.join(" "))) };
         let mut text =
             format!("paused {shown} until {}{names}\n{}", until(left, &clock), store_lines(&stores));
-        for (_, line) in held {
-            text.push_str(&format!("  {}; it may finish, but no new run will start\n", sanitize(line)));
+        for (name, line) in held {
+            let effect = if ignored_by.contains(&name.as_str()) {
+                ""
+            } else {
+                "; it may finish, but no new run will start"
+            };
+            text.push_str(&format!("  {}{effect}\n", sanitize(line)));
         }
         print(&text);
     }

@@ -40,7 +40,7 @@ pub(crate) struct ResumeOutput<'a> {
 pub(crate) async fn resume(args: ResumeArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     let pattern = Pattern::parse(&args.pattern)?;
     let shown = pattern.as_str();
-    let resume_in = async |client: &Leasehold| -> Result<(bool, Vec<Marker>), Failure> {
+    let resume_in = async |client: &Leasehold, _: &_, _: &_| -> Result<(bool, Vec<Marker>), Failure> {
         let (kind, name) = (MarkerKind::Pause, pauses::name(client)?);
         let existed =
             client.with_ledger(DeleteMarker { kind, name: name.clone(), key: shown.to_owned() }).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::config::exact;
-use leasehold::jobs::OnceSettings;
+use leasehold::jobs::{OnceSettings, list};
 use leasehold::{Clock, Entry, Leasehold, Snapshot};
 use leasehold_query::advice::{self, Advice};
 use leasehold_query::format::{self, hms, humanize, sanitize};
@@ -61,7 +61,8 @@ pub(crate) async fn status(args: StatusArgs, global: &Global, printer: Printer) 
         let status = LockStatus::new(&client, &snapshot, &ledger_state, once.as_ref(), waiting_for.is_some());
         print(&json::line(&status.in_store(&source.store, source.reach)));
     } else {
-        let limit = rules.overdue.map(|limit| limit.value);
+        let job = list::read_one(&client, &config, &name).await;
+        let job = job.map_err(|error| connect::failure(&error, NOTHING_SHOWN, false))?;
         let mut extra_rows = Vec::new();
         extra_rows
             .extend(waiting_for.map(|other| {
@@ -73,7 +74,7 @@ pub(crate) async fn status(args: StatusArgs, global: &Global, printer: Printer) 
                 format!("{}   ends the cooldown", settings::command(global, &["break", name.as_str()])),
             ));
         }
-        extra_rows.extend(ledger_rows::rows(&ledger_state, once.as_ref(), limit, &clock));
+        extra_rows.extend(ledger_rows::rows(&ledger_state, once.as_ref(), job.as_ref(), &clock));
         let advice = Advice::of(&advice::recent_success_durations(&client, &name).await);
         extra_rows.extend(advice.map(|advice| ("advice", advice.text())));
         print(&format!("{}\n", details(&client, &source, &snapshot, state, extra_rows, took)));

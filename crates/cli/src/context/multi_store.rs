@@ -1,4 +1,4 @@
-//! Applies a pause or a resume in every store that the matching locks may use.
+//! Finds every store that the matching locks may use, and applies a pause or a resume in each.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(crate) async fn for_each_store<T>(
     done: &'static str,
     global: &Global,
     printer: Printer,
-    work: impl AsyncFn(&Leasehold) -> Result<T, Failure>,
+    work: impl AsyncFn(&Leasehold, &Config, &StoreChoice) -> Result<T, Failure>,
 ) -> Result<(Vec<String>, Vec<T>), Failure> {
     let config = settings::config(global)?;
     let (mut stores, mut results, mut failures) = (Vec::new(), Vec::new(), Vec::new());
@@ -35,7 +35,7 @@ pub(crate) async fn for_each_store<T>(
                 connect::open(&config, &choice, None, &Arc::new(ClientObserver::new(printer)), printer).await;
             let result = match opened {
                 Ok(client) => {
-                    let result = work(&client).await;
+                    let result = work(&client, &config, &choice).await;
                     connect::close(client, choice.timeout.value, printer).await;
                     result
                 }
@@ -67,7 +67,7 @@ pub(crate) async fn for_each_store<T>(
 }
 
 /// Returns the distinct stores that names matching the pattern may use.
-fn choices(config: &Config, pattern: &Pattern) -> Vec<Result<StoreChoice, ConfigError>> {
+pub(crate) fn choices(config: &Config, pattern: &Pattern) -> Vec<Result<StoreChoice, ConfigError>> {
     if pattern.prefix() == pattern.as_str() {
         return vec![config.store(Some(pattern.as_str()))];
     }

@@ -15,6 +15,7 @@ pub(crate) mod guard;
 mod history;
 mod inspect;
 pub(crate) mod job_control;
+mod jobs;
 mod kill_at_syscall;
 mod kill_at_time;
 pub(crate) mod kill_points;

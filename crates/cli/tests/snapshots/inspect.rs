@@ -83,6 +83,24 @@ fn list() {
 }
 
 #[test]
+fn jobs() {
+    let env = TestEnv::sqlite();
+    let mut transcript = Transcript::new(&env);
+    env.write(".config/leasehold/config.toml", "[[lock]]\nmatch = \"import\"\noverdue = \"26h\"\n");
+    for line in [
+        "leasehold run backup --overdue 1ms -- true",
+        "leasehold run cleanup --overdue 8h -c 'exit 3'",
+        "leasehold run invoices --overdue 1ms -- true",
+        "leasehold run report --overdue 26h -- true",
+        "leasehold pause invoices --for 2h --note migration",
+    ] {
+        drop(Transcript::start(&env, line).output());
+    }
+    transcript.run("leasehold jobs").run("leasehold jobs --check").run("leasehold jobs retire backup");
+    transcript.assert_snapshot("jobs");
+}
+
+#[test]
 fn watch() {
     let env = TestEnv::sqlite();
     let mut transcript = Transcript::new(&env);

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all, try_join, try_join_all, try_join3};
-use leasehold_core::{Error, Ledger, LockName, Marker, MarkerKind, RecordId, Result, StoreErrorKind};
+use leasehold_core::{Error, Ledger, LockName, Marker, MarkerKind, RecordId, RecordKind, Result, StoreErrorKind, StoreUrl};
 
 use self::entry::{Dated, Definition, Entry, Fact, Names, newer};
 pub use self::status::{DAYS, Day, JobState, JobStatus};
@@ -32,6 +32,7 @@ const AGE_TOLERANCE: Duration = Duration::from_secs(2);
 /// Searches the newest `limit` records after `after` for names that may be jobs. Also returns the newest record's id.
 pub async fn search_history(
     client: &Leasehold,
+    config: &Config,
     after: RecordId,
     limit: usize,
 ) -> Result<(BTreeSet<LockName>, RecordId)> {
@@ -45,53 +46,96 @@ pub async fn search_history(
     let prefix =
         if client.namespace().is_empty() { String::new() } else { format!("{}:", client.namespace()) };
     let names = records.iter().filter_map(|(_, record)| {
-        let text = RecordText::of(record);
-        let is_job = text.overdue_ms.is_some() || text.slot.as_deref().is_some_and(is_dated);
-        LockName::parse(record.name.as_str().strip_prefix(&prefix).filter(|_| is_job)?).ok()
+        let (text, name) = (RecordText::of(record), record.name.as_str().strip_prefix(&prefix)?);
+        let is_job = text.overdue_ms.is_some()
+            || text.slot.as_deref().is_some_and(is_dated)
+            || (record.kind != RecordKind::Event && config.lock(name).overdue.is_some());
+        LockName::parse(name).ok().filter(|_| is_job)
     });
     Ok((names.collect(), records.last().map_or(after, |(id, _)| *id)))
 }
 
-/// Reads the jobs of the client's namespace, in name order. `candidates` come from [`search_history`].
+/// Reads the jobs of the client's namespace in the default store, in name order. `candidates` come from
+/// [`search_history`].
 ///
 /// What it finds out is written to the list, if the store allows that.
 pub async fn read(
     client: &Leasehold,
     config: &Config,
-    candidates: BTreeSet<LockName>,
+    mut candidates: BTreeSet<LockName>,
 ) -> Result<Vec<JobStatus>> {
-    let index = entry::index_names(client)
-        .map(async |name| unless_refused(markers::list(client, MarkerKind::Job, &name?).await));
-    let (index, pauses) = match try_join(try_join_all(index), pauses::read(client)).await {
-        Err(Error::Unsupported(_)) => return Ok(Vec::new()),
-        read => read?,
-    };
-    let indexed: BTreeSet<_> =
-        index.iter().flatten().filter_map(|marker| LockName::parse(&marker.text).ok()).collect();
-    let mut names: BTreeSet<_> = configured(config).chain(candidates).collect();
-    names.extend(indexed.iter().cloned());
-    let names: Vec<_> = names.iter().filter_map(|name| Names::new(client, name).ok()).collect();
-    let mut jobs = Vec::new();
-    let configured: BTreeSet<_> = configured(config).collect();
-    for batch in names.chunks(BATCH_SIZE) {
-        let found = read_all(client, batch).await?;
-        let (now, mut writes) = (client.clock().wall_micros(), Vec::new());
-        for (name, found) in batch.iter().zip(found) {
-            let (file, known) = (config.lock(name.short.as_str()), found.entry.clone());
-            let is_configured = configured.contains(&name.short);
-            let Some((job, facts)) = found.status(name, &file, is_configured, now) else { continue };
-            if !facts.is_empty() || !indexed.contains(&name.short) {
-                writes.push(entry::Write { name: name.clone(), by: client.owner().id(), known, facts });
+    let store = config.store(None).ok().map(|choice| choice.url);
+    let index = Index::read(client, config, store.as_ref()).await?;
+    candidates.extend(index.names().cloned());
+    index.jobs(client, config, &candidates).await
+}
+
+/// The names of the known jobs, for a reader that wants only some of them.
+#[derive(Debug, Default)]
+pub struct Index {
+    indexed: BTreeSet<LockName>,
+    configured: BTreeSet<LockName>,
+}
+
+impl Index {
+    /// Reads the names in the list, and adds the jobs that rules name and put into `store`, which is the client's.
+    pub async fn read(client: &Leasehold, config: &Config, store: Option<&StoreUrl>) -> Result<Self> {
+        let parts =
+            entry::index_names(client).map(async |name| unless_refused(markers::list(client, MarkerKind::Job, &name?).await));
+        let parts = match try_join_all(parts).await {
+            Err(Error::Unsupported(_)) => return Ok(Self::default()),
+            read => read?,
+        };
+        let indexed = parts.iter().flatten().filter_map(|marker| LockName::parse(&marker.text).ok());
+        let default = config.store(None).ok().map(|choice| choice.url);
+        let is_here = |name: &&str| {
+            if config.has_store_rule(name) {
+                config.store(Some(name)).is_ok_and(|choice| Some(&choice.url) == store)
+            } else {
+                default.as_ref() == store
             }
-            jobs.push(JobStatus { pause: pauses::longest(&pauses, name.short.as_str()).cloned(), ..job });
-        }
-        if !writes.is_empty()
-            && let Err(error) = client.with_ledger(WriteAll(writes)).await
-        {
-            tracing::debug!(target: "leasehold::job", %error, "cannot update the list of jobs");
-        }
+        };
+        let configured = config.named_jobs().filter(is_here).filter_map(|name| LockName::parse(name).ok());
+        Ok(Self { indexed: indexed.collect(), configured: configured.collect() })
     }
-    Ok(jobs)
+
+    /// Returns the names, in order.
+    pub fn names(&self) -> impl Iterator<Item = &LockName> {
+        self.indexed.union(&self.configured)
+    }
+
+    /// Reads those of `names` that are jobs, as [`read`] does.
+    pub async fn jobs(
+        &self,
+        client: &Leasehold,
+        config: &Config,
+        names: &BTreeSet<LockName>,
+    ) -> Result<Vec<JobStatus>> {
+        let names: Vec<_> = names.iter().filter_map(|name| Names::new(client, name).ok()).collect();
+        let (pauses, mut jobs) = (pauses::read(client).await?, Vec::new());
+        for batch in names.chunks(BATCH_SIZE) {
+            let found = match read_all(client, batch).await {
+                Err(Error::Unsupported(_)) => break,
+                read => read?,
+            };
+            let (now, mut writes) = (client.clock().wall_micros(), Vec::new());
+            for (name, found) in batch.iter().zip(found) {
+                let (file, known) = (config.lock(name.short.as_str()), found.entry.clone());
+                let is_configured = self.configured.contains(&name.short);
+                let Some((job, facts)) = found.status(name, &file, is_configured, now) else { continue };
+                if !facts.is_empty() || !self.indexed.contains(&name.short) {
+                    writes.push(entry::Write { name: name.clone(), by: client.owner().id(), known, facts });
+                }
+                jobs.push(JobStatus { pause: pauses::longest(&pauses, name.short.as_str()).cloned(), ..job });
+            }
+            if !writes.is_empty()
+                && let Err(error) = client.with_ledger(WriteAll(writes)).await
+            {
+                tracing::debug!(target: "leasehold::job", %error, "cannot update the list of jobs");
+            }
+        }
+        Ok(jobs)
+    }
 }
 
 /// Reads one job. Returns `None` if it is not a job, or is retired. It writes nothing.
@@ -102,7 +146,8 @@ pub async fn read_one(client: &Leasehold, config: &Config, name: &LockName) -> R
             Err(Error::Unsupported(_)) => return Ok(None),
             read => read?,
         };
-    let (file, is_configured) = (config.lock(name.as_str()), configured(config).any(|other| other == *name));
+    let (file, is_configured) =
+        (config.lock(name.as_str()), config.named_jobs().any(|other| other == name.as_str()));
     let job = found
         .pop()
         .and_then(|found| found.status(&names, &file, is_configured, client.clock().wall_micros()));
@@ -118,13 +163,6 @@ pub async fn retire(client: &Leasehold, config: &Config, name: &LockName) -> Res
     let known = client.read_ledger(entry::Read(name.full.clone())).await?;
     let facts = vec![Fact::Retired.dated(Duration::ZERO)];
     client.with_ledger(entry::Write { name, by: client.owner().id(), known, facts }).await.map(|_| true)
-}
-
-/// Returns the jobs that rules name, except those that a rule puts into another store.
-fn configured(config: &Config) -> impl Iterator<Item = LockName> {
-    let url = |name: Option<&str>| config.store(name).ok().map(|choice| choice.url);
-    let is_here = move |name: &&str| !config.has_store_rule(name) || url(Some(name)) == url(None);
-    config.named_jobs().filter(is_here).filter_map(|name| LockName::parse(name).ok())
 }
 
 /// Everything that the store has about a name.
@@ -174,7 +212,10 @@ impl Found {
                 (Some(retired), Some(started)) if started + AGE_TOLERANCE < retired => started,
                 (Some(_), _) => return None,
             };
-            let definition = infer(&history, &markers, Some(file).filter(|_| is_configured), now)?;
+            // A rule with a pattern gives its limit to every name that has run.
+            let has_rule = is_configured
+                || (file.overdue.is_some() && (!history.recent.is_empty() || history.skips > 0));
+            let definition = infer(&history, &markers, Some(file).filter(|_| has_rule), now)?;
             facts.push(Fact::Known(definition).dated(first_seen));
         }
         for (run, listed) in [(&history.ok, &entry.succeeded), (&history.failed, &entry.failed)] {

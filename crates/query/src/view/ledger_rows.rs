@@ -2,25 +2,31 @@
 
 use std::time::Duration;
 
-use leasehold::config::exact;
 use leasehold::{Clock, Marker, Snapshot};
 
 use crate::format::{host_of, humanize, micros, utc_seconds};
 use crate::ledger::LedgerState;
-use crate::{pauses, view};
+use crate::{jobs, pauses, view};
 use leasehold::history::PastRun;
 use leasehold::jobs::OnceSettings;
+use leasehold::jobs::list::JobStatus;
 
 /// Returns the additional rows of `status`.
 pub fn rows(
     ledger_state: &LedgerState,
     once: Option<&OnceSettings>,
-    limit: Option<Duration>,
+    job: Option<&JobStatus>,
     clock: &Clock,
 ) -> Vec<(&'static str, String)> {
     let mut rows = Vec::new();
     if let Some(marker) = &ledger_state.paused {
         rows.push(("paused", pauses::describe(marker, clock)));
+        if job.map_or(ledger_state.history.ignores_pauses, |job| job.ignores_pauses) {
+            rows.push((
+                "warning",
+                format!("this job ignores pauses and will still run; {}", jobs::RESPECT_PAUSES),
+            ));
+        }
     }
     if let Some(slot) = view::slot(ledger_state, once) {
         let now =
@@ -34,7 +40,7 @@ pub fn rows(
     if !history.recent.is_empty() {
         rows.push(("recent", history.recent.iter().map(format_run).collect::<Vec<_>>().join(" · ")));
     }
-    if let Some(success) = &history.ok {
+    if let Some(success) = job.map_or(&history.ok, |job| &job.last_success) {
         let skips = match history.skips {
             0 => String::new(),
             1 => ", skipped once since".to_owned(),
@@ -42,13 +48,7 @@ pub fn rows(
         };
         rows.push(("last ok", format!("ended {} ago on {}{skips}", humanize(success.ago), success.host)));
     }
-    if let (Some(limit), Some(since)) = (limit, history.since_last_success()) {
-        let text = match limit.checked_sub(since) {
-            Some(left) => format!("in {} (limit {})", humanize(left), exact(limit)),
-            None => format!("for {} (limit {})", humanize(since - limit), exact(limit)),
-        };
-        rows.push(("overdue", text));
-    }
+    rows.extend(job.and_then(jobs::describe_overdue).map(|text| ("overdue", text)));
     rows
 }
 

@@ -79,6 +79,9 @@ fn check_25_json_output_matches_its_schema() {
     for script in ["true", "exit 3"] {
         env.leasehold(["run", "demo", "--once", "k", "-c", script]).output().unwrap();
     }
+    for script in ["exit 3", "true"] {
+        env.leasehold(["run", "job", "--once", "daily", "--overdue", "26h", "-c", script]).output().unwrap();
+    }
     let args = ["run", "shut", "--report", "report.json", "--at-least", "10ms", "--", "true"];
     env.leasehold(args).output().unwrap();
     assert_eq!(check("report", &env.read("report.json")), 1);
@@ -93,6 +96,8 @@ fn check_25_json_output_matches_its_schema() {
         ("status", "status demo"),
         ("list", "list --all"),
         ("history", "history demo"),
+        ("jobs", "jobs"),
+        ("jobs-retire", "jobs retire job"),
         ("watch", "watch demo --timeout 100ms"),
         ("watch-until", "watch nobody --until free"),
         ("config", "config show"),

@@ -1,0 +1,175 @@
+//! `leasehold jobs`: prints the list of jobs, checks it, or retires a job.
+
+use std::ffi::{OsStr, OsString};
+
+use clap::{Args, Subcommand};
+use leasehold::config::{Config, Pattern, StoreChoice};
+use leasehold::jobs::list::{self, JobStatus};
+use leasehold::{Clock, Code, ConfigError};
+use leasehold_query::jobs::{self, JobOutput};
+use leasehold_query::json::{self, V1, Version};
+use leasehold_query::{format, patterns};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::context::connect;
+use crate::context::global::Global;
+use crate::context::{missing_file, multi_store, settings};
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::printer::{Printer, print};
+use crate::output::table::columns;
+
+pub(crate) const JOBS_HELP: &str = "\
+A job is a name with a period or an overdue limit, or a ShedLock job. It stays in the list until it
+is retired. The list covers the default store and those that [[lock]] rules name.
+
+States: ok · new (no success yet) · LATE (a whole period without a success) · FAILED (its last run)
+        OVERDUE (no success within its limit) · PAUSED
+
+Examples:
+  leasehold jobs 'report:*'
+  leasehold jobs --check                 prints nothing and exits with 0 unless a job is overdue
+  leasehold jobs --json | jq 'select(.failed).name'
+  leasehold jobs retire report:weekly";
+
+const NOTHING_SHOWN: &str = "the state of the jobs is unknown";
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct JobsArgs {
+    /// Names or patterns; * matches any text
+    pub(crate) patterns: Vec<String>,
+    /// Print only overdue jobs; exit with 1 if there is one, or if a given name is not a known job
+    #[arg(long)]
+    pub(crate) check: bool,
+    #[command(subcommand)]
+    pub(crate) action: Option<JobsCommand>,
+}
+
+#[derive(Debug, Clone, Subcommand)]
+pub(crate) enum JobsCommand {
+    /// Remove a job from the list until it runs again; its history stays
+    Retire {
+        /// The job
+        name: OsString,
+    },
+}
+
+/// The result of retiring a job.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct RetireOutput<'a> {
+    v: Version,
+    /// The job's name, without its namespace.
+    name: &'a str,
+    /// Whether it was in the list.
+    was_listed: bool,
+}
+
+/// Lists the matching jobs. A store that cannot be read fails the command, but does not hide the other stores' jobs.
+pub(crate) async fn jobs(args: JobsArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
+    let JobsArgs { patterns, check, action } = args;
+    match action {
+        Some(_) if check => return Err(Failure::usage(Code::FLAG, "--check cannot be used with retire")),
+        Some(JobsCommand::Retire { name }) => return retire(&name, global, printer).await,
+        None => {}
+    }
+    let texts = if patterns.is_empty() { vec!["*".to_owned()] } else { patterns };
+    let patterns = texts.iter().map(|text| Pattern::parse(text)).collect::<Result<Vec<_>, _>>()?;
+    let config = settings::config(global)?;
+    let (mut jobs, mut failures) = (Vec::new(), Vec::new());
+    for store in stores(&config, &patterns) {
+        match read(&config, store, &patterns, check, printer).await {
+            Ok(found) => jobs.extend(found),
+            Err(failure) => failures.push(failure),
+        }
+    }
+    jobs.sort_by(|(one, _), (other, _)| one.name.cmp(&other.name));
+    let is_unmatched = |pattern: &&Pattern| !jobs.iter().any(|(job, _)| pattern.matches(job.name.as_str()));
+    let unmatched: Vec<_> = patterns.iter().filter(is_unmatched).collect();
+    jobs.retain(|(job, _)| !check || job.is_overdue());
+    if printer.json {
+        print(&jobs.iter().map(|(job, store)| json::line(&JobOutput::new(job, store))).collect::<String>());
+    } else if printer.level >= 0 || !check {
+        print(&table(&jobs));
+    }
+    if let Some(last) = failures.pop() {
+        failures.iter().for_each(|failure| printer.error(failure));
+        return Err(last);
+    }
+    for pattern in &unmatched {
+        let text = format!("no known job matches {}", format::quoted(pattern.as_str().as_ref()));
+        if check {
+            printer.warn(text);
+        } else {
+            printer.info(format_args!("{text}; a job is known once it has run with --once or --overdue"));
+        }
+    }
+    let has_failed = check && (!jobs.is_empty() || unmatched.into_iter().any(patterns::is_name));
+    Ok(if has_failed { exit::CHECK_FAILED } else { exit::OK })
+}
+
+/// Returns the distinct stores that the matching jobs may use.
+fn stores(config: &Config, patterns: &[Pattern]) -> Vec<Result<StoreChoice, ConfigError>> {
+    let mut stores: Vec<Result<StoreChoice, ConfigError>> = Vec::new();
+    for store in patterns.iter().flat_map(|pattern| multi_store::choices(config, pattern)) {
+        if !store.as_ref().is_ok_and(|store| stores.iter().flatten().any(|known| known.url == store.url)) {
+            stores.push(store);
+        }
+    }
+    stores
+}
+
+/// Returns the matching jobs of one store, each with that store's URL.
+async fn read(
+    config: &Config,
+    store: Result<StoreChoice, ConfigError>,
+    patterns: &[Pattern],
+    must_exist: bool,
+    printer: Printer,
+) -> Result<Vec<(JobStatus, String)>, Failure> {
+    let store = store?;
+    if let Some(path) = missing_file::path(&store).filter(|_| must_exist) {
+        let message = format!("cannot check the jobs: {} does not exist", path.display());
+        return Err(Failure::new(Code::UNREACHABLE, exit::UNAVAILABLE, message)
+            .hint("use the same store as the jobs; leasehold init creates it"));
+    }
+    let failure = |error| connect::failure(&error, NOTHING_SHOWN, false);
+    let (client, source) = connect::read_only(config, &store, printer).await.map_err(failure)?;
+    let jobs = jobs::read(&client, config, &store.url, patterns).await;
+    connect::close(client, source.timeout, printer).await;
+    Ok(jobs.map_err(failure)?.into_iter().map(|job| (job, source.store.clone())).collect())
+}
+
+fn table(jobs: &[(JobStatus, String)]) -> String {
+    let (clock, has_several) = (Clock::system(), jobs.windows(2).any(|pair| pair[0].1 != pair[1].1));
+    let row = |(job, store): &(JobStatus, String)| {
+        let mut row = jobs::row(job, &clock);
+        if let (true, [.., note]) = (has_several, &mut row) {
+            let separator = if note.is_empty() { "" } else { " · " };
+            note.push_str(&format!("{separator}in {}", format::store(store)));
+        }
+        row
+    };
+    columns(["NAME", "STATE", "PERIOD", "LAST OK", "NEXT DUE", "NOTE"], jobs.iter().map(row).collect())
+}
+
+async fn retire(name: &OsStr, global: &Global, printer: Printer) -> Result<u8, Failure> {
+    let name = settings::name(name, global.raw_name)?;
+    let config = settings::config(global)?;
+    let (client, store) =
+        connect::connect(&config, Some(name.as_str()), connect::NOTHING_DONE, printer).await?;
+    let was_listed = list::retire(&client, &config, &name).await.map_err(|error| {
+        connect::write_failure(&error, "the job may or may not have been retired; run this again")
+    })?;
+    if printer.json {
+        print(&json::line(&RetireOutput { v: V1, name: name.as_str(), was_listed }));
+    } else if printer.level >= 0 {
+        print(&if was_listed {
+            format!("retired {name}; it joins the list again if it runs\n")
+        } else {
+            format!("{name} is not in the list of jobs; there was nothing to retire\n")
+        });
+    }
+    connect::close(client, store.timeout.value, printer).await;
+    Ok(exit::OK)
+}

@@ -1,0 +1,138 @@
+//! `jobs`: a job is known until it is retired, and missing data is never taken for health.
+
+use serde_json::{Value, json};
+
+use crate::test_env::{TestEnv, code, stderr, stdout, wait_until};
+
+const CONFIG: &str = ".config/leasehold/config.toml";
+
+fn run(env: &TestEnv, line: &str) -> (i32, String) {
+    let output = env.leasehold(line.split(' ')).output().unwrap();
+    (code(output.status), stdout(&output) + &stderr(&output))
+}
+
+fn parse(text: &str) -> Vec<Value> {
+    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+fn jobs(env: &TestEnv, pattern: &str) -> Vec<Value> {
+    let (code, text) = run(env, &format!("jobs --json {pattern}"));
+    assert_eq!(code, 0, "{text}");
+    parse(&text)
+}
+
+fn wait_for_state(env: &TestEnv, name: &str, state: &str) {
+    wait_until(&format!("{name} is {state}"), || {
+        jobs(env, name).first().is_some_and(|job| job["state"] == state)
+    });
+}
+
+#[test]
+fn lists_jobs_but_not_plain_locks_or_keys() {
+    let env = TestEnv::new();
+    for line in [
+        "run report --once daily --overdue 26h -- true",
+        "run broken --overdue 26h -- false",
+        "run plain -- true",
+        "run migration --once-key v7 -- true",
+    ] {
+        run(&env, line);
+    }
+    let [broken, report] = &jobs(&env, "*")[..] else { panic!("{:?}", jobs(&env, "*")) };
+    assert_eq!((&broken["state"], &broken["last_failure"]["reason"]), (&json!("failed"), &json!("exit 1")));
+    assert_eq!((&report["state"], &report["period"]), (&json!("ok"), &json!("daily")));
+    assert!(report["next_due_at"].as_str().unwrap().ends_with("T00:00:00Z"), "{report}");
+    let days = report["days"].as_array().unwrap();
+    assert_eq!((days.len(), days.iter().filter(|day| *day == "ok").count()), (30, 1));
+    assert_eq!(jobs(&env, "rep*").len(), 1);
+    assert_eq!(run(&env, "jobs --check"), (0, String::new()));
+    let (code, text) = run(&env, "jobs --check report reprot");
+    assert!(code == 1 && text.contains("no known job matches reprot"), "{code}: {text}");
+}
+
+#[test]
+fn overdue_job_fails_the_check_unless_paused_or_retired() {
+    let env = TestEnv::new();
+    run(&env, "run backup --overdue 10ms -- true");
+    wait_for_state(&env, "backup", "overdue");
+    let (code, text) = run(&env, "jobs --check");
+    assert!(code == 1 && text.contains("backup  OVERDUE"), "{code}: {text}");
+    assert!(run(&env, "status backup").1.contains("overdue   for "));
+
+    run(&env, "pause backup --for 1h");
+    assert_eq!(run(&env, "jobs --check"), (0, String::new()));
+    assert!(run(&env, "status backup").1.contains("overdue   not while it is paused"));
+    run(&env, "resume backup");
+    assert_eq!(run(&env, "jobs --check").0, 1);
+
+    assert!(run(&env, "jobs retire backup").1.starts_with("retired backup"));
+    assert!(jobs(&env, "*").is_empty(), "its history must not bring it back");
+    assert!(!run(&env, "status backup").1.contains("overdue"));
+    assert!(run(&env, "jobs retire backup").1.contains("nothing to retire"));
+    run(&env, "run backup --overdue 1h -- true");
+    assert_eq!(jobs(&env, "*").len(), 1);
+}
+
+#[test]
+fn job_that_never_ran_or_hangs_becomes_overdue() {
+    let env = TestEnv::new();
+    let _hung = env.start(&["--overdue", "10ms"], "sleep 60");
+    env.write(CONFIG, "[[lock]]\nmatch = \"never\"\noverdue = \"500ms\"\n");
+    wait_for_state(&env, "demo", "overdue");
+    wait_for_state(&env, "never", "overdue");
+}
+
+#[test]
+fn rule_with_a_pattern_monitors_runs_that_did_not_know_it() {
+    let env = TestEnv::new();
+    run(&env, "run report:a -- true");
+    env.write(CONFIG, "[[lock]]\nmatch = \"report:*\"\noverdue = \"10ms\"\n");
+    wait_for_state(&env, "*", "overdue");
+}
+
+#[test]
+fn periodic_job_without_a_limit_becomes_late() {
+    let env = TestEnv::new();
+    run(&env, "run tick --once 1s -- true");
+    wait_for_state(&env, "tick", "late");
+    assert_eq!(run(&env, "jobs --check").0, 0);
+}
+
+#[test]
+fn covers_the_stores_of_rules_and_never_passes_an_unread_one() {
+    let env = TestEnv::new();
+    let write_rules = |store: &str| {
+        let near = format!("store = {:?}\n[[lock]]\nmatch = \"near\"\noverdue = \"1h\"\n", env.url());
+        env.write(CONFIG, &format!("{near}[[lock]]\nmatch = \"far\"\noverdue = \"1h\"\nstore = {store:?}\n"));
+    };
+    let run = |args: &[&str]| env.leasehold(args).env_remove("LEASEHOLD_STORE").output().unwrap();
+    let other = format!("sqlite:{}", env.path("other.db").display());
+    write_rules(&other);
+    assert_eq!(code(run(&["jobs", "--check"]).status), 69, "the file does not exist");
+    run(&["init", "--store", &other, "--config", "/dev/null"]);
+    let found = parse(&stdout(&run(&["jobs", "--json"])));
+    let found: Vec<_> =
+        found.iter().map(|job| (job["name"].as_str().unwrap(), job["store"] == *other)).collect();
+    assert_eq!(found, [("far", true), ("near", false)]);
+    assert_eq!(code(run(&["jobs", "--check"]).status), 0);
+
+    write_rules(&env.store.absent_url());
+    assert_eq!(code(run(&["jobs", "--check", "--timeout", "2s"]).status), 69);
+}
+
+#[test]
+fn pause_and_status_name_the_jobs_that_ignore_pauses() {
+    let env = TestEnv::new();
+    let client = leasehold::blocking::Leasehold::connect(&env.url()).unwrap();
+    let outcome = client.once_per("daily", "p:listed").run(|_| Ok::<_, std::io::Error>(())).unwrap();
+    assert!(matches!(outcome, leasehold::OnceOutcome::Ran(Ok(()))));
+    run(&env, "run p:obeys --once daily -- true");
+    let (code, text) = run(&env, "pause p:* --for 1h");
+    assert!(code == 0 && text.contains("warning: p:listed ignores pauses"), "{text}");
+    assert!(text.contains("respect_pauses"), "{text}");
+    for (name, ignores) in [("p:listed", true), ("p:obeys", false)] {
+        for line in [format!("status {name}"), format!("pause {name} --for 1h")] {
+            assert_eq!(run(&env, &line).1.contains("ignores pauses"), ignores, "{line}");
+        }
+    }
+}

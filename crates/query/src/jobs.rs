@@ -1,0 +1,255 @@
+//! Reads the list of jobs, and presents a job as text and as JSON. The library decides its state.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use leasehold::config::{Config, Pattern, exact};
+use leasehold::history::EndedRun;
+use leasehold::jobs::list::{self, Day, Index, JobState, JobStatus};
+use leasehold::{Clock, Leasehold, LockName, RecordId, Result, StoreUrl};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::format::{ago, humanize, micros, millis, utc_minutes};
+use crate::json::{Time, V1, Version, display_json_name};
+use crate::ledger::{self, ReadStates};
+use crate::patterns::is_name;
+use crate::{listing, pauses, view};
+
+/// How many history records are searched for jobs that are not in the list yet.
+pub const SEARCHED_RECORDS: usize = 20_000;
+
+/// How to make a job obey pauses.
+pub const RESPECT_PAUSES: &str = "to change that, set respect_pauses = true in the job's configuration file, or give its \
+                                  program the option respect_pauses (Java: respectPauses)";
+
+/// A job. Every key is always present, and unknown values are null.
+#[derive(Debug, Serialize, JsonSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "several can be true of one job")]
+pub struct JobOutput {
+    v: Version,
+    /// The job's name, without its namespace.
+    name: String,
+    state: State,
+    /// Whether it has not succeeded within its limit, and is not paused.
+    overdue: bool,
+    /// Whether a whole period and any overdue limit have passed without a success, and it is not paused.
+    late: bool,
+    /// Whether its last run failed.
+    failed: bool,
+    /// When its pause ends. Null if it has none.
+    paused_until: Option<Time>,
+    /// Whether it runs even while it is paused.
+    ignores_pauses: bool,
+    /// Its period, such as `daily` or a cron expression.
+    period: Option<String>,
+    /// The time zone of its period.
+    tz: Option<String>,
+    /// The longest time allowed without a success.
+    overdue_limit_ms: Option<u64>,
+    /// When it was first known.
+    first_seen_at: Option<Time>,
+    last_start: Option<Start>,
+    /// The last successful run.
+    last_success: Option<Run>,
+    /// The last failed run.
+    last_failure: Option<Run>,
+    /// The number of skipped runs since the last successful one.
+    skips_since_ok: u64,
+    /// When the first period without a success begins, or began.
+    next_due_at: Option<Time>,
+    /// When it is overdue unless it succeeds.
+    overdue_at: Option<Time>,
+    /// The last 30 days in UTC, ending with the day of `read_at`.
+    days: Vec<DayOutcome>,
+    /// When it was read from the store.
+    read_at: Option<Time>,
+    /// The store URL, without secrets.
+    store: String,
+}
+
+/// The worst that is true of a job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    /// It is paused and obeys pauses.
+    Paused,
+    /// It has not succeeded within its limit.
+    Overdue,
+    /// Its last run failed.
+    Failed,
+    /// A whole period has passed without a success.
+    Late,
+    /// It has never succeeded, and is none of the above.
+    New,
+    /// Its last run succeeded.
+    Ok,
+}
+
+display_json_name!(State);
+
+impl From<JobState> for State {
+    fn from(state: JobState) -> Self {
+        match state {
+            JobState::Paused => Self::Paused,
+            JobState::Overdue => Self::Overdue,
+            JobState::Failed => Self::Failed,
+            JobState::Late => Self::Late,
+            JobState::New => Self::New,
+            JobState::Ok => Self::Ok,
+        }
+    }
+}
+
+/// The start of the last run.
+#[derive(Debug, Serialize, JsonSchema)]
+struct Start {
+    at: Option<Time>,
+    host: String,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct Run {
+    /// When the run ended.
+    ended_at: Option<Time>,
+    host: String,
+    /// How long the run took.
+    ms: u64,
+    /// Why it failed, such as `exit 3` or the type of an exception.
+    reason: Option<String>,
+}
+
+/// How the runs that began on one day ended.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum DayOutcome {
+    /// No run is known.
+    None,
+    /// All succeeded.
+    Ok,
+    /// All failed.
+    Failed,
+    /// Some succeeded and some failed.
+    Mixed,
+}
+
+impl JobOutput {
+    pub fn new(job: &JobStatus, store: &str) -> Self {
+        let before = |age: Duration| Time::from_micros(job.at.saturating_sub(micros(age)));
+        let run = |EndedRun { ago, host, ms, reason }| Run { ended_at: before(ago), host, ms, reason };
+        let day = |&Day { succeeded, failed }| match (succeeded, failed) {
+            (false, false) => DayOutcome::None,
+            (true, false) => DayOutcome::Ok,
+            (false, true) => DayOutcome::Failed,
+            (true, true) => DayOutcome::Mixed,
+        };
+        let pause_end = job.pause.as_ref().map(|pause| job.at.saturating_add(micros(pause.lasting)));
+        Self {
+            v: V1,
+            name: job.name.to_string(),
+            state: job.state().into(),
+            overdue: job.is_overdue(),
+            late: job.is_late(),
+            failed: job.has_failed(),
+            paused_until: pause_end.and_then(Time::from_micros),
+            ignores_pauses: job.ignores_pauses,
+            period: job.schedule.as_ref().map(|once| once.spec.period().to_string()),
+            tz: job.schedule.as_ref().map(|once| once.zone.to_string()),
+            overdue_limit_ms: job.overdue_limit.map(millis),
+            first_seen_at: before(job.first_seen),
+            last_start: job.last_start.clone().map(|(age, host)| Start { at: before(age), host }),
+            last_success: job.last_success.clone().map(run),
+            last_failure: job.last_failure.clone().map(run),
+            skips_since_ok: job.skips,
+            next_due_at: job.next_due.and_then(Time::from_micros),
+            overdue_at: job.overdue_at.and_then(Time::from_micros),
+            days: job.days.iter().map(day).collect(),
+            read_at: Time::from_micros(job.at),
+            store: store.to_owned(),
+        }
+    }
+}
+
+/// Reads the jobs that match a pattern, in name order. `store` is the client's.
+pub async fn read(
+    client: &Leasehold,
+    config: &Config,
+    store: &StoreUrl,
+    patterns: &[Pattern],
+) -> Result<Vec<JobStatus>> {
+    let index = Index::read(client, config, Some(store)).await?;
+    let exact = patterns.iter().filter(|pattern| is_name(pattern));
+    let mut names: BTreeSet<_> = exact.filter_map(|name| LockName::parse(name.as_str()).ok()).collect();
+    if !patterns.iter().all(is_name) {
+        let (found, _) = list::search_history(client, config, RecordId(0), SEARCHED_RECORDS).await?;
+        let matches = |name: &LockName| patterns.iter().any(|pattern| pattern.matches(name.as_str()));
+        names.extend(index.names().cloned().chain(found).filter(matches));
+    }
+    index.jobs(client, config, &names).await
+}
+
+/// Returns the matching jobs that run even while they are paused: those in the list, and others that have run lately.
+pub async fn ignoring_pauses(
+    client: &Leasehold,
+    config: &Config,
+    store: &StoreUrl,
+    pattern: &Pattern,
+) -> Result<Vec<LockName>> {
+    let listed = read(client, config, store, std::slice::from_ref(pattern)).await?;
+    let mut others = BTreeSet::new();
+    if is_name(pattern) {
+        others.extend(LockName::parse(pattern.as_str()));
+    } else {
+        let names = listing::names_in_history(client, ledger::MAX_RECORDS).await?;
+        let names = names.iter().map(|full| view::short_name(client, full.as_str()));
+        others
+            .extend(names.filter(|name| pattern.matches(name)).filter_map(|name| LockName::parse(name).ok()));
+    }
+    for job in &listed {
+        others.remove(&job.name);
+    }
+    let names = others.iter().map(|name| ledger::full_name(client, name)).collect::<Result<_, _>>()?;
+    let states = client.read_ledger(ReadStates { names, markers: false }).await?;
+    let others = others.into_iter().zip(states).filter(|(_, state)| state.history.ignores_pauses);
+    let listed = listed.into_iter().filter(|job| job.ignores_pauses).map(|job| job.name);
+    Ok(listed.chain(others.map(|(name, _)| name)).collect())
+}
+
+/// Says when a job with a limit is or was overdue: `in 3h05m (limit 26h)`.
+pub fn describe_overdue(job: &JobStatus) -> Option<String> {
+    let (due, limit) = (job.overdue_at?, exact(job.overdue_limit?));
+    let distance = humanize(Duration::from_micros(due.abs_diff(job.at)));
+    Some(if job.is_overdue() {
+        format!("for {distance} (limit {limit})")
+    } else if job.is_paused() {
+        format!("not while it is paused (limit {limit})")
+    } else {
+        format!("in {distance} (limit {limit})")
+    })
+}
+
+/// Returns the cells of a job's row: name, state, period, last success, next due time and a note.
+pub fn row(job: &JobStatus, clock: &Clock) -> [String; 6] {
+    let dash = || "-".to_owned();
+    let state = match State::from(job.state()) {
+        state @ (State::New | State::Ok) => state.to_string(),
+        state => state.to_string().to_uppercase(),
+    };
+    let failure = job.last_failure.as_ref().filter(|_| job.has_failed());
+    let ignored = if job.ignores_pauses { ", which it ignores" } else { "" };
+    let notes = [
+        job.pause.as_ref().map(|pause| format!("{}{ignored}", pauses::describe(pause, clock))),
+        describe_overdue(job).filter(|_| !job.is_paused()).map(|text| format!("overdue {text}")),
+        failure.map(|run| {
+            format!("failed {} on {}: {}", ago(run.ago), run.host, run.reason.as_deref().unwrap_or("?"))
+        }),
+    ];
+    [
+        job.name.to_string(),
+        state,
+        job.schedule.as_ref().map_or_else(dash, |once| once.spec.period().to_string()),
+        job.last_success.as_ref().map_or_else(|| "never".to_owned(), |run| ago(run.ago)),
+        job.next_due.and_then(utc_minutes).unwrap_or_else(dash),
+        notes.into_iter().flatten().collect::<Vec<_>>().join(" · "),
+    ]
+}
