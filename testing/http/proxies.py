@@ -1,4 +1,4 @@
-"""Runs HAProxy and nginx on loopback, with the configurations of the HTTP guide."""
+"""Runs HAProxy and nginx on loopback, with the configurations of the documentation."""
 
 import contextlib
 import os
@@ -12,6 +12,7 @@ from support import TIMEOUT, Server, until
 
 # The name under which clients reach the proxy.
 HOST = "locks.example.org"
+LOGIN = ("ann", "the-password-of-this-test")
 
 
 @contextlib.contextmanager
@@ -56,14 +57,18 @@ def places(servers, pem):
     return {"10.0.0.11:7070": one, "10.0.0.12:7070": two, "/etc/ssl/private/locks.pem": pem}
 
 
+def is_healthy(proxy):
+    return proxy.request("GET", "/healthz").status == 200
+
+
 @contextlib.contextmanager
-def started(command, port, pem):
+def started(command, port, pem, responds):
     proxy = Proxy(port, pem)
 
     def is_ready():
         assert process.poll() is None, "the proxy has exited"
         with contextlib.suppress(ConnectionRefusedError):
-            return proxy.request("GET", "/healthz").status == 200
+            return responds(proxy)
 
     with subprocess.Popen(command) as process:
         try:
@@ -81,19 +86,34 @@ def haproxy(directory, servers):
     with reserved_port() as port:
         text = adapt(block("haproxy"), {**places(servers, pem), "bind :443": f"bind 127.0.0.1:{port}"})
         file.write_text(f"global\n    maxconn 200\n{text}")
-        with started([program("haproxy"), "-db", "-f", file], port, pem) as proxy:
+        with started([program("haproxy"), "-db", "-f", file], port, pem, is_healthy) as proxy:
             yield proxy
 
 
 @contextlib.contextmanager
-def nginx(directory, servers, edits=None):
-    pem, file = certificate(directory), directory / "nginx.conf"
+def nginx_with(directory, text, pem, responds=is_healthy):
+    """Runs nginx with this text in its `http` block."""
+    file = directory / "nginx.conf"
     paths = "".join(f"{kind}_temp_path {kind};\n" for kind in ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"])
     with reserved_port() as port:
-        edits = {**places(servers, pem), "listen 443": f"listen 127.0.0.1:{port}", **(edits or {})}
         file.write_text(
             "daemon off;\nmaster_process off;\npid nginx.pid;\nerror_log stderr;\nevents {}\n"
-            f"http {{\naccess_log off;\n{paths}{adapt(block('nginx'), edits)}}}\n"
+            f"http {{\naccess_log off;\n{paths}{adapt(text, {'listen 443': f'listen 127.0.0.1:{port}'})}}}\n"
         )
-        with started([program("nginx"), "-e", "stderr", "-p", directory, "-c", file], port, pem) as proxy:
+        with started([program("nginx"), "-e", "stderr", "-p", directory, "-c", file], port, pem, responds) as proxy:
             yield proxy
+
+
+def nginx(directory, servers, edits=None):
+    pem = certificate(directory)
+    return nginx_with(directory, adapt(block("nginx"), {**places(servers, pem), **(edits or {})}), pem)
+
+
+def nginx_recipe(directory, server, edits=None):
+    """Runs docs/recipes/nginx.md. The login is `LOGIN`."""
+    pem, users = certificate(directory), directory / "users"
+    users.write_text(f"{LOGIN[0]}:{{PLAIN}}{LOGIN[1]}\n")
+    text = adapt(block("nginx", page="../recipes/nginx.md"), edits or {})
+    text = adapt(text, {"127.0.0.1:7070": f"127.0.0.1:{server.port}", "/etc/ssl/private/locks.pem": pem})
+    text = text.replace("/etc/nginx/locks.htpasswd", str(users))
+    return nginx_with(directory, text, pem, lambda proxy: proxy.request("GET", "/").status)

@@ -1,6 +1,8 @@
 """Bearer tokens, TLS, the Unix socket, and the checks of Host and Origin."""
 
+import contextlib
 import http.client
+import os
 import signal
 import ssl
 import subprocess
@@ -8,7 +10,7 @@ import uuid
 
 import pytest
 from api import acquire, expect, next_event, path, post, problem, refused, release, renew, status
-from support import until
+from support import TIMEOUT, until
 
 RIGHTS = {
     "viewer": 'read = ["*"]',
@@ -159,10 +161,92 @@ def test_unsafe_settings_stop_the_start(cli, auth_file):
         assert auth_file.name in message and "hunter2" not in message
 
 
-def test_tls(serve, tmp_path):
+def test_an_error_in_the_auth_file_names_the_key_and_line(cli, auth_file):
+    first = f'[[token]]\nname = "a"\nsecret = "{secret("a")}"\n\n[[token]]\n'
+    second = f'{first}name = "b"\nsecret = "{secret("b")}"\n'
+    for text, expected in [
+        (f'{first}name = "b"', "the token at line 5 lacks the key `secret`"),
+        (f'{first}secret = "{secret("b")}"', "the token at line 5 lacks the key `name`"),
+        (f'{first}name = "b"\nsecret = "short"', "the token at line 5 needs a secret"),
+        (f'{first}name = "b"\nsecret = {secret("b")}', "invalid value of `secret` at line 7"),
+        (f'{second}locks = ["*"]', "unknown key `locks` at line 8"),
+        (f'{second}{secret("b")} = ["*"]', "unknown key at line 8"),
+        (f'{second}read = "{secret("b")}"', "invalid value of `read` at line 8"),
+        (f'{second}name = "c"', "the key `name` is repeated at line 8"),
+        (f'{second}lock = [""]', "the token at line 5 has an invalid pattern in `lock`"),
+    ]:
+        replace(auth_file, text)
+        message = cli("serve", "--listen", "127.0.0.1:0", "--auth-file", auth_file).stderr
+        assert expected in " ".join(message.split()) and "secret-of" not in message
+
+
+def test_a_token_without_rights_learns_nothing_about_the_store(serve, auth_file):
+    write_tokens(auth_file, {"idle": "read = []"})
+    server = serve("--auth-file", auth_file)
+    for target in ["/v1/overview", "/v1/overview/doctor", "/v1/overview/locks", "/v1/locks", "/v1/events"]:
+        response = server.request("GET", target, None, bearer("idle"))
+        assert problem(response, 403)["detail"] == "this token has no rights" and "sqlite" not in response.text
+
+
+def test_an_event_does_not_name_an_unreadable_lock_that_a_run_waits_for(serve, processes, auth_file):
+    server = serve("--auth-file", auth_file)
+    acquire(server, "payroll", bearer("root"))
+    processes.start("run", "deploy:web", "--also", "payroll", "--wait", "10m", "--", "true")
+    until(lambda: status(server, "deploy:web", bearer("ci"))["reserved"])
+
+    def overview(user):
+        return server.request("GET", "/v1/overview", None, bearer(user)).text
+
+    until(lambda: "waiting for payroll" in overview("viewer"))
+    assert "waiting for another lock" in overview("ci") and "payroll" not in overview("ci")
+
+
+def make_certificate(directory):
+    directory.mkdir(exist_ok=True)
     command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=test"
     command += " -addext subjectAltName=IP:127.0.0.1 -out cert.pem -keyout key.pem"
-    subprocess.run(command.split(), cwd=tmp_path, check=True, capture_output=True)
+    subprocess.run(command.split(), cwd=directory, check=True, capture_output=True)
+
+
+def test_a_replaced_certificate_is_loaded(serve, tmp_path):
+    files = [tmp_path / "cert.pem", tmp_path / "key.pem"]
+    make_certificate(tmp_path)
+    make_certificate(tmp_path / "next")
+    server = serve("--tls-cert", files[0], "--tls-key", files[1])
+    server.context = ssl.create_default_context(cafile=files[0])
+    hold = server.send("POST", path("job", "/hold"), {"ttl": "10m"})
+    assert next_event(hold)[0] == "held"
+
+    replace(files[0], (tmp_path / "next/cert.pem").read_text())
+    until(lambda: "the previous certificate stays in use" in server.stderr())
+    assert server.request("GET", "/healthz").status == 200
+
+    replace(files[1], (tmp_path / "next/key.pem").read_text())
+    until(lambda: server.stderr().count("reloaded the certificate") == 1)
+    server.context = ssl.create_default_context(cafile=files[0])
+    assert status(server, "job")["state"] == "held"
+
+    server.process.send_signal(signal.SIGHUP)
+    until(lambda: server.stderr().count("reloaded the certificate") == 2)
+    assert server.stop() == 0
+
+
+def test_sighup_stops_a_server_only_if_its_terminal_has_closed(processes):
+    terminal, stderr = os.openpty()
+    process = processes.start("serve", "--listen", "127.0.0.1:0", stdout=subprocess.PIPE, stderr=stderr)
+    os.close(stderr)
+    port = int(process.stdout.readline().rpartition(":")[2])
+    process.send_signal(signal.SIGHUP)
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT)) as connection:
+        connection.request("GET", "/readyz")
+        assert connection.getresponse().status == 200
+    os.close(terminal)
+    process.send_signal(signal.SIGHUP)
+    assert process.wait(TIMEOUT) == 0
+
+
+def test_tls(serve, tmp_path):
+    make_certificate(tmp_path)
     server = serve("--tls-cert", tmp_path / "cert.pem", "--tls-key", tmp_path / "key.pem")
     assert server.url.startswith("https://")
     with pytest.raises(ssl.SSLCertVerificationError):

@@ -1,5 +1,6 @@
 """Drives the embedded dashboard with the Chromium on PATH."""
 
+import contextlib
 import json
 import re
 import shutil
@@ -7,6 +8,7 @@ from datetime import datetime, timedelta
 from urllib.parse import quote
 
 import pytest
+from proxies import LOGIN, nginx_recipe
 from support import until
 
 pytestmark = pytest.mark.full
@@ -379,3 +381,104 @@ def test_ten_thousand_locks(page, serve):
 
     page.get_by_label("Filter").fill("order:7777")
     expect(rows(page).locator(".name")).to_have_text(["order:7777"])
+
+
+def test_each_holder_of_a_semaphore_has_its_own_break(page, serve):
+    server = serve("--allow", "break")
+    healthy, dead = (acquire(server, "pool", slots=2, holder=host) for host in ["web-1", "web-2"])
+    page.goto(f"{server.url}/#/locks/pool")
+    holder = page.locator(".holder").filter(has_text="web-2")
+    expect(holder).to_contain_text(f"Fencing token{dead['token']}")
+    expect(holder).not_to_contain_text("pid")
+    button(holder, "Break…").click()
+    dialog = page.get_by_role("dialog")
+    explain(dialog)
+    button(dialog, "Break lease").click()
+    expect(holder).to_have_count(0)
+    assert [holder["token"] for holder in server.request("GET", path_of("pool")).json["holders"]] == [healthy["token"]]
+
+
+def test_a_full_timeline_says_so_and_long_names_keep_what_differs(page, serve):
+    server = serve()
+    names = [
+        f"customer-reporting-pipeline:{region}:nightly-aggregation:{n}" for region in ["eu", "us"] for n in "12345"
+    ]
+    for name in names:
+        acquire(server, name)
+    page.goto(server.url)
+    expect(page.get_by_text("8 of 10 locks")).to_be_visible()
+    whole = """link => [...link.children]
+        .filter(part => part.scrollWidth <= part.clientWidth)
+        .filter(part => part.getBoundingClientRect().right <= link.getBoundingClientRect().right + 1)
+        .map(part => part.textContent).join()"""
+    for links, total in [(rows(page).locator(".name"), 10), (page.locator(".lane .name"), 8)]:
+        assert len({link.evaluate(whole) for link in links.all()}) == total
+
+
+def test_times_are_local(browser, serve):
+    server = serve()
+    acquire(server, "job")
+    [event] = until(lambda: server.request("GET", "/v1/overview").json["events"])
+    utc = datetime.fromisoformat(event["at"].replace("Z", "+00:00"))
+    with browser.new_context(timezone_id="Asia/Kolkata") as context:
+        page = context.new_page()
+        page.goto(f"{server.url}/#/events")
+        time = rows(page, "Events").locator("time")
+        expect(time).to_have_text(f"{utc + timedelta(hours=5, minutes=30):%H:%M:%S}")
+        expect(time).to_have_attribute("title", re.compile(rf"GMT\+5:30 \({utc:%H:%M:%S} UTC\)"))
+
+
+NO_HOST = {"proxy_set_header Host $http_host;": ""}
+DECODING = {"7070$locks_uri": "7070/", 'proxy_set_header Authorization "";': ""}
+
+
+@pytest.fixture
+def behind_nginx(browser, serve, cli, tmp_path):
+    """`behind_nginx(edits, path)` opens a page behind the edited recipe, where `deploy/production` is held."""
+    tokens = tmp_path / "tokens.toml"
+    tokens.write_text(f'[[token]]\nname = "oncall"\nsecret = "{SECRET}"\nadmin = ["*"]\n')
+    assert cli("run", "deploy/production", "--", "true").returncode == 0
+    server = serve("--auth-file", tokens, "--allow", "break,pause")
+    acquire(server, "deploy/production", {"Authorization": f"Bearer {SECRET}"})
+    login = {"username": LOGIN[0], "password": LOGIN[1]}
+    with contextlib.ExitStack() as stack:
+
+        def start(edits, path="/locks/#/locks/deploy%2Fproduction"):
+            proxy = stack.enter_context(nginx_recipe(tmp_path, server, edits))
+            page = stack.enter_context(browser.new_context(ignore_https_errors=True, http_credentials=login)).new_page()
+            page.set_default_timeout(TIMEOUT * 1000)
+            page.goto(proxy.url + path)
+            return page
+
+        yield start
+
+
+def sign_in_and_break(page):
+    page.get_by_label("Token").fill(SECRET)
+    button(page, "Sign in").click()
+    expect(rows(page, "Runs").locator(".badge")).to_have_text(["running", "ok"])
+    button(page, "Break…").click()
+    explain(page.get_by_role("dialog"))
+    button(page, "Break lease").click()
+
+
+@pytest.mark.parametrize("edits", [{}, DECODING], ids=["recipe", "decoding"])
+def test_history_break_and_pause_work_under_a_prefix_with_a_login(behind_nginx, edits):
+    page = behind_nginx(edits)
+    sign_in_and_break(page)
+    expect(page.get_by_text("Nobody holds this lock")).to_be_visible()
+    button(page, "Pause…").click()
+    explain(page.get_by_role("dialog"))
+    button(page.get_by_role("dialog"), "Pause").click()
+    expect(page.locator("main .notice.pause")).to_contain_text("deploy/production is paused")
+
+
+def test_a_proxy_that_replaces_the_host_shows_the_locks_and_names_the_fix(behind_nginx):
+    page = behind_nginx(NO_HOST)
+    sign_in_and_break(page)
+    expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text(re.compile("Origin.*proxy.*--allow-host"))
+
+
+def test_a_page_without_its_scripts_says_so(behind_nginx):
+    page = behind_nginx({"location /locks/": "location /locks", "7070$locks_uri": "7070/"}, "/locks")
+    expect(page.get_by_text("must end in a slash")).to_be_visible()

@@ -1,4 +1,4 @@
-"""The limits on bodies, headers, connections and waiters."""
+"""The limits on bodies, headers, connections and waiters, and connections that are half closed."""
 
 import contextlib
 import json
@@ -20,6 +20,8 @@ from api import (
     take_answered,
     waiting,
 )
+from relay import Relay
+from stores import url_of
 from support import TIMEOUT, Call, Response, until
 
 BODY_LIMIT = 16 * 1024
@@ -122,3 +124,54 @@ def test_large_headers_are_refused(serve):
         answer = read_to_end(connection)
     assert not answer or answer.startswith(b"HTTP/1.1 431"), answer
     assert status(server, "job")["state"] == "free"
+
+
+def half_closed(server, line, body="", headers=""):
+    connection = connect(server)
+    connection.sendall(f"{line} HTTP/1.1\r\nHost: localhost\r\n{headers}Content-Length: {len(body)}\r\n\r\n".encode())
+    connection.sendall(body.encode())
+    connection.shutdown(socket.SHUT_WR)
+    return connection
+
+
+def test_a_client_that_half_closes_gets_its_response(serve):
+    server = serve()
+
+    def ask(*request):
+        with half_closed(server, *request) as connection:
+            head, _, body = read_to_end(connection).decode().partition("\r\n\r\n")
+        return head[:12], body
+
+    for _ in range(10):
+        line, body = ask("POST /v1/locks/job", json.dumps({"ttl": LONG}))
+        assert line == "HTTP/1.1 201"
+        assert ask("POST /v1/locks/job")[0] == "HTTP/1.1 409"
+        lease = f"Lease: {json.loads(body)['lease']}\r\n"
+        assert ask("PUT /v1/locks/job/lease", "", lease)[0] == "HTTP/1.1 200"
+        assert ask("DELETE /v1/locks/job/lease", "", lease)[0] == "HTTP/1.1 204"
+    assert ask("GET /readyz") == ("HTTP/1.1 200", "ok\n")
+    assert "paths" in json.loads(ask("GET /openapi.json")[1])
+
+    acquire(server, "job")
+    assert ask("POST /v1/locks/job", json.dumps({"wait": LONG})) == ("", "")
+    until(lambda: waiting(server) == 0)
+
+
+def test_a_slow_grant_reaches_a_half_closed_client_but_not_one_that_left(serve, name):
+    with Relay(url_of("redis")) as relay:
+        slow, fast = serve("--access-log", "--timeout", "1m", store=relay.url), serve(store=url_of("redis"))
+        expect(release(slow, acquire(slow, name)), 204)
+        relay.stall(when=lambda: status(fast, name)["holders"])
+        with slow.send("POST", path(name), {"ttl": LONG}):
+            until(lambda: status(fast, name)["holders"])
+        until(lambda: " closed " in slow.stderr())
+        relay.resume()
+        until(lambda: status(fast, name)["state"] == "free")
+
+        relay.stall(when=lambda: status(fast, name)["holders"])
+        with half_closed(slow, f"POST {path(name)}", json.dumps({"ttl": LONG})) as connection:
+            until(lambda: status(fast, name)["holders"])
+            start = connection.recv(1)
+            relay.resume()
+            assert (start + read_to_end(connection)).startswith(b"HTTP/1.1 201 Created\r\n")
+        assert status(fast, name)["state"] == "held"

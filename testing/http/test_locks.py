@@ -253,3 +253,14 @@ def test_events_show_leases_of_the_server_and_of_other_processes(serve, cli):
     wait_for("released", "app:early", early["token"])
     assert len(set(seen)) == len(seen), "an event was sent twice"
     assert all(name.startswith("app:") for _, name, _ in seen)
+
+
+def test_each_holder_has_its_token_and_none_has_the_pid_of_the_server(serve, cli):
+    server = serve()
+    leases = [acquire(server, "pool", slots=2, holder=host) for host in ["web-1", "web-2"]]
+    holders = status(server, "pool")["holders"]
+    assert [(holder["token"], holder["pid"]) for holder in holders] == [(lease["token"], None) for lease in leases]
+    acquire(server, "job", holder="web-3")
+    assert "web-3 (anonymous, http)" in refused(server, "job", "held")["detail"]
+    assert "web-3 · anonymous · http" in cli("status", "job").stdout
+    assert " web-3 " in cli("list", "job").stdout

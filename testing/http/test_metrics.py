@@ -6,7 +6,7 @@ import sqlite3
 from datetime import datetime
 
 import pytest
-from api import acquire, enqueue, expect, path, post, refused, release, renew, status
+from api import acquire, enqueue, expect, path, post, refused, release, renew, start_waiting, status
 from relay import Relay
 from stores import url_of
 from support import until
@@ -121,3 +121,33 @@ def test_a_holder_that_does_not_renew_is_suspect(serve):
     acquire(server, "silent", ttl="30s")
     until(lambda: scrape(server)("suspect") == 1)
     assert scrape(server)("clock_offset_seconds") is not None and scrape(server)("doctor_failing") is not None
+
+
+def test_only_a_known_loss_is_counted_and_only_once(serve, cli):
+    first, second = serve(), serve()
+    lease = acquire(first, "repeated")
+    expect(release(second, lease), 204)
+    for server in [first, second]:
+        expect(release(server, lease), 410)
+        assert list(map(scrape(server), ["lost_total", "release_gone_total"])) == [0, 1]
+
+    late = acquire(first, "late", ttl="1s")
+    acquire(second, "late", wait="1m")
+    for _ in range(2):
+        expect(release(first, late), 410)
+    assert scrape(first)("lost_total") == 1
+
+    for server, request in [(first, renew), (second, release)]:
+        before, broken = scrape(server)("lost_total"), acquire(first, "broken")
+        assert cli("break", "broken", "--token", broken["token"], "--yes").returncode == 0
+        expect(request(server, broken), 410)
+        expect(release(server, broken), 410)
+        assert scrape(server)("lost_total") == before + 1
+
+
+def test_every_waiting_request_is_counted(serve):
+    server = serve()
+    acquire(server, "job")
+    for _ in range(40):
+        start_waiting(server, "job")
+    until(lambda: list(map(scrape(server), ["waiting", "waiting_requests"])) == [40, 40])

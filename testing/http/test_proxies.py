@@ -1,10 +1,11 @@
 """Streams, waiters and encoded names behind HAProxy and nginx."""
 
+import base64
 import itertools
 from urllib.parse import quote
 
 import pytest
-from proxies import HOST, haproxy, nginx
+from proxies import HOST, LOGIN, haproxy, nginx, nginx_recipe
 from support import until
 
 pytestmark = pytest.mark.full
@@ -105,3 +106,23 @@ def test_decoding_proxy_is_visible_in_the_response(servers, tmp_path):
     with nginx(tmp_path, servers, {"http://leasehold;": "http://leasehold/;"}) as proxy:
         assert proxy.request("POST", "/v1/locks/a%2Fb").status == 404
         assert proxy.send("POST", "/v1/locks/x%2Fhold").head.headers["Lock-Name"] == "x"
+        named = proxy.request("POST", "/v1/locks/-", None, {"Lock-Name": "a%2Fb"})
+        assert (named.status, named.json["name"]) == (201, "a/b")
+
+
+def test_the_nginx_recipe_keeps_names_and_needs_both_logins(serve, tmp_path):
+    tokens, secret = tmp_path / "tokens.toml", "the-secret-of-this-test"
+    tokens.write_text(f'[[token]]\nname = "ci"\nsecret = "{secret}"\nlock = ["*"]\n')
+    login = {"Authorization": f"Basic {base64.b64encode(':'.join(LOGIN).encode()).decode()}"}
+    token = {"Leasehold-Token": secret}
+    with nginx_recipe(tmp_path, serve("--auth-file", tokens, "--allow-host", HOST)) as proxy:
+        assert proxy.request("GET", "/locks").headers["Location"].endswith("/locks/")
+        assert proxy.request("POST", f"/locks{LOCK}", None, token).status == 401
+        assert "Leasehold-Token" in proxy.request("POST", f"/locks{LOCK}", None, login).json["hint"]
+        for name in ["deploy/production", "x/hold", "a//b", "a+b"]:
+            response = proxy.request("POST", f"/locks/v1/locks/{quote(name, safe='')}", {"ttl": "1h"}, login | token)
+            assert (response.status, response.json["name"]) == (201, name)
+        [listed] = proxy.request("GET", "/locks/v1/locks?match=deploy*", None, login | token).json["locks"]
+        assert listed["name"] == "deploy/production"
+        hold = proxy.send("POST", f"/locks{LOCK}/hold", {"ttl": "1h"}, login | token)
+        assert next(hold.events())[0] == "held"

@@ -5,6 +5,7 @@
 //! held back too, so that the output stays in order.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use leasehold::{Entry, Record, RecordId, RecordKind};
@@ -21,6 +22,8 @@ const RECORD_WAIT_MICROS: u64 = 1_000_000;
 /// How long to remember a reported end, in microseconds. The holder of a broken lease only notices at its
 /// next renewal.
 const REMEMBER_MICROS: u64 = 600_000_000;
+/// A lease that is still unrenewed this close to its expiry, and is gone after it, has expired. In microseconds.
+const EXPIRY_MARGIN_MICROS: u64 = 250_000;
 /// Maximum number of release times to remember, because a watch may run for months.
 const MAX_FREED: usize = 10_000;
 
@@ -48,6 +51,8 @@ pub enum EventKind {
     Paused,
     /// A pause ended.
     Resumed,
+    /// The lease is gone, and it is unknown whether it was released or expired.
+    Ended,
 }
 
 display_json_name!(EventKind);
@@ -69,8 +74,8 @@ pub struct Event {
     pub exit_code: Option<i64>,
     /// Human-readable details.
     pub note: Option<String>,
-    /// The holder has only reserved the lock, and waits for another.
-    pub reserved: bool,
+    /// The lock that the holder waits for, if it has only reserved this one.
+    pub waiting_for: Option<String>,
 }
 
 impl Event {
@@ -86,7 +91,7 @@ impl Event {
             outcome: None,
             exit_code: None,
             note: None,
-            reserved: false,
+            waiting_for: None,
         }
     }
 
@@ -99,19 +104,23 @@ impl Event {
         let Self { at, name, kind, by, token, duration, note, .. } = self;
         let at = time_of_day(*at).unwrap_or_default();
         let who = by.rsplit_once('/').map_or(by.as_str(), |(who, _)| who);
+        // A client of the HTTP service has no process id.
+        let who = who.strip_suffix("/0").unwrap_or(who);
         let duration = duration.map(humanize);
         let details = match (kind, token, duration) {
             (EventKind::Acquired, Some(token), Some(free)) => format!("token {token}  (free for {free})"),
             (EventKind::Held, Some(token), Some(lease)) => format!("token {token}  for {lease}"),
             (EventKind::Acquired | EventKind::Broken, Some(token), _) => format!("token {token}"),
             (EventKind::Suspect, _, Some(late)) => format!("no renewal for {late}"),
-            (EventKind::Released | EventKind::Lost, _, Some(lease)) => format!("held {lease}"),
+            (EventKind::Released | EventKind::Lost | EventKind::Ended, _, Some(lease)) => {
+                format!("held {lease}")
+            }
             _ => String::new(),
         };
         let note = note.as_ref().map_or_else(String::new, |note| {
             if details.is_empty() { note.clone() } else { format!(", {note}") }
         });
-        let word = if self.reserved { "reserved".to_owned() } else { kind.to_string() };
+        let word = if self.waiting_for.is_some() { "reserved".to_owned() } else { kind.to_string() };
         let line = format!("{at}  {name:width$}  {word:9}  {who}  {details}{note}");
         format!("{}\n", sanitize(line.trim_end()))
     }
@@ -144,7 +153,8 @@ pub struct WatchEvent {
 
 impl From<Event> for WatchEvent {
     fn from(event: Event) -> Self {
-        let Event { at, name, kind, by, token, duration, outcome, exit_code, note, reserved } = event;
+        let Event { at, name, kind, by, token, duration, outcome, exit_code, note, waiting_for } = event;
+        let reserved = waiting_for.is_some();
         let (at, token, ms) = (Time::from_micros(at), token.map(FencingToken), duration.map(millis));
         Self { v: V1, at, name, event: kind, by, token, ms, outcome, exit_code, note, reserved }
     }
@@ -158,13 +168,38 @@ struct TrackedLease {
     since: u64,
     suspect: bool,
     reserved: bool,
+    /// When a snapshot last showed the lease, and the earliest time at which it expires.
+    seen: Option<Range<u64>>,
     /// When a snapshot first lacked the lease.
     missing_since: Option<u64>,
 }
 
 impl TrackedLease {
     fn new(by: String, token: Option<u64>, since: u64) -> Self {
-        Self { by, token, since, suspect: false, reserved: false, missing_since: None }
+        Self { by, token, since, suspect: false, reserved: false, seen: None, missing_since: None }
+    }
+
+    /// Says how a lease has ended that left no record.
+    fn end_kind(&self, gone_at: u64) -> EventKind {
+        match &self.seen {
+            Some(seen) if gone_at < seen.end => EventKind::Released,
+            Some(seen) if self.suspect && seen.end - seen.start <= EXPIRY_MARGIN_MICROS => EventKind::Lost,
+            _ => EventKind::Ended,
+        }
+    }
+
+    /// Returns when a further snapshot would help to tell how the lease ends.
+    fn next_check(&self) -> Option<u64> {
+        if let Some(missing_since) = self.missing_since {
+            return Some(missing_since + RECORD_WAIT_MICROS);
+        }
+        let seen = self.seen.as_ref().filter(|seen| self.suspect && !seen.is_empty())?;
+        let is_close = seen.end - seen.start <= EXPIRY_MARGIN_MICROS;
+        Some(if is_close {
+            seen.end.saturating_add(EXPIRY_MARGIN_MICROS)
+        } else {
+            seen.end - EXPIRY_MARGIN_MICROS
+        })
     }
 }
 
@@ -174,6 +209,8 @@ struct ReportedEnd {
     at: u64,
     /// Whether the outcome is known.
     has_outcome: bool,
+    /// Whether the lease was reported as broken.
+    is_broken: bool,
 }
 
 /// A lock name and a lease identifier: the token, or the owner id for a third-party client.
@@ -192,8 +229,9 @@ pub struct EventTracker {
 }
 
 impl EventTracker {
-    /// Processes the current holders of a lock.
-    pub fn observe(&mut self, name: &str, holders: &[Entry], now: u64) {
+    /// Processes the current holders of a lock, which were read at some time within `read`.
+    pub fn observe(&mut self, name: &str, holders: &[Entry], read: Range<u64>) {
+        let now = read.end;
         let key = |entry: &Entry| {
             let token = entry.token.map(leasehold::Token::get);
             (name.to_owned(), token.ok_or_else(|| entry.owner.id()))
@@ -215,6 +253,7 @@ impl EventTracker {
                 lease
             });
             lease.missing_since = None;
+            lease.seen = Some(read.start..read.start.saturating_add(micros(entry.left)));
             if suspect != lease.suspect {
                 let kind = if suspect { EventKind::Suspect } else { EventKind::Renewed };
                 let duration = suspect.then_some(entry.renewed);
@@ -244,7 +283,21 @@ impl EventTracker {
         let key = (name.to_owned(), Ok(token));
         if let Some(lease) = self.leases.remove(&key) {
             self.end(name, &lease, at, EventKind::Released, |event| event);
-            self.reported.insert(key, ReportedEnd { at, has_outcome: false });
+            self.reported.insert(key, ReportedEnd { at, has_outcome: false, is_broken: false });
+        }
+    }
+
+    /// Processes a lease of `holder` that `by`, as `user@host`, has broken.
+    pub fn broken(&mut self, name: &str, token: u64, holder: &str, by: &str, at: u64) {
+        let key = (name.to_owned(), Ok(token));
+        if self.leases.remove(&key).is_some() {
+            self.freed.insert(name.to_owned(), at);
+        }
+        let end =
+            self.reported.entry(key).or_insert(ReportedEnd { at, has_outcome: false, is_broken: false });
+        if !std::mem::replace(&mut end.is_broken, true) {
+            let event = Event::new(at, name, EventKind::Broken, holder);
+            self.pending.push(Event { token: Some(token), note: Some(format!("by {by}")), ..event });
         }
     }
 
@@ -261,7 +314,8 @@ impl EventTracker {
                 let first =
                     self.pending.iter_mut().find(|event| event.name == name && event.token == Some(token));
                 if let Some(event) = first {
-                    (event.reserved, event.note) = (true, Some(format!("waiting for {other}")));
+                    (event.waiting_for, event.note) =
+                        (Some(other.to_owned()), Some(format!("waiting for {other}")));
                 }
             }
             (true, None) => {
@@ -286,11 +340,21 @@ impl EventTracker {
                 self.pending.push(Event { outcome: reason, note, ..event });
             }
             _ if text["event"] == "broken" => {
-                let note = text["user"].as_str().zip(text["host"].as_str());
-                let kind = if text["cooldown_ms"].is_u64() { "cooldown ended " } else { "" };
-                let note = note.map(|(user, host)| format!("{kind}by {user}@{host}"));
-                let event = Event::new(at, name, EventKind::Broken, text["holder"].as_str().unwrap_or("?"));
-                self.pending.push(Event { token: text["token"].as_u64(), note, ..event });
+                let [user, host, holder] =
+                    ["user", "host", "holder"].map(|key| text[key].as_str().unwrap_or("?"));
+                match text["token"].as_u64() {
+                    Some(token) if !text["cooldown_ms"].is_u64() => {
+                        self.broken(name, token, holder, &format!("{user}@{host}"), at)
+                    }
+                    token => {
+                        let note = Some(format!("cooldown ended by {user}@{host}"));
+                        self.pending.push(Event {
+                            token,
+                            note,
+                            ..Event::new(at, name, EventKind::Broken, holder)
+                        });
+                    }
+                }
             }
             _ => {}
         }
@@ -300,7 +364,8 @@ impl EventTracker {
         let Some(run) = runs(&[(id, record.clone())], &[], at).pop() else { return };
         let took = run.took.unwrap_or_default();
         let key = (name.to_owned(), run.token.ok_or_else(|| record.by.clone()));
-        match self.reported.insert(key.clone(), ReportedEnd { at, has_outcome: true }) {
+        let is_broken = self.reported.get(&key).is_some_and(|end| end.is_broken);
+        match self.reported.insert(key.clone(), ReportedEnd { at, has_outcome: true, is_broken }) {
             // The lease was taken away earlier, and its holder has now noticed.
             Some(ReportedEnd { has_outcome: false, .. }) if run.outcome == RunOutcome::Lost => {
                 let event = Event::new(at, name, EventKind::Lost, &record.by);
@@ -352,6 +417,11 @@ impl EventTracker {
         self.leases.keys().map(|(name, _)| name.as_str())
     }
 
+    /// Returns the locks of which a further snapshot would help to tell how a lease ends, each with the time for it.
+    pub fn checks(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.leases.iter().filter_map(|((name, _), lease)| Some((name.as_str(), lease.next_check()?)))
+    }
+
     /// Queues an event from another source.
     pub fn add(&mut self, event: Event) {
         self.pending.push(event);
@@ -365,10 +435,9 @@ impl EventTracker {
         };
         let unrecorded: Vec<_> = self.leases.extract_if(.., |_, lease| late(lease)).collect();
         for (key, lease) in unrecorded {
-            // A lease that was not being renewed has expired rather than been released.
-            let kind = if lease.suspect { EventKind::Lost } else { EventKind::Released };
-            self.end(&key.0, &lease, lease.missing_since.unwrap_or(now), kind, |event| event);
-            self.reported.insert(key, ReportedEnd { at: now, has_outcome: false });
+            let gone_at = lease.missing_since.unwrap_or(now);
+            self.end(&key.0, &lease, gone_at, lease.end_kind(gone_at), |event| event);
+            self.reported.insert(key, ReportedEnd { at: now, has_outcome: false, is_broken: false });
         }
         self.reported.retain(|_, reported| reported.at + REMEMBER_MICROS > now);
         if self.freed.len() > MAX_FREED {
@@ -379,6 +448,14 @@ impl EventTracker {
         self.pending.sort_by_key(|event| event.at);
         let ready = self.pending.partition_point(|event| event.at < until);
         self.pending.drain(..ready).collect()
+    }
+
+    /// Returns the events that follow no unreported end on their own lock. They may overtake those of other locks.
+    pub fn take_independent(&mut self) -> Vec<Event> {
+        let missing = self.leases.iter().filter(|(_, lease)| lease.missing_since.is_some());
+        let blocked: BTreeSet<_> = missing.map(|((name, _), _)| name).collect();
+        self.pending.sort_by_key(|event| event.at);
+        self.pending.extract_if(.., |event| !blocked.contains(&event.name)).collect()
     }
 }
 
@@ -391,95 +468,4 @@ fn span(from: u64, to: u64) -> Duration {
 }
 
 #[cfg(test)]
-mod tests {
-    use leasehold::{Leasehold, LockName, Token};
-    use serde_json::json;
-
-    use super::*;
-
-    const START: u64 = 1_000_000_000;
-    const SECOND: u64 = 1_000_000;
-
-    /// Returns a lease with this token and a 30 s TTL, last renewed `renewed` seconds ago.
-    fn entry(token: u64, renewed: u64) -> Entry {
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let found = runtime.block_on(async {
-            let client = Leasehold::memory();
-            let _lease = client.lock("demo").acquire().await.unwrap();
-            client.inspect("demo").await.unwrap().holders.remove(0)
-        });
-        let (age, renewed) = (Duration::from_secs(renewed), Duration::from_secs(renewed));
-        Entry { token: Token::new(token), age, renewed, ttl: Duration::from_secs(30), ..found }
-    }
-
-    fn record(token: u64, outcome: &str, ms: u64) -> Record {
-        let text = json!({"host": "a", "outcome": outcome, "token": token, "ms": ms, "exit_code": 3});
-        let name = LockName::parse("demo").unwrap();
-        let (by, age) = ("a/7/x".to_owned(), Duration::ZERO);
-        Record { kind: RecordKind::Run, name, by, text: text.to_string(), age }
-    }
-
-    fn ready_kinds(events: &mut EventTracker, now: u64) -> Vec<(EventKind, Option<u64>)> {
-        events.take_ready(now).iter().map(|event| (event.kind, event.token)).collect()
-    }
-
-    #[test]
-    fn release_and_later_events_wait_for_the_record() {
-        let mut events = EventTracker::default();
-        events.observe("demo", &[entry(1, 0)], START);
-        assert_eq!(ready_kinds(&mut events, START), [(EventKind::Held, Some(1))]);
-        let now = START + 10 * SECOND;
-        events.observe("demo", &[entry(2, 0)], now);
-        assert_eq!(ready_kinds(&mut events, now), []);
-        events.record("demo", RecordId(1), &record(1, "failed", 9000), now + SECOND / 2);
-        let ended = events.take_ready(now + SECOND / 2);
-        assert_eq!(
-            ended.iter().map(|event| event.kind).collect::<Vec<_>>(),
-            [EventKind::Released, EventKind::Acquired]
-        );
-        assert_eq!((ended[0].outcome.as_deref(), ended[0].exit_code), (Some("failed"), Some(3)));
-        assert!(ended[0].text(4).ends_with(", exit 3\n"), "{}", ended[0].text(4));
-        assert_eq!(ready_kinds(&mut events, now + 5 * SECOND), []);
-    }
-
-    #[test]
-    fn end_is_reported_without_a_record() {
-        let mut events = EventTracker::default();
-        events.observe("demo", &[entry(1, 0)], START);
-        assert_eq!(ready_kinds(&mut events, START), [(EventKind::Held, Some(1))]);
-        events.observe("demo", &[], START);
-        assert_eq!(ready_kinds(&mut events, START + SECOND), [(EventKind::Released, Some(1))]);
-        // The lease stops being renewed and then disappears.
-        events.observe("demo", &[entry(2, 0)], START);
-        events.observe("demo", &[entry(2, 20)], START + 20 * SECOND);
-        events.observe("demo", &[], START + 30 * SECOND);
-        let all = [(EventKind::Acquired, Some(2)), (EventKind::Suspect, Some(2)), (EventKind::Lost, Some(2))];
-        assert_eq!(ready_kinds(&mut events, START + 32 * SECOND), all);
-    }
-
-    #[test]
-    fn broken_lease_is_reported_lost_when_its_record_arrives() {
-        let mut events = EventTracker::default();
-        events.observe("demo", &[entry(1, 0)], START);
-        events.observe("demo", &[], START);
-        assert_eq!(
-            ready_kinds(&mut events, START + SECOND),
-            [(EventKind::Held, Some(1)), (EventKind::Released, Some(1))]
-        );
-        events.record("demo", RecordId(1), &record(1, "lost", 100), START + 9 * SECOND);
-        assert_eq!(ready_kinds(&mut events, START + 9 * SECOND), [(EventKind::Lost, Some(1))]);
-    }
-
-    #[test]
-    fn run_between_two_snapshots_is_reported() {
-        let mut events = EventTracker::default();
-        assert_eq!(ready_kinds(&mut events, START), []);
-        events.record("demo", RecordId(1), &record(1, "ok", 100), START + SECOND);
-        events.record("demo", RecordId(2), &record(2, "lost", 100), START + 5 * SECOND);
-        let all = events.take_ready(START + 5 * SECOND);
-        let kinds: Vec<_> = all.iter().map(|event| event.kind.to_string()).collect();
-        assert_eq!(kinds, ["acquired", "released", "acquired", "lost"]);
-        assert_eq!(all[1].text(6), "00:16:41.000  demo    released   a/7  held 0.1s, ok\n");
-        assert_eq!(all[2].text(6), "00:16:44.900  demo    acquired   a/7  token 2  (free for 3.9s)\n");
-    }
-}
+mod tests;

@@ -134,7 +134,10 @@ pub fn row(client: &Leasehold, lock: &ListedLock) -> [String; 9] {
         state.label(),
         first
             .as_ref()
-            .map(|holder| format!("{}/{}{more}", holder.host, holder.pid))
+            .map(|holder| match holder.pid {
+                0 => format!("{}{more}", holder.host),
+                pid => format!("{}/{pid}{more}", holder.host),
+            })
             .or(foreign_host)
             .or(cooldown.as_ref().map(|(by, _)| by.clone()))
             .unwrap_or_else(dash),

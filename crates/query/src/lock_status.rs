@@ -55,10 +55,12 @@ struct HolderStatus {
     id: String,
     host: String,
     user: String,
-    /// The process id. Null for a third-party client.
+    /// The process id. Null for a third-party client and for a client of the HTTP service.
     pid: Option<u32>,
     /// The file name of the program.
     command: String,
+    /// The holder's fencing token. Null for a third-party client.
+    token: Option<FencingToken>,
     /// The holder's note.
     note: Option<String>,
     /// When the lease was acquired.
@@ -179,8 +181,9 @@ impl HolderStatus {
             id: owner.id(),
             host: owner.host.clone(),
             user: owner.user.clone(),
-            pid: ours.then_some(owner.pid),
+            pid: (ours && owner.pid != 0).then_some(owner.pid),
             command: owner.program.clone(),
+            token: entry.token.map(FencingToken::from),
             note: entry.note.text().map(str::to_owned),
             acquired_at: now.minus(entry.age).filter(|_| ours),
             renewed_at: now.minus(entry.renewed).filter(|_| ours),

@@ -71,8 +71,9 @@ impl WatchState {
     pub async fn poll(&mut self, watcher: &Watcher<'_>) -> leasehold::Result<Vec<Event>> {
         self.prepare(watcher).await?;
         let known = self.events.names().map(str::to_owned).collect();
+        let began = watcher.clock.wall_micros();
         let locks = watcher.inspect_all(&known).await?;
-        self.events_of(watcher, locks).await
+        self.events_of(watcher, locks, began).await
     }
 
     /// Sets the record cursor before the first snapshot, so that every run that ends after it is reported.
@@ -83,20 +84,32 @@ impl WatchState {
         Ok(())
     }
 
-    /// Like [`poll`](Self::poll), for a caller that has read the matching locks after [`prepare`](Self::prepare).
+    /// Like [`poll`](Self::poll), for a caller that has read the matching locks after [`prepare`](Self::prepare),
+    /// from the wall-clock time `began` on.
     pub async fn events_of(
         &mut self,
         watcher: &Watcher<'_>,
         mut locks: BTreeMap<String, Snapshot>,
+        began: u64,
     ) -> leasehold::Result<Vec<Event>> {
         let gone = self.events.names().filter(|name| !locks.contains_key(*name)).map(str::to_owned).collect();
         locks.extend(watcher.inspect(gone).await?);
+        self.events_of_some(watcher, locks, began).await
+    }
+
+    /// Like [`events_of`](Self::events_of), but assumes that the other locks are unchanged unless a record says otherwise.
+    pub async fn events_of_some(
+        &mut self,
+        watcher: &Watcher<'_>,
+        locks: BTreeMap<String, Snapshot>,
+        began: u64,
+    ) -> leasehold::Result<Vec<Event>> {
         let now = watcher.clock.wall_micros();
         let mut unsettled = Vec::new();
         for (name, lock) in &locks {
             let token = lock.holders.first().and_then(|holder| holder.token).map(leasehold::Token::get);
             let token = token.filter(|token| self.events.may_be_reserved(name, *token));
-            self.events.observe(name, &lock.holders, now);
+            self.events.observe(name, &lock.holders, began..now);
             unsettled.extend(token.map(|token| (name, token, lock)));
         }
         let snapshots: Vec<_> = unsettled.iter().map(|(_, _, lock)| *lock).collect();

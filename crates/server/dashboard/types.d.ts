@@ -8,6 +8,7 @@ interface Holder {
   user: string;
   pid: number | null;
   command: string;
+  token: number | null;
   note: string | null;
   acquired_at: Time | null;
   expires_at: Time | null;
@@ -105,6 +106,8 @@ interface Overview {
   pauses: Pause[];
   /** Oldest first. */
   events: LockEvent[];
+  /** The locks that were read again after the sample, oldest first. */
+  updated: { at: Time; lock: LockRow }[];
 }
 
 interface Doctor {

@@ -1,5 +1,6 @@
 //! Decides who may call the server, and what each caller may do.
 
+pub(crate) mod log;
 pub(crate) mod origin;
 mod token_file;
 
@@ -17,6 +18,8 @@ use self::token_file::{Token, Tokens};
 use crate::options::Log;
 use crate::problem::{Problem, Result};
 
+/// Carries the token if a proxy uses `Authorization` for a login of its own.
+const TOKEN_HEADER: &str = "leasehold-token";
 const RELOAD_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What a token allows on a name. Each right includes the ones before it.
@@ -48,7 +51,8 @@ impl Access {
 
     /// Keeps reading the file, so that tokens can be added and revoked without a restart.
     pub(crate) async fn reload(&self, log: &dyn Log) {
-        let Some(file) = &self.file else { return };
+        // A pipe can be read only once.
+        let Some(file) = self.file.as_ref().filter(|file| file.is_file()) else { return };
         let (mut last_error, mut last_read) = (None, None);
         loop {
             tokio::time::sleep(RELOAD_INTERVAL).await;
@@ -79,7 +83,8 @@ impl Access {
         let secret = bearer
             .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
             .map(|(_, secret)| secret.trim());
-        self.find(secret.map(token_file::digest))
+        let own = headers.get(TOKEN_HEADER).and_then(|value| value.to_str().ok());
+        self.find(own.map(str::trim).or(secret).map(token_file::digest))
     }
 
     /// Returns the current rights of a caller whose request is still open.
@@ -92,10 +97,17 @@ impl Access {
             return Ok(Caller(None));
         }
         let token = digest.and_then(|digest| self.tokens.borrow().get(&digest));
-        token.map(|token| Caller(Some(token))).ok_or_else(|| {
-            Problem::new(StatusCode::UNAUTHORIZED, Code::FORBIDDEN, "the request has no valid token")
-                .hint("send the header `Authorization: Bearer SECRET`")
-        })
+        let token = token.ok_or_else(|| {
+            Problem::new(StatusCode::UNAUTHORIZED, Code::FORBIDDEN, "the request has no valid token").hint(
+                "send the header `Authorization: Bearer SECRET`, or `Leasehold-Token: SECRET` if a proxy has a login of its own",
+            )
+        })?;
+        // Even an empty list or an error would tell it about the store.
+        if token.rights.is_empty() {
+            return Err(Problem::forbidden("this token has no rights")
+                .hint("add a pattern to `read`, `lock` or `admin` in the server's auth file"));
+        }
+        Ok(Caller(Some(token)))
     }
 }
 

@@ -9,6 +9,7 @@ mod leases;
 mod monitor;
 mod net;
 mod options;
+mod outage;
 mod problem;
 mod routes;
 mod server;

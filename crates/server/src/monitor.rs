@@ -1,10 +1,11 @@
 //! Samples the store for the dashboard, the metrics and the event stream. One task reads for all viewers, and only while
-//! there are any. It writes nothing.
+//! there are any; otherwise it only probes the store now and then. It writes nothing.
 
 pub(crate) mod health;
 pub(crate) mod prometheus;
 pub(crate) mod sample;
 mod sampler;
+pub(crate) mod update;
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,7 +18,9 @@ use tokio::sync::{Notify, broadcast, watch};
 
 use self::health::Health;
 use self::sample::Sample;
+use self::update::Updates;
 use crate::leases::Leases;
+use crate::outage::Use;
 use crate::problem::Problem;
 use crate::stats::Stats;
 
@@ -32,6 +35,8 @@ const KEPT_EVENTS: usize = 1000;
 pub(crate) struct Latest {
     pub(crate) sample: Option<Arc<Sample>>,
     pub(crate) failure: Option<Problem>,
+    /// What has been read again since the sample.
+    pub(crate) updates: Option<Arc<Updates>>,
 }
 
 /// The events of one sample, or why there was none.
@@ -64,7 +69,7 @@ impl Monitor {
     ) -> Self {
         let health = Health::new(client.clone(), stats.clone());
         let (last_demand, demanded, latest, recent) = Default::default();
-        let updates = broadcast::Sender::new(16);
+        let updates = broadcast::Sender::new(256);
         Self { client, config, leases, stats, health, last_demand, demanded, latest, updates, recent }
     }
 
@@ -93,18 +98,23 @@ impl Monitor {
         self.updates.subscribe()
     }
 
-    /// Returns the newest `limit` events that are `wanted`, oldest first.
-    pub(crate) fn recent_events(&self, limit: usize, wanted: impl Fn(&Event) -> bool) -> Vec<Event> {
-        let mut events: Vec<_> =
-            lock(&self.recent).iter().rev().filter(|event| wanted(event)).take(limit).cloned().collect();
+    /// Returns the newest `limit` events that `select` keeps, oldest first.
+    pub(crate) fn recent_events(&self, limit: usize, select: impl Fn(&Event) -> Option<Event>) -> Vec<Event> {
+        let mut events: Vec<_> = lock(&self.recent).iter().rev().filter_map(select).take(limit).collect();
         events.reverse();
         events
     }
 
     pub(crate) async fn run(&self) {
         loop {
-            while !self.is_demanded() {
-                self.demanded.notified().await;
+            let demanded = async {
+                while !self.is_demanded() {
+                    self.demanded.notified().await;
+                }
+            };
+            tokio::select! {
+                () = demanded => {}
+                () = self.health.probe_while_idle() => {}
             }
             tokio::select! {
                 () = self.sample_while_demanded() => {}
@@ -115,21 +125,33 @@ impl Monitor {
     }
 
     fn publish(&self, result: Result<(Sample, Vec<Event>), Problem>) {
-        let update = match result {
+        match result {
             Ok((sample, events)) => {
-                let mut recent = lock(&self.recent);
-                recent.extend(events.iter().cloned());
-                let excess = recent.len().saturating_sub(KEPT_EVENTS);
-                recent.drain(..excess);
-                self.latest.send_replace(Latest { sample: Some(Arc::new(sample)), failure: None });
-                Ok(events.into())
+                self.stats.outages.worked(Use::Sample);
+                self.latest.send_replace(Latest {
+                    sample: Some(Arc::new(sample)),
+                    failure: None,
+                    updates: None,
+                });
+                self.publish_events(events);
             }
             Err(problem) => {
+                self.stats.outages.failed(Use::Sample, &problem.0.detail);
                 self.latest.send_modify(|latest| latest.failure = Some(problem.clone()));
-                Err(problem)
+                // There may be no subscriber.
+                drop(self.updates.send(Err(problem)));
             }
-        };
+        }
+    }
+
+    fn publish_events(&self, events: Vec<Event>) {
+        let mut recent = lock(&self.recent);
+        recent.extend(events.iter().cloned());
+        // A sample finds events from before those that this server has caused since.
+        recent.make_contiguous().sort_by_key(|event| event.at);
+        let excess = recent.len().saturating_sub(KEPT_EVENTS);
+        recent.drain(..excess);
         // There may be no subscriber.
-        drop(self.updates.send(update));
+        drop(self.updates.send(Ok(events.into())));
     }
 }

@@ -35,6 +35,8 @@ pub struct Options {
     pub max_waiters: usize,
     /// How long a connection may take to send the headers of its next request.
     pub header_timeout: Duration,
+    /// Whether each request is logged.
+    pub access_log: bool,
 }
 
 impl Options {

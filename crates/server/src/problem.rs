@@ -34,7 +34,13 @@ pub(crate) struct ProblemDetails {
     pub(crate) reason: Option<Refusal>,
     /// Who holds the lock, if that is known.
     holder: Option<HolderDetails>,
+    #[serde(skip)]
+    is_store_failure: bool,
 }
+
+/// The extension of a response that a failure of the store has caused. It has the error's text.
+#[derive(Debug, Clone)]
+pub(crate) struct StoreFailure(pub(crate) String);
 
 /// Why a lock was not granted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
@@ -78,6 +84,7 @@ impl Problem {
             name: None,
             reason: None,
             holder: None,
+            is_store_failure: false,
         }))
     }
 
@@ -161,6 +168,7 @@ impl From<Error> for Problem {
         };
         let mut problem = Self::new(status, error.code(), error.to_string());
         (problem.0.hint, problem.0.retryable) = (error.help(), error.is_retryable());
+        problem.0.is_store_failure = status == StatusCode::SERVICE_UNAVAILABLE;
         problem
     }
 }
@@ -180,7 +188,10 @@ impl From<NameError> for Problem {
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.0.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let mut response = (status, Json(self.0)).into_response();
+        let mut response = (status, Json(&self.0)).into_response();
+        if self.0.is_store_failure {
+            response.extensions_mut().insert(StoreFailure(self.0.detail));
+        }
         let mut set = |name, value| response.headers_mut().insert(name, HeaderValue::from_static(value));
         set(header::CONTENT_TYPE, "application/problem+json");
         if matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {

@@ -44,7 +44,7 @@ pub(crate) struct App {
     pub(crate) candidates: Vec<Candidate>,
     pub(crate) monitor: Monitor,
     pub(crate) exporter: Exporter,
-    stats: Arc<Stats>,
+    pub(crate) stats: Arc<Stats>,
     /// The places of waiting requests and streams.
     waiters: Arc<Semaphore>,
     /// Lets one request at a time scan the store.
@@ -64,7 +64,7 @@ impl App {
     ) -> Result<Self, ConfigError> {
         // The recorder must exist before the first metric.
         let exporter = Exporter::install()?;
-        let stats = Arc::new(Stats::new(url.scheme, client.clock().clone()));
+        let stats = Arc::new(Stats::new(url.scheme, client.clock().clone(), log.clone()));
         let leases = Arc::new(Leases::new(client.clone(), (&config, url), stats.clone(), log.clone()));
         let candidates =
             options.elections.iter().map(|name| Candidate::new(&leases, name.clone(), options.election_ttl));
@@ -93,8 +93,9 @@ impl App {
 
     /// Makes the checks that apply to every route.
     pub(crate) fn admit<B>(&self, request: &Request<B>, peer: &Peer) -> Result<()> {
-        self.hosts.check(request.headers(), peer.local)?;
         let path = request.uri().path();
+        // Browsers send an Origin for scripts. Without them, the page could not say what is wrong.
+        self.hosts.check(request.headers(), peer.local, path.starts_with("/assets/"))?;
         let is_essential = path.ends_with("/lease")
             || path.starts_with("/v1/leader/")
             || matches!(path, "/healthz" | "/readyz");

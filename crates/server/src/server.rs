@@ -5,22 +5,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::response::IntoResponse as _;
-use futures_util::FutureExt as _;
-use futures_util::future::{join_all, ready};
+use axum::http::{Method, Request};
+use axum::response::{IntoResponse as _, Response};
+use futures_util::future::{OptionFuture, join_all};
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use leasehold::config::{Config, StoreChoice};
 use leasehold::{ConfigError, Leasehold};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustls::ServerConfig;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::either::Either;
 use tower_service::Service as _;
 
-use crate::net::{Listener, Socket, tls};
+use crate::access::log::Line;
+use crate::net::tls::Certificate;
+use crate::net::{HalfClose, Listener, Peer, Phase, Socket};
 use crate::options::{Log, Options};
+use crate::outage::Use;
+use crate::problem::StoreFailure;
 use crate::routes::{self, App};
 
 /// The connections that are accepted beyond the limit, for renewals, releases and health checks.
@@ -39,7 +44,8 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 pub struct Server {
     listener: Listener,
-    tls: Option<Arc<ServerConfig>>,
+    tls: Option<Certificate>,
+    reload: Arc<Notify>,
     app: Arc<App>,
 }
 
@@ -61,13 +67,20 @@ impl Server {
             log.warn("tokens and leases are sent unencrypted; use --tls-cert and --tls-key");
         }
         fit_limits(&mut options, &*log);
-        let tls = options.tls.as_ref().map(|(certificate, key)| tls::load(certificate, key)).transpose()?;
+        let tls =
+            options.tls.as_ref().map(|(certificate, key)| Certificate::open(certificate, key)).transpose()?;
         let app = Arc::new(App::new(options, client, (Arc::new(config), &store.url), log)?);
         let listener = Listener::bind(&app.options.address)?;
         for limit in app.leases.limits() {
             app.log.notice(&format!("with {}, {limit}", app.client.store()));
         }
-        Ok(Self { listener, tls, app })
+        Ok(Self { listener, tls, reload: Arc::default(), app })
+    }
+
+    /// Returns a function that makes the server load its certificate again now.
+    pub fn reloader(&self) -> impl Fn() + use<> {
+        let reload = self.reload.clone();
+        move || reload.notify_one()
     }
 
     /// Returns the address as a client writes it.
@@ -78,7 +91,7 @@ impl Server {
 
     /// Serves until `stop` completes, and then answers the open requests. It releases no lease that a client has.
     pub async fn run(self, stop: impl Future) {
-        let Self { listener, tls, app } = self;
+        let Self { listener, tls, reload, app } = self;
         let total = app.options.max_connections + EXTRA_CONNECTIONS;
         let places = Arc::new(Semaphore::new(total));
         let accept = async {
@@ -86,7 +99,8 @@ impl Server {
             while let Ok(place) = places.clone().acquire_owned().await {
                 match listener.accept(|| places.available_permits() < EXTRA_CONNECTIONS).await {
                     Ok(socket) => {
-                        let serve = serve(socket, tls.clone(), router.clone(), app.clone());
+                        let serve =
+                            serve(socket, tls.as_ref().map(Certificate::config), router.clone(), app.clone());
                         tokio::spawn(async move {
                             serve.await;
                             drop(place);
@@ -103,6 +117,7 @@ impl Server {
                 app.monitor.run(),
                 app.exporter.run_upkeep(),
                 app.access.reload(&*app.log),
+                OptionFuture::from(tls.as_ref().map(|tls| tls.reload(&reload, &*app.log))),
                 candidates
             )
         };
@@ -156,12 +171,9 @@ async fn serve(socket: Socket, tls: Option<Arc<ServerConfig>>, router: Router, a
             Either::Right(Box::new(stream))
         }
     };
-    let service = hyper::service::service_fn(|mut request: hyper::Request<hyper::body::Incoming>| {
-        if let Err(problem) = app.admit(&request, &peer) {
-            return ready(Ok::<_, Infallible>(problem.into_response())).left_future();
-        }
-        request.extensions_mut().insert(peer.clone());
-        router.clone().call(request).right_future()
+    let service = hyper::service::service_fn(|request| {
+        peer.set_phase(Phase::Working);
+        respond(request, &peer, &router, &app)
     });
     let mut builder = http1::Builder::new();
     builder
@@ -169,11 +181,48 @@ async fn serve(socket: Socket, tls: Option<Arc<ServerConfig>>, router: Router, a
         .header_read_timeout(timeout)
         .max_buf_size(MAX_HEADER_BYTES)
         .keep_alive(!peer.is_extra);
-    let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
+    let stream = TokioIo::new(HalfClose::new(stream, peer.clone()));
+    let mut connection = std::pin::pin!(builder.serve_connection(stream, service));
     // An error concerns only this client.
     tokio::select! {
         _ = connection.as_mut() => return,
         () = app.stopping.cancelled() => connection.as_mut().graceful_shutdown(),
     }
     drop(connection.await);
+}
+
+/// Handles one request, and logs what there is to log about it.
+async fn respond(
+    mut request: Request<Incoming>,
+    peer: &Arc<Peer>,
+    router: &Router,
+    app: &App,
+) -> Result<Response, Infallible> {
+    let line =
+        app.options.access_log.then(|| Box::new(Line::new(&request, peer, &app.access, app.log.clone())));
+    let store_use = store_use(&request);
+    let response = match app.admit(&request, peer) {
+        Ok(()) => {
+            request.extensions_mut().insert(peer.clone());
+            router.clone().call(request).await?
+        }
+        Err(problem) => problem.into_response(),
+    };
+    match (store_use, response.extensions().get()) {
+        (Some(what), Some(StoreFailure(error))) => app.stats.outages.failed(what, error),
+        (Some(what), None) if response.status().is_success() => app.stats.outages.worked(what),
+        _ => {}
+    }
+    if let Some(line) = line {
+        line.finish(response.status());
+    }
+    peer.set_phase(Phase::Responding);
+    Ok(response)
+}
+
+/// Returns how a request uses the store. The other routes are answered from samples and probes.
+fn store_use(request: &Request<Incoming>) -> Option<Use> {
+    let is_direct = ["/v1/locks", "/v1/pauses"].iter().any(|start| request.uri().path().starts_with(start));
+    is_direct
+        .then(|| if matches!(*request.method(), Method::GET | Method::HEAD) { Use::Read } else { Use::Write })
 }

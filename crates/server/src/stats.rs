@@ -1,20 +1,28 @@
 //! Counts what this server has handled, for the metrics, the dashboard and the event stream.
 
+mod fates;
+
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use leasehold::config::Pattern;
 use leasehold::{
-    Clock, Error, Event, LockName, LostReason, Metrics, Observer as _, Op, Owner, Scheme, Token,
+    BootTime, Clock, Error, Event, LockName, LostReason, Metrics, Observer as _, Op, Owner, Scheme, Token,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
+use tokio::sync::Notify;
 
-/// The most changes that wait for the next sample. Further ones are left out of the events.
+use self::fates::{Fate, Fates};
+use crate::options::Log;
+use crate::outage::OutageLog;
+
+/// The most changes that wait for the sampler. Further ones are left out of the events.
 const MAX_CHANGES: usize = 2000;
 
 /// A store does not say why a lease is gone. The metrics report this reason as `other`.
-const UNKNOWN_END: LostReason = LostReason::Released;
+pub(crate) const UNKNOWN_END: LostReason = LostReason::Released;
 
 /// The counters that are reported as 0 from the start, with the label that tells their series apart.
 const KNOWN_SERIES: &[(&str, &str, &[&str])] = &[
@@ -24,15 +32,26 @@ const KNOWN_SERIES: &[(&str, &str, &[&str])] = &[
     ("leasehold_lost_total", "reason", &["expired", "other"]),
 ];
 
-/// A lease that this server has acquired or released.
+/// Something that this server has done in the store. `holder` is an owner's id, and `by` is `user@host`.
 #[derive(Debug)]
-pub(crate) struct Change {
-    pub(crate) name: LockName,
-    pub(crate) token: Token,
-    /// The wall-clock time in microseconds.
-    pub(crate) at: u64,
-    /// The new holder's id, or `None` for a release.
-    pub(crate) holder: Option<String>,
+pub(crate) enum Change {
+    Acquired {
+        name: LockName,
+        token: Token,
+        holder: String,
+    },
+    Released {
+        name: LockName,
+        token: Token,
+    },
+    Broken {
+        name: LockName,
+        token: Token,
+        holder: String,
+        by: String,
+    },
+    /// A pause has begun or ended.
+    Pause(Pattern),
 }
 
 /// The requests that this server has handled since it started.
@@ -46,6 +65,12 @@ pub(crate) struct Handled {
     waiting: AtomicU64,
 }
 
+impl Handled {
+    pub(crate) fn waiting(&self) -> u64 {
+        self.waiting.load(Ordering::Relaxed)
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Stats {
     /// The library's metrics. They are fed here, because an observer of the client would slow down its engine.
@@ -53,11 +78,16 @@ pub(crate) struct Stats {
     scheme: &'static str,
     clock: Clock,
     pub(crate) handled: Handled,
-    changes: Mutex<Vec<Change>>,
+    pub(crate) outages: OutageLog,
+    fates: Mutex<Fates>,
+    /// Each with its wall-clock time in microseconds.
+    changes: Mutex<Vec<(u64, Change)>>,
+    /// Is notified of each change.
+    pub(crate) changed: Notify,
 }
 
 impl Stats {
-    pub(crate) fn new(scheme: Scheme, clock: Clock) -> Self {
+    pub(crate) fn new(scheme: Scheme, clock: Clock, log: Arc<dyn Log>) -> Self {
         let (metrics, scheme) = (Metrics::new(scheme), scheme.as_str());
         for (name, label, values) in KNOWN_SERIES {
             for value in *values {
@@ -66,22 +96,43 @@ impl Stats {
         }
         metrics::describe_counter!("leasehold_break_total", "leases broken through this server");
         metrics::counter!("leasehold_break_total", "store" => scheme).increment(0);
-        Self { metrics, scheme, clock, handled: Handled::default(), changes: Mutex::default() }
+        metrics::describe_counter!(
+            "leasehold_release_gone_total",
+            "releases of a lease that had already ended"
+        );
+        metrics::counter!("leasehold_release_gone_total", "store" => scheme).increment(0);
+        let outages = OutageLog::new(log, clock.clone());
+        let (handled, fates, changes, changed) = Default::default();
+        Self { metrics, scheme, clock, handled, outages, fates, changes, changed }
     }
 
-    fn changes(&self) -> MutexGuard<'_, Vec<Change>> {
+    fn changes(&self) -> MutexGuard<'_, Vec<(u64, Change)>> {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn record_change(&self, name: &LockName, token: Token, holder: Option<&Owner>) {
+    fn fates(&self) -> MutexGuard<'_, Fates> {
+        self.fates.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes the deadline that a client is told.
+    pub(crate) fn promised(&self, name: &LockName, token: Token, until: BootTime) {
+        self.fates().set(name, token, Fate::ValidUntil(until));
+    }
+
+    /// Returns whether this server has released the lease, or has counted it as lost.
+    pub(crate) fn has_ended(&self, name: &LockName, token: Token) -> bool {
+        self.fates().get(name, token) == Some(Fate::Ended)
+    }
+
+    fn record_change(&self, change: Change) {
         let mut changes = self.changes();
         if changes.len() < MAX_CHANGES {
-            let (name, at) = (name.clone(), self.clock.wall_micros());
-            changes.push(Change { name, token, at, holder: holder.map(Owner::id) });
+            changes.push((self.clock.wall_micros(), change));
+            self.changed.notify_one();
         }
     }
 
-    pub(crate) fn take_changes(&self) -> Vec<Change> {
+    pub(crate) fn take_changes(&self) -> Vec<(u64, Change)> {
         std::mem::take(&mut self.changes())
     }
 
@@ -94,7 +145,7 @@ impl Stats {
     pub(crate) fn acquired(&self, name: &LockName, token: Token, holder: &Owner, waited: Duration) {
         self.handled.acquired.fetch_add(1, Ordering::Relaxed);
         self.metrics.on(&Event::Acquired { name: name.clone(), token, waited, remaining: Duration::ZERO });
-        self.record_change(name, token, Some(holder));
+        self.record_change(Change::Acquired { name: name.clone(), token, holder: holder.id() });
     }
 
     pub(crate) fn not_acquired(&self, outcome: &'static str, waited: Duration) {
@@ -119,23 +170,41 @@ impl Stats {
     pub(crate) fn released(&self, name: &LockName, token: Token, result: &leasehold::Result<()>) {
         match result {
             Ok(()) => {
+                self.fates().set(name, token, Fate::Ended);
                 self.handled.released.fetch_add(1, Ordering::Relaxed);
                 // No server knows how long the lease was held, so this is not an `Event::Released`.
                 let labels = [("store", self.scheme), ("outcome", "acknowledged")];
                 metrics::counter!("leasehold_release_total", &labels).increment(1);
-                self.record_change(name, token, None);
+                self.record_change(Change::Released { name: name.clone(), token });
             }
-            Err(Error::Lost(_)) => self.lost(name.clone(), token, UNKNOWN_END),
+            Err(Error::Lost(_)) => {
+                metrics::counter!("leasehold_release_gone_total", "store" => self.scheme).increment(1);
+                // Before its deadline, or without one, this may repeat a release through another server.
+                let fate = self.fates().get(name, token);
+                if matches!(fate, Some(Fate::ValidUntil(until)) if until <= self.clock.now()) {
+                    self.lost(name.clone(), token, UNKNOWN_END);
+                }
+            }
             Err(error) => self.metrics.on(&Event::ReleaseFailed { name: name.clone(), error: error.clone() }),
         }
     }
 
+    /// Counts a lease once, and not after its release.
     pub(crate) fn lost(&self, name: LockName, token: Token, reason: LostReason) {
+        if self.fates().set(&name, token, Fate::Ended) == Some(Fate::Ended) {
+            return;
+        }
         self.handled.lost.fetch_add(1, Ordering::Relaxed);
         self.metrics.on(&Event::Lost { name, token, reason });
     }
 
-    pub(crate) fn broke(&self) {
+    pub(crate) fn paused_or_resumed(&self, pattern: Pattern) {
+        self.record_change(Change::Pause(pattern));
+    }
+
+    pub(crate) fn broke(&self, name: &LockName, token: Token, holder: &str, by: &Owner) {
+        let (holder, by) = (holder.to_owned(), format!("{}@{}", by.user, by.host));
+        self.record_change(Change::Broken { name: name.clone(), token, holder, by });
         metrics::counter!("leasehold_break_total", "store" => self.scheme).increment(1);
     }
 

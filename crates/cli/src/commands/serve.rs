@@ -1,6 +1,7 @@
 //! `leasehold serve`: locks over HTTP, metrics and a dashboard.
 
 use std::ffi::OsString;
+use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -38,7 +39,7 @@ pub(crate) struct ServeArgs {
     /// A TOML file of bearer tokens and their rights; changes apply at once
     #[arg(long, value_name = "FILE")]
     auth_file: Option<PathBuf>,
-    /// Serve HTTPS with this PEM certificate chain
+    /// Serve HTTPS with this PEM certificate chain; changes apply at once
     #[arg(long, value_name = "FILE", requires = "tls_key")]
     tls_cert: Option<PathBuf>,
     /// The certificate's PEM key
@@ -65,6 +66,9 @@ pub(crate) struct ServeArgs {
     /// Close a connection that has not sent the headers of a request within this time
     #[arg(long, value_name = "DUR", default_value = "65s", value_parser = parse_header_timeout)]
     header_timeout: Duration,
+    /// Log each request, to stderr or --log
+    #[arg(long)]
+    access_log: bool,
 }
 
 #[derive(Debug)]
@@ -98,15 +102,16 @@ pub(crate) async fn serve(args: ServeArgs, global: &Global, printer: Printer) ->
         max_connections: args.max_connections as usize,
         max_waiters: args.max_waiters as usize,
         header_timeout: args.header_timeout,
+        access_log: args.access_log,
     };
     options.check()?;
     let config = settings::config(global)?;
     let store = config.store(None)?;
     let client = connect::open_unobserved(&config, &store, printer, Builder::detached).await;
     let client = client.map_err(|error| connect::failure(&error, "the server was not started", false))?;
-    let stop = stop_signal()
-        .map_err(|error| Failure::new(Code::BUG, exit::BUG, format!("cannot catch signals: {error}")))?;
     let server = Server::bind(options, client.clone(), (config, &store), Arc::new(PrinterLog(printer)))?;
+    let stop = stop_signal(printer, server.reloader())
+        .map_err(|error| Failure::new(Code::BUG, exit::BUG, format!("cannot catch signals: {error}")))?;
     if printer.json {
         print(&json::line(&json!({"v": V1, "listening": server.url()})));
     } else if printer.level >= 0 {
@@ -117,13 +122,21 @@ pub(crate) async fn serve(args: ServeArgs, global: &Global, printer: Printer) ->
     Ok(exit::OK)
 }
 
-/// SIGHUP is left alone, so that `nohup` works.
-fn stop_signal() -> std::io::Result<impl Future> {
+/// SIGHUP reloads the certificate, unless it means that the server's terminal has closed.
+fn stop_signal(printer: Printer, reload: impl Fn()) -> std::io::Result<impl Future> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut hangup = signal(SignalKind::hangup())?;
     Ok(async move {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
+        loop {
+            tokio::select! {
+                _ = interrupt.recv() => return,
+                _ = terminate.recv() => return,
+                _ = hangup.recv() => {}
+            }
+            if printer.tty && !std::io::stderr().is_terminal() {
+                return;
+            }
+            reload();
         }
     })
 }

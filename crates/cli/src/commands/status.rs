@@ -109,9 +109,10 @@ fn details(
         }
         let owner = &entry.owner;
         let note = entry.note.text().map_or_else(String::new, |note| format!(" · {note:?}"));
-        // ShedLock records no user or process.
+        // ShedLock records no user or process, and the HTTP service no process.
         let process = match owner.pid {
-            0 => String::new(),
+            0 if owner.user.is_empty() => String::new(),
+            0 => format!(" · {}", owner.user),
             pid => format!(" · {} · pid {pid}", owner.user),
         };
         rows.push(("holder", format!("{}{process} · {}{note}", owner.host, owner.program)));

@@ -98,6 +98,7 @@ impl RefreshLoop<'_> {
         let watcher = Watcher::new(client, self.patterns);
         // A history that cannot be read is reported by the listing.
         drop(state.prepare(&watcher).await);
+        let began = watcher.clock.wall_micros();
         let request =
             Request { patterns: self.patterns, with_free: false, with_markers: false, with_total: false };
         let Listing { locks, .. } = Listing::read(client, self.config, &request, |_, _| ())
@@ -105,7 +106,7 @@ impl RefreshLoop<'_> {
             .map_err(crate::context::connect::listing_failure)?;
         let snapshots = locks.iter().map(|lock| lock.snapshot.clone());
         let snapshots = snapshots.map(|lock| (view::short_name(client, lock.name.as_str()).to_owned(), lock));
-        let events = state.events_of(&watcher, snapshots.collect()).await;
+        let events = state.events_of(&watcher, snapshots.collect(), began).await;
         Ok((client, locks, events.unwrap_or_default()))
     }
 

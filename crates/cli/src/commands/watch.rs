@@ -36,7 +36,8 @@ Events:
   skipped     a run was skipped, for example because the lock was held or the work was done
   suspect     the holder's renewal is late; renewed follows if it arrives
   released    the lock was released; shows the hold time and the command's outcome
-  lost        the holder had to stop, or stopped renewing
+  lost        the holder had to stop, or its lease expired
+  ended       the lease is gone; the polls were too far apart to tell a release from an expiry
   broken, paused, resumed     caused by break, pause and resume
 
 With --until it prints no events. It exits with 0 once the condition holds, or 75 at --timeout.

@@ -40,10 +40,11 @@ fn text(
             .map_or_else(String::new, |usual| format!(", usual {}", humanize(usual)));
         let start = clock.wall_micros().saturating_sub(u64::try_from(holder.held.as_micros()).unwrap_or(0));
         let start = utc_seconds(start).unwrap_or_default();
-        let (host, pid, program) = (&holder.host, holder.pid, &holder.program);
+        let (host, program) = (&holder.host, &holder.program);
+        let pid = if holder.pid == 0 { String::new() } else { format!(", pid {}", holder.pid) };
         rows.push((
             "holder",
-            format!("{host}, pid {pid}, {program}, since {start} ({}{usual})", humanize(holder.held)),
+            format!("{host}{pid}, {program}, since {start} ({}{usual})", humanize(holder.held)),
         ));
     }
     if history.skips > 0 {
@@ -60,10 +61,10 @@ fn text(
                 "cause",
                 format!("the job on {host} is probably hung: its lease is still being renewed"),
             ));
-            rows.push((
-                "fix",
-                format!("{}     or     {} --token {token}", kill_command(host, pid), command("break")),
-            ));
+            // A client of the HTTP service has no process id, and `kill 0` would signal the caller's own group.
+            let kill =
+                if pid == 0 { String::new() } else { format!("{}     or     ", kill_command(host, pid)) };
+            rows.push(("fix", format!("{kill}{} --token {token}", command("break"))));
         }
         (None, Some(run)) => {
             let code = run.code.map_or_else(String::new, |code| format!(" with {code}"));

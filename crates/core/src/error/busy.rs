@@ -13,7 +13,7 @@ pub struct Holder {
     pub host: String,
     /// The user name.
     pub user: String,
-    /// The process id on that host.
+    /// The process id on that host, or 0 if it is unknown.
     pub pid: u32,
     /// The program name.
     pub program: String,
@@ -37,7 +37,11 @@ impl fmt::Display for Holder {
             return write!(f, "you (this process, pid {})", self.pid);
         }
         let Self { host, user, pid, program, .. } = self;
-        write!(f, "{host} ({user}, pid {pid}, {program})")
+        match pid {
+            0 if user.is_empty() => write!(f, "{host} ({program})"),
+            0 => write!(f, "{host} ({user}, {program})"),
+            pid => write!(f, "{host} ({user}, pid {pid}, {program})"),
+        }
     }
 }
 

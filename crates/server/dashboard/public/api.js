@@ -8,10 +8,12 @@ export class ApiError extends Error {
   /**
    * @param {number} status
    * @param {string} message
+   * @param {boolean} fromServer Whether the answer is the server's own, and not a proxy's.
    */
-  constructor(status, message) {
+  constructor(status, message, fromServer = false) {
     super(message);
     this.status = status;
+    this.fromServer = fromServer;
   }
 }
 
@@ -41,25 +43,41 @@ export function setToken(secret) {
 
 /**
  * @param {string} method
- * @param {string} path
- * @param {object} [body]
+ * @param {string} path With `{name}` for the name of a lock or the pattern of a pause.
+ * @param {{name?: string, body?: object}} [options]
  * @returns {Promise<any>}
  */
-export async function request(method, path, body) {
+export async function request(method, path, { name = "", body } = {}) {
   const headers = new Headers(body ? { "Content-Type": "application/json" } : {});
-  if (token) headers.set("Authorization", `Bearer ${token}`);
-  let response;
+  // A proxy may use Authorization for a login of its own.
+  if (token) headers.set("Leasehold-Token", token);
+  // A proxy may decode a slash, and a browser removes a segment of dots.
+  const inHeader = /\/|^\.+$/.test(name);
+  if (inHeader) headers.set("Lock-Name", encodeURIComponent(name));
+  const url = serverUrl(path.replace("{name}", inHeader ? "-" : encodeURIComponent(name)));
+  let response, text;
   try {
     const signal = AbortSignal.timeout(TIMEOUT_MS);
-    response = await fetch(path, { method, headers, body: body && JSON.stringify(body), cache: "no-store", signal });
-    if (response.ok) return await response.json();
+    response = await fetch(url, { method, headers, body: body && JSON.stringify(body), cache: "no-store", signal });
+    text = await response.text();
   } catch {
     throw new ApiError(0, "The server did not answer.");
   }
-  const problem = await response.json().catch(() => null);
-  const parts = [problem?.detail ?? `the server answered with status ${response.status}`, problem?.hint];
-  throw new ApiError(response.status, parts.filter(Boolean).map(sentence).join(" "));
+  const kind = response.headers.get("Content-Type") ?? "";
+  if (response.ok && kind.startsWith("application/json")) return JSON.parse(text);
+  if (!kind.startsWith("application/problem+json")) {
+    const advice = response.status < 500 ? " If it needs a new login, reload the page." : "";
+    throw new ApiError(response.status, `A proxy answered instead of the server, with status ${response.status}.${advice}`);
+  }
+  const { detail, hint } = JSON.parse(text);
+  throw new ApiError(response.status, [detail, hint].filter(Boolean).map(sentence).join(" "), true);
 }
+
+/**
+ * Resolves a path against the page's address, without a user name and password, which `fetch` refuses.
+ * @param {string} path
+ */
+export const serverUrl = (path) => new URL(path, location.origin + location.pathname);
 
 /** @param {string} text */
 export const sentence = (text) => `${text.charAt(0).toUpperCase()}${text.slice(1)}${/[.?]$/.test(text) ? "" : "."}`;

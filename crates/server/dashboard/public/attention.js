@@ -1,7 +1,7 @@
 // Decides what needs attention.
 
 import { elapsed, feed, now } from "./feed.js";
-import { HOUR, clock, count, duration, exact, hostOf, outcome, parse } from "./format.js";
+import { HOUR, clock, count, duration, exact, hostOf, outcome, parse, zone } from "./format.js";
 import { heldFor, isFailure, isLate, isOverdue, lastRun, leaseLeft, memo, sinceRenewal, waiting } from "./model.js";
 import { lockHref } from "./route.js";
 
@@ -75,7 +75,8 @@ export function findings(locks, limit) {
   const lost = new Map();
   for (const { event, name, at, by, token } of feed.overview?.events ?? []) {
     if (event !== "lost" || listed.has(name) || now() - parse(at) > HOUR) continue;
-    const text = `${hostOf(by)} lost ${token === null ? "its lease" : `token ${token}`} at ${clock(parse(at))} UTC.`;
+    const time = `${clock(parse(at))} ${zone(parse(at))}`;
+    const text = `${hostOf(by)} lost ${token === null ? "its lease" : `token ${token}`} at ${time}.`;
     lost.set(name, { name, href: lockHref(name), kind: "lost", text });
   }
   const first = [

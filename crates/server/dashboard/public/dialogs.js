@@ -4,7 +4,7 @@ import { ApiError, messageOf, request, setting } from "./api.js";
 import { h, patch, toast } from "./dom.js";
 import { feed, poll } from "./feed.js";
 import { count, duration } from "./format.js";
-import { glob, heldFor, isLate } from "./model.js";
+import { glob, heldFor, isLate, processOf } from "./model.js";
 
 const NAME_KEY = "leasehold.name";
 
@@ -36,7 +36,7 @@ function open(title, content, action) {
       toast(await action.run(fields));
       dialog.close();
     } catch (error) {
-      const unanswered = error instanceof ApiError && error.status === 0;
+      const unanswered = error instanceof ApiError && !error.fromServer && (error.status === 0 || error.status >= 500);
       const text = `${messageOf(error)}${unanswered ? " The change may still have been made." : ""}`;
       if (dialog.open) draw(false, text);
       else toast(text);
@@ -88,11 +88,15 @@ function nameAndReason() {
   ];
 }
 
-/** @param {LockRow} lock */
-export function breakDialog({ name, token, holders: [holder] }) {
+/**
+ * @param {string} name
+ * @param {Holder} holder
+ */
+export function breakDialog(name, holder) {
+  const { token } = holder;
   const facts = [
     ["Lock", name],
-    ["Holder", holder.id],
+    ["Holder", [holder.host, processOf(holder)].filter(Boolean).join(" · ")],
     ["Held for", duration(heldFor(holder))],
     ["Token", token],
   ];
@@ -117,7 +121,7 @@ export function breakDialog({ name, token, holders: [holder] }) {
       label: "Break lease",
       danger: true,
       run: async ({ by, note }) => {
-        await request("POST", `v1/locks/${encodeURIComponent(name)}/break`, { token, by, note });
+        await request("POST", "v1/locks/{name}/break", { name, body: { token, by, note } });
         return `Broke the lease with token ${token} on ${name}.`;
       },
     },
@@ -149,7 +153,7 @@ export function pauseDialog(initial) {
     {
       label: "Pause",
       run: async ({ pattern, ...body }) => {
-        await request("PUT", `v1/pauses/${encodeURIComponent(pattern)}`, body);
+        await request("PUT", "v1/pauses/{name}", { name: pattern, body });
         return `Paused ${pattern} for ${body.for}.`;
       },
     },
@@ -176,7 +180,7 @@ export function resumeDialog({ pattern, by, note }) {
     {
       label: "Resume",
       run: async () => {
-        const answer = await request("DELETE", `v1/pauses/${encodeURIComponent(pattern)}`);
+        const answer = await request("DELETE", "v1/pauses/{name}", { name: pattern });
         return answer.was_paused ? `Resumed ${pattern}.` : `The pause of ${pattern} had already ended.`;
       },
     },

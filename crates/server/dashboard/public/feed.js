@@ -22,7 +22,7 @@ const initial = () => ({
   history: null,
   /** Why the last poll failed. */
   failure: "",
-  /** @type {"" | "missing" | "rejected"} */
+  /** @type {"" | "missing" | "rejected" | "powerless"} */
   tokenProblem: "",
 });
 
@@ -32,6 +32,12 @@ let serverAheadMs = 0;
 let answeredAt = 0;
 let doctorAskedAt = 0;
 let sampleKey = "";
+/**
+ * The sample as the server sent it.
+ * @type {Sample | null}
+ */
+let sampled = null;
+let updatesKey = "";
 let timer = 0;
 /** Counts polls, so that the answers to a superseded one are ignored. */
 let generation = 0;
@@ -52,7 +58,9 @@ export async function poll() {
     void readHistory();
   } catch (error) {
     if (!current()) return;
-    if (error instanceof ApiError && error.status === 401) forget(hasToken() ? "rejected" : "missing");
+    const status = error instanceof ApiError && error.fromServer && error.status;
+    if (status === 401) forget(hasToken() ? "rejected" : "missing");
+    else if (status === 403 && hasToken()) forget("powerless");
     else feed.failure = messageOf(error);
   }
   redraw();
@@ -71,8 +79,27 @@ async function readSample(current) {
   const key = `${overview.started_at} ${overview.sample?.id}`;
   if (overview.sample && key !== sampleKey) {
     const sample = await request("GET", "v1/overview/locks");
-    if (current()) [feed.sample, sampleKey] = [sample, key];
+    if (!current()) return;
+    [sampled, sampleKey] = [sample, key];
   }
+  const updates = `${sampleKey} ${overview.updated.at(-1)?.at}`;
+  if (sampled && updates !== updatesKey) [feed.sample, updatesKey] = [withUpdates(sampled, overview), updates];
+}
+
+/**
+ * Replaces the locks that the server has read again since the sample.
+ * @param {Sample} sample
+ * @param {Overview} overview
+ */
+function withUpdates(sample, { updated }) {
+  const locks = new Map(sample.locks.map((lock) => [lock.name, lock]));
+  for (const { at, lock } of updated) {
+    // The pages count every lease down from the time of the sample.
+    const later = Math.min(parse(at) - parse(sample.at), LIVE_MS);
+    const holders = lock.holders.map((holder) => ({ ...holder, left_ms: holder.left_ms && holder.left_ms + later }));
+    if (later >= 0) locks.set(lock.name, { ...lock, holders, cooldown_ms: lock.cooldown_ms && lock.cooldown_ms + later });
+  }
+  return { ...sample, locks: [...locks.values()] };
 }
 
 async function readDoctor() {
@@ -95,7 +122,7 @@ export async function readHistory() {
   const history = { name, runs: feed.history?.name === name ? feed.history.runs : null, error: "" };
   historyRequests.add(name);
   try {
-    history.runs = (await request("GET", `v1/overview/locks/${encodeURIComponent(name)}`)).runs;
+    history.runs = (await request("GET", "v1/overview/locks/{name}", { name })).runs;
   } catch (error) {
     history.error = messageOf(error);
   }
@@ -106,12 +133,12 @@ export async function readHistory() {
 
 /**
  * Drops the token and everything that was read with it.
- * @param {"missing" | "rejected"} tokenProblem
+ * @param {"missing" | "rejected" | "powerless"} tokenProblem
  */
 function forget(tokenProblem) {
   setToken("");
   Object.assign(feed, initial(), { tokenProblem });
-  [sampleKey, doctorAskedAt] = ["", 0];
+  [sampled, sampleKey, updatesKey, doctorAskedAt] = [null, "", "", 0];
 }
 
 export function signOut() {

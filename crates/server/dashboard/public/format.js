@@ -1,4 +1,4 @@
-// Formats numbers, durations and times. Times are in UTC, as in the CLI.
+// Formats numbers, durations and times. Times are in the browser's zone.
 
 export const NONE = "–";
 export const MINUTE = 60_000;
@@ -16,6 +16,23 @@ export const number = (value) => value.toLocaleString("en-US");
  * @param {string} noun
  */
 export const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
+
+/**
+ * Says that a list is cut short, such as `8 of 20`. Otherwise returns nothing.
+ * @param {number} limit
+ * @param {number} total
+ */
+export const partOf = (limit, total) => (total > limit ? `${number(limit)} of ${number(total)}` : "");
+
+/**
+ * Joins the first items of a list, and counts the rest.
+ * @param {string[]} items
+ * @param {number} limit
+ */
+export function firstOf(items, limit, separator = ", ") {
+  const more = items.length > limit ? ` and ${number(items.length - limit)} more` : "";
+  return `${items.slice(0, limit).join(separator)}${more}`;
+}
 
 /**
  * Formats whole seconds with at most two units, such as `4m 10s`.
@@ -47,14 +64,41 @@ export function exact(ms) {
  */
 export const parse = (time) => Date.parse(time ?? "");
 
-/** @param {number} at */
-export const clock = (at) => (Number.isNaN(at) ? NONE : new Date(at).toISOString().slice(11, 19));
+/**
+ * Returns how far the browser's zone is ahead of UTC, in milliseconds.
+ * @param {number} at
+ */
+export const zoneOffset = (at) => -new Date(at).getTimezoneOffset() * MINUTE;
+
+const ZONES = new Intl.DateTimeFormat("en-US", { timeZoneName: "short" });
+
+/**
+ * Names the browser's zone, such as `EST` or `GMT+2`.
+ * @param {number} at
+ */
+export const zone = (at) =>
+  Number.isNaN(at) ? "" : (ZONES.formatToParts(at).find(({ type }) => type === "timeZoneName")?.value ?? "");
 
 /** @param {number} at */
-export const date = (at) => (Number.isNaN(at) ? NONE : new Date(at).toISOString().slice(0, 10));
+const local = (at) => new Date(at + zoneOffset(at)).toISOString();
+
+/** @param {number} at */
+export const clock = (at) => (Number.isNaN(at) ? NONE : local(at).slice(11, 19));
+
+/** @param {number} at */
+export const date = (at) => (Number.isNaN(at) ? NONE : local(at).slice(0, 10));
 
 /** @param {number} at */
 export const dateTime = (at) => (Number.isNaN(at) ? NONE : `${date(at)} ${clock(at)}`);
+
+/**
+ * Formats a time with its zone, and also in UTC, which the CLI uses.
+ * @param {number} at
+ */
+export function fullTime(at) {
+  const utc = zoneOffset(at) ? ` (${new Date(at).toISOString().slice(11, 19)} UTC)` : "";
+  return `${dateTime(at)} ${zone(at)}${utc}`;
+}
 
 /**
  * Returns the host of a `host/pid/tag`.

@@ -132,6 +132,9 @@ export const isOverdue = (lock) => (lock.overdue_in_ms ?? 0) < 0;
  */
 export const waiting = (lock) => lock.waiters.length + lock.queued_here;
 
+/** @param {Holder} holder */
+export const processOf = ({ user, command, pid }) => [user, command, pid && `pid ${pid}`].filter(Boolean).join(" · ");
+
 /** @param {Waiter} waiter */
 export const waitedFor = (waiter) => shownAt() - parse(waiter.since);
 

@@ -2,8 +2,9 @@
 
 import { h } from "./dom.js";
 import { now } from "./feed.js";
-import { DAY, clock, date, dateTime, exact, hostOf, number, parse } from "./format.js";
+import { DAY, clock, date, dateTime, exact, fullTime, hostOf, number, parse } from "./format.js";
 import { isFailure, matcher } from "./model.js";
+import { nameParts } from "./names.js";
 import { param } from "./route.js";
 import { table } from "./table.js";
 import { badge, card, choices, clipped, command, empty, filterBox, lockLink, noMatch, pageHeader } from "./widgets.js";
@@ -14,6 +15,7 @@ import { badge, card, choices, clipped, command, empty, filterBox, lockLink, noM
  */
 const DURATIONS = {
   acquired: "was free for",
+  ended: "held for up to",
   held: "held for",
   lost: "held for",
   released: "held for",
@@ -32,13 +34,14 @@ const failed = ({ event, outcome }) => event === "released" && isFailure({ outco
 
 /** @param {LockEvent} event */
 function details({ event, ms, note, outcome }) {
-  return [ms !== null && DURATIONS[event] && `${DURATIONS[event]} ${exact(ms)}`, note ?? outcome]
+  const unknown = event === "ended" && "released or expired";
+  return [ms !== null && DURATIONS[event] && `${DURATIONS[event]} ${exact(ms)}`, note ?? outcome ?? unknown]
     .filter(Boolean)
     .join(" · ");
 }
 
 /** @param {number} at */
-const timeCell = (at) => h("time", { title: dateTime(at) }, now() - at < DAY ? clock(at) : date(at).slice(5));
+const timeCell = (at) => h("time", { title: fullTime(at) }, now() - at < DAY ? clock(at) : date(at).slice(5));
 
 /** @param {LockEvent} event */
 function subject({ name }) {
@@ -54,13 +57,13 @@ function subject({ name }) {
 export function eventTable(events, ifEmpty, withLock = true) {
   /** @type {(Column<LockEvent> | false)[]} */
   const columns = [
-    { title: "Time (UTC)", class: "w-clock", cell: (event) => timeCell(parse(event.at)) },
+    { title: "Local time", class: "w-clock", cell: (event) => timeCell(parse(event.at)) },
     { title: "Event", class: "w-state", cell: (event) => badge(failed(event) ? "failed" : event.event) },
     withLock && { title: "Lock", class: "w-name", cell: subject },
     {
       title: "Client",
       class: withLock ? "w-host from-small" : "w-host",
-      cell: ({ by }) => h("span", { title: by }, hostOf(by)),
+      cell: ({ by }) => h("span.parts", { title: by }, nameParts(hostOf(by))),
     },
     { title: "Token", class: "w-token right from-large", cell: ({ token }) => h("code", null, token) },
     { title: "Details", class: "from-medium", cell: (event) => clipped(details(event)) },

@@ -2,9 +2,10 @@
 
 import { h } from "./dom.js";
 import { freshness } from "./feed.js";
-import { count, duration, hostOf, number } from "./format.js";
+import { count, duration, firstOf, hostOf, number } from "./format.js";
 import { icon } from "./icons.js";
-import { compareNames, heldFor, isHeld, isLate, matcher, memo, waitedFor } from "./model.js";
+import { compareNames, heldFor, isHeld, isLate, matcher, memo, processOf, waitedFor } from "./model.js";
+import { nameLink } from "./names.js";
 import { eventTable } from "./page-events.js";
 import { hostHref, param } from "./route.js";
 import { table } from "./table.js";
@@ -67,7 +68,7 @@ export function hostsPage(locks, overview) {
           {
             title: "Host",
             class: "w-name",
-            cell: ({ name }) => h("a.name", { href: hostHref(name), title: name }, name),
+            cell: ({ name }) => nameLink("name", name, hostHref(name)),
           },
           { title: "Safe to reboot", class: "w-host", cell: rebootBadge },
           { title: "Holds", class: "w-count right", cell: (host) => figure(host.holds.length) },
@@ -87,10 +88,10 @@ export function hostsPage(locks, overview) {
             class: "from-medium",
             cell: (host) =>
               clipped(
-                host.holds
-                  .slice(0, 20)
-                  .map(({ lock }) => lock.name)
-                  .join(", "),
+                firstOf(
+                  host.holds.map(({ lock }) => lock.name),
+                  20,
+                ),
               ),
           },
         ],
@@ -165,7 +166,7 @@ export function hostPage(name, locks, overview) {
           {
             title: "Process",
             class: "from-medium",
-            cell: ({ holder }) => clipped([holder.user, holder.command, holder.pid].filter(Boolean).join(" · ")),
+            cell: ({ holder }) => clipped(processOf(holder)),
           },
           { title: "Note", class: "from-medium", cell: ({ holder }) => clipped(holder.note) },
         ],

@@ -4,9 +4,20 @@ import { findingOf, urgency } from "./attention.js";
 import { allows, breakDialog, pauseDialog, resumeDialog } from "./dialogs.js";
 import { h } from "./dom.js";
 import { elapsed } from "./feed.js";
-import { NONE, count, duration, exact, number } from "./format.js";
+import { NONE, count, duration, exact, number, partOf } from "./format.js";
 import { icon } from "./icons.js";
-import { byName, freeLock, glob, heldFor, isOverdue, sinceRenewal, waitedFor, waiting } from "./model.js";
+import {
+  byName,
+  freeLock,
+  glob,
+  heldFor,
+  isLate,
+  isOverdue,
+  processOf,
+  sinceRenewal,
+  waitedFor,
+  waiting,
+} from "./model.js";
 import { eventTable } from "./page-events.js";
 import { overlapNotice, runCards } from "./runs.js";
 import { table } from "./table.js";
@@ -35,19 +46,10 @@ function actions(lock) {
     return h("span.muted", { title: "Needs leasehold serve --allow break,pause" }, "Read-only");
   }
   const { paused } = lock;
-  return [
-    allows("pause") &&
-      (paused
-        ? h("button", { key: "pause", onclick: () => resumeDialog(paused) }, icon("play"), "Resume…")
-        : h("button", { key: "pause", onclick: () => pauseDialog(lock.name) }, icon("pause"), "Pause…")),
-    allows("break") &&
-      h(
-        "button.bad.toned",
-        { disabled: lock.token === null, onclick: () => breakDialog(lock) },
-        icon("unlock"),
-        "Break…",
-      ),
-  ];
+  if (!allows("pause")) return null;
+  return paused
+    ? h("button", { key: "pause", onclick: () => resumeDialog(paused) }, icon("play"), "Resume…")
+    : h("button", { key: "pause", onclick: () => pauseDialog(lock.name) }, icon("pause"), "Pause…");
 }
 
 /** @param {LockRow} lock */
@@ -96,11 +98,11 @@ function stats(lock) {
 }
 
 /**
+ * @param {string} name
  * @param {Holder} holder
- * @param {number | null} token
  */
-function holderFacts(holder, token) {
-  const process = [holder.user, holder.command, holder.pid && `pid ${holder.pid}`].filter(Boolean).join(" · ");
+function holderFacts(name, holder) {
+  const [{ token }, process] = [holder, processOf(holder)];
   const renewals = holder.renewals ? ` · ${count(holder.renewals, "renewal")}` : "";
   /** @type {[string, Child][]} */
   const facts = [
@@ -115,15 +117,25 @@ function holderFacts(holder, token) {
     ["Note", holder.note],
   ];
   return h(
-    "dl.facts",
-    { key: holder.id },
-    facts.map(([term, value]) => value && [h("dt", null, term), h("dd", null, value)]),
+    "div.holder",
+    { key: token ?? holder.id },
+    h(
+      "dl.facts",
+      null,
+      facts.map(([term, value]) => value && [h("dt", null, term), h("dd", null, value)]),
+    ),
+    allows("break") &&
+      token !== null &&
+      h("button.bad.toned", { onclick: () => breakDialog(name, holder) }, icon("unlock"), "Break…"),
   );
 }
 
+/** @param {Holder[]} holders */
+const lateFirst = (holders) => holders.toSorted((a, b) => Number(isLate(b)) - Number(isLate(a)));
+
 /** @param {LockRow} lock */
-function holdersCard({ holders, token, cooldown_ms: cooldown }) {
-  const shown = holders.length > MAX_HOLDERS ? `first ${MAX_HOLDERS} of ${number(holders.length)}` : holders.length;
+function holdersCard({ name, holders, cooldown_ms: cooldown }) {
+  const shown = partOf(MAX_HOLDERS, holders.length) || holders.length;
   return card(
     holders.length > 1 ? "Holders" : "Holder",
     holders.length > 1 && muted(shown),
@@ -135,7 +147,9 @@ function holdersCard({ holders, token, cooldown_ms: cooldown }) {
       : h(
           "div.scroller",
           null,
-          holders.slice(0, MAX_HOLDERS).map((holder, index) => holderFacts(holder, index ? null : token)),
+          lateFirst(holders)
+            .slice(0, MAX_HOLDERS)
+            .map((holder) => holderFacts(name, holder)),
         ),
   );
 }
@@ -173,6 +187,10 @@ export function lockPage(name, locks, overview) {
     ["paused", "resumed"].includes(event.event) ? glob(event.name, name) : event.name === name,
   );
   const raw = /^[a-z\d]([\w:.-]*[a-z\d])?$/i.test(name) ? [] : ["--raw-name"];
+  // Of several holders, none is suggested unless it is late.
+  const breakable = lock.holders
+    .filter((holder) => holder.token !== null && (lock.holders.length === 1 || isLate(holder)))
+    .slice(0, MAX_HOLDERS);
   const kind = [lock.kind && KINDS[lock.kind], lock.is_job && "Job"].filter(Boolean).join(" · ");
   return [
     pageHeader(
@@ -193,7 +211,7 @@ export function lockPage(name, locks, overview) {
         null,
         command(...raw, "status", name),
         command(...raw, "history", name),
-        lock.token !== null && command(...raw, "break", name, "--token", String(lock.token)),
+        breakable.map(({ token }) => command(...raw, "break", name, "--token", String(token))),
       ),
     ),
   ];

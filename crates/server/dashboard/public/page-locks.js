@@ -1,10 +1,11 @@
 // The first page: what needs attention, the live locks, and recent activity.
 
+import { serverUrl } from "./api.js";
 import { findings, problemsOf, urgency } from "./attention.js";
 import { allows, pauseDialog, resumeDialog } from "./dialogs.js";
 import { h } from "./dom.js";
 import { elapsed, freshness } from "./feed.js";
-import { count, duration, number } from "./format.js";
+import { count, duration, firstOf, number, partOf } from "./format.js";
 import { icon } from "./icons.js";
 import {
   byName,
@@ -23,6 +24,7 @@ import {
   waitedFor,
   waiting,
 } from "./model.js";
+import { nameParts } from "./names.js";
 import { param, setParam } from "./route.js";
 import { table } from "./table.js";
 import { timelineCard } from "./timeline.js";
@@ -115,7 +117,7 @@ function holderCell({ holders }) {
   return [
     `${holders.length} holders`,
     muted(" · "),
-    clipped([...new Set(holders.map(({ host }) => host))].slice(0, 20).join(", ")),
+    clipped(firstOf([...new Set(holders.map(({ host }) => host))], 20)),
   ];
 }
 
@@ -194,7 +196,7 @@ function attentionCard(locks) {
   );
   return card(
     "Needs attention",
-    [h("span.count.bad", null, number(total)), total > 5 && toggle],
+    [h("span.count.bad", null, partOf(first.length, total) || number(total)), total > 5 && toggle],
     h(
       "ul.findings",
       { "aria-label": "Needs attention" },
@@ -206,7 +208,7 @@ function attentionCard(locks) {
             "a",
             { href, "data-row": true },
             badge(kind),
-            h("span.name", { title: name }, name),
+            h("span.name.parts", { title: name }, nameParts(name)),
             h("span.text", null, text),
             icon("right"),
           ),
@@ -249,7 +251,7 @@ function stats(locks, { pauses, handled }) {
 function queuesCard(queues) {
   return card(
     "Longest queues",
-    null,
+    queues.length > 5 && muted(partOf(5, queues.length)),
     queues.length === 0
       ? empty("Nobody is waiting")
       : h(
@@ -264,10 +266,11 @@ function queuesCard(queues) {
                 null,
                 lockLink(lock.name),
                 clipped(
-                  lock.waiters
-                    .slice(0, 10)
-                    .map(({ host }) => host)
-                    .join(" → "),
+                  firstOf(
+                    lock.waiters.map(({ host }) => host),
+                    10,
+                    " → ",
+                  ),
                 ),
               ),
               h(
@@ -311,7 +314,7 @@ function pausesCard(pauses) {
 }
 
 function welcome() {
-  const url = new URL("v1/locks/demo", location.href);
+  const url = serverUrl("v1/locks/demo");
   return h(
     "section.card.welcome",
     null,

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { feed, shownAt } from "./feed.js";
-import { DAY, MINUTE, count, dateTime, exact, outcome, parse } from "./format.js";
+import { DAY, MINUTE, count, dateTime, exact, fullTime, outcome, parse, partOf } from "./format.js";
 import { icon } from "./icons.js";
 import { compareNames, groupBy, isFailure } from "./model.js";
 import { table } from "./table.js";
@@ -29,7 +29,11 @@ function details(run) {
 
 /** @type {Column<Run>[]} */
 const COLUMNS = [
-  { title: "Started (UTC)", class: "w-date", cell: (run) => dateTime(parse(run.started_at)) },
+  {
+    title: "Started (local time)",
+    class: "w-date",
+    cell: ({ started_at: at }) => h("time", { title: fullTime(parse(at)) }, dateTime(parse(at))),
+  },
   { title: "Outcome", class: "w-state", cell: (run) => badge(run.outcome, outcome(run)) },
   { title: "Host", class: "w-host from-small", cell: (run) => hostLink(run.host) },
   { title: "Took", class: "w-time right", cell: (run) => exact(run.ms) },
@@ -65,7 +69,7 @@ function durationChart(runs, usual) {
           {
             class: toneOf(run.outcome),
             style: { height: percent(run.ms ?? 0) },
-            title: `${dateTime(parse(run.started_at))} UTC, ${run.host}: ${outcome(run)}, ${exact(run.ms)}`,
+            title: `${fullTime(parse(run.started_at))}, ${run.host}: ${outcome(run)}, ${exact(run.ms)}`,
           },
           isFailure(run) && icon("cross"),
         ),
@@ -76,7 +80,7 @@ function durationChart(runs, usual) {
 }
 
 /** @param {Run[]} runs */
-function hostChart(runs) {
+function hostCard(runs) {
   const to = shownAt();
   const spans = runs
     .flatMap((run) => {
@@ -86,14 +90,16 @@ function hostChart(runs) {
       return [{ host: run.host, start, end, kind: run.outcome }, ...skips];
     })
     .filter((span) => span.end > to - 7 * DAY);
-  if (spans.length === 0) return empty("No runs in the last 7 days");
-  const lanes = [...groupBy(spans, (span) => span.host)].slice(0, MAX_HOSTS).sort(([a], [b]) => compareNames(a, b));
+  if (spans.length === 0) return card("Runs by host", null, empty("No runs in the last 7 days"));
+  const hosts = [...groupBy(spans, (span) => span.host)];
+  const lanes = hosts.slice(0, MAX_HOSTS).sort(([a], [b]) => compareNames(a, b));
   const length = Math.max(MINUTE, 1.03 * (to - Math.min(...spans.map((span) => span.start))));
-  return lanesChart(
+  const chart = lanesChart(
     lanes.map(([host, own]) => ({ key: host, label: hostLink(host), spans: own })),
     to - Math.min(length, 7 * DAY),
     to,
   );
+  return card("Runs by host", hosts.length > MAX_HOSTS && muted(`${partOf(MAX_HOSTS, hosts.length)} hosts`), chart);
 }
 
 /**
@@ -141,17 +147,18 @@ export function runCards(lock) {
     );
   }
   const failures = runs.filter(isFailure).length;
+  const bars = runs.length > MAX_BARS ? `last ${partOf(MAX_BARS, runs.length)}, ` : "";
   return [
     runs.length > 1 &&
       h(
         "div.columns.even",
         { key: "charts" },
-        card("Duration", muted("oldest to newest"), durationChart(runs, lock.usual_ms)),
-        card("Runs by host", null, hostChart(runs)),
+        card("Duration", muted(`${bars}oldest to newest`), durationChart(runs, lock.usual_ms)),
+        hostCard(runs),
       ),
     card(
       "Runs",
-      muted(error ? `Not up to date. ${error}` : `${failures} of ${runs.length} failed`),
+      muted(error ? `Not up to date. ${error}` : `${failures} of the last ${runs.length} failed`),
       table({ label: "Runs", rows: runs, columns: COLUMNS, key: (run) => `${run.token} ${run.host}`, empty: null }),
     ),
   ];

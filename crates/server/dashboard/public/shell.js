@@ -5,7 +5,7 @@ import { findings } from "./attention.js";
 import { helpDialog } from "./dialogs.js";
 import { h, redraw } from "./dom.js";
 import { feed, freshness, poll, signOut } from "./feed.js";
-import { clock, count, exact, number, parse } from "./format.js";
+import { count, exact, fullTime, number, parse } from "./format.js";
 import { icon } from "./icons.js";
 import { offset } from "./page-doctor.js";
 import { route } from "./route.js";
@@ -71,7 +71,7 @@ export function header() {
         !tokenProblem &&
           h(
             "span.connection",
-            { id: "connection", class: tone, title: sample && `Sampled at ${clock(parse(sample.at))} UTC` },
+            { id: "connection", class: tone, title: sample && `Sampled at ${fullTime(parse(sample.at))}` },
             word,
           ),
         h(
@@ -118,7 +118,14 @@ export function footer() {
   );
 }
 
+/** @type {Record<string, string>} */
+const TOKEN_PROBLEMS = {
+  rejected: "The server did not accept this token.",
+  powerless: "This token has no rights in the server's auth file.",
+};
+
 export function signInPage() {
+  const problem = TOKEN_PROBLEMS[feed.tokenProblem];
   /** @param {SubmitEvent & {target: HTMLFormElement}} event */
   const onsubmit = (event) => {
     event.preventDefault();
@@ -143,8 +150,7 @@ export function signInPage() {
         autocomplete: "current-password",
       }),
     ),
-    feed.tokenProblem === "rejected" &&
-      h("p.notice.bad", { key: "error", role: "alert" }, "The server did not accept this token."),
+    problem && h("p.notice.bad", { key: "error", role: "alert" }, problem),
     h("button.primary", null, "Sign in"),
   );
 }

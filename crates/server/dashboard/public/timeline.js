@@ -2,13 +2,12 @@
 
 import { h } from "./dom.js";
 import { feed, shownAt } from "./feed.js";
-import { DAY, HOUR, MINUTE, clock, date, dateTime, exact, hostOf, parse } from "./format.js";
+import { DAY, HOUR, MINUTE, clock, date, exact, fullTime, hostOf, parse, partOf, zone, zoneOffset } from "./format.js";
 import { groupBy, heldFor, isHeld, isLate } from "./model.js";
 import { param } from "./route.js";
-import { card, choices, empty, lockLink, toneOf } from "./widgets.js";
+import { card, choices, empty, lockLink, muted, toneOf } from "./widgets.js";
 
 const MAX_LANES = 8;
-const MAX_SPANS = 300;
 /** The server keeps this many events. */
 const MAX_EVENTS = 300;
 /** @type {Record<string, number>} */
@@ -26,9 +25,11 @@ export function lanesChart(lanes, from, to, knownFrom = from) {
   const step = STEPS.find((size) => (to - from) / size <= 6) ?? Math.ceil((to - from) / 6 / DAY) * DAY;
   /** @type {number[]} */
   const ticks = [];
-  for (let at = Math.ceil(from / step) * step; at <= to; at += step) ticks.push(at);
+  const offset = zoneOffset(to);
+  for (let at = Math.ceil((from + offset) / step) * step - offset; at <= to; at += step) ticks.push(at);
   /** @param {number} at */
-  const tickLabel = (at) => (at % DAY === 0 ? date(at).slice(5) : clock(at).slice(0, step < MINUTE ? 8 : 5));
+  const tickLabel = (at) =>
+    (step >= DAY || clock(at) === "00:00:00" ? date(at).slice(5) : clock(at).slice(0, step < MINUTE ? 8 : 5));
   /**
    * @param {Span} span
    * @param {boolean} labeled
@@ -36,7 +37,7 @@ export function lanesChart(lanes, from, to, knownFrom = from) {
   const block = ({ start, end, host, kind }, labeled) => {
     const width = percent(end) - percent(start);
     const length = end > start ? `, ${exact(end - start)}` : "";
-    const title = `${host}: ${kind.replaceAll("_", " ")}, ${dateTime(start)} UTC${length}`;
+    const title = `${host}: ${kind.replaceAll("_", " ")}, ${fullTime(start)}${length}`;
     const style = { right: `${100 - percent(end)}%`, width: `${width}%` };
     return h(
       "span.span",
@@ -50,7 +51,7 @@ export function lanesChart(lanes, from, to, knownFrom = from) {
     h(
       "div.lane.axis",
       { "aria-hidden": true },
-      h("span.muted", null, "UTC"),
+      h("span.muted", null, zone(to)),
       h(
         "div.track",
         null,
@@ -70,7 +71,7 @@ export function lanesChart(lanes, from, to, knownFrom = from) {
           knownFrom > from &&
             h("i.unobserved", { style: { width: `${percent(knownFrom)}%` }, title: "No events for this time" }),
           ticks.map((at) => h("i.tick", { style: { left: `${percent(at)}%` } })),
-          spans.slice(0, MAX_SPANS).map((span) => block(span, span.host !== key)),
+          spans.map((span) => block(span, span.host !== key)),
         ),
       ),
     ),
@@ -80,7 +81,7 @@ export function lanesChart(lanes, from, to, knownFrom = from) {
       [
         ["running", "held now"],
         ["ok", "succeeded"],
-        ["released", "released"],
+        ["released", "released or ended"],
         ["suspect", "late or broken"],
         ["failed", "failed or lost"],
         ["skipped", "skipped"],
@@ -103,7 +104,7 @@ function pastSpans(events) {
     if (event === "acquired") starts.set(lease, end);
     else if (event === "held") starts.set(lease, end - (ms ?? 0));
     else if (event === "skipped") spans.push({ name, host, start: end, end, kind: event });
-    else if (["released", "lost", "broken"].includes(event)) {
+    else if (["released", "ended", "lost", "broken"].includes(event)) {
       spans.push({ name, host, start: starts.get(lease) ?? end - (ms ?? 0), end, kind: outcome ?? event });
     }
   }
@@ -127,7 +128,7 @@ export function timelineCard(locks, events) {
     (span) => span.name,
   );
   const held = locks.filter(isHeld);
-  const first = held.slice(0, MAX_LANES).map(({ name }) => name);
+  const first = held.map(({ name }) => name);
   // Half of the lanes are kept for locks with recent events, which a long list of held ones would push out.
   const names = new Set([...first.slice(0, MAX_LANES / 2), ...past.keys(), ...first]);
   const lanes = [...names]
@@ -146,7 +147,10 @@ export function timelineCard(locks, events) {
   const windows = Object.keys(WINDOWS).map((name) => [name, name]);
   return card(
     "Timeline",
-    choices("window", "Period", [["", "Auto"], ...windows]),
+    [
+      names.size > MAX_LANES && h("span", null, muted(`${partOf(MAX_LANES, names.size)} locks; filter to see others`)),
+      choices("window", "Period", [["", "Auto"], ...windows]),
+    ],
     lanes.length > 0 ? lanesChart(lanes, from, to, knownFrom) : empty("No activity in this period"),
   );
 }

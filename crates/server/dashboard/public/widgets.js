@@ -2,9 +2,10 @@
 
 import { h, toast } from "./dom.js";
 import { feed, now } from "./feed.js";
-import { NONE, dateTime, duration, exact, outcome, parse, quote } from "./format.js";
+import { NONE, duration, exact, fullTime, outcome, parse, quote } from "./format.js";
 import { icon } from "./icons.js";
 import { isLate, leaseLeft } from "./model.js";
+import { nameLink } from "./names.js";
 import { hostHref, lockHref, param, setParam } from "./route.js";
 
 /**
@@ -16,6 +17,7 @@ const LOOKS = {
   at_most: ["bad", "clock"],
   broken: ["warn", "unlock"],
   cooling: ["idle", "clock"],
+  ended: ["idle", "help"],
   expired: ["bad", "clock"],
   failed: ["bad", "cross"],
   free: ["idle", "circle"],
@@ -62,15 +64,15 @@ export const muted = (text = NONE) => h("span.muted", null, text);
 export const clipped = (text) => text && h("span.muted", { title: text }, text);
 
 /** @param {string} name */
-export const lockLink = (name) => h("a.name", { href: lockHref(name), title: name }, name);
+export const lockLink = (name) => nameLink("name", name, lockHref(name));
 
 /** @param {string} host */
-export const hostLink = (host) => h("a.host", { href: hostHref(host), title: host }, host);
+export const hostLink = (host) => nameLink("host", host, hostHref(host));
 
 /** @param {Time | null | undefined} time */
 export function ago(time) {
   if (!time) return muted();
-  return h("time", { datetime: time, title: `${dateTime(parse(time))} UTC` }, `${duration(now() - parse(time))} ago`);
+  return h("time", { datetime: time, title: fullTime(parse(time)) }, `${duration(now() - parse(time))} ago`);
 }
 
 /** @param {Pause} pause */

@@ -16,25 +16,30 @@ impl Hosts {
         Self(allowed.iter().map(|text| host_of(authority_of(text.trim())).to_owned()).collect())
     }
 
-    /// Checks the headers of a request that arrived at the address `local`.
-    pub(crate) fn check(&self, headers: &HeaderMap, local: Option<IpAddr>) -> Result<()> {
+    /// Checks the headers of a request that arrived at the address `local`. Any origin may load a public file.
+    pub(crate) fn check(&self, headers: &HeaderMap, local: Option<IpAddr>, is_public: bool) -> Result<()> {
         let text = |value| HeaderValue::to_str(value).unwrap_or("?");
         let (host, origin) = (headers.get(header::HOST).map(text), headers.get(header::ORIGIN).map(text));
         let is_own = |name: &str| {
             let is_own_address = |address: IpAddr| address.is_loopback() || Some(address) == local;
             name.eq_ignore_ascii_case("localhost") || name.parse().is_ok_and(is_own_address)
         };
-        let refused = |header: &str| {
-            Err(Problem::forbidden(format!("the request's {header} is not one of this server's"))
-                .hint("start the server with --allow-host NAME"))
-        };
-        if host.map(host_of).is_some_and(|name| !is_own(name) && !self.allows(name)) {
-            return refused("Host");
+        if let Some(name) = host.map(host_of).filter(|name| !is_own(name) && !self.allows(name)) {
+            return Err(Problem::forbidden(format!(
+                "the request's Host, {name}, is not one of this server's"
+            ))
+            .hint("start the server with --allow-host NAME, and let any proxy pass on the client's Host"));
         }
         // Another port of this machine is another site.
         let is_same = |origin: &str| host.is_some_and(|host| host.eq_ignore_ascii_case(origin));
-        if origin.map(authority_of).is_some_and(|origin| !is_same(origin) && !self.allows(host_of(origin))) {
-            return refused("Origin");
+        let is_foreign =
+            |origin: &&str| !is_same(authority_of(origin)) && !self.allows(host_of(authority_of(origin)));
+        if let Some(origin) = origin.filter(|origin| !is_public && is_foreign(origin)) {
+            let detail =
+                format!("the request's Origin, {origin}, differs from its Host, {}", host.unwrap_or("none"));
+            return Err(Problem::forbidden(detail).hint(
+                "if a proxy serves this page under another name, start the server with --allow-host NAME",
+            ));
         }
         Ok(())
     }
@@ -69,7 +74,7 @@ mod tests {
         let accepts = |host: &'static str, origin: Option<&'static str>| {
             let mut headers = HeaderMap::from_iter([(header::HOST, HeaderValue::from_static(host))]);
             headers.extend(origin.map(|origin| (header::ORIGIN, HeaderValue::from_static(origin))));
-            hosts.check(&headers, "10.0.0.5".parse().ok()).is_ok()
+            hosts.check(&headers, "10.0.0.5".parse().ok(), false).is_ok()
         };
         for host in
             ["localhost:7070", "[::1]:7070", "127.0.0.2", "10.0.0.5:1", "locks.example.", "[fd00::7]:80"]

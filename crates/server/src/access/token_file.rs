@@ -1,4 +1,4 @@
-//! Reads the auth file. Only the digests of its secrets are kept, and no error quotes the file.
+//! Reads the auth file. Only the digests of its secrets are kept, and no error quotes a value.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -10,11 +10,13 @@ use std::sync::Arc;
 use leasehold::config::Pattern;
 use leasehold::{Code, ConfigError};
 use serde::Deserialize;
+use toml::Spanned;
 
 use super::Right;
 
 const MAX_BYTES: u64 = 1 << 20;
 const MIN_SECRET_LENGTH: usize = 16;
+const KEYS: [&str; 6] = ["token", "name", "secret", "read", "lock", "admin"];
 const FORM: &str =
     "write, for each token:\n[[token]]\nname = \"ci\"\nsecret = \"…\"\nread = [\"*\"]\nlock = [\"deploy:*\"]";
 
@@ -22,7 +24,7 @@ const FORM: &str =
 #[serde(deny_unknown_fields)]
 struct Contents {
     #[serde(default)]
-    token: Vec<Entry>,
+    token: Vec<Spanned<Entry>>,
 }
 
 #[derive(Deserialize)]
@@ -66,16 +68,12 @@ impl Tokens {
     }
 
     fn parse(text: &str) -> Result<Self, String> {
-        let Contents { token: entries } = toml::from_str(text).map_err(|error| {
-            let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
-            format!(
-                "invalid syntax, or an unknown or missing key, at line {}",
-                before.matches('\n').count() + 1
-            )
-        })?;
+        let Contents { token: entries } = toml::from_str(text).map_err(|error| describe(text, &error))?;
         let mut tokens = HashMap::new();
-        for (Entry { name, secret, read, lock, admin }, number) in entries.into_iter().zip(1..) {
-            let invalid = |problem: &str| format!("token {number} {problem}");
+        for entry in entries {
+            let start = entry.span().start;
+            let invalid = |problem: &str| format!("the token at line {} {problem}", line_at(text, start));
+            let Entry { name, secret, read, lock, admin } = entry.into_inner();
             if name.is_empty() || name.len() > 64 || name.contains(char::is_control) {
                 return Err(invalid("needs a name of 1 to 64 bytes"));
             }
@@ -84,11 +82,14 @@ impl Tokens {
                 return Err(invalid("needs a secret of at least 16 ASCII characters, without spaces"));
             }
             let mut rights = Vec::new();
-            for (right, patterns) in [(Right::Read, read), (Right::Lock, lock), (Right::Admin, admin)] {
+            let lists =
+                [(Right::Read, "read", read), (Right::Lock, "lock", lock), (Right::Admin, "admin", admin)];
+            for (right, key, patterns) in lists {
                 for pattern in patterns {
                     rights.push((
                         right,
-                        Pattern::parse(&pattern).map_err(|_| invalid("has an invalid pattern"))?,
+                        Pattern::parse(&pattern)
+                            .map_err(|_| invalid(&format!("has an invalid pattern in `{key}`")))?,
                     ));
                 }
             }
@@ -106,6 +107,35 @@ impl Tokens {
 
     pub(super) fn get(&self, digest: &[u8; 32]) -> Option<Arc<Token>> {
         self.0.get(digest).cloned()
+    }
+}
+
+fn line_at(text: &str, offset: usize) -> usize {
+    text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1
+}
+
+/// The parser's own message may quote a secret, so only a key is taken from it.
+fn describe(text: &str, error: &toml::de::Error) -> String {
+    let line = line_at(text, error.span().map_or(0, |span| span.start));
+    let quoted = |start: &str| Some(error.message().strip_prefix(start)?.split_once('`')?.0);
+    if let Some(key) = quoted("missing field `") {
+        return format!("the token at line {line} lacks the key `{key}`");
+    }
+    if let Some(key) = quoted("unknown field `") {
+        let is_word =
+            key.len() < MIN_SECRET_LENGTH && key.chars().all(|c| c.is_ascii_alphabetic() || c == '_');
+        return format!(
+            "unknown key {}at line {line}",
+            if is_word { format!("`{key}` ") } else { String::new() }
+        );
+    }
+    let key = text.lines().nth(line - 1).and_then(|line| line.split_once('=')).map(|(key, _)| key.trim());
+    match key.filter(|key| KEYS.contains(key)) {
+        Some(key) if error.message().starts_with("duplicate key") => {
+            format!("the key `{key}` is repeated at line {line}")
+        }
+        Some(key) => format!("invalid value of `{key}` at line {line}"),
+        None => format!("invalid syntax at line {line}"),
     }
 }
 

@@ -12,10 +12,13 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::lock;
+use crate::outage::Use;
 use crate::problem::{Problem, Result};
 use crate::stats::Stats;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval while nobody reads the results, and the log has no outage to close.
+const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 /// The period over which probes are summarized, and for which a checkup is kept.
 const WINDOW: Duration = Duration::from_secs(60);
 const MAX_PROBES: usize = 600;
@@ -69,6 +72,20 @@ impl Health {
         }
     }
 
+    /// Lets the log show an outage that no request meets.
+    pub(super) async fn probe_while_idle(&self) {
+        loop {
+            // The probe records its own failure.
+            drop(self.probe().await);
+            tokio::time::sleep(if self.stats.outages.is_open() {
+                PROBE_INTERVAL
+            } else {
+                IDLE_PROBE_INTERVAL
+            })
+            .await;
+        }
+    }
+
     /// Asks the store now. Concurrent callers share a request.
     pub(crate) async fn probe(&self) -> Result<()> {
         let clock = self.client.clock();
@@ -81,6 +98,10 @@ impl Health {
             let result = snapshot
                 .map(|snapshot| snapshot.server_time.map(|time| time.as_micros().cast_signed() - middle));
             let result = result.map_err(Problem::from);
+            match &result {
+                Ok(_) => self.stats.outages.worked(Use::Probe),
+                Err(problem) => self.stats.outages.failed(Use::Probe, &problem.0.detail),
+            }
             let mut probes = lock(&self.probes);
             probes.push_back(Probe { at, took, result: result.clone() });
             while probes.len() > MAX_PROBES

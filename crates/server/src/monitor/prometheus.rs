@@ -34,7 +34,7 @@ impl Exporter {
     }
 
     pub(crate) async fn render(&self, monitor: &Monitor) -> String {
-        let Latest { sample, failure } = monitor.latest().await;
+        let Latest { sample, failure, updates: _ } = monitor.latest().await;
         // A recorder of their own, so that a job that is gone has no series.
         let gauges = PrometheusBuilder::new().build_recorder();
         metrics::with_local_recorder(&gauges, || {
@@ -42,6 +42,8 @@ impl Exporter {
             set("leasehold_store_up", "whether the latest request to the store succeeded", f64::from(is_up));
             let failing = monitor.health.failing_checks() as f64;
             set("leasehold_doctor_failing", "read-only checks of the store that fail", failing);
+            let waiting = monitor.stats.handled.waiting() as f64;
+            set("leasehold_waiting_requests", "requests that are waiting in this server", waiting);
             if let Some(offset) = monitor.health.summary().clock_offset_ms {
                 set(
                     "leasehold_clock_offset_seconds",
@@ -64,7 +66,11 @@ fn set_sampled(sample: &Sample) {
     let seconds = |micros: u64| (micros / 1000) as f64 / 1000.0;
     set("leasehold_sample_timestamp_seconds", "when the store was last sampled", seconds(sample.at));
     set("leasehold_held", "locks that are held, on any host", sample.held as f64);
-    set("leasehold_waiting", "entries in the queues of all locks", sample.waiting as f64);
+    set(
+        "leasehold_waiting",
+        "waiters in the queues of all locks, and behind them in this server",
+        sample.waiting as f64,
+    );
     set("leasehold_suspect", "locks whose renewal is late", sample.suspect as f64);
     describe_gauge!("leasehold_last_success_timestamp_seconds", "when a job last succeeded, or 0");
     describe_gauge!(

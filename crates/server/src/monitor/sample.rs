@@ -87,7 +87,7 @@ pub(crate) struct Pause {
 }
 
 impl Pause {
-    fn new(marker: &Marker, now: u64) -> Self {
+    pub(super) fn new(marker: &Marker, now: u64) -> Self {
         let until = Time::from_micros(now.saturating_add(micros(marker.lasting)));
         Self { pattern: marker.key.clone(), by: pauses::paused_by(marker), note: pauses::note(marker), until }
     }
@@ -119,6 +119,37 @@ impl Monitor {
             || self.overdue_limit(lock).is_some()
     }
 
+    /// Returns when a lock that was read at `at` is overdue, in wall-clock microseconds.
+    fn overdue_at(&self, lock: &ListedLock, at: u64) -> Option<u64> {
+        let (limit, since) = self.overdue_limit(lock).zip(lock.ledger_state.history.since_last_success())?;
+        Some(at.saturating_sub(micros(since)).saturating_add(micros(limit)))
+    }
+
+    pub(super) fn sampled_lock(&self, lock: &ListedLock, at: u64) -> SampledLock {
+        let ListedLock { snapshot, ledger_state, .. } = lock;
+        let (history, overdue_at) = (&ledger_state.history, self.overdue_at(lock, at));
+        let recent = history.recent.iter().cloned();
+        SampledLock {
+            status: lock.status(&self.client),
+            is_job: self.is_job(lock),
+            overdue_limit_ms: self.overdue_limit(lock).map(millis),
+            overdue_in_ms: overdue_at.map(|due| (due / 1000).cast_signed() - (at / 1000).cast_signed()),
+            usual_ms: history.median_duration().map(millis),
+            slow: is_slow(snapshot, history.median_duration()),
+            cooldown_ms: snapshot.closed.as_ref().map(|cooldown| millis(cooldown.left)),
+            paused: ledger_state.paused.as_ref().map(|marker| Pause::new(marker, at)),
+            recent: recent
+                .map(|run| RecentRun {
+                    outcome: run.outcome,
+                    exit_code: run.code,
+                    ms: run.ms,
+                    host: run.host,
+                })
+                .collect(),
+            queued_here: self.leases.queued(view::short_name(&self.client, snapshot.name.as_str())),
+        }
+    }
+
     pub(super) fn new_sample(
         &self,
         locks: &[ListedLock],
@@ -140,43 +171,19 @@ impl Monitor {
             let ListedLock { snapshot, ledger_state, .. } = lock;
             let (name, history) =
                 (view::short_name(&self.client, snapshot.name.as_str()), &ledger_state.history);
-            let (limit, is_job, queued_here) =
-                (self.overdue_limit(lock), self.is_job(lock), self.leases.queued(name));
-            let overdue_at = limit.zip(history.since_last_success());
-            let overdue_at = overdue_at
-                .map(|(limit, since)| at.saturating_sub(micros(since)).saturating_add(micros(limit)));
-            if is_job {
+            let sampled = self.sampled_lock(lock, at);
+            if sampled.is_job {
                 let last_success = history.ok.as_ref().map(|run| at.saturating_sub(micros(run.ago)));
                 sample.jobs.push(Job {
                     name: name.to_owned(),
                     last_success,
                     skips: history.skips,
-                    overdue_at,
+                    overdue_at: self.overdue_at(lock, at),
                 });
             }
             sample.held += usize::from(!snapshot.holders.is_empty());
-            sample.waiting += snapshot.waiters.len();
+            sample.waiting += snapshot.waiters.len() + sampled.queued_here;
             sample.suspect += usize::from(matches!(State::of(snapshot), State::Suspect | State::Expired));
-            let recent = history.recent.iter().cloned();
-            let sampled = SampledLock {
-                status: lock.status(&self.client),
-                is_job,
-                overdue_limit_ms: limit.map(millis),
-                overdue_in_ms: overdue_at.map(|due| (due / 1000).cast_signed() - (at / 1000).cast_signed()),
-                usual_ms: history.median_duration().map(millis),
-                slow: is_slow(snapshot, history.median_duration()),
-                cooldown_ms: snapshot.closed.as_ref().map(|cooldown| millis(cooldown.left)),
-                paused: ledger_state.paused.as_ref().map(|marker| Pause::new(marker, at)),
-                recent: recent
-                    .map(|run| RecentRun {
-                        outcome: run.outcome,
-                        exit_code: run.code,
-                        ms: run.ms,
-                        host: run.host,
-                    })
-                    .collect(),
-                queued_here,
-            };
             sample.locks.push((name.to_owned(), serde_json::to_string(&sampled).unwrap_or_default()));
         }
         // A job whose history the store has lost must still become overdue.

@@ -14,7 +14,6 @@ use leasehold_query::watcher::{WatchState, Watcher};
 use super::Monitor;
 use super::sample::Sample;
 use crate::problem::Result;
-use crate::stats::Change;
 
 /// The pause after a scan or a sample, as a multiple of its duration. Each keeps the store busy for about 1% of the time.
 const PAUSE_FACTOR: u32 = 80;
@@ -27,11 +26,15 @@ const FIRST_RECORDS: usize = 20_000;
 const MAX_FREE_LOCKS: usize = 5000;
 
 #[derive(Default)]
-struct Sampler {
+pub(super) struct Sampler {
     /// The full names of the locks to read.
-    names: BTreeSet<LockName>,
+    pub(super) names: BTreeSet<LockName>,
     next_scan: Option<BootTime>,
-    watch: WatchState,
+    pub(super) watch: WatchState,
+    /// The locks that this server has changed since they were read, oldest first, without their namespace.
+    pub(super) changed: Vec<String>,
+    /// Whether it has begun or ended a pause since then.
+    pub(super) has_changed_pauses: bool,
 }
 
 fn pause_after(took: Duration) -> Duration {
@@ -45,9 +48,12 @@ impl Monitor {
         drop(self.stats.take_changes());
         while self.is_demanded() {
             let result = self.sample(&mut sampler).await;
-            let pause = result.as_ref().map_or(MIN_PAUSE, |(sample, _)| sample.interval);
+            let interval = result.as_ref().map(|(sample, _)| sample.interval).ok();
             self.publish(result);
-            tokio::time::sleep(pause).await;
+            match interval {
+                Some(interval) => self.update_for(interval, &mut sampler).await,
+                None => tokio::time::sleep(MIN_PAUSE).await,
+            }
         }
     }
 
@@ -70,12 +76,11 @@ impl Monitor {
             sampler.next_scan = Some(clock.now().after(pause_after(clock.now().since(began))));
         }
         // Before the snapshots, so that those are newer.
-        for Change { name, token, at, holder } in self.stats.take_changes() {
-            match holder {
-                Some(holder) => sampler.watch.events.acquired(name.as_str(), token.get(), holder, at),
-                None => sampler.watch.events.released(name.as_str(), token.get(), at),
-            }
-        }
+        self.take_changes(sampler);
+        let changed = sampler.changed.drain(..);
+        sampler
+            .names
+            .extend(changed.filter_map(|name| ledger::full_name(client, &LockName::parse(&name).ok()?).ok()));
         let held = sampler
             .watch
             .events
@@ -88,7 +93,7 @@ impl Monitor {
             Listing::of(client, &self.config, sampler.names.clone(), pauses.clone()).await?;
         let short_name = |lock: &ListedLock| view::short_name(client, lock.snapshot.name.as_str()).to_owned();
         let snapshots = locks.iter().map(|lock| (short_name(lock), lock.snapshot.clone())).collect();
-        let events = sampler.watch.events_of(&watcher, snapshots).await?;
+        let events = sampler.watch.events_of(&watcher, snapshots, at).await?;
         let interval = pause_after(clock.now().since(began));
         self.drop_unused(&mut locks);
         sampler.names = locks.iter().map(|lock| lock.snapshot.name.clone()).collect();

@@ -3,8 +3,8 @@
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -15,6 +15,18 @@ use tokio_util::either::Either;
 
 /// A waiting client that has vanished is noticed after this time and three probes.
 const KEEPALIVE: Duration = Duration::from_secs(15);
+
+/// The state of a connection's request, which decides what the end of the client's data means.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// The client has left. This holds between requests, within a body, and during a wait or a stream.
+    #[default]
+    Open,
+    /// The client may still read the response, which has not begun.
+    Working,
+    /// The response is being written.
+    Responding,
+}
 
 /// The other end of a connection.
 #[derive(Debug, Default)]
@@ -27,9 +39,18 @@ pub(crate) struct Peer {
     /// A new `TCP_USER_TIMEOUT` in milliseconds, or 0.
     ack_timeout: AtomicU32,
     has_failed: AtomicBool,
+    phase: Mutex<Phase>,
 }
 
 impl Peer {
+    pub(crate) fn set_phase(&self, phase: Phase) {
+        *self.phase.lock().unwrap_or_else(PoisonError::into_inner) = phase;
+    }
+
+    pub(super) fn phase(&self) -> Phase {
+        *self.phase.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// From the next write on, ends the connection if data stays unacknowledged for this long.
     pub(crate) fn require_acks(&self, within: Duration) {
         self.ack_timeout.store(within.as_millis().try_into().unwrap_or(u32::MAX), Ordering::Relaxed);

@@ -131,6 +131,7 @@ impl Call {
         pattern: &Pattern,
         Actor { owner, note }: &Actor,
     ) -> Result<()> {
+        self.app.stats.paused_or_resumed(pattern.clone());
         let text = RecordText {
             pattern: Some(pattern.as_str().to_owned()),
             user: Some(owner.user.clone()),
@@ -162,7 +163,7 @@ pub(super) async fn break_lease(call: Call) -> Result<Response> {
                 Problem::new(StatusCode::CONFLICT, Code::STALE_TOKEN, detail).hint("look at the lock again")
             );
         };
-        call.app.stats.broke();
+        call.app.stats.broke(&name, token, &holder.id, &actor.owner);
         call.log(&actor, &format!("broke {name} (token {token}, held by {})", holder.id));
         call.warn_if_unrecorded(recorded);
         Ok(Json(Broken { name: name.to_string(), token: token.into(), holder: holder.id }))

@@ -29,6 +29,7 @@ const FILES: &[(&str, &str)] = files![
     "keys.js",
     "layout.css",
     "model.js",
+    "names.js",
     "page-doctor.js",
     "page-events.js",
     "page-hosts.js",

@@ -12,17 +12,19 @@ use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt as _;
 use leasehold::{Code, LockName, Owner};
 use leasehold_query::view;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_decode_str, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 
 use super::App;
 use crate::access::{Caller, Right};
-use crate::net::Peer;
+use crate::net::{Peer, Phase};
 use crate::problem::{Problem, Result};
 
 const MAX_BODY_BYTES: usize = 16 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 const LOCK_NAME: HeaderName = HeaderName::from_static("lock-name");
+/// A path segment that leaves the name to that header, where no proxy or browser changes it.
+const NAME_IN_HEADER: &str = "-";
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b':');
 
 #[derive(Debug)]
@@ -43,14 +45,20 @@ impl FromRequest<Arc<App>> for Call {
         let (mut head, body) = request.into_parts();
         let caller = app.access.caller(&head.headers)?;
         let params = RawPathParams::from_request_parts(&mut head, app).await;
-        let params =
-            params.map_err(|_| Problem::new(StatusCode::BAD_REQUEST, Code::NAME, "the name is not UTF-8"))?;
+        let not_text = || Problem::new(StatusCode::BAD_REQUEST, Code::NAME, "the name is not UTF-8");
+        let params = params.map_err(|_| not_text())?;
         let segment = params.iter().next().map(|(_, value)| value.to_owned()).unwrap_or_default();
+        let segment = match head.headers.get(LOCK_NAME).filter(|_| segment == NAME_IN_HEADER) {
+            Some(name) => percent_decode(name.as_bytes()).decode_utf8().map_err(|_| not_text())?.into_owned(),
+            None => segment,
+        };
+        let peer: Arc<Peer> = head.extensions.remove().unwrap_or_default();
+        peer.set_phase(Phase::Open);
         let body = tokio::time::timeout(BODY_TIMEOUT.min(app.options.header_timeout), read_body(body)).await;
         let body = body.map_err(|_| {
             Problem::new(StatusCode::REQUEST_TIMEOUT, Code::LIMIT, "the body did not arrive in time")
         })??;
-        let peer = head.extensions.remove().unwrap_or_default();
+        peer.set_phase(Phase::Working);
         Ok(Self { app: app.clone(), caller, peer, segment, head: Box::new(head), body })
     }
 }
@@ -131,7 +139,8 @@ impl Call {
         Owner {
             host: remote.map_or_else(|| server.host.clone(), |address| address.to_string()),
             user: self.caller.user().unwrap_or("anonymous").to_owned(),
-            pid: server.pid,
+            // The client's process is unknown.
+            pid: 0,
             program: "http".to_owned(),
             tag: server.tag.clone(),
         }

@@ -37,8 +37,15 @@ pub(super) fn event(kind: &str, data: &impl Serialize) -> Event {
     Event::default().event(kind).data(serde_json::to_string(data).unwrap_or_default())
 }
 
-pub(super) fn is_visible(caller: &Caller, event: &events::Event) -> bool {
-    if is_pause(event) { caller.may_see_pause(&event.name) } else { caller.may_read(&event.name) }
+/// Returns an event as far as the caller may see it.
+pub(super) fn visible(caller: &Caller, event: &events::Event) -> Option<events::Event> {
+    let may_see =
+        if is_pause(event) { caller.may_see_pause(&event.name) } else { caller.may_read(&event.name) };
+    let mut event = may_see.then(|| event.clone())?;
+    if event.waiting_for.as_ref().is_some_and(|other| !caller.may_read(other)) {
+        event.note = Some("waiting for another lock".to_owned());
+    }
+    Some(event)
 }
 
 fn is_pause(event: &events::Event) -> bool {
@@ -69,9 +76,10 @@ pub(super) async fn events(call: Call) -> Result<Response> {
                 app.monitor.demand();
                 match (update, app.access.refresh(&caller)) {
                     (Ok(Ok(events)), Ok(caller)) => {
-                        for one in events.iter().filter(|one| matches(one) && is_visible(&caller, one)) {
-                            let data =
-                                serde_json::to_string(&WatchEvent::from(one.clone())).unwrap_or_default();
+                        for one in
+                            events.iter().filter(|one| matches(one)).filter_map(|one| visible(&caller, one))
+                        {
+                            let data = serde_json::to_string(&WatchEvent::from(one)).unwrap_or_default();
                             sender.send(Event::default().data(data)).await?;
                         }
                     }

@@ -5,6 +5,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use leasehold::bindings::detached::Validity;
 use leasehold::{BootTime, Code, LockName, Token};
+use leasehold_query::breaks;
 use leasehold_query::format::millis;
 use leasehold_query::json::FencingToken;
 use schemars::JsonSchema;
@@ -16,7 +17,9 @@ use crate::access::Right;
 use crate::leases::Acquired;
 use crate::leases::handle::Handle;
 use crate::leases::request::Request;
+use crate::net::Phase;
 use crate::problem::{Problem, Refusal, Result};
+use crate::stats::UNKNOWN_END;
 
 /// A lease that is held.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -83,7 +86,12 @@ struct NoOptions {}
 /// Parses an acquire or a hold.
 pub(super) fn parse_request(call: &Call, name: &LockName) -> Result<Request> {
     call.query([])?;
-    call.app.leases.request(name.clone(), call.json(r#"{"ttl":"30s","wait":"5s"}"#)?, call.owner())
+    let options = call.json(r#"{"ttl":"30s","wait":"5s"}"#)?;
+    let request = call.app.leases.request(name.clone(), options, call.owner())?;
+    if !request.wait.is_zero() {
+        call.peer.set_phase(Phase::Open);
+    }
+    Ok(request)
 }
 
 pub(super) async fn acquire(call: Call) -> Result<Response> {
@@ -123,7 +131,11 @@ async fn acquire_within_limits(
         (Err(problem), Err(full)) if problem.0.reason.is_some_and(|reason| reason != Refusal::Done) => {
             Err(full)
         }
-        (result, _) => Ok(Granted::new(&request, &result?)),
+        (result, _) => {
+            let acquired = result?;
+            app.stats.promised(&request.name, acquired.handle.token, acquired.validity.until());
+            Ok(Granted::new(&request, &acquired))
+        }
     }
 }
 
@@ -153,6 +165,7 @@ pub(super) async fn renew(call: Call) -> Result<Response> {
         call.query([]).map_err(unchangeable)?;
         call.json::<NoOptions>("{}").map_err(unchangeable)?;
         let (token, validity) = call.app.leases.renew(&name, &handle(&call)?).await?;
+        call.app.stats.promised(&name, token, validity.until());
         let left_ms = millis(validity.until().since(validity.sent));
         Ok(Json(Valid { name: name.to_string(), token: token.into(), left_ms }))
     };
@@ -171,7 +184,16 @@ pub(super) async fn release(call: Call) -> Result<Response> {
             (one, other) => one.or(other),
         };
         let (app, name, handle) = (call.app.clone(), name.clone(), handle(&call)?);
-        let release = async move { app.leases.release(&name, &handle, succeeded, error).await };
+        let release = async move {
+            let released = app.leases.release(&name, &handle, succeeded, error).await;
+            if released.as_ref().is_err_and(Problem::is_lost)
+                && !app.stats.has_ended(&name, handle.token)
+                && Box::pin(breaks::broken_by(&app.client, &name, handle.token)).await.is_some()
+            {
+                app.stats.lost(name, handle.token, UNKNOWN_END);
+            }
+            released
+        };
         if succeeded.is_none() {
             return release.await.map(|()| StatusCode::NO_CONTENT);
         }

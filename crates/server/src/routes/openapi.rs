@@ -30,8 +30,8 @@ pub(super) async fn document() -> Json<Value> {
         "openapi": "3.1.0",
         "info": {"title": "Leasehold", "version": env!("CARGO_PKG_VERSION"), "description": "Distributed locks over HTTP."},
         "paths": api.paths,
-        "security": [{}, {"bearer": []}],
-        "components": {"schemas": schemas, "securitySchemes": {"bearer": {"type": "http", "scheme": "bearer"}}},
+        "security": [{}, {"bearer": []}, {"header": []}],
+        "components": {"schemas": schemas, "securitySchemes": {"bearer": {"type": "http", "scheme": "bearer"}, "header": {"type": "apiKey", "in": "header", "name": "Leasehold-Token"}}},
     }))
 }
 
@@ -166,7 +166,11 @@ impl Api {
         let operation = operation
             .problem("default", "The request is invalid or refused, or the store is unavailable (503).");
         match path.split(['{', '}']).nth(1) {
-            Some(name) => operation.required(("path", name, "One percent-encoded segment.")),
+            Some(name) => operation.required((
+                "path",
+                name,
+                "One percent-encoded segment, or `-` if the header `Lock-Name` has it.",
+            )),
             None => operation,
         }
     }

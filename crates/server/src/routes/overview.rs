@@ -17,7 +17,7 @@ use serde::Serialize;
 
 use super::App;
 use super::call::{Call, answer};
-use super::events::is_visible;
+use super::events::visible;
 use super::inspect::{Runs, read_runs};
 use crate::access::Right;
 use crate::monitor::Latest;
@@ -57,6 +57,15 @@ pub(super) struct Overview<'a> {
     pauses: Vec<&'a Pause>,
     /// The newest events, oldest first.
     events: Vec<WatchEvent>,
+    /// Some locks that were read again after the sample, such as those that this server has changed.
+    updated: Vec<UpdatedLock<'a>>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct UpdatedLock<'a> {
+    /// When it was read.
+    at: Option<Time>,
+    lock: &'a SampledLock,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -95,9 +104,11 @@ struct CheckResult {
 
 pub(super) async fn overview(call: Call) -> Response {
     let (app, client) = (&*call.app, &call.app.client);
-    let Latest { sample, failure } = app.monitor.latest().await;
-    let pauses = sample.iter().flat_map(|sample| &sample.pauses);
-    let events = app.monitor.recent_events(EVENTS, |event| is_visible(&call.caller, event));
+    let Latest { sample, failure, updates } = app.monitor.latest().await;
+    let pauses = updates.as_ref().map(|it| &it.pauses).or(sample.as_ref().map(|it| &it.pauses));
+    let pauses = pauses.into_iter().flatten();
+    let updated = updates.iter().flat_map(|it| &it.locks).filter(|it| call.caller.may_read(&it.name));
+    let events = app.monitor.recent_events(EVENTS, |event| visible(&call.caller, event));
     let overview = Overview {
         now: Time::from_micros(client.clock().wall_micros()),
         started_at: Time::from_micros(app.started),
@@ -117,12 +128,13 @@ pub(super) async fn overview(call: Call) -> Response {
         handled: &app.stats.handled,
         pauses: pauses.filter(|pause| call.caller.may_see_pause(&pause.pattern)).collect(),
         events: events.into_iter().map(WatchEvent::from).collect(),
+        updated: updated.map(|it| UpdatedLock { at: Time::from_micros(it.at), lock: &it.lock }).collect(),
     };
     ([(header::CACHE_CONTROL, "no-store")], Json(overview)).into_response()
 }
 
 pub(super) async fn locks(call: Call) -> Result<Response> {
-    let Latest { sample, failure } = call.app.monitor.latest().await;
+    let Latest { sample, failure, updates: _ } = call.app.monitor.latest().await;
     let sample = sample
         .ok_or_else(|| failure.unwrap_or_else(|| Problem::unavailable("the first sample is not ready")))?;
     let tag = format!("\"{}\"", sample.at);
