@@ -36,7 +36,9 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub use choice::{Descendants, OnBusy, OnFail, OnLost, OnPaused, OnceAfter, Scope, StoreDown, Wait};
+pub use choice::{
+    Descendants, OnBusy, OnFail, OnInterrupt, OnLost, OnPaused, OnceAfter, Scope, StoreDown, Wait,
+};
 pub use duration::{exact, parse_duration};
 use error::with_source;
 use file::{Contents, File};

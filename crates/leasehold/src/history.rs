@@ -7,7 +7,7 @@ mod summary;
 
 use std::time::Duration;
 
-pub use record::{RecordText, SeenRun};
+pub use record::{Leftovers, RecordText, SeenRun};
 pub use summary::{EndedRun, History, PastRun, WINDOW};
 
 /// Returns whole milliseconds.

@@ -18,5 +18,5 @@ fn fixture() -> Check<Fixture> {
         Quorum::builder(nodes).clock(clock.clone()).build()
     };
     // A node whose clock steps is temporarily excluded from voting. The quorum's own tests cover that.
-    Ok(Fixture::new(client()?).second(client()?).clock(clock).one_clock().of_several())
+    Ok(Fixture::new(client()?).second(client()?).clock(clock).one_clock().of_several().trims_skips_first())
 }

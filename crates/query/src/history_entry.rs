@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use crate::format::{micros, millis};
 use crate::json::{FencingToken, Time, V1, Version};
+use crate::leftovers::LeftoverProcesses;
 use crate::runs::{Run, RunOutcome};
 
 /// One run. Runs are printed one per line, newest first.
@@ -32,6 +33,10 @@ pub struct HistoryEntry {
     signal: Option<i64>,
     /// Why a job in a program failed, such as the type of its exception.
     error: Option<String>,
+    /// The termination signal that `leasehold` received while the command ran.
+    #[schemars(range(min = 0))]
+    interrupted_by: Option<i32>,
+    leftovers: Option<LeftoverProcesses>,
     token: Option<FencingToken>,
     /// How long the run waited for the lock.
     waited_ms: Option<u64>,
@@ -66,6 +71,8 @@ impl HistoryEntry {
             reserved: run.waiting_for.is_some(),
             exit_code: run.code,
             signal: run.signal,
+            interrupted_by: run.interrupted_by,
+            leftovers: run.leftovers.clone().map(Into::into),
             error: run.error.clone(),
             token: run.token.map(FencingToken),
             waited_ms: run.waited.map(millis),

@@ -20,6 +20,7 @@ pub mod jobs;
 pub mod json;
 #[doc(hidden)]
 pub mod ledger;
+pub mod leftovers;
 #[doc(hidden)]
 pub mod listing;
 #[doc(hidden)]

@@ -10,6 +10,7 @@ use crate::deadlines::Deadline;
 use crate::format::{micros, millis};
 use crate::json::{FencingToken, Time, V1, Version};
 use crate::ledger::LedgerState;
+use crate::leftovers::{self, LeftoverProcesses};
 use crate::view::{self, Scope, State};
 use leasehold::jobs::OnceSettings;
 
@@ -77,6 +78,8 @@ struct HolderStatus {
     renewals: Option<u32>,
     /// When `--at-most` stops the command. Null without that limit, and in the command's first second.
     at_most_at: Option<Time>,
+    /// Set once the command has been over for a second, and only the processes that it left behind keep the lock.
+    leftovers: Option<LeftoverProcesses>,
 }
 
 /// A client in the queue.
@@ -192,6 +195,7 @@ impl HolderStatus {
             left_ms: expires.then(|| millis(entry.left)),
             renewals: ours.then_some(entry.renewals),
             at_most_at: Deadline::AtMost.left(&ledger_state.deadlines, entry).and_then(|left| now.plus(left)),
+            leftovers: leftovers::of(&ledger_state.deadlines, &owner.id()).map(Into::into),
         }
     }
 }

@@ -6,21 +6,24 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use leasehold::history::{RecordText, SeenRun};
-use leasehold::{Entry, Leasehold, LockName, Record, RecordId, RecordKind};
+use leasehold::history::{Leftovers, RecordText, SeenRun};
+use leasehold::{Entry, Leasehold, LockName, MarkerKind, Record, RecordId, RecordKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::format::{micros, sanitize};
 use crate::json::display_json_name;
-use crate::{breaks, ledger, reservation};
+use crate::ledger::ListMarkers;
+use crate::{breaks, ledger, leftovers, reservation};
 
 /// Tolerance for comparing ages. Some stores report whole seconds, and a command starts slightly after its
 /// lease.
 const AGE_TOLERANCE: Duration = Duration::from_secs(2);
-/// Every store retains records at least this long, up to [the record limit](Record::MAX_PER_LOCK).
+/// Every store retains records at least this long, unless their lock has too many.
 const MIN_RETENTION: Duration = Duration::from_secs(24 * 3600);
+/// The fewest records that are left of a lock that had too many. Some stores remove skips in batches.
+const MIN_TRIMMED_RECORDS: usize = (Record::MAX_PER_LOCK - Record::MIN_PER_LOCK) as usize;
 
 /// The exit code of a run that `--at-most` has stopped.
 const AT_MOST_EXIT_CODE: u8 = 124;
@@ -75,6 +78,10 @@ pub struct Run {
     pub outcome: RunOutcome,
     pub code: Option<i64>,
     pub signal: Option<i64>,
+    /// The termination signal that `leasehold` received while the command ran.
+    pub interrupted_by: Option<i32>,
+    /// The processes that kept the lock after the command had ended.
+    pub leftovers: Option<Leftovers>,
     /// Why a job in a program failed, such as the type of its exception.
     pub error: Option<String>,
     pub token: Option<u64>,
@@ -111,6 +118,7 @@ impl Run {
             return sanitize(&format!("failed: {error}"));
         }
         match (&self.outcome, self.code, self.signal) {
+            (RunOutcome::Ok, ..) if self.interrupted_by.is_some() => "ok (interrupted)".to_owned(),
             (RunOutcome::Failed, Some(code), _) => format!("exit {code}"),
             (RunOutcome::Failed, None, Some(signal)) => format!("signal {signal}"),
             (RunOutcome::AtMost, ..) => format!("at-most ({AT_MOST_EXIT_CODE})"),
@@ -133,6 +141,8 @@ impl Run {
             outcome: RunOutcome::parse(text.outcome.as_deref().unwrap_or("?")),
             code: text.exit_code,
             signal: text.signal,
+            interrupted_by: text.interrupted_by,
+            leftovers: text.leftovers.clone(),
             error: text.error.clone(),
             token: text.token,
             waited: text.waited_ms.map(Duration::from_millis),
@@ -170,6 +180,8 @@ impl Run {
             outcome: RunOutcome::Running,
             code: None,
             signal: None,
+            interrupted_by: None,
+            leftovers: None,
             error: None,
             token: entry.token.map(leasehold::Token::get),
             waited: None,
@@ -197,6 +209,17 @@ pub async fn read(
     if let Some(run) = runs.iter_mut().find(|run| run.is_running()) {
         run.waiting_for = reservation::waiting_for(client, &snapshot).await.as_deref().map(sanitize);
     }
+    if !snapshot.holders.is_empty() {
+        let markers = ListMarkers { kind: MarkerKind::Deadline, name: ledger::full_name(client, name)? };
+        let markers = client.with_ledger(markers).await.unwrap_or_default();
+        for entry in &snapshot.holders {
+            let is_holder =
+                |run: &&mut Run| run.is_running() && run.token == entry.token.map(leasehold::Token::get);
+            if let Some(run) = runs.iter_mut().find(is_holder) {
+                run.leftovers = leftovers::of(&markers, &entry.owner.id());
+            }
+        }
+    }
     runs.reverse();
     Ok((runs, records))
 }
@@ -211,7 +234,9 @@ pub fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -> Vec<
         let text = RecordText::of(record);
         // A holder that was seen very recently may still write its own record.
         let is_settled = record.age > AGE_TOLERANCE || text.is_event("broken");
-        seen.extend(Run::seen(record, &text, now).filter(|_| is_settled));
+        // Something ran under the lease of these events, and its record would have outlasted them.
+        let is_certain = text.is_event("killed") || text.is_event("leads");
+        seen.extend(Run::seen(record, &text, now).filter(|_| is_settled).map(|run| (run, is_certain)));
         match record.kind {
             RecordKind::Run => {
                 // A retry after a lost reply can write a run's record twice, if the first write had not committed yet.
@@ -239,10 +264,13 @@ pub fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -> Vec<
             runs.push(run);
         }
     }
-    let oldest = records.first().map_or(Duration::ZERO, |(_, record)| record.age);
-    let is_complete = records.len() < Record::MAX_PER_LOCK.into() && oldest < MIN_RETENTION;
+    let complete_for = complete_for(records);
     known.extend(runs.iter().filter_map(|run| run.token));
-    for run in seen.into_iter().filter(|run| is_complete || run.age_at_start <= oldest) {
+    for (run, is_certain) in seen {
+        // An older holder may have had a record that was removed.
+        if run.age_at_start > complete_for && !is_certain {
+            continue;
+        }
         if run.token.is_some_and(|token| known.insert(token)) {
             let at = runs.iter().position(|later| later.token > run.token).unwrap_or(runs.len());
             runs.insert(at, run);
@@ -267,6 +295,22 @@ pub fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -> Vec<
         }
     }
     runs
+}
+
+/// Returns for how long back no record has been removed.
+fn complete_for(records: &[(RecordId, Record)]) -> Duration {
+    let oldest = records.first().map_or(Duration::ZERO, |(_, record)| record.age);
+    if records.len() < MIN_TRIMMED_RECORDS && oldest < MIN_RETENTION {
+        return Duration::MAX;
+    }
+    let oldest_skip = records.iter().position(|(_, record)| record.kind == RecordKind::Skip);
+    if records.len() < MIN_TRIMMED_RECORDS {
+        // Only the limits across locks apply, which spare the last day.
+        return oldest_skip.map_or(oldest, |at| records[at].1.age).max(MIN_RETENTION);
+    }
+    // Skips are removed oldest first, and never from the newest records.
+    let newest = records.len() - usize::from(Record::MIN_PER_LOCK);
+    records[oldest_skip.map_or(newest, |at| at.min(newest))].1.age
 }
 
 /// Returns the index of the run that caused a skip.
@@ -361,6 +405,20 @@ mod tests {
         // A run whose record may have been evicted is not reported as unknown.
         let late = [record(9, RecordKind::Run, &successor, 2 * 24 * 3600)];
         assert_eq!(super::runs(&late, &[], 0).len(), 1);
+    }
+
+    #[test]
+    fn holder_whose_skip_was_removed_is_not_an_unknown_run() {
+        let seen = |token: u64| json!({"host": "b", "token": token, "ms": 1000});
+        // The holder of token 7 found its slot done, and that skip is gone. The holder of token 20 died.
+        let mut all = vec![
+            record(1, RecordKind::Run, &json!({"outcome": "ok", "token": 6}), 9000),
+            record(3, RecordKind::Run, &json!({"outcome": "ok", "token": 8, "held_by": seen(7)}), 8000),
+        ];
+        all.extend((10..910).map(|id| record(id, RecordKind::Skip, &json!({"reason": "done"}), 1000 - id)));
+        all.push(record(910, RecordKind::Skip, &json!({"reason": "busy", "held_by": seen(20)}), 50));
+        let tokens: Vec<_> = runs(&all, &[], 0).iter().filter_map(|run| run.token).collect();
+        assert_eq!(tokens, [6, 8, 20]);
     }
 
     #[test]

@@ -4,7 +4,9 @@ use std::ffi::OsString;
 use std::fmt::Display;
 
 use clap::{Args, Subcommand};
-use leasehold::config::{Config, Descendants, OnFail, OnLost, OnPaused, OnceAfter, Origin, Setting, exact};
+use leasehold::config::{
+    Config, Descendants, OnFail, OnInterrupt, OnLost, OnPaused, OnceAfter, Origin, Setting, exact,
+};
 use leasehold::{Period, Zone};
 use leasehold_query::format;
 use leasehold_query::json::{self, V1, Version};
@@ -133,6 +135,8 @@ fn rows(config: &Config, name: Option<&str>) -> Result<Vec<Row>, Failure> {
             .unwrap_or_else(|| default("once_tolerance", "0")),
         row("respect_pauses", lock.respect_pauses, ToString::to_string)
             .unwrap_or_else(|| default("respect_pauses", "false")),
+        row("on_interrupt", lock.on_interrupt, ToString::to_string)
+            .unwrap_or_else(|| default("on_interrupt", OnInterrupt::Accept.word())),
     ])
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use leasehold::{Code, ConfigError, Record};
 use leasehold_query::breaks;
-use leasehold_query::format::{hms, humanize, utc_seconds};
+use leasehold_query::format::{hms, humanize, sanitize, utc_seconds};
 use leasehold_query::history_entry::HistoryEntry;
 use leasehold_query::json;
 use leasehold_query::runs::{self, Run, success_durations};
@@ -21,10 +21,10 @@ use crate::output::printer::{Printer, print};
 use crate::output::table::columns;
 
 pub(crate) const HISTORY_HELP: &str = "\
-Runs are listed newest first, as are the bars that show their durations. A store keeps the last 1000
-runs and skips of a lock for at least a day. Times come from the host on which each run happened.
+Runs are listed newest first, as are the bars that show their durations. A store keeps 1000 records
+of a lock, and removes old skips first. Times come from the host on which each run happened.
 
-  unknown     seen running but left no record: it died, was partitioned, or did not use `run`
+  unknown     seen running but left no record: its host died, it was partitioned, or it did not use `run`
   reserved    held by a `run --also` that is waiting for another lock; its command has not started
 
 Examples:
@@ -84,6 +84,10 @@ fn text(runs: &[Run], shown: &[Run]) -> String {
         ]
     };
     let mut text = columns(header, shown.iter().map(row).collect());
+    for (run, left) in shown.iter().filter_map(|run| Some((run, run.leftovers.as_ref()?))) {
+        let token = run.token.map_or_else(dash, |token| token.to_string());
+        text.push_str(&format!("token {token}: the {}\n", sanitize(&left.to_string())));
+    }
     let took: Vec<_> =
         runs.iter().filter(|run| !run.is_running()).filter_map(|run| run.took).take(SPARKLINE_RUNS).collect();
     if !took.is_empty() {

@@ -12,7 +12,7 @@ use leasehold_query::format::{self, hms, humanize, sanitize};
 use leasehold_query::json;
 use leasehold_query::lock_status::LockStatus;
 use leasehold_query::view::{self, State, ledger_rows};
-use leasehold_query::{ledger, reservation};
+use leasehold_query::{ledger, leftovers, reservation};
 
 use crate::context::connect::{self, NOTHING_SHOWN, Source, open_read_only};
 use crate::context::global::Global;
@@ -68,6 +68,10 @@ pub(crate) async fn status(args: StatusArgs, global: &Global, printer: Printer) 
             .extend(waiting_for.map(|other| {
                 ("reserved", format!("its command has not started: it is waiting for {other}"))
             }));
+        extra_rows.extend(snapshot.holders.iter().filter_map(|entry| {
+            let left = leftovers::of(&ledger_state.deadlines, &entry.owner.id())?;
+            Some(("kept", format!("on {}, the {left}", entry.owner.host)))
+        }));
         if snapshot.holders.is_empty() && snapshot.closed.is_some() {
             extra_rows.push((
                 "hint",

@@ -9,6 +9,7 @@ mod frame;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzz;
 mod kill_switch;
+mod killed_run;
 pub(crate) mod orphans;
 mod protocol;
 mod spawn;
@@ -23,6 +24,7 @@ use std::process::{Command, Stdio};
 
 pub(crate) use event_loop::main;
 pub(crate) use kill_switch::KillSwitch;
+pub(crate) use killed_run::KilledRun;
 pub(crate) use protocol::{Deadline, GuardEvent, GuardRequest, LeaseTransfer, Release};
 use rustix::process::{Pid, getpid};
 use tokio::net::UnixStream;

@@ -6,10 +6,12 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use leasehold::config::{Descendants, OnLost, exact};
+use leasehold::config::{Descendants, OnInterrupt, OnLost, exact};
+use leasehold::history::Leftovers;
 use leasehold::{BootTime, Clock, LostReason};
 use leasehold_query::format::humanize;
 pub(crate) use state::State;
+use tokio::sync::SetOnce;
 
 use crate::context::observer::ClientObserver;
 use crate::output::exit;
@@ -53,6 +55,9 @@ pub(crate) struct Ended {
     pub(crate) status: ExitStatus,
     /// Why and when the command was told to stop, if it was.
     pub(crate) stopped: Option<(StopReason, BootTime)>,
+    /// The termination signal that this process received before the command and its leftover processes had ended.
+    pub(crate) interrupted_by: Option<i32>,
+    on_interrupt: OnInterrupt,
     killed: bool,
 }
 
@@ -62,11 +67,16 @@ impl Ended {
         self.killed && self.status.signal() == Some(libc::SIGKILL)
     }
 
+    /// Returns the signal that makes this run a failure, although the command exited with 0.
+    pub(crate) fn failed_by_signal(&self) -> Option<i32> {
+        self.interrupted_by.filter(|_| self.status.success() && self.on_interrupt == OnInterrupt::Fail)
+    }
+
     /// Returns the exit code for this outcome.
     pub(crate) fn code(&self) -> u8 {
         match self.stopped {
             Some((StopReason::AtMost, _)) => exit::AT_MOST,
-            _ => exit::from_status(self.status),
+            _ => self.failed_by_signal().map_or(exit::from_status(self.status), exit::signalled),
         }
     }
 }
@@ -81,7 +91,10 @@ pub(crate) struct Supervisor<'a> {
     pub(crate) deadlines: Option<StopDeadlines>,
     pub(crate) grace: Duration,
     pub(crate) on_lost: OnLost,
+    pub(crate) on_interrupt: OnInterrupt,
     pub(crate) descendants: Descendants,
+    /// Set once only the processes that the command left behind keep the lock.
+    pub(crate) leftovers: &'a SetOnce<Leftovers>,
     /// Whether SIGUSR1 makes this leader step down instead of being forwarded.
     pub(crate) is_leader: bool,
     /// When `--at-most` elapses.
@@ -160,7 +173,14 @@ impl Supervisor<'_> {
             }
         };
         let State { stopped, killed, .. } = state;
-        Ended { status, stopped, killed }
+        // Ask the handler: a signal for the whole group or cgroup can end the command before this loop sees it.
+        Ended {
+            status,
+            stopped,
+            interrupted_by: signals.termination_signal(),
+            on_interrupt: self.on_interrupt,
+            killed,
+        }
     }
 
     /// Applies `--descendants` to the leftover processes. Returns whether to keep waiting for them.
@@ -174,7 +194,8 @@ impl Supervisor<'_> {
     ) -> bool {
         let processes = if left == 1 { "1 process".to_owned() } else { format!("{left} processes") };
         let name = self.name;
-        let code = exit::from_status(status);
+        let leftovers =
+            Leftovers { command_exit: exit::from_status(status), count: left, names: names.to_owned() };
         if state.stopped.is_some_and(|(stop_reason, _)| stop_reason.is_lease_loss()) {
             // The leftover processes have lost the lease too.
             state.kill(child, self.clock.now());
@@ -192,8 +213,7 @@ impl Supervisor<'_> {
                     self.printer.notice(
                         "",
                         format_args!(
-                            "{name}: command ended ({code}) but left {processes}: {names}; stopping what is left. \
-                             --descendants wait|release to change"
+                            "{name}: {leftovers}; stopping what is left. --descendants wait|release to change"
                         ),
                     );
                     state.kill_at = Some(self.clock.now().after(self.grace));
@@ -209,11 +229,10 @@ impl Supervisor<'_> {
             (Some(_), _) => {
                 self.printer.notice(
                     "",
-                    format_args!(
-                        "command ended ({code}) but left {processes}: {names}; still holding {name}. \
-                         --descendants release|kill to change"
-                    ),
+                    format_args!("{leftovers}; still holding {name}. --descendants release|kill to change"),
                 );
+                // A command exits only once.
+                drop(self.leftovers.set(leftovers));
                 true
             }
         }
@@ -276,10 +295,9 @@ impl Supervisor<'_> {
         }
         if self.at_most.is_some_and(|at| now >= at) && state.stopped.is_none() {
             let name = self.name;
-            self.printer.notice(
-                "",
-                format_args!("{name}: stopping the command, it reached its time limit (--at-most)"),
-            );
+            let what = if state.ended.is_some() { "what the command left behind" } else { "the command" };
+            self.printer
+                .notice("", format_args!("{name}: stopping {what}, it reached its time limit (--at-most)"));
             state.terminate(StopReason::AtMost, now, now.after(self.grace), child);
         }
         if state.kill_at.is_some_and(|at| now >= at) && !state.killed {

@@ -6,7 +6,7 @@ use std::cell::{Cell, Ref, RefCell};
 use std::time::Duration;
 
 use leasehold::config::{OnBusy, OnPaused};
-use leasehold::history::{History, RecordText, SeenRun};
+use leasehold::history::{History, Leftovers, RecordText, SeenRun};
 use leasehold::jobs::{Attempt, Refusal, Runner};
 use leasehold::markers::{PeriodSlot, eviction_warning};
 use leasehold::{
@@ -20,12 +20,14 @@ use crate::context::leases::Leases;
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::Printer;
+use crate::process::guard::KilledRun;
 use crate::process::supervisor::Ended;
 use crate::runner::overdue;
 use crate::runner::plan::Plan;
 use crate::runner::report::json::RunReport;
 use crate::runner::report::{RunInfo, SeenHolder, Skipped};
 use crate::runner::run::NOT_RUN;
+use crate::sys::signals;
 
 /// The state of one run, apart from its lease.
 pub(crate) struct Bookkeeper<'a> {
@@ -207,11 +209,29 @@ impl<'a> Bookkeeper<'a> {
         self.info.borrow_mut().started = Some((self.clock.now(), self.clock.wall_micros()));
     }
 
-    pub(crate) fn ended(&self, ended: &Ended) {
+    /// Returns what the guard needs to record this run, if this process is killed.
+    pub(crate) fn for_guard(&self, client: &Leasehold, now: BootTime) -> String {
+        let info = self.info.borrow();
+        let RecordText { token, started_at, waited_ms, .. } = info.record(&Ok(exit::OK), now);
+        let text = RecordText { token, started_at, waited_ms, ..RecordText::default() };
+        KilledRun::encode(&self.attempt, client.owner(), info.requested_at, now, text)
+    }
+
+    pub(crate) fn ended(&self, ended: &Ended, leftovers: Option<Leftovers>) {
         let mut info = self.info.borrow_mut();
         info.ran = info.started.map(|(start, _)| self.clock.now().since(start));
         info.status = Some(ended.status);
         info.stop_reason = ended.stopped.map(|(reason, _)| reason);
+        info.leftovers = leftovers;
+        // A signal is the normal end of a leader's term.
+        info.interrupted_by = ended.interrupted_by.filter(|_| !self.plan.is_leader);
+        if let Some(signal) = ended.failed_by_signal().map(signals::name) {
+            info.error = Some(format!("interrupted by {signal}"));
+            self.printer.warn(format_args!(
+                "{}: the command exited with 0 after {signal}, which counts as a failure (--on-interrupt fail)",
+                self.plan.name
+            ));
+        }
     }
 
     /// Releases the lease after the command has exited with `code`. Starts a cooldown if `--at-least` has not

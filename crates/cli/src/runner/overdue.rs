@@ -67,7 +67,8 @@ fn text(
             rows.push(("fix", format!("{kill}{} --token {token}", command("break"))));
         }
         (None, Some(run)) => {
-            let code = run.code.map_or_else(String::new, |code| format!(" with {code}"));
+            let code =
+                run.code.filter(|code| *code != 0).map_or_else(String::new, |code| format!(" with {code}"));
             let how = match run.outcome.as_str() {
                 "at_most" => "was stopped by --at-most".to_owned(),
                 "lost" => "lost its lease".to_owned(),

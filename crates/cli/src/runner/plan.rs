@@ -51,6 +51,8 @@ pub(crate) struct Plan {
     pub(crate) nested: Nested,
     pub(crate) on_lost: OnLost,
     pub(crate) descendants: Descendants,
+    /// Whether `--descendants wait` was chosen, so that a lock which such processes keep is no surprise.
+    pub(crate) expects_descendants: bool,
     /// The command's time limit.
     pub(crate) at_most: Option<Duration>,
     pub(crate) note: Note,
@@ -68,7 +70,7 @@ impl Plan {
         let plan = Self::build(args, global, config, |mut rules| {
             (rules.wait, rules.busy, rules.store_down, rules.shared) = (None, None, None, None);
             (rules.at_least, rules.at_most, rules.once) = (None, None, None);
-            (rules.overdue, rules.only_errors) = (None, None);
+            (rules.overdue, rules.only_errors, rules.on_interrupt) = (None, None, None);
             rules
         })?;
         Ok(Self { wait: Some(Wait::Forever), is_leader: true, ..plan })
@@ -138,6 +140,7 @@ impl Plan {
             Some(grace) => checked_grace(&grace, &ttl)?,
         };
         let busy = busy.or(file_busy.map(|busy| busy.value)).unwrap_or(DEFAULTS.1);
+        let descendants = descendants.or(file_descendants.map(|descendants| descendants.value));
         let store = config.store(Some(name.as_str()))?;
         // This comes last because it truncates the previous report, which an invalid plan must not do.
         let file = lock_mode::check(&mode, &options, rules)?;
@@ -154,9 +157,8 @@ impl Plan {
             store_down: store_down.or(file_store_down.map(|down| down.value)).unwrap_or(DEFAULTS.2),
             nested: nested.unwrap_or_default(),
             on_lost: on_lost.or(file_on_lost.map(|lost| lost.value)).unwrap_or(OnLost::Stop),
-            descendants: descendants
-                .or(file_descendants.map(|descendants| descendants.value))
-                .unwrap_or(Descendants::Wait),
+            descendants: descendants.unwrap_or(Descendants::Wait),
+            expects_descendants: descendants == Some(Descendants::Wait),
             at_most: options.job.at_most,
             options,
             ttl: ttl.value,

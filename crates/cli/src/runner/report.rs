@@ -7,7 +7,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use leasehold::history::{RecordText, SeenRun};
+use leasehold::history::{Leftovers, RecordText, SeenRun};
 use leasehold::{BootTime, Busy, Clock, Code, RecordKind};
 use leasehold_query::format::{micros, millis, utc};
 use leasehold_query::json::display_json_name;
@@ -76,6 +76,11 @@ pub(crate) struct RunInfo {
     pub(crate) status: Option<ExitStatus>,
     /// Why the command was stopped, if it was.
     pub(crate) stop_reason: Option<StopReason>,
+    /// The termination signal that arrived while the command ran.
+    pub(crate) interrupted_by: Option<i32>,
+    /// Why the run failed, if the command's status does not say it.
+    pub(crate) error: Option<String>,
+    pub(crate) leftovers: Option<Leftovers>,
     pub(crate) skipped: Option<Skipped>,
     /// The length of the cooldown that the run left behind.
     pub(crate) cooldown: Option<Duration>,
@@ -155,6 +160,9 @@ impl RunInfo {
             waited_ms: self.waited.map(millis),
             exit_code: self.code().map(i64::from),
             signal: self.signal().map(i64::from),
+            interrupted_by: self.interrupted_by,
+            error: self.error.clone(),
+            leftovers: self.leftovers.clone(),
             held_by: self.seen.as_ref().map(seen),
             ..RecordText::default()
         }

@@ -13,11 +13,12 @@ use std::ffi::OsString;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
+use futures_util::future::join;
 use leasehold::config::{OnBusy, Origin, StoreDown, Wait};
 use leasehold::{BootTime, Busy, Clock, Error, Leasehold, Lost};
 use leasehold_query::deadlines::{Deadline, Published};
 use leasehold_query::format::{self, humanize};
-use leasehold_query::reservation;
+use leasehold_query::{leftovers, reservation};
 use tracing::Instrument as _;
 
 use self::errors::bug;
@@ -175,7 +176,13 @@ impl Run<'_> {
             wait::WaitResult::Refused(Error::TimedOut { waited, busy, .. }) => {
                 self.bookkeeper.held_by(&busy);
                 let waited = waited.max(self.clock.now().since(self.start));
-                Err(wait::timeout_failure(client, plan, waited, &busy).await)
+                let (mut failure, ended) = Box::pin(join(
+                    wait::timeout_failure(client, plan, waited, &busy),
+                    self.cleanup(leftovers::explain(client, &busy)),
+                ))
+                .await;
+                failure.rows.extend(ended.flatten().map(|text| ("note", text)));
+                Err(failure)
             }
             wait::WaitResult::Refused(error) => self.on_store_error(&error, signals).await,
         }
@@ -230,7 +237,8 @@ impl Run<'_> {
         if self.cleanup(self.bookkeeper.is_paused_too(client)).await == Some(true) {
             return Ok(exit::OK);
         }
-        let reservation = self.cleanup(reservation::explain(client, busy)).await.flatten();
+        let lookups = Box::pin(join(reservation::explain(client, busy), leftovers::explain(client, busy)));
+        let (reservation, ended) = self.cleanup(lookups).await.unwrap_or_default();
         if reservation.is_some() {
             // Nothing runs under that lease, so it does not belong in the history.
             self.bookkeeper.set_seen_holder(None);
@@ -238,12 +246,17 @@ impl Run<'_> {
         if self.plan.busy == OnBusy::Fail {
             let mut failure =
                 self.plan.busy_failure(busy).also(&format!("{}   waits", self.command_with_wait()));
-            failure.rows.extend(reservation.map(|text| ("note", text)));
+            failure.rows.extend(reservation.or(ended).map(|text| ("note", text)));
             return Err(self.timeout_note().into_iter().fold(failure, Failure::also));
         }
         self.bookkeeper.skip(Skipped::Busy);
         if let Some(text) = reservation {
             self.printer.warn(format_args!("skipped, {text}"));
+        } else if let Some(text) = ended.filter(|_| !self.plan.expects_descendants) {
+            let status = self.plan.status_command(Some(busy));
+            self.printer.warn(format_args!(
+                "skipped, {text}. If that is intended, --descendants wait silences this\n  status   {status}"
+            ));
         } else if self.printer.info_enabled() {
             let usual = self
                 .cleanup(self.bookkeeper.history(client))

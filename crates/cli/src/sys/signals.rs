@@ -36,6 +36,11 @@ pub(crate) struct ReceivedSignal {
     pub(crate) from_terminal: bool,
 }
 
+/// Returns a signal's name, such as `SIGTERM`.
+pub(crate) fn name(number: i32) -> &'static str {
+    signal_hook::low_level::signal_name(number).unwrap_or("a signal")
+}
+
 /// Passes on a Ctrl-C or Ctrl-\ that only the command's process group got. Without the wrapper, the calling script would
 /// have got it too.
 pub(crate) fn relay_to_caller(number: i32) {

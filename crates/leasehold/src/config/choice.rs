@@ -94,6 +94,13 @@ choices! {
         /// Release the lock immediately, so that another host can try.
         Release = "release",
     }
+    /// What it means if a command exits with 0 after `leasehold run` has received a termination signal.
+    OnInterrupt {
+        /// The run has succeeded.
+        Accept = "accept",
+        /// The run has failed, because the command may have stopped halfway.
+        Fail = "fail",
+    }
     /// What happens to the command when its lease is lost.
     OnLost {
         /// Ask it to terminate, then kill it.

@@ -9,7 +9,9 @@ use leasehold_core::{Code, ConfigError, StoreUrl};
 use serde::Deserialize;
 use serde::de::{self, Deserializer};
 
-use super::choice::{Descendants, OnBusy, OnFail, OnLost, OnPaused, OnceAfter, Scope, StoreDown, Wait};
+use super::choice::{
+    Descendants, OnBusy, OnFail, OnInterrupt, OnLost, OnPaused, OnceAfter, Scope, StoreDown, Wait,
+};
 use super::duration::DurationValue;
 use super::error::with_source;
 use super::log_to::LogTo;
@@ -115,6 +117,7 @@ lock_tables! {
     slots: NonZeroU32,
     also: Vec<String>,
     log: LogTo,
+    on_interrupt: OnInterrupt,
 }
 
 impl<'de> Deserialize<'de> for Pattern {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold_core::ConfigError;
 
-use super::choice::{Descendants, OnBusy, OnFail, OnLost, OnPaused, OnceAfter, StoreDown, Wait};
+use super::choice::{Descendants, OnBusy, OnFail, OnInterrupt, OnLost, OnPaused, OnceAfter, StoreDown, Wait};
 use super::file::{File, LockOptions, Rule};
 use super::log_to::LogTo;
 use super::{Config, Pattern, Setting, StoreChoice};
@@ -57,6 +57,8 @@ pub struct LockSettings {
     pub only_errors: Option<Setting<bool>>,
     /// What happens to the command when its lease is lost.
     pub on_lost: Option<Setting<OnLost>>,
+    /// Whether a command that exits with 0 after a termination signal has succeeded.
+    pub on_interrupt: Option<Setting<OnInterrupt>>,
     /// What happens when descendant processes outlive the command.
     pub descendants: Option<Setting<Descendants>>,
     /// The command's maximum run time.
@@ -172,6 +174,7 @@ impl LockSettings {
         fill! {
             ttl wait fair grace busy paused store_down note at_least once once_after once_keep tz overdue
             once_tolerance respect_pauses on_fail only_errors on_lost descendants at_most shared slots also log
+            on_interrupt
         }
     }
 }

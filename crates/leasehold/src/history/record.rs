@@ -1,5 +1,6 @@
 //! The JSON text of every kind of history record.
 
+use std::fmt;
 use std::time::Duration;
 
 use leasehold_core::{Holder, LockName, Record, RecordKind};
@@ -15,7 +16,8 @@ const MAX_ERROR_BYTES: usize = 200;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RecordText {
-    /// What happened, in an event: `broken`, `killed`, `leads`, `doctor`, or the start or end of a pause.
+    /// What happened, in an event: `broken`, `leads`, `doctor`, or the start or end of a pause. Version 0.1.1 also
+    /// writes `killed`.
     pub event: Option<String>,
     /// The host of the run, or of the user that caused an event.
     pub host: Option<String>,
@@ -37,6 +39,10 @@ pub struct RecordText {
     pub exit_code: Option<i64>,
     /// The signal that ended the command.
     pub signal: Option<i64>,
+    /// The termination signal that `leasehold` received while the command ran.
+    pub interrupted_by: Option<i32>,
+    /// The processes that kept the lock after the command had ended.
+    pub leftovers: Option<Leftovers>,
     /// Why the work failed, such as the type of an exception. See [`short_error`](Self::short_error).
     pub error: Option<String>,
     /// The slot of a job with a period or key.
@@ -59,6 +65,25 @@ pub struct RecordText {
     pub pattern: Option<String>,
     /// The [summary](super::History) of all earlier records.
     pub so_far: Option<Value>,
+}
+
+/// The processes that a command left behind.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Leftovers {
+    /// The command's own exit code, or 128 plus the signal that ended it.
+    pub command_exit: u8,
+    /// How many there were when the command ended.
+    pub count: u32,
+    /// The names and process ids of the first few.
+    pub names: String,
+}
+
+impl fmt::Display for Leftovers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { command_exit, count, names } = self;
+        let processes = if *count == 1 { "process" } else { "processes" };
+        write!(f, "command ended ({command_exit}) but left {count} {processes}: {names}")
+    }
 }
 
 /// A lease as another client saw it.

@@ -168,6 +168,7 @@ impl JobSettings {
             // These are about a child process.
             only_errors: _,
             on_lost: _,
+            on_interrupt: _,
             descendants: _,
             log: _,
         } = file;

@@ -23,7 +23,7 @@ use super::cgroup::Cgroup;
 use super::kill_switch::KillSwitch;
 use super::protocol::{Connection, Deadline, GuardEvent, GuardRequest, Release};
 use super::spawn;
-use super::takeover::AdoptedLease;
+use super::takeover::Takeover;
 use super::tree::Roots;
 use crate::output::exit;
 use crate::process::deadlines::StopDeadlines;
@@ -96,7 +96,7 @@ struct Guard {
     /// The liveness fd. The process tree inherits it, and it stays open while the tree may be alive.
     liveness_fd: Option<OwnedFd>,
     /// The lease, while `run` is stopped by Ctrl-Z.
-    adopted: Option<AdoptedLease>,
+    adopted: Option<Takeover>,
     on_death: Option<Release>,
     switch: KillSwitch,
     /// The caller had blocked SIGCHLD. The guard needs it, and blocks it again for the command.
@@ -216,7 +216,7 @@ impl Guard {
                     if !self.all_exited && !fault!("guard_ignores_end_of_run") {
                         self.kill_tree();
                     }
-                    self.release_lease();
+                    self.finish_run();
                     return Flow::Exit;
                 }
             };
@@ -262,7 +262,10 @@ impl Guard {
                     let timeout = self.deadline.map_or(MAX_TAKEOVER_TIME, |Deadline { kill, .. }| {
                         kill.before(TERM_DELAY).since(self.clock.now()).min(MAX_TAKEOVER_TIME)
                     });
-                    self.adopted = AdoptedLease::resume(transfer, None, timeout);
+                    let deadline = self.clock.now().after(timeout);
+                    self.adopted = Takeover::open(&transfer, None, timeout)
+                        .map(|takeover| takeover.resume(&transfer, deadline))
+                        .filter(Takeover::has_lease);
                     let _ = self.connection.send(&GuardEvent::HasLease(self.adopted.is_some()));
                 }
                 GuardRequest::ReturnLease => {

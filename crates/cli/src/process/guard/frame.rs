@@ -146,11 +146,12 @@ impl GuardRequest {
             Self::Kill => Encoder::new(b'K'),
             Self::TakeLease(transfer) => Encoder::new(b'C').transfer(transfer),
             Self::HoldSwitch => Encoder::new(b'H'),
-            Self::OnDeath(Some(Release { lease, timeout, cooldown })) => Encoder::new(b'D')
+            Self::OnDeath(Some(Release { lease, timeout, cooldown, run })) => Encoder::new(b'D')
                 .transfer(lease)
                 .number(i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX))
                 .time(cooldown.as_ref().map(|(until, _)| *until))
-                .text(cooldown.as_ref().map_or("", |(_, note)| note)),
+                .text(cooldown.as_ref().map_or("", |(_, note)| note))
+                .text(run),
             Self::OnDeath(None) => Encoder::new(b'U'),
             Self::ReturnLease => Encoder::new(b'R'),
             Self::Detach => Encoder::new(b'L'),
@@ -184,6 +185,7 @@ impl GuardRequest {
                 lease: decoder.transfer()?,
                 timeout: Duration::from_millis(decoder.number()?.try_into().ok()?),
                 cooldown: decoder.time()?.zip(Some(decoder.text()?)),
+                run: decoder.text()?,
             })),
             b'U' => Self::OnDeath(None),
             b'R' => Self::ReturnLease,

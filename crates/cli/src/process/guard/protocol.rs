@@ -39,7 +39,7 @@ impl std::fmt::Debug for LeaseTransfer {
     }
 }
 
-/// How the guard releases the lease if `run` is killed.
+/// How the guard records the run and releases the lease if `run` is killed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Release {
     pub(crate) lease: LeaseTransfer,
@@ -47,6 +47,8 @@ pub(crate) struct Release {
     pub(crate) timeout: Duration,
     /// `--at-least`: when the cooldown ends, and its note.
     pub(crate) cooldown: Option<(BootTime, String)>,
+    /// An encoded [`KilledRun`](super::KilledRun).
+    pub(crate) run: String,
 }
 
 /// A message from `run` to its guard.
@@ -243,7 +245,12 @@ mod tests {
             GuardRequest::Kill,
             GuardRequest::TakeLease(lease.clone()),
             GuardRequest::HoldSwitch,
-            GuardRequest::OnDeath(Some(Release { lease, timeout: Duration::from_secs(5), cooldown })),
+            GuardRequest::OnDeath(Some(Release {
+                lease,
+                timeout: Duration::from_secs(5),
+                cooldown,
+                run: "{}".to_owned(),
+            })),
             GuardRequest::OnDeath(None),
             GuardRequest::ReturnLease,
             GuardRequest::Detach,

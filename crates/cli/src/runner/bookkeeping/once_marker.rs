@@ -9,6 +9,7 @@ use super::Bookkeeper;
 use crate::output::exit;
 use crate::output::printer::Printer;
 use crate::runner::report::Skipped;
+use crate::sys::signals;
 
 /// Prints a warning if it is dropped unfinished, as happens when a signal ends a retry.
 struct IfInterrupted {
@@ -89,11 +90,23 @@ impl Bookkeeper<'_> {
         let interrupted = format!("{unmarked}: interrupted by a signal");
         let marked = self.attempt.mark_done(client, self.runner(client, token), None);
         match IfInterrupted::warn(self.printer, interrupted, marked).await {
-            Ok(None) => {}
+            Ok(None) => self.warn_if_interrupted(),
             Ok(Some(warning)) => {
                 self.printer.warn(format_args!("{name} {}", format::sanitize(&warning.to_string())))
             }
             Err(error) => self.printer.warn(format_args!("{unmarked}: {error}")),
+        }
+    }
+
+    /// Warns that a slot was marked as done by a command that may have stopped halfway.
+    fn warn_if_interrupted(&self) {
+        if let Some(signal) = self.info.borrow().interrupted_by.map(signals::name) {
+            self.printer.warn(format_args!(
+                "{} is marked as done, but its command exited with 0 after {signal} and may not have finished; \
+                 --on-interrupt fail makes that a failure\n  undo     {}",
+                self.plan.name,
+                self.forget_command()
+            ));
         }
     }
 

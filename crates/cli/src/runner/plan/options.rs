@@ -4,7 +4,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::config::{LockSettings, OnFail, OnPaused, OnceAfter, Setting, Wait, parse_duration};
+use leasehold::config::{
+    LockSettings, OnFail, OnInterrupt, OnPaused, OnceAfter, Setting, Wait, parse_duration,
+};
 use leasehold::jobs::{JobOptions, JobSettings, Rules};
 use leasehold::markers::OnceSpec;
 use leasehold::{Code, ConfigError, Zone};
@@ -42,6 +44,10 @@ pub(crate) struct OptionArgs {
     /// If the command fails: keep the --at-least cooldown [default] · let another host retry at once
     #[arg(long, help_heading = "Failure handling", value_name = "hold|release", value_parser = OnFail::from_str, hide_short_help = true)]
     pub(crate) on_fail: Option<OnFail>,
+    /// If the command exits with 0 after SIGTERM, SIGINT, SIGHUP or SIGQUIT: a success [default] · a failure, which
+    /// --once does not mark as done
+    #[arg(long, help_heading = "Failure handling", value_name = "accept|fail", value_parser = OnInterrupt::from_str, hide_short_help = true)]
+    pub(crate) on_interrupt: Option<OnInterrupt>,
     /// If the lock is paused: exit 0 [default] · exit 75
     #[arg(long, help_heading = "Failure handling", value_name = "skip|fail", value_parser = OnPaused::from_str, hide_short_help = true)]
     pub(crate) paused: Option<OnPaused>,
@@ -60,6 +66,7 @@ pub(crate) struct OptionArgs {
 #[derive(Debug)]
 pub(crate) struct Options {
     pub(crate) job: JobSettings,
+    pub(crate) on_interrupt: OnInterrupt,
     pub(crate) paused: OnPaused,
     pub(crate) report: Option<Report>,
     pub(crate) only_errors: bool,
@@ -84,6 +91,7 @@ impl Options {
             tz,
             overdue,
             on_fail,
+            on_interrupt,
             paused,
             report,
             only_errors,
@@ -104,6 +112,7 @@ impl Options {
         };
         Ok(Self {
             job: JobSettings::resolve(job, &file, Rules::All)?,
+            on_interrupt: on_interrupt.or(value(file.on_interrupt)).unwrap_or(OnInterrupt::Accept),
             paused: paused.or(value(file.paused)).unwrap_or(OnPaused::Skip),
             // A dry run must not empty the report of a real one.
             report: report.filter(|_| !dry_run).map(|to| Report::open(&to)).transpose()?,

@@ -3,6 +3,7 @@
 use leasehold::jobs::Attempt;
 use leasehold_query::format::millis;
 use leasehold_query::json::{ErrorCode, FencingToken, Time, V1, Version};
+use leasehold_query::leftovers::LeftoverProcesses;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -37,6 +38,10 @@ pub(crate) struct RunReport {
     /// The signal that ended the command.
     #[schemars(range(min = 0))]
     signal: Option<i32>,
+    /// The termination signal that `leasehold` received while the command ran.
+    #[schemars(range(min = 0))]
+    interrupted_by: Option<i32>,
+    leftovers: Option<LeftoverProcesses>,
     /// The exit code of `leasehold`.
     exit: u8,
     once: Option<ReportedSlot>,
@@ -93,6 +98,8 @@ impl RunReport {
             ms: info.ran.map(millis),
             exit_code: info.code(),
             signal: info.signal(),
+            interrupted_by: info.interrupted_by,
+            leftovers: info.leftovers.clone().map(Into::into),
             exit,
             once: attempt.and_then(|attempt| {
                 let slot = attempt.slot()?;

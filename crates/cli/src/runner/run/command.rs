@@ -4,8 +4,10 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
+use leasehold::history::Leftovers;
 use leasehold::{BootTime, Leasehold};
 use leasehold_query::deadlines::Deadline;
+use tokio::sync::SetOnce;
 
 use super::environment::{open_socket, serve, variables};
 use super::errors::{bug, lost_failure, not_started};
@@ -49,7 +51,13 @@ impl Run<'_> {
             None => None,
         };
         let started = self
-            .start(lease.as_ref(), transfer, socket.as_ref(), liveness_fd.flatten().as_ref(), signals)
+            .start(
+                lease.as_ref(),
+                client.zip(transfer),
+                socket.as_ref(),
+                liveness_fd.flatten().as_ref(),
+                signals,
+            )
             .await;
         let (child, deadlines, capture) = match started {
             Ok(Some(started)) => started,
@@ -64,7 +72,7 @@ impl Run<'_> {
                 return other.map(|_| CommandResult::Signalled(signal));
             }
         };
-        let leases = LeaseCell::new(lease);
+        let (leases, leftovers) = (LeaseCell::new(lease), SetOnce::new());
         let supervisor = Supervisor {
             name: plan.name.as_str(),
             lease: &leases,
@@ -72,7 +80,9 @@ impl Run<'_> {
             deadlines,
             grace: plan.grace,
             on_lost: plan.on_lost,
+            on_interrupt: plan.options.on_interrupt,
             descendants: plan.descendants,
+            leftovers: &leftovers,
             is_leader: plan.is_leader,
             at_most: plan.at_most.map(|max| clock.now().after(max)),
             clock,
@@ -88,6 +98,7 @@ impl Run<'_> {
                 biased;
                 ended = self.showing(Deadline::AtMost, at_most, supervised) => ended,
                 () = serving => std::future::pending().await,
+                () = Box::pin(self.show_leftovers(client, &leftovers)) => std::future::pending().await,
             }
         };
         drop(socket);
@@ -95,7 +106,7 @@ impl Run<'_> {
         // stopped.
         let lease = leases.take();
         let lease_check = lease.as_ref().map_or(Ok(()), |lease| lease.check().map(drop));
-        self.bookkeeper.ended(&ended);
+        self.bookkeeper.ended(&ended, leftovers.into_inner());
         let lost = lease_check.is_err() || ended.stopped.is_some_and(|(reason, _)| reason.is_lease_loss());
         let output = capture.map(OutputCapture::finish).filter(|_| lost || ended.code() != exit::OK);
         if let Some(omitted @ 1..) = output.map(Output::print) {
@@ -107,18 +118,30 @@ impl Run<'_> {
         Ok(CommandResult::Ended { lease_check, ended, lease })
     }
 
-    /// Returns how the guard releases the lease if this process is killed: as if the command had failed.
-    fn release_on_death(&self, lease: LeaseTransfer, started: BootTime) -> Release {
+    /// Lets others see which processes keep the lock once the command has ended. Never returns.
+    async fn show_leftovers(&self, client: Option<&Leasehold>, leftovers: &SetOnce<Leftovers>) {
+        let Some(client) = client else { return std::future::pending().await };
+        let (leftovers, names) = (leftovers.wait().await, Vec::from_iter(self.plan.names()));
+        self.published.publish_leftovers(client, &names, leftovers).await;
+    }
+
+    /// Returns how the guard records the run and releases the lease if this process is killed: as if the command had failed.
+    fn release_on_death(&self, client: &Leasehold, lease: LeaseTransfer, started: BootTime) -> Release {
         let job = &self.plan.options.job;
         let cooldown = Some((started.after(job.at_least_after_death()), job.cooldown_note()));
-        Release { lease, timeout: self.plan.store.timeout.value, cooldown }
+        Release {
+            lease,
+            timeout: self.plan.store.timeout.value,
+            cooldown,
+            run: self.bookkeeper.for_guard(client, started),
+        }
     }
 
     /// Starts the command. Returns `None` if a signal arrived first.
     async fn start(
         &self,
         lease: Option<&Leases>,
-        transfer: Option<LeaseTransfer>,
+        transfer: Option<(&Leasehold, LeaseTransfer)>,
         socket: Option<&ControlSocket>,
         liveness_fd: Option<&OwnedFd>,
         signals: &Signals,
@@ -141,7 +164,7 @@ impl Run<'_> {
             let deadlines = lease.map(|lease| StopDeadlines::new(now, lease.remaining(), plan.grace));
             let before: Option<BootTime> = lease.map(|lease| now.after(lease.remaining()));
             let deadline = deadlines.and_then(|deadlines| supervisor::deadline(deadlines, plan.on_lost));
-            let release = transfer.clone().map(|lease| self.release_on_death(lease, now));
+            let release = transfer.clone().map(|(client, lease)| self.release_on_death(client, lease, now));
             let options =
                 StartOptions { variables: &variables, before, deadline, liveness_fd, placement, release };
             match Child::start(guard, options, clock, signals.termination_check()).await {

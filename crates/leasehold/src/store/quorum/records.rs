@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use leasehold_core::store_support::retention;
 use leasehold_core::{LockName, Record, RecordId, Result, Token};
 
 use super::Quorum;
@@ -45,8 +46,21 @@ impl Quorum {
         }
         let new = pages.into_iter().flatten().filter(|(id, _)| *id > after);
         let merged: BTreeMap<_, _> = new.map(|(id, record)| ((id, record.by.clone()), record)).collect();
-        let older = merged.len().saturating_sub(limit);
-        Ok(merged.into_iter().skip(older).map(|((id, _), record)| (id, record)).collect())
+        let mut merged: Page = merged.into_iter().map(|((id, _), record)| (id, record)).collect();
+        if name.is_some() {
+            // A node that missed writes still has skips that the others have removed, which must not displace the runs.
+            let mut is_kept = vec![true; merged.len()];
+            let kinds: Vec<_> = merged.iter().map(|(_, record)| record.kind).enumerate().collect();
+            for (at, _) in retention::excess(&kinds, |(_, kind)| Some(*kind)) {
+                is_kept[*at] = false;
+            }
+            merged = merged
+                .into_iter()
+                .zip(is_kept)
+                .filter_map(|(record, is_kept)| is_kept.then_some(record))
+                .collect();
+        }
+        Ok(merged.split_off(merged.len().saturating_sub(limit)))
     }
 
     /// Asks each node for its newest records, under their writers' ids.

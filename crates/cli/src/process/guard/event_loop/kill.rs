@@ -1,5 +1,7 @@
 //! Kills the command's process tree, repeating until no process is left.
 
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use leasehold::fault;
@@ -8,8 +10,10 @@ use rustix::process::{Signal, getpid, getppid, kill_process, kill_process_group}
 
 use super::{Guard, Guarded};
 use crate::process::guard::cgroup::Cgroup;
+use crate::process::guard::killed_run::Progress;
+use crate::process::guard::orphans;
 use crate::process::guard::protocol::Release;
-use crate::process::guard::takeover::AdoptedLease;
+use crate::process::guard::takeover::Takeover;
 use crate::process::guard::tree::Roots;
 
 /// Delay between rounds, because a killed process takes a moment to exit.
@@ -66,25 +70,36 @@ impl Guard {
         }
     }
 
-    /// Releases the lease of a `run` that was killed. The tree must be dead.
-    pub(super) fn release_lease(&mut self) {
+    /// Records a `run` that was killed, and releases its lease. The tree must be dead.
+    pub(super) fn finish_run(&mut self) {
         let (release, adopted) = (self.on_death.take(), self.adopted.take());
         // A replacement guard without a cgroup cannot see what left the command's group, so the TTL has to pass.
-        if self.guarded.is_some_and(|guarded| guarded.attached) && self.cgroup.is_none() {
-            return adopted.into_iter().for_each(AdoptedLease::keep);
-        }
-        let Some(Release { lease, timeout, cooldown }) = release else {
-            return adopted.into_iter().for_each(|adopted| adopted.release(None));
+        let may_release = self.guarded.is_none_or(|guarded| !guarded.attached) || self.cgroup.is_some();
+        let end = |takeover: Takeover, cooldown| {
+            if may_release { takeover.release(cooldown) } else { takeover.keep() }
         };
-        let adopted = match adopted {
-            // The kernel ends an anchored lease when this process exits.
-            None if self.liveness_fd.is_some() => None,
-            None => AdoptedLease::resume(lease, Some(timeout), timeout.saturating_mul(TAKEOVER_TIMEOUTS)),
-            adopted => adopted,
+        let Some(Release { lease, timeout, cooldown, run }) = release else {
+            return adopted.into_iter().for_each(|adopted| end(adopted, None));
         };
-        if let Some(adopted) = adopted {
+        let progress = match self.guarded {
+            None => Progress::NotStarted,
+            Some(Guarded { pid, .. }) => {
+                Progress::Ended(orphans::poll(pid, &[pid]).0.map(ExitStatus::from_raw))
+            }
+        };
+        let limit = timeout.saturating_mul(TAKEOVER_TIMEOUTS);
+        let deadline = self.clock.now().after(limit);
+        // The kernel ends an anchored lease when this process exits.
+        let needs_lease = may_release && self.liveness_fd.is_none();
+        let takeover = adopted.or_else(|| {
+            let takeover = Takeover::open(&lease, Some(timeout), limit)?;
+            Some(if needs_lease { takeover.resume(&lease, deadline) } else { takeover })
+        });
+        if let Some(takeover) = takeover {
+            // Before the release, so that this failure cannot seem newer than the next holder's success.
+            takeover.record(&run, progress, timeout);
             // A command that never started leaves no cooldown.
-            adopted.release(cooldown.filter(|_| self.guarded.is_some()));
+            end(takeover, cooldown.filter(|_| self.guarded.is_some()));
         }
     }
 

@@ -1,0 +1,76 @@
+//! The history record that the guard writes for a `run` that was killed.
+
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::ExitStatus;
+
+use leasehold::config::LockSettings;
+use leasehold::history::{RecordText, millis};
+use leasehold::jobs::{Attempt, SavedAttempt};
+use leasehold::{BootTime, Leasehold, LockName, Owner, RecordKind};
+use serde::{Deserialize, Serialize};
+
+/// The reason in the record.
+const REASON: &str = "leasehold was killed";
+
+/// How far the command got.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Progress {
+    NotStarted,
+    /// A replacement guard is not the command's parent, and does not learn its status.
+    Ended(Option<ExitStatus>),
+}
+
+/// What is known of a run when its command starts.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct KilledRun {
+    /// The primary lock and then the others, without their namespace.
+    names: Vec<String>,
+    attempt: SavedAttempt,
+    requested_at: u64,
+    /// On the boot clock, in nanoseconds.
+    started: u64,
+    /// The parts of the run's owner that the guard does not share.
+    pid: u32,
+    tag: String,
+    text: RecordText,
+}
+
+impl KilledRun {
+    /// Encodes a run of `owner` for the guard. `text` has the details that are known already.
+    pub(crate) fn encode(
+        attempt: &Attempt,
+        owner: &Owner,
+        requested_at: u64,
+        started: BootTime,
+        text: RecordText,
+    ) -> String {
+        let (names, attempt) = (attempt.names().map(ToString::to_string).collect(), attempt.save());
+        let (started, pid, tag) = (started.as_nanos(), owner.pid, owner.tag.clone());
+        serde_json::to_string(&Self { names, attempt, requested_at, started, pid, tag, text })
+            .unwrap_or_default()
+    }
+
+    /// Records the run as failed, even if its command had exited with 0: nothing has marked it as done.
+    pub(super) async fn record(encoded: &str, client: &Leasehold, progress: Progress) -> Option<()> {
+        let Self { names, attempt, requested_at, started, pid, tag, text } =
+            serde_json::from_str(encoded).ok()?;
+        let mut names = names.iter().filter_map(|name| LockName::parse(name).ok());
+        let name = names.next()?;
+        let settings = attempt.restore(&name, &LockSettings::default()).ok()?.settings().clone();
+        let attempt = Attempt::new(name, names.collect(), settings, requested_at);
+        let (outcome, status) = match progress {
+            Progress::NotStarted => ("not_started", None),
+            Progress::Ended(status) => ("failed", status),
+        };
+        let text = RecordText {
+            outcome: Some(outcome.to_owned()),
+            error: Some(REASON.to_owned()),
+            ms: Some(millis(client.clock().now().since(BootTime::from_nanos(started)))),
+            exit_code: status.and_then(|status| status.code()).map(i64::from),
+            signal: status.and_then(|status| status.signal()).map(i64::from),
+            ..text
+        };
+        let owner = Owner { pid, tag, ..client.owner().clone() };
+        attempt.record(client, &owner, RecordKind::Run, text).await.ok().map(drop)
+    }
+}
