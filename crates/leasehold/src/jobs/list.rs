@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all, try_join, try_join_all, try_join3};
-use leasehold_core::{Error, Ledger, LockName, Marker, MarkerKind, RecordId, RecordKind, Result, StoreErrorKind, StoreUrl};
+use leasehold_core::{
+    Error, Ledger, LockName, Marker, MarkerKind, RecordId, RecordKind, Result, StoreErrorKind, StoreUrl,
+};
 
 use self::entry::{Dated, Definition, Entry, Fact, Names, newer};
 pub use self::status::{DAYS, Day, JobState, JobStatus};
@@ -80,8 +82,8 @@ pub struct Index {
 impl Index {
     /// Reads the names in the list, and adds the jobs that rules name and put into `store`, which is the client's.
     pub async fn read(client: &Leasehold, config: &Config, store: Option<&StoreUrl>) -> Result<Self> {
-        let parts =
-            entry::index_names(client).map(async |name| unless_refused(markers::list(client, MarkerKind::Job, &name?).await));
+        let parts = entry::index_names(client)
+            .map(async |name| unless_refused(markers::list(client, MarkerKind::Job, &name?).await));
         let parts = match try_join_all(parts).await {
             Err(Error::Unsupported(_)) => return Ok(Self::default()),
             read => read?,
