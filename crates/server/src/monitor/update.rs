@@ -110,7 +110,7 @@ impl Monitor {
         sampler.has_changed_pauses = false;
         let names =
             names.iter().filter_map(|name| ledger::full_name(client, &LockName::parse(name).ok()?).ok());
-        let pauses = listing::pauses(client).await?;
+        let pauses = leasehold_query::pauses::read(client).await?;
         let Listing { locks, .. } =
             Listing::of(client, &self.config, names.collect(), pauses.clone()).await?;
         sampler.names.extend(locks.iter().map(|lock| lock.snapshot.name.clone()));
