@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
+use leasehold::history::RecordText;
 use leasehold::{Entry, Record, RecordId, RecordKind};
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::Value;
 
+use crate::breaks;
 use crate::format::{humanize, micros, millis, sanitize, time_of_day};
 use crate::json::{FencingToken, Time, V1, Version, display_json_name};
 use crate::runs::{RunOutcome, runs};
@@ -329,25 +330,22 @@ impl EventTracker {
     /// Processes a history record.
     pub fn record(&mut self, name: &str, id: RecordId, record: &Record, now: u64) {
         let at = before(now, record.age);
-        let text: Value = serde_json::from_str(&record.text).unwrap_or(Value::Null);
+        let text = RecordText::of(record);
         match record.kind {
             RecordKind::Run => self.ended(name, id, record, at),
             RecordKind::Skip => {
-                let reason = text["reason"].as_str().or(text["outcome"].as_str()).map(str::to_owned);
+                let reason = text.reason.or(text.outcome);
                 let note =
                     reason.as_deref().filter(|reason| *reason != "busy").map(|why| why.replace('_', " "));
                 let event = Event::new(at, name, EventKind::Skipped, &record.by);
                 self.pending.push(Event { outcome: reason, note, ..event });
             }
-            _ if text["event"] == "broken" => {
-                let [user, host, holder] =
-                    ["user", "host", "holder"].map(|key| text[key].as_str().unwrap_or("?"));
-                match text["token"].as_u64() {
-                    Some(token) if !text["cooldown_ms"].is_u64() => {
-                        self.broken(name, token, holder, &format!("{user}@{host}"), at)
-                    }
+            _ if text.is_event("broken") => {
+                let (by, holder) = (breaks::who(&text), text.holder.as_deref().unwrap_or("?"));
+                match text.token {
+                    Some(token) if text.cooldown_ms.is_none() => self.broken(name, token, holder, &by, at),
                     token => {
-                        let note = Some(format!("cooldown ended by {user}@{host}"));
+                        let note = Some(format!("cooldown ended by {by}"));
                         self.pending.push(Event {
                             token,
                             note,

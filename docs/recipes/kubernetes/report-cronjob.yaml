@@ -25,7 +25,7 @@ spec:
               # Wait instead of skipping. A waiter exits with 0 if the report is done by its turn, and runs it if the
               # holder failed or died.
               command: ["leasehold", "run", "report:daily", "--once", "daily", "--wait", "forever", "--ttl", "1m",
-                        "--at-most", "1h", "--note", "on $(NODE_NAME)", "--", "/opt/app/report.sh"]
+                        "--at-most", "1h", "--on-interrupt", "fail", "--note", "on $(NODE_NAME)", "--", "/opt/app/report.sh"]
               env:
                 - name: NODE_NAME
                   valueFrom:

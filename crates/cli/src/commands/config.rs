@@ -52,6 +52,7 @@ pub(crate) struct SettingOutput<'a> {
 pub(crate) fn config(args: ConfigArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     let ConfigCommand::Show { name, origin } = args.what;
     let config = settings::config(global)?;
+    config.warnings().for_each(|warning| printer.warn(warning));
     let name = name.map(|name| settings::name(&name, global.raw_name)).transpose()?;
     let rows = rows(&config, name.as_ref().map(leasehold::LockName::as_str))?;
     let width =

@@ -57,6 +57,7 @@ impl TransferContext<'_> {
         Some(LeaseTransfer {
             store: self.store.clone(),
             config: self.config.clone(),
+            namespace: self.client.namespace().to_owned(),
             name: name.to_owned(),
             ticket,
         })

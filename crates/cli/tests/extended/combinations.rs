@@ -135,7 +135,7 @@ impl<'a> Scenario<'a> {
             None => {}
         }
         // The background process of `acquire --while-pid` releases after the script has ended.
-        let settles = matches!(feature, Acquire | AtLeast) || outcomes.contains(&"unknown");
+        let settles = matches!(feature, Acquire | AtLeast) || outcomes == KILLED;
         wait_until("the lock is free", || {
             let lock = sandbox.inspect();
             !settles || (lock.holders.is_empty() && lock.closed.is_none())
@@ -149,14 +149,17 @@ impl<'a> Scenario<'a> {
     }
 }
 
+/// The outcomes of a run whose wrapper is killed. Its guard records it, and releases the lease after the wrapper is gone.
+const KILLED: &[&str] = &["failed", "lost"];
+
 fn check_history(sandbox: &Sandbox, feature: Feature, outcomes: &[&str]) {
     let runs = sandbox.json(if feature == Also { "history NAME.b" } else { "history NAME" });
     assert!(runs.iter().all(|run| run["outcome"] != "running"), "history: {runs:?}");
     let log = sandbox.read("log");
     let token: u64 = log.lines().find_map(|line| line.strip_prefix("start first ")).unwrap().parse().unwrap();
     let recorded: Vec<_> = runs.iter().filter(|run| run["token"] == token).collect();
-    // `acquire` records no run, and a killed wrapper cannot.
-    let optional = feature == Acquire || outcomes.contains(&"unknown");
+    // `acquire` records no run.
+    let optional = feature == Acquire;
     match recorded[..] {
         [] if optional => {}
         [run] if optional && run["outcome"] == "unknown" => {}
@@ -261,7 +264,7 @@ fn wrapper_signalled(sandbox: &Sandbox, feature: Feature, signal: &str) {
     sandbox.stop("waiter");
     waiter.exits(0);
     assert_eq!((sandbox.logged("end first"), sandbox.logged("end waiter")), (0, 1));
-    scenario.finish(if signal == "TERM" { &["failed", "resigned"] } else { &["unknown", "lost", "failed"] });
+    scenario.finish(if signal == "TERM" { &["failed", "resigned"] } else { KILLED });
 }
 
 fn replace_with_earlier_waiter(sandbox: &Sandbox) {

@@ -62,8 +62,9 @@ impl Encoder {
         })
     }
 
-    fn transfer(self, LeaseTransfer { store, config, name, ticket }: &LeaseTransfer) -> Self {
-        self.optional_text(store.as_deref()).optional_text(config.as_deref()).text(name).text(ticket)
+    fn transfer(self, LeaseTransfer { store, config, namespace, name, ticket }: &LeaseTransfer) -> Self {
+        let encoder = self.optional_text(store.as_deref()).optional_text(config.as_deref());
+        encoder.text(namespace).text(name).text(ticket)
     }
 
     fn finish(mut self) -> Vec<u8> {
@@ -121,6 +122,7 @@ impl<'a> Decoder<'a> {
         Some(LeaseTransfer {
             store: self.optional_text()?,
             config: self.optional_text()?,
+            namespace: self.text()?,
             name: self.text()?,
             ticket: self.text()?,
         })

@@ -27,6 +27,8 @@ pub(crate) struct LeaseTransfer {
     /// The `--store` flag. Together with `--config`, it selects the store.
     pub(crate) store: Option<String>,
     pub(crate) config: Option<String>,
+    /// The run's effective namespace.
+    pub(crate) namespace: String,
     /// The lock name as typed, because config rules can select the store by name.
     pub(crate) name: String,
     pub(crate) ticket: String,
@@ -221,6 +223,7 @@ mod tests {
         let lease = LeaseTransfer {
             store: Some("sqlite:x".to_owned()),
             config: None,
+            namespace: "prod".to_owned(),
             name: "n".to_owned(),
             ticket: "{}".to_owned(),
         };

@@ -25,14 +25,14 @@ pub(super) struct Takeover {
 impl Takeover {
     /// Opens the store, giving up after `limit`. `timeout` overrides the store's configured timeout.
     pub(super) fn open(transfer: &LeaseTransfer, timeout: Option<Duration>, limit: Duration) -> Option<Self> {
-        let LeaseTransfer { store, config, name, ticket: _ } = transfer.clone();
+        let LeaseTransfer { store, config, namespace, name, ticket: _ } = transfer.clone();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().ok()?;
         let open = async {
             let config = config.map(PathBuf::from);
             // Load the config again instead of receiving it, because the store URL may contain a password.
             let config = Config::load(Overrides { store, config, timeout, ..Overrides::default() }).ok()?;
             let choice = config.store(Some(&name)).ok()?;
-            let builder = Leasehold::builder().namespace(config.namespace().value);
+            let builder = Leasehold::builder().namespace(namespace);
             builder.timeout(choice.timeout.value).open(choice.url).await.ok()
         };
         let client = runtime.block_on(async { tokio::time::timeout(limit, open).await.ok() })??;

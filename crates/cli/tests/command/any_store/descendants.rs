@@ -1,7 +1,10 @@
 //! Check 18: processes that outlive the command.
 
+use serde_json::{Value, json};
+
 use super::guard::{alive, guard_of};
-use crate::test_env::{MAX_DELAY, Running, TestEnv, code, signal, stderr, timed, wait_until};
+use super::schema::check;
+use crate::test_env::{MAX_DELAY, Running, TestEnv, code, signal, stderr, stdout, timed, wait_until};
 use crate::tools::unshare;
 
 /// Leaves a process running in its own session until `stop_descendant` is called.
@@ -36,6 +39,56 @@ fn check_18_lock_is_held_for_descendants() {
     );
     assert_eq!(stderr(&output), line);
     assert!(env.is_free("demo"));
+}
+
+#[test]
+fn status_history_and_skips_say_what_keeps_the_lock() {
+    let env = TestEnv::new();
+    let output = |line: &str| env.leasehold(line.split(' ')).output().unwrap();
+    let running = env.start(&["--report", "report.json"], LEAVES_DESCENDANT);
+    let names = format!("sh ({})", descendants(&env)[0]);
+    let sentence = format!("command ended (4) but left 1 process: {names}");
+    let leftovers = json!({"command_exit": 4, "count": 1, "names": names});
+    wait_until("status shows the process", || env.status("demo")["holders"][0]["leftovers"] == leftovers);
+    check("status", &env.status("demo").to_string());
+    for line in ["status demo", "history demo"] {
+        assert!(stdout(&output(line)).contains(&sentence), "{line}: {:?}", output(line));
+    }
+    // A slow lookup is left out of a message, and some stores report a holder's age in whole seconds.
+    for (flags, exit) in [("", 0), (" --busy fail", 75), (" --wait 10ms", 75)] {
+        wait_until(&format!("run{flags} names the process"), || {
+            let output = output(&format!("run demo{flags} -- true"));
+            assert_eq!(code(output.status), exit, "{output:?}");
+            stderr(&output).contains(&sentence)
+        });
+    }
+    assert_eq!(stderr(&output("run demo --descendants wait -- true")), "");
+
+    stop_descendant(&env);
+    assert_eq!(code(running.output().status), 4);
+    for (schema, text) in
+        [("report", env.read("report.json")), ("history", stdout(&output("history demo --json")))]
+    {
+        check(schema, &text);
+        let run: Value = serde_json::from_str(&text).unwrap();
+        assert_eq!((&run["outcome"], &run["leftovers"]), (&"failed".into(), &leftovers));
+    }
+    let _next = env.start(&[], "sleep 60");
+    assert_eq!(env.status("demo")["holders"][0]["leftovers"], Value::Null);
+}
+
+/// The leftover process may be the job itself, so the run has not succeeded.
+#[test]
+fn at_most_stops_what_the_command_left_and_the_history_says_so() {
+    let env = TestEnv::new();
+    let script = LEAVES_DESCENDANT.replace("exit 4", "exit 0");
+    let output = env.start(&["--once", "k", "--at-most", "4s"], &script).output();
+    assert_eq!(code(output.status), 124, "{output:?}");
+    assert!(stderr(&output).contains("demo: stopping what the command left behind"), "{output:?}");
+    let history = stdout(&env.leasehold(["history", "demo"]).output().unwrap());
+    assert!(history.contains("at-most (124)"), "{history}");
+    assert!(history.contains("the command ended (0) but left 1 process: sh ("), "{history}");
+    assert_ne!(env.status("demo")["once"]["done"], true);
 }
 
 #[test]

@@ -3,8 +3,9 @@
 
 use serde_json::Value;
 
+use super::guard::guard_of;
 use super::schema::check;
-use crate::test_env::{Running, TestEnv, code, stdout, wait_until};
+use crate::test_env::{Running, TestEnv, code, signal, stdout, wait_until};
 
 fn run_ok(env: &TestEnv, args: &[&str]) -> String {
     let output = env.leasehold(args).output().unwrap();
@@ -56,11 +57,35 @@ fn history_shows_outcomes_and_skips() {
 }
 
 #[test]
-fn killed_run_is_inferred_from_skips() {
+fn killed_run_is_recorded_as_failed_in_its_namespace() {
+    let env = TestEnv::new();
+    let holder = env.start(&["--namespace", "prod", "--once", "daily", "--ttl", "5m"], "sleep 60");
+    let held = env.status("prod:demo");
+    holder.signal("KILL");
+    drop(holder.output());
+    wait_until("the lock is free", || env.is_free("prod:demo"));
+    let text = run_ok(&env, &["history", "demo", "--namespace", "prod", "--json"]);
+    check("history", &text);
+    let run: Value = serde_json::from_str(&text).unwrap();
+    assert_eq!((&run["outcome"], &run["error"]), (&"failed".into(), &"leasehold was killed".into()));
+    assert_eq!((&run["token"], &run["host"]), (&held["token"], &held["holders"][0]["host"]));
+    assert!(run["signal"] == 9 && run["ms"].is_u64() && run["started_at"].is_string(), "{run}");
+    let job: Value = serde_json::from_str(&run_ok(&env, &["jobs", "--namespace", "prod", "--json"])).unwrap();
+    assert_eq!((&job["state"], &job["period"]), (&"failed".into(), &"daily".into()));
+    assert_eq!(history(&env), [Value::Null; 0], "the name without the namespace is another lock");
+    let again = ["run", "demo", "--namespace", "prod", "--once", "daily", "--", "echo", "ran"];
+    assert_eq!(run_ok(&env, &again), "ran\n");
+}
+
+#[test]
+fn run_killed_with_its_guard_is_inferred_from_skips() {
     let env = TestEnv::new();
     let holder = env.start(&["--ttl", "6s"], "sleep 60");
     let token = env.status("demo")["token"].clone();
     run_ok(&env, &["run", "demo", "--", "true"]);
+    let guard = guard_of(&holder).unwrap();
+    env.freeze(holder.pid());
+    signal(guard, "KILL");
     holder.signal("KILL");
     drop(holder.output());
     wait_until("the lock is free", || env.is_free("demo"));

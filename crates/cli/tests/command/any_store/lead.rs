@@ -59,7 +59,7 @@ fn standby_takes_over_from_a_killed_leader() {
         let history = env.leasehold(["history", "demo", "--json"]).output().unwrap();
         let runs = stdout(&history);
         let first = runs.lines().find(|run| run.contains(&format!("\"token\":{},", terms[0].2)));
-        first.is_some_and(|run| run.contains("\"unknown\""))
+        first.is_some_and(|run| run.contains("\"failed\"") && run.contains("leasehold was killed"))
     });
     for other in others {
         other.signal("TERM");

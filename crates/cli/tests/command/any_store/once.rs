@@ -1,6 +1,9 @@
 //! `--once`: a job runs once per period or key, on the first host to try. By default only a successful run
 //! counts.
 
+use serde_json::Value;
+
+use super::schema::check;
 use crate::test_env::{Running, TestEnv, code, stderr, stdout, wait_until};
 
 /// Runs a shell line with these flags, and returns the exit code.
@@ -79,6 +82,46 @@ fn check_20_failed_command_is_not_done() {
     assert_eq!(code(output.status), 127);
     assert_eq!(once(&env, &["--once", "k"], "echo five >> ran"), 0);
     assert!(env.read("ran").ends_with("five\n"));
+}
+
+/// Sends SIGTERM to a run whose command then exits with 0. Returns its exit code, its stderr and its history entry.
+fn interrupt(env: &TestEnv, flags: &[&str]) -> (i32, String, Value) {
+    let flags = [&["--once", "k", "--report", "report.json"], flags].concat();
+    let running = env.start(&flags, "trap 'exit 0' TERM; while :; do sleep 0.02 & wait; done");
+    running.signal("TERM");
+    let output = running.output();
+    let history = stdout(&env.leasehold(["history", "demo", "-n", "1", "--json"]).output().unwrap());
+    for (schema, text) in [("report", &env.read("report.json")), ("history", &history)] {
+        check(schema, text);
+        assert_eq!(serde_json::from_str::<Value>(text).unwrap()["interrupted_by"], 15, "{text}");
+    }
+    (code(output.status), stderr(&output), serde_json::from_str(&history).unwrap())
+}
+
+#[test]
+fn success_after_a_signal_is_done_with_a_warning() {
+    let env = TestEnv::new();
+    let (exit, log, run) = interrupt(&env, &[]);
+    assert_eq!((exit, &run["outcome"]), (0, &"ok".into()), "{log}");
+    assert!(log.contains("demo is marked as done, but its command exited with 0 after SIGTERM"), "{log}");
+    assert!(log.contains("--on-interrupt fail") && log.contains("leasehold forget demo --once k"), "{log}");
+    assert!(stdout(&env.leasehold(["history", "demo"]).output().unwrap()).contains("ok (interrupted)"));
+    assert_eq!(once(&env, &["--once", "k"], "exit 3"), 0);
+}
+
+#[test]
+fn on_interrupt_fail_leaves_the_job_to_the_next_run() {
+    let env = TestEnv::new();
+    for flags in [&["--on-interrupt", "fail"][..], &[]] {
+        let (exit, log, run) = interrupt(&env, flags);
+        assert!(exit == 143 && log.contains("after SIGTERM, which counts as a failure"), "{exit}: {log}");
+        assert_eq!((&run["outcome"], &run["error"]), (&"failed".into(), &"interrupted by SIGTERM".into()));
+        env.write(".config/leasehold/config.toml", "[run]\non_interrupt = 'fail'\n");
+    }
+    for _ in 0..2 {
+        assert_eq!(once(&env, &["--once", "k"], "echo ran >> ran"), 0);
+    }
+    assert_eq!(env.read("ran"), "ran\n");
 }
 
 #[test]

@@ -42,6 +42,18 @@ fn config_show_lists_every_key_that_a_file_accepts_on_sqlite() {
 }
 
 #[test]
+fn a_match_with_surrounding_spaces_is_a_warning_on_sqlite() {
+    let store = Fixture::sqlite();
+    write_config(&store, "[[lock]]\nmatch = 'report:* '\nonce = 'daily'\n");
+    let others = [&["status", "report:a"][..], &["jobs"], &["config", "show"]].map(|args| store.run(args));
+    for finished in others.into_iter().chain([job(&store, "report:a", &[])]) {
+        let warning = r#"match = "report:* " has surrounding spaces, so it does not match "report:*""#;
+        assert_eq!(finished.stderr.matches(warning).count(), 1, "{finished:?}");
+    }
+    assert_eq!(runs(&store), 1);
+}
+
+#[test]
 fn a_record_that_cannot_be_written_is_a_warning_on_redis() {
     let Some(store) = Fixture::start(Kind::Redis) else { return };
     query(store.server(), &["SET", "leasehold:{records}:last", "not a number"]).unwrap();

@@ -34,7 +34,12 @@ struct Calendar(Fixture);
 impl Calendar {
     /// Returns `None`, and reports a skip, where a process cannot be given its own clock.
     fn new() -> Option<Self> {
-        let calendar = Self(Fixture::start(Kind::Redis)?);
+        Self::on(Kind::Redis)
+    }
+
+    /// On SQLite, the chosen time also decides the age of a marker.
+    fn on(kind: Kind) -> Option<Self> {
+        let calendar = Self(Fixture::start(kind)?);
         preload(&calendar.0.path(""), include_str!("../../clock_shim.c"))?;
         if calendar.at("2027-01-01T00:00:00Z", "UTC", &["--version"]).code == Some(99) {
             eprintln!("skipped: the clock shim does not work here");
@@ -147,4 +152,28 @@ fn the_same_hour_is_one_slot_in_every_zone_on_redis() {
     let Some(calendar) = Calendar::new() else { return };
     let run = |zone| calendar.job("j", &["--once", "hourly", "--tz", zone], "2027-01-05T09:10:00Z", "UTC");
     assert_eq!(["UTC", "Etc/UTC", "Europe/Berlin"].map(run), [RAN, SKIPPED, SKIPPED]);
+}
+
+#[test]
+fn a_tolerance_counts_an_early_start_for_the_next_day_on_redis() {
+    let Some(calendar) = Calendar::new() else { return };
+    let run = |time| calendar.job("j", &["--once", "daily", "--once-tolerance", "5m"], time, "UTC");
+    let times =
+        ["2027-01-05T00:00:01Z", "2027-01-05T23:50:00Z", "2027-01-05T23:59:00Z", "2027-01-06T00:00:01Z"];
+    assert_eq!(times.map(run), [RAN, SKIPPED, RAN, SKIPPED]);
+    assert_eq!(marker_keys(&calendar.0, "j"), ["2027-01-05", "2027-01-06"]);
+    let refused = job(&calendar.0, "j", &["--once", "hourly", "--once-tolerance", "31m"]);
+    assert!(refused.code == Some(64) && refused.stderr.contains("more than half the period"), "{refused:?}");
+}
+
+#[test]
+fn a_skip_just_before_the_end_of_the_day_warns_if_the_marker_is_old_on_sqlite() {
+    let Some(calendar) = Calendar::on(Kind::Sqlite) else { return };
+    let run = |name, time| calendar.job(name, &["--once", "daily"], time, "UTC");
+    calendar.at("2027-01-05T00:00:00Z", "UTC", &["init"]);
+    assert_eq!([run("old", "2027-01-05T00:00:01Z"), run("old", "2027-01-05T23:00:00Z")], [RAN, SKIPPED]);
+    assert_eq!([run("new", "2027-01-05T23:59:00Z"), run("new", "2027-01-05T23:59:31Z")], [RAN, SKIPPED]);
+    let (ran, log) = run("old", "2027-01-05T23:59:31Z");
+    assert!(!ran && log.contains("before the end of the slot 2027-01-05, which is done"), "{log}");
+    assert!(log.contains("Use --once-tolerance"), "{log}");
 }
