@@ -24,7 +24,7 @@ pub(crate) const HISTORY_HELP: &str = "\
 Runs are listed newest first, as are the bars that show their durations. A store keeps 1000 records
 of a lock, and removes old skips first. Times come from the host on which each run happened.
 
-  unknown     seen running but left no record: its host died, it was partitioned, or it did not use `run`
+  unknown     seen running but left no record: its host died or was cut off, or it was a plain lock
   reserved    held by a `run --also` that is waiting for another lock; its command has not started
 
 Examples:
