@@ -7,7 +7,7 @@ mod days;
 pub(crate) mod entry;
 pub(crate) mod status;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,6 +77,7 @@ pub async fn read(
 pub struct Index {
     indexed: BTreeSet<LockName>,
     configured: BTreeSet<LockName>,
+    remembered: BTreeMap<LockName, JobStatus>,
 }
 
 impl Index {
@@ -98,12 +99,19 @@ impl Index {
             }
         };
         let configured = config.named_jobs().filter(is_here).filter_map(|name| LockName::parse(name).ok());
-        Ok(Self { indexed: indexed.collect(), configured: configured.collect() })
+        Ok(Self { indexed: indexed.collect(), configured: configured.collect(), remembered: BTreeMap::new() })
+    }
+
+    /// Adds the jobs of an earlier read. One that the store has lost since, or never let the reader write, stays a job.
+    #[must_use]
+    pub fn remember(self, jobs: &[JobStatus]) -> Self {
+        Self { remembered: jobs.iter().map(|job| (job.name.clone(), job.clone())).collect(), ..self }
     }
 
     /// Returns the names, in order.
     pub fn names(&self) -> impl Iterator<Item = &LockName> {
-        self.indexed.union(&self.configured)
+        let names = self.indexed.iter().chain(&self.configured).chain(self.remembered.keys());
+        names.collect::<BTreeSet<_>>().into_iter()
     }
 
     /// Reads those of `names` that are jobs, as [`read`] does.
@@ -124,7 +132,10 @@ impl Index {
             for (name, found) in batch.iter().zip(found) {
                 let (file, known) = (config.lock(name.short.as_str()), found.entry.clone());
                 let is_configured = self.configured.contains(&name.short);
-                let Some((job, facts)) = found.status(name, &file, is_configured, now) else { continue };
+                let earlier = self.remembered.get(&name.short);
+                let Some((job, facts)) = found.status(name, &file, is_configured, earlier, now) else {
+                    continue;
+                };
                 if !facts.is_empty() || !self.indexed.contains(&name.short) {
                     writes.push(entry::Write { name: name.clone(), by: client.owner().id(), known, facts });
                 }
@@ -152,7 +163,7 @@ pub async fn read_one(client: &Leasehold, config: &Config, name: &LockName) -> R
         (config.lock(name.as_str()), config.named_jobs().any(|other| other == name.as_str()));
     let job = found
         .pop()
-        .and_then(|found| found.status(&names, &file, is_configured, client.clock().wall_micros()));
+        .and_then(|found| found.status(&names, &file, is_configured, None, client.clock().wall_micros()));
     Ok(job.map(|(job, _)| JobStatus { pause: pauses::longest(&pauses, name.as_str()).cloned(), ..job }))
 }
 
@@ -165,6 +176,22 @@ pub async fn retire(client: &Leasehold, config: &Config, name: &LockName) -> Res
     let known = client.read_ledger(entry::Read(name.full.clone())).await?;
     let facts = vec![Fact::Retired.dated(Duration::ZERO)];
     client.with_ledger(entry::Write { name, by: client.owner().id(), known, facts }).await.map(|_| true)
+}
+
+/// Returns those of `names` that were retired and have not returned to the list.
+pub async fn retired(client: &Leasehold, names: &[LockName]) -> Result<Vec<LockName>> {
+    let names: Vec<_> = names.iter().filter_map(|name| Names::new(client, name).ok()).collect();
+    let mut retired = Vec::new();
+    for batch in names.chunks(BATCH_SIZE) {
+        let entries = match unless_refused(client.read_ledger(ReadEntries(batch.into())).await) {
+            Err(Error::Unsupported(_)) => break,
+            read => read?,
+        };
+        let is_retired = |entry: &Entry| entry.retired.is_some() && entry.definition.is_none();
+        let found = batch.iter().zip(entries).filter(|(_, entry)| is_retired(entry));
+        retired.extend(found.map(|(name, _)| name.short.clone()));
+    }
+    Ok(retired)
 }
 
 /// Everything that the store has about a name.
@@ -195,6 +222,7 @@ impl Found {
         name: &Names,
         file: &LockSettings,
         is_configured: bool,
+        earlier: Option<&JobStatus>,
         now: u64,
     ) -> Option<(JobStatus, Vec<Dated>)> {
         let marked = self.unrecorded_marker().filter(|_| !marks_at_start(file));
@@ -208,6 +236,8 @@ impl Found {
         entry.complete(&mut history);
         let mut facts = Vec::new();
         if entry.definition.is_none() {
+            let earlier =
+                earlier.filter(|_| entry.retired.is_none()).map(|job| recall(job, &mut history, now));
             let starts = [&history.ok, &history.failed].into_iter().flatten().map(EndedRun::started_ago);
             let first_seen = match (entry.retired, starts.min()) {
                 (None, _) => history.first_ago.unwrap_or_default(),
@@ -217,7 +247,8 @@ impl Found {
             // A rule with a pattern gives its limit to every name that has run.
             let has_rule = is_configured
                 || (file.overdue.is_some() && (!history.recent.is_empty() || history.skips > 0));
-            let definition = infer(&history, &markers, Some(file).filter(|_| has_rule), now)?;
+            let definition = infer(&history, &markers, Some(file).filter(|_| has_rule), now);
+            let definition = definition.map(|new| earlier.iter().fold(new, Definition::over)).or(earlier)?;
             facts.push(Fact::Known(definition).dated(first_seen));
         }
         for (run, listed) in [(&history.ok, &entry.succeeded), (&history.failed, &entry.failed)] {
@@ -249,6 +280,24 @@ fn infer(history: &History, markers: &[Marker], rule: Option<&LockSettings>, now
     definition.overdue_ms = definition.overdue_ms.or(history.overdue_limit.map(millis));
     let is_job = definition.period.is_some() || definition.overdue_ms.is_some();
     is_job.then_some(Definition { ignores_pauses: history.ignores_pauses, is_inferred: true, ..definition })
+}
+
+/// Adds to the history what an earlier read knew of a job, and returns the definition that it had.
+fn recall(job: &JobStatus, history: &mut History, now: u64) -> Definition {
+    let elapsed = Duration::from_micros(now.saturating_sub(job.at));
+    let aged = |run: &Option<EndedRun>| run.clone().map(|run| EndedRun { ago: run.ago + elapsed, ..run });
+    history.ok = history.ok.take().or_else(|| aged(&job.last_success));
+    history.failed = history.failed.take().or_else(|| aged(&job.last_failure));
+    history.first_ago = history.first_ago.max(Some(job.first_seen + elapsed));
+    let schedule = job.schedule.as_ref();
+    Definition {
+        period: schedule.map(|once| once.spec.period().to_string()),
+        tz: schedule.map(|once| once.zone.to_string()),
+        tolerance_ms: schedule.map_or(0, |once| millis(once.tolerance)),
+        overdue_ms: job.overdue_limit.map(millis),
+        ignores_pauses: job.ignores_pauses,
+        is_inferred: true,
+    }
 }
 
 /// A user with an older version's permissions may be refused the list. The history then shows what it can.
@@ -294,6 +343,16 @@ async fn find(ledger: &dyn Ledger, name: &LockName) -> Result<Found> {
         try_join3(entry, records, ledger.marks(MarkerKind::Once, name)).await?;
     markers.retain(|marker| !markers::is_alias(marker));
     Ok(Found { entry, history: History::of(&records), markers, is_marked_by_holder: false })
+}
+
+#[derive(Clone)]
+struct ReadEntries(Arc<[Names]>);
+
+impl AsyncLedger<Vec<Entry>> for ReadEntries {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Vec<Entry>>> {
+        let reads: Vec<_> = self.0.iter().map(|name| entry::Read(name.full.clone()).run(ledger)).collect();
+        Box::pin(try_join_all(reads))
+    }
 }
 
 struct WriteAll(Vec<entry::Write>);

@@ -73,7 +73,7 @@ impl Definition {
 
     /// Keeps what a run does not state, so that starting a job in another way does not silence its alert. The limit
     /// of another period no longer applies.
-    fn over(mut self, old: &Self) -> Self {
+    pub(super) fn over(mut self, old: &Self) -> Self {
         if self.period.is_none() {
             (self.period, self.tz, self.tolerance_ms) =
                 (old.period.clone(), old.tz.clone(), old.tolerance_ms);
