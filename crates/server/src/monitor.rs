@@ -1,7 +1,10 @@
-//! Samples the store for the dashboard, the metrics and the event stream. One task reads for all viewers, and only while
-//! there are any; otherwise it only probes the store now and then. It writes nothing.
+//! Samples the store for the dashboard, the metrics and the event stream. One task reads the locks for all viewers and
+//! one the jobs, and only while there are any; otherwise it only probes the store now and then. It writes nothing but
+//! what the list of jobs lacks.
 
+mod demand;
 pub(crate) mod health;
+pub(crate) mod jobs;
 pub(crate) mod prometheus;
 pub(crate) mod sample;
 mod sampler;
@@ -12,11 +15,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use leasehold::config::Config;
-use leasehold::{BootTime, Leasehold};
+use leasehold::{Leasehold, StoreUrl};
 use leasehold_query::events::Event;
-use tokio::sync::{Notify, broadcast, watch};
+use tokio::sync::{broadcast, watch};
 
+use self::demand::Demand;
 use self::health::Health;
+use self::jobs::JobSampler;
 use self::sample::Sample;
 use self::update::Updates;
 use crate::leases::Leases;
@@ -24,10 +29,8 @@ use crate::outage::Use;
 use crate::problem::Problem;
 use crate::stats::Stats;
 
-/// How long sampling goes on after the last request for its results.
-const LINGER: Duration = Duration::from_secs(600);
-/// How long such a request waits for the first sample.
-const FIRST_SAMPLE_WAIT: Duration = Duration::from_secs(5);
+/// How long a request waits for the first sample.
+pub(crate) const FIRST_SAMPLE_WAIT: Duration = Duration::from_secs(5);
 const KEPT_EVENTS: usize = 1000;
 
 /// The latest sample, and the failure of the attempt after it.
@@ -49,8 +52,8 @@ pub(crate) struct Monitor {
     leases: Arc<Leases>,
     stats: Arc<Stats>,
     pub(crate) health: Health,
-    last_demand: Mutex<Option<BootTime>>,
-    demanded: Notify,
+    jobs: JobSampler,
+    demand: Demand,
     latest: watch::Sender<Latest>,
     updates: broadcast::Sender<Update>,
     recent: Mutex<VecDeque<Event>>,
@@ -63,24 +66,21 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Monitor {
     pub(crate) fn new(
         client: Leasehold,
-        config: Arc<Config>,
+        (config, store): (Arc<Config>, &StoreUrl),
         leases: Arc<Leases>,
         stats: Arc<Stats>,
     ) -> Self {
         let health = Health::new(client.clone(), stats.clone());
-        let (last_demand, demanded, latest, recent) = Default::default();
+        let jobs = JobSampler::new(store.clone(), client.clock().clone());
+        let demand = Demand::new(client.clock().clone());
+        let (latest, recent) = Default::default();
         let updates = broadcast::Sender::new(256);
-        Self { client, config, leases, stats, health, last_demand, demanded, latest, updates, recent }
+        Self { client, config, leases, stats, health, jobs, demand, latest, updates, recent }
     }
 
     /// Keeps the sampler running.
     pub(crate) fn demand(&self) {
-        *lock(&self.last_demand) = Some(self.client.clock().now());
-        self.demanded.notify_one();
-    }
-
-    fn is_demanded(&self) -> bool {
-        lock(&self.last_demand).is_some_and(|last| self.client.clock().now().since(last) < LINGER)
+        self.demand.renew();
     }
 
     /// Returns the latest sample. If the sampler was idle, waits a little for its first.
@@ -106,14 +106,13 @@ impl Monitor {
     }
 
     pub(crate) async fn run(&self) {
+        tokio::join!(self.sample_locks(), self.sample_jobs());
+    }
+
+    async fn sample_locks(&self) {
         loop {
-            let demanded = async {
-                while !self.is_demanded() {
-                    self.demanded.notified().await;
-                }
-            };
             tokio::select! {
-                () = demanded => {}
+                () = self.demand.wait() => {}
                 () = self.health.probe_while_idle() => {}
             }
             tokio::select! {

@@ -19,6 +19,7 @@ const FORGET_AFTER: Duration = Duration::from_secs(600);
 pub(crate) enum Use {
     Probe,
     Sample,
+    Jobs,
     Read,
     Write,
 }

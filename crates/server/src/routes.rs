@@ -6,6 +6,7 @@ mod call;
 mod events;
 mod hold;
 mod inspect;
+mod jobs;
 mod lease;
 mod openapi;
 mod overview;
@@ -75,7 +76,7 @@ impl App {
             })?,
             access: Access::open(options.auth_file.clone(), &*log)?,
             hosts: Hosts::new(&options.hosts),
-            monitor: Monitor::new(client.clone(), config.clone(), leases.clone(), stats.clone()),
+            monitor: Monitor::new(client.clone(), (config.clone(), url), leases.clone(), stats.clone()),
             waiters: Arc::new(Semaphore::new(options.max_waiters)),
             listing: Semaphore::new(1),
             histories: overview::Histories::default(),
@@ -128,6 +129,7 @@ pub(crate) fn router(app: Arc<App>) -> Router {
         .route("/v1/locks/{name}/hold", post(hold::hold))
         .route("/v1/locks/{name}/history", get(inspect::history))
         .route("/v1/locks/{name}/break", post(admin::break_lease))
+        .route("/v1/jobs", get(jobs::list))
         .route("/v1/pauses/{pattern}", put(admin::pause).delete(admin::resume))
         .route("/v1/leader/{name}", get(lease::leader))
         .route("/v1/events", get(events::events))

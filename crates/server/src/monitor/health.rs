@@ -119,6 +119,11 @@ impl Health {
         lock(&self.probes).back()?.result.clone().err()
     }
 
+    /// Returns whether the latest probe succeeded. A silent store leaves the first one open for a while.
+    pub(super) fn is_up(&self) -> bool {
+        lock(&self.probes).back().is_some_and(|probe| probe.result.is_ok())
+    }
+
     pub(crate) fn summary(&self) -> Summary {
         let probes = lock(&self.probes);
         let mut answered: Vec<_> =
@@ -150,16 +155,14 @@ impl Health {
             lock(&self.last_checkup).insert(checkup).clone()
         };
         // The start and the end of an outage should not take a minute to show.
-        let age = if self.failing_checks() > 0 || self.failure().is_some() { PROBE_INTERVAL } else { WINDOW };
+        let is_failing = self.failing_checks().is_some_and(|count| count > 0) || self.failure().is_some();
+        let age = if is_failing { PROBE_INTERVAL } else { WINDOW };
         self.checkup.get(clock, clock.now().before(age), check).await
     }
 
-    pub(super) fn failing_checks(&self) -> usize {
-        let checkup = lock(&self.last_checkup);
-        checkup
-            .iter()
-            .flat_map(|(_, checks)| checks.iter())
-            .filter(|check| check.health == leasehold::Health::Failed)
-            .count()
+    /// Returns `None` before the first checkup.
+    pub(super) fn failing_checks(&self) -> Option<usize> {
+        let (_, checks) = lock(&self.last_checkup).clone()?;
+        Some(checks.iter().filter(|check| check.health == leasehold::Health::Failed).count())
     }
 }

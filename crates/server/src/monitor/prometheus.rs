@@ -1,17 +1,55 @@
-//! Renders the metrics. Counters come from the process's recorder, and gauges from the latest sample.
+//! Renders the metrics. Counters come from the process's recorder, and gauges from the latest samples.
 
 use std::time::Duration;
 
+use leasehold::jobs::list::JobStatus;
 use leasehold::{Code, ConfigError};
+use leasehold_query::format::micros;
 use metrics::{describe_gauge, gauge};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 
-use super::sample::Sample;
-use super::{Latest, Monitor};
+use super::jobs::{self, JobList};
+use super::sample::{Sample, Unlisted};
+use super::{FIRST_SAMPLE_WAIT, Latest, Monitor};
 
 const BUCKETS: &[f64] = &[0.001, 0.005, 0.025, 0.1, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 3600.0];
 /// A histogram keeps each value until the next upkeep.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+const LAST_SUCCESS: &str = "leasehold_last_success_timestamp_seconds";
+const SKIPS: &str = "leasehold_skips_since_success";
+const OVERDUE: &str = "leasehold_overdue";
+
+/// A gauge's name, its help text, and its value for a job that has one.
+type JobGauge = (&'static str, &'static str, fn(&JobStatus) -> Option<f64>);
+
+const JOB_GAUGES: &[JobGauge] = &[
+    (LAST_SUCCESS, "when a job last succeeded, or 0", |job| {
+        Some(job.last_success.as_ref().map_or(0.0, |run| seconds(job.at.saturating_sub(micros(run.ago)))))
+    }),
+    (SKIPS, "runs of a job that were skipped since its last success", |job| Some(job.skips as f64)),
+    (OVERDUE, "whether a job has not succeeded within its overdue limit", |job| {
+        Some(job.is_overdue().into())
+    }),
+    ("leasehold_job_late", "whether a whole period has passed without a success", |job| {
+        Some(job.is_late().into())
+    }),
+    ("leasehold_job_failed", "whether a job's last run failed, unless it is paused", |job| {
+        Some((job.has_failed() && !job.is_paused()).into())
+    }),
+    ("leasehold_job_paused", "whether a job is paused and obeys pauses", |job| Some(job.is_paused().into())),
+    (
+        "leasehold_job_without_success_seconds",
+        "the time since a job last succeeded or was first known, or 0 while it is paused",
+        |job| {
+            let since = job.last_success.as_ref().map_or(job.first_seen, |run| run.ago);
+            Some(if job.is_paused() { 0.0 } else { seconds(micros(since)) })
+        },
+    ),
+    ("leasehold_job_deadline_timestamp_seconds", "when a job is overdue or late unless it succeeds", |job| {
+        job.overdue_at.or(job.late_at).map(seconds)
+    }),
+];
 
 #[derive(Debug)]
 pub(crate) struct Exporter(PrometheusHandle);
@@ -34,14 +72,22 @@ impl Exporter {
     }
 
     pub(crate) async fn render(&self, monitor: &Monitor) -> String {
-        let Latest { sample, failure, updates: _ } = monitor.latest().await;
+        // What is not known yet has no series, because a 0 after a restart would resolve an alert.
+        let first_checkup = async {
+            if monitor.health.failing_checks().is_none() {
+                monitor.client.clock().within(FIRST_SAMPLE_WAIT, monitor.health.checkup()).await;
+            }
+        };
+        let (Latest { sample, failure, updates: _ }, jobs, ()) =
+            tokio::join!(monitor.latest(), monitor.latest_jobs(FIRST_SAMPLE_WAIT), first_checkup);
         // A recorder of their own, so that a job that is gone has no series.
         let gauges = PrometheusBuilder::new().build_recorder();
         metrics::with_local_recorder(&gauges, || {
-            let is_up = failure.is_none() && monitor.health.failure().is_none();
+            let is_up = failure.is_none() && monitor.health.is_up();
             set("leasehold_store_up", "whether the latest request to the store succeeded", f64::from(is_up));
-            let failing = monitor.health.failing_checks() as f64;
-            set("leasehold_doctor_failing", "read-only checks of the store that fail", failing);
+            if let Some(failing) = monitor.health.failing_checks() {
+                set("leasehold_doctor_failing", "read-only checks of the store that fail", failing as f64);
+            }
             let waiting = monitor.stats.handled.waiting() as f64;
             set("leasehold_waiting_requests", "requests that are waiting in this server", waiting);
             if let Some(offset) = monitor.health.summary().clock_offset_ms {
@@ -52,6 +98,9 @@ impl Exporter {
                 );
             }
             sample.as_deref().into_iter().for_each(set_sampled);
+            if let Some(list) = &jobs.list {
+                set_jobs(list, sample.as_ref().map_or(&[], |sample| &sample.unlisted));
+            }
         });
         self.0.render() + &gauges.handle().render()
     }
@@ -62,8 +111,11 @@ fn set(name: &'static str, help: &'static str, value: f64) {
     gauge!(name).set(value);
 }
 
+fn seconds(micros: u64) -> f64 {
+    (micros / 1000) as f64 / 1000.0
+}
+
 fn set_sampled(sample: &Sample) {
-    let seconds = |micros: u64| (micros / 1000) as f64 / 1000.0;
     set("leasehold_sample_timestamp_seconds", "when the store was last sampled", seconds(sample.at));
     set("leasehold_held", "locks that are held, on any host", sample.held as f64);
     set(
@@ -72,19 +124,20 @@ fn set_sampled(sample: &Sample) {
         sample.waiting as f64,
     );
     set("leasehold_suspect", "locks whose renewal is late", sample.suspect as f64);
-    describe_gauge!("leasehold_last_success_timestamp_seconds", "when a job last succeeded, or 0");
-    describe_gauge!(
-        "leasehold_skips_since_success",
-        "runs of a job that were skipped since its last success"
-    );
-    describe_gauge!("leasehold_overdue", "whether a job's last success is older than its overdue limit");
-    for job in &sample.jobs {
-        let labels = [("job", job.name.clone())];
-        gauge!("leasehold_last_success_timestamp_seconds", &labels)
-            .set(job.last_success.map_or(0.0, seconds));
-        gauge!("leasehold_skips_since_success", &labels).set(job.skips as f64);
-        // A success since the sample is unknown, so only the sample's own time counts.
-        gauge!("leasehold_overdue", &labels)
-            .set(f64::from(job.overdue_at.is_some_and(|due| due < sample.at)));
+}
+
+fn set_jobs(list: &JobList, unlisted: &[Unlisted]) {
+    set("leasehold_jobs_timestamp_seconds", "when the list of jobs was last read", seconds(list.at));
+    for &(name, help, value) in JOB_GAUGES {
+        describe_gauge!(name, help);
+        for (job, value) in list.jobs.iter().filter_map(|job| Some((job, value(job)?))) {
+            gauge!(name, "job" => job.name.to_string()).set(value);
+        }
+    }
+    for lock in unlisted.iter().filter(|lock| jobs::find(&list.jobs, &lock.name).is_none()) {
+        let labels = [("job", lock.name.clone())];
+        gauge!(LAST_SUCCESS, &labels).set(lock.last_success.map_or(0.0, seconds));
+        gauge!(SKIPS, &labels).set(lock.skips as f64);
+        gauge!(OVERDUE, &labels).set(0.0);
     }
 }

@@ -1,6 +1,6 @@
 //! One reading of all locks, in the form that the dashboard and the metrics need.
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use leasehold::Marker;
@@ -13,11 +13,8 @@ use leasehold_query::view::{self, State};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::Monitor;
+use super::{Monitor, jobs};
 use crate::problem::Problem;
-
-/// The most jobs that are reported although the store no longer has their history.
-const MAX_MISSING_JOBS: usize = 10_000;
 
 #[derive(Debug)]
 pub(crate) struct Sample {
@@ -28,21 +25,19 @@ pub(crate) struct Sample {
     /// The name and the JSON of each [`SampledLock`], which is serialized once for all viewers.
     pub(crate) locks: Vec<(String, String)>,
     pub(crate) pauses: Vec<Pause>,
-    pub(super) jobs: Vec<Job>,
+    pub(super) unlisted: Vec<Unlisted>,
     pub(super) held: usize,
     pub(super) waiting: usize,
     pub(super) suspect: usize,
 }
 
-/// A lock that has `once` or `overdue`.
-#[derive(Debug, Clone)]
-pub(super) struct Job {
+/// A lock that has `once` but is not in the list of jobs, such as a migration with a key.
+#[derive(Debug)]
+pub(super) struct Unlisted {
     pub(super) name: String,
     /// In wall-clock microseconds.
     pub(super) last_success: Option<u64>,
     pub(super) skips: u64,
-    /// When it is overdue unless it succeeds, in wall-clock microseconds.
-    pub(super) overdue_at: Option<u64>,
 }
 
 /// A lock in a sample. Durations are as of the sample's time.
@@ -50,11 +45,13 @@ pub(super) struct Job {
 pub(crate) struct SampledLock {
     #[serde(flatten)]
     status: LockStatus,
-    /// Whether it has `once` or `overdue`.
+    /// Whether it is in the list of jobs, or has `once` and is not retired.
     is_job: bool,
+    /// Whether it was a job until `jobs retire`.
+    retired: bool,
     /// The longest time allowed since its last success.
     overdue_limit_ms: Option<u64>,
-    /// The time until it is overdue, which is negative from then on.
+    /// The time until it is overdue, which is negative from then on. Null while it is paused.
     overdue_in_ms: Option<i64>,
     /// The median duration of its recent successful runs.
     usual_ms: Option<u64>,
@@ -111,7 +108,7 @@ impl Monitor {
         configured.map(|limit| limit.value).or(lock.ledger_state.history.overdue_limit)
     }
 
-    pub(super) fn is_job(&self, lock: &ListedLock) -> bool {
+    pub(super) fn looks_like_job(&self, lock: &ListedLock) -> bool {
         let ledger = &lock.ledger_state;
         lock.once.is_some()
             || ledger.history.has_slot
@@ -125,14 +122,21 @@ impl Monitor {
         Some(at.saturating_sub(micros(since)).saturating_add(micros(limit)))
     }
 
-    pub(super) fn sampled_lock(&self, lock: &ListedLock, at: u64) -> SampledLock {
+    pub(super) fn sampled_lock(&self, lock: &ListedLock, retired: &BTreeSet<String>, at: u64) -> SampledLock {
         let ListedLock { snapshot, ledger_state, .. } = lock;
-        let (history, overdue_at) = (&ledger_state.history, self.overdue_at(lock, at));
+        let (name, history) = (view::short_name(&self.client, snapshot.name.as_str()), &ledger_state.history);
+        let (is_job, limit, overdue_at) = match jobs::find(&self.jobs.known(), name) {
+            Some(job) => (true, job.overdue_limit, job.overdue_at.filter(|_| !job.is_paused())),
+            None if retired.contains(name) => (false, None, None),
+            // The list may not have been read yet.
+            None => (self.looks_like_job(lock), self.overdue_limit(lock), self.overdue_at(lock, at)),
+        };
         let recent = history.recent.iter().cloned();
         SampledLock {
             status: lock.status(&self.client),
-            is_job: self.is_job(lock),
-            overdue_limit_ms: self.overdue_limit(lock).map(millis),
+            is_job,
+            retired: !is_job && retired.contains(name),
+            overdue_limit_ms: limit.map(millis),
             overdue_in_ms: overdue_at.map(|due| (due / 1000).cast_signed() - (at / 1000).cast_signed()),
             usual_ms: history.median_duration().map(millis),
             slow: is_slow(snapshot, history.median_duration()),
@@ -146,7 +150,7 @@ impl Monitor {
                     host: run.host,
                 })
                 .collect(),
-            queued_here: self.leases.queued(view::short_name(&self.client, snapshot.name.as_str())),
+            queued_here: self.leases.queued(name),
         }
     }
 
@@ -154,6 +158,7 @@ impl Monitor {
         &self,
         locks: &[ListedLock],
         pauses: &[Marker],
+        retired: &BTreeSet<String>,
         (at, interval): (u64, Duration),
     ) -> Sample {
         let pauses = pauses.iter().map(|marker| Pause::new(marker, at)).collect();
@@ -162,35 +167,26 @@ impl Monitor {
             interval,
             locks: Vec::new(),
             pauses,
-            jobs: Vec::new(),
+            unlisted: Vec::new(),
             held: 0,
             waiting: 0,
             suspect: 0,
         };
+        let listed = self.jobs.known();
         for lock in locks {
             let ListedLock { snapshot, ledger_state, .. } = lock;
             let (name, history) =
                 (view::short_name(&self.client, snapshot.name.as_str()), &ledger_state.history);
-            let sampled = self.sampled_lock(lock, at);
-            if sampled.is_job {
+            let sampled = self.sampled_lock(lock, retired, at);
+            if sampled.is_job && jobs::find(&listed, name).is_none() {
                 let last_success = history.ok.as_ref().map(|run| at.saturating_sub(micros(run.ago)));
-                sample.jobs.push(Job {
-                    name: name.to_owned(),
-                    last_success,
-                    skips: history.skips,
-                    overdue_at: self.overdue_at(lock, at),
-                });
+                sample.unlisted.push(Unlisted { name: name.to_owned(), last_success, skips: history.skips });
             }
             sample.held += usize::from(!snapshot.holders.is_empty());
             sample.waiting += snapshot.waiters.len() + sampled.queued_here;
             sample.suspect += usize::from(matches!(State::of(snapshot), State::Suspect | State::Expired));
             sample.locks.push((name.to_owned(), serde_json::to_string(&sampled).unwrap_or_default()));
         }
-        // A job whose history the store has lost must still become overdue.
-        let found: HashSet<_> = sample.jobs.iter().map(|job| job.name.clone()).collect();
-        let previous = self.latest.borrow().sample.clone();
-        let known = previous.iter().flat_map(|previous| &previous.jobs);
-        sample.jobs.extend(known.filter(|job| !found.contains(&job.name)).take(MAX_MISSING_JOBS).cloned());
         sample
     }
 }

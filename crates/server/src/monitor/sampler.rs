@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use leasehold::config::Pattern;
+use leasehold::jobs::list;
 use leasehold::{BootTime, LockName};
 use leasehold_query::events::Event;
 use leasehold_query::ledger;
@@ -11,15 +12,15 @@ use leasehold_query::listing::{self, ListedLock, Listing};
 use leasehold_query::view::{self, State};
 use leasehold_query::watcher::{WatchState, Watcher};
 
-use super::Monitor;
 use super::sample::Sample;
+use super::{Monitor, jobs};
 use crate::problem::Result;
 
 /// The pause after a scan or a sample, as a multiple of its duration. Each keeps the store busy for about 1% of the time.
 const PAUSE_FACTOR: u32 = 80;
-const MIN_PAUSE: Duration = Duration::from_secs(1);
+pub(super) const MIN_PAUSE: Duration = Duration::from_secs(1);
 /// A read that met an outage says nothing about the cost of the next, so its pause is limited.
-const MAX_PAUSE: Duration = Duration::from_secs(300);
+pub(super) const MAX_PAUSE: Duration = Duration::from_secs(300);
 /// How many history records are searched for jobs when sampling starts.
 const FIRST_RECORDS: usize = 20_000;
 /// The most free locks that are remembered for their history. Jobs come first.
@@ -35,9 +36,11 @@ pub(super) struct Sampler {
     pub(super) changed: Vec<String>,
     /// Whether it has begun or ended a pause since then.
     pub(super) has_changed_pauses: bool,
+    /// The locks that look like jobs but were retired, without their namespace.
+    pub(super) retired: BTreeSet<String>,
 }
 
-fn pause_after(took: Duration) -> Duration {
+pub(super) fn pause_after(took: Duration) -> Duration {
     took.saturating_mul(PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE)
 }
 
@@ -46,7 +49,7 @@ impl Monitor {
         let mut sampler = Sampler::default();
         // Discard the changes recorded before sampling started.
         drop(self.stats.take_changes());
-        while self.is_demanded() {
+        while self.demand.is_recent() {
             let result = self.sample(&mut sampler).await;
             let interval = result.as_ref().map(|(sample, _)| sample.interval).ok();
             self.publish(result);
@@ -94,10 +97,21 @@ impl Monitor {
         let short_name = |lock: &ListedLock| view::short_name(client, lock.snapshot.name.as_str()).to_owned();
         let snapshots = locks.iter().map(|lock| (short_name(lock), lock.snapshot.clone())).collect();
         let events = sampler.watch.events_of(&watcher, snapshots, at).await?;
-        let interval = pause_after(clock.now().since(began));
         self.drop_unused(&mut locks);
+        sampler.retired = self.retired(&locks).await?;
+        let interval = pause_after(clock.now().since(began));
         sampler.names = locks.iter().map(|lock| lock.snapshot.name.clone()).collect();
-        Ok((self.new_sample(&locks, &pauses, (at, interval)), events))
+        Ok((self.new_sample(&locks, &pauses, &sampler.retired, (at, interval)), events))
+    }
+
+    /// A retired job keeps its history, so only the list can tell it from a job.
+    async fn retired(&self, locks: &[ListedLock]) -> Result<BTreeSet<String>> {
+        let listed = self.jobs.known();
+        let names = locks.iter().filter(|lock| self.looks_like_job(lock));
+        let names = names.map(|lock| view::short_name(&self.client, lock.snapshot.name.as_str()));
+        let unlisted = names.filter(|name| jobs::find(&listed, name).is_none());
+        let unlisted: Vec<_> = unlisted.filter_map(|name| LockName::parse(name).ok()).collect();
+        Ok(list::retired(&self.client, &unlisted).await?.iter().map(LockName::to_string).collect())
     }
 
     /// Removes the free locks that have no history, and those with history beyond a limit.
@@ -111,7 +125,7 @@ impl Monitor {
             }
             let has_history = lock.ledger_state.history.first_ago.is_some();
             free += usize::from(has_history);
-            has_history && free <= if self.is_job(lock) { 2 * MAX_FREE_LOCKS } else { MAX_FREE_LOCKS }
+            has_history && free <= if self.looks_like_job(lock) { 2 * MAX_FREE_LOCKS } else { MAX_FREE_LOCKS }
         });
     }
 }

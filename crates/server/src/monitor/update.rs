@@ -120,7 +120,7 @@ impl Monitor {
             updated.push(Arc::new(UpdatedLock {
                 name: name.clone(),
                 at,
-                lock: self.sampled_lock(&lock, at),
+                lock: self.sampled_lock(&lock, &sampler.retired, at),
             }));
             snapshots.insert(name, lock.snapshot);
         }

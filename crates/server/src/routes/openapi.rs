@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::admin::{BreakOptions, Broken, PauseOptions, Paused, ResumeOptions, Resumed};
 use super::inspect::{Locks, Runs};
+use super::jobs::Jobs;
 use super::lease::{Granted, Held, ReleaseOptions, Valid};
 use super::overview::{Checks, Overview, SampledLocks};
 use crate::leases::request::AcquireOptions;
@@ -24,6 +25,8 @@ pub(super) async fn document() -> Json<Value> {
     api.reads();
     api.administration();
     api.service();
+    // Last, because of two schemas with one name, the first keeps it.
+    api.jobs();
     let mut schemas = api.responses.take_definitions(true);
     schemas.extend(api.requests.take_definitions(true));
     Json(json!({
@@ -122,6 +125,15 @@ impl Api {
             .json::<Runs>(200);
         self.add("get", "/v1/overview/doctor", "doctor", "Returns the checks that write nothing.")
             .json::<Checks>(200);
+    }
+
+    fn jobs(&mut self) {
+        self.add("get", "/v1/jobs", "jobs", "Lists the jobs, as the server last read them.")
+            .parameter(
+                ("query", "match", "A name, or a pattern with `*`."),
+                json!({"type": "string", "minLength": 1}),
+            )
+            .json::<Jobs>(200);
     }
 
     fn administration(&mut self) {

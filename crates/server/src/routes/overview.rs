@@ -20,9 +20,10 @@ use super::call::{Call, answer};
 use super::events::visible;
 use super::inspect::{Runs, read_runs};
 use crate::access::Right;
-use crate::monitor::Latest;
 use crate::monitor::health::Summary;
+use crate::monitor::jobs::LatestJobs;
 use crate::monitor::sample::{Pause, SampledLock};
+use crate::monitor::{FIRST_SAMPLE_WAIT, Latest};
 use crate::options::Action;
 use crate::problem::{Problem, Result};
 use crate::stats::Handled;
@@ -50,6 +51,8 @@ pub(super) struct Overview<'a> {
     /// The name of the caller's token.
     user: Option<&'a str>,
     sample: Option<SampleTime>,
+    /// The latest read of the list of jobs.
+    jobs: Option<SampleTime>,
     /// Why the store cannot be read.
     error: Option<String>,
     health: Summary,
@@ -74,6 +77,12 @@ struct SampleTime {
     at: Option<Time>,
     /// The pause before the next sample.
     interval_ms: u64,
+}
+
+impl SampleTime {
+    fn new(at: u64, interval: Duration) -> Self {
+        Self { id: at, at: Time::from_micros(at), interval_ms: millis(interval) }
+    }
 }
 
 /// The locks of the latest sample.
@@ -104,7 +113,8 @@ struct CheckResult {
 
 pub(super) async fn overview(call: Call) -> Response {
     let (app, client) = (&*call.app, &call.app.client);
-    let Latest { sample, failure, updates } = app.monitor.latest().await;
+    let (Latest { sample, failure, updates }, LatestJobs { list, failure: jobs_failure }) =
+        tokio::join!(app.monitor.latest(), app.monitor.latest_jobs(FIRST_SAMPLE_WAIT));
     let pauses = updates.as_ref().map(|it| &it.pauses).or(sample.as_ref().map(|it| &it.pauses));
     let pauses = pauses.into_iter().flatten();
     let updated = updates.iter().flat_map(|it| &it.locks).filter(|it| call.caller.may_read(&it.name));
@@ -118,12 +128,9 @@ pub(super) async fn overview(call: Call) -> Response {
         scope: view::scope(client.capabilities().reach),
         allow: if call.caller.is_admin_anywhere() { &app.options.actions } else { &[] },
         user: call.caller.user(),
-        sample: sample.as_ref().map(|it| SampleTime {
-            id: it.at,
-            at: Time::from_micros(it.at),
-            interval_ms: millis(it.interval),
-        }),
-        error: failure.or_else(|| app.monitor.health.failure()).map(|problem| problem.0.detail),
+        sample: sample.as_ref().map(|it| SampleTime::new(it.at, it.interval)),
+        jobs: list.map(|it| SampleTime::new(it.at, it.interval)),
+        error: failure.or_else(|| app.monitor.health.failure()).or(jobs_failure).map(|it| it.0.detail),
         health: app.monitor.health.summary(),
         handled: &app.stats.handled,
         pauses: pauses.filter(|pause| call.caller.may_see_pause(&pause.pattern)).collect(),

@@ -1,0 +1,152 @@
+//! Reads the list of jobs in a loop, for as long as anyone wants it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use leasehold::jobs::list::{self, Index, JobStatus};
+use leasehold::{Clock, LockName, RecordId, StoreUrl};
+use leasehold_query::jobs::SEARCHED_RECORDS;
+use leasehold_query::ledger::MAX_RECORDS;
+use tokio::sync::watch;
+
+use super::Monitor;
+use super::demand::Demand;
+use super::sampler::{self, MAX_PAUSE, MIN_PAUSE};
+use crate::outage::Use;
+use crate::problem::{Problem, Result};
+
+/// Alerts depend on the list, so its pause is shorter than its cost would give.
+const LONG_PAUSE: Duration = Duration::from_secs(30);
+/// The shortest pause after a read, as a multiple of its duration.
+const MIN_PAUSE_FACTOR: u32 = 4;
+
+/// One complete read of the list.
+#[derive(Debug, Clone)]
+pub(crate) struct JobList {
+    /// When the read began, in wall-clock microseconds. This is also its id.
+    pub(crate) at: u64,
+    /// The pause before the next one.
+    pub(crate) interval: Duration,
+    /// In name order.
+    pub(crate) jobs: Arc<[JobStatus]>,
+}
+
+/// The latest list, and the failure of the attempt after it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct LatestJobs {
+    pub(crate) list: Option<JobList>,
+    pub(crate) failure: Option<Problem>,
+}
+
+#[derive(Debug)]
+pub(super) struct JobSampler {
+    store: StoreUrl,
+    demand: Demand,
+    latest: watch::Sender<LatestJobs>,
+    /// Its receivers keep the sampler running.
+    watched: watch::Sender<Option<Arc<[JobStatus]>>>,
+}
+
+impl JobSampler {
+    pub(super) fn new(store: StoreUrl, clock: Clock) -> Self {
+        let (latest, watched) = Default::default();
+        Self { store, demand: Demand::new(clock), latest, watched }
+    }
+
+    /// Returns the jobs of the latest read, without keeping the sampler running.
+    pub(super) fn known(&self) -> Arc<[JobStatus]> {
+        self.watched.borrow().clone().unwrap_or_default()
+    }
+}
+
+/// Finds a job in a list, which is in name order.
+pub(super) fn find<'a>(jobs: &'a [JobStatus], name: &str) -> Option<&'a JobStatus> {
+    jobs.get(jobs.binary_search_by(|job| job.name.as_str().cmp(name)).ok()?)
+}
+
+fn pause_after(took: Duration) -> Duration {
+    sampler::pause_after(took).min(LONG_PAUSE).max(took.saturating_mul(MIN_PAUSE_FACTOR).min(MAX_PAUSE))
+}
+
+impl Monitor {
+    /// Returns a receiver that gets the jobs, in name order, after each complete read. A failed read sends nothing.
+    /// The list is read for as long as the receiver exists.
+    pub(crate) fn watch_jobs(&self) -> watch::Receiver<Option<Arc<[JobStatus]>>> {
+        self.jobs.demand.renew();
+        self.jobs.watched.subscribe()
+    }
+
+    /// Returns the latest list. If the sampler was idle, waits up to `wait` for its first.
+    pub(crate) async fn latest_jobs(&self, wait: Duration) -> LatestJobs {
+        let (_running, mut latest) = (self.watch_jobs(), self.jobs.latest.subscribe());
+        let first = async { drop(latest.wait_for(|it| it.list.is_some() || it.failure.is_some()).await) };
+        self.client.clock().within(wait, first).await;
+        self.jobs.latest.borrow().clone()
+    }
+
+    pub(super) async fn sample_jobs(&self) {
+        let JobSampler { demand, latest, watched, store: _ } = &self.jobs;
+        loop {
+            demand.wait().await;
+            let mut searched = RecordId(0);
+            while demand.is_recent() || watched.receiver_count() > 0 {
+                let pause = match self.read_jobs(&mut searched).await {
+                    Ok(list) => {
+                        self.stats.outages.worked(Use::Jobs);
+                        watched.send_replace(Some(list.jobs.clone()));
+                        latest.send_replace(LatestJobs { list: Some(list.clone()), failure: None });
+                        list.interval
+                    }
+                    Err(problem) => {
+                        self.stats.outages.failed(Use::Jobs, &problem.0.detail);
+                        latest.send_modify(|latest| latest.failure = Some(problem));
+                        // A store that comes back empty may count its records from the beginning.
+                        searched = RecordId(0);
+                        MIN_PAUSE
+                    }
+                };
+                tokio::time::sleep(pause).await;
+            }
+            watched.send_replace(None);
+            latest.send_replace(LatestJobs::default());
+        }
+    }
+
+    /// `searched` is the newest history record that has been searched for the jobs of older versions.
+    async fn read_jobs(&self, searched: &mut RecordId) -> Result<JobList> {
+        let (client, config, clock) = (&self.client, &*self.config, self.client.clock());
+        // This also waits out a reconnect, which should not count as the cost of a read.
+        let index = Index::read(client, config, Some(&self.jobs.store)).await?.remember(&self.jobs.known());
+        let (before_search, at, is_first) = (clock.now(), clock.wall_micros(), *searched == RecordId(0));
+        let mut names = self.search_history(searched).await?;
+        // Nor should the long first search.
+        let began = if is_first { clock.now() } else { before_search };
+        names.extend(index.names().cloned());
+        let jobs = index.jobs(client, config, &names).await?;
+        Ok(JobList { at, interval: pause_after(clock.now().since(began)), jobs: jobs.into() })
+    }
+
+    async fn search_history(&self, searched: &mut RecordId) -> Result<BTreeSet<LockName>> {
+        let search = |limit| list::search_history(&self.client, &self.config, *searched, limit);
+        let (names, newest) = match search(SEARCHED_RECORDS).await {
+            Ok(found) => found,
+            // A store that is too slow for that many records must not hide the jobs that are in the list.
+            Err(_) => search(MAX_RECORDS).await?,
+        };
+        *searched = newest;
+        Ok(names)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pause_follows_the_cost_but_keeps_a_large_list_fresh() {
+        let pauses =
+            [1, 100, 2000, 20_000, 200_000].map(|ms| pause_after(Duration::from_millis(ms)).as_secs());
+        assert_eq!(pauses, [1, 8, 30, 80, 300]);
+    }
+}
