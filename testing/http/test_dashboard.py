@@ -144,6 +144,31 @@ def test_failed_and_overdue_jobs_need_attention(page, serve, cli):
     expect(rows(page, "Jobs")).to_contain_text(["reportoverdue", "backupfailed", "sweepok"])
 
 
+def test_the_jobs_page_shows_the_list_of_jobs(page, serve, cli, tmp_path):
+    config = tmp_path / "config.toml"
+    config.write_text('[[lock]]\nmatch = "never-ran"\noverdue = "1s"\n')
+    for name, code, *flags in [
+        ("failing", 3, "--once", "365d"),
+        ("late", 0, "--once", "1s"),
+        ("healthy", 0, "--once", "365d", "--overdue", "400d"),
+        ("paused", 1, "--overdue", "1s"),
+        ("retired", 1, "--overdue", "1s"),
+    ]:
+        assert cli("run", name, *flags, "-c", f"exit {code}").returncode == code
+    assert cli("pause", "paused", "--for", LONG).returncode == cli("jobs", "retire", "retired").returncode == 0
+    page.goto(f"{serve('--config', config).url}/#/jobs")
+    expect(rows(page, "Jobs").locator(".badge")).to_have_text(["overdue", "failed", "late", "ok", "paused"])
+    expect(row(page, "failing", "Jobs")).to_contain_text(re.compile("never.*exit 3"))
+    expect(row(page, "healthy", "Jobs")).to_contain_text(re.compile(r"ago.*in \d.*in 399d"))
+    strip = row(page, "failing", "Jobs").get_by_role("img", name="0 days with a success, 1 day with a failure")
+    expect(strip.locator("span")).to_have_count(30)
+    expect(strip.locator(".bad")).to_have_attribute("title", re.compile(r"^\d{4}-\d\d-\d\d UTC: failed$"))
+
+    page.get_by_role("navigation").get_by_role("link", name="Locks").click()
+    findings = page.get_by_role("list", name="Needs attention")
+    expect(findings.locator(".name")).to_have_text(["never-ran", "failing", "late"])
+
+
 def test_hosts_events_and_doctor(page, serve):
     server = serve()
     page.goto(f"{server.url}/#/hosts")

@@ -49,6 +49,34 @@ interface Run extends RecentRun {
   skipped_by: { host: string; times: number }[];
 }
 
+interface JobRun {
+  ended_at: Time | null;
+  host: string;
+  ms: number;
+  reason: string | null;
+}
+
+interface Job {
+  name: string;
+  state: "paused" | "overdue" | "failed" | "late" | "new" | "ok";
+  overdue: boolean;
+  late: boolean;
+  failed: boolean;
+  period: string | null;
+  tz: string | null;
+  overdue_limit_ms: number | null;
+  last_success: JobRun | null;
+  last_failure: JobRun | null;
+  skips_since_ok: number;
+  next_due_at: Time | null;
+  overdue_at: Time | null;
+  /** Days in UTC, ending with that of `read_at`. */
+  days: ("none" | "ok" | "failed" | "mixed")[];
+  read_at: Time | null;
+}
+
+type JobRow = LockRow & { job: Job };
+
 /** A lock in a sample. Durations are as of the sample's time. */
 interface LockRow {
   name: string;
@@ -62,8 +90,9 @@ interface LockRow {
   last_ok: { ended_at: Time | null; host: string; ms: number } | null;
   skips_since_ok: number | null;
   is_job: boolean;
-  overdue_limit_ms: number | null;
-  overdue_in_ms: number | null;
+  retired: boolean;
+  /** Its entry in the list of jobs, which the dashboard adds. */
+  job?: Job;
   usual_ms: number | null;
   slow: boolean;
   cooldown_ms: number | null;
@@ -100,6 +129,7 @@ interface Overview {
   allow: string[];
   user: string | null;
   sample: { id: number | string; at: Time; interval_ms: number } | null;
+  jobs: { id: number | string; at: Time; interval_ms: number } | null;
   error: string | null;
   health: { p50_ms: number | null; p99_ms: number | null; errors_per_minute: number; clock_offset_ms: number | null };
   handled: { acquired: number; refused: number; released: number; lost: number; waiting: number };

@@ -3,6 +3,7 @@
 import { h, patch } from "./dom.js";
 import { feed, freshness, poll, readHistory } from "./feed.js";
 import { onKey } from "./keys.js";
+import { allLocks } from "./model.js";
 import { doctorPage } from "./page-doctor.js";
 import { eventsPage } from "./page-events.js";
 import { hostPage, hostsPage } from "./page-hosts.js";
@@ -20,12 +21,15 @@ const root = /** @type {HTMLElement} */ (document.getElementById("app"));
  * @param {string} name
  */
 function content(page, name) {
-  const { overview, sample, tokenProblem } = feed;
+  const { overview, sample, list, tokenProblem } = feed;
   if (tokenProblem) return signInPage();
   if (overview && page === "doctor") return doctorPage(overview);
   if (overview && page === "events") return eventsPage(overview);
-  if (!overview || !sample) return empty(freshness().stale ? "No data yet" : "Reading the store…");
-  const { locks } = sample;
+  // Without the jobs, a page would say that nothing is overdue. An error has its banner.
+  if (!overview || !sample || !(list || overview.error)) {
+    return empty(freshness().stale ? "No data yet" : "Reading the store…");
+  }
+  const locks = allLocks();
   if (page === "locks") return name ? lockPage(name, locks, overview) : locksPage(locks, overview);
   if (page === "hosts") return name ? hostPage(name, locks, overview) : hostsPage(locks, overview);
   if (page === "jobs") return jobsPage(locks);

@@ -1,17 +1,30 @@
 // Decides what needs attention.
 
-import { elapsed, feed, now } from "./feed.js";
+import { feed, now } from "./feed.js";
 import { HOUR, clock, count, duration, exact, hostOf, outcome, parse, zone } from "./format.js";
-import { heldFor, isFailure, isLate, isOverdue, lastRun, leaseLeft, memo, sinceRenewal, waiting } from "./model.js";
+import {
+  heldFor,
+  isFailure,
+  isLate,
+  isOverdue,
+  lastRun,
+  leaseLeft,
+  memo,
+  overdueDistance,
+  sinceRenewal,
+  waiting,
+} from "./model.js";
 import { lockHref } from "./route.js";
 
 /** Most urgent first. */
-const KINDS = ["overdue", "suspect", "expired", "lost", "failed", "slow"];
+const KINDS = ["overdue", "suspect", "expired", "lost", "failed", "late", "slow"];
 
 /** @param {LockRow} lock */
 export function problemsOf(lock) {
-  const failed = isFailure(lastRun(lock)) && (lastRun(lock)?.outcome === "lost" ? "lost" : "failed");
-  const found = [isOverdue(lock) && "overdue", lock.state, failed, lock.slow && "slow"];
+  const { job, retired } = lock;
+  const hasFailed = job ? job.failed && job.state !== "paused" : !retired && isFailure(lastRun(lock));
+  const failed = hasFailed && (lastRun(lock)?.outcome === "lost" ? "lost" : "failed");
+  const found = [isOverdue(lock) ? "overdue" : job?.late && "late", lock.state, failed, lock.slow && "slow"];
   return KINDS.filter((kind) => found.includes(kind));
 }
 
@@ -34,10 +47,15 @@ export const troubled = memo((/** @type {LockRow[]} */ locks) =>
  */
 function explain(lock, kind) {
   const [holder, run] = [lock.holders.find(isLate) ?? lock.holders[0], lastRun(lock)];
-  if (kind === "overdue") {
-    const late = duration(elapsed() - (lock.overdue_in_ms ?? 0));
-    const last = lock.last_ok && `last success ${duration(now() - parse(lock.last_ok.ended_at))} ago`;
-    return `Overdue by ${late} (limit ${exact(lock.overdue_limit_ms)}); ${last ?? "no success on record"}.`;
+  const { job, last_ok: ok } = lock;
+  const last = ok ? `last success ${duration(now() - parse(ok.ended_at))} ago` : "no success on record";
+  if (kind === "overdue" && job) {
+    return `Overdue by ${duration(overdueDistance(job))} (limit ${exact(job.overdue_limit_ms)}); ${last}.`;
+  }
+  if (kind === "late" && job) return `A whole period (${job.period}) has passed without a success; ${last}.`;
+  if (kind === "failed" && job?.last_failure) {
+    const { host, ms, reason } = job.last_failure;
+    return `The last run failed on ${host} after ${exact(ms)} (${reason}).`;
   }
   if (kind === "suspect" && holder) {
     const silent = `${holder.host} has not renewed for ${duration(sinceRenewal(holder))}`;

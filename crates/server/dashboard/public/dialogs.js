@@ -4,7 +4,7 @@ import { ApiError, messageOf, request, setting } from "./api.js";
 import { h, patch, toast } from "./dom.js";
 import { feed, poll } from "./feed.js";
 import { count, duration } from "./format.js";
-import { glob, heldFor, isLate, processOf } from "./model.js";
+import { allLocks, glob, heldFor, isLate, processOf } from "./model.js";
 
 const NAME_KEY = "leasehold.name";
 
@@ -132,7 +132,7 @@ export function breakDialog(name, holder) {
 export function pauseDialog(initial) {
   /** @param {string} pattern */
   const reach = (pattern) => {
-    const matching = feed.sample?.locks.filter((lock) => glob(pattern, lock.name)) ?? [];
+    const matching = allLocks().filter((lock) => glob(pattern, lock.name));
     return pattern ? `Matches ${count(matching.length, "known lock")}.` : "* matches any text, as in report:*";
   };
   /** @param {{target: HTMLInputElement}} event */

@@ -15,6 +15,8 @@ const initial = () => ({
   overview: null,
   /** @type {Sample | null} */
   sample: null,
+  /** @type {{at: Time, jobs: Job[]} | null} */
+  list: null,
   /** @type {Doctor | null} */
   doctor: null,
   doctorError: "",
@@ -38,6 +40,7 @@ let sampleKey = "";
  */
 let sampled = null;
 let updatesKey = "";
+let listKey = "";
 let timer = 0;
 /** Counts polls, so that the answers to a superseded one are ignored. */
 let generation = 0;
@@ -81,6 +84,12 @@ async function readSample(current) {
     const sample = await request("GET", "v1/overview/locks");
     if (!current()) return;
     [sampled, sampleKey] = [sample, key];
+  }
+  const listed = `${overview.started_at} ${overview.jobs?.id}`;
+  if (overview.jobs && !overview.error && listed !== listKey) {
+    const list = await request("GET", "v1/jobs");
+    if (!current()) return;
+    [feed.list, listKey] = [list, listed];
   }
   const updates = `${sampleKey} ${overview.updated.at(-1)?.at}`;
   if (sampled && updates !== updatesKey) [feed.sample, updatesKey] = [withUpdates(sampled, overview), updates];
@@ -138,7 +147,7 @@ export async function readHistory() {
 function forget(tokenProblem) {
   setToken("");
   Object.assign(feed, initial(), { tokenProblem });
-  [sampled, sampleKey, updatesKey, doctorAskedAt] = [null, "", "", 0];
+  [sampled, sampleKey, updatesKey, listKey, doctorAskedAt] = [null, "", "", "", 0];
 }
 
 export function signOut() {

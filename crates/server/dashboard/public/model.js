@@ -1,6 +1,6 @@
 // Derives what the pages show from a sample.
 
-import { elapsed, feed, shownAt } from "./feed.js";
+import { elapsed, feed, now, shownAt } from "./feed.js";
 import { parse } from "./format.js";
 
 /**
@@ -103,8 +103,7 @@ export function freeLock(name) {
     last_ok: null,
     skips_since_ok: null,
     is_job: false,
-    overdue_limit_ms: null,
-    overdue_in_ms: null,
+    retired: false,
     usual_ms: null,
     slow: false,
     cooldown_ms: null,
@@ -113,6 +112,19 @@ export function freeLock(name) {
     queued_here: 0,
   };
 }
+
+const withJobs = memo((/** @type {LockRow[] | undefined} */ locks, /** @type {Job[] | undefined} */ jobs) => {
+  const all = new Map(locks?.map((lock) => [lock.name, lock]));
+  for (const job of jobs ?? []) {
+    const lock = all.get(job.name) ?? { ...freeLock(job.name), skips_since_ok: job.skips_since_ok };
+    const isNewer = parse(lock.last_ok?.ended_at) > parse(job.last_success?.ended_at);
+    all.set(job.name, { ...lock, job, is_job: true, last_ok: (!isNewer && job.last_success) || lock.last_ok });
+  }
+  return [...all.values()];
+});
+
+/** Returns the locks of the sample, and the jobs, which it lacks if they have not run lately. */
+export const allLocks = () => withJobs(feed.sample?.locks, feed.list?.jobs);
 
 /**
  * Returns the name up to its first separator, as a pattern.
@@ -124,7 +136,16 @@ export const prefixOf = (name) => name.replace(/([:/.]).*/, "$1*");
 export const isHeld = (lock) => lock.holders.length > 0 && lock.state !== "expired";
 
 /** @param {LockRow} lock */
-export const isOverdue = (lock) => (lock.overdue_in_ms ?? 0) < 0;
+export const isOverdue = (lock) => lock.job?.overdue ?? false;
+
+/**
+ * Returns the time until a job is overdue, or for which it has been. Returns null if it cannot become overdue.
+ * @param {Job} job
+ */
+export function overdueDistance({ state, overdue, overdue_at: at }) {
+  if (!at || state === "paused") return null;
+  return overdue ? now() - parse(at) : parse(at) - now();
+}
 
 /**
  * Counts the store's queue, and the requests behind it in this server.

@@ -3,7 +3,7 @@
 import { h } from "./dom.js";
 import { feed } from "./feed.js";
 import { hostOf } from "./format.js";
-import { memo } from "./model.js";
+import { allLocks, memo } from "./model.js";
 
 /** Shorter names fit everywhere. */
 const MIN_LENGTH = 12;
@@ -17,8 +17,8 @@ const MIN_LENGTH = 12;
 const words = (name) => name.match(/[^:/._-]{1,8}[:/._-]*|[:/._-]+/gu) ?? [];
 
 /** The names of all known locks and hosts, by their words. */
-const treeOf = memo((/** @type {Sample | null} */ sample) => {
-  const locks = (sample?.locks ?? []).flatMap(({ name, holders, waiters, recent }) => [
+const treeOf = memo((/** @type {LockRow[]} */ known) => {
+  const locks = known.flatMap(({ name, holders, waiters, recent }) => [
     name,
     ...[...holders, ...waiters, ...recent].map(({ host }) => host),
   ]);
@@ -46,7 +46,7 @@ export function nameParts(name) {
   /** @type {{text: string, distinct: boolean}[]} */
   const parts = [];
   /** @type {Tree | undefined} */
-  let node = treeOf(feed.sample);
+  let node = treeOf(allLocks());
   const all = words(name);
   for (const [index, word] of all.entries()) {
     // The first word is in sight anyway. Of a name that the sample lacks, the last one is kept.

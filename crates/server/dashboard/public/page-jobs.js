@@ -1,10 +1,10 @@
-// Lists the locks that have a schedule or an overdue limit.
+// Shows the list of jobs.
 
 import { problemsOf, urgency } from "./attention.js";
 import { h } from "./dom.js";
-import { elapsed } from "./feed.js";
-import { duration, exact, number } from "./format.js";
-import { compareNames, isHeld, isOverdue, lastRun, matcher, memo, searchable } from "./model.js";
+import { feed, now } from "./feed.js";
+import { duration, fullTime, number, parse } from "./format.js";
+import { compareNames, isHeld, matcher, memo, overdueDistance, searchable } from "./model.js";
 import { param } from "./route.js";
 import { table } from "./table.js";
 import {
@@ -13,64 +13,71 @@ import {
   card,
   clipped,
   command,
+  dayStrip,
   empty,
   filterBox,
-  hostLink,
   lockLink,
   muted,
   noMatch,
   pageHeader,
-  runStrip,
 } from "./widgets.js";
 
 const jobsOf = memo((/** @type {LockRow[]} */ locks) =>
-  locks.filter((lock) => lock.is_job).sort((a, b) => urgency(b) - urgency(a) || compareNames(a.name, b.name)),
+  /** @type {JobRow[]} */ (locks.filter((lock) => lock.job)).sort(
+    (a, b) => urgency(b) - urgency(a) || compareNames(a.name, b.name),
+  ),
 );
 
-/** @param {LockRow} job */
-function status(job) {
-  return problemsOf(job)[0] ?? (isHeld(job) ? "running" : job.paused ? "paused" : (lastRun(job)?.outcome ?? "unknown"));
+/** @param {JobRow} row */
+const status = (row) => problemsOf(row)[0] ?? (isHeld(row) ? "running" : row.job.state);
+
+/** @param {JobRow} row */
+function lastFailure({ job: { failed, last_failure: run } }) {
+  if (!failed || !run) return muted();
+  const title = `${run.reason} on ${run.host}, ${fullTime(parse(run.ended_at))}`;
+  return h("span.bad.toned", { title }, run.reason);
 }
 
-/** @param {LockRow} job */
-function deadline(job) {
-  if (job.overdue_in_ms === null) return muted("no limit");
-  const left = job.overdue_in_ms - elapsed();
-  return isOverdue(job) ? h("span.bad.toned", null, `by ${duration(-left)}`) : `in ${duration(left)}`;
+/** @param {JobRow} row */
+function nextDue({ job: { next_due_at: at } }) {
+  if (!at) return muted();
+  const left = parse(at) - now();
+  const text = left > 0 ? `in ${duration(left)}` : `${duration(-left)} ago`;
+  return h("time", { datetime: at, title: fullTime(parse(at)) }, text);
 }
 
-/** @param {LockRow} job */
-const took = ({ last_ok: last, usual_ms: usual }) => (last ? [exact(last.ms), muted(` (${exact(usual)})`)] : muted());
+/** @param {JobRow} row */
+function deadline({ job }) {
+  const distance = overdueDistance(job);
+  if (distance === null) return job.overdue_at ? muted() : muted("no limit");
+  return job.overdue ? h("span.bad.toned", null, `by ${duration(distance)}`) : `in ${duration(distance)}`;
+}
 
-/** @type {Column<LockRow>[]} */
+/** @type {Column<JobRow>[]} */
 const COLUMNS = [
-  { title: "Job", class: "", cell: (job) => lockLink(job.name) },
-  { title: "Status", class: "w-state", cell: (job) => badge(status(job)) },
-  { title: "Recent runs", class: "w-strip from-small", cell: (job) => runStrip(job.recent) },
-  {
-    title: "Last success",
-    class: "w-ago right",
-    cell: (job) => (job.last_ok ? ago(job.last_ok.ended_at) : muted("never")),
-  },
-  { title: "Host", class: "w-host from-wide", cell: (job) => (job.last_ok ? hostLink(job.last_ok.host) : muted()) },
-  { title: "Took (usual)", class: "w-lease right from-large", cell: took },
-  { title: "Skips", class: "w-count right from-wide", cell: (job) => job.skips_since_ok || muted() },
-  { title: "Overdue", class: "w-ago right from-medium", cell: deadline },
-  {
-    title: "Once",
-    class: "w-host from-medium",
-    cell: ({ once }) => (once ? clipped(`${once.period}: ${once.done ? "done" : "not done"}`) : muted()),
-  },
+  { title: "Job", class: "", cell: (row) => lockLink(row.name) },
+  { title: "Status", class: "w-state", cell: (row) => badge(status(row)) },
+  { title: "Last 30 days", class: "w-strip from-small", cell: ({ job }) => dayStrip(job) },
+  { title: "Last success", class: "w-ago right", cell: ({ last_ok: ok }) => (ok ? ago(ok.ended_at) : muted("never")) },
+  { title: "Last run failed", class: "w-ago from-large", cell: lastFailure },
+  { title: "Period", class: "w-ago from-wide", cell: ({ job }) => clipped(job.period) || muted() },
+  { title: "Next due", class: "w-ago right from-medium", cell: nextDue },
+  { title: "Overdue", class: "w-ago right from-large", cell: deadline },
 ];
 
 /** @param {LockRow[]} locks */
 export function jobsPage(locks) {
+  if (!feed.list) return empty("No data yet");
   const [jobs, matches] = [jobsOf(locks), matcher(param("q"))];
   return [
     pageHeader("Jobs", "Locks that run once per period, or that must succeed within a limit, on any host."),
     card(
       "All jobs",
-      [h("span.count.idle", null, number(jobs.length)), filterBox("Name, host or status")],
+      [
+        h("span.count.idle", null, number(jobs.length)),
+        muted(["read ", ago(feed.list.at)]),
+        filterBox("Name, host or status"),
+      ],
       table({
         label: "Jobs",
         rows: jobs.filter((job) => matches([...searchable(job), status(job), job.last_ok?.host])),

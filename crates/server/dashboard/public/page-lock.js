@@ -13,6 +13,7 @@ import {
   heldFor,
   isLate,
   isOverdue,
+  overdueDistance,
   processOf,
   sinceRenewal,
   waitedFor,
@@ -78,7 +79,8 @@ function notices(lock) {
 
 /** @param {LockRow} lock */
 function stats(lock) {
-  const { last_ok: last, once, overdue_in_ms: due } = lock;
+  const { last_ok: last, once, job } = lock;
+  const due = job ? overdueDistance(job) : null;
   if (!lock.is_job && lock.recent.length === 0 && !last) return null;
   return h(
     "dl.stats",
@@ -87,11 +89,12 @@ function stats(lock) {
     stat("Usual duration", exact(lock.usual_ms), "median of recent successes"),
     stat("Skips", lock.skips_since_ok === null ? NONE : number(lock.skips_since_ok), "since the last success"),
     once && stat(`Once: ${once.period}`, once.done ? "Done" : "Not done", once.slot),
-    due !== null &&
+    job &&
+      due !== null &&
       stat(
         isOverdue(lock) ? "Overdue by" : "Overdue in",
-        duration(isOverdue(lock) ? elapsed() - due : due - elapsed()),
-        `limit ${exact(lock.overdue_limit_ms)}`,
+        duration(due),
+        `limit ${exact(job.overdue_limit_ms)}`,
         isOverdue(lock) && "bad",
       ),
   );

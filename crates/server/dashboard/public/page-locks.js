@@ -222,7 +222,7 @@ const totals = memo((/** @type {LockRow[]} */ locks) => ({
   held: locks.filter(isHeld).length,
   hosts: new Set(locks.filter(isHeld).flatMap((lock) => lock.holders.map(({ host }) => host))).size,
   queues: locks.filter(waiting).sort((a, b) => waiting(b) - waiting(a)),
-  jobs: locks.filter((lock) => lock.is_job).length,
+  jobs: locks.filter((lock) => lock.job).length,
   overdue: locks.filter(isOverdue).length,
 }));
 

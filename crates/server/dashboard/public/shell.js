@@ -7,6 +7,7 @@ import { h, redraw } from "./dom.js";
 import { feed, freshness, poll, signOut } from "./feed.js";
 import { count, exact, fullTime, number, parse } from "./format.js";
 import { icon } from "./icons.js";
+import { allLocks } from "./model.js";
 import { offset } from "./page-doctor.js";
 import { route } from "./route.js";
 
@@ -27,7 +28,7 @@ function navigation() {
   const checks = feed.doctor?.checks.filter(({ health }) => ["failed", "warning"].includes(health)) ?? [];
   /** @type {Record<string, [number, Tone]>} */
   const counts = {
-    locks: [feed.sample ? findings(feed.sample.locks, 0).total : 0, "bad"],
+    locks: [findings(allLocks(), 0).total, "bad"],
     doctor: [checks.length, checks.some(({ health }) => health === "failed") ? "bad" : "warn"],
   };
   return h(

@@ -2,7 +2,7 @@
 
 import { h, toast } from "./dom.js";
 import { feed, now } from "./feed.js";
-import { NONE, duration, exact, fullTime, outcome, parse, quote } from "./format.js";
+import { DAY, NONE, count, duration, exact, fullTime, parse, quote } from "./format.js";
 import { icon } from "./icons.js";
 import { isLate, leaseLeft } from "./model.js";
 import { nameLink } from "./names.js";
@@ -22,7 +22,10 @@ const LOOKS = {
   failed: ["bad", "cross"],
   free: ["idle", "circle"],
   held: ["info", "lock"],
+  late: ["warn", "clock"],
   lost: ["bad", "alert"],
+  mixed: ["warn", "alert"],
+  new: ["idle", "circle"],
   not_started: ["bad", "cross"],
   ok: ["good", "check"],
   overdue: ["bad", "clock"],
@@ -91,19 +94,20 @@ export function leaseBar(holder) {
   );
 }
 
+const DAY_TEXTS = { none: "no run", ok: "succeeded", failed: "failed", mixed: "failed and succeeded" };
+
 /**
- * Shows the latest runs from left to right. A failure is taller, as well as red.
- * @param {RecentRun[]} runs
+ * Shows a job's last days from left to right. A day with a failure is taller, as well as red or amber.
+ * @param {Job} job
  */
-export function runStrip(runs) {
-  if (runs.length === 0) return muted();
-  const shown = runs.toReversed();
+export function dayStrip({ days, read_at: at }) {
+  const dateOf = (/** @type {number} */ index) =>
+    new Date(parse(at) - (days.length - 1 - index) * DAY).toISOString().slice(0, 10);
+  const having = (/** @type {string} */ kind) => count(days.filter((day) => [kind, "mixed"].includes(day)).length, "day");
   return h(
     "span.strip",
-    { role: "img", "aria-label": `Oldest first: ${shown.map(outcome).join(", ")}` },
-    shown.map((run) =>
-      h("span", { class: toneOf(run.outcome), title: `${outcome(run)} on ${run.host}, ${exact(run.ms)}` }),
-    ),
+    { role: "img", "aria-label": `${having("ok")} with a success, ${having("failed")} with a failure` },
+    days.map((day, index) => h("span", { class: toneOf(day), title: `${dateOf(index)} UTC: ${DAY_TEXTS[day]}` })),
   );
 }
 
