@@ -1,22 +1,52 @@
 # Example Prometheus rules for `leasehold serve`. metrics.md has the scrape configuration that they expect.
+# `last_over_time` keeps an alert firing while a server restarts. Keep its range no longer than the rule's `for`.
 groups:
   - name: leasehold
     rules:
+      # A job's last value counts only while its server has no list of jobs, so retiring it ends the alert at once.
       - alert: LeaseholdJobOverdue
-        expr: max by (job) (leasehold_overdue) == 1
+        expr: |
+          max by (job) (
+            leasehold_overdue
+            or last_over_time(leasehold_overdue[5m]) unless on (instance) leasehold_jobs_timestamp_seconds
+          ) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} is overdue. Run: leasehold status {{ $labels.job }}"
 
-      # Also covers jobs without an `overdue` limit. Raise the 8 days for monthly jobs.
-      # The timestamp of a job that has never succeeded is 0, so `for` must be longer than a first run.
+      - alert: LeaseholdJobFailed
+        expr: |
+          max by (job) (
+            leasehold_job_failed
+            or last_over_time(leasehold_job_failed[5m]) unless on (instance) leasehold_jobs_timestamp_seconds
+          ) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last run of {{ $labels.job }} failed. Run: leasehold history {{ $labels.job }}"
+
+      - alert: LeaseholdJobLate
+        expr: |
+          max by (job) (
+            leasehold_job_late
+            or last_over_time(leasehold_job_late[5m]) unless on (instance) leasehold_jobs_timestamp_seconds
+          ) == 1
+          unless on (job) last_over_time(leasehold_overdue[5m]) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has missed a whole period. Run: leasehold history {{ $labels.job }}"
+
+      # For jobs with neither a period nor an `overdue` limit, such as ShedLock's.
       - alert: LeaseholdJobNoSuccess
-        expr: time() - max by (job) (leasehold_last_success_timestamp_seconds) > 8 * 86400
+        expr: |
+          max by (job) (last_over_time(leasehold_job_without_success_seconds[5m])) > 8 * 86400
+          unless on (job) last_over_time(leasehold_job_deadline_timestamp_seconds[5m])
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} has not succeeded for 8 days, or ever. Run: leasehold history {{ $labels.job }}"
+          summary: "{{ $labels.job }} has not succeeded for 8 days. Run: leasehold history {{ $labels.job }}"
 
       - alert: LeaseholdLeaseLost
         expr: sum by (instance) (increase(leasehold_lost_total[10m])) > 0
@@ -25,7 +55,7 @@ groups:
           summary: "A client of {{ $labels.instance }} lost its lease. See the events in that server's dashboard."
 
       - alert: LeaseholdHolderSuspect
-        expr: max(leasehold_suspect) > 0
+        expr: max(last_over_time(leasehold_suspect[2m])) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -38,26 +68,35 @@ groups:
           summary: "A lock was broken through {{ $labels.instance }}. See the events in that server's dashboard."
 
       - alert: LeaseholdStoreDown
-        expr: min by (instance) (leasehold_store_up) == 0
+        expr: min by (instance) (last_over_time(leasehold_store_up[1m])) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot reach the store, and grants no locks. Run: leasehold doctor"
 
       - alert: LeaseholdDoctorFailing
-        expr: max(leasehold_doctor_failing) > 0
+        expr: max(last_over_time(leasehold_doctor_failing[5m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "The store fails a check. Run: leasehold doctor"
 
-      # Without the next two, a monitor that has stopped looks like a healthy system.
+      # Without the next three, a monitor that has stopped looks like a healthy system.
       - alert: LeaseholdSampleStale
         expr: time() - max by (instance) (leasehold_sample_timestamp_seconds) > 600
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has not sampled the store for 10 minutes, so its gauges are stale."
+
+      - alert: LeaseholdJobsStale
+        expr: |
+          max by (instance) (leasehold_store_up)
+          unless on (instance) time() - leasehold_jobs_timestamp_seconds < 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no current list of jobs, so a dead job may not alert. Run: leasehold jobs"
 
       - alert: LeaseholdServerDown
         expr: max by (instance) (up{job="leasehold"}) == 0

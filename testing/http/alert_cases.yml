@@ -6,6 +6,12 @@ tests:
     input_series:
       - {series: 'leasehold_overdue{instance="a",job="backup"}', values: 0x60}
       - {series: 'leasehold_overdue{instance="b",job="report"}', values: 0x29 1x30}
+      - {series: 'leasehold_job_failed{instance="a",job="backup"}', values: 0x60}
+      - {series: 'leasehold_job_failed{instance="b",job="sync"}', values: 0x29 1x30}
+      - {series: 'leasehold_job_late{instance="b",job="report"}', values: 0x29 1x30}
+      - {series: 'leasehold_job_late{instance="b",job="sweep"}', values: 0x29 1x30}
+      - {series: 'leasehold_jobs_timestamp_seconds{instance="a"}', values: 0+60x60}
+      - {series: 'leasehold_jobs_timestamp_seconds{instance="b"}', values: 0+60x29 1800x30}
       - {series: 'leasehold_lost_total{instance="a",reason="expired"}', values: 3x60}
       - {series: 'leasehold_lost_total{instance="b",reason="expired"}', values: 0x44 1x15}
       - {series: 'leasehold_break_total{instance="a"}', values: 3x60}
@@ -26,6 +32,9 @@ tests:
         eval_time: 50m
         exp_samples:
           - {labels: '{alertname="LeaseholdJobOverdue",job="report"}', value: 1}
+          - {labels: '{alertname="LeaseholdJobFailed",job="sync"}', value: 1}
+          - {labels: '{alertname="LeaseholdJobLate",job="sweep"}', value: 1}
+          - {labels: '{alertname="LeaseholdJobsStale",instance="b"}', value: 1}
           - {labels: '{alertname="LeaseholdLeaseLost",instance="b"}', value: 1}
           - {labels: '{alertname="LeaseholdLockBroken",instance="b"}', value: 1}
           - {labels: '{alertname="LeaseholdHolderSuspect"}', value: 1}
@@ -34,12 +43,32 @@ tests:
           - {labels: '{alertname="LeaseholdSampleStale",instance="b"}', value: 1}
           - {labels: '{alertname="LeaseholdServerDown",instance="b"}', value: 1}
 
-  # The clock starts at 0, so a success 9 days ago has a negative timestamp.
+  # The server is away in minutes 20 to 22. `retired` does not come back, and `mended` succeeds meanwhile.
   - interval: 1m
     input_series:
-      - {series: 'leasehold_last_success_timestamp_seconds{instance="a",job="backup"}', values: 0x70}
-      - {series: 'leasehold_last_success_timestamp_seconds{instance="b",job="backup"}', values: -777600x70}
-      - {series: 'leasehold_last_success_timestamp_seconds{instance="b",job="report"}', values: -777600x70}
+      - {series: 'leasehold_jobs_timestamp_seconds{instance="a"}', values: 0+60x19 stale _x2 1380+60x10}
+      - {series: 'leasehold_overdue{instance="a",job="dead"}', values: 1x19 stale _x2 1x10}
+      - {series: 'leasehold_overdue{instance="a",job="retired"}', values: 1x19 stale}
+      - {series: 'leasehold_job_failed{instance="a",job="mended"}', values: 1x19 stale _x2 0x10}
+      - {series: 'leasehold_job_late{instance="a",job="late"}', values: 1x19 stale _x2 1x10}
+      - {series: 'leasehold_doctor_failing{instance="a"}', values: 1x19 stale _x2 1x10}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 22m, exp_samples: [{labels: '{}', value: 5}]}
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 23m
+        exp_samples:
+          - {labels: '{alertname="LeaseholdJobOverdue",job="dead"}', value: 1}
+          - {labels: '{alertname="LeaseholdJobLate",job="late"}', value: 1}
+          - {labels: '{alertname="LeaseholdDoctorFailing"}', value: 1}
+
+  # Nine days without a success. `monthly` has a period, and `migration` is not in the list of jobs.
+  - interval: 1m
+    input_series:
+      - {series: 'leasehold_job_without_success_seconds{instance="a",job="backup"}', values: 0+60x70}
+      - {series: 'leasehold_job_without_success_seconds{instance="a",job="report"}', values: 777600+60x70}
+      - {series: 'leasehold_job_without_success_seconds{instance="a",job="monthly"}', values: 777600+60x70}
+      - {series: 'leasehold_job_deadline_timestamp_seconds{instance="a",job="monthly"}', values: 4000000x70}
+      - {series: 'leasehold_last_success_timestamp_seconds{instance="a",job="migration"}', values: -777600x70}
     alert_rule_test:
       - {alertname: LeaseholdJobNoSuccess, eval_time: 59m, exp_alerts: []}
       - alertname: LeaseholdJobNoSuccess
@@ -47,4 +76,4 @@ tests:
         exp_alerts:
           - exp_labels: {job: report, severity: warning}
             exp_annotations:
-              summary: "report has not succeeded for 8 days, or ever. Run: leasehold history report"
+              summary: "report has not succeeded for 8 days. Run: leasehold history report"

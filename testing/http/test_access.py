@@ -53,7 +53,7 @@ def test_each_call_needs_a_token_with_the_right(serve, auth_file):
     hidden = acquire(server, "payroll", bearer("root"))
     handle = {"Lease": lease["lease"]}
     reads = ["/v1/locks/deploy:web", "/v1/locks/deploy:web/history", "/v1/overview/locks/deploy:web"]
-    lists = ["/v1/locks", "/v1/events", "/v1/overview", "/v1/overview/locks", "/v1/overview/doctor"]
+    lists = ["/v1/locks", "/v1/jobs", "/v1/events", "/v1/overview", "/v1/overview/locks", "/v1/overview/doctor"]
     locks = [("POST", path("deploy:web", suffix), None) for suffix in ["", "/hold"]]
     locks += [(method, path("deploy:web", "/lease"), None) for method in ["PUT", "DELETE"]]
     admin = [("POST", path("deploy:web", "/break"), {"token": lease["token"]})]
@@ -183,7 +183,7 @@ def test_an_error_in_the_auth_file_names_the_key_and_line(cli, auth_file):
 def test_a_token_without_rights_learns_nothing_about_the_store(serve, auth_file):
     write_tokens(auth_file, {"idle": "read = []"})
     server = serve("--auth-file", auth_file)
-    for target in ["/v1/overview", "/v1/overview/doctor", "/v1/overview/locks", "/v1/locks", "/v1/events"]:
+    for target in ["/v1/overview", "/v1/overview/doctor", "/v1/overview/locks", "/v1/locks", "/v1/events", "/v1/jobs"]:
         response = server.request("GET", target, None, bearer("idle"))
         assert problem(response, 403)["detail"] == "this token has no rights" and "sqlite" not in response.text
 

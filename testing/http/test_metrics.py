@@ -1,8 +1,6 @@
 """The values in `/metrics`."""
 
-import contextlib
 import re
-import sqlite3
 from datetime import datetime
 
 import pytest
@@ -101,19 +99,10 @@ def test_an_outage_shows_in_the_metrics_and_keeps_the_jobs(serve, cli, name):
         until(lambda: scrape(server)("store_up") == 0)
         metric = scrape(server)
         assert metric("acquire_total", store="redis", outcome="failed") == metric("overdue", job="job") == 1
+        until(lambda: server.request("GET", "/v1/jobs").status == 503)
+        assert scrape(server)("overdue", job="job") == 1
         relay.resume()
         until(lambda: scrape(server)("store_up") == 1)
-
-
-@pytest.mark.full
-def test_a_job_stays_overdue_when_the_store_loses_its_history(serve, cli):
-    server = serve()
-    assert cli("run", "job", "--overdue", "1s", "--", "true", store=server.store).returncode == 0
-    until(lambda: scrape(server)("overdue", job="job") == 1)
-    with contextlib.closing(sqlite3.connect(server.store.removeprefix("sqlite:"), timeout=60)) as database, database:
-        assert database.execute("DELETE FROM record").rowcount == 1
-    until(lambda: server.request("GET", "/v1/overview/locks").json["locks"] == [])
-    assert scrape(server)("overdue", job="job") == 1
 
 
 def test_a_holder_that_does_not_renew_is_suspect(serve):

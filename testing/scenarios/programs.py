@@ -3,6 +3,7 @@
 import contextlib
 import os
 import subprocess
+import sys
 import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -23,6 +24,15 @@ def compile_java(source: Path, directory: Path) -> list[str]:
     library = f"-Dleasehold.library={Path(EXECUTABLE).with_name('libleasehold_java.so')}"
     quick_start = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"]
     return ["java", *quick_start, library, "-cp", f"{JAVA_CLASSES}:{directory}", source.stem]
+
+
+def library_drivers(directory: Path) -> dict[str, list[str]]:
+    """Returns the command of each library's driver. Java's is compiled into `directory`."""
+    return {
+        "rust": [HARNESS, "scenario"],
+        "python": [sys.executable, "-S", "-u", str(DRIVERS / "driver.py")],
+        "java": compile_java(DRIVERS / "Driver.java", directory),
+    }
 
 
 class Program(contextlib.AbstractContextManager["Program"]):

@@ -3,7 +3,6 @@
 import contextlib
 import importlib
 import re
-import sys
 from collections.abc import Iterator
 from concurrent.futures import Future
 from pathlib import Path
@@ -11,7 +10,7 @@ from pathlib import Path
 import pytest
 from concurrent_cases import start_cases
 from front_ends import FRONT_ENDS
-from programs import DRIVERS, HARNESS, compile_java
+from programs import library_drivers
 from rows import TABLE
 from scene import Scene
 
@@ -25,11 +24,7 @@ Results = dict[str, Future[tuple[object, str]]]
 @pytest.fixture(scope="module")
 def results(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Results]:
     root = tmp_path_factory.mktemp("table")
-    drivers = {
-        "rust": [HARNESS, "scenario"],
-        "python": [sys.executable, "-S", "-u", str(DRIVERS / "driver.py")],
-        "java": compile_java(DRIVERS / "Driver.java", root),
-    }
+    drivers = library_drivers(root)
 
     def run(row: str, front_end: str) -> tuple[object, str]:
         directory = root / f"{list(TABLE.rows).index(row)}-{front_end}"

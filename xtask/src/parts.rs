@@ -83,7 +83,7 @@ pub(crate) const PARTS: &[Part] = &[
         "http-full",
         Tier::Full,
         http::with_peers,
-        "The service with Chromium, proxies, promtool and Schemathesis",
+        "The service with Chromium, proxies, Prometheus and Schemathesis",
     ),
     part("dependents", Tier::Full, dependents::run, "The library compiles beside other users of SQLite"),
     part("peers", Tier::Full, lints::peers, "Lints for the benchmark's Go and Java programs"),

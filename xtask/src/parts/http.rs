@@ -23,6 +23,7 @@ const PEERS: &[Requirement] = &[
     tool("chromium", "chromium", "shows the dashboard"),
     tool("haproxy", "haproxy", "balances two servers"),
     tool("nginx", "nginx-light", "proxies streams"),
+    tool("prometheus", "prometheus", "evaluates the alert rules"),
     tool("promtool", "prometheus", "checks metrics and alert rules"),
 ];
 
@@ -40,9 +41,11 @@ pub(super) fn service(session: &mut Session<'_>) -> Result<()> {
     run(session, &[CLIENTS], "requirements.txt", "not full")
 }
 
-/// Runs the slow tests, and those with a browser, proxies, promtool and Schemathesis.
+/// Runs the slow tests, and those with a browser, proxies, Prometheus and Schemathesis.
 pub(super) fn with_peers(session: &mut Session<'_>) -> Result<()> {
-    run(session, &[CLIENTS, PEERS], "requirements-full.txt", "full")
+    run(session, &[CLIENTS, PEERS], "requirements-full.txt", "full")?;
+    // The alerts are tested from every front end, whose drivers are with the scenarios.
+    super::scenarios::run_marked(session, "full", "")
 }
 
 fn run(session: &mut Session<'_>, tools: &[&[Requirement]], requirements: &str, marker: &str) -> Result<()> {

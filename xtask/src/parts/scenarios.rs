@@ -8,8 +8,13 @@ use crate::context::Session;
 
 const TESTS: &str = "testing/scenarios";
 
-/// Lints and runs the scenarios. It rebuilds files of the parts `python` and `java`, so it cannot run beside them.
+/// Lints and runs the scenarios, except those that need Prometheus.
 pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
+    run_marked(session, "not full", &session.context.filter.join(" or "))
+}
+
+/// This rebuilds files of the parts `python` and `java`, so it cannot run beside them.
+pub(super) fn run_marked(session: &mut Session<'_>, marker: &str, filter: &str) -> Result<()> {
     let Some(staged) = Staged::new(session)? else { return Ok(()) };
     if !java::build(session, "compile", &[])? {
         return Ok(());
@@ -18,6 +23,6 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
         session.run_checked(&staged.python(lint).args([TESTS]))?;
     }
     let classes = text(&session.context.target().join("java/build/classes"));
-    let pytest = staged.pytest(session).args([TESTS, "-k", &session.context.filter.join(" or ")]);
+    let pytest = staged.pytest(session).args([TESTS, "-m", marker, "-k", filter]);
     run_tests(session, &pytest.env("LEASEHOLD_TEST_JAVA_CLASSES", classes))
 }
