@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold::LockName;
 use leasehold::config::Pattern;
-use leasehold_query::listing::{self, Listing};
+use leasehold_query::listing::Listing;
 use leasehold_query::watcher::Watcher;
 use leasehold_query::{ledger, view};
 
