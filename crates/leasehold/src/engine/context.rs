@@ -119,6 +119,12 @@ impl Engine {
         self.spawn(task.map(|()| drop(tracked)));
     }
 
+    /// Like [`spawn_tracked`](Self::spawn_tracked), for a task that process exit waits for too.
+    pub(crate) fn spawn_until_exit(self: &Rc<Self>, task: impl Future<Output = ()> + 'static) {
+        let tracked = self.cleanup.track_until_exit();
+        self.spawn(task.map(|()| drop(tracked)));
+    }
+
     /// Ends a lease for this reason, and notifies its holder, the observers and its local queue.
     pub(super) fn lose(&self, key: Key, reason: LostReason) {
         let Some((lease, occupied)) = self.watchdog.mark_lost(key) else { return };

@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use leasehold_core::{
     BootTime, Code, ConfigError, Error, LockMode, Lost, LostReason, Op, RecordKind, Result, StoreError,
@@ -15,7 +14,6 @@ use serde::Serialize;
 use super::{Attempt, Rules, Runner, Warning, replace};
 use crate::client::Leasehold;
 use crate::config::OnceAfter;
-use crate::engine::Command;
 use crate::history::{RecordText, millis, utc};
 use crate::lease::Lease;
 use crate::markers::eviction_warning;
@@ -88,6 +86,8 @@ struct Running {
     token: Token,
     /// When the work started, on the boot clock and in wall-clock microseconds.
     started: (BootTime, u64),
+    /// The record, once the work has ended. Cancelling the steps that follow does not change the outcome.
+    ended: Option<RecordText>,
 }
 
 impl Running {
@@ -95,7 +95,13 @@ impl Running {
         self.recorder.client.clock().now().since(self.started.0)
     }
 
-    fn text(&self, outcome: &str, error: Option<String>, took: Duration) -> RecordText {
+    fn text(&self, lost: Option<&Lost>, failure: Option<String>, took: Duration) -> RecordText {
+        let (outcome, error) = match (lost, failure) {
+            (Some(lost), _) if lost.reason == LostReason::HeldTooLong => ("at_most", None),
+            (Some(_), _) => ("lost", None),
+            (None, Some(failure)) => ("failed", Some(failure)),
+            (None, None) => ("ok", None),
+        };
         RecordText {
             outcome: Some(outcome.to_owned()),
             token: Some(self.token.get()),
@@ -117,7 +123,7 @@ impl Running {
             self.recorder.record(RecordKind::Run, text).await;
         };
         // A closed client records nothing.
-        drop(client.client.send(Command::Run(Box::new(move |_| record.boxed_local()))));
+        drop(client.client.call(move |engine| engine.spawn_until_exit(record)));
     }
 }
 
@@ -127,8 +133,10 @@ struct Unfinished(Option<Running>);
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        if let Some(running) = self.0.take() {
-            let text = running.text("failed", Some("cancelled".to_owned()), running.took());
+        if let Some(mut running) = self.0.take() {
+            let ended = running.ended.take();
+            let text =
+                ended.unwrap_or_else(|| running.text(None, Some("cancelled".to_owned()), running.took()));
             running.record_in_background(text);
         }
     }
@@ -144,8 +152,8 @@ impl JobRun {
     pub(super) fn new(recorder: Recorder, borrowed: Option<Lease>, leases: Vec<Lease>) -> Self {
         let (leases, clock): (Vec<_>, _) =
             (borrowed.into_iter().chain(leases).collect(), recorder.client.clock());
-        let running =
-            Running { token: leases[0].token(), started: (clock.now(), clock.wall_micros()), recorder };
+        let started = (clock.now(), clock.wall_micros());
+        let running = Running { token: leases[0].token(), started, ended: None, recorder };
         Self { leases, notes: Mutex::default(), running: Box::new(Unfinished(Some(running))) }
     }
 
@@ -221,8 +229,10 @@ impl JobRun {
     pub(crate) async fn finish(self, Ending { failure, cooldown }: Ending) -> Result<()> {
         let (held, Notes { remembered, failure_reason }) = (self.check(), self.notes().clone());
         let Self { leases, running: mut unfinished, notes: _ } = self;
-        let Some(running) = &unfinished.0 else { return Err(Lost::new(LostReason::Released).into()) };
-        let (Recorder { client, attempt, rules, .. }, took) = (&running.recorder, running.took());
+        let Some(running) = &mut unfinished.0 else { return Err(Lost::new(LostReason::Released).into()) };
+        let (failure, took) = (failure.map(|failure| failure_reason.unwrap_or(failure)), running.took());
+        running.ended = Some(running.text(held.as_ref().err(), failure.clone(), took));
+        let Recorder { client, attempt, rules, .. } = &running.recorder;
         let (succeeded, ttl, rules) = (failure.is_none() && held.is_ok(), leases[0].ttl(), *rules);
         // After an expiry the store is probably down, and the caller must learn of the loss at once.
         let is_expired = held.as_ref().is_err_and(|lost| lost.reason == LostReason::Expired);
@@ -256,12 +266,7 @@ impl JobRun {
             (_, Some(Err(Error::Lost(lost)))) if was_ended(lost) => Some(lost.clone()),
             _ => None,
         };
-        let text = match (&lost, failure) {
-            (Some(lost), _) if lost.reason == LostReason::HeldTooLong => running.text("at_most", None, took),
-            (Some(_), _) => running.text("lost", None, took),
-            (None, Some(failure)) => running.text("failed", failure_reason.or(Some(failure)), took),
-            (None, None) => running.text("ok", None, took),
-        };
+        let text = running.text(lost.as_ref(), failure, took);
         let Some(running) = unfinished.0.take() else { return marked };
         let Recorder { client, attempt, .. } = &running.recorder;
         let name = attempt.name().clone();
