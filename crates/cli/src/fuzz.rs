@@ -100,11 +100,11 @@ pub fn records(input: &[u8]) {
     let history = History::of(&records);
     assert!(history.median_duration().is_none() || history.ok.is_some() || text.contains("good_ms"));
     assert!(history.since_last_success().is_some());
-    let summary = serde_json::json!({"host": "a", "so_far": history.to_json()}).to_string();
+    let summary = serde_json::json!({"host": "a", "so_far": history.summary()}).to_string();
     let last = records.last().map_or(RecordId(0), |(id, _)| *id);
     let next = Record { kind: RecordKind::Skip, name, by: String::new(), text: summary, age: Duration::ZERO };
     let later = History::of(&[(RecordId(last.0 + 1), next)]);
-    if history.to_json()["upto"] == last.0 {
+    if serde_json::json!(history.summary())["upto"] == last.0 {
         assert_eq!((later.ok, later.skips), (history.ok, history.skips.saturating_add(1)));
     }
 }

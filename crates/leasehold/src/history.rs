@@ -8,7 +8,7 @@ mod summary;
 use std::time::Duration;
 
 pub use record::{Leftovers, RecordText, SeenRun};
-pub use summary::{EndedRun, History, PastRun, WINDOW};
+pub use summary::{EndedRun, History, PastRun, Summary, WINDOW};
 
 /// Returns whole milliseconds.
 #[must_use]

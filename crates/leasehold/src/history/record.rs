@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use leasehold_core::{Holder, LockName, Record, RecordKind};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
-use super::{micros, millis, utc};
+use super::{Summary, micros, millis, utc};
 
 /// The longest reason for a failure, in bytes.
 const MAX_ERROR_BYTES: usize = 200;
@@ -63,8 +62,8 @@ pub struct RecordText {
     pub cooldown_ms: Option<u64>,
     /// The pattern of a pause.
     pub pattern: Option<String>,
-    /// The [summary](super::History) of all earlier records.
-    pub so_far: Option<Value>,
+    /// The summary of all earlier records.
+    pub so_far: Option<Summary>,
 }
 
 /// The processes that a command left behind.
@@ -179,7 +178,7 @@ mod tests {
     fn a_record_has_only_the_keys_that_are_set() {
         let text = RecordText { outcome: Some("failed".to_owned()), ms: Some(5), ..RecordText::default() };
         let record = text.record(RecordKind::Run, LockName::parse("a").unwrap(), String::new());
-        let stored: Value = serde_json::from_str(&record.text).unwrap();
+        let stored: serde_json::Value = serde_json::from_str(&record.text).unwrap();
         assert_eq!(stored, serde_json::json!({"v": 1, "outcome": "failed", "ok": false, "ms": 5}));
         assert_eq!(RecordText::of(&record), text);
         let later = Record { text: r#"{"outcome":"ok","token":null,"new":[1]}"#.to_owned(), ..record };

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use leasehold_core::{Record, RecordId, RecordKind};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{RecordText, millis};
@@ -118,7 +119,7 @@ impl History {
         let embedded = texts
             .iter()
             .rev()
-            .find_map(|(_, record, text)| Self::from_json(text.so_far.as_ref()?, record.age));
+            .find_map(|(_, record, text)| Self::from_summary(text.so_far.as_ref()?, record.age));
         let mut history = embedded.unwrap_or_default();
         for (id, record, text) in texts.iter().filter(|(id, ..)| *id > history.upto).collect::<Vec<_>>() {
             history.add(record.kind, text, record.age);
@@ -182,19 +183,19 @@ impl History {
 
     /// Serializes the summary for embedding in a record.
     #[must_use]
-    pub fn to_json(&self) -> Value {
+    pub fn summary(&self) -> Summary {
         let Self { upto, first_ago, ok, skips, hosts, success_ms, recent, .. } = self;
         let ok = ok.as_ref().map(|EndedRun { ago, host, ms, reason: _ }| json!([millis(*ago), host, ms]));
         let recent =
             recent.iter().map(|PastRun { outcome, code, ms, host }| json!([outcome, code, ms, host]));
-        json!({
+        Summary(json!({
             "upto": upto.0, "first_ago_ms": first_ago.map(millis), "ok": ok, "skips": skips, "hosts": hosts,
             "good_ms": success_ms, "recent": recent.collect::<Vec<_>>(),
-        })
+        }))
     }
 
     /// Parses the summary embedded in a record of this age. Returns `None` if it is missing or unrecognized.
-    fn from_json(value: &Value, age: Duration) -> Option<Self> {
+    fn from_summary(Summary(value): &Summary, age: Duration) -> Option<Self> {
         let aged = |value: &Value| Some(Duration::from_millis(value.as_u64()?) + age);
         let texts = |value: &Value| -> Vec<String> {
             value
@@ -228,6 +229,11 @@ impl History {
     }
 }
 
+/// A [`History`] as a record stores it. One that cannot be read does not make its record unreadable.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Summary(Value);
+
 #[cfg(test)]
 mod tests {
     use leasehold_core::LockName;
@@ -241,7 +247,7 @@ mod tests {
     }
 
     fn run(host: &str, outcome: &str, ms: u64, so_far: &History) -> Value {
-        json!({"host": host, "outcome": outcome, "ms": ms, "exit_code": 0, "so_far": so_far.to_json()})
+        json!({"host": host, "outcome": outcome, "ms": ms, "exit_code": 0, "so_far": so_far.summary()})
     }
 
     #[test]
@@ -253,7 +259,7 @@ mod tests {
             Some(EndedRun { ago: Duration::from_secs(10), host: "a".to_owned(), ms: 4000, reason: None })
         );
         // The first record has been evicted. The second was written 10 s after it, 90 s ago.
-        let two = json!({"host": "b", "so_far": seen.to_json()});
+        let two = json!({"host": "b", "so_far": seen.summary()});
         let later = History::of(&[record(2, RecordKind::Skip, &two, 90)]);
         assert_eq!(later.since_last_success(), Some(Duration::from_secs(100)));
         assert_eq!((later.skips, later.hosts.as_slice()), (1, &["b".to_owned()][..]));
@@ -262,7 +268,7 @@ mod tests {
 
     #[test]
     fn concurrent_records_are_all_counted() {
-        let unseen = History::default().to_json();
+        let unseen = History::default().summary();
         let ok = json!({"host": "a", "outcome": "ok", "ms": 5, "so_far": unseen});
         let skip = json!({"host": "b", "so_far": unseen});
         let both = [record(7, RecordKind::Run, &ok, 3), record(8, RecordKind::Skip, &skip, 3)];

@@ -193,7 +193,7 @@ impl Drop for Unused {
 async fn skip(recorder: &Recorder, stop: Stop) -> Skip {
     let (Recorder { attempt, waited, .. }, now) = (recorder, recorder.client.clock().wall_micros());
     let blocked = |busy: Box<Busy>| {
-        let holder = busy.holder.as_ref().filter(|holder| !holder.is_you && attempt.names().count() == 1);
+        let holder = busy.holder.as_ref().filter(|_| attempt.names().count() == 1);
         let seen = holder.map(|holder| SeenRun::of(holder, now));
         let is_cooldown = busy.holder.is_none() && busy.closed.is_some();
         (if is_cooldown { Skip::Cooldown(busy) } else { Skip::Held(busy) }, seen)

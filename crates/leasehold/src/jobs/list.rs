@@ -26,6 +26,8 @@ use crate::config::{Config, LockSettings};
 use crate::history::{EndedRun, History, RecordText, WINDOW, host_of, millis};
 use crate::markers::{self, PeriodSlot};
 
+/// How long the list's markers last.
+pub const MARKER_LIFETIME: Duration = leasehold_core::MAX_DURATION;
 /// How many jobs are read at once. They share round trips and one timeout.
 const BATCH_SIZE: usize = 100;
 /// Ages that are closer than this may be those of one run, because some stores report whole seconds.

@@ -78,7 +78,8 @@ impl World {
     }
 
     async fn jobs(&self) -> Vec<JobStatus> {
-        let (candidates, _) = job_list::search_history(&self.client, &self.config, RecordId(0), 1000).await.unwrap();
+        let (candidates, _) =
+            job_list::search_history(&self.client, &self.config, RecordId(0), 1000).await.unwrap();
         job_list::read(&self.client, &self.config, candidates).await.unwrap()
     }
 

@@ -121,7 +121,7 @@ impl WriteRecord {
             record.kind == *kind && record.by == *by && RecordText::of(record).token == text.token
         };
         if !is_repeat || !records.iter().any(|(id, record)| *id > after && is_own(record)) {
-            let text = RecordText { so_far: Some(History::of(&records).to_json()), ..text.clone() };
+            let text = RecordText { so_far: Some(History::of(&records).summary()), ..text.clone() };
             let record = text.record(*kind, name.full.clone(), by.clone());
             records.push((ledger.record(&record).await?, record));
         }
