@@ -8,6 +8,7 @@ mod access;
 mod leases;
 mod monitor;
 mod net;
+mod notify;
 mod options;
 mod outage;
 mod problem;
@@ -15,5 +16,5 @@ mod routes;
 mod server;
 mod stats;
 
-pub use options::{Action, Address, Log, Options};
+pub use options::{Action, Address, Log, NotifyUrl, Options};
 pub use server::Server;

@@ -37,6 +37,8 @@ pub struct Options {
     pub header_timeout: Duration,
     /// Whether each request is logged.
     pub access_log: bool,
+    /// Where to post when a job fails, becomes overdue or recovers.
+    pub notify_url: Option<NotifyUrl>,
 }
 
 impl Options {
@@ -79,6 +81,29 @@ impl FromStr for Address {
             ConfigError::new("expected an address and a port")
                 .code(Code::VALUE)
                 .help("write 127.0.0.1:7070, [::]:7070 or unix:/run/leasehold/http.sock")
+        })
+    }
+}
+
+/// The URL of a webhook. It is a secret, and is never shown.
+#[derive(Clone)]
+pub struct NotifyUrl(pub(crate) reqwest::Url);
+
+impl fmt::Debug for NotifyUrl {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("NotifyUrl(***)")
+    }
+}
+
+impl FromStr for NotifyUrl {
+    type Err = ConfigError;
+
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        let url = reqwest::Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+        url.map(Self).ok_or_else(|| {
+            ConfigError::new("the URL for notifications is invalid")
+                .code(Code::VALUE)
+                .help("give --notify-url or LEASEHOLD_NOTIFY_URL a URL that begins with http:// or https://")
         })
     }
 }

@@ -23,6 +23,7 @@ use tower_service::Service as _;
 use crate::access::log::Line;
 use crate::net::tls::Certificate;
 use crate::net::{HalfClose, Listener, Peer, Phase, Socket};
+use crate::notify::Notifier;
 use crate::options::{Log, Options};
 use crate::outage::Use;
 use crate::problem::StoreFailure;
@@ -46,6 +47,7 @@ pub struct Server {
     listener: Listener,
     tls: Option<Certificate>,
     reload: Arc<Notify>,
+    notifier: Option<Notifier>,
     app: Arc<App>,
 }
 
@@ -69,12 +71,14 @@ impl Server {
         fit_limits(&mut options, &*log);
         let tls =
             options.tls.as_ref().map(|(certificate, key)| Certificate::open(certificate, key)).transpose()?;
+        let notifier = options.notify_url.as_ref().map(|url| Notifier::new(client.clone(), url, log.clone()));
+        let notifier = notifier.transpose()?;
         let app = Arc::new(App::new(options, client, (Arc::new(config), &store.url), log)?);
         let listener = Listener::bind(&app.options.address)?;
         for limit in app.leases.limits() {
             app.log.notice(&format!("with {}, {limit}", app.client.store()));
         }
-        Ok(Self { listener, tls, reload: Arc::default(), app })
+        Ok(Self { listener, tls, reload: Arc::default(), notifier, app })
     }
 
     /// Returns a function that makes the server load its certificate again now.
@@ -91,7 +95,7 @@ impl Server {
 
     /// Serves until `stop` completes, and then answers the open requests. It releases no lease that a client has.
     pub async fn run(self, stop: impl Future) {
-        let Self { listener, tls, reload, app } = self;
+        let Self { listener, tls, reload, notifier, app } = self;
         let total = app.options.max_connections + EXTRA_CONNECTIONS;
         let places = Arc::new(Semaphore::new(total));
         let accept = async {
@@ -118,6 +122,7 @@ impl Server {
                 app.exporter.run_upkeep(),
                 app.access.reload(&*app.log),
                 OptionFuture::from(tls.as_ref().map(|tls| tls.reload(&reload, &*app.log))),
+                OptionFuture::from(notifier.as_ref().map(|notifier| notifier.run(&app.monitor))),
                 candidates
             )
         };

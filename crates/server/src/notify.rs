@@ -1,0 +1,159 @@
+//! Posts to a webhook when a job fails, becomes overdue or recovers.
+//!
+//! The servers of a store elect one sender. It compares each sample of the jobs with what the store says has been
+//! reported, and writes to the store only after the webhook has accepted. A sender that dies in between is followed by
+//! one that posts the same notification with the same id.
+
+mod message;
+mod reported;
+mod rules;
+mod webhook;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use leasehold::jobs::list::JobStatus;
+use leasehold::{BootTime, ConfigError, Leasehold, LockName, Result};
+
+use self::message::Message;
+use self::reported::Reports;
+use self::rules::Event;
+use self::webhook::Webhook;
+use crate::monitor::Monitor;
+use crate::options::{Log, NotifyUrl};
+
+/// The lock that the sender holds.
+const ELECTION: &str = "lh:notify";
+const ELECTION_TTL: Duration = Duration::from_secs(15);
+const STORE_RETRY_DELAY: Duration = Duration::from_secs(2);
+/// The delay after a failed post. It doubles with each further one.
+const FIRST_DELAY: Duration = Duration::from_secs(1);
+/// A sender that reaches this delay steps down, in case another server can reach the webhook.
+const MAX_DELAY: Duration = Duration::from_secs(60);
+/// How long one notification is retried.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(24 * 3600);
+
+#[derive(Debug)]
+pub(crate) struct Notifier {
+    client: Leasehold,
+    webhook: Webhook,
+    log: Arc<dyn Log>,
+}
+
+/// The posts that have failed.
+#[derive(Debug, Default)]
+struct Failures {
+    /// The delay after the last post, if that failed.
+    delay: Option<Duration>,
+    /// When a job's notification failed for the first and the last time.
+    jobs: BTreeMap<LockName, (BootTime, BootTime)>,
+}
+
+impl Notifier {
+    pub(crate) fn new(client: Leasehold, url: &NotifyUrl, log: Arc<dyn Log>) -> Result<Self, ConfigError> {
+        Ok(Self { client, webhook: Webhook::new(url)?, log })
+    }
+
+    /// Campaigns forever, and sends while this server is elected.
+    pub(crate) async fn run(&self, monitor: &Monitor) -> Infallible {
+        let (mut failures, mut last_warning) = (Failures::default(), None);
+        loop {
+            let term = Box::pin(self.lead(monitor, &mut failures)).await;
+            let delay = if term.is_ok() { MAX_DELAY } else { STORE_RETRY_DELAY };
+            let warning = term.err().map(|error| (error.code(), error));
+            if let Some((_, error)) = warning.as_ref().filter(|(code, _)| Some(*code) != last_warning) {
+                self.log.warn(&format!("not sending notifications: {error}"));
+            }
+            last_warning = warning.map(|(code, _)| code);
+            tokio::time::sleep(delay).await;
+        }
+    }
+
+    /// Waits for a term, and returns when this server steps down.
+    async fn lead(&self, monitor: &Monitor, failures: &mut Failures) -> Result<()> {
+        let election = self.client.lock(ELECTION).ttl(ELECTION_TTL).note("sends notifications");
+        let lease = election.acquire().await?;
+        let result = tokio::select! {
+            lost = lease.lost() => Err(lost.into()),
+            result = self.send_changes(monitor, failures) => result,
+        };
+        result.and(lease.release().await)
+    }
+
+    async fn send_changes(&self, monitor: &Monitor, failures: &mut Failures) -> Result<()> {
+        let began = self.client.clock().wall_micros();
+        let mut reports = Reports::read(&self.client).await?;
+        let mut samples = monitor.watch_jobs();
+        if failures.delay.is_none() {
+            self.log.notice("this server sends the notifications");
+        }
+        // A sample from before this term may be older than what the last sender has reported.
+        let is_recent = |jobs: &Option<Arc<[JobStatus]>>| {
+            jobs.as_ref().is_some_and(|jobs| jobs.iter().all(|job| job.at >= began))
+        };
+        drop(samples.wait_for(is_recent).await);
+        loop {
+            let jobs = samples.borrow_and_update().clone();
+            if let Some(jobs) = jobs {
+                self.send_all(&jobs, &mut reports, failures).await?;
+            }
+            match failures.delay.filter(|_| !failures.jobs.is_empty()) {
+                Some(MAX_DELAY) => return Ok(()),
+                Some(delay) => tokio::time::sleep(delay).await,
+                None => drop(samples.changed().await),
+            }
+        }
+    }
+
+    /// Sends what is due, until a post fails.
+    async fn send_all(
+        &self,
+        jobs: &[JobStatus],
+        reports: &mut Reports,
+        failures: &mut Failures,
+    ) -> Result<()> {
+        reports.clear_retired(jobs).await?;
+        let mut due: Vec<_> = jobs.iter().filter(|job| rules::next(job, reports.of(job)).is_some()).collect();
+        failures.jobs.retain(|name, _| due.iter().any(|job| job.name == *name));
+        // A notification that the webhook always refuses must not hold up the others.
+        due.sort_by_key(|job| failures.jobs.get(&job.name).map(|(_, last)| *last));
+        for job in due {
+            while let Some((event, reported)) = rules::next(job, reports.of(job)) {
+                if let Some(event) = event
+                    && !self.post(job, event, reports, failures).await
+                {
+                    return Ok(());
+                }
+                reports.write(&job.name, reported).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the notification needs no further attempt.
+    async fn post(&self, job: &JobStatus, event: Event, reports: &Reports, failures: &mut Failures) -> bool {
+        let message = Message::new(&self.client, reports.id(&job.name, event), event, job);
+        let Err(error) = self.webhook.post(&message).await else {
+            if failures.delay.take().is_some() {
+                self.log.notice("the webhook accepts notifications again");
+            }
+            failures.jobs.remove(&job.name);
+            return true;
+        };
+        if failures.delay.is_none() {
+            self.log.warn(&format!("cannot notify that {}: {error}; retrying", message.text));
+        }
+        failures.delay = Some(failures.delay.map_or(FIRST_DELAY, |delay| MAX_DELAY.min(delay * 2)));
+        let now = self.client.clock().now();
+        let (first, last) = failures.jobs.entry(job.name.clone()).or_insert((now, now));
+        *last = now;
+        let gives_up = now.since(*first) >= GIVE_UP_AFTER;
+        if gives_up {
+            self.log.warn(&format!("gave up notifying that {}: {error}", message.text));
+            failures.jobs.remove(&job.name);
+        }
+        gives_up
+    }
+}
