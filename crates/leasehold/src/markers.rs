@@ -11,5 +11,5 @@ pub use crontab::first_skipped_firing;
 pub(crate) use ops::{Written, list, withdraw, write};
 pub use ops::{eviction_warning, forget};
 pub use slot::{PeriodSlot, is_alias};
-pub(crate) use slot::{SlotMarker, Stamp, is_from_start, remembered, token_of};
+pub(crate) use slot::{SlotMarker, Stamp, is_from_start, is_start_of, remembered, token_of};
 pub use spec::OnceSpec;

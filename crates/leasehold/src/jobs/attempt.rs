@@ -112,6 +112,8 @@ pub struct Attempt {
     /// Fixed at the request, so that a long wait cannot move the run into the next slot.
     slot: Option<PeriodSlot>,
     reads_pauses: bool,
+    /// Whether other runs may have the same token, as those under one enclosing run do.
+    shares_token: bool,
     on_retry: RetryListener,
     state: Mutex<State>,
 }
@@ -144,7 +146,18 @@ impl Attempt {
         let (marker_name, reads_pauses, state) = (name.clone(), settings.respects_pauses, Mutex::default());
         let log = |error: &Error| tracing::debug!(target: "leasehold::job", %error, "retrying the marker");
         let on_retry = RetryListener(Box::new(log));
-        Self { name, also, marker_name, settings, requested_at, slot, reads_pauses, on_retry, state }
+        Self {
+            name,
+            also,
+            marker_name,
+            settings,
+            requested_at,
+            slot,
+            reads_pauses,
+            shares_token: false,
+            on_retry,
+            state,
+        }
     }
 
     /// Reports each failed request to change the marker to `listener`, instead of logging it.
@@ -162,7 +175,13 @@ impl Attempt {
     /// Leaves pauses and records to an enclosing run. If that has the same slot, the marker goes under `own_name`.
     pub(super) fn within_outer_run(self, own_name: Option<LockName>) -> Self {
         let settings = JobSettings { recording: Recording::Off, at_least: Duration::ZERO, ..self.settings };
-        Self { settings, marker_name: own_name.unwrap_or(self.marker_name), reads_pauses: false, ..self }
+        Self {
+            settings,
+            marker_name: own_name.unwrap_or(self.marker_name),
+            reads_pauses: false,
+            shares_token: true,
+            ..self
+        }
     }
 
     /// Returns the job's name, without its namespace.
@@ -218,7 +237,7 @@ impl Attempt {
     async fn check_for(&self, client: &Leasehold, own: Option<Token>) -> Result<Option<Refusal>> {
         let pauses = async { if self.reads_pauses { pauses::read(client).await } else { Ok(Vec::new()) } };
         let (pauses, done) = try_join(pauses, self.read_marker(client)).await?;
-        let done = done.filter(|marker| !is_own_start(marker, own));
+        let done = done.filter(|marker| !markers::is_start_of(marker, own));
         let paused = self.names().find_map(|name| Some((name, pauses::longest(&pauses, name.as_str())?)));
         if let Some((name, pause)) = paused {
             return Ok(Some(Refusal::Paused {
@@ -249,14 +268,14 @@ impl Attempt {
         runner: Runner<'_>,
         is_held: impl Fn() -> bool,
     ) -> Result<Option<Refusal>> {
-        let (refusal, listed) =
-            join(self.check_for(client, Some(runner.token)), self.read_entry(client)).await;
+        let own = Some(runner.token).filter(|_| !self.shares_token);
+        let (refusal, listed) = join(self.check_for(client, own), self.read_entry(client)).await;
         if let Some(refusal) = refusal? {
             return Ok(Some(refusal));
         }
         if self.marks_after(OnceAfter::Start)
             && let Some(Warning::RanTwice(other)) = self.write_marker(client, runner, None, is_held).await?
-            && !is_own_start(&other, Some(runner.token))
+            && !markers::is_start_of(&other, own)
         {
             return Ok(Some(Refusal::Done(*other)));
         }
@@ -285,8 +304,4 @@ impl Attempt {
         let by_zone = slot.offset_warning(marker, now_micros).map(|warning| (warning, Remedy::LocalZone));
         by_zone.or_else(|| slot.boundary_warning(marker).map(|warning| (warning, Remedy::Tolerance)))
     }
-}
-
-fn is_own_start(marker: &Marker, own: Option<Token>) -> bool {
-    own.is_some() && markers::is_from_start(marker) && markers::token_of(marker) == own
 }

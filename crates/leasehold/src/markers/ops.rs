@@ -3,7 +3,7 @@
 use futures_util::future::BoxFuture;
 use leasehold_core::{Error, ErrorDetail, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Result};
 
-use super::slot::{PeriodSlot, SlotMarker, is_alias, is_old};
+use super::slot::{PeriodSlot, SlotMarker, is_alias, is_old, is_start_of, token_of};
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::engine::options::STORE_BACKOFF;
@@ -206,10 +206,12 @@ struct RemoveOwn(Marker);
 impl AsyncLedger<bool> for RemoveOwn {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<bool>> {
         Box::pin(async move {
-            let Marker { kind, name, key, text, .. } = self.0;
-            let markers = ledger.marks(kind, &name).await?;
-            let is_own = markers.iter().any(|marker| marker.key == key && marker.text == text);
-            Ok(is_own && ledger.unmark(kind, &name, &key).await?)
+            let Marker { kind, name, key, text, .. } = &self.0;
+            let markers = ledger.marks(*kind, name).await?;
+            // A repeated request has the start marker of its first attempt, which names another time.
+            let is_own = |marker: &Marker| marker.text == *text || is_start_of(marker, token_of(&self.0));
+            let is_found = markers.iter().any(|marker| marker.key == *key && is_own(marker));
+            Ok(is_found && ledger.unmark(*kind, name, key).await?)
         })
     }
 }

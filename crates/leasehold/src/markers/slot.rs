@@ -71,6 +71,11 @@ pub(crate) fn is_from_start(marker: &Marker) -> bool {
     fields(marker)["after"] == "start"
 }
 
+/// Whether the marker was written before the work of the lease with this token.
+pub(crate) fn is_start_of(marker: &Marker, token: Option<Token>) -> bool {
+    token.is_some() && is_from_start(marker) && token_of(marker) == token
+}
+
 pub(crate) fn token_of(marker: &Marker) -> Option<Token> {
     fields(marker)["token"].as_u64().and_then(Token::new)
 }
