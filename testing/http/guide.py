@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-DIRECTORY = Path(__file__).parents[2] / "docs/guide"
+DIRECTORY = Path(__file__).resolve().parents[2] / "docs/guide"
 DEFAULT_URL = "http://127.0.0.1:7070"
 
 

@@ -71,6 +71,7 @@ pub struct JobOutput {
 /// The worst that is true of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "JobState")]
 pub enum State {
     /// It is paused and obeys pauses.
     Paused,
@@ -103,12 +104,14 @@ impl From<JobState> for State {
 
 /// The start of the last run.
 #[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "JobStart")]
 struct Start {
     at: Option<Time>,
     host: String,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "JobRun")]
 struct Run {
     /// When the run ended.
     ended_at: Option<Time>,

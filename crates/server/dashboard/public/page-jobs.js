@@ -70,14 +70,14 @@ export function jobsPage(locks) {
   if (!feed.list) return empty("No data yet");
   const [jobs, matches] = [jobsOf(locks), matcher(param("q"))];
   return [
-    pageHeader("Jobs", "Locks that run once per period, or that must succeed within a limit, on any host."),
+    pageHeader("Jobs", [
+      "Locks that run once per period, or that must succeed within a limit, on any host. Read ",
+      ago(feed.list.at),
+      ".",
+    ]),
     card(
       "All jobs",
-      [
-        h("span.count.idle", null, number(jobs.length)),
-        muted(["read ", ago(feed.list.at)]),
-        filterBox("Name, host or status"),
-      ],
+      [h("span.count.idle", null, number(jobs.length)), filterBox("Name, host or status")],
       table({
         label: "Jobs",
         rows: jobs.filter((job) => matches([...searchable(job), status(job), job.last_ok?.host])),

@@ -23,10 +23,9 @@ pub(super) async fn document() -> Json<Value> {
     let mut api = Api { requests, responses, paths: json!({}) };
     api.leases();
     api.reads();
+    api.jobs();
     api.administration();
     api.service();
-    // Last, because of two schemas with one name, the first keeps it.
-    api.jobs();
     let mut schemas = api.responses.take_definitions(true);
     schemas.extend(api.requests.take_definitions(true));
     Json(json!({
