@@ -115,14 +115,80 @@ def test_a_job_can_give_a_reason(client, history):
     assert history() == [("failed", "no rows"), ("ok", None)]
 
 
-def test_an_exit_from_a_signal_handler_is_not_a_success(python, client, history):
+@pytest.mark.parametrize("handler", ["lambda *_: sys.exit(0)", "uninstalls", "deletes", "Handler()"])
+def test_an_exit_from_a_signal_handler_is_not_a_success(python, client, history, handler):
     process = python(f"""
         import signal
-        signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+
+        def uninstalls(number, frame):
+            signal.signal(number, signal.SIG_DFL)
+            sys.exit(0)
+
+        def deletes(number, frame):
+            del number, frame
+            sys.exit(0)
+
+        class Handler:
+            def __call__(self, *_):
+                sys.exit(0)
+
+        signal.signal(signal.SIGTERM, {handler})
         leasehold.connect(URL).job("x", period={PERIOD!r}).run(signal.raise_signal, signal.SIGTERM)
     """)
     assert output(process) == []
     assert history() == [("failed", "SystemExit in a signal handler")]
+    assert not client.job("x", period=PERIOD).forget()
+
+
+@pytest.mark.parametrize(
+    ("ending", "recorded"),
+    [
+        ("sys.exit(0)", None),
+        ("sys.exit(3)", "SystemExit(3)"),
+        ("raise KeyboardInterrupt", "KeyboardInterrupt"),
+        ("asyncio.get_running_loop().call_soon(sys.exit, 0); await asyncio.Event().wait()", "CancelledError"),
+        ("return asyncio.sleep(0)", "TypeError"),
+        ("return (row for row in range(3))", "TypeError"),
+        ("return asyncio.get_running_loop().run_in_executor(None, asyncio.sleep, 0)", "TypeError"),
+    ],
+)
+def test_the_endings_of_an_async_job(python, client, history, ending, recorded):
+    process = python(f"""
+        import asyncio, contextlib
+
+        async def work():
+            {ending}
+
+        async def main():
+            await (await leasehold.aio.connect(URL)).job("x", period={PERIOD!r}).run(work)
+
+        with contextlib.suppress(BaseException):
+            asyncio.run(main())
+            print("returned")
+    """)
+    assert output(process) == []
+    assert history() == [("failed" if recorded else "ok", recorded)]
+    assert client.job("x", period=PERIOD).forget() == (recorded is None)
+
+
+@pytest.mark.parametrize(("ending", "record"), [("return", ("ok", None)), ("raise KeyError", ("failed", "KeyError"))])
+def test_a_cancellation_after_the_work_keeps_its_outcome_even_at_exit(python, client, history, ending, record):
+    process = python(f"""
+        import asyncio, contextlib
+
+        async def work():
+            asyncio.current_task().cancel()
+            {ending}
+
+        async def main():
+            await (await leasehold.aio.connect(URL)).job("x", period={PERIOD!r}).run(work)
+
+        with contextlib.suppress(asyncio.CancelledError, KeyError):
+            asyncio.run(main())
+    """)
+    assert output(process) == []
+    assert (history(), is_free(client, "x")) == ([record], True)
+    assert client.job("x", period=PERIOD).forget() == (ending == "return")
 
 
 @pytest.mark.parametrize("leave", ["sys.exit(0)", "pass"])
@@ -143,10 +209,28 @@ def test_a_forked_child_does_not_end_the_run(python, history, leave):
     assert history() == [("ok", None)]
 
 
-def test_a_returned_generator_is_a_failure(client, history):
+@pytest.mark.parametrize("work", [lambda: (row for row in range(3)), lambda: asyncio.sleep(0)])
+def test_a_returned_generator_or_coroutine_is_a_failure_even_in_a_future(client, history, work):
+    job = client.job("x", period=PERIOD)
     with pytest.raises(TypeError):
-        client.job("x").run(lambda: (row for row in range(3)))
-    assert history() == [("failed", "TypeError")]
+        job.run(work)
+    with concurrent.futures.ThreadPoolExecutor() as pool, pytest.raises(TypeError):
+        job.run(pool.submit, pool.submit, work)
+    assert (history(), job.forget()) == ([("failed", "TypeError")] * 2, False)
+
+
+def test_a_loss_is_recorded_whatever_a_blocking_job_does_next(client, cli, history):
+    def work(run, then):
+        cli("break", "x", "--yes", "--token", str(run.token))
+        assert run.lost.wait(TIMEOUT)
+        then()
+
+    job = client.job("x", period=PERIOD, ttl="3s", wait=TIMEOUT)
+    with pytest.raises(leasehold.LeaseLost):
+        job.run_with_lease(lambda run: work(run, int))
+    with pytest.raises(ZeroDivisionError):
+        job.run_with_lease(lambda run: work(run, lambda: 1 / 0))
+    assert ([outcome for outcome, _ in history()], job.forget()) == (["broken"] * 2, False)
 
 
 def test_a_run_lasts_until_a_returned_future_is_done(client, url, history):
@@ -190,7 +274,7 @@ def test_a_loss_cancels_an_async_job(url, cli, history, options, reason):
         return lost.value.reason
 
     assert asyncio.run(asyncio.wait_for(main(), TIMEOUT)) == reason
-    assert [outcome for outcome, _ in history()] == ["at_most" if reason == "held_too_long" else "lost"]
+    assert [outcome for outcome, _ in history()] == ["at_most" if reason == "held_too_long" else "broken"]
 
 
 def test_a_cancelled_or_closed_async_job_has_failed(url, other, history):

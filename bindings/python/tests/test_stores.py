@@ -124,7 +124,7 @@ def test_the_cli_and_python_share_the_mark_of_a_job(client, url):
     assert subprocess.run(run, stdout=subprocess.PIPE, timeout=TIMEOUT, check=True).stdout == b""
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/guide/python.md"])
+@pytest.mark.parametrize("page", ["README.md", "docs/guide/python.md", "docs/guide/jobs.md"])
 def test_the_samples_run(page, tmp_path):
     samples = re.findall(r"^```python\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
     assert samples

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import inspect
+import itertools
 import signal
 import traceback
 from collections.abc import Iterator
+from types import FrameType
 from typing import Literal, TypedDict
 
 from leasehold import _native
@@ -77,11 +80,21 @@ class OnlyOneOptions(LockOptions, total=False):
     respect_pauses: bool | None
 
 
+def _is_handler_call(interrupted: FrameType, frame: FrameType) -> bool:
+    """Returns whether the arguments include a signal's number and then the frame that the call interrupted."""
+    names, variadic, _, values = inspect.getargvalues(frame)
+    rest = values.get(variadic or "")
+    arguments = [*map(values.get, names), *(rest if isinstance(rest, tuple) else ())]
+    return any(isinstance(first, int) and second is interrupted for first, second in itertools.pairwise(arguments))
+
+
 def _is_from_signal_handler(error: BaseException) -> bool:
+    """A handler may have deleted its arguments, or have uninstalled itself, so this looks for both."""
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
     handlers = [signal.getsignal(number) for number in signal.valid_signals()]
     # A handler may be a `functools.partial`.
     codes = {getattr(getattr(handler, "func", handler), "__code__", None) for handler in handlers}
-    return any(frame.f_code in codes for frame, _ in traceback.walk_tb(error.__traceback__))
+    return any(frame.f_code in codes or _is_handler_call(caller, frame) for caller, frame in itertools.pairwise(frames))
 
 
 def _failure(method: str, error: BaseException | None) -> str | None:

@@ -31,10 +31,13 @@ class JobRun(_base.JobLease):
 
 
 def _complete(value: object) -> None:
-    """Waits for work that a function has left to a future."""
-    if isinstance(value, concurrent.futures.Future):
-        value.result()
-    elif inspect.isawaitable(value):
+    """Waits for work that a function has left to a future. An interrupt cancels it, unless it has started."""
+    while isinstance(future := value, concurrent.futures.Future):
+        try:
+            value = _base.check_result(future.result())
+        finally:
+            future.cancel()
+    if inspect.isawaitable(value):
         raise TypeError(f"the function returned a {type(value).__name__}, which needs a client from `leasehold.aio`")
 
 

@@ -30,6 +30,12 @@ class JobRun(_base.JobLease):
         return LostEvent(self._native)
 
 
+async def _complete(value: object) -> None:
+    """Waits for work that a function has left to a future."""
+    while isinstance(value, asyncio.Future | concurrent.futures.Future):
+        value = _base.check_result(await asyncio.wrap_future(value))
+
+
 class Runner(Generic[_S]):
     """Runs functions as a job whose skips have the type `_S`."""
 
@@ -59,8 +65,8 @@ class Runner(Generic[_S]):
             result = job(lease)
             # A plain function has done its work by now, so it must be marked as done too.
             value = _base.check_result(await result if inspect.isawaitable(result) else result)
-            if method == "job" and isinstance(value, asyncio.Future | concurrent.futures.Future):
-                await asyncio.wrap_future(value)
+            if method == "job":
+                await _complete(value)
         except GeneratorExit:
             # A coroutine that is being closed cannot wait. The engine ends a dropped run in the background.
             run.end("GeneratorExit").cancel()
