@@ -149,7 +149,9 @@ class Processes(contextlib.AbstractContextManager):
     def __init__(self, directory):
         self.directory = directory
         self.store = f"sqlite:{directory}/locks.db"
-        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("LEASE")}
+        # Other threads may call this while pytest sets and deletes its own variable.
+        inherited = [name for name in os.environ if not name.startswith(("LEASE", "PYTEST_"))]
+        self.environment = {name: os.environ[name] for name in inherited}
         for name in ["HOME", "XDG_CONFIG_HOME", "XDG_STATE_HOME", "XDG_DATA_HOME", "XDG_RUNTIME_DIR"]:
             self.environment[name] = str(directory)
         self._started, self._servers = [], []
