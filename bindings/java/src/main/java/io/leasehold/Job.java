@@ -3,13 +3,16 @@ package io.leasehold;
 import io.leasehold.JobSpec.Option;
 import java.time.Duration;
 import java.time.ZoneId;
+import java.util.Arrays;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Flow;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
+import java.util.stream.BaseStream;
 
 /**
  * The same job as {@code leasehold run NAME}: it obeys pauses, and each run is recorded. It is immutable. Its options
@@ -30,7 +33,7 @@ public final class Job {
          * Does the work.
          *
          * @param run this run
-         * @return any value; if it is a future, the run lasts until that is done
+         * @return any value but a stream or a publisher; if it is a future, the run lasts until that is done
          * @throws E if the job failed
          * @throws InterruptedException if the job was told to stop
          */
@@ -197,7 +200,9 @@ public final class Job {
      * @param work the work
      * @return what happened
      * @throws E what the work threw; the run is recorded as failed, and the job is not marked as done
-     * @throws InterruptedException if other code interrupts the thread before the work starts, or the work throws it
+     * @throws InterruptedException if other code interrupts the thread before the work starts, or the work throws it,
+     *     or returns while the thread is still interrupted; in the last two cases the run is recorded as failed
+     * @throws IllegalArgumentException if the work returned a stream or a publisher, which would run without the lock
      * @throws CompletionException if the work returned a future that failed
      * @throws LeaseLostException if the lease was lost or {@link #atMost} passed; the job is not marked as done
      * @throws StoreException before the work, or after work that succeeded if the marker could not be written within
@@ -253,6 +258,10 @@ public final class Job {
         try {
             value = work.run(run);
             complete(value);
+            // Work that returns because of an interrupt has probably stopped halfway.
+            if (interrupter.stop() == null && Thread.interrupted()) {
+                throw new InterruptedException("the job returned while its thread was interrupted");
+            }
         } catch (Throwable failure) {
             LeaseLostException loss = interrupter.stop();
             boolean isWrapped = failure instanceof CompletionException && failure.getCause() != null;
@@ -263,7 +272,6 @@ public final class Job {
             }
             throw failure;
         }
-        interrupter.stop();
         run.end(null, null);
         return value;
     }
@@ -272,12 +280,21 @@ public final class Job {
     private static void complete(Object value) throws InterruptedException {
         if ((value instanceof CompletionStage<?> stage ? stage.toCompletableFuture() : value) instanceof Future<?> it) {
             try {
-                it.get();
+                complete(it.get());
             } catch (ExecutionException failed) {
                 throw new CompletionException(failed.getCause());
             } finally {
                 it.cancel(true);
             }
+        } else if (value instanceof BaseStream || value != null && isPublisher(value.getClass())) {
+            throw new IllegalArgumentException("the job returned a " + value.getClass().getName()
+                    + ", whose work would run without the lock: consume it in the job, or return a future");
         }
+    }
+
+    /** Reactor and RxJava are not dependencies, so their interface is known only by its name. */
+    private static boolean isPublisher(Class<?> type) {
+        return type != null && (type == Flow.Publisher.class || type.getName().equals("org.reactivestreams.Publisher")
+                || isPublisher(type.getSuperclass()) || Arrays.stream(type.getInterfaces()).anyMatch(Job::isPublisher));
     }
 }

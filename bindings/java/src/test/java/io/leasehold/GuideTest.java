@@ -6,6 +6,7 @@ import io.leasehold.support.Child;
 import io.leasehold.support.Environment;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.regex.Pattern;
@@ -13,7 +14,7 @@ import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
-/** Builds the guide's samples in a Maven project outside the checkout, and runs them from the installed jar. */
+/** Builds the guides' samples in a Maven project outside the checkout, and runs them from the installed jar. */
 class GuideTest {
     private static final String POM = """
             <project>
@@ -48,9 +49,10 @@ class GuideTest {
 
     @Test
     void theSamplesRun(@TempDir Path project) throws Exception {
-        List<String> samples = blocks("java");
+        List<String> samples = new ArrayList<>(blocks("java.md", "java"));
+        samples.addAll(blocks("jobs.md", "java"));
         Path sources = Files.createDirectories(project.resolve("src/main/java"));
-        Files.writeString(project.resolve("pom.xml"), POM.formatted(blocks("xml").get(0)));
+        Files.writeString(project.resolve("pom.xml"), POM.formatted(blocks("java.md", "xml").get(0)));
         Files.writeString(sources.resolve("Ship.java"), samples.get(0));
         String fragments = String.join("} {", samples.subList(1, samples.size()));
         Files.writeString(sources.resolve("Fragments.java"), FRAGMENTS.formatted(fragments));
@@ -69,7 +71,7 @@ class GuideTest {
     @Test
     void theJarTheGuideAndTheCommandHaveOneVersion(@TempDir Path directory) throws Exception {
         String version = Native.invoke(Native::version, Native.NO_HANDLE).text();
-        assertThat(blocks("xml").get(0)).contains("<version>" + version + "</version>");
+        assertThat(blocks("java.md", "xml").get(0)).contains("<version>" + version + "</version>");
         try (Child command = Child.cli(directory, "--version")) {
             assertThat(command.succeed()).contains(version);
         }
@@ -81,8 +83,8 @@ class GuideTest {
         NativeLibrary.load();
     }
 
-    private static List<String> blocks(String language) throws Exception {
-        String guide = Files.readString(Environment.root().resolve("docs/guide/java.md"));
+    private static List<String> blocks(String page, String language) throws Exception {
+        String guide = Files.readString(Environment.root().resolve("docs/guide").resolve(page));
         return Pattern.compile("(?s)```" + language + "\n(.*?)```").matcher(guide).results()
                 .map(block -> block.group(1)).toList();
     }

@@ -21,7 +21,9 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.SubmissionPublisher;
 import java.util.concurrent.locks.LockSupport;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 
 /** How a job is skipped, each way in which a run can end, and what is recorded. */
@@ -77,6 +79,42 @@ class JobRunTest extends WithClients {
     }
 
     @Test
+    void aLazyResultIsAFailureEvenInAFuture() throws Exception {
+        Job job = client.job("x").period(PERIOD);
+        for (Object lazy : List.of(Stream.of(1), new SubmissionPublisher<>())) {
+            assertThrows(IllegalArgumentException.class, () -> job.run(run -> lazy));
+            assertThrows(IllegalArgumentException.class, () -> job.run(run -> CompletableFuture.completedStage(lazy)));
+        }
+        assertThat(history("x")).hasSize(4).containsOnly("failed java.lang.IllegalArgumentException");
+        assertThat(job.forget()).isFalse();
+    }
+
+    @Test
+    void workThatReturnsWhileInterruptedHasFailed() throws Exception {
+        Job job = client.job("x").period(PERIOD);
+        CompletableFuture<Object> pending = new CompletableFuture<>();
+        for (Object value : List.of("halfway", pending)) {
+            assertThrows(InterruptedException.class, () -> job.run(run -> {
+                Thread.currentThread().interrupt();
+                return value;
+            }));
+            assertThat(Thread.interrupted()).isFalse();
+        }
+        assertThat(pending).isCancelled();
+        assertThat(history("x")).hasSize(2).containsOnly("failed java.lang.InterruptedException");
+        assertThat(job.forget()).isFalse();
+    }
+
+    @Test
+    void anExitDuringTheWorkLeavesTheJobUndone() throws Exception {
+        try (Child child = Child.jvm(directory, Exit.class, url)) {
+            child.succeed();
+        }
+        assertThat(client.job("x").period(PERIOD).waitFor(TIMEOUT).run(run -> 1)).isEqualTo(new Ran<>(1));
+        assertThat(history("x")).containsOnlyOnce("ok");
+    }
+
+    @Test
     void atMostInterruptsTheWorkAndClearsTheInterrupt() throws Exception {
         Job job = client.job("x").period(PERIOD).atMost(ofSeconds(2));
         LeaseLostException lost = assertThrows(LeaseLostException.class, () -> job.run(run -> {
@@ -99,6 +137,7 @@ class JobRunTest extends WithClients {
             return null;
         });
         assertThatThrownBy(() -> result(future)).hasCauseInstanceOf(LeaseLostException.class);
+        assertThat(history("x")).containsExactly("broken");
         assertThat(client.job("x").waitFor(TIMEOUT).runAsync(run -> 1).join()).isEqualTo(new Ran<>(1));
     }
 
@@ -144,6 +183,16 @@ class JobRunTest extends WithClients {
 
     private static Skipped<?> skip(Job job) throws InterruptedException {
         return (Skipped<?>) job.run(run -> "it ran");
+    }
+
+    /** Exits inside a job. */
+    static final class Exit {
+        public static void main(String[] arguments) throws InterruptedException {
+            Leasehold.connect(arguments[0]).job("x").period(PERIOD).ttl(ofSeconds(3)).run(run -> {
+                System.exit(0);
+                return null;
+            });
+        }
     }
 
     /** Connects, and waits to be killed. */

@@ -4,6 +4,8 @@ import java.lang.ref.WeakReference;
 import java.util.LinkedHashMap;
 import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 
 /**
  * The runs that each thread started. A lookup by name alone could give a run that has outlived {@code lockAtMostFor}
@@ -39,12 +41,19 @@ final class ThreadRuns {
                 RUNS.get().values().stream().flatMap(run -> unfinished(run).stream()).reduce((older, newer) -> newer);
         try {
             T value = task.call();
-            newest.ifPresent(run -> run.taskEnded(null));
+            newest.ifPresent(run -> run.taskEnded(failureOf(value)));
             return value;
         } catch (Throwable failure) {
             newest.ifPresent(run -> run.taskEnded(failure));
             throw failure;
         }
+    }
+
+    /** An {@code @Async} method may fail by returning a failed future. ShedLock does not wait for a pending one. */
+    private static Throwable failureOf(Object value) {
+        Throwable failure = value instanceof CompletableFuture<?> future && future.isCompletedExceptionally()
+                ? future.handle((result, error) -> error).join() : null;
+        return failure instanceof CompletionException && failure.getCause() != null ? failure.getCause() : failure;
     }
 
     private static Optional<Run> unfinished(WeakReference<Run> reference) {

@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import io.leasehold.support.Await;
 import io.leasehold.support.WithClients;
 import java.io.IOException;
+import java.util.concurrent.CompletableFuture;
 import net.javacrumbs.shedlock.core.DefaultLockingTaskExecutor;
 import net.javacrumbs.shedlock.core.LockingTaskExecutor;
 import net.javacrumbs.shedlock.core.LockingTaskExecutor.Task;
@@ -30,6 +31,15 @@ class RecordingTest extends WithClients {
         assertThat(wrapped.executeWithLock(() -> 7, forAnHour("x")).getResult()).isEqualTo(7);
         wrapped.executeWithLock((Runnable) () -> LeaseholdLockProvider.recordFailure("x", "no rows"), forAnHour("x"));
         assertThat(history("x")).containsExactly("ok", "failed java.io.IOException", "ok", "failed no rows");
+    }
+
+    @Test
+    void aReturnedFutureCountsOnlyIfItHasAlreadyFailed() throws Throwable {
+        LockingTaskExecutor executor =
+                new FailureRecordingExecutor(new DefaultLockingTaskExecutor(new LeaseholdLockProvider(client)));
+        executor.executeWithLock(() -> CompletableFuture.failedFuture(new IOException()), forAnHour("x"));
+        executor.executeWithLock(() -> new CompletableFuture<>(), forAnHour("x"));
+        assertThat(history("x")).containsExactly("failed java.io.IOException", "ok");
     }
 
     @Test

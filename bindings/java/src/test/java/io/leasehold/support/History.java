@@ -8,7 +8,8 @@ import java.util.regex.Pattern;
 
 /** Reads the runs of a job with {@code leasehold history}. */
 public final class History {
-    private static final Pattern RUN = Pattern.compile("\"outcome\":\"(\\w+)\".*\"error\":(?:null|\"(.*?)\")");
+    /** The keys are in alphabetical order. */
+    private static final Pattern RUN = Pattern.compile("\"error\":(?:null|\"(.*?)\").*?\"outcome\":\"(\\w+)\"");
 
     private History() {
     }
@@ -18,7 +19,7 @@ public final class History {
         List<String> runs = new ArrayList<>();
         try (Child command = Child.cli(directory, "history", "-s", store, "--json", name)) {
             for (Matcher run = RUN.matcher(command.succeed()); run.find();) {
-                runs.add(0, run.group(2) == null ? run.group(1) : run.group(1) + " " + run.group(2));
+                runs.add(0, run.group(1) == null ? run.group(2) : run.group(2) + " " + run.group(1));
             }
         }
         return runs;
