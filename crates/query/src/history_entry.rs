@@ -31,7 +31,7 @@ pub struct HistoryEntry {
     /// The signal that ended the command.
     #[schemars(range(min = 0))]
     signal: Option<i64>,
-    /// Why a job in a program failed, such as the type of its exception.
+    /// Why it failed, if no exit code says so: the type of an exception, or that `leasehold` was killed.
     error: Option<String>,
     /// The termination signal that `leasehold` received while the command ran.
     #[schemars(range(min = 0))]

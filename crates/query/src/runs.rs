@@ -82,7 +82,7 @@ pub struct Run {
     pub interrupted_by: Option<i32>,
     /// The processes that kept the lock after the command had ended.
     pub leftovers: Option<Leftovers>,
-    /// Why a job in a program failed, such as the type of its exception.
+    /// Why it failed, if no exit code says so.
     pub error: Option<String>,
     pub token: Option<u64>,
     pub waited: Option<Duration>,

@@ -98,7 +98,7 @@ pub(crate) async fn jobs(args: JobsArgs, global: &Global, printer: Printer) -> R
     }
     for pattern in &unmatched {
         let text = format!("no known job matches {}", format::quoted(pattern.as_str().as_ref()));
-        if check {
+        if check || patterns::is_name(pattern) {
             printer.warn(text);
         } else {
             printer.info(format_args!("{text}; a job is known once it has run with --once or --overdue"));

@@ -76,27 +76,32 @@ pub(crate) async fn pause(args: PauseArgs, global: &Global, printer: Printer) ->
         .map_err(|error| Failure::usage(leasehold::Code::VALUE, format!("--note: {error}")))?;
     let (clock, shown) = (Clock::system(), pattern.as_str());
     let ends = clock.now().after(duration);
-    let pause_in = async |client: &Leasehold,
-                          config: &Config,
-                          store: &StoreChoice|
-           -> Result<Paused, Failure> {
-        let written = pauses::write(client, client.owner(), &pattern, duration, &note).await;
-        written.map_err(|failed| connect::failure(&failed.error, failed.effect, false))?;
-        if let Some(warning) = eviction_warning(client, "pause").await {
-            printer.warn(format_args!("{shown} may run while paused: {}", sanitize(&warning)));
-        }
-        let held = held_locks(client, &pattern).await.inspect_err(|error| {
-            printer.warn(format_args!("{shown} is paused, but its holders could not be listed: {error}"));
-        });
-        let names =
-            if held.is_ok() && !printer.json { known_names(client, &pattern).await } else { Vec::new() };
-        // The pause is in effect even if this fails.
-        let ignored_by = match held {
-            Ok(_) => jobs::ignoring_pauses(client, config, &store.url, &pattern).await.unwrap_or_default(),
-            Err(_) => Vec::new(),
+    let pause_in =
+        async |client: &Leasehold, config: &Config, store: &StoreChoice| -> Result<Paused, Failure> {
+            let written = pauses::write(client, client.owner(), &pattern, duration, &note).await;
+            written.map_err(|failed| connect::failure(&failed.error, failed.effect, false))?;
+            if let Some(warning) = eviction_warning(client, "pause").await {
+                printer.warn(format_args!("{shown} may run while paused: {}", sanitize(&warning)));
+            }
+            let held = held_locks(client, &pattern).await.inspect_err(|error| {
+                printer.warn(format_args!("{shown} is paused, but its holders could not be listed: {error}"));
+            });
+            let names =
+                if held.is_ok() && !printer.json { known_names(client, &pattern).await } else { Vec::new() };
+            // The pause is in effect even if this fails.
+            let ignored_by = match held {
+                Ok(_) => jobs::ignoring_pauses(client, config, &store.url, &pattern).await.unwrap_or_else(
+                    |error| {
+                        printer.warn(format_args!(
+                            "{shown} is paused, but may match jobs that ignore pauses: {error}"
+                        ));
+                        Vec::new()
+                    },
+                ),
+                Err(_) => Vec::new(),
+            };
+            Ok(Paused { held: held.ok(), names, ignored_by })
         };
-        Ok(Paused { held: held.ok(), names, ignored_by })
-    };
     let (stores, paused) = multi_store::for_each_store(&pattern, "paused", global, printer, pause_in).await?;
     let held: Vec<_> = paused.iter().flat_map(|paused| paused.held.iter().flatten()).collect();
     let ignored_by: Vec<_> =

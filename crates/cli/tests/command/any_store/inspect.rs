@@ -25,10 +25,12 @@ const HOLDER_KEYS: &[&str] = &[
     "host",
     "id",
     "left_ms",
+    "leftovers",
     "note",
     "pid",
     "renewals",
     "renewed_at",
+    "token",
     "ttl_ms",
     "user",
 ];

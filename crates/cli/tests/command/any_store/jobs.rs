@@ -48,6 +48,8 @@ fn lists_jobs_but_not_plain_locks_or_keys() {
     assert_eq!(run(&env, "jobs --check"), (0, String::new()));
     let (code, text) = run(&env, "jobs --check report reprot");
     assert!(code == 1 && text.contains("no known job matches reprot"), "{code}: {text}");
+    let (code, text) = run(&env, "jobs retrie report");
+    assert!(code == 0 && text.contains("warning: no known job matches retrie"), "{code}: {text}");
 }
 
 #[test]
@@ -95,6 +97,7 @@ fn periodic_job_without_a_limit_becomes_late() {
     let env = TestEnv::new();
     run(&env, "run tick --once 1s -- true");
     wait_for_state(&env, "tick", "late");
+    assert!(run(&env, "status tick").1.contains("late      due since "));
     assert_eq!(run(&env, "jobs --check").0, 0);
 }
 

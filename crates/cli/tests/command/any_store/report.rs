@@ -11,6 +11,8 @@ const KEYS: &[&str] = &[
     "exit",
     "exit_code",
     "holder",
+    "interrupted_by",
+    "leftovers",
     "ms",
     "name",
     "once",

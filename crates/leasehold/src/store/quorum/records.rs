@@ -83,3 +83,34 @@ fn with_writers_id((node_id, record): (RecordId, Record)) -> (RecordId, Record) 
         None => (node_id, record),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use leasehold_core::{RecordKind, Store};
+
+    use super::*;
+    use crate::MemoryStore;
+
+    #[tokio::test]
+    async fn skips_on_a_lagging_node_do_not_hide_a_run() {
+        let nodes = Vec::from([(); 3].map(|()| Arc::new(MemoryStore::new()) as Arc<dyn Store>));
+        let (name, limit) = (LockName::parse("job").unwrap(), retention::MAX_RECORDS);
+        // The first node missed the last 500 skips.
+        for (node, count) in nodes.iter().zip([limit, limit + 500, limit + 500]) {
+            for id in 1..=count {
+                let kind = if id == 1 { RecordKind::Run } else { RecordKind::Skip };
+                let by = format!("host{ID_SEPARATOR}{id}");
+                let record =
+                    Record { kind, name: name.clone(), by, text: "{}".to_owned(), age: Duration::ZERO };
+                node.ledger().unwrap().record(&record).await.unwrap();
+            }
+        }
+        let quorum = Quorum::builder(nodes).node_timeout(Duration::from_secs(5)).build().unwrap();
+        let records = quorum.read_records(Some(&name), RecordId::default(), limit).await.unwrap();
+        let ids: Vec<_> = records.iter().map(|(id, _)| id.0).collect();
+        assert_eq!(ids, Vec::from_iter([1].into_iter().chain(502..=1500)));
+    }
+}

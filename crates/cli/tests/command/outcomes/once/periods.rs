@@ -37,7 +37,6 @@ impl Calendar {
         Self::on(Kind::Redis)
     }
 
-    /// On SQLite, the chosen time also decides the age of a marker.
     fn on(kind: Kind) -> Option<Self> {
         let calendar = Self(Fixture::start(kind)?);
         preload(&calendar.0.path(""), include_str!("../../clock_shim.c"))?;
@@ -171,7 +170,11 @@ fn a_skip_just_before_the_end_of_the_day_warns_if_the_marker_is_old_on_sqlite() 
     let Some(calendar) = Calendar::on(Kind::Sqlite) else { return };
     let run = |name, time| calendar.job(name, &["--once", "daily"], time, "UTC");
     calendar.at("2027-01-05T00:00:00Z", "UTC", &["init"]);
-    assert_eq!([run("old", "2027-01-05T00:00:01Z"), run("old", "2027-01-05T23:00:00Z")], [RAN, SKIPPED]);
+    assert_eq!(run("old", "2027-01-05T00:00:01Z"), RAN);
+    // The store measures a marker's age on the boot clock, which cannot be shifted.
+    let file = rusqlite::Connection::open(calendar.0.path("locks.db")).unwrap();
+    file.execute("UPDATE mark SET made = made - 23 * 3600 * 1000000000", []).unwrap();
+    assert_eq!(run("old", "2027-01-05T23:00:00Z"), SKIPPED);
     assert_eq!([run("new", "2027-01-05T23:59:00Z"), run("new", "2027-01-05T23:59:31Z")], [RAN, SKIPPED]);
     let (ran, log) = run("old", "2027-01-05T23:59:31Z");
     assert!(!ran && log.contains("before the end of the slot 2027-01-05, which is done"), "{log}");
