@@ -15,7 +15,7 @@ use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::{join, try_join};
+use futures_util::future::join;
 use leasehold_core::{Error, LockName, Marker, MarkerKind, Owner, Result, Token, fault};
 
 use super::list::entry::{self, Entry};
@@ -235,8 +235,8 @@ impl Attempt {
 
     /// The start marker of the lease with the token `own` does not count: its request is being repeated.
     async fn check_for(&self, client: &Leasehold, own: Option<Token>) -> Result<Option<Refusal>> {
-        let pauses = async { if self.reads_pauses { pauses::read(client).await } else { Ok(Vec::new()) } };
-        let (pauses, done) = try_join(pauses, self.read_marker(client)).await?;
+        let (pauses, done) = join(self.read_pauses(client), self.read_marker(client)).await;
+        let (pauses, done) = (pauses?, done?);
         let done = done.filter(|marker| !markers::is_start_of(marker, own));
         let paused = self.names().find_map(|name| Some((name, pauses::longest(&pauses, name.as_str())?)));
         if let Some((name, pause)) = paused {
@@ -248,6 +248,15 @@ impl Attempt {
         }
         self.state().is_done = done.is_some();
         Ok(done.map(Refusal::Done))
+    }
+
+    async fn read_pauses(&self, client: &Leasehold) -> Result<Vec<Marker>> {
+        match (self.reads_pauses, &self.slot) {
+            (false, _) => Ok(Vec::new()),
+            (true, None) => pauses::read(client).await,
+            // A slot needs the ledger, so its absence is the error to report.
+            (true, Some(_)) => markers::list(client, MarkerKind::Pause, &pauses::name(client)?).await,
+        }
     }
 
     async fn read_marker(&self, client: &Leasehold) -> Result<Option<Marker>> {
