@@ -126,5 +126,6 @@ pub(crate) fn cancel(call: Handle, _: Request<'_>) -> Result<Reply> {
 
 /// Waits until calls are woken, and returns them.
 pub(crate) fn next_woken(_: Handle, _: Request<'_>) -> Result<Reply> {
+    WOKEN.wait();
     Ok(Reply::done().list(WOKEN.take(), Reply::number))
 }

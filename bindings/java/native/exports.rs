@@ -79,5 +79,6 @@ export! {
     Java_io_leasehold_Native_cancel => call::cancel,
     Java_io_leasehold_Native_nextWoken => call::next_woken,
     Java_io_leasehold_Native_setLogLevel => log::set_level,
-    Java_io_leasehold_Native_nextLogRecords => log::next_records,
+    Java_io_leasehold_Native_awaitLogRecords => log::await_records,
+    Java_io_leasehold_Native_takeLogRecords => log::take_records,
 }

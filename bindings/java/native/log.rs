@@ -14,7 +14,13 @@ pub(crate) fn set_level(_: Handle, mut request: Request<'_>) -> Result<Reply> {
     Ok(Reply::done())
 }
 
-/// Waits for records.
-pub(crate) fn next_records(_: Handle, _: Request<'_>) -> Result<Reply> {
+/// Waits until there are records, without taking them.
+pub(crate) fn await_records(_: Handle, _: Request<'_>) -> Result<Reply> {
+    RECORDS.wait();
+    Ok(Reply::done())
+}
+
+/// Takes the records that there are now.
+pub(crate) fn take_records(_: Handle, _: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().list(RECORDS.take(), |reply, (level, text)| reply.number(level.into()).text(&text)))
 }

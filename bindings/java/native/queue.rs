@@ -27,10 +27,14 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Waits for at least one item, and returns all.
-    pub(crate) fn take(&self) -> Vec<T> {
+    /// Waits until there are items.
+    pub(crate) fn wait(&self) {
         let items = self.items.lock().unwrap_or_else(PoisonError::into_inner);
-        let filled = self.filled.wait_while(items, |items| items.is_empty());
-        std::mem::take(&mut filled.unwrap_or_else(PoisonError::into_inner))
+        drop(self.filled.wait_while(items, |items| items.is_empty()));
+    }
+
+    /// Takes all items, if there are any.
+    pub(crate) fn take(&self) -> Vec<T> {
+        std::mem::take(&mut *self.items.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }

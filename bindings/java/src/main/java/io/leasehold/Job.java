@@ -211,7 +211,8 @@ public final class Job {
     public <T, E extends Exception> JobResult<T> run(Work<T, E> work) throws E, InterruptedException {
         Objects.requireNonNull(work, "work");
         Reply reply = spec.begin().await();
-        return reply.flag() ? new JobResult.Ran<>(runUnder(new JobRun(reply), work)) : new JobResult.Skipped<>(reply);
+        return JobRun.hasBegun(reply)
+                ? new JobResult.Ran<>(runUnder(new JobRun(reply), work)) : new JobResult.Skipped<>(reply);
     }
 
     /**

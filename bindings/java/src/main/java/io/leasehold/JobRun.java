@@ -13,6 +13,15 @@ public final class JobRun {
         lease = Lease.receive(reply);
     }
 
+    /** Reads whether a job has begun. The warnings of a skip are logged before the caller can exit. */
+    static boolean hasBegun(Reply reply) {
+        boolean begun = reply.flag();
+        if (!begun) {
+            Logs.flush();
+        }
+        return begun;
+    }
+
     /** {@return the lease that prevents concurrent runs} The work must not release it. */
     public Lease lease() {
         return lease;
@@ -42,7 +51,11 @@ public final class JobRun {
     /** Finishes the run, as a success if {@code failure} is {@code null}. A cooldown replaces the job's own. */
     void end(String failure, Duration cooldown) {
         Request request = new Request().text(failure == null ? null : wellFormed(failure)).duration(cooldown);
-        lease.handOff(Native::endJob, request).awaitUninterruptibly();
+        try {
+            lease.handOff(Native::endJob, request).awaitUninterruptibly();
+        } finally {
+            Logs.flush();
+        }
     }
 
     /** Finishes a run whose work threw. An error in doing so is added to that exception. */

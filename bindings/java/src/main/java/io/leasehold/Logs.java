@@ -3,6 +3,8 @@ package io.leasehold;
 import java.lang.System.Logger;
 import java.lang.System.Logger.Level;
 import java.util.Map;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.ReentrantLock;
 
 /** Passes the engine's log events to the logger {@code io.leasehold}. */
 final class Logs {
@@ -13,6 +15,8 @@ final class Logs {
     private static final long INFO = 20;
     private static final long WARNING = 30;
     private static final Map<Long, Level> LEVELS = Map.of(DEBUG, Level.DEBUG, INFO, Level.INFO, WARNING, Level.WARNING);
+    /** Held from taking records until they are logged. */
+    private static final ReentrantLock DELIVERY = new ReentrantLock();
 
     private Logs() {
     }
@@ -27,14 +31,38 @@ final class Logs {
         Native.invoke(Native::setLogLevel, Native.NO_HANDLE, new Request().number(level));
     }
 
+    /**
+     * Logs the pending events on this thread. A program that cron starts exits right after its job, and would lose the
+     * warning that the job is overdue. If a handler blocks another thread, this gives up after a second.
+     */
+    static void flush() {
+        try {
+            if (DELIVERY.tryLock() || DELIVERY.tryLock(1, TimeUnit.SECONDS)) {
+                deliverAndUnlock();
+            }
+        } catch (InterruptedException interrupted) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
     private static void run() {
         while (true) {
-            Reply records = Native.invoke(Native::nextLogRecords, Native.NO_HANDLE);
+            Native.invoke(Native::awaitLogRecords, Native.NO_HANDLE);
+            DELIVERY.lock();
+            deliverAndUnlock();
+        }
+    }
+
+    private static void deliverAndUnlock() {
+        try {
+            Reply records = Native.invoke(Native::takeLogRecords, Native.NO_HANDLE);
             for (long left = records.number(); left > 0; left--) {
                 Level level = LEVELS.getOrDefault(records.number(), Level.ERROR);
                 String message = records.text();
                 Dispatcher.contain(() -> LOGGER.log(level, message));
             }
+        } finally {
+            DELIVERY.unlock();
         }
     }
 }

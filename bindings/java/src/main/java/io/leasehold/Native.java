@@ -83,5 +83,7 @@ final class Native {
 
     static native byte[] setLogLevel(long handle, byte[] request);
 
-    static native byte[] nextLogRecords(long handle, byte[] request);
+    static native byte[] awaitLogRecords(long handle, byte[] request);
+
+    static native byte[] takeLogRecords(long handle, byte[] request);
 }

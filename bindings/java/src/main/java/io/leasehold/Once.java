@@ -99,7 +99,7 @@ public final class Once {
     public <T, E extends Exception> OnceResult<T> run(Job<T, E> job) throws E, InterruptedException {
         Objects.requireNonNull(job, "job");
         Reply reply = spec.begin().await();
-        if (reply.flag()) {
+        if (JobRun.hasBegun(reply)) {
             return new OnceResult.Ran<>(runUnder(new JobRun(reply), job));
         }
         JobResult.Skipped<T> skip = new JobResult.Skipped<>(reply);

@@ -28,7 +28,7 @@ public final class ShedLockRun {
         JobSpec timed = spec.with(Option.TTL, ttl).with(Option.LOCK_AT_LEAST, atLeast);
         Reply reply = respectPauses.map(respect -> timed.with(Option.RESPECT_PAUSES, respect)).orElse(timed)
                 .begin().awaitUninterruptibly();
-        return reply.flag() ? Optional.of(new ShedLockRun(new JobRun(reply))) : Optional.empty();
+        return JobRun.hasBegun(reply) ? Optional.of(new ShedLockRun(new JobRun(reply))) : Optional.empty();
     }
 
     /** {@return the run's lease} */
