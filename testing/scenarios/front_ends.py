@@ -101,6 +101,8 @@ def describe_error(code: str, message: str) -> str:
     """The CLI and HTTP give these details only in their messages."""
     if code == "LH0031" and "broken by" in message:
         return "lost broken"
+    if code == "LH0031" and "at_most" in message:
+        return "stopped"
     return "cooldown" if code == "LH0011" and "cooldown" in message else describe(code)
 
 
@@ -193,12 +195,13 @@ class HttpCall:
         return "held" if response.status == 201 else self._problem(response.json)
 
     def end(self, ending: Ending = "succeed") -> str:
+        is_job = self._request.kind in ("job", "once")
         if ending == "await_loss":
             response = until(lambda: (renewal := api.renew(self._server, self._grant)).status != 200 and renewal)
-        else:
+        # A job also releases after a loss, to say that it has stopped.
+        if ending != "await_loss" or is_job:
             result = {"succeeded": True} if ending == "succeed" else {"succeeded": False, "error": FAILURE}
-            body = result if self._request.kind in ("job", "once") else None
-            response = api.release(self._server, self._grant, body)
+            response = api.release(self._server, self._grant, result if is_job else None)
         return "released" if response.status == 204 else self._problem(response.json)
 
     def messages(self) -> str:

@@ -114,6 +114,10 @@ class Scene:
         """Returns a field of each run, oldest first."""
         return [run[field] for run in reversed(self.cli("history", self.name))]
 
+    def job_state(self) -> str | None:
+        """Returns the state in `leasehold jobs`, or `None` if the job is not in the list."""
+        return next((str(job["state"]) for job in self.cli("jobs", self.name)), None)
+
     def state(self) -> leasehold.Snapshot:
         return self.other.inspect(self.name)
 

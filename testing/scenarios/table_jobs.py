@@ -1,4 +1,4 @@
-"""The scenarios of jobs: skips, periods, pauses, history and nesting."""
+"""The scenarios of jobs: skips, periods, pauses, history, the list of jobs and nesting."""
 
 from front_ends import CLI, FAILURE, HTTP, LIBRARIES, Call, Kind
 from rows import MINUTE, PERIOD, SECOND, Differs, row
@@ -7,6 +7,8 @@ from support import until
 
 PLAIN = ("rust", *HTTP)
 """The front ends in which `only_one` is a plain try."""
+
+UNKNOWN_LEASE = "The store forgets a broken lease, so a server cannot tell its handle from an expired or released one."
 
 # Skips and periods.
 
@@ -120,6 +122,20 @@ def the_history_has_the_reason_for_a_failure(scene: Scene) -> object:
     return scene.history("error")
 
 
+@row(("lost broken", ["broken"], False), Differs(HTTP, ("lost", ["broken"], False), UNKNOWN_LEASE))
+def a_job_that_loses_its_lease_is_not_done(scene: Scene) -> object:
+    call = scene.enter("job", period=PERIOD, ttl=6 * SECOND)
+    scene.break_lease()
+    return call.end("await_loss"), scene.history(), scene.other.job(scene.name, period=PERIOD).forget()
+
+
+@row(("stopped", ["at_most"], False))
+def a_job_that_passes_at_most_is_not_done(scene: Scene) -> object:
+    scene.configure('at_most = "2s"')
+    outcome = scene.enter("job", period=PERIOD).end("await_loss")
+    return outcome, scene.history(), scene.other.job(scene.name, period=PERIOD).forget()
+
+
 def has_last_success(scene: Scene, kind: Kind) -> bool:
     scene.run(kind, period=PERIOD)
     return scene.cli("status", scene.name)[0]["last_ok"] is not None
@@ -133,6 +149,74 @@ def a_success_counts_against_overdue(scene: Scene) -> object:
 @row(True)
 def a_success_of_once_per_counts_against_overdue(scene: Scene) -> object:
     return has_last_success(scene, "once")
+
+
+# The list of jobs.
+
+
+def states_after_runs(scene: Scene, kind: Kind) -> object:
+    states = [scene.job_state()]
+    for ending in ("fail", "succeed"):
+        scene.run(kind, ending, period=PERIOD)
+        states.append(scene.job_state())
+    scene.pause()
+    return [*states, scene.job_state()]
+
+
+@row([None, "failed", "ok", "paused"])
+def the_list_has_the_state_of_a_job(scene: Scene) -> object:
+    return states_after_runs(scene, "job")
+
+
+@row(
+    [None, "failed", "ok", "paused"],
+    Differs(LIBRARIES, [None, "failed", "ok", "ok"], "It runs despite the pause, so it must still alert."),
+)
+def the_list_has_the_state_of_once_per(scene: Scene) -> object:
+    return states_after_runs(scene, "once")
+
+
+@row((None, "ok"))
+def only_a_job_with_a_period_or_a_limit_is_listed(scene: Scene) -> object:
+    scene.run("job")
+    before = scene.job_state()
+    scene.run("job", overdue=10 * MINUTE)
+    return before, scene.job_state()
+
+
+def states_once_overdue(scene: Scene) -> object:
+    """Returns what `jobs --check` reports once the job is overdue, and the state under a pause."""
+    until(lambda: scene.job_state() == "overdue")
+    reported = [(job["state"], job["failed"]) for job in scene.cli("jobs", "--check", scene.name)]
+    scene.pause()
+    return reported, scene.job_state()
+
+
+@row(([("overdue", False)], "paused"))
+def a_job_that_stops_running_is_overdue(scene: Scene) -> object:
+    scene.run("job", overdue=SECOND)
+    return states_once_overdue(scene)
+
+
+@row(([("overdue", True)], "paused"))
+def a_job_that_always_fails_is_overdue(scene: Scene) -> object:
+    scene.run("job", "fail", overdue=SECOND)
+    return states_once_overdue(scene)
+
+
+@row(([("overdue", False)], "paused"))
+def a_job_whose_first_run_hangs_is_overdue(scene: Scene) -> object:
+    scene.enter("job", ttl=10 * MINUTE, overdue=SECOND)
+    return states_once_overdue(scene)
+
+
+@row(([True, False], None, ["failed"], "ok"))
+def a_retired_job_is_unlisted_until_it_runs(scene: Scene) -> object:
+    scene.run("job", "fail", period=PERIOD, overdue=10 * MINUTE)
+    was_listed = [scene.cli("jobs", "retire", scene.name)[0]["was_listed"] for _ in range(2)]
+    retired, history = scene.job_state(), scene.history()
+    scene.run("job", period=PERIOD, overdue=10 * MINUTE)
+    return was_listed, retired, history, scene.job_state()
 
 
 # Beside `leasehold run`.
@@ -158,17 +242,18 @@ def once_per_runs_under_a_run_of_the_same_name(scene: Scene) -> object:
     return under_a_run(scene, "once")
 
 
-@row(("lost broken", "started"))
+@row(("lost broken", "started"), Differs(HTTP, ("lost", "started"), UNKNOWN_LEASE))
 def a_replaced_job_is_told_to_stop(scene: Scene) -> object:
     call = scene.enter("job", ttl=6 * SECOND)
     replacement = scene.replace()
     return call.end("await_loss"), replacement.receive()
 
 
-@row((None, "lost broken", "started"))
+@row((None, "lost broken", "started"), Differs(HTTP, (None, "lost", "waiting"), UNKNOWN_LEASE))
 def a_replacement_starts_when_the_job_has_stopped(scene: Scene) -> object:
     """With this TTL, only the job's report can end the cooldown in time."""
     call = scene.enter("job", ttl=10 * MINUTE)
     replacement = scene.replace()
     until(lambda: (state := scene.state()).cooldown and state.waiters)
-    return replacement.poll(), call.end(), replacement.receive()
+    before, outcome = replacement.poll(), call.end()
+    return before, outcome, "waiting" if scene.state().cooldown else replacement.receive()

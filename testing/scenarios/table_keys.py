@@ -187,7 +187,7 @@ def key_at_most(scene: Scene) -> object:
     return call.end()
 
 
-@row(True, Differs(HTTP, False, "It shows overdue jobs in its metrics."))
+@row(True)
 def key_overdue(scene: Scene) -> object:
     scene.cli("run", scene.name, "--", "true")
     scene.hold()
@@ -231,6 +231,11 @@ def key_grace(scene: Scene) -> object:
 @row("held")
 def key_on_lost(scene: Scene) -> object:
     return run_with(scene, 'on_lost = "kill"')
+
+
+@row("held")
+def key_on_interrupt(scene: Scene) -> object:
+    return run_with(scene, 'on_interrupt = "fail"')
 
 
 @row("held")

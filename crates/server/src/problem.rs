@@ -160,6 +160,9 @@ impl From<Error> for Problem {
             Error::Lost(lost) if lost.reason == LostReason::Broken => {
                 return Self::lost("the lease was broken by another client");
             }
+            Error::Lost(lost) if lost.reason == LostReason::HeldTooLong => {
+                return Self::lost("the job has run for longer than at_most");
+            }
             Error::Lost(_) => return Self::lost("the lease has expired, was released, or was broken"),
             // The caller must not take a wrong number of slots for a busy lock or for an outage.
             _ if error.code() == Code::DISAGREES => StatusCode::BAD_REQUEST,

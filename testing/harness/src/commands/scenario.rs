@@ -3,9 +3,13 @@
 use std::time::Duration;
 
 use leasehold::bindings::leases::reason_name;
+use leasehold::bindings::log;
 use leasehold::{
     Error, Held, Job, JobOutcome, JobRun, Lease, Leasehold, Lock, OnceOutcome, Outcome, Result, Skip,
 };
+
+/// The lowest level that is logged.
+const WARNING: u8 = 30;
 
 /// Makes one call with the library, and prints its outcome.
 #[derive(Debug, clap::Args)]
@@ -56,6 +60,7 @@ impl Arguments {
 
 #[tokio::main(flavor = "current_thread")]
 pub(super) async fn run(arguments: Arguments) -> Result<()> {
+    log::forward(WARNING, |_, text| eprintln!("{text}"));
     let client = arguments.connect().await?;
     prompt("ready");
     match &Box::pin(call(&client, &arguments)).await {
