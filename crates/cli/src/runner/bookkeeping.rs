@@ -291,7 +291,7 @@ impl<'a> Bookkeeper<'a> {
             let Some(kind) = info.kind(result) else { return };
             (kind, info.record(result, self.clock.now()), info.busy.clone())
         };
-        let record_outcome = self.attempt.record(client, client.owner(), kind, text);
+        let record_outcome = Box::pin(self.attempt.record(client, client.owner(), kind, text));
         let end = self.clock.now().after(timeout);
         match tokio::time::timeout(timeout, record_outcome).await {
             Ok(Ok(Some(overdue))) => {

@@ -25,9 +25,11 @@ enum Feature {
 
 use Feature::{Acquire, Also, AtLeast, Lead, Replace, Slots, Watch};
 
+type Script = fn(&Sandbox, Feature);
+
 fn cases(backend: &Backend) -> Vec<Case> {
     Sandbox::new(backend, "setup").spawn("run NAME -- true").exits(0);
-    let events: [(&str, fn(&Sandbox, Feature)); 6] = [
+    let events: [(&str, Script); 6] = [
         ("a waiter", waiter),
         ("a second of its kind", second),
         ("an outage", outage),
