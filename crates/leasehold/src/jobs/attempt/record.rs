@@ -93,15 +93,19 @@ struct WriteRecord {
 impl AsyncLedger<Option<Overdue>> for WriteRecord {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Option<Overdue>>> {
         Box::pin(async move {
-            let (history, listed) = join(self.write_history(ledger), self.write_list(ledger)).await;
-            let mut history = history?;
-            match listed {
-                Ok(listed) => listed.complete(&mut history),
+            let (records, listed) = join(self.write_history(ledger), self.write_list(ledger)).await;
+            let records = records?;
+            let listed = match listed {
+                Ok(listed) => Some(listed),
                 Err(error) if error.is_retryable() || error.outcome_unknown() => return Err(error),
                 // A user with an older version's permissions. Readers of the list find the job in the history.
-                Err(_) => {}
-            }
+                Err(_) => None,
+            };
             let Some(limit) = self.settings.overdue else { return Ok(None) };
+            let mut history = History::of(&records);
+            if let Some(listed) = listed {
+                listed.complete(&mut history);
+            }
             let since = history.since_last_success().unwrap_or_default();
             let is_overdue = allowed_gap(self.settings.once.as_ref(), limit, since, self.now) < since;
             // The stamp only limits repeats. Without it the alarm is still raised.
@@ -112,7 +116,8 @@ impl AsyncLedger<Option<Overdue>> for WriteRecord {
 }
 
 impl WriteRecord {
-    async fn write_history(&self, ledger: &dyn Ledger) -> Result<History> {
+    /// Returns the newest records, including this one.
+    async fn write_history(&self, ledger: &dyn Ledger) -> Result<Vec<(RecordId, leasehold_core::Record)>> {
         let Self { kind, name, by, text, after, .. } = self;
         let mut records = ledger.records(Some(&name.full), RecordId(0), WINDOW).await?;
         let is_repeat = after.get().is_some();
@@ -125,7 +130,7 @@ impl WriteRecord {
             let record = text.record(*kind, name.full.clone(), by.clone());
             records.push((ledger.record(&record).await?, record));
         }
-        Ok(History::of(&records))
+        Ok(records)
     }
 
     async fn write_list(&self, ledger: &dyn Ledger) -> Result<Entry> {
