@@ -34,6 +34,6 @@ impl Message {
             Event::Recovered => "has recovered",
         };
         let text = format!("job {} {what}", utf8_percent_encode(&name, MARKUP));
-        Self { v: V1, id, event, text, namespace, job: JobOutput::new(job, &client.store().to_string()) }
+        Self { v: V1, id, event, text, namespace, job: JobOutput::new(job, client.store()) }
     }
 }

@@ -62,9 +62,10 @@ pub struct JobStatus {
     pub last_failure: Option<EndedRun>,
     /// The number of skips since the last success.
     pub skips: u64,
-    /// When the first period without a success begins, or began.
+    /// When the first period without a success begins, or began. A job that has run without ever succeeding is due
+    /// since it was first known.
     pub next_due: Option<u64>,
-    /// When that period ends.
+    /// When the first whole period without a success ends.
     pub late_at: Option<u64>,
     /// When it is overdue unless it succeeds.
     pub overdue_at: Option<u64>,
@@ -104,6 +105,8 @@ impl JobStatus {
             .into_iter()
             .flatten()
             .map(|run| (run.started_ago(), run.host.clone()));
+        let last_start = starts.chain(entry.started.clone()).min();
+        let is_due_already = schedule.is_some() && history.ok.is_none() && last_start.is_some();
         let day = |before| Day {
             succeeded: entry.good_days.has(at, before),
             failed: entry.bad_days.has(at, before),
@@ -113,11 +116,11 @@ impl JobStatus {
             at,
             overdue_limit,
             first_seen,
-            last_start: starts.chain(entry.started.clone()).min(),
+            last_start,
             last_success: history.ok.clone(),
             last_failure: history.failed.clone(),
             skips: history.skips,
-            next_due,
+            next_due: if is_due_already { Some(counted_from) } else { next_due },
             late_at: next_due.and_then(next_start),
             overdue_at: allowed.map(|allowed| before(since).saturating_add(micros(allowed))),
             pause: None,

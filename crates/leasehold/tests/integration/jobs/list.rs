@@ -65,6 +65,15 @@ async fn a_job_that_always_fails_is_overdue_and_its_entry_stays_small() {
 }
 
 #[tokio::test]
+async fn a_job_whose_first_run_failed_is_still_due() {
+    let world = World::new();
+    world.clock.advance(2 * HOUR);
+    fail(&world.client.job("a").period("daily")).await;
+    let job = world.job().await;
+    assert_eq!((job.next_due, job.is_late()), (Some(job.at), false));
+}
+
+#[tokio::test]
 async fn a_first_run_that_hangs_is_overdue() {
     let world = World::new();
     let job = world.client.job("a").overdue(MINUTE).ttl(HOUR);
