@@ -66,6 +66,18 @@ def test_a_lease_that_cannot_be_reused_is_an_error(under_run, flags, wrapper, re
     assert reason in run.stderr
 
 
+@pytest.mark.parametrize(("flags", "period"), [([], PERIOD), (["--once", "730d"], "730d")])
+def test_the_job_joins_the_list(under_run, url, flags, period):
+    under_run('client.job("x", period=PERIOD, overdue="1h").run(int)', *flags)
+    command = [os.environ["LEASEHOLD_TEST_EXECUTABLE"], "--store", url, "jobs", "--json"]
+    job = json.loads(subprocess.check_output(command, timeout=TIMEOUT))
+    assert (job["state"], job["period"], job["overdue_limit_ms"]) == ("ok", period, 3_600_000)
+
+
+def test_at_least_warns(under_run):
+    assert "give that run --at-least" in under_run('client.job("x", at_least="1m").run(int)').stderr
+
+
 def test_a_plain_lock_warns(under_run):
     run = under_run('print(client.lock("x").try_acquire())')
     assert run.stdout == "None\n"

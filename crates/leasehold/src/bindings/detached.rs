@@ -177,7 +177,7 @@ pub async fn find(client: &Leasehold, name: &LockName, id: ClaimId) -> Result<Op
 }
 
 /// Renews the lease with this id, for the TTL that the store has for it. Also returns its entry before the renewal. A
-/// lease that is older than `max_hold` is lost.
+/// lease that is older than `max_hold` is lost, and no validity reaches beyond that.
 pub async fn renew(
     client: &Leasehold,
     name: &LockName,
@@ -193,7 +193,9 @@ pub async fn renew(
         LeaseTicket::of(&name.within(&client.namespace)?, &entry).ok_or_else(lost)?;
     let request = Renew { claim: Arc::new(claim), tenure, renewals: 0 };
     let send = move |engine: Rc<Engine>| async move { renew::now(&engine, &request).await }.boxed_local();
-    Ok((entry, client.client.on_engine(send).await??))
+    let mut validity = client.client.on_engine(send).await??;
+    validity.ttl = max_hold.map_or(validity.ttl, |limit| validity.ttl.min(limit.saturating_sub(entry.age)));
+    Ok((entry, validity))
 }
 
 /// Releases the lease with this id, even if the future is never polled. The result is `Error::Lost` if it had ended.

@@ -107,6 +107,8 @@ pub struct Attempt {
     /// The name under which the marker is kept.
     marker_name: LockName,
     settings: JobSettings,
+    /// The settings with which it joins the list of jobs at its start, if it does.
+    listed_as: Option<Box<JobSettings>>,
     /// When it was requested, in wall-clock microseconds.
     requested_at: u64,
     /// Fixed at the request, so that a long wait cannot move the run into the next slot.
@@ -146,11 +148,13 @@ impl Attempt {
         let (marker_name, reads_pauses, state) = (name.clone(), settings.respects_pauses, Mutex::default());
         let log = |error: &Error| tracing::debug!(target: "leasehold::job", %error, "retrying the marker");
         let on_retry = RetryListener(Box::new(log));
+        let listed_as = (settings.recording == Recording::List).then(|| Box::new(settings.clone()));
         Self {
             name,
             also,
             marker_name,
             settings,
+            listed_as,
             requested_at,
             slot,
             reads_pauses,
@@ -173,15 +177,16 @@ impl Attempt {
     }
 
     /// Leaves pauses and records to an enclosing run. If that has the same slot, the marker goes under `own_name`.
-    pub(super) fn within_outer_run(self, own_name: Option<LockName>) -> Self {
+    ///
+    /// The job still joins the list, with its period unless the run has another.
+    pub(super) fn within_outer_run(mut self, outer_slot: Option<&str>, own_name: LockName) -> Self {
+        let has_same_slot = self.slot().is_some_and(|slot| Some(slot.key()) == outer_slot);
+        let once = self.settings.once.clone().filter(|_| has_same_slot || outer_slot.is_none());
+        self.listed_as =
+            self.listed_as.map(|job| Box::new(JobSettings { once, respects_pauses: true, ..*job }));
         let settings = JobSettings { recording: Recording::Off, at_least: Duration::ZERO, ..self.settings };
-        Self {
-            settings,
-            marker_name: own_name.unwrap_or(self.marker_name),
-            reads_pauses: false,
-            shares_token: true,
-            ..self
-        }
+        let marker_name = if has_same_slot { own_name } else { self.marker_name };
+        Self { settings, marker_name, reads_pauses: false, shares_token: true, ..self }
     }
 
     /// Returns the job's name, without its namespace.
@@ -289,21 +294,17 @@ impl Attempt {
             return Ok(Some(Refusal::Done(*other)));
         }
         // The record repeats a refused registration, and reports its failure.
-        if let Some(listed) = listed
+        if let Some((listed, settings)) = listed.zip(self.listed_as.as_deref())
             && let Ok(name) = entry::Names::new(client, &self.name)
         {
-            let (facts, by) = (listed.on_start(&self.settings, &runner.owner.host), runner.owner.id());
+            let (facts, by) = (listed.on_start(settings, &runner.owner.host), runner.owner.id());
             drop(client.with_ledger(entry::Write { name, by, known: listed, facts }).await);
         }
         Ok(None)
     }
 
     async fn read_entry(&self, client: &Leasehold) -> Option<Entry> {
-        let name = self
-            .name
-            .within(client.namespace())
-            .ok()
-            .filter(|_| self.settings.recording == Recording::List)?;
+        let name = self.name.within(client.namespace()).ok().filter(|_| self.listed_as.is_some())?;
         client.with_ledger(entry::Read(name)).await.ok()
     }
 

@@ -90,8 +90,15 @@ impl Job {
         let name = LockName::parse(&format!("lh:nested:{}-{}", digest(&self.name), outer.token))?;
         let lock = Lock::new(self.client.client.clone(), name.within(self.client.namespace())).for_job();
         let lock = attempt.settings().at_most.into_iter().fold(lock, Lock::max_hold);
-        let has_same_slot = attempt.slot().is_some_and(|slot| outer.has_slot(slot.key()));
-        Ok((attempt.within_outer_run(has_same_slot.then_some(name)), lock))
+        // The run has read the same rules, but cannot know this option.
+        if self.options.as_ref().is_ok_and(|options| options.at_least.is_some_and(|time| !time.is_zero())) {
+            tracing::warn!(
+                target: "leasehold::job",
+                "{}, so the job's at_least has no effect; give that run --at-least instead",
+                outer.describe()
+            );
+        }
+        Ok((attempt.within_outer_run(outer.slot().as_deref(), name), lock))
     }
 
     async fn start(

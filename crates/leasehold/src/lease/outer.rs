@@ -114,14 +114,14 @@ pub(crate) async fn warn_if_held(client: &Client, name: &LockName) {
 }
 
 impl OuterLease {
-    fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let (name, holder, token) = (&self.name, self.entry.owner.id(), self.token);
         format!("{name} is held by the leasehold run that started this program ({holder}, token {token})")
     }
 
-    /// Returns whether the run writes the marker of the slot with this key.
-    pub(crate) fn has_slot(&self, key: &str) -> bool {
-        slots().get(&self.token.get()).is_some_and(|slot| slot == key)
+    /// Returns the key of the slot whose marker the run writes, if it has one.
+    pub(crate) fn slot(&self) -> Option<String> {
+        slots().remove(&self.token.get())
     }
 
     /// Builds the error for a lease that cannot be reused.

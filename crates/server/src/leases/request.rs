@@ -122,6 +122,10 @@ impl Leases {
         let (note, fair) =
             (note.or(file.note.map(|note| note.value)), fair.or(file.fair.map(|fair| fair.value)));
         let mut ttl = optional("ttl", ttl)?.or(file.ttl.map(|ttl| ttl.value)).unwrap_or(DEFAULT_TTL);
+        if let Some(limit) = settings.and_then(|job| job.at_most) {
+            // Only its expiry frees the lock of a client that hangs.
+            ttl = ttl.min(limit.max(*client.capabilities().ttl.start()));
+        }
         if self.has_sessions() {
             // Each value costs a session.
             ttl = Duration::from_secs(ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0)));
