@@ -305,8 +305,11 @@ impl<'a> Bookkeeper<'a> {
             Err(_) => return self.warn_unrecorded(&"the store did not respond"),
         }
         if self.attempt.has_marker()
-            && let Ok(Some(warning)) =
-                tokio::time::timeout(end.since(self.clock.now()), eviction_warning(client, "marker")).await
+            && let Ok(Some(warning)) = tokio::time::timeout(
+                end.since(self.clock.now()),
+                Box::pin(eviction_warning(client, "marker")),
+            )
+            .await
         {
             let warning = format::sanitize(&warning);
             self.printer.warn(format_args!("{} may run again: {warning}", self.plan.name));
