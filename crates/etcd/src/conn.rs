@@ -1,6 +1,7 @@
 //! Manages the connection to the cluster: one member at a time, with a timeout on every request.
 
 pub(crate) mod client;
+mod login;
 pub(crate) mod proto;
 mod tls_probe;
 pub(crate) mod txn;
@@ -13,15 +14,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{Op, Result as StoreResult, Secret, SuspectedLoss};
+use leasehold_core::{Op, Result as StoreResult, SuspectedLoss};
 use tokio::sync::Notify;
-use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Request, Response, Status};
 
 use crate::config::Settings;
-use crate::conn::proto::auth_client::AuthClient;
-use crate::conn::proto::{AuthenticateRequest, ResponseHeader};
+use crate::conn::login::{Login, Token};
+use crate::conn::proto::ResponseHeader;
 use crate::conn::tls_probe::diagnose_tls;
 use crate::error::{Category, Failure, Result};
 
@@ -30,6 +30,7 @@ use crate::error::{Category, Failure, Result};
 const PING_INTERVAL: Duration = Duration::from_secs(6);
 /// Idle time before a TCP keepalive, well below the 60 s after which common load balancers drop a connection.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(15);
+const TOKEN_HEADER: &str = "token";
 
 type ResponseFuture<T> = Pin<Box<dyn Future<Output = Result<Response<T>, Status>> + Send>>;
 
@@ -40,7 +41,7 @@ pub(crate) struct Connection {
     /// Whether any call has succeeded.
     answered: AtomicBool,
     settings: Settings,
-    token: Mutex<Option<MetadataValue<Ascii>>>,
+    login: Option<Login>,
     seen: Mutex<Seen>,
     loss: Mutex<Option<SuspectedLoss>>,
     loss_notify: Notify,
@@ -75,7 +76,10 @@ impl Connection {
             current,
             answered: AtomicBool::new(false),
             settings: settings.clone(),
-            token: Mutex::default(),
+            login: settings
+                .login
+                .clone()
+                .map(|(user, password)| Login::new(user, password, settings.timeout)),
             seen: Mutex::default(),
             loss: Mutex::default(),
             loss_notify: Notify::new(),
@@ -123,7 +127,6 @@ impl Connection {
             match failure.category() {
                 Category::Unauthenticated if !logged_in && self.settings.login.is_some() => {
                     logged_in = true;
-                    *lock(&self.token) = None;
                     attempts += 1;
                 }
                 Category::Unavailable | Category::NotConnected => {
@@ -168,7 +171,10 @@ impl Connection {
         let response = async {
             let channel = host.channel(&self.settings)?;
             let request = self.authenticated(&channel, &host.address, message).await?;
-            send(channel, request).await.map_err(|status| Failure::from_status(&status, &host.address))
+            let token = request.metadata().get(TOKEN_HEADER).cloned();
+            let response = send(channel, request).await;
+            let response = response.map_err(|status| Failure::from_status(&status, &host.address));
+            response.inspect_err(|failure| self.discard_refused_token(failure, token.as_ref()))
         };
         match tokio::time::timeout(self.settings.timeout, response).await {
             // The channel would reconnect by itself, but with the old certificates.
@@ -209,10 +215,14 @@ impl Connection {
         let address = self.hosts.get(index).map_or("", |host| &host.address);
         let failure = status
             .map_or_else(|| Failure::timed_out(address), |status| Failure::from_status(status, address));
-        if failure.category() == Category::Unauthenticated {
-            *lock(&self.token) = None;
-        }
+        self.discard_refused_token(&failure, None);
         failure
+    }
+
+    fn discard_refused_token(&self, failure: &Failure, token: Option<&Token>) {
+        if let Some(login) = self.login.as_ref().filter(|_| failure.category() == Category::Unauthenticated) {
+            login.discard(token);
+        }
     }
 
     /// Fails over to the next member, unless another task already has.
@@ -227,34 +237,13 @@ impl Connection {
 
     pub(crate) fn close(&self) {
         self.hosts.iter().for_each(Host::disconnect);
+        self.login.iter().for_each(Login::close);
     }
 
     async fn authenticated<M>(&self, channel: &Channel, address: &str, message: M) -> Result<Request<M>> {
         let mut request = Request::new(message);
-        if let Some((user, password)) = &self.settings.login {
-            let known = lock(&self.token).clone();
-            let token = match known {
-                Some(token) => token,
-                None => {
-                    let authenticate = |password: Option<Secret>| async move {
-                        let password = password.as_ref().map_or("", Secret::expose).to_owned();
-                        let login = AuthenticateRequest { name: user.clone(), password };
-                        let response = AuthClient::new(channel.clone()).authenticate(login).await;
-                        response.map_err(|status| Failure::from_status(&status, address))
-                    };
-                    let response =
-                        Box::pin(Failure::log_in(Some(password), self.timeout(), authenticate)).await?;
-                    let mut token: MetadataValue<Ascii> = response
-                        .into_inner()
-                        .token
-                        .parse()
-                        .map_err(|_| Failure::malformed("the authentication token is not valid text"))?;
-                    token.set_sensitive(true);
-                    *lock(&self.token) = Some(token.clone());
-                    token
-                }
-            };
-            request.metadata_mut().insert("token", token);
+        if let Some(login) = &self.login {
+            request.metadata_mut().insert(TOKEN_HEADER, login.token(channel, address).await?);
         }
         Ok(request)
     }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use leasehold_conformance::direct::claim;
+use leasehold_conformance::direct::{claim, granted};
 use leasehold_core::{Check, Clock, Code, Doctor, Error, Health, LockName, Store};
 use leasehold_etcd::EtcdStore;
 use leasehold_harness::servers::certificates::{CertificateKind, Certificates, HOST, authority};
@@ -12,6 +12,7 @@ use leasehold_harness::servers::etcd::{Etcd, query};
 use leasehold_harness::servers::{Port, or_skip, require};
 
 use crate::fresh::{cycle, fresh_one};
+use crate::watches::series;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -150,6 +151,24 @@ fn base64(text: &str) -> &'static str {
         "lock0" => "bG9jazA=",
         _ => unreachable!(),
     }
+}
+
+#[tokio::test]
+async fn concurrent_requests_share_one_login() {
+    let Some(server) = or_skip(Etcd::default().start()) else { return };
+    for (path, body) in [
+        ("/v3/auth/user/add", r#"{"name":"root","password":"hunter2"}"#),
+        ("/v3/auth/role/add", r#"{"name":"root"}"#),
+        ("/v3/auth/user/grant", r#"{"user":"root","role":"root"}"#),
+        ("/v3/auth/enable", "{}"),
+    ] {
+        query(&server, path, body).unwrap();
+    }
+    let url = format!("etcd://root:hunter2@{}?timeout=20s", server.address());
+    let store = EtcdStore::open(&url.parse().unwrap()).unwrap();
+    let claims: Vec<_> = (0..100).map(|number| claim(&format!("job-{number}"))).collect();
+    futures_util::future::join_all(claims.iter().map(|claim| granted(&store, claim))).await;
+    assert_eq!(series(&server, r#"grpc_server_started_total{grpc_method="Authenticate""#), 1);
 }
 
 #[tokio::test]

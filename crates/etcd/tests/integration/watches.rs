@@ -14,12 +14,16 @@ use tokio::task::JoinHandle;
 
 const HOLDER: &str = "lock/job/1";
 
-fn metric(server: &Server, name: &str) -> u64 {
+/// Returns the value of the first series that begins with `start`.
+pub(crate) fn series(server: &Server, start: &str) -> u64 {
     let (mut stream, mut metrics) = (TcpStream::connect(server.address()).unwrap(), String::new());
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
     stream.read_to_string(&mut metrics).unwrap();
-    let name = format!("etcd_debugging_mvcc_{name} ");
-    metrics.lines().find_map(|line| line.strip_prefix(&name)).unwrap().parse().unwrap()
+    metrics.lines().find_map(|line| line.strip_prefix(start)?.rsplit(' ').next()).unwrap().parse().unwrap()
+}
+
+fn metric(server: &Server, name: &str) -> u64 {
+    series(server, &format!("etcd_debugging_mvcc_{name} "))
 }
 
 async fn until_watchers(server: &Server, count: u64) {

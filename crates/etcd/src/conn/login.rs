@@ -1,0 +1,106 @@
+//! Logs in to the cluster. A login costs the server a bcrypt hash, so concurrent requests share one, and it goes on when
+//! they time out.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use leasehold_core::Secret;
+use tokio::sync::watch;
+use tonic::metadata::{Ascii, MetadataValue};
+use tonic::transport::Channel;
+
+use super::lock;
+use super::proto::AuthenticateRequest;
+use super::proto::auth_client::AuthClient;
+use crate::error::{Failure, Result};
+
+/// How long a login may take, unless the timeout of a request is longer.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) type Token = MetadataValue<Ascii>;
+
+/// Its sender exists while the login is in progress.
+type Pending = watch::Receiver<Option<Result<Token>>>;
+
+pub(super) struct Login {
+    user: String,
+    password: Secret,
+    /// The timeout of a request.
+    timeout: Duration,
+    token: Arc<Mutex<Option<Token>>>,
+    /// By address, so that a member that hangs does not hold up the login to another.
+    pending: Mutex<HashMap<String, Pending>>,
+}
+
+impl Login {
+    pub(super) fn new(user: String, password: Secret, timeout: Duration) -> Self {
+        Self { user, password, timeout, token: Arc::default(), pending: Mutex::default() }
+    }
+
+    /// Returns the current token, or logs in to this member.
+    pub(super) async fn token(&self, channel: &Channel, address: &str) -> Result<Token> {
+        let mut pending = {
+            // The token stays locked, so that a login cannot end between the two checks.
+            let (token, mut all) = (lock(&self.token), lock(&self.pending));
+            if let Some(token) = &*token {
+                return Ok(token.clone());
+            }
+            all.retain(|_, pending| pending.has_changed().is_ok() && pending.borrow().is_none());
+            all.entry(address.to_owned()).or_insert_with(|| self.start(channel, address)).clone()
+        };
+        let result = pending.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
+        result.unwrap_or_else(|| Err(Failure::timed_out(address)))
+    }
+
+    /// Discards a token that the cluster has refused, unless it has been replaced. `None` stands for any token.
+    pub(super) fn discard(&self, refused: Option<&Token>) {
+        lock(&self.token).take_if(|token| refused.is_none_or(|refused| refused == token));
+    }
+
+    /// Ends the logins that no request waits for.
+    pub(super) fn close(&self) {
+        lock(&self.pending).clear();
+    }
+
+    fn start(&self, channel: &Channel, address: &str) -> Pending {
+        let (sender, receiver) = watch::channel(None);
+        let (token, timeout) = (self.token.clone(), self.timeout);
+        let login =
+            log_in(channel.clone(), address.to_owned(), self.user.clone(), self.password.clone(), timeout);
+        tokio::spawn(async move {
+            tokio::select! {
+                () = sender.closed() => {}
+                () = tokio::time::sleep(timeout.max(LOGIN_TIMEOUT)) => {}
+                result = Box::pin(login) => {
+                    if let Ok(new) = &result {
+                        *lock(&token) = Some(new.clone());
+                    }
+                    sender.send_replace(Some(result));
+                }
+            }
+        });
+        receiver
+    }
+}
+
+async fn log_in(
+    channel: Channel,
+    address: String,
+    name: String,
+    password: Secret,
+    timeout: Duration,
+) -> Result<Token> {
+    let authenticate = |password: Option<Secret>| async move {
+        let password = password.as_ref().map_or("", Secret::expose).to_owned();
+        let response = AuthClient::new(channel).authenticate(AuthenticateRequest { name, password }).await;
+        response.map_err(|status| Failure::from_status(&status, &address))
+    };
+    let response = Failure::log_in(Some(&password), timeout, authenticate).await?.into_inner();
+    let mut token: Token = response
+        .token
+        .parse()
+        .map_err(|_| Failure::malformed("the authentication token is not valid text"))?;
+    token.set_sensitive(true);
+    Ok(token)
+}
