@@ -49,6 +49,20 @@ async fn sasl_login_is_checked_and_its_password_file_is_read_for_each_session() 
 }
 
 #[tokio::test]
+async fn sasl_passwords_need_not_be_ascii() {
+    let logins = [("latin", "pässword"), ("other", "päss€word")];
+    let config =
+        logins.iter().fold(server_config(), |config, (user, password)| config.sasl_user(user, password));
+    let Some(server) = or_skip(config.line("sessionRequireClientSASLAuth=true").start()) else { return };
+    for (user, password) in logins {
+        let file = server.folder().join(user);
+        std::fs::write(&file, password).unwrap();
+        let url = format!("zookeeper://{user}@{}", server.address());
+        open(&url, &format!("password_file={}", file.display())).inspect(&name("a")).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn logins_that_the_root_names_each_keep_their_own_locks() {
     let Some(server) = start() else { return };
     create_root(&server, Acls::new(&both_users())).await;

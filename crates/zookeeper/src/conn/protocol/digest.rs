@@ -26,7 +26,7 @@ impl Answer {
         if directive(challenge, "qop").is_some_and(|all| all.split(',').all(|qop| qop.trim() != "auth")) {
             return Err(Error::AuthFailed);
         }
-        let secret = md5::compute(format!("{user}:{realm}:{password}"));
+        let secret = md5::compute([user, &realm, password].map(hashed_form).join(&b':'));
         let key = md5::compute([&secret.0[..], format!(":{nonce}:{cnonce}").as_bytes()].concat());
         let sign = |method: &str| {
             let target = md5::compute(format!("{method}:{uri}"));
@@ -50,6 +50,11 @@ impl Answer {
     pub(super) fn verify(&self, reply: &[u8]) -> Result<(), Error> {
         directive(reply, "rspauth").filter(|proof| *proof == self.proof).map(drop).ok_or(Error::AuthFailed)
     }
+}
+
+/// Returns text as Latin-1 if it fits, and otherwise as UTF-8 (section 2.1.2.1 of the RFC).
+fn hashed_form(text: &str) -> Vec<u8> {
+    text.chars().map(u8::try_from).collect::<Result<_, _>>().unwrap_or_else(|_| text.into())
 }
 
 /// Returns the first value of `name` in a list such as `a=1,b="2,3"`.
