@@ -72,8 +72,11 @@ pub(crate) const DIALECT: Dialect = Dialect {
              VALUES (?, timestamp '2000-01-01', timestamp '2000-01-01', '') ON CONFLICT (name) DO NOTHING",
             "SELECT 1 FROM {shedlock} WHERE name = ? FOR UPDATE",
         ],
-        look: "SELECT name::text, (extract(epoch FROM lock_until) * 1000000)::bigint,
-                      (extract(epoch FROM locked_at) * 1000000)::bigint, substr(locked_by::text, 1, 1024)
+        // The limits make a number of 'infinity'.
+        look: "SELECT name::text,
+                      (least(greatest(extract(epoch FROM lock_until), 0), 1e10) * 1000000)::bigint,
+                      (least(greatest(extract(epoch FROM locked_at), 0), 1e10) * 1000000)::bigint,
+                      substr(locked_by::text, 1, 1024)
                FROM {shedlock} WHERE name = ? LIMIT 1",
         write: "UPDATE {shedlock} SET name = ?, lock_until = timestamp '1970-01-01' + ? * interval '1 microsecond',
                        locked_at = timestamp '1970-01-01' + ? * interval '1 microsecond', locked_by = ?

@@ -199,6 +199,37 @@ async fn shedlock_holder_whose_clock_drifts_is_an_ordinary_holder() {
 }
 
 #[tokio::test]
+async fn a_job_that_is_disabled_by_hand_stays_disabled_until_it_is_broken() {
+    let Some((_server, store, shedlock)) = start().await else { return };
+    let disable = async |until: &str| {
+        shedlock.0.batch_execute(&format!("UPDATE shedlock SET lock_until = {until}")).await.unwrap();
+    };
+    for until in ["timezone('utc', now()) + interval '1 h'", "'9999-12-31'", "'infinity'"] {
+        for is_running in [false, true] {
+            let held = ours();
+            let token = granted(&store, &held).await;
+            if is_running {
+                disable(until).await;
+                assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
+            }
+            assert_eq!(end(&store, &held).await, Release::Released);
+            if !is_running {
+                disable(until).await;
+            }
+            let tried = store.claim(&Claim { turn: QueuePolicy::Now, ..ours() }).await.unwrap();
+            assert!(matches!(tried.state, State::Waiting { .. }) && !shedlock.execute(LOCK).await, "{until}");
+            let row = store.inspect(&held.name).await.unwrap().holders.remove(0);
+            assert_eq!(
+                store.release(&held.name, row.id, ReleaseMode::Open).await.unwrap(),
+                Release::Released
+            );
+        }
+    }
+    disable("'-infinity'").await;
+    granted(&store, &ours()).await;
+}
+
+#[tokio::test]
 async fn list_includes_shedlock_holders() {
     let Some((_server, store, shedlock)) = start().await else { return };
     let (first, last) = (claim("Zebra"), claim("kite"));

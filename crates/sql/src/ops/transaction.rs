@@ -238,7 +238,7 @@ impl<D: Database> Context<D> {
         if self.client.shedlock.is_some() {
             for (loaded, name) in queues.iter_mut().zip(names) {
                 let row = ShedlockRow::read(Some(next()), name)?;
-                loaded.iter_mut().for_each(|loaded| loaded.shedlock_row.clone_from(&row));
+                loaded.iter_mut().for_each(|loaded| loaded.set_shedlock_row(row.clone()));
             }
         }
         Ok(queues)

@@ -28,6 +28,11 @@ const PROGRAM: &str = "ShedLock";
 /// than any time zone's offset.
 const MAX_CLOCK_LEAD: Duration = Duration::from_secs(5 * 60);
 
+/// By how much a column without fractions of a second may round a time up.
+const MAX_ROUNDING: Duration = Duration::from_secs(1);
+/// The first instant of the year 2200, in microseconds. Later times, as people write for "never", count as this.
+const LATEST: i64 = 7_258_118_400_000_000;
+
 /// The statements, with the table name filled in.
 #[derive(Debug)]
 pub(crate) struct Shedlock {
@@ -38,7 +43,7 @@ pub(crate) struct Shedlock {
 }
 
 /// A row of ShedLock's table.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ShedlockRow {
     until: BootTime,
     since: BootTime,
@@ -141,10 +146,11 @@ impl ShedlockRow {
     /// Decodes the response to [`Shedlock::look`], if that query was sent.
     pub(crate) fn read(result: Option<Vec<Row>>, name: &LockName) -> Result<Option<Self>> {
         let Some(mut row) = result.into_iter().flatten().next() else { return Ok(None) };
-        let (stored_name, until, since, by) = (row.text()?, row.count()?, row.count()?, row.text()?);
+        let (stored_name, until, since, by) = (row.text()?, row.int()?, row.int()?, row.text()?);
+        let time = |micros: i64| from_micros(micros.clamp(0, LATEST).unsigned_abs());
         // With a case-insensitive collation, two Leasehold locks can share one row.
         let ours = by.ends_with(OUR_SUFFIX) && stored_name == name.as_str();
-        Ok(Some(Self { until: from_micros(until), since: from_micros(since), by, ours }))
+        Ok(Some(Self { until: time(until), since: time(since), by, ours }))
     }
 
     /// Returns the row's third-party holder, if there is one, as an exclusive queue entry.
@@ -179,6 +185,16 @@ impl ShedlockRow {
 }
 
 impl Loaded {
+    /// Adds ShedLock's row, which must be from the same moment as the queue.
+    ///
+    /// A row that lasts longer than the queue explains is no longer ours: somebody has set its `lock_until` by hand, which
+    /// is how a ShedLock job is disabled.
+    pub(crate) fn set_shedlock_row(&mut self, row: Option<ShedlockRow>) {
+        let written = blocked_until(&self.queue).map(|(until, _)| until).max(self.written);
+        let limit = written.unwrap_or_default().max(self.at.boot).after(MAX_ROUNDING);
+        self.shedlock_row = row.map(|row| ShedlockRow { ours: row.ours && row.until <= limit, ..row });
+    }
+
     /// Puts the ShedLock holder at the front of the queue. Returns whether there is one, since its release
     /// sends no notification.
     pub(crate) fn add_foreign_holder(&self, queue: &mut Queue, now: BootTime) -> bool {
