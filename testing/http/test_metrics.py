@@ -84,7 +84,7 @@ def test_gauges_show_locks_and_jobs_of_other_processes(serve, cli, tmp_path):
     assert cli("run", "failing", "--overdue", "26h", "--", "true").returncode == 0
     until(lambda: scrape(server)("overdue", job="failing") == 0)
     assert scrape(server)("last_success_timestamp_seconds", job="failing") > 0
-    assert scrape(server)("sample_timestamp_seconds") > metric("sample_timestamp_seconds")
+    until(lambda: scrape(server)("sample_timestamp_seconds") > metric("sample_timestamp_seconds"))
 
 
 @pytest.mark.full

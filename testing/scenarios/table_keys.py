@@ -179,7 +179,7 @@ def key_on_fail(scene: Scene) -> object:
     return scene.run("job", "fail", at_least=10 * MINUTE), scene.state().cooldown is not None
 
 
-@row("stopped")
+@row("stopped", Differs(HTTP, "lost", "This client does not renew, so its lease expires at the limit."))
 def key_at_most(scene: Scene) -> object:
     scene.configure('at_most = "2s"')
     call = scene.enter("job")
