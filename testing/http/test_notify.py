@@ -10,6 +10,7 @@ import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
+from stores import on_stores
 from support import TIMEOUT, until
 
 SENDS = "this server sends the notifications"
@@ -110,6 +111,22 @@ def test_a_failure_while_no_server_ran_is_sent_with_its_recovery(serve, cli, web
     run(cli, "a", "true")
     sender(serve, webhook)
     assert [webhook.next_event(), webhook.next_event()] == [("a", "failed"), ("a", "recovered")]
+
+
+@on_stores()
+def test_every_store_keeps_what_was_sent(serve, cli, webhook, store, name):
+    def start():
+        return serve("--notify-url", webhook.url, "--namespace", name, store=store)
+
+    first = start()
+    cli("run", "a", "--namespace", name, "--overdue", "1h", "--", "false", store=store)
+    assert webhook.next_event() == ("a", "failed")
+    cli("run", "b", "--namespace", name, "--overdue", "1h", "--", "false", store=store)
+    assert webhook.next_event() == ("b", "failed")
+    first.stop()
+    cli("run", "a", "--namespace", name, "--overdue", "1h", "--", "true", store=store)
+    start()
+    assert webhook.next_event() == ("a", "recovered")
 
 
 def test_paused_and_retired_jobs_are_not_sent(serve, cli, webhook):
