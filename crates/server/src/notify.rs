@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::jobs::list::JobStatus;
-use leasehold::{BootTime, ConfigError, Leasehold, LockName, Result};
+use leasehold::{Backoff, BootTime, ConfigError, Leasehold, LockName, Result};
 
 use self::message::Message;
 use self::reported::Reports;
@@ -28,10 +28,10 @@ use crate::options::{Log, NotifyUrl};
 const ELECTION: &str = "lh:notify";
 const ELECTION_TTL: Duration = Duration::from_secs(15);
 const STORE_RETRY_DELAY: Duration = Duration::from_secs(2);
-/// The delay after a failed post. It doubles with each further one.
-const FIRST_DELAY: Duration = Duration::from_secs(1);
 /// A sender that reaches this delay steps down, in case another server can reach the webhook.
 const MAX_DELAY: Duration = Duration::from_secs(60);
+/// The delays after failed posts.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), MAX_DELAY);
 /// How long one notification is retried.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(24 * 3600);
 
@@ -45,8 +45,8 @@ pub(crate) struct Notifier {
 /// The posts that have failed.
 #[derive(Debug, Default)]
 struct Failures {
-    /// The delay after the last post, if that failed.
-    delay: Option<Duration>,
+    /// How many have failed since the last success.
+    in_a_row: u32,
     /// When a job's notification failed for the first and the last time.
     jobs: BTreeMap<LockName, (BootTime, BootTime)>,
 }
@@ -86,20 +86,18 @@ impl Notifier {
         let began = self.client.clock().wall_micros();
         let mut reports = Reports::read(&self.client).await?;
         let mut samples = monitor.watch_jobs();
-        if failures.delay.is_none() {
+        if failures.in_a_row == 0 {
             self.log.notice("this server sends the notifications");
         }
         // A sample from before this term may be older than what the last sender has reported.
-        let is_recent = |jobs: &Option<Arc<[JobStatus]>>| {
-            jobs.as_ref().is_some_and(|jobs| jobs.iter().all(|job| job.at >= began))
-        };
-        drop(samples.wait_for(is_recent).await);
+        drop(samples.wait_for(|latest| latest.list.as_ref().is_some_and(|list| list.at >= began)).await);
         loop {
-            let jobs = samples.borrow_and_update().clone();
-            if let Some(jobs) = jobs {
-                self.send_all(&jobs, &mut reports, failures).await?;
+            let list = samples.borrow_and_update().list.clone();
+            if let Some(list) = list {
+                self.send_all(&list.jobs, &mut reports, failures).await?;
             }
-            match failures.delay.filter(|_| !failures.jobs.is_empty()) {
+            let retries = failures.in_a_row.checked_sub(1).filter(|_| !failures.jobs.is_empty());
+            match retries.map(|retries| BACKOFF.delay(retries)) {
                 Some(MAX_DELAY) => return Ok(()),
                 Some(delay) => tokio::time::sleep(delay).await,
                 None => drop(samples.changed().await),
@@ -136,16 +134,16 @@ impl Notifier {
     async fn post(&self, job: &JobStatus, event: Event, reports: &Reports, failures: &mut Failures) -> bool {
         let message = Message::new(&self.client, reports.id(&job.name, event), event, job);
         let Err(error) = self.webhook.post(&message).await else {
-            if failures.delay.take().is_some() {
+            if std::mem::take(&mut failures.in_a_row) > 0 {
                 self.log.notice("the webhook accepts notifications again");
             }
             failures.jobs.remove(&job.name);
             return true;
         };
-        if failures.delay.is_none() {
+        if failures.in_a_row == 0 {
             self.log.warn(&format!("cannot notify that {}: {error}; retrying", message.text));
         }
-        failures.delay = Some(failures.delay.map_or(FIRST_DELAY, |delay| MAX_DELAY.min(delay * 2)));
+        failures.in_a_row = failures.in_a_row.saturating_add(1);
         let now = self.client.clock().now();
         let (first, last) = failures.jobs.entry(job.name.clone()).or_insert((now, now));
         *last = now;

@@ -43,20 +43,18 @@ pub(crate) struct LatestJobs {
 pub(super) struct JobSampler {
     store: StoreUrl,
     demand: Demand,
-    latest: watch::Sender<LatestJobs>,
     /// Its receivers keep the sampler running.
-    watched: watch::Sender<Option<Arc<[JobStatus]>>>,
+    latest: watch::Sender<LatestJobs>,
 }
 
 impl JobSampler {
     pub(super) fn new(store: StoreUrl, clock: Clock) -> Self {
-        let (latest, watched) = Default::default();
-        Self { store, demand: Demand::new(clock), latest, watched }
+        Self { store, demand: Demand::new(clock), latest: watch::Sender::default() }
     }
 
     /// Returns the jobs of the latest read, without keeping the sampler running.
     pub(super) fn known(&self) -> Arc<[JobStatus]> {
-        self.watched.borrow().clone().unwrap_or_default()
+        self.latest.borrow().list.as_ref().map(|list| list.jobs.clone()).unwrap_or_default()
     }
 }
 
@@ -70,31 +68,29 @@ fn pause_after(took: Duration) -> Duration {
 }
 
 impl Monitor {
-    /// Returns a receiver that gets the jobs, in name order, after each complete read. A failed read sends nothing.
-    /// The list is read for as long as the receiver exists.
-    pub(crate) fn watch_jobs(&self) -> watch::Receiver<Option<Arc<[JobStatus]>>> {
+    /// Returns a receiver that gets the result of each read. The list is read for as long as the receiver exists.
+    pub(crate) fn watch_jobs(&self) -> watch::Receiver<LatestJobs> {
         self.jobs.demand.renew();
-        self.jobs.watched.subscribe()
+        self.jobs.latest.subscribe()
     }
 
     /// Returns the latest list. If the sampler was idle, waits up to `wait` for its first.
     pub(crate) async fn latest_jobs(&self, wait: Duration) -> LatestJobs {
-        let (_running, mut latest) = (self.watch_jobs(), self.jobs.latest.subscribe());
+        let mut latest = self.watch_jobs();
         let first = async { drop(latest.wait_for(|it| it.list.is_some() || it.failure.is_some()).await) };
         self.client.clock().within(wait, first).await;
         self.jobs.latest.borrow().clone()
     }
 
     pub(super) async fn sample_jobs(&self) {
-        let JobSampler { demand, latest, watched, store: _ } = &self.jobs;
+        let JobSampler { demand, latest, store: _ } = &self.jobs;
         loop {
             demand.wait().await;
             let mut searched = RecordId(0);
-            while demand.is_recent() || watched.receiver_count() > 0 {
+            while demand.is_recent() || latest.receiver_count() > 0 {
                 let pause = match self.read_jobs(&mut searched).await {
                     Ok(list) => {
                         self.stats.outages.worked(Use::Jobs);
-                        watched.send_replace(Some(list.jobs.clone()));
                         latest.send_replace(LatestJobs { list: Some(list.clone()), failure: None });
                         list.interval
                     }
@@ -108,7 +104,6 @@ impl Monitor {
                 };
                 tokio::time::sleep(pause).await;
             }
-            watched.send_replace(None);
             latest.send_replace(LatestJobs::default());
         }
     }
