@@ -59,22 +59,7 @@ pub async fn search_history(
     Ok((names.collect(), records.last().map_or(after, |(id, _)| *id)))
 }
 
-/// Reads the jobs of the client's namespace in the default store, in name order. `candidates` come from
-/// [`search_history`].
-///
-/// What it finds out is written to the list, if the store allows that.
-pub async fn read(
-    client: &Leasehold,
-    config: &Config,
-    mut candidates: BTreeSet<LockName>,
-) -> Result<Vec<JobStatus>> {
-    let store = config.store(None).ok().map(|choice| choice.url);
-    let index = Index::read(client, config, store.as_ref()).await?;
-    candidates.extend(index.names().cloned());
-    index.jobs(client, config, &candidates).await
-}
-
-/// The names of the known jobs, for a reader that wants only some of them.
+/// The names of the known jobs of a client's namespace.
 #[derive(Debug, Default)]
 pub struct Index {
     indexed: BTreeSet<LockName>,
@@ -116,7 +101,9 @@ impl Index {
         names.collect::<BTreeSet<_>>().into_iter()
     }
 
-    /// Reads those of `names` that are jobs, as [`read`] does.
+    /// Reads those of `names` that are jobs, in order. They may also come from [`search_history`].
+    ///
+    /// What it finds out is written to the list, if the store allows that.
     pub async fn jobs(
         &self,
         client: &Leasehold,
@@ -291,14 +278,9 @@ fn recall(job: &JobStatus, history: &mut History, now: u64) -> Definition {
     history.ok = history.ok.take().or_else(|| aged(&job.last_success));
     history.failed = history.failed.take().or_else(|| aged(&job.last_failure));
     history.first_ago = history.first_ago.max(Some(job.first_seen + elapsed));
-    let schedule = job.schedule.as_ref();
     Definition {
-        period: schedule.map(|once| once.spec.period().to_string()),
-        tz: schedule.map(|once| once.zone.to_string()),
-        tolerance_ms: schedule.map_or(0, |once| millis(once.tolerance)),
-        overdue_ms: job.overdue_limit.map(millis),
-        ignores_pauses: job.ignores_pauses,
         is_inferred: true,
+        ..Definition::new(job.schedule.as_ref(), job.overdue_limit, job.ignores_pauses)
     }
 }
 

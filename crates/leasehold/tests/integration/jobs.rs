@@ -80,12 +80,19 @@ impl World {
     async fn jobs(&self) -> Vec<JobStatus> {
         let (candidates, _) =
             job_list::search_history(&self.client, &self.config, RecordId(0), 1000).await.unwrap();
-        job_list::read(&self.client, &self.config, candidates).await.unwrap()
+        self.read(candidates).await
     }
 
     /// Reads the list without searching the history.
     async fn listed(&self) -> Vec<JobStatus> {
-        job_list::read(&self.client, &self.config, BTreeSet::new()).await.unwrap()
+        self.read(BTreeSet::new()).await
+    }
+
+    async fn read(&self, mut names: BTreeSet<LockName>) -> Vec<JobStatus> {
+        let store = self.config.store(None).ok().map(|choice| choice.url);
+        let index = job_list::Index::read(&self.client, &self.config, store.as_ref()).await.unwrap();
+        names.extend(index.names().cloned());
+        index.jobs(&self.client, &self.config, &names).await.unwrap()
     }
 
     async fn job(&self) -> JobStatus {

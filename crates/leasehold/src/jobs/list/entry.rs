@@ -17,7 +17,7 @@ use super::days::Days;
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::history::{EndedRun, History, RecordText, micros, millis};
-use crate::jobs::{JobSettings, digest};
+use crate::jobs::{JobSettings, OnceSettings, digest};
 
 /// Returns the names under which a namespace has its index. Several keep each read and write small.
 pub(super) fn index_names(client: &Leasehold) -> impl Iterator<Item = Result<LockName, NameError>> {
@@ -61,12 +61,16 @@ pub(crate) struct Definition {
 impl Definition {
     pub(super) fn of(settings: &JobSettings) -> Self {
         let once = settings.once.as_ref().filter(|once| !once.spec.is_constant());
+        Self::new(once, settings.overdue, !settings.respects_pauses)
+    }
+
+    pub(super) fn new(once: Option<&OnceSettings>, overdue: Option<Duration>, ignores_pauses: bool) -> Self {
         Self {
             period: once.map(|once| once.spec.period().to_string()),
             tz: once.map(|once| once.zone.to_string()),
             tolerance_ms: once.map_or(0, |once| millis(once.tolerance)),
-            overdue_ms: settings.overdue.map(millis),
-            ignores_pauses: !settings.respects_pauses,
+            overdue_ms: overdue.map(millis),
+            ignores_pauses,
             is_inferred: false,
         }
     }
