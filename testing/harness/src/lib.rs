@@ -9,7 +9,7 @@ pub mod linearizability;
 pub mod programs;
 pub mod servers;
 pub mod signals;
-mod starvation;
+pub mod starvation;
 pub mod workloads;
 
 /// The stores' text encoding, for tests that inspect a server directly.

@@ -33,6 +33,7 @@ pub mod pgbouncer;
 mod port;
 pub mod postgres;
 mod process_tree;
+pub mod production;
 mod raw_client;
 pub mod redis;
 pub mod redis_proxy;

@@ -10,7 +10,7 @@ const TICK: Duration = Duration::from_millis(10);
 
 /// A thread that only sleeps, and records how late it wakes.
 #[derive(Debug)]
-pub(crate) struct Starvation {
+pub struct Starvation {
     stop: Sender<()>,
     thread: JoinHandle<Duration>,
 }
@@ -18,7 +18,7 @@ pub(crate) struct Starvation {
 impl Starvation {
     /// Starts measuring.
     #[must_use]
-    pub(crate) fn watch() -> Self {
+    pub fn watch() -> Self {
         let (stop, stopped) = channel();
         let thread = std::thread::spawn(move || {
             let (clock, mut worst) = (Clock::system(), Duration::ZERO);
@@ -34,7 +34,7 @@ impl Starvation {
 
     /// Stops measuring and returns the longest delay.
     #[must_use]
-    pub(crate) fn worst(self) -> Duration {
+    pub fn worst(self) -> Duration {
         drop(self.stop);
         self.thread.join().unwrap_or_default()
     }

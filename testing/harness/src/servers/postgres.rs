@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use ring::{digest, hmac};
 use rustix::process::Signal;
 
 use super::certificates::{CertificateKind, Certificates};
@@ -204,6 +205,20 @@ impl Recipe for Postgres {
 
 /// Creates the role and its database, one statement per line.
 const SETUP: &str = "CREATE ROLE locks LOGIN PASSWORD '{}';\nCREATE DATABASE locks OWNER locks;\n";
+
+/// Returns a statement that sets the role's password. Its SCRAM secret has one iteration, because the default of 4,096
+/// takes an unoptimized client up to a second for each connection on a busy machine.
+pub(super) fn set_password(password: &str) -> String {
+    let sign = |key: &[u8], text: &[u8]| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text);
+    let salted = sign(password.as_bytes(), b"salt\0\0\0\x01");
+    let stored_key = digest::digest(&digest::SHA256, sign(salted.as_ref(), b"Client Key").as_ref());
+    let keys = [stored_key.as_ref(), sign(salted.as_ref(), b"Server Key").as_ref()].map(|key| {
+        let hex: Vec<_> = key.iter().map(|byte| format!("{byte:02x}")).collect();
+        format!("encode('\\x{}', 'base64')", hex.concat())
+    });
+    let secret = format!("'SCRAM-SHA-256$1:c2FsdA==$' || {}", keys.join(" || ':' || "));
+    format!("DO $$ BEGIN EXECUTE format('ALTER ROLE locks PASSWORD %L', {secret}); END $$")
+}
 
 /// Initializes a data directory.
 fn make(program: &Path, data: &Path) -> io::Result<()> {

@@ -9,6 +9,7 @@ mod bank;
 mod contention;
 mod every_store;
 mod faults;
+mod hard_conditions;
 mod host_faults;
 mod interop;
 mod net;

@@ -1,0 +1,112 @@
+//! Each server store as it is run in production, and the ways in which it makes life hard for a client.
+//!
+//! To add a store, implement [`Deployment`], and [`Redundant`] and [`Limited`] if they apply. Then list it in
+//! `tests/integration/hard_conditions.rs`.
+
+mod consensus;
+mod redis;
+mod sql;
+
+use std::any::Any;
+use std::io;
+use std::net::SocketAddr;
+
+use async_trait::async_trait;
+
+pub use self::consensus::{Etcd, ZooKeeper};
+pub use self::redis::{Cluster, Redis, Redlock, Sentinel};
+pub use self::sql::{Sql, TwoRoutes};
+use crate::BoxError;
+use crate::faults::proxy::Proxy;
+
+/// The password with which the user `locks` starts.
+pub const PASSWORD: &str = "first-password";
+
+/// A running store with a user `locks`.
+pub trait Deployment {
+    /// Returns the addresses that a client is given.
+    fn addresses(&self) -> Vec<SocketAddr>;
+
+    /// Returns the URL for the comma-separated `addresses`. It has the user, no password, and no option that the store
+    /// works without.
+    fn url(&self, addresses: &str) -> String;
+
+    /// Sets the user's password and ends its logins, even if the password is the same.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a server does not respond.
+    fn set_password(&mut self, password: &str) -> io::Result<()>;
+
+    /// Routes the connections of future clients through proxies. Returns the proxies and the addresses for the URL.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a proxy does not start or a server does not respond.
+    fn behind_proxies(&self) -> io::Result<(Vec<Proxy>, Vec<SocketAddr>)> {
+        let proxies = proxies_for(self.addresses())?;
+        let addresses = proxies.iter().map(Proxy::address).collect();
+        Ok((proxies, addresses))
+    }
+}
+
+/// Which member or address fails.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// One without which the store works on at once.
+    Member,
+    /// One that has to be replaced first.
+    Leader,
+}
+
+/// How a member or address fails.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Failure {
+    /// It accepts connections and never responds.
+    Hung,
+    /// It closes its connections and refuses new ones.
+    Refusing,
+    /// It responds, but cannot write.
+    WithoutQuorum,
+}
+
+/// A store that works without one of its members or addresses.
+pub trait Redundant: Deployment {
+    /// Makes one fail, and waits until the others serve.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the store cannot fail that way, or does not recover.
+    fn fail(&mut self, role: Role, failure: Failure) -> io::Result<()>;
+}
+
+/// A store whose servers limit their connections.
+#[async_trait(?Send)]
+pub trait Limited: Deployment {
+    /// Makes the servers refuse further connections, for as long as the result lives.
+    ///
+    /// # Errors
+    ///
+    /// Fails if they still accept one.
+    async fn fill(&self) -> Result<Box<dyn Any>, BoxError>;
+}
+
+fn proxies_for(targets: Vec<SocketAddr>) -> io::Result<Vec<Proxy>> {
+    targets.into_iter().map(|target| Proxy::start(target, 0)).collect()
+}
+
+fn addresses_of(servers: &[super::Server]) -> Vec<SocketAddr> {
+    servers.iter().map(super::Server::address).collect()
+}
+
+/// Stops or kills a server.
+fn fail_process(server: &mut super::Server, failure: Failure) -> io::Result<()> {
+    match failure {
+        Failure::Hung => server.signal(rustix::process::Signal::STOP),
+        Failure::Refusing => {
+            server.kill();
+            Ok(())
+        }
+        Failure::WithoutQuorum => Err(io::Error::other("this deployment cannot isolate a member")),
+    }
+}
