@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::TryStreamExt;
 use leasehold_core::{Secret, StoreErrorKind};
-use leasehold_sql::{Cell, Connection, Failure, Result, Row, Statement};
+use leasehold_sql::{Cell, Connection, Failure, Hosts, Result, Row, Statement};
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use sqlx::{AssertSqlSafe, Column, ConnectOptions, Either, Error, Row as _, TypeInfo};
 
@@ -43,26 +43,22 @@ pub struct MySqlLink {
 }
 
 /// Connects to the first writable server.
-pub(crate) async fn connect(settings: &Settings) -> Result<MySqlLink> {
-    let servers = &settings.servers;
-    // Split the timeout, so that an unresponsive server leaves time for the others.
-    let share = settings.timeout / u32::try_from(servers.len()).unwrap_or(1);
-    let mut last = Failure::new(StoreErrorKind::Unavailable, "the URL has no server");
-    for (index, server) in servers.iter().enumerate() {
-        let extra = settings.connect_timeout.saturating_sub(settings.timeout);
-        let per_server = if index + 1 == servers.len() { share + extra } else { share };
-        let failure = match tokio::time::timeout(per_server, MySqlLink::open(server, settings.timeout)).await
-        {
-            Ok(Ok(conn)) => return Ok(conn),
-            Ok(Err(failure)) => failure,
-            Err(_) => {
-                Failure::disconnected(format!("no response from {} within {per_server:?}", server.name))
-                    .help("check the server and the network")
-            }
-        };
-        last = last.or_later(failure);
+pub(crate) async fn connect(settings: &Settings, hosts: &Hosts) -> Result<MySqlLink> {
+    let Settings { servers, timeout, connect_timeout, .. } = settings;
+    if let [server] = &servers[..] {
+        let opened = tokio::time::timeout(*connect_timeout, MySqlLink::open(server, *timeout)).await;
+        return opened.map_err(|_| {
+            Failure::disconnected(format!("no response from {} within {connect_timeout:?}", server.name))
+                .help("check the server and the network")
+        })?;
     }
-    Err(last)
+    let mut attempts = Vec::with_capacity(servers.len());
+    for server in servers {
+        attempts.push(MySqlLink::open(server, *timeout));
+    }
+    let head_start = *timeout / u32::try_from(servers.len()).unwrap_or(1).max(1);
+    // End just before the pool's own deadline, which would report a refused login as an outage.
+    Ok(hosts.connect(attempts, head_start, *connect_timeout * 19 / 20).await?.1)
 }
 
 impl MySqlLink {

@@ -1,10 +1,11 @@
 //! The `Database` implementation for MySQL and MariaDB.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{Check, StoreUrl, UrlError};
-use leasehold_sql::{Database, Dialect, ListenCallback, Result, Statement};
+use leasehold_sql::{Database, Dialect, Hosts, ListenCallback, Result, Statement};
 
 use crate::config::Settings;
 use crate::conn::{self, MySqlLink, lock_wait_timeout};
@@ -18,6 +19,7 @@ const MAX_IDLE: Duration = Duration::from_secs(25);
 #[derive(Debug, Clone)]
 pub struct MySql {
     settings: Settings,
+    hosts: Arc<Hosts>,
 }
 
 #[async_trait]
@@ -35,7 +37,7 @@ impl Database for MySql {
     const FIND_LAYOUT_TABLE: Option<&'static str> = Some("SHOW TABLES LIKE '{t}layout'");
 
     fn from_url(url: &StoreUrl) -> Result<Self, UrlError> {
-        Ok(Self { settings: Settings::parse(url)? })
+        Ok(Self { settings: Settings::parse(url)?, hosts: Arc::default() })
     }
 
     fn label(&self) -> &str {
@@ -70,11 +72,11 @@ impl Database for MySql {
     }
 
     async fn connect(&self) -> Result<MySqlLink> {
-        conn::connect(&self.settings).await
+        conn::connect(&self.settings, &self.hosts).await
     }
 
     async fn hear(&self, listener_id: &str, callback: ListenCallback<'_>) -> Result<()> {
-        watch::listen(&self.settings, listener_id, callback).await
+        watch::listen(&self.settings, &self.hosts, listener_id, callback).await
     }
 
     async fn greet(&self, connection: &mut MySqlLink) -> Result<String> {

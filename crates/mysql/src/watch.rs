@@ -15,7 +15,7 @@
 use std::time::Duration;
 
 use leasehold_core::StoreErrorKind;
-use leasehold_sql::{Failure, ListenCallback, PROBE, Result, Row, Statement, Value};
+use leasehold_sql::{Failure, Hosts, ListenCallback, PROBE, Result, Row, Statement, Value};
 
 use crate::config::Settings;
 use crate::conn::{MySqlLink, connect};
@@ -34,10 +34,11 @@ const PURGE_EVERY: u32 = 64;
 /// Listens until a connection fails. A wake-up does not count as a failure.
 pub(crate) async fn listen(
     settings: &Settings,
+    hosts: &Hosts,
     listener_id: &str,
     callback: ListenCallback<'_>,
 ) -> Result<()> {
-    let mut mailbox = Mailbox::open(settings, listener_id).await?;
+    let mut mailbox = Mailbox::open(settings, hosts, listener_id).await?;
     callback(None);
     // Report a probe only once some wake-up has arrived. A probe that was found by polling does not show that
     // later messages will arrive promptly.
@@ -56,7 +57,7 @@ pub(crate) async fn listen(
             // Read immediately for low latency, and again once a new connection is waiting. Ignore errors,
             // because this connection now holds the lock and may be killed.
             probed |= mailbox.read(callback).await.unwrap_or(false);
-            mailbox.rotate(settings).await?;
+            mailbox.rotate(settings, hosts).await?;
         } else {
             mailbox.cleanup().await?;
         }
@@ -76,20 +77,20 @@ struct Mailbox {
 }
 
 impl Mailbox {
-    async fn open(settings: &Settings, listener_id: &str) -> Result<Self> {
-        let mut holder = ListenerConnection::open(settings, listener_id.into()).await?;
+    async fn open(settings: &Settings, hosts: &Hosts, listener_id: &str) -> Result<Self> {
+        let mut holder = ListenerConnection::open(settings, hosts, listener_id.into()).await?;
         // Kill any stale connection of this client that still holds the lock. Usually there is none.
         let _ = holder.execute(WAKE_LISTENER, Duration::ZERO).await;
         if !holder.acquire_lock(Duration::from_secs(1)).await? {
             return Err(Failure::new(StoreErrorKind::Unavailable, "the listener's named lock is in use"));
         }
-        let waiter = ListenerConnection::open(settings, listener_id.into()).await?;
+        let waiter = ListenerConnection::open(settings, hosts, listener_id.into()).await?;
         Ok(Self { waiter, _holder: holder, read_ids: Vec::new(), timeouts: 0 })
     }
 
     /// Makes the connection that just got the lock the idle holder, and opens a new one to wait.
-    async fn rotate(&mut self, settings: &Settings) -> Result<()> {
-        let waiter = ListenerConnection::open(settings, self.waiter.listener_id.clone()).await?;
+    async fn rotate(&mut self, settings: &Settings, hosts: &Hosts) -> Result<()> {
+        let waiter = ListenerConnection::open(settings, hosts, self.waiter.listener_id.clone()).await?;
         self._holder = std::mem::replace(&mut self.waiter, waiter);
         Ok(())
     }
@@ -152,8 +153,8 @@ struct ListenerConnection {
 }
 
 impl ListenerConnection {
-    async fn open(settings: &Settings, listener_id: Value) -> Result<Self> {
-        Ok(Self { conn: connect(settings).await?, listener_id, timeout: settings.timeout })
+    async fn open(settings: &Settings, hosts: &Hosts, listener_id: Value) -> Result<Self> {
+        Ok(Self { conn: connect(settings, hosts).await?, listener_id, timeout: settings.timeout })
     }
 
     /// Waits up to `max` for the listener's named lock. Returns whether it was acquired.

@@ -1,7 +1,6 @@
 //! Opens connections and runs pipelined batches of statements on them.
 
 mod direct;
-mod hosts;
 mod prepared;
 mod probe;
 mod tls;
@@ -15,7 +14,7 @@ use async_trait::async_trait;
 use futures_util::future::{FutureExt, poll_immediate};
 use leasehold_core::store_support::TlsClient;
 use leasehold_core::{Secret, UrlError};
-use leasehold_sql::{Cell, Connection, Failure, Recovery, Result, Row, Statement, Value};
+use leasehold_sql::{Cell, Connection, Failure, Hosts, Recovery, Result, Row, Statement, Value};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinHandle;
 use tokio_postgres::config::SslMode;
@@ -23,7 +22,6 @@ use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{AsyncMessage, Client, Config, Socket};
 
 use self::direct::is_served_by;
-use self::hosts::first_success;
 use self::prepared::Prepared;
 use self::probe::{Probes, ServerInfo};
 use self::tls::MakeTls;
@@ -68,6 +66,7 @@ impl Drop for PostgresLink {
 pub(crate) struct Connector {
     tls: TlsClient,
     probes: Probes,
+    hosts: Hosts,
     /// The index of the host that was the primary last time. It is tried first.
     primary: AtomicUsize,
 }
@@ -77,6 +76,7 @@ impl Connector {
         Ok(Self {
             tls: TlsClient::new(settings.tls.options.clone())?,
             probes: Probes::default(),
+            hosts: Hosts::default(),
             primary: AtomicUsize::new(0),
         })
     }
@@ -98,7 +98,10 @@ impl Connector {
         }
         let head_start = settings.timeout / u32::try_from(count).unwrap_or(1).max(1);
         // End just before the pool's own deadline, which would report a refused login as an outage.
-        first_success(attempts, head_start, settings.connect_timeout * 19 / 20).await
+        let (index, conn) =
+            self.hosts.connect(attempts, head_start, settings.connect_timeout * 19 / 20).await?;
+        self.primary.store((first + index) % count, Ordering::Relaxed);
+        Ok(conn)
     }
 
     /// Connects to one host. Fails unless it can hold locks.
@@ -138,7 +141,6 @@ impl Connector {
         let direct = process.is_some_and(|process| is_served_by(&conn.client, process))
             || leasehold_core::fault!("postgres_prepares_anywhere");
         conn.prepared = direct.then(Prepared::default);
-        self.primary.store(index, Ordering::Relaxed);
         Ok(conn)
     }
 }

@@ -1,12 +1,19 @@
 //! The notification listener: a dedicated connection that runs `LISTEN`.
 
+use std::time::Duration;
+
 use leasehold_sql::{Connection as _, Failure, ListenCallback, Result};
 use tokio::sync::mpsc::unbounded_channel;
+use tokio::time::timeout;
 
 use crate::config::Settings;
 use crate::conn::Connector;
 
-/// Listens on a channel of the primary until the connection closes.
+/// How long the connection may be quiet before it is tested. A proxy that has stopped forwarding still answers TCP's
+/// keepalive probes.
+const MAX_QUIET: Duration = Duration::from_secs(10);
+
+/// Listens on a channel of the primary until the connection closes or goes silent.
 pub(crate) async fn listen(
     settings: &Settings,
     connector: &Connector,
@@ -19,12 +26,15 @@ pub(crate) async fn listen(
         conn.run(&[format!("LISTEN \"{channel}\"").as_str().into()]).await?;
         Ok::<_, Failure>(conn)
     };
-    let subscribed = tokio::time::timeout(settings.connect_timeout + settings.timeout, subscribe).await;
-    let _conn =
-        subscribed.map_err(|_| Failure::disconnected("the server does not respond to the listener"))??;
+    let subscribed = timeout(settings.connect_timeout + settings.timeout, subscribe).await;
+    let silent = |_| Failure::disconnected("the server does not respond to the listener");
+    let mut conn = subscribed.map_err(silent)??;
     callback(None);
-    while let Some(payload) = payloads.recv().await {
-        callback(Some(&payload));
+    loop {
+        match timeout(MAX_QUIET, payloads.recv()).await {
+            Ok(Some(payload)) => callback(Some(&payload)),
+            Ok(None) => return Err(Failure::disconnected("the connection ended")),
+            Err(_) => drop(timeout(settings.timeout, conn.run(&["SELECT 1".into()])).await.map_err(silent)??),
+        }
     }
-    Err(Failure::disconnected("the connection ended"))
 }

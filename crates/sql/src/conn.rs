@@ -1,6 +1,7 @@
 //! Connections to the database: the pool, transactions and retries.
 
 pub(crate) mod database;
+pub(crate) mod hosts;
 mod migrate;
 pub(crate) mod pool;
 mod read;

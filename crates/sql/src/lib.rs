@@ -40,6 +40,8 @@ mod watch;
 
 pub use config::{TIMEOUT, aliased, connect_timeout, invalid_option, shares_shedlock};
 pub use conn::database::{Connection, Database, ListenCallback};
+#[doc(hidden)]
+pub use conn::hosts::Hosts;
 pub use error::{Failure, Recovery, Result};
 pub use schema::Setup;
 pub use schema::dialect::{Dialect, Migration, ShedlockSql};

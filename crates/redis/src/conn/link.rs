@@ -207,7 +207,7 @@ impl Link {
                 Err(Failure::new(StoreErrorKind::Unavailable, message).help("try again").unknown())
             }
             Some(Err(_)) => {
-                conn.record_miss();
+                conn.mark_dead();
                 let message = format!("the server did not respond within {:?}", self.request_timeout);
                 let help = "check for a slow script or a fork: `redis-cli --latency`";
                 Err(Failure::new(StoreErrorKind::Unavailable, message).help(help).unknown())

@@ -3,6 +3,7 @@
 //! Transactions are not pipelined on one connection, because the database would sync each commit separately.
 //! Commits on separate connections can share a sync.
 
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -25,6 +26,11 @@ const MAX_URGENT_CONNECTIONS: usize = 2;
 /// Extra connections for renewals, which must not wait behind anything else.
 pub(crate) const MAX_RENEWAL_CONNECTIONS: usize = 3;
 
+/// A cancelled request counts as unanswered after this part of the timeout, besides a few round trips.
+const UNANSWERED_DIVISOR: u32 = 16;
+/// How long after a full server's refusal requests share the open connections without asking for another.
+const FULL_PAUSE: Duration = Duration::from_secs(1);
+
 /// The priority of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Priority {
@@ -37,10 +43,23 @@ pub(crate) enum Priority {
 }
 
 #[derive(Debug)]
+struct Idle<C> {
+    connection: C,
+    used: BootTime,
+    /// Whether another connection has gone silent since this one's last use.
+    is_suspect: bool,
+}
+
+#[derive(Debug)]
 pub(crate) struct Pool<D: Database> {
     pub(crate) database: Arc<D>,
-    /// Each connection with the time of its last use.
-    idle: Mutex<Vec<(D::Connection, BootTime)>>,
+    idle: Mutex<Vec<Idle<D::Connection>>>,
+    /// How many connections are checked out.
+    in_use: AtomicUsize,
+    /// Signals that one of them was returned or closed.
+    freed: Notify,
+    /// The last refusal by a server with too many connections, and its time.
+    full: Mutex<Option<(Failure, BootTime)>>,
     /// How many connections are kept idle.
     max_kept: AtomicUsize,
     /// Whether the client was asked to use few connections.
@@ -65,6 +84,9 @@ impl<D: Database> Pool<D> {
         Self {
             database,
             idle: Mutex::default(),
+            in_use: AtomicUsize::new(0),
+            freed: Notify::new(),
+            full: Mutex::default(),
             max_kept: AtomicUsize::new(usize::MAX),
             few_connections: AtomicBool::new(false),
             clock,
@@ -114,7 +136,7 @@ impl<D: Database> Pool<D> {
         self.round_trip.get() >= SLOW_ROUND_TRIP
     }
 
-    /// Checks out an idle connection, or opens a new one.
+    /// Checks out an idle connection, or opens a new one. If the server is full, waits for one that is in use.
     pub(crate) async fn checkout(&self, priority: Priority) -> Result<PooledConnection<'_, D>> {
         let permit = match priority {
             Priority::Normal => &self.normal,
@@ -128,24 +150,60 @@ impl<D: Database> Pool<D> {
             // This client may hold a lease, and must not have to compete for a connection.
             self.keep_connection(true);
         }
-        let mut stale = None;
-        let (connection, reused) = loop {
-            let Some((connection, used)) = lock(&self.idle).pop() else {
-                break match (self.connect().await, stale) {
-                    // A connection that may be dead is better than none.
-                    (Err(failure), Some(stale)) if failure.is_server_full() => (stale, true),
-                    (connection, _) => (connection?, false),
-                };
-            };
+        let (connection, reused) = self.find_connection().await?;
+        self.in_use.fetch_add(1, Ordering::SeqCst);
+        Ok(PooledConnection { pool: self, connection: Some(connection), reused, timeout, _permit: permit })
+    }
+
+    /// Returns a connection, and whether it came from the pool.
+    async fn find_connection(&self) -> Result<(D::Connection, bool)> {
+        let (mut stale, mut refusal, mut has_asked) = (None, self.recent_refusal(), false);
+        let mut deadline = pin!(tokio::time::sleep(self.database.timeout()));
+        loop {
+            let freed = self.freed.notified();
+            if let Some(connection) = self.take_idle(&mut stale) {
+                return Ok((connection, true));
+            }
+            match refusal.take() {
+                Some(failure) if stale.is_none() && self.in_use.load(Ordering::SeqCst) > 0 => {
+                    tokio::select! {
+                        biased;
+                        () = freed => (refusal, has_asked) = (Some(failure), false),
+                        () = &mut deadline => return Err(failure),
+                    }
+                }
+                // A connection that may be dead is better than none.
+                Some(failure) if has_asked => return stale.map(|stale| (stale, true)).ok_or(failure),
+                Some(_) | None => match self.connect().await {
+                    Err(failure) if failure.is_server_full() => {
+                        *lock(&self.full) = Some((failure.clone(), Clock::system().now()));
+                        (refusal, has_asked) = (Some(failure), true);
+                    }
+                    connection => return Ok((connection?, false)),
+                },
+            }
+        }
+    }
+
+    fn recent_refusal(&self) -> Option<Failure> {
+        let mut full = lock(&self.full);
+        full.take_if(|(_, at)| Clock::system().now().since(*at) >= FULL_PAUSE);
+        full.as_ref().map(|(failure, _)| failure.clone())
+    }
+
+    /// Takes the last idle connection that can be trusted. Closes those that it skips, except for one in `stale`.
+    fn take_idle(&self, stale: &mut Option<D::Connection>) -> Option<D::Connection> {
+        loop {
+            let Idle { connection, used, is_suspect } = lock(&self.idle).pop()?;
+            let is_old = self.database.max_idle().is_some_and(|max| self.clock.now().since(used) >= max);
             if connection.is_closed() {
                 self.suspect_loss(SuspectedLoss::Cut);
-            } else if self.database.max_idle().is_some_and(|max| self.clock.now().since(used) >= max) {
+            } else if is_old || is_suspect {
                 stale.get_or_insert(connection);
             } else {
-                break (connection, true);
+                return Some(connection);
             }
-        };
-        Ok(PooledConnection { pool: self, connection: Some(connection), reused, timeout, _permit: permit })
+        }
     }
 
     async fn connect(&self) -> Result<D::Connection> {
@@ -234,10 +292,13 @@ impl<D: Database> PooledConnection<'_, D> {
         }
         let timeout_message = format!("no response from {}", database.label());
         let sent = Clock::system().now();
+        let mut in_flight = InFlight { pool: self.pool, sent: Some(self.pool.clock.now()) };
         let (result, timed_out) = match within(self.timeout, &timeout_message, connection.run(batch)).await {
             Ok(result) => (result, false),
             Err(timeout_message) => (Err(timeout_message), true),
         };
+        in_flight.sent.take_if(|_| !timed_out);
+        drop(in_flight);
         match result {
             Ok(rows) => {
                 self.pool.round_trip.record(Clock::system().now().since(sent));
@@ -278,8 +339,34 @@ impl<D: Database> PooledConnection<'_, D> {
         if let Some(connection) = self.connection.take().filter(|_| !self.pool.normal.is_closed()) {
             let mut idle = lock(&self.pool.idle);
             if idle.len() < self.pool.max_kept.load(Ordering::Relaxed) {
-                idle.push((connection, self.pool.clock.now()));
+                idle.push(Idle { connection, used: self.pool.clock.now(), is_suspect: false });
             }
+        }
+    }
+}
+
+impl<D: Database> Drop for PooledConnection<'_, D> {
+    fn drop(&mut self) {
+        self.pool.in_use.fetch_sub(1, Ordering::SeqCst);
+        self.pool.freed.notify_waiters();
+    }
+}
+
+/// Watches a request. If it goes unanswered, whatever silenced its connection has probably silenced the idle ones too,
+/// and trying each in turn would outlast a lease. A caller with a shorter deadline than the pool's cancels the request,
+/// so this happens on drop.
+struct InFlight<'a, D: Database> {
+    pool: &'a Pool<D>,
+    /// `None` once the server has responded.
+    sent: Option<BootTime>,
+}
+
+impl<D: Database> Drop for InFlight<'_, D> {
+    fn drop(&mut self) {
+        let (Some(sent), pool) = (self.sent, self.pool) else { return };
+        let patience = pool.database.timeout() / UNANSWERED_DIVISOR + 2 * pool.round_trip.get();
+        if pool.clock.now().since(sent) >= patience {
+            lock(&pool.idle).iter_mut().for_each(|idle| idle.is_suspect |= idle.used <= sent);
         }
     }
 }

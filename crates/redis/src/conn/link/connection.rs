@@ -15,8 +15,8 @@ use crate::conn::connector::Connector;
 use crate::conn::sentinel::Target;
 use crate::schema::keys::KeyRule;
 
-/// A connection is considered dead after this many consecutive unanswered requests. The client library does
-/// not detect a silent connection.
+/// A connection is considered dead after one timeout, or after this many consecutive requests that their callers gave
+/// up. The client library does not detect a silent connection.
 const MAX_MISSES: u32 = 2;
 
 /// Signals that the server may have lost leases.
@@ -130,7 +130,7 @@ impl Connection {
         BootTime::from_nanos(self.last_used.load(Ordering::Relaxed))
     }
 
-    pub(super) fn record_miss(&self) {
+    fn record_miss(&self) {
         if self.misses.fetch_add(1, Ordering::SeqCst) + 1 >= MAX_MISSES {
             self.mark_dead();
         }
