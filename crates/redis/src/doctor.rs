@@ -158,6 +158,11 @@ impl Context {
                 "restore the replicas, or lower min_replicas= in the URL",
             );
         }
+        let unlike_redisson = if self.is_redisson() {
+            "; Redisson confirms its locks on replicas by default, and Leasehold only with min_replicas="
+        } else {
+            ""
+        };
         match (online, required) {
             (0, _) => Check::ok(
                 NAME,
@@ -166,7 +171,7 @@ impl Context {
             (_, 0) => Check::warning(
                 NAME,
                 Code::FAILOVER,
-                format!("{replicas}, asynchronous: a lock can be lost in a failover"),
+                format!("{replicas}, asynchronous: a lock can be lost in a failover{unlike_redisson}"),
                 "add min_replicas=1 to the URL to make this rare, and check fencing tokens: leasehold explain fencing",
             ),
             _ => Check::ok(

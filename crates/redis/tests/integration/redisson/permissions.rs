@@ -2,6 +2,7 @@
 
 use leasehold_core::{Check, Doctor as _, Health};
 use leasehold_harness::servers::redis::query;
+use leasehold_harness::servers::sentinel::{SentinelConfig, SentinelDeployment};
 
 use super::*;
 use crate::support::setup::{CLUSTER_PERMISSIONS, REDISSON_PERMISSIONS};
@@ -58,6 +59,15 @@ async fn without_the_channel_waiters_poll() {
         tokio::join!(tokio::time::timeout(MINUTE, store.changed(&waiter.name, &cursor)), release);
     woken.unwrap().unwrap();
     granted(&store, &waiter).await;
+}
+
+#[tokio::test]
+async fn doctor_compares_the_confirmation_on_replicas_with_redissons() {
+    let Some(deployment) = or_skip(SentinelDeployment::start(&SentinelConfig::default())) else { return };
+    let store = RedisStore::open(&deployment.url("?timeout=10s&layout=redisson").parse().unwrap()).unwrap();
+    let check = store.checkup().await.into_iter().find(|check| check.name == "failover").unwrap();
+    assert_eq!(check.health, Health::Warning, "{check:?}");
+    assert!(check.says.contains("Redisson") && check.says.contains("min_replicas="), "{check:?}");
 }
 
 #[tokio::test]

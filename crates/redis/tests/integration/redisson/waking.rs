@@ -148,3 +148,28 @@ async fn a_waiter_wakes_when_its_subscription_is_cut() {
         }
     }
 }
+
+/// A fair lock's waiters are in a list, their deadlines in a sorted set, and each has its own channel.
+#[tokio::test]
+async fn a_release_wakes_the_first_live_waiter_of_a_fair_lock() {
+    for deployment in Deployment::both() {
+        let store = deployment.store("redisson");
+        for (kind, (key, channel)) in
+            kinds_of_channel(&deployment).iter().flat_map(|kind| CHANNELS.map(|lock| (kind, lock)))
+        {
+            let derived = |name| channel.replace("_channel", name);
+            let (queue, deadlines) = (derived("queue"), derived("timeout"));
+            let () = deployment.on("DEL", &queue, "");
+            let () = deployment.on("RPUSH", &queue, "dead:1 first:1 second:1");
+            let () = deployment.on("ZADD", &deadlines, "1 dead:1 9e12 first:1 9e12 second:1");
+            let [mut first, mut second] = ["first:1", "second:1"]
+                .map(|waiter| Subscription::new(&deployment, kind, (key, &format!("{channel}:{waiter}"))));
+            let holder = claim(key);
+            granted(&store, &holder).await;
+            assert_eq!(end(&store, &holder).await, Release::Released);
+            assert_eq!(first.messages(), ["0"], "{kind}SUBSCRIBE {channel}");
+            assert_eq!(second.messages(), [""; 0], "{kind}SUBSCRIBE {channel}");
+            assert_eq!(deployment.on::<u32>("LLEN", &queue, ""), 3);
+        }
+    }
+}

@@ -3,7 +3,7 @@
 local call = redis.call
 local LEASE, COOLDOWN = 'leasehold:lease', 'leasehold:cooldown' -- Leasehold's hash has one of these fields
 local REDISSON_OWNER = '^' .. ('%x'):rep(8) .. ('%-%x%x%x%x'):rep(3) .. '%-' .. ('%x'):rep(12) .. ':%-?%d+$'
-local MAX_FIELDS, MAX_VALUE = 16, 65536
+local MAX_FIELDS, MAX_VALUE, MAX_FAIR_WAITERS = 16, 65536, 100
 local TOMBSTONE_MARGIN = 9999
 -- For the first message, each Redisson client wakes one waiting thread, or the next one to wait. For the second, it
 -- wakes only those that are already asleep.
@@ -70,17 +70,35 @@ local function describe(lock) return {lock.kind, lock.left, string.sub(lock.text
 
 local function lease_of(lock, id) return lock.lease and lock.lease.id == id and lock.lease or nil end
 
+local function derived_name(prefix, key)
+  return prefix .. ':' .. (string.find(key, '{', 1, true) and key or '{' .. key .. '}')
+end
+
 -- Scripts that publish get '1' as ARGV[1] in a cluster. Redisson subscribes there to a shard channel or an ordinary one,
 -- depending on its settings. A refused message only delays the waiters.
-local function publish(key, message)
-  local channel = 'redisson_lock__channel:' .. (string.find(key, '{', 1, true) and key or '{' .. key .. '}')
+local function publish(key, message, suffix)
+  local channel = derived_name('redisson_lock__channel', key) .. (suffix or '')
   if ARGV[1] == '1' then redis.pcall('SPUBLISH', channel, message) end
   redis.pcall('PUBLISH', channel, message)
 end
 
+-- Wakes a waiter of each Redisson client, and the next one in a fair lock's queue, which has a channel of its own. As in
+-- Redisson, waiters whose time is up do not count. The queue is not declared and may be refused, because an ACL without
+-- it would otherwise reject the whole script.
+local function wake(key)
+  publish(key, WAKE_ONE)
+  for at = 0, MAX_FAIR_WAITERS - 1 do
+    local is_allowed, waiter = pcall(call, 'LINDEX', derived_name('redisson_lock_queue', key), at)
+    if not (is_allowed and waiter) then return end
+    publish(key, WAKE_ONE, ':' .. waiter)
+    local is_known, ends = pcall(call, 'ZSCORE', derived_name('redisson_lock_timeout', key), waiter)
+    if not (is_known and ends and tonumber(ends) * 1000 <= now) then return end
+  end
+end
+
 local function delete(lock)
   call('DEL', lock.key)
-  publish(lock.key, WAKE_ONE)
+  wake(lock.key)
 end
 
 -- Sets a field and the key's TTL. The first PEXPIRE fails before there is a hash if the user may not set TTLs. It also
@@ -92,7 +110,7 @@ local function write(lock, field, text, key_ttl)
   -- Each of Redisson's waiters sleeps for the TTL that it last read, and may be between the read and the sleep.
   if key_ttl < lock.key_ttl then
     publish(lock.key, WAKE_ALL)
-    publish(lock.key, WAKE_ONE)
+    wake(lock.key)
   end
 end
 

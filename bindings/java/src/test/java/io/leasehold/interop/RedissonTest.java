@@ -107,6 +107,26 @@ class RedissonTest {
 
     @ParameterizedTest
     @MethodSource("everyKindOfChannel")
+    void releaseWakesTheWaiterOfAFairLock(RedissonDeployment redis) throws Exception {
+        for (String name : namesWithAndWithoutBraces()) {
+            RLock theirs = redis.redisson().getFairLock(name);
+            Lease lease = redis.plain().lock(name).ttl(LONG).acquire(TIMEOUT);
+            Future<?> theirWaiter = inThread(() -> {
+                theirs.lock(LONG.toMinutes(), MINUTES);
+                theirs.unlock();
+                return null;
+            });
+            until(() -> !redis.channels(name).isEmpty());
+            // Redisson tries once more after subscribing, which would succeed without a message.
+            Thread.sleep(200);
+            assertThat(theirWaiter).isNotDone();
+            lease.release();
+            result(theirWaiter);
+        }
+    }
+
+    @ParameterizedTest
+    @MethodSource("everyKindOfChannel")
     void eachSideWakesTheOther(RedissonDeployment redis) throws Exception {
         for (String name : namesWithAndWithoutBraces()) {
             RLock theirs = redis.redisson().getLock(name);
