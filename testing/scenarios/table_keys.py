@@ -244,5 +244,15 @@ def key_descendants(scene: Scene) -> object:
 
 
 @row("held")
+def key_signal_scope(scene: Scene) -> object:
+    return run_with(scene, 'signal_scope = "main"')
+
+
+@row("held")
+def key_stop_grace(scene: Scene) -> object:
+    return run_with(scene, 'stop_grace = "5m"')
+
+
+@row("held")
 def key_only_errors(scene: Scene) -> object:
     return run_with(scene, "only_errors = true")

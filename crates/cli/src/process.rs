@@ -4,5 +4,7 @@ pub(crate) mod child;
 pub(crate) mod deadlines;
 pub(crate) mod guard;
 pub(crate) mod job_control;
+pub(crate) mod launch;
+pub(crate) mod recipients;
 pub(crate) mod supervisor;
 pub(crate) mod terminal;

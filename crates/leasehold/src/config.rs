@@ -37,7 +37,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub use choice::{
-    Descendants, OnBusy, OnFail, OnInterrupt, OnLost, OnPaused, OnceAfter, Scope, StoreDown, Wait,
+    Descendants, OnBusy, OnFail, OnInterrupt, OnLost, OnPaused, OnceAfter, Scope, SignalScope, StoreDown,
+    Wait,
 };
 pub use duration::{exact, parse_duration};
 use error::with_source;

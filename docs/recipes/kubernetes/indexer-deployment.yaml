@@ -13,8 +13,8 @@ spec:
       labels:
         app: indexer
     spec:
-      # Longer than --grace, which is the time between TERM and KILL.
-      terminationGracePeriodSeconds: 30
+      # Longer than --stop-grace, which is the time between TERM and KILL.
+      terminationGracePeriodSeconds: 75
       # Spread the pods, so that a standby survives a node failure.
       topologySpreadConstraints:
         - maxSkew: 1
@@ -27,7 +27,7 @@ spec:
         - name: indexer
           image: registry.example.org/indexer:1
           command: ["leasehold", "lead", "indexer", "--ttl", "15s", "--note", "on $(NODE_NAME)",
-                    "--", "/opt/app/indexer", "--serve"]
+                    "--signal-scope", "main", "--stop-grace", "60s", "--", "/opt/app/indexer", "--serve"]
           env:
             - name: NODE_NAME
               valueFrom:

@@ -30,6 +30,7 @@ use crate::sys::{ffi, signals};
 pub fn main() -> ExitCode {
     ffi::tune_allocator();
     ffi::restrict_nss();
+    ffi::reset_sigchld();
     let argv: Vec<OsString> = std::env::args_os().collect();
     if argv.get(1).is_some_and(|word| word == guard::FLAG) {
         return ExitCode::from(guard::main(&argv));
@@ -47,6 +48,7 @@ pub fn main() -> ExitCode {
         return ExitCode::from(capture::discard());
     }
     let code = parse_and_run(&argv);
+    guard::reap_dismissed();
     if code == exit::signalled(libc::SIGINT) {
         signals::die_if_interrupted();
     }

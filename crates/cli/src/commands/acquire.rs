@@ -32,7 +32,7 @@ use crate::runner::plan::Plan;
 use crate::runner::script_lease::exports::Exported;
 use crate::runner::{acquire, nested, store_timeout, wait};
 use crate::sys::procfs;
-use crate::sys::signals::Signals;
+use crate::sys::signals::{Role, Signals};
 
 pub(crate) const ACQUIRE_HELP: &str = "\
 The lease is not renewed automatically. It expires after --ttl unless the script calls
@@ -168,7 +168,7 @@ impl Acquisition {
     async fn run(self, global: &Global, printer: Printer) -> Result<u8, Failure> {
         let Self { plan, config, common, start } = &self;
         let watched = common.while_pid.map(WatchedProcess::find).transpose()?;
-        let mut signals = Signals::catch()
+        let mut signals = Signals::catch(Role::Waiter)
             .map_err(|error| Failure::new(Code::BUG, exit::BUG, format!("cannot catch signals: {error}")))?;
         if let Some(outer) = nested::find_outer_run(plan, config).await {
             return Err(outer.refuse("a lease from `acquire` could outlive the outer lease"));

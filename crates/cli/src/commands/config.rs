@@ -138,6 +138,10 @@ fn rows(config: &Config, name: Option<&str>) -> Result<Vec<Row>, Failure> {
             .unwrap_or_else(|| default("respect_pauses", "false")),
         row("on_interrupt", lock.on_interrupt, ToString::to_string)
             .unwrap_or_else(|| default("on_interrupt", OnInterrupt::Accept.word())),
+        row("signal_scope", lock.signal_scope, ToString::to_string)
+            .unwrap_or_else(|| default("signal_scope", "")),
+        row("stop_grace", lock.stop_grace, |grace| exact(*grace))
+            .unwrap_or_else(|| default("stop_grace", "the same as grace")),
     ])
 }
 

@@ -21,7 +21,7 @@ use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::log::Log;
 use crate::output::printer::Printer;
-use crate::process::guard::orphans;
+use crate::process::guard;
 use crate::process::supervisor::StopReason;
 use crate::process::terminal::Terminal;
 use crate::runner::plan::{self, Plan};
@@ -44,7 +44,7 @@ pub(crate) async fn lead(
     argv: &[OsString],
     printer: Printer,
 ) -> Result<u8, Failure> {
-    let mut signals = run::catch_signals()?;
+    let mut signals = run::catch_signals(true)?;
     let config = settings::config(global)?;
     let (restart, backoff) = (args.restart.unwrap_or_default(), args.backoff.unwrap_or_default());
     let hooks = args.hooks();
@@ -55,6 +55,8 @@ pub(crate) async fn lead(
     if descendants.is_none() && config.lock(plan.name.as_str()).descendants.is_none() {
         plan.descendants = Descendants::Kill;
     }
+    // A standby must not find this out only when it is elected.
+    run::prepare_system()?;
     let interactive = Terminal::open().is_some();
     if let Some(outer) = nested::find_outer_run(&plan, &config).await {
         return Err(outer.refuse("`lead` would wait for it forever"));
@@ -62,6 +64,7 @@ pub(crate) async fn lead(
     let observer = Arc::new(ClientObserver::new(printer));
     // Record the user's program as the holder, not the hook wrapper.
     let program = plan::program(&plan);
+    plan.has_hooks = hooks.are_set();
     plan.command = hooks.wrap(plan.command);
     let mut outage_reported = false;
     let client = loop {
@@ -153,7 +156,8 @@ impl Candidate<'_> {
     async fn run_forever(&self, client: &Leasehold, signals: &mut Signals) -> Result<u8, Failure> {
         let Self { plan, printer, .. } = self;
         let mut failures = 0;
-        let mut outage_reported = false;
+        // The exit code of the outage or refusal that was reported last.
+        let mut reported = None;
         loop {
             let Term { result, next_step, ran } = self.term(client, signals).await;
             let delay = match next_step {
@@ -166,16 +170,17 @@ impl Candidate<'_> {
                 }
             };
             // A SIGHUP only asked the command to reload, and must not prevent the next term.
-            signals.clear_termination();
+            signals.clear_hangup();
+            guard::reap_dismissed();
             match &result {
-                Err(failure) if failure.exit == exit::UNAVAILABLE => {
-                    if !outage_reported {
+                Err(failure) if matches!(failure.exit, exit::UNAVAILABLE | exit::NOPERM) => {
+                    if reported != Some(failure.exit) {
                         printer.warn(format_args!(
                             "{}: cannot campaign for leadership, retrying: {}",
                             plan.name, failure.message
                         ));
                     }
-                    outage_reported = true;
+                    reported = Some(failure.exit);
                 }
                 Err(failure) => printer.warn(&failure.message),
                 Ok(code) if next_step == NextStep::Backoff => printer.notice(
@@ -189,7 +194,7 @@ impl Candidate<'_> {
                 ),
                 Ok(_) => {}
             }
-            outage_reported &= result.is_err();
+            reported = reported.filter(|_| result.is_err());
             if let Some(signal) = sleep_unless_signalled(delay, signals).await {
                 return Ok(exit::signalled(signal));
             }
@@ -199,8 +204,6 @@ impl Candidate<'_> {
     /// Runs one campaign and its term, and cleans up before returning.
     async fn term(&self, client: &Leasehold, signals: &mut Signals) -> Term {
         let Self { plan, argv, global, observer, printer, .. } = self;
-        // The guards of earlier terms would pile up as zombies.
-        orphans::reap(&[]);
         // Start the guard only with the command. A standby may wait for weeks and needs none.
         let run = Run::new(plan, argv, global, observer, *printer, None);
         let result = run.execute(client, signals).await;
@@ -214,7 +217,7 @@ impl Candidate<'_> {
         }
         run.record_outcome(client, &result).await;
         let info = run.bookkeeper.info();
-        let next_step = self.next_step(&result, &info, signals.termination_signal());
+        let next_step = self.next_step(&result, &info, signals.termination_or_hangup());
         Term { next_step, ran: info.ran.unwrap_or_default(), result }
     }
 
@@ -263,6 +266,10 @@ impl Candidate<'_> {
                 // The command may be able to start on another host.
                 Code::NOT_STARTED => NextStep::Backoff,
                 _ if failure.exit == exit::UNAVAILABLE => NextStep::Retry(STORE_RETRY_DELAY),
+                // The login has worked before, so its password is probably being rotated.
+                _ if failure.exit == exit::NOPERM && self.observer.state().was_admitted => {
+                    NextStep::Retry(STORE_RETRY_DELAY)
+                }
                 _ => NextStep::Exit,
             },
         }

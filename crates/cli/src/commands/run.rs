@@ -37,7 +37,7 @@ pub(crate) async fn run(
     argv: &[OsString],
     printer: Printer,
 ) -> Result<u8, Failure> {
-    let mut signals = catch_signals()?;
+    let mut signals = catch_signals(false)?;
     let config = settings::config(global)?;
     Log::global().set_lock(&args.name, &config)?;
     let mut plan = Plan::new(args, global, &config)?;

@@ -21,6 +21,8 @@ pub(crate) struct ClientObserver {
 pub(crate) struct ObservedState {
     /// The number of waiters ahead in the queue.
     pub(crate) ahead: Option<u32>,
+    /// Whether the store has ever queued or granted a request of this client.
+    pub(crate) was_admitted: bool,
     /// The store and error message of the last renewal, if it failed.
     pub(crate) renewal_error: Option<String>,
     /// Whether that renewal failed because the store was unreachable.
@@ -53,11 +55,14 @@ impl Observer for ClientObserver {
             | Event::RenewalFailed { name, .. }
                 if view::is_hidden(name.as_str()) => {}
             Event::Waiting { ahead, name } => {
-                self.lock().ahead = *ahead;
+                let mut state = self.lock();
+                (state.ahead, state.was_admitted) = (*ahead, true);
+                drop(state);
                 let ahead = ahead.map_or_else(|| "some".to_owned(), |ahead| ahead.to_string());
                 printer.trace(format_args!("{name}: waiting, {ahead} ahead"));
             }
             Event::Acquired { name, token, waited, .. } => {
+                self.lock().was_admitted = true;
                 printer.debug(format_args!("{name}: acquired after {}, token {token}", humanize(*waited)));
             }
             Event::Renewed { name, remaining, .. } => {

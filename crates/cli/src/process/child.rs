@@ -1,5 +1,6 @@
-//! The command's process. The guard starts it; signals go to its group, and a kill to its whole tree.
+//! The command's process. The guard starts it, and a kill reaches its whole tree.
 
+mod forward;
 mod suspend;
 
 use std::collections::VecDeque;
@@ -70,6 +71,8 @@ pub(crate) struct Child {
     sigchld: tokio::signal::unix::Signal,
     terminal: Option<Terminal>,
     placement: Placement,
+    /// The command is `lead`'s hook wrapper, whose child is the main process.
+    has_hooks: bool,
     /// Job-control signals that this process ignores while the command runs.
     ignored: Vec<Ignored>,
     failsafes: Failsafes,
@@ -94,6 +97,7 @@ pub(crate) struct StartOptions<'a> {
     /// The liveness fd, which keeps the lease held while any process of the command is alive.
     pub(crate) liveness_fd: Option<&'a OwnedFd>,
     pub(crate) placement: Placement,
+    pub(crate) has_hooks: bool,
     pub(crate) release: Option<Release>,
 }
 
@@ -110,7 +114,8 @@ impl Child {
         clock: &Clock,
         signalled: impl Fn() -> bool,
     ) -> Result<Self, NotStarted> {
-        let StartOptions { variables, before, deadline, liveness_fd, placement, release } = options;
+        let StartOptions { variables, before, deadline, liveness_fd, placement, has_hooks, release } =
+            options;
         let failsafes = Failsafes { switch: KillSwitch::new().map_err(NotStarted::Failed)?, release };
         // Keep a copy for a replacement guard.
         let liveness_fd = liveness_fd.map(OwnedFd::try_clone).transpose().map_err(NotStarted::Failed)?;
@@ -163,6 +168,7 @@ impl Child {
                 sigchld,
                 terminal,
                 placement,
+                has_hooks,
                 ignored,
                 failsafes,
                 stopped: None,
@@ -212,6 +218,8 @@ impl Child {
                 event = guard_event => event,
                 _ = self.sigchld.recv() => {
                     self.guard.iter().for_each(|guard| wake(guard, self.placement));
+                    let guard = self.guard.as_ref().and_then(Guard::pid);
+                    orphans::reap_as_init(&[self.pid, guard.unwrap_or(self.pid)]);
                     continue;
                 }
             };
@@ -317,27 +325,6 @@ impl Child {
             false
         };
         tokio::time::timeout(TRANSFER_TIMEOUT, response).await.unwrap_or(false)
-    }
-
-    /// Signals the command's process group, or its leftover processes once it has exited. Ignores missing
-    /// processes.
-    pub(crate) fn signal(&mut self, number: i32) {
-        let Some(signal) = Signal::from_named_raw(number) else { return };
-        if self.exited {
-            let guard = self.guard.as_ref().and_then(Guard::pid);
-            if self.adopted {
-                guard::signal_adopted(guard, signal);
-            } else {
-                self.send(&GuardRequest::Signal(number));
-            }
-            return;
-        }
-        self.signal_group(signal);
-        self.send(&GuardRequest::Signal(number));
-        // A stopped group handles the signal only after it is continued.
-        if self.stopped.is_some() && signal != Signal::CONT && signal != Signal::KILL {
-            self.signal_group(Signal::CONT);
-        }
     }
 
     fn signal_group(&self, signal: Signal) {

@@ -21,16 +21,19 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 pub(crate) use event_loop::main;
 pub(crate) use kill_switch::KillSwitch;
 pub(crate) use killed_run::KilledRun;
+use leasehold::Clock;
 pub(crate) use protocol::{Deadline, GuardEvent, GuardRequest, LeaseTransfer, Release};
-use rustix::process::{Pid, getpid};
+use rustix::process::{Pid, WaitOptions, getpid, waitpid};
 use tokio::net::UnixStream;
 pub(crate) use tree::is_stopped;
 
-use crate::sys::ffi;
+use crate::sys::{ffi, procfs};
 
 /// The first argument of a guard process. The parser and the help do not include it.
 pub(crate) const FLAG: &str = "--guard";
@@ -41,6 +44,41 @@ pub(crate) const TOO_LATE: i32 = libc::ETIME;
 pub(crate) const SIGNALLED: i32 = libc::ECANCELED;
 /// The errno that the child reports if `run` is gone.
 const PARENT_GONE: i32 = libc::EOWNERDEAD;
+
+/// How long to wait for a dismissed guard. It exits at once, unless it is stopped or cannot kill a process.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_micros(500);
+
+/// The guards that were told to exit. They are waited for later, so that the release of the lock is not delayed.
+static DISMISSED: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
+
+/// Makes this process a subreaper, to adopt a guard's children if it is killed. Returns what the system lacks if it
+/// cannot run a guard.
+pub(crate) fn prepare_system() -> Result<(), String> {
+    if !procfs::is_mounted() {
+        return Err("/proc is not mounted, or does not show this process".to_owned());
+    }
+    rustix::process::set_child_subreaper(Some(getpid())).map_err(|error| {
+        format!("this kernel, emulator or sandbox has no child subreapers (PR_SET_CHILD_SUBREAPER: {error})")
+    })
+}
+
+/// Waits for the dismissed guards, and reaps them and their commands. Otherwise they would remain as zombies under a
+/// process 1 that does not reap, and their CPU time would not count as this process's.
+pub(crate) fn reap_dismissed() {
+    let dismissed = std::mem::take(&mut *DISMISSED.lock().unwrap_or_else(PoisonError::into_inner));
+    let clock = Clock::system();
+    let end = clock.now().after(EXIT_TIMEOUT);
+    for guard in &dismissed {
+        while matches!(waitpid(Some(*guard), WaitOptions::NOHANG), Ok(None)) && clock.now() < end {
+            std::thread::sleep(EXIT_POLL_INTERVAL);
+        }
+    }
+    if !dismissed.is_empty() {
+        // A guard leaves the command as a zombie, which this process has adopted by now.
+        orphans::reap(&[]);
+    }
+}
 
 /// What each guard receives before its first request, in case `run` is killed.
 #[derive(Debug)]
@@ -76,7 +114,7 @@ pub(crate) struct Guard {
 }
 
 impl Guard {
-    /// Spawns a guard that will start the command.
+    /// Spawns a guard that will start the command. Call [`prepare_system`] first.
     pub(crate) fn start(command: &[OsString]) -> io::Result<Self> {
         Self::spawn(Role::Start(command))
     }
@@ -92,8 +130,6 @@ impl Guard {
     }
 
     fn spawn(role: Role<'_>) -> io::Result<Self> {
-        // Become a subreaper, to adopt the guard's children if it is killed.
-        rustix::process::set_child_subreaper(Some(getpid()))?;
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
         // This runs the same executable even if its file has been replaced.
@@ -102,7 +138,7 @@ impl Guard {
         guard.arg0("leasehold").arg(FLAG).arg(theirs.as_raw_fd().to_string()).process_group(0);
         match role {
             Role::Start(command) => {
-                ffi::inherit_sigpipe(&mut guard).arg("--").args(command);
+                ffi::inherit_signals(&mut guard).arg("--").args(command);
             }
             Role::Attach(request, liveness_fd, failsafes) => {
                 guard.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -172,9 +208,10 @@ impl Guard {
 
 impl Drop for Guard {
     /// Cancels release on death. This process is alive and releases the lease itself, after its remaining
-    /// writes.
+    /// writes. The guard exits when the socket closes.
     fn drop(&mut self) {
         let _ = self.send(&GuardRequest::OnDeath(None), None);
+        DISMISSED.lock().unwrap_or_else(PoisonError::into_inner).extend(self.pid());
     }
 }
 
@@ -184,12 +221,13 @@ pub(crate) fn signal_group(command: Pid, guard: Option<Pid>, adopted: bool, sign
     tree::Roots { below, command: Some(command), except: guard }.signal_group(command, signal);
 }
 
+/// Sends a signal to all the command's processes, without the guard's help.
+pub(crate) fn signal_tree(guard: Option<Pid>, adopted: bool, signal: rustix::process::Signal) {
+    let below = if adopted { Some(getpid()) } else { guard };
+    tree::Roots { below, command: None, except: guard }.signal(signal);
+}
+
 /// Kills the command's processes that this process has adopted, which no guard can reach.
 pub(crate) fn kill_adopted(guard: Option<Pid>) {
     tree::Roots { except: guard, ..tree::Roots::own() }.kill();
-}
-
-/// Signals the processes that this process has adopted.
-pub(crate) fn signal_adopted(guard: Option<Pid>, signal: rustix::process::Signal) {
-    tree::Roots { except: guard, ..tree::Roots::own() }.signal(signal);
 }

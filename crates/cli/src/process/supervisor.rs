@@ -1,12 +1,13 @@
 //! Supervises a running command: forwards signals to it, and stops it before its lease expires.
 
+mod requests;
 mod state;
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use leasehold::config::{Descendants, OnInterrupt, OnLost, exact};
+use leasehold::config::{Descendants, OnInterrupt, OnLost, SignalScope, exact};
 use leasehold::history::Leftovers;
 use leasehold::{BootTime, Clock, LostReason};
 use leasehold_query::format::humanize;
@@ -20,6 +21,7 @@ use crate::process::child::{Child, ChildEvent, KillScope};
 use crate::process::deadlines::{StopDeadlines, grace_after_loss};
 use crate::process::guard::Deadline;
 use crate::process::job_control::{LeaseCell, TransferContext};
+use crate::process::recipients::Recipients;
 use crate::sys::signals::{ReceivedSignal, Signals};
 use crate::sys::timer::Timer;
 
@@ -90,6 +92,9 @@ pub(crate) struct Supervisor<'a> {
     pub(crate) transfer_context: Option<TransferContext<'a>>,
     pub(crate) deadlines: Option<StopDeadlines>,
     pub(crate) grace: Duration,
+    /// The grace period of a requested stop.
+    pub(crate) stop_grace: Duration,
+    pub(crate) signal_scope: Option<SignalScope>,
     pub(crate) on_lost: OnLost,
     pub(crate) on_interrupt: OnInterrupt,
     pub(crate) descendants: Descendants,
@@ -165,9 +170,9 @@ impl Supervisor<'_> {
                 Next::Child(ChildEvent::Stopped) => self.on_stopped(&mut child, &mut state).await,
                 Next::Child(ChildEvent::GuardReplaced(replacement)) => self.on_guard_replaced(replacement),
                 // The terminal has sent it to the command as well.
-                Next::Signal(ReceivedSignal { from_terminal: true, .. })
-                    if child.shares_our_group() && state.ended.is_none() => {}
-                Next::Signal(ReceivedSignal { number, .. }) => self.on_signal(number, &mut child, &mut state),
+                Next::Signal(signal)
+                    if signal.is_from_keyboard() && child.shares_our_group() && state.ended.is_none() => {}
+                Next::Signal(signal) => self.on_signal(signal, &mut child, &mut state),
                 Next::Lost(reason) => self.on_lease_lost(reason, &mut child, &mut state),
                 Next::Recheck => {}
             }
@@ -208,7 +213,7 @@ impl Supervisor<'_> {
                 false
             }
             (Some(_), Descendants::Kill) if self.is_leader => {
-                // After an earlier SIGTERM they are shutting down already, and keep the rest of the grace period.
+                // During a stop they keep the rest of its grace period.
                 if state.kill_at.is_none() {
                     self.printer.notice(
                         "",
@@ -217,7 +222,9 @@ impl Supervisor<'_> {
                         ),
                     );
                     state.kill_at = Some(self.clock.now().after(self.grace));
-                    child.signal(libc::SIGTERM);
+                }
+                if !std::mem::replace(&mut state.all_asked, true) {
+                    child.signal(libc::SIGTERM, Recipients::Tree);
                 }
                 true
             }
@@ -236,6 +243,11 @@ impl Supervisor<'_> {
                 true
             }
         }
+    }
+
+    /// Who gets SIGTERM when the command must stop although nobody asked for it.
+    fn everyone(&self) -> Recipients {
+        if self.signal_scope == Some(SignalScope::Tree) { Recipients::Tree } else { Recipients::Group }
     }
 
     fn on_guard_replaced(&self, replacement: Result<KillScope, String>) {
@@ -277,7 +289,7 @@ impl Supervisor<'_> {
         {
             let deadlines = *deadlines;
             if let Some(deadline) = deadline(deadlines, self.on_lost).filter(|_| !state.lease_lost) {
-                let term = deadline.term.filter(|_| state.stopped.is_none());
+                let term = deadline.term.filter(|_| !state.all_asked);
                 child.heartbeat(Deadline { term, ..deadline });
             }
             if state.warned {
@@ -298,7 +310,7 @@ impl Supervisor<'_> {
             let what = if state.ended.is_some() { "what the command left behind" } else { "the command" };
             self.printer
                 .notice("", format_args!("{name}: stopping {what}, it reached its time limit (--at-most)"));
-            state.terminate(StopReason::AtMost, now, now.after(self.grace), child);
+            state.terminate(StopReason::AtMost, now, now.after(self.grace), self.everyone(), child);
         }
         if state.kill_at.is_some_and(|at| now >= at) && !state.killed {
             state.kill(child, now);
@@ -306,11 +318,16 @@ impl Supervisor<'_> {
             if state.stopped.is_none_or(|(stop_reason, _)| !stop_reason.is_lease_loss()) {
                 let what =
                     if state.ended.is_some() { "a process left by the command" } else { "the command" };
+                let (grace, flag) = match state.stopped {
+                    Some((StopReason::Signalled | StopReason::Resigned, _)) => {
+                        (self.stop_grace, "--stop-grace")
+                    }
+                    _ => (self.grace, "--grace (at most a third of --ttl)"),
+                };
                 self.printer.warn(format_args!(
-                    "{}: {what} was still running {} after SIGTERM and was killed; a longer --grace (at most a \
-                     third of --ttl) gives it more time",
+                    "{}: {what} was still running {} after SIGTERM and was killed; a longer {flag} gives it more time",
                     self.name,
-                    exact(self.grace)
+                    exact(grace)
                 ));
             }
         }
@@ -330,7 +347,8 @@ impl Supervisor<'_> {
             self.warn_about_silent_store(deadlines, now);
         }
         let Some(Deadline { term, kill }) = deadline(deadlines, self.on_lost) else { return };
-        if term.is_some_and(|term| now >= term) && state.stopped.is_none() {
+        // During a stop of the main process alone, its workers have had no warning yet.
+        if term.is_some_and(|term| now >= term) && !state.all_asked && !state.killed {
             let text = format_args!(
                 "{}: stopping the command, the lease ends in {} and could not be renewed",
                 self.name,
@@ -339,7 +357,7 @@ impl Supervisor<'_> {
             self.printer.notice("", text);
             // Tell the guard not to send a second SIGTERM.
             child.heartbeat(Deadline { term: None, kill });
-            state.terminate(StopReason::NotRenewed, now, kill, child);
+            state.terminate(StopReason::NotRenewed, now, kill, self.everyone(), child);
         }
         if now >= kill {
             // This applies even during cleanup after an external SIGTERM, because the lease expires
@@ -361,9 +379,7 @@ impl Supervisor<'_> {
         let warn =
             deadlines.filter(|_| !state.warned && state.stopped.is_none()).map(|deadlines| deadlines.warn);
         let lease_deadline = deadlines.and_then(|deadlines| deadline(deadlines, self.on_lost)).map(
-            |Deadline { term, kill }| {
-                term.filter(|_| state.stopped.is_none()).map_or(kill, |term| term.min(kill))
-            },
+            |Deadline { term, kill }| term.filter(|_| !state.all_asked).map_or(kill, |term| term.min(kill)),
         );
         let at_most = self.at_most.filter(|_| state.stopped.is_none());
         [state.kill_at, warn, lease_deadline, at_most].into_iter().flatten().min()
@@ -406,37 +422,7 @@ impl Supervisor<'_> {
             state.stopped = Some((stop_reason, now));
             state.kill(child, now);
         } else {
-            state.terminate(stop_reason, now, kill, child);
-        }
-    }
-
-    fn on_signal(&self, number: i32, child: &mut Child, state: &mut State) {
-        let now = self.clock.now();
-        if self.is_leader && number == libc::SIGUSR1 {
-            if state.stopped.is_none() {
-                self.printer.info(format_args!("{}: stepping down, stopping the command", self.name));
-                state.terminate(StopReason::Resigned, now, now.after(self.grace), child);
-            }
-            return;
-        }
-        let terminates = matches!(number, libc::SIGTERM | libc::SIGINT);
-        if terminates && state.signalled_before {
-            self.printer.notice("", format_args!("{}: a second signal, killing the command", self.name));
-            state.kill_at = Some(now);
-            state.stopped.get_or_insert((StopReason::Signalled, now));
-            state.kill(child, now);
-            return;
-        }
-        state.signalled_before |= terminates;
-        if number == libc::SIGTERM && state.stopped.is_none() {
-            state.stopped = Some((StopReason::Signalled, now));
-            state.kill_at = Some(now.after(self.grace));
-        }
-        // Do not forward SIGCONT once the lease is lost.
-        if !(number == libc::SIGCONT
-            && state.stopped.is_some_and(|(stop_reason, _)| stop_reason.is_lease_loss()))
-        {
-            child.signal(number);
+            state.terminate(stop_reason, now, kill, self.everyone(), child);
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::fs::{FileType, Mode, OFlags};
+use rustix::io::Errno;
 use rustix::process::{Pid, getpgrp, test_kill_process_group};
 use rustix::stdio::{stderr, stdin, stdout};
 use rustix::termios::{tcgetpgrp, tcsetpgrp};
@@ -38,6 +39,11 @@ impl Terminal {
         owns(self.0.as_fd())
     }
 
+    /// Whether the terminal has been closed.
+    pub(crate) fn has_hung_up(&self) -> bool {
+        matches!(tcgetpgrp(&self.0), Err(Errno::IO | Errno::NOTTY))
+    }
+
     /// Moves `group` to the foreground, if this process is there now.
     pub(crate) fn give_to(&self, group: Pid) {
         if self.is_ours() {
@@ -47,7 +53,7 @@ impl Terminal {
 
     /// Takes the foreground back from `group`, or from a group that is gone. A shell that has taken it meanwhile keeps it.
     pub(crate) fn take_from(&self, group: Pid) {
-        let is_gone = |owner| test_kill_process_group(owner) == Err(rustix::io::Errno::SRCH);
+        let is_gone = |owner| test_kill_process_group(owner) == Err(Errno::SRCH);
         if tcgetpgrp(&self.0).is_ok_and(|owner| owner == group || is_gone(owner)) {
             let _ = tcsetpgrp(&self.0, getpgrp());
         }

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::config::{Descendants, OnBusy, OnLost, StoreDown, Wait, parse_duration};
+use leasehold::config::{Descendants, OnBusy, OnLost, SignalScope, StoreDown, Wait, parse_duration};
 use leasehold::{Code, ConfigError};
 
 use crate::context::value_parsers::parse_ttl;
@@ -45,6 +45,13 @@ pub(crate) struct RunArgs {
     /// Time between TERM and KILL, counted within the lease [default: 10s, at most a third of ttl]
     #[arg(long, help_heading = "Failure handling", value_name = "DUR", value_parser = parse_duration)]
     pub(crate) grace: Option<Duration>,
+    /// Time between TERM and KILL when leasehold itself gets TERM; the lease is renewed meanwhile [default: --grace]
+    #[arg(long, help_heading = "Failure handling", value_name = "DUR", hide_short_help = true, value_parser = parse_duration)]
+    pub(crate) stop_grace: Option<Duration>,
+    /// Forward signals to the main process only · to all descendants [default: to the process group, but HUP, USR1 and
+    /// USR2 only to a main process that handles them and is not a shell]
+    #[arg(long, help_heading = "Failure handling", value_name = "main|tree", hide_short_help = true, value_parser = SignalScope::from_str)]
+    pub(crate) signal_scope: Option<SignalScope>,
     /// Store down at startup: exit 69 [default] · exit 0 · run anyway
     #[arg(long, help_heading = "Failure handling", value_name = "fail|skip|run", value_parser = StoreDown::from_str)]
     pub(crate) store_down: Option<StoreDown>,

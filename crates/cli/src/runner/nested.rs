@@ -148,7 +148,7 @@ impl OuterRun {
                 None => command.env_remove(name),
             };
         }
-        ffi::inherit_sigpipe(&mut command)
+        ffi::inherit_signals(&mut command)
             .args(arguments)
             .env("LEASE_NAME", names.join(","))
             .env("LEASE_TOKEN", text("token"))

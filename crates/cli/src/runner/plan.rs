@@ -8,8 +8,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use leasehold::config::{
-    Config, DEFAULT_TTL, Descendants, LockSettings, OnBusy, OnLost, Origin, Setting, StoreChoice, StoreDown,
-    Wait, exact,
+    Config, DEFAULT_TTL, Descendants, LockSettings, OnBusy, OnLost, Origin, Setting, SignalScope,
+    StoreChoice, StoreDown, Wait, exact,
 };
 use leasehold::{BootTime, Busy, Clock, Code, Error, LockMode, LockName, Note};
 use leasehold_query::format;
@@ -42,11 +42,16 @@ pub(crate) struct Plan {
     pub(crate) mode: LockMode,
     pub(crate) ttl: Duration,
     pub(crate) grace: Duration,
+    /// The grace period of a requested stop, if it is not `grace`.
+    pub(crate) stop_grace: Option<Duration>,
+    pub(crate) signal_scope: Option<SignalScope>,
     pub(crate) wait: Option<Wait>,
     pub(crate) fair: bool,
     pub(crate) busy: OnBusy,
     /// Whether this run is a term of `lead`.
     pub(crate) is_leader: bool,
+    /// Whether `command` starts with `lead`'s hook wrapper.
+    pub(crate) has_hooks: bool,
     pub(crate) store_down: StoreDown,
     pub(crate) nested: Nested,
     pub(crate) on_lost: OnLost,
@@ -92,6 +97,8 @@ impl Plan {
             busy,
             ttl,
             grace,
+            stop_grace,
+            signal_scope,
             store_down,
             nested,
             note,
@@ -109,6 +116,8 @@ impl Plan {
             ttl: file_ttl,
             fair: file_fair,
             grace: file_grace,
+            stop_grace: file_stop_grace,
+            signal_scope: file_signal_scope,
             busy: file_busy,
             store_down: file_store_down,
             note: file_note,
@@ -154,6 +163,9 @@ impl Plan {
             mode: mode.value,
             busy,
             is_leader: false,
+            has_hooks: false,
+            stop_grace: stop_grace.or(file_stop_grace.map(|grace| grace.value)),
+            signal_scope: signal_scope.or(file_signal_scope.map(|scope| scope.value)),
             store_down: store_down.or(file_store_down.map(|down| down.value)).unwrap_or(DEFAULTS.2),
             nested: nested.unwrap_or_default(),
             on_lost: on_lost.or(file_on_lost.map(|lost| lost.value)).unwrap_or(OnLost::Stop),
@@ -254,7 +266,9 @@ fn checked_grace(grace: &Setting<Duration>, ttl: &Setting<Duration>) -> Result<D
         return Ok(grace.value.min(max));
     }
     let message = format!("must be at most a third of the TTL, which is {}", exact(ttl.value));
-    Err(invalid_setting(grace, &message).hint(format!("--grace {}   or a longer --ttl", exact(max))))
+    Err(invalid_setting(grace, &message).hint(format!("--grace {}   or a longer --ttl", exact(max))).also(
+        &format!("--stop-grace {}   allows that long for a requested stop, with any TTL", exact(grace.value)),
+    ))
 }
 
 fn invalid_setting(setting: &Setting<Duration>, message: &str) -> Failure {

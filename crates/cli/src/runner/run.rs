@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use futures_util::future::join;
 use leasehold::config::{OnBusy, Origin, StoreDown, Wait};
-use leasehold::{BootTime, Busy, Clock, Error, Leasehold, Lost};
+use leasehold::{BootTime, Busy, Clock, Code, Error, Leasehold, Lost};
 use leasehold_query::deadlines::{Deadline, Published};
 use leasehold_query::format::{self, humanize};
 use leasehold_query::{leftovers, reservation};
@@ -32,21 +32,36 @@ use crate::output::log::Log;
 use crate::output::printer::Printer;
 use crate::process::child::Child;
 use crate::process::deadlines::StopDeadlines;
-use crate::process::guard::Guard;
+use crate::process::guard::{self, Guard, orphans};
 use crate::process::supervisor::Ended;
+use crate::process::terminal::Terminal;
 use crate::runner::acquire::retry_while_full;
 use crate::runner::bookkeeping::Bookkeeper;
 use crate::runner::capture::OutputCapture;
 use crate::runner::plan::Plan;
 use crate::runner::report::Skipped;
 use crate::runner::{store_timeout, traces, wait};
-use crate::sys::signals::Signals;
+use crate::sys::signals::{Role, Signals};
 
 pub(crate) const NOT_RUN: &str = "the command was not run";
 
 /// Installs this process's signal handlers.
-pub(crate) fn catch_signals() -> Result<Signals, Failure> {
-    Signals::catch().map_err(|error| bug(&format!("cannot catch signals: {error}")))
+pub(crate) fn catch_signals(is_leader: bool) -> Result<Signals, Failure> {
+    let role = match Terminal::open() {
+        Some(_) => Role::AtTerminal,
+        None if is_leader => Role::Service,
+        None => Role::Detached,
+    };
+    Signals::catch(role).map_err(|error| bug(&format!("cannot catch signals: {error}")))
+}
+
+/// Fails if this system cannot run a guard.
+pub(crate) fn prepare_system() -> Result<(), Failure> {
+    guard::prepare_system().map_err(|cause| {
+        Failure::new(Code::UNSUPPORTED, exit::CONFIG, format!("cannot supervise a command: {cause}"))
+            .row("effect", NOT_RUN)
+            .hint("run and lead need Linux with /proc and subreapers; acquire and release do not")
+    })
 }
 
 /// One run of a command, from requesting the lock to releasing it.
@@ -75,6 +90,7 @@ pub(crate) struct Run<'a> {
 type Started = (Child, Option<StopDeadlines>, Option<OutputCapture>);
 
 pub(crate) fn start_guard(plan: &Plan) -> Result<Guard, Failure> {
+    prepare_system()?;
     Guard::start(&plan.command)
         .map_err(|error| bug(&format!("cannot start the guard process: {error}")).row("effect", NOT_RUN))
 }
@@ -166,6 +182,8 @@ impl Run<'_> {
             Some(Wait::For(_) | Wait::Forever) | None => None,
         };
         let acquire = self.showing(Deadline::Wait, gives_up, Box::pin(self.acquire(client)));
+        let guard = self.guard.borrow().as_ref().and_then(Guard::pid);
+        let acquire = orphans::reaping_as_init(guard, Box::pin(acquire));
         match wait::acquire(client, plan, Box::pin(acquire), signals, self.observer, printer).await {
             wait::WaitResult::Signalled(signal) => Ok(exit::signalled(signal)),
             wait::WaitResult::Held(lease, seen) => {

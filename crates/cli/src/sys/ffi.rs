@@ -4,13 +4,18 @@
     reason = "sigaction, sigprocmask, pre_exec and AsyncFd have no safe form; each block says why it is sound"
 )]
 
+mod signals;
+
 use std::io;
 use std::mem::MaybeUninit;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
 use rustix::process::Pid;
+
+pub(crate) use self::signals::{
+    Ignored, Sender, catch, inherit_signals, is_ignored, reset_sigchld, set_blocked, to_signal,
+};
 
 /// Configures glibc's allocator to use one arena and to grow in larger steps. Per-thread arenas suit programs
 /// whose threads allocate heavily. Here they only add a few dozen system calls and pages before the command
@@ -61,46 +66,6 @@ pub(crate) fn tcp_idle_time(descriptor: i32) -> Option<std::time::Duration> {
         .then(|| std::time::Duration::from_millis(info.tcpi_last_data_recv.into()))
 }
 
-/// Returns whether a signal is ignored, for example because of nohup or `&` in a script.
-pub(crate) fn is_ignored(signal: i32) -> bool {
-    let mut action = MaybeUninit::<libc::sigaction>::zeroed();
-    // SAFETY: with a null `act`, the call only writes the current action to our buffer, which is large
-    // enough. All bits zero is a valid `sigaction`, so reading it is sound even if the call failed.
-    let action = unsafe {
-        libc::sigaction(signal, std::ptr::null(), action.as_mut_ptr());
-        action.assume_init()
-    };
-    action.sa_sigaction == libc::SIG_IGN
-}
-
-/// Ignores a signal until dropped. A child started meanwhile inherits that.
-pub(crate) struct Ignored {
-    signal: i32,
-    before: libc::sigaction,
-}
-
-impl Ignored {
-    pub(crate) fn new(signal: i32) -> Self {
-        // SAFETY: all bits zero is a valid `sigaction`, and SIG_IGN installs no handler.
-        unsafe {
-            let mut ignore: libc::sigaction = std::mem::zeroed();
-            let mut before: libc::sigaction = std::mem::zeroed();
-            ignore.sa_sigaction = libc::SIG_IGN;
-            libc::sigaction(signal, &raw const ignore, &raw mut before);
-            Self { signal, before }
-        }
-    }
-}
-
-impl Drop for Ignored {
-    fn drop(&mut self) {
-        // SAFETY: this restores the action that the kernel reported for the same signal.
-        unsafe {
-            libc::sigaction(self.signal, &raw const self.before, std::ptr::null_mut());
-        }
-    }
-}
-
 /// Runs `check` in the child just before exec, and aborts the start if it fails. With `to_foreground`, the
 /// child first makes its group the foreground group of the terminal on stdin. If the parent did that, the
 /// command could read too early and be stopped by SIGTTIN.
@@ -122,109 +87,22 @@ pub(crate) fn before_exec(
     }
 }
 
-fn take_foreground() -> io::Result<()> {
-    let was_blocked = set_blocked(libc::SIGTTOU, true);
-    let taken = rustix::termios::tcsetpgrp(rustix::stdio::stdin(), rustix::process::getpgrp());
-    set_blocked(libc::SIGTTOU, was_blocked);
-    Ok(taken?)
-}
-
-/// Blocks or unblocks a signal in this thread, and returns whether it was blocked. Async-signal-safe.
-pub(crate) fn set_blocked(signal: i32, blocked: bool) -> bool {
-    let mut set = MaybeUninit::<libc::sigset_t>::zeroed();
-    let mut before = MaybeUninit::<libc::sigset_t>::zeroed();
-    let how = if blocked { libc::SIG_BLOCK } else { libc::SIG_UNBLOCK };
-    // SAFETY: both sets are large enough, and all bits zero is a valid set.
+/// Has the child execute the command that `build` returns, which can depend on the child's pid. This process must have
+/// only one thread when it spawns `command`.
+pub(crate) fn exec_instead(command: &mut Command, build: impl Fn() -> Command + Send + Sync + 'static) {
+    // SAFETY: `build` allocates, which is sound in the child of a single-threaded process: no other thread can have
+    // held a lock at the time of the fork.
     unsafe {
-        libc::sigemptyset(set.as_mut_ptr());
-        libc::sigaddset(set.as_mut_ptr(), signal);
-        libc::pthread_sigmask(how, set.as_ptr(), before.as_mut_ptr());
-        libc::sigismember(before.as_ptr(), signal) == 1
+        command.pre_exec(move || Err(build().exec()));
     }
 }
 
-static SIGPIPE_WAS_IGNORED: AtomicBool = AtomicBool::new(false);
-
-// SAFETY: the C runtime calls each entry of this section once before `main`; this one needs nothing of Rust's runtime.
-#[used]
-#[unsafe(link_section = ".init_array")]
-static RECORD_SIGPIPE: extern "C" fn() = {
-    extern "C" fn record() {
-        SIGPIPE_WAS_IGNORED.store(is_ignored(libc::SIGPIPE), Ordering::Relaxed);
-    }
-    record
-};
-
-/// Lets the child inherit an ignored SIGPIPE, as systemd sets it for a service. Rust's runtime ignores the signal in
-/// every program and resets it in every child, whatever the caller chose.
-pub(crate) fn inherit_sigpipe(command: &mut Command) -> &mut Command {
-    if SIGPIPE_WAS_IGNORED.load(Ordering::Relaxed) {
-        // SAFETY: `signal` is async-signal-safe, and SIG_IGN installs no handler.
-        unsafe {
-            command.pre_exec(|| {
-                libc::signal(libc::SIGPIPE, libc::SIG_IGN);
-                Ok(())
-            });
-        }
-    }
-    command
-}
-
-/// The signals of Ctrl-C and Ctrl-\.
-pub(crate) const KEYBOARD: [i32; 2] = [libc::SIGINT, libc::SIGQUIT];
-
-/// The sender of a signal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sender {
-    Unknown,
-    Terminal,
-    Process(Pid),
-}
-
-/// For each of [`KEYBOARD`]: the sender's pid, [`BY_TERMINAL`], or 0.
-static SENDERS: [AtomicI32; KEYBOARD.len()] = [const { AtomicI32::new(0) }; KEYBOARD.len()];
-const BY_TERMINAL: i32 = -1;
-
-fn sender_of(signal: i32) -> Option<&'static AtomicI32> {
-    SENDERS.get(KEYBOARD.iter().position(|known| *known == signal)?)
-}
-
-/// Catches the [`KEYBOARD`] signals that are not ignored, and records who sends them. Call it before signal-hook or
-/// tokio registers them: their handler calls the one that it replaces first.
-pub(crate) fn record_senders() {
-    extern "C" fn record(signal: i32, info: *mut libc::siginfo_t, _: *mut libc::c_void) {
-        // SAFETY: with SA_SIGINFO the kernel passes a valid `siginfo_t`, whose pid is set under SI_USER.
-        let sender = unsafe {
-            match (*info).si_code {
-                libc::SI_KERNEL => BY_TERMINAL,
-                libc::SI_USER => (*info).si_pid(),
-                _ => 0,
-            }
-        };
-        if let Some(slot) = sender_of(signal) {
-            slot.store(sender, Ordering::SeqCst);
-        }
-    }
-    static ONCE: std::sync::Once = std::sync::Once::new();
-    ONCE.call_once(|| {
-        for signal in KEYBOARD.into_iter().filter(|signal| !is_ignored(*signal)) {
-            // SAFETY: all bits zero is a valid `sigaction`. The handler only stores an atomic.
-            unsafe {
-                let mut action: libc::sigaction = std::mem::zeroed();
-                action.sa_sigaction = record as *const () as libc::sighandler_t;
-                action.sa_flags = libc::SA_SIGINFO | libc::SA_RESTART;
-                libc::sigaction(signal, &raw const action, std::ptr::null_mut());
-            }
-        }
-    });
-}
-
-/// Returns who last sent this signal since the previous call.
-pub(crate) fn take_sender(signal: i32) -> Sender {
-    match sender_of(signal).map_or(0, |slot| slot.swap(0, Ordering::SeqCst)) {
-        BY_TERMINAL => Sender::Terminal,
-        pid => Pid::from_raw(pid.max(0)).map_or(Sender::Unknown, Sender::Process),
-    }
+fn take_foreground() -> io::Result<()> {
+    let was_blocked = signals::is_blocked(libc::SIGTTOU);
+    set_blocked([libc::SIGTTOU], true);
+    let taken = rustix::termios::tcsetpgrp(rustix::stdio::stdin(), rustix::process::getpgrp());
+    set_blocked([libc::SIGTTOU], was_blocked);
+    Ok(taken?)
 }
 
 /// This process's session; `None` if its leader is outside our pid namespace, which rustix cannot express.
@@ -329,14 +207,4 @@ pub(crate) fn detach_stdio() {
 /// Returns a child's pid as a rustix `Pid`.
 pub(crate) fn pid_of(child: &std::process::Child) -> Option<Pid> {
     i32::try_from(child.id()).ok().and_then(Pid::from_raw)
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn detects_ignored_signals() {
-        // Rust ignores SIGPIPE in every program, and nothing sets SIGUSR2 in this one.
-        assert!(super::is_ignored(libc::SIGPIPE));
-        assert!(!super::is_ignored(libc::SIGUSR2));
-    }
 }

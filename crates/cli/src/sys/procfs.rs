@@ -1,7 +1,9 @@
 //! Reads processes and mounts from `/proc`.
 
+mod namespace;
+
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use procfs_core::process::{MountInfo, Stat};
 use procfs_core::{FromRead as _, ProcessCGroups};
@@ -11,7 +13,71 @@ const MAX_GENERATIONS: usize = 1000;
 
 /// Returns the status of a process, or `None` if it does not exist or `/proc` is unreadable.
 pub(crate) fn stat(pid: impl TryInto<i32>) -> Option<Stat> {
-    Stat::from_file(format!("/proc/{}/stat", pid.try_into().ok()?)).ok()
+    let stat = Stat::from_file(namespace::directory(pid.try_into().ok()?)?.join("stat")).ok()?;
+    namespace::translate(stat)
+}
+
+/// Returns whether `/proc` is mounted and shows this process.
+pub(crate) fn is_mounted() -> bool {
+    fs::read_link("/proc/self/exe").is_ok()
+}
+
+/// Returns the pids of all processes.
+pub(crate) fn all_pids() -> Vec<i32> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| namespace::own_pid(entry.file_name().to_str()?.parse().ok()?)).collect()
+}
+
+/// Returns the children of all threads of a process.
+pub(crate) fn children(pid: i32) -> Vec<i32> {
+    let mut found = Vec::new();
+    let threads = namespace::directory(pid).and_then(|directory| fs::read_dir(directory.join("task")).ok());
+    for thread in threads.into_iter().flatten().flatten() {
+        match children_of_thread(&thread.path()) {
+            Ok(children) => found.extend(children),
+            // The kernel lacks the `children` file. If the thread had exited, its directory would be gone
+            // too.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound && thread.path().exists() => {
+                let is_child = |one: &i32| stat(*one).is_some_and(|stat| stat.ppid == pid);
+                return all_pids().into_iter().filter(is_child).collect();
+            }
+            Err(_) => {}
+        }
+    }
+    found
+}
+
+/// Returns the children of the calling thread. The main thread's include the adopted ones.
+pub(crate) fn own_children() -> Vec<i32> {
+    children_of_thread(Path::new("/proc/thread-self")).unwrap_or_default()
+}
+
+fn children_of_thread(directory: &Path) -> std::io::Result<Vec<i32>> {
+    let text = fs::read_to_string(directory.join("children"))?;
+    Ok(text.split_whitespace().filter_map(|pid| namespace::own_pid(pid.parse().ok()?)).collect())
+}
+
+/// Returns whether a process handles a signal: with a handler, or by blocking it and reading it when it chooses.
+pub(crate) fn handles(pid: i32, signal: i32) -> bool {
+    let Some(directory) = namespace::directory(pid) else { return false };
+    let status = namespace::Status::read(&directory);
+    let has_signal = |field| {
+        let mask = status.values(field).next().and_then(|mask| u128::from_str_radix(mask, 16).ok());
+        mask.is_some_and(|mask| (mask >> (signal - 1)) & 1 == 1)
+    };
+    // During `sigwait`, the kernel shows the awaited signals as unblocked.
+    let waits =
+        || fs::read_to_string(directory.join("wchan")).is_ok_and(|call| call.contains("sigtimedwait"));
+    has_signal("SigCgt") || has_signal("SigBlk") || waits()
+}
+
+/// Returns the file names of a process's executable and of its first argument. For a script, they name the interpreter.
+pub(crate) fn program_names(pid: i32) -> Vec<String> {
+    let Some(directory) = namespace::directory(pid) else { return Vec::new() };
+    let arguments = fs::read(directory.join("cmdline")).unwrap_or_default();
+    let first = String::from_utf8_lossy(&arguments).split('\0').next().map(PathBuf::from);
+    let paths = fs::read_link(directory.join("exe")).into_iter().chain(first);
+    paths.filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned())).collect()
 }
 
 /// Returns the pid of a process's parent. It is 0 if the parent is outside this pid namespace.
@@ -32,6 +98,11 @@ pub(crate) fn name(pid: impl TryInto<i32>) -> Option<String> {
 /// Returns whether the process exists and is not a zombie.
 pub(crate) fn is_alive(pid: i32) -> bool {
     stat(pid).is_some_and(|stat| !has_exited(&stat))
+}
+
+/// Returns whether the process has exited and is not reaped yet. One that `/proc` hides counts as running.
+pub(crate) fn is_zombie(pid: i32) -> bool {
+    stat(pid).is_some_and(|stat| has_exited(&stat))
 }
 
 fn has_exited(stat: &Stat) -> bool {

@@ -1,39 +1,88 @@
 //! Signal handling for `run`. A signal that was ignored at startup stays ignored, also in the command.
 
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::os::unix::net::UnixDatagram;
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
+use rustix::process::{Pid, getpid};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::sys::ffi::{self, Sender};
 
-/// Signals forwarded to the command. The first four also interrupt a wait.
-const FORWARDED: [i32; 8] = [
-    libc::SIGTERM,
-    libc::SIGINT,
-    libc::SIGHUP,
-    libc::SIGQUIT,
-    libc::SIGUSR1,
-    libc::SIGUSR2,
-    libc::SIGWINCH,
-    libc::SIGCONT,
-];
-const TERMINATING_COUNT: usize = 4;
-/// Capacity of the signal queue; more than a user or supervisor sends at once.
-const QUEUE_CAPACITY: usize = 64;
+/// Signals that interrupt a wait, and mark a command's run as interrupted.
+pub(crate) const TERMINATING: [i32; 4] = [libc::SIGTERM, libc::SIGINT, libc::SIGHUP, libc::SIGQUIT];
+/// Signals that are forwarded to the command, and dropped while there is none.
+const HARMLESS: [i32; 4] = [libc::SIGUSR1, libc::SIGUSR2, libc::SIGWINCH, libc::SIGCONT];
+/// The signals of Ctrl-C and Ctrl-\.
+pub(crate) const KEYBOARD: [i32; 2] = [libc::SIGINT, libc::SIGQUIT];
+/// The signals of job control. Servers without a terminal use them for other purposes.
+pub(crate) const STOPPING: [i32; 3] = [libc::SIGTSTP, libc::SIGTTIN, libc::SIGTTOU];
 
 /// Whether Ctrl-C was typed at the terminal.
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
+/// The last termination signal, or 0.
+static TERMINATION: AtomicI32 = AtomicI32::new(0);
+
+/// The further signals that mean something only to the command. They interrupt a wait, because they end a process that
+/// does not handle them.
+pub(crate) fn uncommon() -> impl Iterator<Item = i32> {
+    [libc::SIGALRM, libc::SIGPWR].into_iter().chain(libc::SIGRTMIN()..=libc::SIGRTMAX())
+}
 
 /// A signal that arrived.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReceivedSignal {
     pub(crate) number: i32,
-    /// The terminal sent it, to every process in our group.
-    pub(crate) from_terminal: bool,
+    pub(crate) sender: Sender,
+}
+
+impl ReceivedSignal {
+    /// Whether the terminal sent it.
+    pub(crate) fn is_from_terminal(self) -> bool {
+        self.sender == Sender::Kernel && self.number != libc::SIGALRM
+    }
+
+    /// Whether it is a Ctrl-C or Ctrl-\, which every process in our group has got.
+    pub(crate) fn is_from_keyboard(self) -> bool {
+        self.is_from_terminal() && KEYBOARD.contains(&self.number)
+    }
+
+    fn encode(self) -> [u8; 8] {
+        let sender = match self.sender {
+            Sender::Kernel => -1,
+            Sender::Unknown => 0,
+            Sender::Process(pid) => pid.as_raw_nonzero().get(),
+        };
+        let ([a, b, c, d], [e, f, g, h]) = (self.number.to_ne_bytes(), sender.to_ne_bytes());
+        [a, b, c, d, e, f, g, h]
+    }
+
+    fn decode([a, b, c, d, e, f, g, h]: [u8; 8]) -> Self {
+        let sender = match i32::from_ne_bytes([e, f, g, h]) {
+            ..0 => Sender::Kernel,
+            pid => Pid::from_raw(pid).map_or(Sender::Unknown, Sender::Process),
+        };
+        Self { number: i32::from_ne_bytes([a, b, c, d]), sender }
+    }
+}
+
+/// Catches these signals, and returns a non-blocking socket with one datagram for each that arrives. `record` runs
+/// first, in the handler.
+pub(crate) fn queue(
+    numbers: &[i32],
+    record: impl Fn(ReceivedSignal) + Send + Sync + 'static,
+) -> io::Result<UnixDatagram> {
+    let (reader, writer) = UnixDatagram::pair()?;
+    reader.set_nonblocking(true)?;
+    writer.set_nonblocking(true)?;
+    ffi::catch(numbers, move |number, sender| {
+        let signal = ReceivedSignal { number, sender };
+        record(signal);
+        // The queue holds hundreds: more than a user or supervisor sends at once.
+        let _ = writer.send(&signal.encode());
+    })?;
+    Ok(reader)
 }
 
 /// Returns a signal's name, such as `SIGTERM`.
@@ -54,9 +103,7 @@ pub(crate) fn relay_to_caller(number: i32) {
 /// 130, because it assumes that the child handled the interrupt.
 pub(crate) fn die_if_interrupted() {
     // As process 1, a process cannot be killed by its own signal.
-    if (INTERRUPTED.load(Ordering::SeqCst) || ffi::take_sender(libc::SIGINT) == Sender::Terminal)
-        && !rustix::process::getpid().is_init()
-    {
+    if INTERRUPTED.load(Ordering::SeqCst) && !getpid().is_init() {
         let _ = signal_hook::low_level::emulate_default_handler(libc::SIGINT);
     }
 }
@@ -82,81 +129,108 @@ pub(crate) fn interruption() -> impl Future<Output = i32> {
     }
 }
 
-/// Receives the signals that arrive after its creation.
+/// Which signals a process catches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// It waits for a lock, and starts no command.
+    Waiter,
+    /// It forwards signals to a command, and takes part in its terminal's job control.
+    AtTerminal,
+    /// It forwards signals to a command, including those of job control.
+    Detached,
+    /// Like `Detached`, but SIGHUP only asks the command to reload: it ends no wait.
+    Service,
+}
+
+/// Receives the signals that arrive after its creation. A process can have only one.
 pub(crate) struct Signals {
-    receiver: mpsc::Receiver<i32>,
-    termination_signal: Arc<AtomicUsize>,
+    queue: tokio::net::UnixDatagram,
+    role: Role,
+    /// [`next`](Self::next) has returned a SIGHUP.
+    hung_up: bool,
+}
+
+impl Role {
+    fn terminates(self, number: i32) -> bool {
+        TERMINATING.contains(&number) && !(self == Self::Service && number == libc::SIGHUP)
+    }
 }
 
 impl Signals {
     /// Installs the handlers.
-    pub(crate) fn catch() -> io::Result<Self> {
-        ffi::record_senders();
-        let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
-        let termination_signal = Arc::new(AtomicUsize::new(0));
-        for (index, number) in FORWARDED.into_iter().enumerate() {
-            if ffi::is_ignored(number) {
-                continue;
-            }
-            if index < TERMINATING_COUNT {
-                let value = usize::try_from(number).unwrap_or(0);
-                signal_hook::flag::register_usize(number, termination_signal.clone(), value)?;
-            }
-            let mut stream = signal(SignalKind::from_raw(number))?;
-            let sender = sender.clone();
-            tokio::spawn(async move {
-                while stream.recv().await.is_some() && sender.send(number).await.is_ok() {}
-            });
+    pub(crate) fn catch(role: Role) -> io::Result<Self> {
+        let mut numbers = [TERMINATING, HARMLESS].concat();
+        match role {
+            Role::Waiter => {}
+            Role::AtTerminal => numbers.extend(uncommon()),
+            Role::Detached | Role::Service => numbers.extend(uncommon().chain(STOPPING)),
         }
-        Ok(Self { receiver, termination_signal })
+        let queue = queue(&numbers, move |signal| {
+            if role.terminates(signal.number) {
+                TERMINATION.store(signal.number, Ordering::SeqCst);
+            }
+            INTERRUPTED
+                .fetch_or(signal.is_from_terminal() && signal.number == libc::SIGINT, Ordering::SeqCst);
+        })?;
+        // The caller may have blocked it.
+        ffi::set_blocked([libc::SIGCHLD], false);
+        Ok(Self { queue: tokio::net::UnixDatagram::from_std(queue)?, role, hung_up: false })
     }
 
-    /// Waits for the next signal.
+    async fn receive(&self) -> ReceivedSignal {
+        let mut bytes = [0; 8];
+        while self.queue.recv(&mut bytes).await.is_ok() {
+            let signal = ReceivedSignal::decode(bytes);
+            // Our own copy of a relayed signal: the command has had it already.
+            if signal.sender != Sender::Process(getpid()) {
+                return signal;
+            }
+        }
+        // Unreachable: the handler keeps the other end open.
+        std::future::pending().await
+    }
+
+    /// Waits for the next signal for the command.
     ///
     /// # Cancel safety
     ///
     /// This method is cancel safe.
     pub(crate) async fn next(&mut self) -> ReceivedSignal {
-        while let Some(number) = self.receiver.recv().await {
-            let sender = ffi::take_sender(number);
-            let from_terminal = sender == Sender::Terminal;
-            INTERRUPTED.fetch_or(from_terminal && number == libc::SIGINT, Ordering::SeqCst);
-            // Our own copy of a relayed signal: the command has had it already.
-            if sender != Sender::Process(rustix::process::getpid()) {
-                return ReceivedSignal { number, from_terminal };
-            }
-        }
-        // Every signal was ignored at startup.
-        std::future::pending().await
+        let signal = self.receive().await;
+        self.hung_up |= signal.number == libc::SIGHUP;
+        signal
     }
 
     /// Waits for the next signal that interrupts a wait.
     pub(crate) async fn next_termination(&mut self) -> i32 {
         loop {
-            let ReceivedSignal { number, .. } = self.next().await;
-            if FORWARDED[..TERMINATING_COUNT].contains(&number) {
+            let ReceivedSignal { number, .. } = self.receive().await;
+            if self.role.terminates(number) || uncommon().any(|uncommon| uncommon == number) {
                 return number;
             }
         }
     }
 
-    /// Returns the last termination signal. The handler sets this at once, whereas the stream reports a
+    /// Returns the last termination signal. The handler sets this at once, whereas the queue reports a
     /// signal only when the runtime polls it. The command must not start in between.
     pub(crate) fn termination_signal(&self) -> Option<i32> {
-        match self.termination_signal.load(Ordering::SeqCst) {
-            0 => None,
-            number => i32::try_from(number).ok(),
-        }
+        Some(TERMINATION.load(Ordering::SeqCst)).filter(|number| *number != 0)
     }
 
-    /// Clears the recorded termination signal. Signals still in the queue are delivered as usual.
-    pub(crate) fn clear_termination(&self) {
-        self.termination_signal.store(0, Ordering::SeqCst);
+    /// Like [`termination_signal`](Self::termination_signal), but includes a SIGHUP that a service has forwarded.
+    pub(crate) fn termination_or_hangup(&self) -> Option<i32> {
+        self.termination_signal().or(self.hung_up.then_some(libc::SIGHUP))
     }
 
-    /// Returns a closure that tests for a termination signal, for the last check before exec.
-    pub(crate) fn termination_check(&self) -> impl Fn() -> bool + Send + Sync + 'static {
-        let received = self.termination_signal.clone();
-        move || received.load(Ordering::SeqCst) != 0
+    /// Forgets a SIGHUP. Signals still in the queue are delivered as usual.
+    pub(crate) fn clear_hangup(&mut self) {
+        let _ = TERMINATION.compare_exchange(libc::SIGHUP, 0, Ordering::SeqCst, Ordering::SeqCst);
+        self.hung_up = false;
     }
+}
+
+/// Removes and returns the signals that are in a [`queue`].
+pub(crate) fn drain(queue: &UnixDatagram) -> impl Iterator<Item = ReceivedSignal> {
+    let mut bytes = [0; 8];
+    std::iter::from_fn(move || queue.recv(&mut bytes).ok().map(|_| ReceivedSignal::decode(bytes)))
 }

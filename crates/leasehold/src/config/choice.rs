@@ -119,6 +119,13 @@ choices! {
         /// Kill them.
         Kill = "kill",
     }
+    /// Which of the command's processes get the signals that `leasehold run` and `lead` forward.
+    SignalScope {
+        /// Only the main process, which is left to stop or reload its workers.
+        Main = "main",
+        /// The main process and all its descendants.
+        Tree = "tree",
+    }
     /// The set of processes that a lock must exclude.
     Scope {
         /// All processes of this host.

@@ -10,7 +10,8 @@ use serde::Deserialize;
 use serde::de::{self, Deserializer};
 
 use super::choice::{
-    Descendants, OnBusy, OnFail, OnInterrupt, OnLost, OnPaused, OnceAfter, Scope, StoreDown, Wait,
+    Descendants, OnBusy, OnFail, OnInterrupt, OnLost, OnPaused, OnceAfter, Scope, SignalScope, StoreDown,
+    Wait,
 };
 use super::duration::DurationValue;
 use super::error::with_source;
@@ -118,6 +119,8 @@ lock_tables! {
     also: Vec<String>,
     log: LogTo,
     on_interrupt: OnInterrupt,
+    signal_scope: SignalScope,
+    stop_grace: DurationValue,
 }
 
 impl<'de> Deserialize<'de> for Pattern {

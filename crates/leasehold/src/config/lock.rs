@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use leasehold_core::ConfigError;
 
-use super::choice::{Descendants, OnBusy, OnFail, OnInterrupt, OnLost, OnPaused, OnceAfter, StoreDown, Wait};
+use super::choice::{
+    Descendants, OnBusy, OnFail, OnInterrupt, OnLost, OnPaused, OnceAfter, SignalScope, StoreDown, Wait,
+};
 use super::file::{File, LockOptions, Rule};
 use super::log_to::LogTo;
 use super::{Config, Pattern, Setting, StoreChoice};
@@ -61,6 +63,10 @@ pub struct LockSettings {
     pub on_interrupt: Option<Setting<OnInterrupt>>,
     /// What happens when descendant processes outlive the command.
     pub descendants: Option<Setting<Descendants>>,
+    /// Which of the command's processes get forwarded signals.
+    pub signal_scope: Option<Setting<SignalScope>>,
+    /// The time that the command gets to stop on request, while its lease is still renewed.
+    pub stop_grace: Option<Setting<Duration>>,
     /// The command's maximum run time.
     pub at_most: Option<Setting<Duration>>,
     /// Whether to take a shared (read) lock.
@@ -174,7 +180,7 @@ impl LockSettings {
         fill! {
             ttl wait fair grace busy paused store_down note at_least once once_after once_keep tz overdue
             once_tolerance respect_pauses on_fail only_errors on_lost descendants at_most shared slots also log
-            on_interrupt
+            on_interrupt signal_scope stop_grace
         }
     }
 }

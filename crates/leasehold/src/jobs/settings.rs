@@ -170,6 +170,8 @@ impl JobSettings {
             on_lost: _,
             on_interrupt: _,
             descendants: _,
+            signal_scope: _,
+            stop_grace: _,
             log: _,
         } = file;
         let (all, markers) = (rules == Rules::All, matches!(rules, Rules::All | Rules::Once));

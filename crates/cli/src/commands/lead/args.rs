@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::config::{Descendants, exact, parse_duration};
+use leasehold::config::{Descendants, SignalScope, exact, parse_duration};
 use leasehold::{Backoff, Code, ConfigError};
 
 use super::hooks::Hooks;
@@ -21,6 +21,7 @@ the command exits with 0. More: leasehold explain lead
 
   TERM, INT   stop the command and exit
   USR1        step down: stop the command and rejoin the back of the queue
+  HUP, USR2   go to the command; a standby keeps waiting
 
 Examples:
   leasehold lead indexer -- ./indexer --serve
@@ -47,6 +48,13 @@ pub(crate) struct LeadArgs {
     /// Time between TERM and KILL, counted within the lease [default: 10s, at most a third of ttl]
     #[arg(long, value_name = "DUR", value_parser = parse_duration)]
     pub(crate) grace: Option<Duration>,
+    /// Time between TERM and KILL after TERM or USR1; the lease is renewed meanwhile [default: --grace]
+    #[arg(long, value_name = "DUR", value_parser = parse_duration)]
+    pub(crate) stop_grace: Option<Duration>,
+    /// Forward signals to the main process only · to all descendants [default: to the process group, but HUP and USR2
+    /// only to a main process that handles them and is not a shell]
+    #[arg(long, value_name = "main|tree", value_parser = SignalScope::from_str)]
+    pub(crate) signal_scope: Option<SignalScope>,
     /// When to restart the command: after a failure [default] · after any exit
     #[arg(long, value_name = "failure|always", value_parser = Restart::from_str)]
     pub(crate) restart: Option<Restart>,
@@ -83,6 +91,8 @@ impl LeadArgs {
             slots,
             ttl,
             grace,
+            stop_grace,
+            signal_scope,
             restart: _,
             backoff: _,
             on_elected: _,
@@ -91,7 +101,19 @@ impl LeadArgs {
             note,
         } = self;
         let mode = LockModeArgs { slots, ..LockModeArgs::default() };
-        RunArgs { name, command, shell, mode, ttl, grace, descendants, note, ..RunArgs::default() }
+        RunArgs {
+            name,
+            command,
+            shell,
+            mode,
+            ttl,
+            grace,
+            stop_grace,
+            signal_scope,
+            descendants,
+            note,
+            ..RunArgs::default()
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The hook wrapper for `--on-elected` and `--on-demoted`. It runs the first hook, then the command (or
 //! waits), then the second hook.
 //!
-//! The wrapper is guarded and stopped like any command: its group gets SIGTERM, and then has `--grace` to
+//! The wrapper is guarded and stopped like any command: it gets SIGTERM, and then has a grace period to
 //! finish within the lease. `--on-demoted` therefore runs before another host can lead.
 
 use std::ffi::{OsStr, OsString};
@@ -14,17 +14,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::context::settings;
 use crate::output::exit;
 use crate::output::log::Log;
-use crate::sys::ffi;
+use crate::process::launch::Launch;
+use crate::sys::{ffi, signals};
 
 /// The first argument of a wrapper process. The parser and the help do not include it.
 pub(crate) const FLAG: &str = "--switch";
 
 /// The shell for the hooks.
 const SHELL: &str = "/bin/sh";
-/// Signals that end the wait if there is no command. The wrapper survives those in `SURVIVED`, which are
-/// meant for the command.
-const TERMINATING: [i32; 4] = [libc::SIGTERM, libc::SIGINT, libc::SIGHUP, libc::SIGQUIT];
-const SURVIVED: [i32; 3] = [libc::SIGUSR1, libc::SIGUSR2, libc::SIGALRM];
 
 /// The hooks for the start and end of a term.
 #[derive(Debug, Clone, Default)]
@@ -34,10 +31,14 @@ pub(crate) struct Hooks {
 }
 
 impl Hooks {
+    pub(crate) fn are_set(&self) -> bool {
+        self.on_elected.is_some() || self.on_demoted.is_some()
+    }
+
     /// Wraps the command in these hooks. Returns it unchanged if there are none.
     pub(crate) fn wrap(&self, command: Vec<OsString>) -> Vec<OsString> {
         let Self { on_elected, on_demoted } = self;
-        if on_elected.is_none() && on_demoted.is_none() {
+        if !self.are_set() {
             return command;
         }
         let line = |line: &Option<OsString>| line.clone().unwrap_or_default();
@@ -59,7 +60,7 @@ pub(crate) fn start(line: &OsStr) -> io::Result<Option<Child>> {
     if line.is_empty() {
         return Ok(None);
     }
-    ffi::inherit_sigpipe(&mut Command::new(SHELL)).arg("-c").arg(line).spawn().map(Some)
+    ffi::inherit_signals(&mut Command::new(SHELL)).arg("-c").arg(line).spawn().map(Some)
 }
 
 /// Entry point of the wrapper. Returns the exit code of the first step that failed.
@@ -84,10 +85,11 @@ pub(crate) fn main(argv: &[OsString]) -> u8 {
     let elected_code = wait_for_exit(start(on_elected), on_elected);
     let command_code = match (elected_code, command.split_first()) {
         (exit::OK, _) if termination.is_requested() => exit::OK,
-        (exit::OK, Some((program, arguments))) => wait_for_exit(
-            ffi::inherit_sigpipe(&mut Command::new(program)).args(arguments).spawn().map(Some),
-            program,
-        ),
+        (exit::OK, Some((program, arguments))) => {
+            let launch = Launch::new(program, arguments, &[], Some(rustix::process::getpid()));
+            let command = launch.command();
+            wait_for_exit(launch.spawn(command).map(Some), program)
+        }
         (exit::OK, None) => termination.wait(),
         (failed, _) => failed,
     };
@@ -125,14 +127,13 @@ impl Termination {
     fn listen() -> io::Result<Self> {
         let signal = Arc::new(AtomicUsize::new(0));
         let (reader, writer) = UnixStream::pair()?;
-        let caught = TERMINATING.into_iter().chain(SURVIVED).filter(|number| !ffi::is_ignored(*number));
-        for number in caught {
-            let value = if TERMINATING.contains(&number) { usize::try_from(number).unwrap_or(0) } else { 0 };
-            if value > 0 {
-                signal_hook::flag::register_usize(number, signal.clone(), value)?;
-            }
+        for number in signals::TERMINATING.into_iter().filter(|number| !ffi::is_ignored(*number)) {
+            signal_hook::flag::register_usize(number, signal.clone(), usize::try_from(number).unwrap_or(0))?;
             signal_hook::low_level::pipe::register(number, writer.try_clone()?)?;
         }
+        ffi::set_blocked(signals::TERMINATING, false);
+        // These are meant for the command.
+        ffi::set_blocked([libc::SIGUSR1, libc::SIGUSR2].into_iter().chain(signals::uncommon()), true);
         Ok(Self { signal, reader })
     }
 

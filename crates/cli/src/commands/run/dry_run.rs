@@ -195,5 +195,8 @@ fn timeline(plan: &Plan) -> String {
         let then = format!("SIGTERM, SIGKILL {} later, exit {}", exact(grace), crate::output::exit::AT_MOST);
         line(&exact(at_most), &then);
     }
+    if let Some(stop_grace) = plan.stop_grace {
+        line("on SIGTERM", &format!("SIGKILL {} later; the lease is renewed meanwhile", exact(stop_grace)));
+    }
     text
 }

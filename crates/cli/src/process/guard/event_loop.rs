@@ -10,7 +10,7 @@ mod kill;
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixStream;
+use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -29,6 +29,7 @@ use crate::output::exit;
 use crate::process::deadlines::StopDeadlines;
 use crate::process::terminal::Placement;
 use crate::sys::ffi;
+use crate::sys::signals;
 use crate::sys::timerfd::TimerFd;
 
 /// A healthy `run` sends SIGTERM itself. The guard sends it only this long after the deadline.
@@ -43,18 +44,7 @@ const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum time that taking over a lease may block the guard.
 const MAX_TAKEOVER_TIME: Duration = Duration::from_secs(2);
 /// Signals that the guard survives. They are meant for `run`, which forwards them to the command as needed.
-const SURVIVED: [i32; 10] = [
-    libc::SIGTERM,
-    libc::SIGINT,
-    libc::SIGHUP,
-    libc::SIGQUIT,
-    libc::SIGUSR1,
-    libc::SIGUSR2,
-    libc::SIGALRM,
-    libc::SIGTSTP,
-    libc::SIGTTIN,
-    libc::SIGTTOU,
-];
+const SURVIVED: [i32; 4] = [libc::SIGTERM, libc::SIGHUP, libc::SIGUSR1, libc::SIGUSR2];
 
 /// Entry point of the guard process. Guards one command until it or `run` has ended.
 pub(crate) fn main(command_line: &[OsString]) -> u8 {
@@ -90,6 +80,8 @@ struct Guard {
     timer: TimerFd,
     /// Becomes readable on SIGCHLD, Ctrl-C or Ctrl-\.
     signal_pipe: UnixStream,
+    /// The queue of SIGINT and SIGQUIT, with their senders.
+    keyboard: UnixDatagram,
     run: Option<Pid>,
     guarded: Option<Guarded>,
     deadline: Option<Deadline>,
@@ -99,8 +91,6 @@ struct Guard {
     adopted: Option<Takeover>,
     on_death: Option<Release>,
     switch: KillSwitch,
-    /// The caller had blocked SIGCHLD. The guard needs it, and blocks it again for the command.
-    sigchld_was_blocked: bool,
     /// When to move the command into its own cgroup.
     cgroup_at: Option<BootTime>,
     cgroup: Option<Cgroup>,
@@ -128,26 +118,29 @@ impl Guard {
         rustix::process::set_child_subreaper(Some(getpid()))?;
         // Otherwise `ps` would show the guard as `exe`.
         let _ = rustix::thread::set_name(c"leasehold-guard");
+        let keyboard = signals::queue(&signals::KEYBOARD, |_| {})?;
         let (signal_pipe, changed) = UnixStream::pair()?;
         signal_pipe.set_nonblocking(true)?;
-        ffi::record_senders();
-        for number in ffi::KEYBOARD.into_iter().filter(|number| !ffi::is_ignored(*number)) {
+        for number in signals::KEYBOARD.into_iter().filter(|number| !ffi::is_ignored(*number)) {
             signal_hook::low_level::pipe::register(number, changed.try_clone()?)?;
         }
         signal_hook::low_level::pipe::register(libc::SIGCHLD, changed)?;
+        ffi::set_blocked([libc::SIGCHLD], false);
         // Catch these signals instead of ignoring them, because the command would inherit `SIG_IGN`.
         let unread_flag = Arc::new(AtomicBool::new(false));
-        for number in SURVIVED {
-            if !ffi::is_ignored(number) {
-                signal_hook::flag::register(number, unread_flag.clone())?;
-            }
+        for number in SURVIVED.into_iter().chain(signals::STOPPING).filter(|number| !ffi::is_ignored(*number))
+        {
+            signal_hook::flag::register(number, unread_flag.clone())?;
         }
+        // One call for dozens of signals. The command gets the caller's mask.
+        ffi::set_blocked(signals::uncommon(), true);
         Ok(Self {
             connection,
             command_line,
             clock: Clock::system(),
             timer: TimerFd::new()?,
             signal_pipe,
+            keyboard,
             run,
             guarded: None,
             deadline: None,
@@ -155,7 +148,6 @@ impl Guard {
             adopted: None,
             on_death: None,
             switch: KillSwitch::default(),
-            sigchld_was_blocked: ffi::set_blocked(libc::SIGCHLD, false),
             cgroup_at: None,
             cgroup: None,
             all_exited: false,
@@ -249,7 +241,7 @@ impl Guard {
                     // `run` may not know yet that the command has exited, and has only signalled its group.
                     self.check_children();
                     let has_exited = self.guarded.is_some_and(|guarded| guarded.exited);
-                    if let Some(signal) = Signal::from_named_raw(number).filter(|_| has_exited) {
+                    if let Some(signal) = ffi::to_signal(number).filter(|_| has_exited) {
                         self.roots().signal(signal);
                     }
                 }
@@ -295,16 +287,8 @@ impl Guard {
         placement: Placement,
         variables: &[(String, Option<String>)],
     ) {
-        let Self { connection, command_line, clock, sigchld_was_blocked, .. } = &*self;
-        let event = match spawn::spawn(
-            connection,
-            command_line,
-            clock,
-            before,
-            placement,
-            *sigchld_was_blocked,
-            variables,
-        ) {
+        let Self { connection, command_line, clock, run, .. } = &*self;
+        let event = match spawn::spawn(connection, command_line, clock, before, placement, *run, variables) {
             Ok(pid) => {
                 if placement == Placement::Foreground {
                     // Only a member of the foreground group can tell Ctrl-C from `kill -INT`.

@@ -2,14 +2,16 @@
 
 use leasehold::fault;
 use rustix::process::{Pid, WaitId, WaitIdOptions, WaitOptions, getpid, waitid, waitpid};
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::tree::{self, Roots};
+use crate::sys::procfs;
 
 /// Reaps this process's children except those in `except`, and returns those still running. If there are none, nothing
 /// is left below the reaped ones either.
 pub(crate) fn reap(except: &[Pid]) -> Vec<Pid> {
     loop {
-        let children = tree::children(getpid().as_raw_nonzero().get()).into_iter();
+        let children = procfs::children(getpid().as_raw_nonzero().get()).into_iter();
         let mut children: Vec<Pid> =
             children.filter_map(Pid::from_raw).filter(|pid| !except.contains(pid)).collect();
         if children.is_empty() {
@@ -20,6 +22,35 @@ pub(crate) fn reap(except: &[Pid]) -> Vec<Pid> {
             return children;
         }
         // One of them may have exited after the listing, and left children of its own.
+    }
+}
+
+/// As process 1, reaps the orphans that others have left in the pid namespace, such as those of `docker exec`. Call it
+/// on the main thread: the children of other threads are waited for there.
+pub(crate) fn reap_as_init(except: &[Pid]) {
+    if getpid().is_init() {
+        let children = procfs::own_children().into_iter().filter_map(Pid::from_raw);
+        for pid in children.filter(|pid| !except.contains(pid)) {
+            let _ = waitpid(Some(pid), WaitOptions::NOHANG);
+        }
+    }
+}
+
+/// Runs `work`, and meanwhile calls [`reap_as_init`] whenever a child exits.
+pub(crate) async fn reaping_as_init<T>(except: Option<Pid>, work: impl Future<Output = T>) -> T {
+    let reap = async {
+        if let Some(Ok(mut sigchld)) = getpid().is_init().then(|| signal(SignalKind::child())) {
+            reap_as_init(except.as_slice());
+            while sigchld.recv().await.is_some() {
+                reap_as_init(except.as_slice());
+            }
+        }
+        std::future::pending().await
+    };
+    tokio::select! {
+        biased;
+        done = work => done,
+        never = reap => never,
     }
 }
 

@@ -3,13 +3,13 @@
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt as _;
-use std::process::Command;
 
 use leasehold::{BootTime, Clock};
 use rustix::process::Pid;
 
 use super::protocol::Connection;
 use super::{PARENT_GONE, SIGNALLED, TOO_LATE};
+use crate::process::launch::Launch;
 use crate::process::terminal::Placement;
 use crate::sys::ffi;
 
@@ -21,25 +21,19 @@ pub(super) fn spawn(
     clock: &Clock,
     before: Option<BootTime>,
     placement: Placement,
-    block_sigchld: bool,
+    run: Option<Pid>,
     variables: &[(String, Option<String>)],
 ) -> io::Result<Pid> {
     let (program, arguments) = argv.split_first().ok_or(io::ErrorKind::NotFound)?;
-    let mut command = Command::new(program);
+    let launch = Launch::new(program, arguments, variables, run);
+    let mut command = launch.command();
     let group = match placement {
         Placement::Shared(group) => group.as_raw_nonzero().get(),
         Placement::Background | Placement::Foreground => 0,
     };
-    ffi::inherit_sigpipe(&mut command).args(arguments).process_group(group);
-    for (name, value) in variables {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
+    command.process_group(group);
     let (connection, clock) = (connection.try_clone()?, clock.clone());
     ffi::before_exec(&mut command, placement == Placement::Foreground, move || {
-        ffi::set_blocked(libc::SIGCHLD, block_sigchld);
         let refuse = |number| Err(io::Error::from_raw_os_error(number));
         // `run` learns the pid here, so no signal is lost: it either cancels the start or forwards the
         // signal.
@@ -53,6 +47,6 @@ pub(super) fn spawn(
             _ => Ok(()),
         }
     });
-    let child = command.spawn()?;
+    let child = launch.spawn(command)?;
     ffi::pid_of(&child).ok_or_else(|| io::ErrorKind::NotFound.into())
 }

@@ -1,7 +1,6 @@
 //! Finds the command's processes by walking `/proc` down from their subreaper, and signals or kills them.
 
 use std::collections::{HashSet, VecDeque};
-use std::fs;
 use std::os::fd::OwnedFd;
 
 use rustix::io::Errno;
@@ -10,7 +9,7 @@ use rustix::process::{
     pidfd_send_signal,
 };
 
-use crate::sys::procfs;
+use crate::sys::procfs::{self, all_pids, children};
 
 /// Maximum number of walks. This is enough for a tree that forks continuously, because each walk stops what
 /// it finds.
@@ -39,34 +38,6 @@ pub(super) struct Roots {
     pub(super) command: Option<Pid>,
     /// Excludes this process and its descendants.
     pub(super) except: Option<Pid>,
-}
-
-/// Returns the pids of all processes.
-fn all_pids() -> Vec<i32> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
-}
-
-/// Returns the children of all threads of a process.
-pub(super) fn children(pid: i32) -> Vec<i32> {
-    let mut found = Vec::new();
-    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-    for thread in threads {
-        match fs::read_to_string(thread.path().join("children")) {
-            Ok(text) => found.extend(text.split_whitespace().filter_map(|pid| pid.parse::<i32>().ok())),
-            // The kernel lacks the `children` file. If the thread had exited, its directory would be gone
-            // too.
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound && thread.path().exists() => {
-                return all_pids().into_iter().filter(|one| is_child(*one, pid)).collect();
-            }
-            Err(_) => {}
-        }
-    }
-    found
-}
-
-fn is_child(pid: i32, parent: i32) -> bool {
-    procfs::stat(pid).is_some_and(|stat| stat.ppid == parent)
 }
 
 /// Whether a process is stopped by a signal.

@@ -6,6 +6,8 @@ use leasehold::BootTime;
 
 use super::StopReason;
 use crate::process::child::Child;
+use crate::process::recipients::Recipients;
+use crate::sys::signals::ReceivedSignal;
 
 /// The supervisor's state.
 #[derive(Debug, Default)]
@@ -19,8 +21,10 @@ pub(crate) struct State {
     pub(super) killed_at: Option<BootTime>,
     /// Unkillable processes are no longer waited for.
     pub(super) given_up: bool,
-    /// One SIGTERM or SIGINT has already arrived.
-    pub(super) signalled_before: bool,
+    /// The first SIGTERM or SIGINT, and when it arrived.
+    pub(super) first_signal: Option<(ReceivedSignal, BootTime)>,
+    /// SIGTERM was sent to more than the main process.
+    pub(super) all_asked: bool,
     /// The lease is lost.
     pub(super) lease_lost: bool,
     /// The command's exit status, while its leftover processes are still running.
@@ -33,11 +37,12 @@ impl State {
         stop_reason: StopReason,
         now: BootTime,
         kill_at: BootTime,
+        recipients: Recipients,
         child: &mut Child,
     ) {
         self.stopped = Some((stop_reason, now));
         self.kill_at = Some(self.kill_at.map_or(kill_at, |at| at.min(kill_at)));
-        child.signal(libc::SIGTERM);
+        self.all_asked |= child.signal(libc::SIGTERM, recipients) != Recipients::Main;
     }
 
     pub(super) fn kill(&mut self, child: &mut Child, now: BootTime) {

@@ -79,6 +79,8 @@ impl Run<'_> {
             transfer_context,
             deadlines,
             grace: plan.grace,
+            stop_grace: plan.stop_grace.unwrap_or(plan.grace),
+            signal_scope: plan.signal_scope,
             on_lost: plan.on_lost,
             on_interrupt: plan.options.on_interrupt,
             descendants: plan.descendants,
@@ -165,9 +167,16 @@ impl Run<'_> {
             let before: Option<BootTime> = lease.map(|lease| now.after(lease.remaining()));
             let deadline = deadlines.and_then(|deadlines| supervisor::deadline(deadlines, plan.on_lost));
             let release = transfer.clone().map(|(client, lease)| self.release_on_death(client, lease, now));
-            let options =
-                StartOptions { variables: &variables, before, deadline, liveness_fd, placement, release };
-            match Child::start(guard, options, clock, signals.termination_check()).await {
+            let options = StartOptions {
+                variables: &variables,
+                before,
+                deadline,
+                liveness_fd,
+                placement,
+                has_hooks: plan.has_hooks,
+                release,
+            };
+            match Child::start(guard, options, clock, || signals.termination_signal().is_some()).await {
                 Ok(child) => return Ok(Some((child, deadlines, capture))),
                 Err(NotStarted::Signalled) => return Ok(None),
                 // The early guard may have been killed during the wait. Spawn a new one.

@@ -7,7 +7,8 @@ use rustix::process::Pid;
 use super::{Guard, Guarded};
 use crate::process::guard::protocol::GuardEvent;
 use crate::process::guard::{orphans, tree};
-use crate::sys::ffi::{self, Sender};
+use crate::sys::ffi::Sender;
+use crate::sys::signals::{self, ReceivedSignal};
 
 impl Guard {
     pub(super) fn drain_signal_pipe(&mut self) {
@@ -34,9 +35,9 @@ impl Guard {
         let (end, left) = orphans::poll(pid, &[pid]);
         // Check between polling and reporting: a signal that ended the command has reached this process by
         // now.
-        for signal in ffi::KEYBOARD {
-            let from_terminal = match ffi::take_sender(signal) {
-                Sender::Terminal => true,
+        for ReceivedSignal { number, sender } in signals::drain(&self.keyboard) {
+            let from_terminal = match sender {
+                Sender::Kernel => true,
                 // A nested `run` relays what was typed at its own command.
                 Sender::Process(sender) => {
                     self.run.is_some_and(|run| sender != run && tree::have_same_name(sender, run))
@@ -44,7 +45,7 @@ impl Guard {
                 Sender::Unknown => false,
             };
             if from_terminal {
-                let _ = self.connection.send(&GuardEvent::TerminalSignal(signal));
+                let _ = self.connection.send(&GuardEvent::TerminalSignal(number));
             }
         }
         match end {

@@ -18,7 +18,10 @@ fn a_kill_after_the_grace_period_is_reported_on_sqlite() {
     wrapper.signal("TERM");
     let Finished { code, stderr, .. } = wrapper.wait();
     assert_eq!(code, Some(137));
-    assert!(stderr.contains("200ms after SIGTERM and was killed") && stderr.contains("--grace"), "{stderr}");
+    assert!(
+        stderr.contains("200ms after SIGTERM and was killed") && stderr.contains("--stop-grace"),
+        "{stderr}"
+    );
 }
 
 #[test]
