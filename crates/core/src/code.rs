@@ -72,6 +72,8 @@ codes! {
     REPLACED = 125;
     /// The database file belongs to another machine.
     OTHER_MACHINE = 126;
+    /// The database file has a second path, through a hard link or a mount of the file alone.
+    SECOND_PATH = 127;
     /// The store's locks have a narrower scope than requested.
     SCOPE = 130;
     /// Two users of a lock disagree on its settings, such as its number of slots.
@@ -94,6 +96,10 @@ codes! {
     FAILOVER = 207;
     /// Two names in use differ only by case.
     LETTER_CASE = 208;
+    /// The server is verified less strictly than its own client would with the same settings.
+    WEAK_TLS = 209;
+    /// The times in ShedLock's table depend on the time zone of each session.
+    TIME_ZONE = 210;
     /// A password is sent unencrypted.
     CLEARTEXT = 211;
     /// A guarantee was violated during a contention test.

@@ -27,4 +27,6 @@ pub enum ErrorDetail {
     MissedNodes,
     /// The store did not acknowledge a release, so a lock may remain until it expires.
     Unreleased,
+    /// The server responds, but another session has locked the store's tables, as a backup may.
+    TableLock,
 }

@@ -135,6 +135,12 @@ pub trait Doctor: Send + Sync {
     /// store does not answer is [`Health::Unknown`].
     async fn checkup(&self) -> Vec<Check>;
 
+    /// Returns what is unsafe about the store's settings, as far as that is known without a request. Each client
+    /// reports these when it opens the store, so [`checkup`](Self::checkup) need not repeat them.
+    fn warnings(&self) -> Vec<Check> {
+        Vec::new()
+    }
+
     /// Locks and unlocks `name` in the store's cheapest native way, without a token or a queue, as a baseline
     /// for benchmarks. Leaves nothing behind. Returns a short description of the method, or `None` if the
     /// store has none.

@@ -56,6 +56,10 @@ pub struct TlsOptions {
     pub identity: Option<(RotatedFile, RotatedFile)>,
     /// The name to ask for and verify instead of the host's.
     pub server_name: Option<String>,
+    /// Whether the system's CAs are trusted besides `ca`. Only [`Verify::Full`] does that.
+    pub adds_system_roots: bool,
+    /// Whether TLS 1.2 is refused.
+    pub needs_tls_1_3: bool,
 }
 
 impl TlsOptions {
@@ -79,7 +83,8 @@ impl TlsOptions {
             (Verify::Issuer, None) => Verify::Full,
             _ => verify,
         };
-        Ok(Self { verify, ca, identity, server_name: url.options.get("server_name").cloned() })
+        let server_name = url.options.get("server_name").cloned();
+        Ok(Self { verify, ca, identity, server_name, adds_system_roots: false, needs_tls_1_3: false })
     }
 
     /// Parses the options of a URL whose scheme says whether it `is_encrypted`, and reads the files that they

@@ -124,7 +124,7 @@ schemes! {
         "tls_verify",
         // Other clients' spellings.
         "ca", "cert", "key", "ssl", "sslaccept", "sslfactory", "channelBinding", "gssencmode", "gssEncMode",
-        "ApplicationName", "currentSchema", "search_path", "schema_search_path"
+        "sslnegotiation", "ApplicationName", "currentSchema", "search_path", "schema_search_path"
     ];
     /// MySQL.
     Mysql "mysql" Hosts MYSQL_OPTIONS;

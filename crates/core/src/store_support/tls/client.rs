@@ -11,8 +11,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
-use super::TlsOptions;
 use super::verifier::{Trust, Verifier};
+use super::{TlsOptions, Verify};
 use crate::UrlError;
 use crate::url::files::RotatedFile;
 
@@ -125,12 +125,16 @@ fn load(options: &TlsOptions) -> Result<Loaded, UrlError> {
             .ok_or_else(|| invalid(file, "the file contains no valid certificate"))?,
         None => Trust::System,
     };
+    let adds_system_roots = options.adds_system_roots && options.verify == Verify::Full;
+    let trust = if adds_system_roots { trust.with_system_roots() } else { trust };
     let verifier: Arc<dyn ServerCertVerifier> = Arc::new(Verifier {
         trust,
         verify: options.verify,
         algorithms: provider.signature_verification_algorithms,
     });
-    let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
+    let only_1_3 = [&rustls::version::TLS13];
+    let versions = if options.needs_tls_1_3 { &only_1_3[..] } else { rustls::DEFAULT_VERSIONS };
+    let builder = ClientConfig::builder_with_provider(provider.clone()).with_protocol_versions(versions);
     let builder = builder.map_err(|error| {
         UrlError::new(format!("cannot set up TLS: {error}"), "check the program's rustls crypto provider")
     })?;

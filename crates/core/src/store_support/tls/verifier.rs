@@ -30,6 +30,14 @@ impl Trust {
         roots.add_parsable_certificates(certificates.iter().cloned());
         (!roots.is_empty()).then_some(Self::Listed(roots, certificates))
     }
+
+    /// Trusts the system's CAs too.
+    pub(super) fn with_system_roots(mut self) -> Self {
+        if let (Self::Listed(roots, _), Some(system)) = (&mut self, system_roots()) {
+            roots.extend(system.roots.iter().cloned());
+        }
+        self
+    }
 }
 
 /// Loads the system's trust store on first use. An empty result is not kept, because its cause may pass.

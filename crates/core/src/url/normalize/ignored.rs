@@ -40,7 +40,7 @@ const SQL: &[&str] = &[
 #[rustfmt::skip]
 const POSTGRES: &[&str] = &[
     // libpq
-    "target_session_attrs", "load_balance_hosts", "sslnegotiation", "sslsni", "sslcompression",
+    "target_session_attrs", "load_balance_hosts", "sslsni", "sslcompression",
     "client_encoding", "fallback_application_name", "keepalives", "keepalives_idle", "keepalives_interval",
     "keepalives_count", "tcp_user_timeout",
     // JDBC

@@ -1,5 +1,5 @@
 //! Moves the login, servers and database of a SQL store from the options to their places in the URL. All other
-//! options keep their names.
+//! options keep their names, except that of `sslnegotiation`, which is matched in any case.
 
 use super::parts::{Parts, merge, unescape};
 use crate::url::{Scheme, UrlError, invalid};
@@ -11,6 +11,11 @@ pub(super) fn rewrite(scheme: Scheme, parts: &mut Parts) -> Result<(), UrlError>
     parts.lift_login()?;
     let database = parts.take(&["dbname"])?;
     merge(&mut parts.path, database, "database")?;
+    if scheme == Scheme::Postgres
+        && parts.take(&["sslnegotiation"])?.is_some_and(|value| value.eq_ignore_ascii_case("direct"))
+    {
+        parts.options.push(("sslnegotiation".to_owned(), "direct".to_owned()));
+    }
     let mut hosts = parts.hosts.take().unwrap_or_default();
     let (host, port) = hosts.split_at(hosts.find(':').unwrap_or(hosts.len()));
     let is_socket = |name: &&str| parts.get(name).is_some_and(|value| value.starts_with('/'));

@@ -58,6 +58,10 @@ fn sql_options_without_effect_are_dropped() {
     assert_same(&[
         ("postgres://me@h/app?encoding=utf8&pool=5&timeout=5000&reaping_frequency=10", "postgres://me@h/app"),
         ("host=h user=me keepalives=1 ssl_min_protocol_version=TLSv1.2", "postgres://me@h"),
+        (
+            "jdbc:postgresql://h/app?user=me&sslNegotiation=direct",
+            "postgres://me@h/app?sslnegotiation=direct",
+        ),
         ("jdbc:postgresql://h/app?user=me&sslNegotiation=postgres&autosave=always", "postgres://me@h/app"),
         ("jdbc:mysql://h/app?user=me&useLegacyDatetimeCode=false&tlsVersions=TLSv1.2", "mysql://me@h/app"),
         ("mysql://me@h/app?parseTime=true&timeout=5s", "mysql://me@h/app?timeout=5s"),
