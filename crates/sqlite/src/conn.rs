@@ -5,6 +5,7 @@ pub(crate) mod liveness;
 mod metadata;
 mod recovery;
 pub(crate) mod retry;
+pub(crate) mod second_path;
 pub(crate) mod socket;
 #[cfg(target_os = "linux")]
 pub(crate) mod vfs;
@@ -17,4 +18,14 @@ pub(crate) mod vfs {
     }
 
     pub(crate) fn close_in_forked_children() {}
+
+    /// A second path cannot be detected with POSIX locks.
+    #[derive(Debug)]
+    pub(crate) struct LocationLock;
+
+    impl LocationLock {
+        pub(crate) fn try_take(_path: &std::path::Path) -> Option<Self> {
+            Some(Self)
+        }
+    }
 }

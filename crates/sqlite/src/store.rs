@@ -15,6 +15,7 @@ use leasehold_core::{
 };
 
 use crate::config::Settings;
+use crate::conn::second_path;
 use crate::ops::acquire::{self, Lifetime};
 use crate::ops::{list, release, renew};
 use crate::schema::Schema;
@@ -47,8 +48,8 @@ impl SqliteStore {
     /// # Errors
     ///
     /// Returns an error if the path is unusable or the group does not exist, or if the file belongs to
-    /// another program or machine, has an incompatible newer schema, is on a network file system or is
-    /// corrupt. Such a file is never modified.
+    /// another program or machine, has an incompatible newer schema, is on a network file system, is open
+    /// under another path or is corrupt. Such a file is never modified.
     pub fn open(url: &StoreUrl) -> Result<Self> {
         Self::open_with(url, Clock::system())
     }
@@ -237,6 +238,10 @@ impl Doctor for SqliteStore {
 
     async fn checkup(&self) -> Vec<Check> {
         vec![doctor::check_free_space(self.path())]
+    }
+
+    fn warnings(&self) -> Vec<Check> {
+        second_path::warning(self.path()).into_iter().collect()
     }
 
     async fn bare(&self, _name: &LockName) -> Result<Option<&'static str>> {

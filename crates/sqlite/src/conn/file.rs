@@ -15,7 +15,8 @@ use rustix::io::Errno;
 use crate::config::{Settings, with_suffix};
 use crate::conn::liveness::{RunDir, Sharing};
 use crate::conn::metadata::{Metadata, initialize};
-use crate::conn::{retry, vfs};
+use crate::conn::vfs::LocationLock;
+use crate::conn::{retry, second_path, vfs};
 use crate::error::{Failure, Result};
 use crate::schema::time::{HostTime, boot_id};
 use crate::schema::{APPLICATION_ID, Schema, random_id};
@@ -70,6 +71,7 @@ const MAX_VALUE_BYTES: i32 = 2 << 20;
 #[derive(Debug)]
 pub(crate) struct Opened {
     pub(crate) connection: Connection,
+    pub(crate) location: LocationLock,
     pub(crate) files: Files,
     pub(crate) id: String,
     pub(crate) boot: String,
@@ -90,6 +92,7 @@ pub(crate) fn open(settings: &Settings, time: &HostTime, schema: Schema) -> Resu
         let sharing = check_permissions(&path, settings, &stat)?;
         let file_id = FileId::from(&stat);
         check_contents(&path, stat.st_size)?;
+        let location = second_path::exclude(&path)?;
         let run_dir = Arc::new(RunDir::open(&path, sharing)?);
         let connection = connect(&path)?;
         let boot = boot_id()?;
@@ -99,7 +102,7 @@ pub(crate) fn open(settings: &Settings, time: &HostTime, schema: Schema) -> Resu
         share_companions(&path, sharing)?;
         let files = Files::at(&path)?;
         if files.0[0] == Some(file_id) {
-            return Ok(Opened { connection, files, id, boot, run_dir, created });
+            return Ok(Opened { connection, location, files, id, boot, run_dir, created });
         }
     }
     Err(Failure::new(StoreErrorKind::Unavailable, "the file keeps being replaced while it is being opened")

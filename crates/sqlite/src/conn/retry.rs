@@ -18,11 +18,20 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_micros(100), Duration::from
 pub(crate) type Cancelled<'a> = &'a dyn Fn() -> bool;
 
 /// Retries `attempt` while the database is busy. Gives up after 5 s, or when the caller stops waiting.
-pub(crate) fn while_busy<T>(cancelled: Cancelled<'_>, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+pub(crate) fn while_busy<T>(cancelled: Cancelled<'_>, attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    while_busy_for(MAX_TOTAL_DELAY, cancelled, attempt)
+}
+
+/// Like [`while_busy`], but gives up after `limit`.
+pub(crate) fn while_busy_for<T>(
+    limit: Duration,
+    cancelled: Cancelled<'_>,
+    mut attempt: impl FnMut() -> Result<T>,
+) -> Result<T> {
     let (mut slept, mut backoff) = (Duration::ZERO, BACKOFF);
     loop {
         match attempt() {
-            Err(failure) if failure.busy && slept < MAX_TOTAL_DELAY && !cancelled() => {
+            Err(failure) if failure.busy && slept < limit && !cancelled() => {
                 // Sum the delays instead of reading a clock, because a test may have paused the clock.
                 let delay = backoff.next_delay();
                 std::thread::sleep(delay);

@@ -10,6 +10,7 @@
 
 mod database;
 mod descriptor;
+mod location;
 mod shm;
 
 use std::ffi::{CStr, OsStr, c_char, c_int, c_void};
@@ -25,6 +26,7 @@ use rusqlite::ffi::{self, sqlite3_file, sqlite3_vfs};
 
 use self::database::Database;
 pub(crate) use self::descriptor::close_in_forked_children;
+pub(crate) use self::location::LocationLock;
 
 const NAME: &CStr = c"leasehold";
 const BASE: &CStr = c"unix";

@@ -13,6 +13,7 @@ use crate::conn::file::{self, Files, Opened};
 use crate::conn::liveness::Liveness;
 use crate::conn::retry::{Cancelled, while_busy};
 use crate::conn::socket::{Message, sender};
+use crate::conn::vfs::LocationLock;
 use crate::error::{Failure, Result, is_busy};
 use crate::schema::rows::{self, has_no_rows};
 use crate::schema::time::{HostTime, from_sql, to_sql};
@@ -27,6 +28,8 @@ pub(crate) struct Db {
     schema: Schema,
     pub(crate) time: HostTime,
     pub(crate) connection: Connection,
+    /// Kept while the connection is closed for a fork. `None` after a failed reopen.
+    location: Option<LocationLock>,
     /// The files that the connection has open. `None` after a failed reopen.
     pub(crate) files: Option<Files>,
     id: String,
@@ -90,7 +93,8 @@ impl Db {
         time: HostTime,
         registry: Arc<WaiterRegistry>,
     ) -> Result<(Self, bool)> {
-        let Opened { connection, files, id, boot, run_dir, created } = file::open(&settings, &time, schema)?;
+        let Opened { connection, location, files, id, boot, run_dir, created } =
+            file::open(&settings, &time, schema)?;
         let sender = sender().map_err(|error| {
             Failure::io(
                 "cannot create a socket",
@@ -103,6 +107,7 @@ impl Db {
             schema,
             time,
             connection,
+            location: Some(location),
             files: Some(files),
             id,
             boot,
@@ -143,8 +148,10 @@ impl Db {
     }
 
     fn reopen(&mut self) -> Result<()> {
+        let _previous = self.location.take();
         let opened = file::open(&self.settings, &self.time, self.schema)?;
-        let Opened { connection, files, id, boot, run_dir, created: _ } = opened;
+        let Opened { connection, location, files, id, boot, run_dir, created: _ } = opened;
+        self.location = Some(location);
         (self.connection, self.files, self.id, self.boot) = (connection, Some(files), id, boot);
         self.liveness.move_to(run_dir, self.time.now());
         Ok(())

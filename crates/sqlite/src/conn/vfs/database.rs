@@ -16,7 +16,7 @@ use crate::conn::vfs::shm::Shm;
 // The lock-byte page of SQLite's file format.
 const PENDING: Bytes = Bytes { start: 0x4000_0000, count: 1 };
 const RESERVED: Bytes = Bytes { start: PENDING.start + 1, count: 1 };
-const SHARED: Bytes = Bytes { start: PENDING.start + 2, count: 510 };
+pub(super) const SHARED: Bytes = Bytes { start: PENDING.start + 2, count: 510 };
 
 pub(super) struct Database {
     /// Declared first, so that it closes while the database is still locked.

@@ -47,7 +47,7 @@ pub(super) enum Access {
 }
 
 /// What an unused descriptor must match to be used again.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Key {
     device: u64,
     inode: u64,
@@ -121,6 +121,7 @@ fn fcntl(file: &File, command: c_int, lock: Lock, bytes: Bytes) -> io::Result<Lo
 }
 
 /// An open file whose locks are its own. Dropping it releases them.
+#[derive(Debug)]
 pub(super) struct Descriptor {
     key: Key,
     file: ManuallyDrop<File>,

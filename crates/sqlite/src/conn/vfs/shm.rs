@@ -14,7 +14,7 @@ use crate::conn::vfs::descriptor::{Access, Bytes, Descriptor, Lock, Mapping, pag
 /// The first of the eight lock bytes in SQLite's WAL-index format.
 const FIRST_LOCK: c_int = 120;
 /// Every connection holds a shared lock on this byte. A connection that finds it unlocked resets the file.
-const IN_USE: Bytes = Bytes { start: FIRST_LOCK + ffi::SQLITE_SHM_NLOCK, count: 1 };
+pub(super) const IN_USE: Bytes = Bytes { start: FIRST_LOCK + ffi::SQLITE_SHM_NLOCK, count: 1 };
 /// The smallest unit in which file systems allocate space for a mapping.
 const BLOCK: usize = 4096;
 
