@@ -12,7 +12,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 pub use leasehold_core::Process;
-use leasehold_core::{Check, Result};
+use leasehold_core::{Check, Health, Result};
 
 use crate::client::Leasehold;
 use crate::client::builder::Builder;
@@ -26,7 +26,7 @@ use crate::primitives::election::Election;
 use crate::primitives::election::term::Term;
 use crate::primitives::multi::LockAll;
 use crate::primitives::mutex::Lock;
-pub use crate::store::open::ForkPause;
+pub use crate::store::open::{ForkPause, create_schema};
 
 /// Polls a future for a thread that blocks on it, and so may use the store's direct connection.
 pub fn poll_blocking<F: Future + ?Sized>(future: Pin<&mut F>, context: &mut Context<'_>) -> Poll<F::Output> {
@@ -66,6 +66,20 @@ pub async fn connect_configured(
 /// Returns whether the client's URL has `layout=shedlock`.
 pub fn shares_shedlock(client: &Leasehold) -> bool {
     client.shares_shedlock
+}
+
+/// Returns whether ShedLock's table is known to work only with JVMs in UTC, or `None` if the store does not tell.
+pub async fn shedlock_needs_utc(client: &Leasehold) -> Result<Option<bool>> {
+    let checks = client.check_store().await?;
+    // A check that could not run has no code.
+    let check =
+        checks.iter().find(|it| it.name == "shedlock" && (it.health == Health::Ok || it.code.is_some()));
+    Ok(check.map(|check| check.health == Health::Warning))
+}
+
+/// Returns the warnings about the store's settings that were logged when the client opened it.
+pub fn store_warnings(client: &Leasehold) -> Vec<String> {
+    client.store_warning_lines()
 }
 
 /// Runs those checks of [`Leasehold::checkup`] that write nothing and do not scan the store.

@@ -430,6 +430,18 @@ impl Leasehold {
         self.client.created.as_deref()
     }
 
+    /// Returns what the store finds unsafe about its settings, without a request.
+    pub(crate) fn store_warnings(&self) -> Vec<leasehold_core::Check> {
+        self.client.store.doctor().map(leasehold_core::Doctor::warnings).unwrap_or_default()
+    }
+
+    /// Returns each of those warnings as one line, with its advice.
+    pub(crate) fn store_warning_lines(&self) -> Vec<String> {
+        let line =
+            |check: leasehold_core::Check| format!("{}; {}", check.says, check.fix.unwrap_or_default());
+        self.store_warnings().into_iter().map(line).collect()
+    }
+
     /// Returns a duplicate of this client's liveness file descriptor, or `None` if the store does not use
     /// one.
     ///

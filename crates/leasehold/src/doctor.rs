@@ -21,6 +21,9 @@ const SAMPLING_TIME: Duration = Duration::from_secs(2);
 const MIN_ROUND_TRIPS: u32 = 20;
 /// Below this TTL, an ordinary process stall can expire a lease.
 const MIN_TTL: Duration = Duration::from_secs(5);
+/// After a failed login to its server, PgBouncer refuses queries for 15 s by default. A command is stopped after two thirds
+/// of the TTL at the earliest, and its last renewal may be a third old.
+const MIN_POOLED_TTL: Duration = Duration::from_secs(60);
 /// Maximum clock skew. Beyond it, the host and the store disagree on schedules such as "02:00" or "once a
 /// day".
 const MAX_SKEW: Duration = Duration::from_millis(500);
@@ -54,6 +57,15 @@ impl Leasehold {
     pub async fn checkup(&self, ttl: Duration) -> Result<Vec<Check>> {
         let mut checks = self.check_link(ttl).await?;
         checks.extend(self.try_features().await?);
+        checks.extend(self.check_store().await?.into_iter().map(|check| check_pooler(check, ttl)));
+        checks.extend(self.store_warnings());
+        checks.push(check_case(self.list("").await));
+        checks.push(check_scope(self.reach()));
+        Ok(checks)
+    }
+
+    /// Runs the checks that are specific to the kind of store.
+    pub(crate) async fn check_store(&self) -> Result<Vec<Check>> {
         let own = |store: Arc<dyn Store>| {
             async move {
                 match store.doctor() {
@@ -63,10 +75,7 @@ impl Leasehold {
             }
             .boxed()
         };
-        checks.extend(self.with_store(own).await?);
-        checks.push(check_case(self.list("").await));
-        checks.push(check_scope(self.reach()));
-        Ok(checks)
+        self.with_store(own).await
     }
 
     /// Checks reachability, latency and clock skew.
@@ -329,6 +338,23 @@ pub(crate) fn check_scope(reach: Reach) -> Check {
 fn millis(duration: Duration) -> String {
     let millis = duration.as_secs_f64() * 1000.0;
     if millis < 10.0 { format!("{millis:.1} ms") } else { format!("{millis:.0} ms") }
+}
+
+/// Turns a store's report of a pooler into a warning if `ttl` is too short for one. Returns other checks unchanged.
+fn check_pooler(check: Check, ttl: Duration) -> Check {
+    if check.name != "pooler" || ttl >= MIN_POOLED_TTL {
+        return check;
+    }
+    let message = format!(
+        "{}: after a server restart, PgBouncer refuses queries for server_login_retry (15s), which can end a lease of {}",
+        check.says,
+        exact(ttl)
+    );
+    let fix = format!(
+        "--ttl {}s or more, or set server_login_retry = 1 in pgbouncer.ini",
+        MIN_POOLED_TTL.as_secs()
+    );
+    Check::warning(check.name, Code::SHORT_TTL, message, fix)
 }
 
 #[cfg(test)]

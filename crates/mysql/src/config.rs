@@ -5,7 +5,7 @@ mod tls;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
+use leasehold_core::{Check, Endpoint, Scheme, Secret, StoreUrl, UrlError};
 use leasehold_sql::{Result, aliased, connect_timeout, shares_shedlock};
 use sqlx::ConnectOptions;
 
@@ -29,6 +29,8 @@ pub(crate) struct Settings {
     pub(crate) label: String,
     /// The login name.
     pub(crate) user: String,
+    /// Where the vendor's client would be stricter with the same TLS options.
+    pub(crate) warning: Option<Check>,
 }
 
 /// One server and its connection options.
@@ -62,7 +64,7 @@ impl Settings {
             return Err(UrlError::new("the URL has no database", help));
         }
         let password = url.password_or_file()?;
-        let (tls, common) = tls::configure(url)?;
+        let (tls, common, warning) = tls::configure(url)?;
         let common = common
             .username(&user)
             .database(path)
@@ -92,7 +94,15 @@ impl Settings {
         let names: Vec<_> = servers.iter().map(|server| server.name.as_str()).collect();
         let label = format!("{}://{}/{path}", scheme.as_str(), names.join(","));
         let (shedlock, timeout) = (shares_shedlock(url)?, url.timeout_or(leasehold_sql::TIMEOUT)?);
-        Ok(Self { servers, shedlock, timeout, connect_timeout: connect_timeout(url, timeout)?, label, user })
+        Ok(Self {
+            servers,
+            shedlock,
+            timeout,
+            connect_timeout: connect_timeout(url, timeout)?,
+            label,
+            user,
+            warning,
+        })
     }
 
     /// Returns whether all servers are on this machine.

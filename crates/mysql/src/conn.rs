@@ -14,7 +14,7 @@ use sqlx::{AssertSqlSafe, Column, ConnectOptions, Either, Error, Row as _, TypeI
 use self::encode::encode_batch;
 use crate::config::{Server, Settings};
 use crate::dialect::WAKE_PREFIX;
-use crate::error::{classify, is_outage, number};
+use crate::error::{LOCK_WAIT_TIMEOUT, classify, is_outage, number, table_lock};
 
 /// Sets `sql_mode` first, so that statements behave the same under any server default.
 const SET_SQL_MODE: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION'";
@@ -23,9 +23,9 @@ const SET_SQL_MODE: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_
 const SET_DEFAULTS: &str = "SET SESSION autocommit = 1, completion_type = 'NO_CHAIN', sql_safe_updates = 0, \
                             sql_big_selects = 1, sql_select_limit = 18446744073709551615, \
                             character_set_results = 'utf8mb4'";
-/// Sets the server's lock wait timeouts, so that it stops waiting for a row soon after the client has timed
-/// out. A much shorter timeout would cost the request its place in the row's lock queue.
-const SET_LOCK_TIMEOUTS: &str = "SET SESSION innodb_lock_wait_timeout = ?, lock_wait_timeout = ?";
+/// Makes the server stop waiting for a row soon after the client has timed out. A much shorter timeout would cost the
+/// request its place in the row's lock queue. The wait for a table is short, so that the server gets to report it.
+const SET_LOCK_TIMEOUTS: &str = "SET SESSION innodb_lock_wait_timeout = ?, lock_wait_timeout = 1";
 /// The isolation level for statements outside an explicit transaction.
 const SET_ISOLATION: &str = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";
 /// Identifies the server. After a failover, the host name, port or replication id differs.
@@ -97,10 +97,10 @@ impl MySqlLink {
     }
 }
 
-/// Returns a statement that limits how long later statements wait for a row or table lock, in whole seconds.
+/// Returns a statement that limits how long later statements wait for a row lock, in whole seconds.
 pub(crate) fn lock_wait_timeout(limit: Duration) -> Statement {
     let seconds = i64::try_from(limit.as_secs()).unwrap_or(1);
-    Statement { text: SET_LOCK_TIMEOUTS.into(), values: vec![seconds.into(); 2] }
+    Statement { text: SET_LOCK_TIMEOUTS.into(), values: vec![seconds.into()] }
 }
 
 /// Returns whether a setting is on. Depending on the server, it is a number or a word.
@@ -148,6 +148,13 @@ impl MySqlLink {
                 Ok(()) => {}
                 Err(error) if number(&error).is_some_and(|number| may_fail(results.len(), number)) => {
                     results.push(Vec::new());
+                }
+                // Row and table locks give the same error, but a wait for a row outlasts the request unless it is shortened.
+                Err(error)
+                    if number(&error) == Some(LOCK_WAIT_TIMEOUT)
+                        && batch.iter().all(|it| &*it.text != SET_LOCK_TIMEOUTS) =>
+                {
+                    return Err(table_lock().because(error));
                 }
                 Err(error) => return Err(classify(error)),
             }

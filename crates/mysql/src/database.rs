@@ -86,4 +86,8 @@ impl Database for MySql {
     async fn checkup(&self, connection: &mut MySqlLink) -> Vec<Check> {
         doctor::checkup(&self.settings, connection).await
     }
+
+    fn warnings(&self) -> Vec<Check> {
+        self.settings.warning.iter().cloned().collect()
+    }
 }

@@ -39,8 +39,9 @@ pub(crate) const DIALECT: Dialect = Dialect {
     say: "INSERT INTO {t}mail (ear, word, made) VALUES (?, ?, {now})",
     ring: Some(WAKE_LISTENER),
     bare: (&["DO GET_LOCK(?, 0)", "DO RELEASE_LOCK(?)"], "GET_LOCK and RELEASE_LOCK"),
-    build: &["DO GET_LOCK(?, 10)"],
-    built: &["DO RELEASE_LOCK(?)"],
+    // Changing a table waits for the transactions that use it.
+    build: &["DO GET_LOCK(?, 10)", "SET SESSION lock_wait_timeout = 5"],
+    built: &["SET SESSION lock_wait_timeout = 1", "DO RELEASE_LOCK(?)"],
     shedlock: ShedlockSql {
         take: &["INSERT INTO {shedlock} (name, lock_until, locked_at, locked_by)
                  VALUES (?, '2000-01-01', '2000-01-01', '') ON DUPLICATE KEY UPDATE locked_by = locked_by"],

@@ -36,7 +36,31 @@ pub(crate) async fn checkup(settings: &Settings, conn: &mut MySqlLink) -> Vec<Ch
     for (name, check) in [("tables", tables(conn).await), ("failover", replicas(conn, &variables).await)] {
         checks.push(check.unwrap_or_else(|failure| unchecked(name, &failure)));
     }
+    if settings.shedlock {
+        checks.push(shedlock_columns(conn).await.unwrap_or_else(|failure| unchecked("shedlock", &failure)));
+    }
     checks
+}
+
+/// Checks whether the times in ShedLock's table mean the same in every session.
+async fn shedlock_columns(conn: &mut MySqlLink) -> Result<Check> {
+    const NAME: &str = "shedlock";
+    let text = "SELECT COUNT(*), IF(@@time_zone = 'SYSTEM', @@system_time_zone, @@time_zone)
+                FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'shedlock'
+                AND COLUMN_NAME IN ('lock_until', 'locked_at') AND DATA_TYPE = 'timestamp'";
+    let mut row = conn.query_row(text.into()).await?;
+    let (count, zone) = (row.int()?, row.text()?);
+    if count == 0 {
+        return Ok(Check::ok(NAME, "its times do not depend on the session's time zone"));
+    }
+    let message = format!(
+        "ShedLock's table has TIMESTAMP columns, so its nodes must keep the server's time zone ({zone}) in their sessions"
+    );
+    let fix =
+        "check that their JDBC URL or pool sets no session time zone, or change both columns to DATETIME(3)";
+    let mut check = Check::unknown(NAME, message, fix);
+    check.code = Some(Code::TIME_ZONE);
+    Ok(check)
 }
 
 fn unchecked(name: &'static str, failure: &Failure) -> Check {

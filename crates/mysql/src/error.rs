@@ -2,13 +2,15 @@
 
 use std::io;
 
-use leasehold_core::StoreErrorKind;
+use leasehold_core::{ErrorDetail, StoreErrorKind};
 use leasehold_sql::{Failure, Recovery};
 use sqlx::Error;
 use sqlx::mysql::MySqlDatabaseError;
 
 /// `ER_QUERY_INTERRUPTED`: the statement was killed, for example by a wake-up.
 pub(crate) const INTERRUPTED: u16 = 1317;
+/// `ER_LOCK_WAIT_TIMEOUT`, for a row or a table.
+pub(crate) const LOCK_WAIT_TIMEOUT: u16 = 1205;
 /// The server or the user has reached a limit on connections.
 const TOO_MANY_CONNECTIONS: [u16; 3] = [1040, 1203, 1226];
 
@@ -29,7 +31,7 @@ pub(crate) fn classify(error: Error) -> Failure {
         // A failed certificate verification is reported as invalid data.
         Error::Io(cause) if cause.kind() == io::ErrorKind::InvalidData => tls_failure(&error),
         Error::Io(_) => Failure::disconnected(format!("the connection failed: {}", root_cause(&error)))
-            .detail(leasehold_core::ErrorDetail::Connection { reason: root_cause(&error).to_string() })
+            .detail(ErrorDetail::Connection { reason: root_cause(&error).to_string() })
             .help("check host and port, and that the server is up"),
         Error::Tls(_) => tls_failure(&error),
         Error::Configuration(cause) if cause.to_string().contains("RSA") => Failure::new(
@@ -53,6 +55,15 @@ pub(crate) fn classify(error: Error) -> Failure {
     failure.because(error)
 }
 
+/// Returns the error for a statement that gave up waiting for a table.
+pub(crate) fn table_lock() -> Failure {
+    let message = "a table lock of another session blocks Leasehold's tables, as LOCK TABLES in a dump does";
+    Failure::new(StoreErrorKind::Unavailable, message)
+        .with_recovery(Recovery::Again)
+        .detail(ErrorDetail::TableLock)
+        .help("dump with --single-transaction; SHOW PROCESSLIST lists the other sessions")
+}
+
 /// Returns whether a server's error means that it cannot serve requests just now.
 pub(crate) fn is_outage(number: u16) -> bool {
     matches!(server_error(number, "").recovery(), Recovery::Away | Recovery::Again)
@@ -67,7 +78,7 @@ fn server_error(number: u16, cause: &str) -> Failure {
     use StoreErrorKind::{Denied, Full, Protocol, Unavailable, Unexpected};
     match number {
         // Lock wait timeout, deadlock or duplicate key. Closing the connection rolls back the transaction.
-        1205 | 1213 | 1062 => classified(
+        LOCK_WAIT_TIMEOUT | 1213 | 1062 => classified(
             Unavailable,
             Recovery::Again,
             "the request conflicted with another transaction: try again",

@@ -1,6 +1,7 @@
 //! Parses a `postgres:` URL into settings.
 
 mod passfile;
+mod require;
 pub(crate) mod tls;
 
 use std::path::{Path, PathBuf};
@@ -32,6 +33,8 @@ pub(crate) struct Settings {
     pub(crate) database: String,
     /// The quoted schema followed by the table name prefix.
     pub(crate) tables: String,
+    /// The statement that creates the schema, unless that is the default one.
+    pub(crate) create_schema: Option<String>,
     /// ShedLock's table, if it is shared.
     pub(crate) shedlock: Option<String>,
     pub(crate) tls: TlsSettings,
@@ -79,7 +82,11 @@ impl Settings {
         let hosts = hosts(url)?;
         // The server offers no TLS on a Unix socket, and libpq does not ask for it there.
         let is_socket = hosts.iter().all(|(host, _)| host.starts_with('/'));
-        let tls = TlsSettings::parse(url, &|name| env(name).filter(|_| !is_socket))?;
+        let is_about_tls = |name: &str| name.contains("SSL") || name == "HOME";
+        let mut tls =
+            TlsSettings::parse(url, &|name| env(name).filter(|_| !(is_socket && is_about_tls(name))))?;
+        require::check_peer(is_socket, env)?;
+        tls.channel_binding = require::channel_binding(tls.channel_binding, env)?;
         let passfile = options.get("passfile").cloned().or_else(|| env("PGPASSFILE")).map(PathBuf::from);
         let program = aliased(url, &["application_name", "ApplicationName"])?;
         let timeout = url.timeout_or(leasehold_sql::TIMEOUT)?;
@@ -94,6 +101,7 @@ impl Settings {
             passfile: passfile.or_else(|| env("HOME").map(|home| Path::new(&home).join(".pgpass"))),
             database,
             tables,
+            create_schema: (schema != DEFAULT_SCHEMA).then(|| create_schema(schema)),
             shedlock,
             tls,
             program: program.map_or("leasehold", |(_, name)| name).to_owned(),
@@ -136,6 +144,17 @@ fn schema(url: &StoreUrl) -> Result<String, UrlError> {
     });
     // `$user` would give each login its own locks.
     Ok(names.find(|name| name != "$user").unwrap_or_else(|| DEFAULT_SCHEMA.to_owned()))
+}
+
+/// Returns the statement that creates a schema whose name can be [`quoted`]. `CREATE SCHEMA IF NOT EXISTS` would need
+/// the privilege to create one even if it exists, and fails beside a concurrent one.
+fn create_schema(schema: &str) -> String {
+    format!(
+        "DO 'BEGIN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_namespace WHERE nspname = ''{schema}'') THEN CREATE SCHEMA \"{schema}\"; END IF;
+EXCEPTION WHEN duplicate_schema OR unique_violation THEN NULL;
+END'"
+    )
 }
 
 /// Quotes a schema name. It is spliced into every statement, so characters that could escape the quoting are

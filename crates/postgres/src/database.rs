@@ -63,6 +63,10 @@ impl Database for Postgres {
         self.settings.shedlock.clone()
     }
 
+    fn create_schema(&self) -> Option<String> {
+        self.settings.create_schema.clone()
+    }
+
     fn with_short_lock_waits(&self, mut batch: Vec<Statement>) -> Vec<Statement> {
         batch.insert(0, "SELECT set_config('lock_timeout', '1000', true)".into());
         batch
@@ -81,7 +85,11 @@ impl Database for Postgres {
     }
 
     async fn checkup(&self, conn: &mut PostgresLink) -> Vec<Check> {
-        doctor::checkup(conn, &self.settings.tables).await
+        doctor::checkup(conn, &self.settings).await
+    }
+
+    fn warnings(&self) -> Vec<Check> {
+        self.settings.tls.warnings.clone()
     }
 }
 

@@ -72,11 +72,15 @@ pub(crate) const DIALECT: Dialect = Dialect {
              VALUES (?, timestamp '2000-01-01', timestamp '2000-01-01', '') ON CONFLICT (name) DO NOTHING",
             "SELECT 1 FROM {shedlock} WHERE name = ? FOR UPDATE",
         ],
-        // The limits make a number of 'infinity'.
+        // The limits make a number of 'infinity'. The second offset finds a zone that is at UTC only in winter.
         look: "SELECT name::text,
                       (least(greatest(extract(epoch FROM lock_until), 0), 1e10) * 1000000)::bigint,
                       (least(greatest(extract(epoch FROM locked_at), 0), 1e10) * 1000000)::bigint,
-                      substr(locked_by::text, 1, 1024)
+                      substr(locked_by::text, 1, 1024),
+                      CASE WHEN 'timestamptz'::regtype IN (pg_typeof(lock_until), pg_typeof(locked_at))
+                            AND (extract(timezone FROM now()) <> 0
+                                 OR extract(timezone FROM now() + interval '6 months') <> 0)
+                           THEN current_setting('TimeZone') ELSE '' END
                FROM {shedlock} WHERE name = ? LIMIT 1",
         write: "UPDATE {shedlock} SET name = ?, lock_until = timestamp '1970-01-01' + ? * interval '1 microsecond',
                        locked_at = timestamp '1970-01-01' + ? * interval '1 microsecond', locked_by = ?

@@ -3,6 +3,7 @@
 use leasehold_core::{Check, Code};
 use leasehold_sql::{Connection as _, Result};
 
+use crate::config::Settings;
 use crate::conn::PostgresLink;
 
 pub(crate) async fn describe(conn: &mut PostgresLink) -> Result<String> {
@@ -13,14 +14,18 @@ pub(crate) async fn describe(conn: &mut PostgresLink) -> Result<String> {
     Ok(format!("PostgreSQL {version}, primary, database {database:?}, login {user:?}"))
 }
 
-pub(crate) async fn checkup(conn: &mut PostgresLink, tables: &str) -> Vec<Check> {
-    let mut checks = Vec::new();
-    for (name, result) in [
+pub(crate) async fn checkup(conn: &mut PostgresLink, settings: &Settings) -> Vec<Check> {
+    let mut results = vec![
         ("durability", durability(conn).await),
-        ("tables", logged(conn, tables).await),
+        ("tables", logged(conn, &settings.tables).await),
         ("failover", standbys(conn).await),
         ("encryption", encryption(conn).await),
-    ] {
+    ];
+    if let Some(table) = &settings.shedlock {
+        results.push(("shedlock", shedlock_columns(conn, table).await));
+    }
+    let mut checks = Vec::new();
+    for (name, result) in results {
         checks.push(result.unwrap_or_else(|failure| {
             Check::unknown(
                 name,
@@ -29,7 +34,24 @@ pub(crate) async fn checkup(conn: &mut PostgresLink, tables: &str) -> Vec<Check>
             )
         }));
     }
+    // The caller knows the TTL, and turns this into a warning if that is too short.
+    checks.extend(conn.may_be_pooled().then(|| Check::ok("pooler", "the connection goes through a pooler")));
     checks
+}
+
+/// Checks that the times in ShedLock's table mean the same in every session.
+async fn shedlock_columns(conn: &mut PostgresLink, table: &str) -> Result<Check> {
+    let query = format!(
+        "SELECT count(*) FROM pg_attribute WHERE attrelid = '{table}'::regclass
+         AND attname IN ('lock_until', 'locked_at') AND atttypid = 'timestamptz'::regtype"
+    );
+    if conn.query_row(query.as_str().into()).await?.int()? == 0 {
+        return Ok(Check::ok("shedlock", "its times do not depend on the session's time zone"));
+    }
+    let message = "ShedLock's table has timestamptz columns: a node with usingDbTime() in a JVM outside UTC \
+                   and Leasehold do not exclude each other";
+    let fix = "change lock_until and locked_at to timestamp; `leasehold explain LH0210` shows how";
+    Ok(Check::warning("shedlock", Code::TIME_ZONE, message, fix))
 }
 
 /// Checks that commits are synced to disk.

@@ -42,7 +42,7 @@ const ERROR_CLASSES: &[ErrorClass] = &[
         state: "55P03",
         kind: StoreErrorKind::Unavailable,
         recovery: Recovery::Again,
-        help: "an open transaction has locked Leasehold's rows: check pg_stat_activity",
+        help: "an open transaction has locked Leasehold's rows or tables: check pg_stat_activity",
     },
     ErrorClass {
         state: "42P01",
@@ -60,7 +60,7 @@ const ERROR_CLASSES: &[ErrorClass] = &[
         state: "3F000",
         kind: StoreErrorKind::Protocol,
         recovery: Recovery::Final,
-        help: "create the schema, or choose another with schema= in the URL",
+        help: "create the schema with `leasehold init`, or choose another with schema= in the URL",
     },
     ErrorClass {
         state: "3D000",
@@ -138,7 +138,7 @@ fn misconfiguration(error: &Error) -> Option<&'static str> {
             if error.source().is_some_and(|why| why.to_string().contains("channel binding")) =>
         {
             Some(
-                "channel_binding=require needs TLS and a SCRAM password: check the server, or remove the option",
+                "channel_binding=require and PGREQUIREAUTH need TLS and a SCRAM password: check the server, or remove the setting",
             )
         }
         "invalid configuration" | "authentication error" => Some(LOGIN_HELP),

@@ -1,7 +1,7 @@
 //! Database errors, before the caller's context is added.
 
-use leasehold_core::StoreErrorKind;
 use leasehold_core::store_support::{ServerFull, define_failure, row_limits};
+use leasehold_core::{ErrorDetail, StoreErrorKind};
 
 define_failure! {
     /// An error without its operation, lock name and store, which the caller adds.
@@ -57,6 +57,12 @@ impl Failure {
 
     pub(crate) fn is_server_full(&self) -> bool {
         self.source.as_ref().is_some_and(|source| source.is::<ServerFull>())
+    }
+
+    /// Stops the retries after a table lock, for a caller that would time out in them and never learn the cause.
+    pub(crate) fn final_if_table_lock(self) -> Self {
+        let is_table_lock = self.detail.as_deref() == Some(&ErrorDetail::TableLock);
+        if is_table_lock { self.with_recovery(Recovery::Final) } else { self }
     }
 
     /// Sets how the caller can recover.

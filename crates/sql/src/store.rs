@@ -71,7 +71,25 @@ impl<D: Database> SqlStore<D> {
     pub fn setup(url: &StoreUrl) -> Result<Setup> {
         let database = D::from_url(url)?;
         let user = url.user.as_deref().unwrap_or("");
-        Ok(setup(&D::DIALECT, database.tables(), database.shedlock().as_deref(), user)?)
+        let mut setup = setup(&D::DIALECT, database.tables(), database.shedlock().as_deref(), user)?;
+        if let Some(statement) = database.create_schema() {
+            setup.schema.insert_str(0, &format!("{statement};\n\n"));
+        }
+        Ok(setup)
+    }
+
+    /// Creates the schema that the URL names, if it is missing. No other operation does, because a mistyped name would
+    /// give a client locks of its own.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the database is unreachable, or the user may not create schemas.
+    ///
+    /// # Cancel safety
+    ///
+    /// The schema may have been created.
+    pub async fn create_schema(&self) -> Result<()> {
+        self.client().create_schema().await.map_err(self.failed(Op::Open, None))
     }
 
     fn context(&self) -> &Arc<Context<D>> {
@@ -247,6 +265,10 @@ impl<D: Database> Doctor for SqlStore<D> {
     async fn checkup(&self) -> Vec<Check> {
         let checks = doctor::checks(self.client()).await.map_err(self.failed(Op::Check, None));
         checks.unwrap_or_else(|error| vec![Check::untold("settings", &error)])
+    }
+
+    fn warnings(&self) -> Vec<Check> {
+        self.client().pool.database.warnings()
     }
 
     async fn bare(&self, name: &LockName) -> Result<Option<&'static str>> {

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use clap::Args;
-use leasehold::{Code, ConfigError, Scheme};
+use leasehold::{Code, ConfigError, Error, Scheme, StoreErrorKind, bindings};
 use leasehold_fence::{mysql, postgres, sqlite};
 use leasehold_query::json::{self, V1, Version};
 use schemars::JsonSchema;
@@ -17,7 +17,8 @@ use crate::output::printer::{Printer, print};
 
 pub(crate) const INIT_HELP: &str = "\
 The first client to use a database creates the lock tables. `leasehold init` creates them without
-taking a lock. If the user may not create tables, an administrator can run the printed SQL.
+taking a lock, and also the PostgreSQL schema that the URL names. If the user may not create
+them, an administrator can run the printed SQL.
 
 The fencing table goes in the database that a lock protects. It stores the highest token seen, so
 that late writes from a frozen holder are rejected. More: leasehold explain fencing
@@ -158,7 +159,18 @@ const DIALECTS: &[Dialect] = &[
 async fn create_tables(global: &Global, printer: Printer) -> Result<u8, Failure> {
     let config = settings::config(global)?;
     let (client, choice) = connect::connect(&config, None, "nothing was created", printer).await?;
-    let inspected = client.inspect(&settings::name("init".as_ref(), false)?).await;
+    let name = settings::name("init".as_ref(), false)?;
+    let inspected = match client.inspect(&name).await {
+        // The schema may be missing.
+        Err(Error::Store(error)) if error.kind == StoreErrorKind::Protocol => {
+            async {
+                bindings::create_schema(&choice.url).await?;
+                client.inspect(&name).await
+            }
+            .await
+        }
+        inspected => inspected,
+    };
     inspected.map_err(|error| connect::failure(&error, "nothing was created", false))?;
     let store = choice.to_string();
     let output = InitOutput::Ready { v: V1, store: &store, ready: true };

@@ -119,6 +119,7 @@ async fn open_for(
             if choice.is_default() { "; set LEASEHOLD_STORE to share locks with others" } else { "" };
         printer.notice("", format_args!("created {file}; it locks on this machine only{advice}"));
     }
+    leasehold::bindings::store_warnings(&client).into_iter().for_each(|warning| printer.warn(warning));
     check_scope(scope, Some(client.capabilities().reach), client.store())?;
     Ok(client)
 }
@@ -175,7 +176,9 @@ pub(crate) fn failure(error: &Error, effect: &str, during_run: bool) -> Failure 
         };
         if during_run && failure.code == Code::UNREACHABLE {
             // A file may be there, and locked by another writer.
-            let verb = if error.store.starts_with("sqlite:") { "use" } else { "reach" };
+            let is_locked =
+                error.store.starts_with("sqlite:") || error.detail == Some(ErrorDetail::TableLock);
+            let verb = if is_locked { "use" } else { "reach" };
             failure.message = format!("cannot {verb} the store {} ({})", error.store, without_errno(reason));
         }
     }

@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use leasehold::{Error, Event, Observer};
+use leasehold::{Error, ErrorDetail, Event, Observer};
 use leasehold_query::format::{self, humanize, millis};
 use leasehold_query::view;
 
@@ -27,6 +27,8 @@ pub(crate) struct ObservedState {
     pub(crate) renewal_error: Option<String>,
     /// Whether that renewal failed because the store was unreachable.
     pub(crate) unreachable: bool,
+    /// Whether that renewal failed because the store's tables were locked.
+    pub(crate) table_locked: bool,
 }
 
 impl ClientObserver {
@@ -67,7 +69,7 @@ impl Observer for ClientObserver {
             }
             Event::Renewed { name, remaining, .. } => {
                 let mut state = self.lock();
-                (state.renewal_error, state.unreachable) = (None, false);
+                (state.renewal_error, state.unreachable, state.table_locked) = (None, false, false);
                 drop(state);
                 printer.trace(format_args!("{name}: renewed, {} left", humanize(*remaining)));
             }
@@ -75,6 +77,7 @@ impl Observer for ClientObserver {
                 let (unreachable, message) = (connect::is_down(error), describe_error(error));
                 let mut state = self.lock();
                 (state.renewal_error, state.unreachable) = (Some(message), unreachable);
+                state.table_locked = error.detail() == Some(&ErrorDetail::TableLock);
                 drop(state);
                 printer.trace(format_args!("{name}: renewal failed, {} left: {error}", humanize(*remaining)));
             }

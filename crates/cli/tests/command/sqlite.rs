@@ -4,3 +4,4 @@ mod anchored;
 mod file;
 mod missing_file;
 mod other_users;
+mod second_path;

@@ -40,6 +40,14 @@ pub async fn ensure(leases: &[Lease], validity: Duration) -> Result<()> {
     try_join_all(leases.iter().map(|lease| lease.ensure(validity))).await.map(drop)
 }
 
+/// Renews every lease now, which shows whether the store still has it.
+pub async fn renew(leases: &[Lease]) -> Result<()> {
+    leases.iter().try_for_each(|lease| lease.check().map(drop))?;
+    try_join_all(leases.iter().map(Lease::renew_now)).await?;
+    leases.iter().try_for_each(|lease| lease.check().map(drop))?;
+    Ok(())
+}
+
 /// Waits until any lease is lost or released.
 pub async fn lost(leases: &[Lease]) -> Lost {
     select_all(leases.iter().map(|lease| lease.lost().boxed())).await.0

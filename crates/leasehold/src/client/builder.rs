@@ -237,7 +237,11 @@ impl Builder {
         let store = opening.await.map_err(|_| errors::client_closed())??;
         let opened = Opened { store, created: created_receiver.try_recv().ok().flatten() };
         let client = Client::new(opened, shared, Some(handle));
-        Ok(Leasehold { client, namespace, config: None, shares_shedlock })
+        let client = Leasehold { client, namespace, config: None, shares_shedlock };
+        for warning in client.store_warning_lines() {
+            tracing::warn!(target: "leasehold::store", "{warning}");
+        }
+        Ok(client)
     }
 
     /// Creates a client for an existing store, such as a wrapper or a custom implementation.

@@ -154,6 +154,15 @@ pub fn setup(url: &StoreUrl) -> Result<Setup> {
     }
 }
 
+/// Creates the PostgreSQL schema that `url` names, if it is missing. Does nothing on other stores. Needs a Tokio runtime.
+pub async fn create_schema(url: &StoreUrl) -> Result<()> {
+    match url.scheme {
+        #[cfg(feature = "postgres")]
+        Scheme::Postgres => leasehold_postgres::PostgresStore::open(url)?.create_schema().await,
+        _ => Ok(()),
+    }
+}
+
 /// Returns the URL schemes that this build supports.
 pub(crate) fn built_in() -> Vec<&'static str> {
     let sqlite = cfg!(feature = "sqlite").then_some("sqlite:");

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use leasehold_core::store_support::{Loaded, RotatedFile, TlsClient, TlsOptions, Verify, client_identity};
-use leasehold_core::{StoreUrl, UrlError};
+use leasehold_core::{Check, Code, Scheme, StoreUrl, UrlError};
 use leasehold_sql::{aliased, invalid_option};
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
 
@@ -62,8 +62,9 @@ impl DriverOptions {
     }
 }
 
-/// Reads the certificate files that the URL names, and returns them with the driver's other TLS options.
-pub(super) fn configure(url: &StoreUrl) -> Result<(TlsClient, MySqlConnectOptions), UrlError> {
+/// Reads the certificate files that the URL names, and returns them with the driver's other TLS options and any
+/// warning about them.
+pub(super) fn configure(url: &StoreUrl) -> Result<(TlsClient, MySqlConnectOptions, Option<Check>), UrlError> {
     let name = |names: &[&'static str]| aliased(url, names).map(|found| found.map(|(name, _)| name));
     let mut ca = name(&["ca", "ssl-ca", "ssl_ca", "sslca"])?;
     let mut cert = name(&["cert", "ssl-cert", "ssl_cert", "sslcert"])?;
@@ -89,7 +90,34 @@ pub(super) fn configure(url: &StoreUrl) -> Result<(TlsClient, MySqlConnectOption
     };
     // The driver does its own verification, so `Verify` has no effect here.
     let files = TlsOptions::new(url, Verify::Full, open(ca)?, client_identity(open(cert)?, open(key)?)?)?;
-    Ok((TlsClient::new(files)?, options.enable_cleartext_plugin(sends_cleartext(url, mode)?)))
+    let warning = warning(url, mode, ca.and_then(|name| url.options.get(name)).map(String::as_str));
+    Ok((TlsClient::new(files)?, options.enable_cleartext_plugin(sends_cleartext(url, mode)?), warning))
+}
+
+/// Warns if the vendor's client would refuse a server that `mode` and the CA file accept. Released versions document
+/// that these settings connect.
+fn warning(url: &StoreUrl, mode: Mode, ca: Option<&str>) -> Option<Check> {
+    let is_explicit = url.options.contains_key("tls_verify");
+    let uses_ssl = url.options.get("useSSL").is_some_and(|it| it == "1" || it.eq_ignore_ascii_case("true"));
+    // The driver reads the system's CAs from these variables if one is set.
+    let is_only_ca = ca.is_some_and(|ca| std::env::var_os("SSL_CERT_FILE").is_some_and(|file| file == ca))
+        && std::env::var_os("SSL_CERT_DIR").is_none();
+    let (message, fix) = match (mode, ca) {
+        (Mode::Required, _) if url.scheme == Scheme::Mariadb && uses_ssl && !is_explicit => (
+            "the server's certificate is not verified, although MariaDB's connector verifies it with useSSL=true".to_owned(),
+            "write sslMode=verify-full in the URL, or tls_verify=none to accept that".to_owned(),
+        ),
+        (Mode::VerifyCa, _) if !is_only_ca => (
+            "a certificate from any of the system's CAs is accepted, whatever its host name".to_owned(),
+            "write ssl-mode=verify_identity in the URL, or set SSL_CERT_FILE to the CA file".to_owned(),
+        ),
+        (Mode::VerifyIdentity, Some(ca)) if !is_only_ca && !is_explicit => (
+            format!("the system's CAs are trusted too, although the mysql client trusts only {ca}"),
+            format!("set SSL_CERT_FILE={ca}, or write tls_verify=full in the URL to accept that"),
+        ),
+        _ => return None,
+    };
+    Some(Check::warning("verification", Code::WEAK_TLS, message, fix))
 }
 
 /// Returns whether the server may ask for the password itself, as it does to check a cloud provider's token.
@@ -167,6 +195,26 @@ fn parse_mode(name: &str, value: &str) -> Result<Mode, UrlError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn settings_that_are_weaker_than_the_vendors_get_a_warning() {
+        for (url, ca, strict) in [
+            ("jdbc:mariadb://me@db/app?useSSL=true", None, Some("sslMode=verify-full")),
+            ("jdbc:mariadb://me@db/app?useSSL=true&sslMode=verify-full", None, None),
+            ("jdbc:mariadb://me@db/app?useSSL=true&tls_verify=none", None, None),
+            ("jdbc:mysql://me@db/app?useSSL=true", None, None),
+            ("mysql://me@db/app?ca=/ca.pem", Some("ca"), Some("SSL_CERT_FILE=/ca.pem")),
+            ("mysql://me@db/app?ca=/ca.pem&tls_verify=full", Some("ca"), None),
+            ("mysql://me@db/app?ssl-ca=/ca.pem&ssl-mode=required", Some("ssl-ca"), Some("verify_identity")),
+            ("mysql://me@db/app?ssl-mode=verify_ca", None, Some("verify_identity")),
+            ("mysql://me@db/app?ssl-mode=verify_identity", None, None),
+        ] {
+            let url = url.parse().unwrap();
+            let fix = warning(&url, mode(&url, ca).unwrap(), ca.map(|_| "/ca.pem")).and_then(|it| it.fix);
+            assert_eq!(fix.is_some(), strict.is_some(), "{url}");
+            assert!(fix.unwrap_or_default().contains(strict.unwrap_or_default()), "{url}");
+        }
+    }
 
     #[test]
     fn strictest_option_decides_the_mode() {

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
-use leasehold_core::{Claim, Release, ReleaseMode, Renewal, State, Store as _};
+use leasehold_core::{
+    Claim, Doctor as _, Health, QueuePolicy, Release, ReleaseMode, Renewal, State, Store as _,
+};
 use leasehold_harness::servers::mysql::{Flavor, Mysqld, query, url};
 use leasehold_harness::servers::{Server, or_skip};
 use leasehold_mysql::MySqlStore;
@@ -116,7 +118,58 @@ async fn shedlock_holder_blocks_us_and_is_shown(flavor: Flavor) {
     assert_eq!(query(&server, "SELECT count(*) FROM shedlock").unwrap(), "1");
 }
 
+async fn a_job_that_is_disabled_by_hand_stays_disabled_until_it_is_broken(flavor: Flavor) {
+    let Some((server, store, mut shedlock)) = start(flavor).await else { return };
+    for (column, until) in [("TIMESTAMP(3)", "'2037-01-01'"), ("DATETIME(3)", "'9999-12-31 23:59:59'")] {
+        query(&server, &format!("ALTER TABLE shedlock MODIFY lock_until {column} NOT NULL")).unwrap();
+        let disable = || query(&server, &format!("UPDATE shedlock SET lock_until = {until}")).unwrap();
+        for is_running in [false, true] {
+            let held = ours("job");
+            let token = granted(&store, &held).await;
+            if is_running {
+                disable();
+                assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
+            }
+            assert_eq!(end(&store, &held).await, Release::Released);
+            if !is_running {
+                disable();
+            }
+            let tried = store.claim(&Claim { turn: QueuePolicy::Now, ..ours("job") }).await.unwrap();
+            assert!(matches!(tried.state, State::Waiting { .. }) && !shedlock.try_lock().await, "{until}");
+            let row = store.inspect(&held.name).await.unwrap().holders.remove(0);
+            assert_eq!(
+                store.release(&held.name, row.id, ReleaseMode::Open).await.unwrap(),
+                Release::Released
+            );
+        }
+    }
+}
+
+async fn datetime_columns_exclude_a_session_in_any_time_zone(flavor: Flavor) {
+    let Some((server, store, mut shedlock)) = start(flavor).await else { return };
+    let finding = async || store.checkup().await.into_iter().find(|check| check.name == "shedlock").unwrap();
+    let before = finding().await;
+    assert!(before.health == Health::Unknown && before.says.contains("(+09:00)"), "{before:?}");
+    let convert =
+        "ALTER TABLE shedlock MODIFY lock_until DATETIME(3) NOT NULL, MODIFY locked_at DATETIME(3) NOT NULL";
+    query(&server, convert).unwrap();
+    assert_eq!(finding().await.health, Health::Ok);
+    for zone in ["SET time_zone = '-05:00'", "SET time_zone = '+13:00'"] {
+        shedlock.execute(zone).await;
+        let held = ours("job");
+        granted(&store, &held).await;
+        assert!(!shedlock.try_lock().await, "{zone}");
+        end(&store, &held).await;
+        soon("ShedLock's turn", async { while !shedlock.try_lock().await {} }).await;
+        let tried = store.claim(&Claim { turn: QueuePolicy::Now, ..ours("job") }).await.unwrap();
+        assert!(matches!(tried.state, State::Waiting { .. }), "{zone}");
+        assert!(shedlock.execute(UNLOCK).await);
+    }
+}
+
 on_both_servers!(
+    a_job_that_is_disabled_by_hand_stays_disabled_until_it_is_broken,
+    datetime_columns_exclude_a_session_in_any_time_zone,
     our_lease_blocks_shedlock_until_release_or_expiry,
     list_includes_shedlock_holders,
     shedlock_holder_blocks_us_and_is_shown,

@@ -1,9 +1,11 @@
 //! The TLS options of libpq and other clients, from the URL and the environment.
 
+mod weaker;
+
 use std::path::Path;
 
-use leasehold_core::store_support::{RotatedFile, TlsOptions, Verify, client_identity};
-use leasehold_core::{StoreUrl, UrlError};
+use leasehold_core::store_support::{RotatedFile, TlsClient, TlsOptions, Verify, client_identity};
+use leasehold_core::{Check, StoreUrl, UrlError};
 use leasehold_sql::{aliased, invalid_option};
 use tokio_postgres::config::ChannelBinding;
 
@@ -43,13 +45,15 @@ pub(crate) struct TlsSettings {
     pub(crate) mode: TlsMode,
     pub(crate) options: TlsOptions,
     pub(crate) channel_binding: ChannelBinding,
+    /// Where libpq or JDBC would be stricter with the same settings.
+    pub(crate) warnings: Vec<Check>,
 }
 
 impl TlsSettings {
     /// Reads the options and the files that they name. The environment fills in only what the URL leaves
     /// open, and never weakens a default.
     pub(super) fn parse(url: &StoreUrl, env: Environment<'_>) -> Result<Self, UrlError> {
-        refuse_kerberos(url)?;
+        refuse_kerberos(url, env)?;
         let mut ca = aliased(url, &["sslrootcert", "ca"])?;
         let mut cert = aliased(url, &["sslcert", "cert"])?;
         let key = aliased(url, &["sslkey", "key"])?;
@@ -63,8 +67,15 @@ impl TlsSettings {
             (Some(mode), _) => mode,
             (None, _) if ca.is_some() || url.options.contains_key("server_name") => TlsMode::Verified,
             (None, Some(value)) => parse_mode("PGSSLMODE", &value)?.max(TlsMode::IfOffered),
+            (None, None) if env("PGREQUIRESSL").is_some_and(|value| value.starts_with('1')) => {
+                TlsMode::Always
+            }
             (None, None) => TlsMode::IfOffered,
         };
+        // The handshake still starts in the usual way, which every server accepts.
+        let negotiation = url.options.get("sslnegotiation").cloned().or_else(|| env("PGSSLNEGOTIATION"));
+        let is_direct = mode == TlsMode::IfOffered && negotiation.as_deref() == Some("direct");
+        let mode = if is_direct { TlsMode::Always } else { mode };
         if let Some((name, _)) = ca.filter(|_| mode < TlsMode::Always) {
             let message = format!("{name}= has no effect with this sslmode");
             return Err(UrlError::new(message, "add sslmode=verify-full"));
@@ -89,6 +100,7 @@ impl TlsSettings {
             _ => mode,
         };
         let ca = ca.map(owned).or(in_env);
+        let has_roots = ca.is_some();
         let ca = ca.filter(|(_, path)| path != SYSTEM_ROOTS).map(read).transpose()?;
         let files = client_identity(cert.map(owned), key.map(owned)).map_err(|_| {
             let help = "set both options; to name the server's CA, write sslrootcert=";
@@ -103,9 +115,33 @@ impl TlsSettings {
             TlsMode::VerifiedIssuer => Verify::Issuer,
             TlsMode::Verified => Verify::Full,
         };
-        let options = TlsOptions::new(url, verify, ca, identity)?;
+        let mut options = TlsOptions::new(url, verify, ca, identity)?;
+        options.needs_tls_1_3 = needs_tls_1_3(env)?;
         let mode = if mode >= TlsMode::Always { options.verify().into() } else { mode };
-        Ok(Self { mode, options, channel_binding: channel_binding(url, env)? })
+        let unused = if has_roots { None } else { weaker::vendor_roots(url, env) };
+        if let (TlsMode::Verified, Some(weaker::Roots::Default(path))) = (mode, &unused) {
+            options = with_default_roots(&options, path).unwrap_or(options);
+        }
+        let warnings = weaker::warnings(url, env, mode, unused);
+        Ok(Self { mode, options, channel_binding: channel_binding(url, env)?, warnings })
+    }
+}
+
+/// Adds libpq's default CA file to the system's CAs, if it is usable. Replacing them would refuse servers that earlier
+/// versions accept.
+fn with_default_roots(options: &TlsOptions, path: &Path) -> Option<TlsOptions> {
+    let mut options = options.clone();
+    (options.ca, options.adds_system_roots) = (Some(RotatedFile::open("sslrootcert", path).ok()?), true);
+    TlsClient::new(options.clone()).is_ok().then_some(options)
+}
+
+fn needs_tls_1_3(env: Environment<'_>) -> Result<bool, UrlError> {
+    const NAME: &str = "PGSSLMINPROTOCOLVERSION";
+    let Some(value) = env(NAME) else { return Ok(false) };
+    match &*value.to_ascii_lowercase() {
+        "tlsv1" | "tlsv1.1" | "tlsv1.2" => Ok(false),
+        "tlsv1.3" => Ok(true),
+        _ => Err(invalid_option(NAME, &value, "write TLSv1.2 or TLSv1.3")),
     }
 }
 
@@ -165,8 +201,11 @@ fn channel_binding(url: &StoreUrl, env: Environment<'_>) -> Result<ChannelBindin
     }
 }
 
-fn refuse_kerberos(url: &StoreUrl) -> Result<(), UrlError> {
-    match aliased(url, &["gssencmode", "gssEncMode"])? {
+fn refuse_kerberos(url: &StoreUrl, env: Environment<'_>) -> Result<(), UrlError> {
+    let in_env = env("PGGSSENCMODE").filter(|value| value == "require");
+    match aliased(url, &["gssencmode", "gssEncMode"])?
+        .or(in_env.as_deref().map(|value| ("PGGSSENCMODE", value)))
+    {
         None | Some((_, "disable" | "allow" | "prefer")) => Ok(()),
         Some((name, other)) => {
             Err(invalid_option(name, other, "GSSAPI is not supported: write sslmode=verify-full instead"))

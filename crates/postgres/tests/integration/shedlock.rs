@@ -4,7 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
-use leasehold_core::{Claim, LockMode, Note, QueuePolicy, Release, ReleaseMode, Renewal, State, Store as _};
+use leasehold_core::{
+    Claim, Code, Doctor as _, Health, LockMode, Note, QueuePolicy, Release, ReleaseMode, Renewal, State,
+    Store as _,
+};
 use leasehold_harness::servers::postgres::{Postgres, query, url};
 use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::PostgresStore;
@@ -242,4 +245,50 @@ async fn list_includes_shedlock_holders() {
     assert_eq!(store.list("j", None).await.unwrap(), [job]);
     assert!(shedlock.execute(UNLOCK).await);
     assert_eq!(store.list("", None).await.unwrap(), [first.name, last.name]);
+}
+
+#[tokio::test]
+async fn timestamptz_columns_are_refused_outside_utc_until_they_are_converted() {
+    let Some((server, _, shedlock)) = start().await else { return };
+    let execute = async |sql: &str| shedlock.0.batch_execute(sql).await.unwrap();
+    let finding = async |store: &PostgresStore| {
+        store.checkup().await.into_iter().find(|check| check.name == "shedlock").unwrap().health
+    };
+    for zone in ["UTC", "Europe/Berlin", "America/New_York", "Europe/London"] {
+        let convert = |to: &str| {
+            format!(
+                "ALTER TABLE shedlock ALTER lock_until TYPE {to} USING lock_until AT TIME ZONE '{zone}',
+                                      ALTER locked_at TYPE {to} USING locked_at AT TIME ZONE '{zone}'"
+            )
+        };
+        execute(&format!("ALTER DATABASE locks SET TimeZone = '{zone}'; SET TIME ZONE '{zone}'")).await;
+        execute(&convert("timestamptz")).await;
+        let store = open(&server);
+        assert!(shedlock.execute(LOCK).await, "{zone}");
+        let tried = || Claim { turn: QueuePolicy::Now, ..ours() };
+        match store.claim(&tried()).await {
+            Ok(status) => assert!(zone == "UTC" && matches!(status.state, State::Waiting { .. }), "{zone}"),
+            Err(error) => assert!(zone != "UTC" && error.code() == Code::TIME_ZONE, "{zone}: {error}"),
+        }
+        assert_eq!(finding(&store).await, Health::Warning);
+
+        execute(&convert("timestamp")).await;
+        assert!(matches!(store.claim(&tried()).await.unwrap().state, State::Waiting { .. }), "{zone}");
+        assert!(shedlock.execute(UNLOCK).await);
+        let held = ours();
+        granted(&store, &held).await;
+        assert!(!shedlock.execute(LOCK).await, "{zone}");
+        end(&store, &held).await;
+        assert_eq!(finding(&store).await, Health::Ok);
+    }
+}
+
+#[tokio::test]
+async fn a_lease_is_lost_if_its_row_is_ended_by_hand_and_taken() {
+    let Some((_server, store, shedlock)) = start().await else { return };
+    let held = ours();
+    let token = granted(&store, &held).await;
+    shedlock.0.batch_execute("UPDATE shedlock SET lock_until = '2000-01-01'").await.unwrap();
+    assert!(shedlock.execute(LOCK).await);
+    assert_eq!(renewed(&store, &held, token).await.unwrap(), Renewal::Lost);
 }

@@ -60,6 +60,11 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     /// Returns the SQL name of ShedLock's table, if locks are shared with ShedLock.
     fn shedlock(&self) -> Option<String>;
 
+    /// Returns the statement that creates the schema of the tables if it is missing, unless that is the default one.
+    fn create_schema(&self) -> Option<String> {
+        None
+    }
+
     /// Returns how long a pooled connection may be idle and still be reused. A driver without TCP keepalive
     /// needs a limit, because firewalls drop idle connections silently.
     fn max_idle(&self) -> Option<Duration> {
@@ -96,6 +101,11 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
 
     /// Runs the `doctor` checks that are specific to this database.
     async fn checkup(&self, connection: &mut Self::Connection) -> Vec<Check>;
+
+    /// Returns what is unsafe about the settings, as [`Doctor::warnings`](leasehold_core::Doctor::warnings) does.
+    fn warnings(&self) -> Vec<Check> {
+        Vec::new()
+    }
 }
 
 /// A listener callback. It receives `None` when listening starts, and then each notification payload.

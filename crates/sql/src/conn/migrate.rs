@@ -12,11 +12,24 @@ use crate::schema::{split_statements, version_insert};
 
 /// The timeout multiplier for creating the tables, or waiting for another client to create them.
 const TIMEOUT_FACTOR: u32 = 10;
+const ADMINISTRATOR_HELP: &str =
+    "have an administrator run the output of `leasehold init --print schema.sql` for this store";
 
 impl<D: Database> Client<D> {
     /// Ensures that the tables exist. Does nothing after the first success.
     pub(crate) async fn ensure_schema(&self) -> Result<()> {
         self.migrated.get_or_try_init(|| self.prepare()).await.copied()
+    }
+
+    /// Creates the schema that will hold the tables, if it is missing.
+    pub(crate) async fn create_schema(&self) -> Result<()> {
+        let Some(statement) = self.pool.database.create_schema() else { return Ok(()) };
+        let mut conn = self.pool.checkout(Priority::Urgent).await?;
+        conn.run(&[Statement::from(&*statement)])
+            .await
+            .map_err(|failure| failure.help(ADMINISTRATOR_HELP))?;
+        conn.recycle();
+        Ok(())
     }
 
     /// Returns whether the tables have been found. No request is sent before that.
@@ -101,9 +114,10 @@ impl<D: Database> Client<D> {
                 migrations.iter().flat_map(|migration| split_statements(migration)).collect();
             batch.push(Statement::from(&*format!("DELETE FROM {tables}layout")));
             batch.push(Statement::from(&*version_insert(schema, tables)));
-            conn.run(&batch).await.map_err(|failure| {
-                let help = "have an administrator run the output of `leasehold init --print schema.sql` for this store";
-                failure.help(help)
+            conn.run(&batch).await.map_err(|failure| match failure.kind() {
+                // The schema is missing, and the error says how to create it.
+                StoreErrorKind::Protocol if failure.recovery() == Recovery::Final => failure,
+                _ => failure.help(ADMINISTRATOR_HELP),
             })?;
         }
         conn.run(&end).await?;

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::TryFutureExt as _;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use leasehold_core::{Backoff, LockName, Op, Queue, Renew, Renewal, StoreErrorKind};
 
@@ -15,7 +16,7 @@ use crate::error::{Failure, Result};
 use crate::ops::Context;
 use crate::ops::transaction::WaitFor;
 use crate::schema::rows::Loaded;
-use crate::schema::shedlock::check_clock;
+use crate::schema::shedlock::is_taken_over;
 
 /// Maximum locks per transaction. More would hold row locks for too long.
 const MAX_BATCH: usize = 64;
@@ -95,8 +96,8 @@ impl<D: Database> Context<D> {
             apply(groups.get(name).map_or(&[], Vec::as_slice), loaded, queue)
         };
         for names in names.chunks(MAX_BATCH) {
-            match self.client.retry(|| self.update_unpinned(Priority::Renewal, names, wait_for, renew)).await
-            {
+            let attempt = || self.update_unpinned(Priority::Renewal, names, wait_for, renew);
+            match self.client.retry(|| attempt().map_err(Failure::final_if_table_lock)).await {
                 Ok(renewed) => results.extend(renewed.into_iter().flatten()),
                 Err(failure) => {
                     let failed = names.iter().flat_map(|name| &groups[name]);
@@ -109,8 +110,7 @@ impl<D: Database> Context<D> {
 }
 
 fn apply(group: &[(usize, &Renew)], loaded: &Loaded, queue: &mut Queue) -> Renewed {
-    // A ShedLock node whose clock is ahead takes the row from a live holder.
-    let is_taken = check_clock(queue, loaded.at.boot).is_err();
+    let is_taken = is_taken_over(queue);
     let renew = |&(index, Renew { claim, tenure, .. }): &(usize, &Renew)| {
         (index, Ok(if is_taken { Renewal::Lost } else { queue.renew(loaded.at, claim.id, tenure) }))
     };

@@ -67,9 +67,10 @@ pub struct ShedlockSql {
     /// takes the lock name as its parameter.
     pub take: &'static [&'static str],
     /// Selects the stored name, `lock_until` and `locked_at` in microseconds since 1970, and `locked_by`.
-    /// Parameter: the lock name.
+    /// A fifth column, if there is one, names the session's time zone if that shifts the stored times, and is otherwise
+    /// empty. Parameter: the lock name.
     pub look: &'static str,
-    /// Updates the row. Parameters: the four columns of `look`, then the lock name again.
+    /// Updates the row. Parameters: the first four columns of `look`, then the lock name again.
     pub write: &'static str,
 }
 

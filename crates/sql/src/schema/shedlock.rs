@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{
-    BootTime, ClaimId, Held, LockDelay, LockMode, LockName, Moment, Note, Owner, Queue, QueueEntry,
+    BootTime, ClaimId, Code, Held, LockDelay, LockMode, LockName, Moment, Note, Owner, Queue, QueueEntry,
     QueuePolicy, StoreErrorKind, Token,
 };
 
@@ -131,6 +131,25 @@ pub(crate) fn check_clock(queue: &Queue, now: BootTime) -> Result<()> {
     ))
 }
 
+/// Returns whether a ShedLock node has signed the row of the queue's lock, and holds it. If Leasehold has a holder too,
+/// the row was ended by hand, or that node's clock is ahead.
+pub(crate) fn is_taken_over(queue: &Queue) -> bool {
+    let owner = queue.members.first().map(|entry| &entry.owner);
+    owner.is_some_and(|owner| owner.program == PROGRAM && !owner.host.ends_with(OUR_SUFFIX))
+}
+
+/// Returns the error for columns that store an instant. `usingDbTime()` writes UTC's wall time as if it were in its
+/// JVM's zone, a node without it writes the true instant, and the row does not show which was done.
+fn shifted_by(zone: &str) -> Failure {
+    let message = format!(
+        "ShedLock's table has timestamptz columns and the session's time zone is {zone}, so the times that ShedLock \
+         writes depend on each JVM's zone, and it and Leasehold would not exclude each other"
+    );
+    Failure::new(StoreErrorKind::Protocol, message).code(Code::TIME_ZONE).help(
+        "change lock_until and locked_at to timestamp, ShedLock's documented type; `leasehold explain LH0210` shows how",
+    )
+}
+
 /// Returns until when Leasehold blocks this lock, including any lock delay or cooldown, and the owner
 /// responsible.
 fn blocked_until(queue: &Queue) -> Option<(BootTime, &Owner)> {
@@ -147,6 +166,9 @@ impl ShedlockRow {
     pub(crate) fn read(result: Option<Vec<Row>>, name: &LockName) -> Result<Option<Self>> {
         let Some(mut row) = result.into_iter().flatten().next() else { return Ok(None) };
         let (stored_name, until, since, by) = (row.text()?, row.int()?, row.int()?, row.text()?);
+        if let Some(zone) = row.text().ok().filter(|zone| !zone.is_empty()) {
+            return Err(shifted_by(&zone));
+        }
         let time = |micros: i64| from_micros(micros.clamp(0, LATEST).unsigned_abs());
         // With a case-insensitive collation, two Leasehold locks can share one row.
         let ours = by.ends_with(OUR_SUFFIX) && stored_name == name.as_str();

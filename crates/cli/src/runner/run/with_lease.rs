@@ -100,6 +100,9 @@ impl Run<'_> {
                 StopReason::Lost(reason) => {
                     self.broken_by(client, &tokens).await.unwrap_or_else(|| reason.to_string())
                 }
+                _ if self.observer.state().table_locked => {
+                    "a table lock blocked its renewal; dump with --single-transaction".to_owned()
+                }
                 _ if unreachable => "store unreachable".to_owned(),
                 _ => "the store did not renew it in time".to_owned(),
             };

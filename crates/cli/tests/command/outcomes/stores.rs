@@ -4,4 +4,6 @@ mod cooldowns;
 mod holders;
 mod ledger;
 mod logins;
+mod shared_server;
 mod sql;
+mod vendor_tls;

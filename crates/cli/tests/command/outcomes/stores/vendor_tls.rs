@@ -1,0 +1,138 @@
+//! TLS settings with which psql, mysql or a JDBC driver refuses a server. Leasehold refuses it too, or warns.
+
+use leasehold_harness::servers::certificates::{self, Certificates, HOST};
+use leasehold_harness::servers::mysql::Mysqld;
+use leasehold_harness::servers::or_skip;
+use leasehold_harness::servers::postgres::Postgres;
+
+use self::Outcome::{Connects, Exits, Warns};
+use crate::fixture::{Fixture, Kind, Process};
+
+enum Outcome {
+    Connects,
+    /// It connects, and a warning and `doctor` name this strict spelling.
+    Warns(&'static str),
+    Exits(i32),
+}
+
+/// Checks rows of URL options, variables and outcomes. `CA` stands for the server's CA file, and `OTHER` for another.
+fn check(fixture: &Fixture, scheme: &str, rows: &[(&str, &str, Outcome)]) {
+    std::fs::write(fixture.path("other.pem"), certificates::authority().unwrap().pem()).unwrap();
+    let ca = Certificates::of(fixture.server().folder()).ca.display().to_string();
+    let expand = |text: &str| text.replace("=CA", &format!("={ca}")).replace("=OTHER", "=other.pem");
+    let server = fixture.direct_url().split_once(':').unwrap().1.replace("127.0.0.1", HOST);
+    for (options, variables, expected) in rows {
+        let (url, set) = (format!("{scheme}:{server}?timeout=30s&{}", expand(options)), expand(variables));
+        let run = |command: &str| {
+            let set = set.split(' ').filter_map(|pair| pair.split_once('='));
+            Process::spawn(fixture.leasehold(&["-s", &url, "--timeout", "30s", command]).envs(set)).wait()
+        };
+        let init = run("init");
+        let context = format!("{options} {variables}: {init:?}");
+        match expected {
+            Connects => assert_eq!((init.code, &*init.stderr), (Some(0), ""), "{context}"),
+            Exits(code) => assert_eq!(init.code, Some(*code), "{context}"),
+            Warns(strict) => {
+                assert!(
+                    init.code == Some(0) && init.stderr.contains("warning: ") && init.stderr.contains(strict),
+                    "{context}"
+                );
+                let doctor = run("doctor").stdout;
+                assert!(
+                    doctor.contains("verification LH0209") && doctor.contains(strict),
+                    "{options}: {doctor}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn postgres_without_tls() {
+    let Some(fixture) = Fixture::start(Kind::Postgres) else { return };
+    let rows = [
+        ("", "", Connects),
+        ("", "PGREQUIRESSL=1", Exits(77)),
+        ("", "PGREQUIRESSL=0", Connects),
+        ("", "PGREQUIRESSL=1 PGSSLMODE=prefer", Connects),
+        ("sslnegotiation=direct", "", Exits(77)),
+        ("", "PGSSLNEGOTIATION=direct", Exits(77)),
+        ("", "PGGSSENCMODE=require", Exits(78)),
+        ("gssencmode=disable", "PGGSSENCMODE=require", Connects),
+        ("", "PGREQUIREAUTH=scram-sha-256", Exits(77)),
+        ("", "PGREQUIREAUTH=md5", Exits(78)),
+        ("", "PGSSLROOTCERT=system", Warns("sslmode=verify-full")),
+    ];
+    check(&fixture, "postgres", &rows);
+}
+
+#[test]
+fn postgres_with_tls() {
+    let mut config = Postgres::default().line("ssl_max_protocol_version = 'TLSv1.2'");
+    config.tls = true;
+    let Some(server) = or_skip(config.start()) else { return };
+    let fixture = Fixture::with_server(Kind::Postgres, server);
+    let rows = [
+        ("sslnegotiation=direct", "", Connects),
+        ("sslmode=require", "PGSSLMINPROTOCOLVERSION=TLSv1.2", Connects),
+        ("sslmode=require", "PGSSLMINPROTOCOLVERSION=TLSv1.3", Exits(77)),
+        (
+            "sslmode=require&sslfactory=org.postgresql.ssl.DefaultJavaSSLFactory",
+            "",
+            Warns("sslmode=verify-full"),
+        ),
+        ("sslmode=verify-full", "", Exits(77)),
+        ("sslmode=verify-full", "PGSSLROOTCERT=OTHER SSL_CERT_FILE=CA", Warns("sslrootcert=other.pem")),
+        ("sslrootcert=CA", "PGSSLCRL=OTHER", Warns("revocation lists")),
+    ];
+    check(&fixture, "postgres", &rows);
+
+    let root = fixture.path(".postgresql/root.crt");
+    std::fs::create_dir(fixture.path(".postgresql")).unwrap();
+    std::fs::copy(Certificates::of(fixture.server().folder()).ca, &root).unwrap();
+    let rows = [
+        ("sslmode=verify-full", "", Warns("write sslrootcert=")),
+        ("sslmode=verify-full&server_name=other.invalid", "", Exits(77)),
+        ("sslrootcert=system", "", Exits(77)),
+    ];
+    check(&fixture, "postgres", &rows);
+
+    for text in [certificates::authority().unwrap().pem(), "no certificate".to_owned()] {
+        std::fs::write(&root, text).unwrap();
+        let rows = [
+            ("sslmode=require", "", Warns("sslmode=verify-ca&sslrootcert=")),
+            ("sslmode=require&tls_verify=none", "", Connects),
+            ("sslmode=verify-full", "", Exits(77)),
+            ("sslmode=verify-full", "SSL_CERT_FILE=CA", Warns("write sslrootcert=")),
+            ("sslrootcert=CA", "", Connects),
+        ];
+        check(&fixture, "postgres", &rows);
+    }
+}
+
+#[test]
+fn postgres_with_scram_over_tls_1_3() {
+    let mut config = Postgres::default();
+    (config.tls, config.password) = (true, true);
+    let Some(server) = or_skip(config.start()) else { return };
+    let url = leasehold_harness::servers::postgres::password_url(&server);
+    let fixture = Fixture::sqlite();
+    let variables = [("PGREQUIREAUTH", "scram-sha-256"), ("PGSSLMINPROTOCOLVERSION", "TLSv1.3")];
+    let init =
+        Process::spawn(fixture.leasehold(&["-s", &url, "--timeout", "30s", "init"]).envs(variables)).wait();
+    assert_eq!((init.code, &*init.stderr), (Some(0), ""));
+}
+
+#[test]
+fn mariadb_with_tls() {
+    let Some(server) = or_skip(Mysqld { tls: true, ..Mysqld::mariadb() }.start()) else { return };
+    let rows = [
+        ("useSSL=true", "", Warns("sslMode=verify-full")),
+        ("useSSL=true&sslMode=verify-full", "", Exits(77)),
+        ("ca=OTHER", "SSL_CERT_FILE=CA", Warns("SSL_CERT_FILE=other.pem")),
+        ("ca=OTHER", "SSL_CERT_FILE=OTHER", Exits(77)),
+        ("ca=CA", "SSL_CERT_FILE=CA", Connects),
+        ("ca=CA&tls_verify=full", "", Connects),
+    ];
+    check(&Fixture::with_server(Kind::Mysql, server), "jdbc:mariadb", &rows);
+}
