@@ -1,6 +1,6 @@
 //! Clients, and their operations that take no lock.
 
-use leasehold::bindings::{connect_configured, list_short_names, shares_shedlock};
+use leasehold::bindings::{connect_configured, list_short_names, shares_shedlock, shedlock_needs_utc};
 use leasehold::{ConfigError, Leasehold, Result, Token};
 
 use crate::handles::{Handle, Table};
@@ -50,6 +50,15 @@ pub(crate) fn namespace(client: Handle, _: Request<'_>) -> Result<Reply> {
 
 pub(crate) fn shares_shedlock_table(client: Handle, _: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().flag(shares_shedlock(&get(client)?)))
+}
+
+/// Replies whether the store has told, and then its answer.
+pub(crate) fn shedlock_table_needs_utc(client: Handle, _: Request<'_>) -> Result<Reply> {
+    let client = get(client)?;
+    call::start(async move {
+        let needs_utc = shedlock_needs_utc(&client).await?;
+        Ok(Reply::done().flag(needs_utc.is_some()).flag(needs_utc.unwrap_or_default()))
+    })
 }
 
 pub(crate) fn inspect(client: Handle, mut request: Request<'_>) -> Result<Reply> {

@@ -104,6 +104,11 @@ pub(crate) fn ensure(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     call::start(async move { leases::ensure(&held, validity).await.map(|()| Reply::done()) })
 }
 
+pub(crate) fn renew(lease: Handle, _: Request<'_>) -> Result<Reply> {
+    let held = views(lease)?;
+    call::start(async move { leases::renew(&held).await.map(|()| Reply::done()) })
+}
+
 pub(crate) fn downgrade(lease: Handle, _: Request<'_>) -> Result<Reply> {
     let mut held = views(lease)?;
     call::start(async move { held[0].downgrade().await.map(|()| Reply::done()) })

@@ -96,6 +96,11 @@ public final class Lease implements AutoCloseable {
         new Call(Native::ensure, handle, new Request().duration(Request.checked(validity))).awaitUninterruptibly();
     }
 
+    /** Renews the lease now, and throws {@link LeaseLostException} if the store no longer has it. */
+    void renew() {
+        new Call(Native::renew, handle).awaitUninterruptibly();
+    }
+
     /**
      * Releases the lease after a time, even if its holder is still working, and renews it until then. A later call
      * moves the deadline in either direction. This makes no request.

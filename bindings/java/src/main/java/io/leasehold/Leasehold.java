@@ -5,6 +5,7 @@ import java.time.Duration;
 import java.util.Collection;
 import java.util.List;
 import java.util.Objects;
+import java.util.Optional;
 
 /**
  * A client of one store. Keep one for the life of the program.
@@ -60,6 +61,12 @@ public final class Leasehold implements AutoCloseable {
     /** {@return whether the store's URL has <code>layout=shedlock</code>} */
     public boolean sharesShedLockTable() {
         return Native.invoke(Native::sharesShedLockTable, handle).flag();
+    }
+
+    /** Asks whether ShedLock's table works only with JVMs in UTC. The result is empty if the store does not tell. */
+    Optional<Boolean> shedLockNeedsUtc() {
+        Reply reply = new Call(Native::shedLockNeedsUtc, handle).awaitUninterruptibly();
+        return reply.flag() ? Optional.of(reply.flag()) : Optional.empty();
     }
 
     /**

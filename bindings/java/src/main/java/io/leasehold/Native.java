@@ -33,6 +33,8 @@ final class Native {
 
     static native byte[] sharesShedLockTable(long handle, byte[] request);
 
+    static native byte[] shedLockNeedsUtc(long handle, byte[] request);
+
     static native byte[] inspect(long handle, byte[] request);
 
     static native byte[] list(long handle, byte[] request);
@@ -48,6 +50,8 @@ final class Native {
     static native byte[] waiveAtLeast(long handle, byte[] request);
 
     static native byte[] ensure(long handle, byte[] request);
+
+    static native byte[] renew(long handle, byte[] request);
 
     static native byte[] downgrade(long handle, byte[] request);
 

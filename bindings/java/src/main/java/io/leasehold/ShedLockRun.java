@@ -31,6 +31,25 @@ public final class ShedLockRun {
         return JobRun.hasBegun(reply) ? Optional.of(new ShedLockRun(new JobRun(reply))) : Optional.empty();
     }
 
+    /**
+     * Asks whether ShedLock's table works only with JVMs in UTC.
+     *
+     * @param client a client with {@code layout=shedlock}
+     * @return the answer, or nothing if the store does not tell
+     */
+    public static Optional<Boolean> tableNeedsUtc(Leasehold client) {
+        return client.shedLockNeedsUtc();
+    }
+
+    /**
+     * Renews the lease now.
+     *
+     * @throws LeaseLostException if the store no longer has it
+     */
+    public void renew() {
+        run.lease().renew();
+    }
+
     /** {@return the run's lease} */
     public Lease lease() {
         return run.lease();

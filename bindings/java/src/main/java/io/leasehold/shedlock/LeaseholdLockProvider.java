@@ -36,6 +36,8 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     private final Leasehold client;
     private final Duration ttl;
     private final Optional<Boolean> respectPauses;
+    /** Whether the shared table's columns must still be checked. That needs a request, so {@code lock} does it. */
+    private volatile boolean columnsUnchecked;
 
     /**
      * Creates a provider with the default options.
@@ -56,6 +58,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
             if (!builder.jdbcNodesUseDbTime) {
                 SharedTable.checkZone(ZoneId.systemDefault());
             }
+            columnsUnchecked = !SharedTable.isUtc(ZoneId.systemDefault());
         }
     }
 
@@ -111,6 +114,9 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
         Limits limits = Limits.of(configuration);
         Optional<ShedLockRun> begun;
         try {
+            if (columnsUnchecked && SharedTable.checkColumns(client, ZoneId.systemDefault())) {
+                columnsUnchecked = false;
+            }
             begun = ShedLockRun.begin(client, name, ttlFor(configuration), limits.atLeastLeft(), respectPauses);
         } catch (LeaseholdException error) {
             throw new LockException("cannot lock " + name + ": " + error.getMessage(), error);

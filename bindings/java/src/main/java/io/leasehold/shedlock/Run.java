@@ -81,6 +81,22 @@ final class Run {
             return false;
         }
         limits = changed;
+        return isStillHeld();
+    }
+
+    /** Asks the store, because another client may have broken the lock since its last renewal. */
+    private boolean isStillHeld() {
+        try {
+            job.renew();
+        } catch (LeaseLostException lost) {
+            logLoss(lost);
+            // The new deadline has passed already, so the extension itself took effect.
+            return lost.reason() == LeaseLostException.Reason.HELD_TOO_LONG;
+        } catch (LeaseholdException error) {
+            // Renewals are retried in the background, and the lease is valid until its TTL ends.
+            LOGGER.log(Level.WARNING, "cannot confirm the extension of {0}: {1}", lease.name(), error.getMessage());
+            return lease.isValid();
+        }
         return true;
     }
 

@@ -49,6 +49,10 @@ final class JdbcDatabase implements AutoCloseable {
         return url;
     }
 
+    void execute(String sql) {
+        jdbc.execute(sql);
+    }
+
     LockProvider withDbTime() {
         return new JdbcTemplateLockProvider(Configuration.builder().withJdbcTemplate(jdbc).usingDbTime().build());
     }

@@ -94,6 +94,7 @@ class LocalTimeTest {
 
         public static void main(String[] arguments) {
             JdbcDatabase.stores().forEach(Application::check);
+            checkTimestamptz();
             System.out.println("checked " + JdbcDatabase.stores().size() + " databases");
         }
 
@@ -113,6 +114,19 @@ class LocalTimeTest {
                 LockProvider local = database.withJvmTime();
                 boolean isEast = ZoneId.systemDefault().getId().startsWith("Asia");
                 assertThat(isEast ? bothRun(confirmed, local) : bothRun(local, confirmed)).as(store).isTrue();
+            }
+        }
+
+        /** The database is in UTC, so only the provider can know that the old nodes' sessions are not. */
+        private static void checkTimestamptz() {
+            try (JdbcDatabase database = new JdbcDatabase(Environment.url("postgres"));
+                    Leasehold client = Leasehold.connect(database.url())) {
+                database.execute("ALTER TABLE shedlock ALTER lock_until TYPE timestamptz");
+                LockProvider confirmed = LeaseholdLockProvider.builder(client).jdbcNodesUseDbTime().build();
+                assertThatThrownBy(() -> confirmed.lock(forAnHour(Environment.newName())))
+                        .isInstanceOf(LockException.class).hasMessageContaining("timestamptz");
+                database.execute("ALTER TABLE shedlock ALTER lock_until TYPE timestamp");
+                assertThat(bothRun(database.withDbTime(), confirmed)).isFalse();
             }
         }
 

@@ -194,6 +194,16 @@ class ProviderTest extends WithClients {
     }
 
     @Test
+    void extendFailsOnABrokenLockBeforeItsNextRenewal() {
+        provider = LeaseholdLockProvider.builder(client).ttl(HOUR).build();
+        SimpleLock lock = lock(HOUR, ZERO).extend(HOUR, ZERO).orElseThrow();
+        assertThat(other.breakLease(name, currentLease(name).check())).isTrue();
+        assertThat(lock.extend(HOUR, ZERO)).isEmpty();
+        assertThat(currentLease(name).isValid()).isFalse();
+        lock.unlock();
+    }
+
+    @Test
     void keepAliveExtendsFromItsOwnThread() throws Exception {
         List<Runnable> extensions = new CopyOnWriteArrayList<>();
         ScheduledThreadPoolExecutor scheduler = new ScheduledThreadPoolExecutor(1) {
