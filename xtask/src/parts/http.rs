@@ -22,6 +22,8 @@ const CLIENTS: &[Requirement] = &[
 const PEERS: &[Requirement] = &[
     tool("chromium", "chromium", "shows the dashboard"),
     tool("haproxy", "haproxy", "balances two servers"),
+    tool("mariadb-dump", "mariadb-client", "runs the backup recipe"),
+    tool("pg_dump", "postgresql-client-15", "runs the backup recipe"),
     tool("nginx", "nginx-light", "proxies streams"),
     tool("prometheus", "prometheus", "evaluates the alert rules"),
     tool("promtool", "prometheus", "checks metrics and alert rules"),
@@ -41,7 +43,7 @@ pub(super) fn service(session: &mut Session<'_>) -> Result<()> {
     run(session, &[CLIENTS], "requirements.txt", "not full")
 }
 
-/// Runs the slow tests, and those with a browser, proxies, Prometheus and Schemathesis.
+/// Runs the slow tests, and those with a browser, proxies, Prometheus, Schemathesis and the database tools of the recipes.
 pub(super) fn with_peers(session: &mut Session<'_>) -> Result<()> {
     run(session, &[CLIENTS, PEERS], "requirements-full.txt", "full")?;
     // The alerts are tested from every front end, whose drivers are with the scenarios.
