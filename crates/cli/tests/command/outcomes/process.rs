@@ -1,19 +1,35 @@
 //! The command as a process: what happens when the wrapper is killed, and what the command sees when wrapped.
 
+mod callers;
 mod killed;
 mod lead;
 mod no_terminal;
 mod races;
+mod signal_scope;
 mod terminal;
 
 use std::os::unix::process::CommandExt as _;
 
-use crate::fixture::{Fixture, Process, wait_until};
+use crate::fixture::{Finished, Fixture, Process, binary, wait_until};
 use crate::tools::kill_command;
 
 /// Starts `leasehold` in its own process group, so that a terminal that the tests run at plays no part.
 fn spawn(fixture: &Fixture, args: &[&str]) -> Process {
     Process::spawn(fixture.leasehold(args).process_group(0))
+}
+
+/// Starts `leasehold` in its own session, as a service manager does. It has no terminal.
+fn spawn_service(fixture: &Fixture, args: &[&str]) -> Process {
+    Process::spawn(fixture.command("setsid").arg(binary()).args(args))
+}
+
+/// Runs a shell line to its end.
+fn shell(fixture: &Fixture, line: &str) -> Finished {
+    Process::spawn(fixture.command("sh").args(["-c", line])).wait()
+}
+
+fn touch(fixture: &Fixture, file: &str) {
+    std::fs::write(fixture.path(file), "").unwrap();
 }
 
 /// Waits until the command has written a pid to this file.

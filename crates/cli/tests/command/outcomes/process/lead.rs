@@ -1,8 +1,10 @@
 //! `lead` with a standby: leftover processes, signals and outages.
 
 use leasehold_harness::faults::proxy::Mode;
+use leasehold_harness::servers::or_skip;
+use leasehold_harness::servers::redis::Redis;
 
-use super::{is_alive, kill, pid_in, spawn, status, wait_for_waiter};
+use super::{is_alive, kill, pid_in, spawn, spawn_service, status, touch, wait_for_waiter};
 use crate::fixture::{Fixture, Kind, Process, wait_until};
 
 fn standby(fixture: &Fixture, job: &str) -> Process {
@@ -87,4 +89,75 @@ fn one_of_two_leads_again_after_an_outage_on_redis() {
     assert!(both.iter_mut().all(Process::is_running));
     let terms = fixture.read("terms");
     assert!(terms.lines().filter(|pid| is_alive(pid.parse().unwrap())).count() <= 1, "{terms}");
+}
+
+#[test]
+fn a_standby_without_a_terminal_outlives_sighup_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let job = "echo $$ > first; until [ -e done ]; do sleep 0.02; done";
+    let _leader = spawn_service(&fixture, &["lead", "svc", "-c", job]);
+    pid_in(&fixture, "first");
+    let standby = spawn_service(&fixture, &["lead", "svc", "--", "echo", "elected"]);
+    wait_for_waiter(&fixture, "svc");
+    for signal in ["HUP", "USR1", "USR2", "TTIN"] {
+        standby.signal(signal);
+    }
+    touch(&fixture, "done");
+    let finished = standby.wait();
+    assert_eq!((finished.code, finished.stdout.as_str()), (Some(0), "elected\n"), "{finished:?}");
+}
+
+#[test]
+fn a_leader_exits_if_the_sighup_that_it_forwards_ends_the_command_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let leader = spawn_service(&fixture, &["lead", "svc", "-c", "echo $$ > first; exec sleep 100"]);
+    pid_in(&fixture, "first");
+    leader.signal("HUP");
+    assert_eq!(leader.wait().code, Some(129));
+}
+
+#[test]
+fn a_standby_outlives_a_late_rotation_of_its_password_file_on_redis() {
+    let Some(server) = or_skip(Redis::default().line("user locks on >old ~* &* +@all").start()) else {
+        return;
+    };
+    let fixture = Fixture::with_server(Kind::Redis, server);
+    let file = fixture.path("password");
+    let url = format!("redis://locks@{}?password_file={}", fixture.proxy().address(), file.display());
+    let candidate = |line: &str| {
+        let mut command = fixture.command("setsid");
+        Process::spawn(command.args(["sh", "-c", line]).env("LEASEHOLD_STORE", &url))
+    };
+    std::fs::write(&file, "wrong").unwrap();
+    assert_eq!(candidate("exec $LH lead svc -- true").wait().code, Some(77), "a login that never worked");
+
+    std::fs::write(&file, "old").unwrap();
+    let job = "echo $$ > first; until [ -e done ]; do sleep 0.02; done";
+    let _leader = spawn(&fixture, &["lead", "svc", "--store", &fixture.direct_url(), "-c", job]);
+    pid_in(&fixture, "first");
+    let mut standby = candidate("exec $LH lead svc -vv -- echo elected 2> messages");
+    wait_until("the standby waits", || fixture.read("messages").contains("svc: waiting, "));
+    redis_command(&fixture, "ACL SETUSER locks resetpass >new");
+    fixture.proxy().cut();
+    wait_until("the login is refused", || {
+        !standby.is_running() || fixture.read("messages").contains("cannot campaign for leadership")
+    });
+    std::fs::write(&file, "new").unwrap();
+    touch(&fixture, "done");
+    let finished = standby.wait();
+    assert_eq!(
+        (finished.code, finished.stdout.as_str()),
+        (Some(0), "elected\n"),
+        "{}",
+        fixture.read("messages")
+    );
+}
+
+fn redis_command(fixture: &Fixture, line: &str) {
+    use std::io::{Read as _, Write as _};
+    let mut connection = std::net::TcpStream::connect(fixture.server().address()).unwrap();
+    connection.write_all(format!("{line}\r\n").as_bytes()).unwrap();
+    let mut response = [0; 3];
+    connection.read_exact(&mut response).unwrap();
+    assert_eq!(&response, b"+OK");
 }

@@ -2,12 +2,8 @@
 
 use std::fs::File;
 
-use super::{pid_in, spawn};
+use super::{pid_in, shell, spawn};
 use crate::fixture::{Finished, Fixture, Process, wait_until};
-
-fn shell(fixture: &Fixture, line: &str) -> Finished {
-    Process::spawn(fixture.command("sh").args(["-c", line])).wait()
-}
 
 #[test]
 fn a_kill_after_the_grace_period_is_reported_on_sqlite() {
@@ -34,9 +30,9 @@ fn ignored_and_blocked_signals_are_inherited_on_sqlite() {
         let mask = |line: &str| u64::from_str_radix(&line["SigBlk:\t".len()..], 16).unwrap() & 0x7fff_ffff;
         finished.stdout.lines().map(mask).collect()
     };
-    for setting in ["", "--ignore-signal=PIPE,HUP,TTOU", "--block-signal=CHLD,USR1"] {
+    for setting in ["", "--ignore-signal=PIPE,HUP,TTOU,CHLD,ALRM", "--block-signal=CHLD,USR1,TERM,ALRM"] {
         let direct = masks(&format!("exec env {setting}"));
-        for wrapper in ["run job", "lead job"] {
+        for wrapper in ["run job", "lead job", "lead job --on-elected true", "run job -- $LH run job"] {
             assert_eq!(masks(&format!("exec env {setting} $LH {wrapper} --")), direct, "{setting} {wrapper}");
         }
     }
