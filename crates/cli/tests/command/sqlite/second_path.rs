@@ -78,6 +78,17 @@ fn a_file_that_is_mounted_alone_is_refused_while_the_other_path_is_open() {
     assert_refused_while_open(&start(), &other, "mounted without its directory");
 }
 
+/// Such a connection locks the files as a client of version 0.1.1 does.
+#[test]
+fn a_plain_sqlite_connection_excludes_only_other_paths() {
+    let fixture = start();
+    std::fs::hard_link(fixture.path("host/locks.db"), fixture.path("box/locks.db")).unwrap();
+    let connection = rusqlite::Connection::open(fixture.path("host/locks.db")).unwrap();
+    connection.query_row("SELECT count(*) FROM state", [], |_| Ok(())).unwrap();
+    let run = |path: &str| on_host(&fixture, &format!("$LH -s sqlite:{path} run job -- true")).wait().code;
+    assert_eq!((run("host/locks.db"), run("box/locks.db")), (Some(0), Some(76)));
+}
+
 #[test]
 fn paths_that_share_the_log_exclude_each_other() {
     let fixture = start();
