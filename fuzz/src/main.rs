@@ -35,6 +35,7 @@ const TARGETS: &[(&str, &[Property])] = &[
     ("times", &[leasehold::config::fuzz::times]),
     ("urls", &[leasehold_core::fuzz::url]),
     ("values", &[leasehold_core::fuzz::line_of_words, leasehold_etcd::fuzz::values]),
+    ("wire", &[leasehold_zookeeper::fuzz::wire]),
 ];
 
 /// The properties of the target that `LEASEHOLD_FUZZ` selects.

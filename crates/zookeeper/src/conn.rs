@@ -8,6 +8,7 @@ pub(crate) mod multi_read;
 pub(crate) mod pool;
 pub(crate) mod protocol;
 mod purpose;
+mod slots;
 pub(crate) mod tls;
 
 use std::fmt;
@@ -20,7 +21,7 @@ use leasehold_core::{BootTime, Claim, Clock, RoundTrip};
 use tokio::sync::watch;
 
 use crate::conn::heartbeat::Heartbeats;
-use crate::conn::protocol::{Acl, Client, Error, Stat};
+use crate::conn::protocol::{Acl, Client, Error, SessionState, Stat};
 use crate::error::{Failure, Result};
 use crate::schema::value::ClaimValue;
 
@@ -29,8 +30,8 @@ pub(crate) struct Session {
     client: Client,
     /// The session timeout that the server granted.
     pub(crate) lifetime: Duration,
-    /// The maximum TTL reported for its leases.
-    max_lease_ttl: Duration,
+    /// Whether its leases last for all of it, whatever their TTL, as when the server has granted more than was asked.
+    is_stretched: bool,
     /// Whether this is the waiter session, which has only queue entries and short grants.
     pub(crate) waiters_only: bool,
     timeout: Duration,
@@ -55,10 +56,12 @@ impl Session {
         &self,
         request: impl Future<Output = Result<T, E>>,
     ) -> Result<Result<T, E>> {
-        self.clock
-            .within(self.timeout + self.round_trip.extra_time(), request)
-            .await
-            .ok_or_else(Failure::timed_out)
+        self.clock.within(self.timeout + self.round_trip.extra_time(), request).await.ok_or_else(
+            || match self.client.state() {
+                SessionState::Disconnected(Error::AuthFailed) => Failure::login_refused_meanwhile(),
+                _ => Failure::timed_out(),
+            },
+        )
     }
 
     /// Returns the client. It sends requests in call order, regardless of when their futures are awaited.
@@ -95,12 +98,13 @@ impl Session {
         self.heartbeats().counted_from().after(self.lifetime)
     }
 
-    /// Records a successful write that was sent at `sent`, and returns the session's minimum remaining time
-    /// from `started`.
-    pub(crate) fn remaining_after_write(&self, sent: BootTime, started: BootTime) -> Duration {
+    /// Records a successful write that was sent at `sent`, and returns for how long from `started` a lease
+    /// with this `ttl` is certain to last.
+    pub(crate) fn remaining_after_write(&self, sent: BootTime, started: BootTime, ttl: Duration) -> Duration {
         self.record_write(sent);
         // The session may have been created after `started`, so cap the result.
-        self.proven_until().since(started).min(self.max_lease_ttl)
+        let longest = if self.is_stretched { self.lifetime } else { ttl.min(self.lifetime) };
+        self.proven_until().since(started).min(longest)
     }
 
     /// Returns the TTL that a lease really gets, because the server caps sessions at `maxSessionTimeout`. The

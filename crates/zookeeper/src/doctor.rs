@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 
 use crate::config::Login;
 use crate::conn::protocol::CreateMode;
-use crate::conn::tls::connect_tls;
+use crate::conn::tls::start_tls;
 use crate::error::Failure;
 use crate::schema::node::node_prefix;
 use crate::state::Context;
@@ -106,7 +106,7 @@ pub(crate) async fn baseline(cx: &Context, name: &LockName) -> Result<Option<&'s
 /// Sends `srvr` to each server in the URL and returns the responses.
 async fn query_servers(cx: &Context) -> Vec<(String, Option<ServerInfo>)> {
     let connector = &cx.sessions.connector;
-    let queries = connector.servers.iter().map(|server| async move {
+    let queries = connector.endpoints().map(|server| async move {
         let response = cx.clock.within(connector.timeout, send_srvr(server, connector.tls.as_ref())).await;
         (server.to_string(), response.flatten().and_then(|response| ServerInfo::parse(&response)))
     });
@@ -229,9 +229,10 @@ fn check_versions(servers: &[(String, Option<ServerInfo>)]) -> Check {
 
 /// Sends `srvr` to one server and returns the response.
 async fn send_srvr(server: &Endpoint, tls: Option<&TlsClient>) -> Option<String> {
+    let stream = TcpStream::connect(server.to_string()).await.ok()?;
     match tls {
-        Some(tls) => exchange_srvr(connect_tls(server, tls).await.ok()?).await,
-        None => exchange_srvr(TcpStream::connect(server.to_string()).await.ok()?).await,
+        Some(tls) => exchange_srvr(start_tls(stream, server, tls).await.ok()?).await,
+        None => exchange_srvr(stream).await,
     }
 }
 

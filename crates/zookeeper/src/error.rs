@@ -2,8 +2,8 @@
 
 mod request;
 
-use leasehold_core::StoreErrorKind;
-use leasehold_core::store_support::define_failure;
+use leasehold_core::store_support::{ServerFull, define_failure};
+use leasehold_core::{Endpoint, StoreErrorKind, Token};
 pub(crate) use request::Error;
 
 define_failure! {
@@ -14,6 +14,8 @@ define_failure! {
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 
 const UNREACHABLE_HELP: &str = "check hosts and ports, and that a majority of servers are up and connected";
+const REBUILT_HELP: &str = "tokens start again from a lower number: reset the highest token at each resource that checks them, then restart \
+     this program";
 
 impl Failure {
     /// Creates the error for a node with unexpected contents.
@@ -40,6 +42,35 @@ impl Failure {
         Self::new(StoreErrorKind::Unavailable, "no response from any server in time")
             .help(UNREACHABLE_HELP)
             .unknown()
+    }
+
+    /// Creates the error for a request that has waited in vain for its session to log in again.
+    pub(crate) fn login_refused_meanwhile() -> Self {
+        Self::new(
+            StoreErrorKind::Unavailable,
+            "the servers refuse the password since the connection was lost",
+        )
+        .help("put the current password in password_file=; the session's leases last until their TTL ends")
+        .unknown()
+    }
+
+    /// Creates the error for a server that resets connections before it has read anything.
+    pub(crate) fn server_full(server: &Endpoint) -> Self {
+        let message = format!("{server} resets new connections: it has too many from this host, or in all");
+        Self::new(StoreErrorKind::Unavailable, message)
+            .help("raise maxClientCnxns (60 for each host by default) or maxCnxns, or run fewer clients here")
+            .because(ServerFull)
+    }
+
+    pub(crate) fn is_server_full(&self) -> bool {
+        self.source.as_ref().is_some_and(|source| source.is::<ServerFull>())
+    }
+
+    /// Creates the error for a token that is not above those that this client has seen.
+    pub(crate) fn tokens_went_back(token: Token) -> Self {
+        let message =
+            format!("the zxid went back to {token}: the ensemble was rebuilt or restored from a backup");
+        Self::new(StoreErrorKind::Protocol, message).help(REBUILT_HELP)
     }
 
     /// Creates the error for a queue that has run out of sequence numbers.
@@ -85,6 +116,12 @@ impl From<Error> for Failure {
                     .help(UNREACHABLE_HELP)
                     .unknown()
             }
+            E::Silent => Self::timed_out(),
+            E::Rebuilt => Self::new(
+                StoreErrorKind::Unavailable,
+                "the ensemble was rebuilt or restored from a backup, and has lost this client's session",
+            )
+            .help(REBUILT_HELP),
             E::TooLarge => {
                 Self::new(StoreErrorKind::Full, "a node or queue exceeds the response size limit")
                     .help("reduce the waiters per lock, or raise jute.maxbuffer on servers and clients")

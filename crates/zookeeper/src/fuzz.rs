@@ -1,11 +1,12 @@
-//! Properties of node names and data that must hold for any input. Each function panics on a violation. The
-//! fuzz targets and the tests below call them.
+//! Properties of node names, data and the wire protocol that must hold for any input. Each function panics on a
+//! violation. The fuzz targets and the tests below call them.
 
 use std::collections::HashSet;
 
 use leasehold_core::{LockName, MarkerKind};
 
 use crate::conn::protocol::Stat;
+pub use crate::conn::protocol::fuzz::wire;
 use crate::schema::node::{QueueEntry, moved_path};
 use crate::schema::paths::{Paths, lock_name, parent};
 use crate::schema::value::ClaimValue;

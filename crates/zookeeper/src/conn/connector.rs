@@ -1,42 +1,63 @@
 //! Connects a client: the choice of server, TLS and the login.
 
-use std::sync::Arc;
+use std::io::ErrorKind;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold_core::store_support::{TlsClient, speaks_tls};
-use leasehold_core::{Clock, Endpoint, RoundTrip, Secret, StoreErrorKind};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use leasehold_core::{BootTime, Clock, Endpoint, RoundTrip, Secret, StoreErrorKind};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, Interest};
 use tokio::net::TcpStream;
 
 use crate::config::{Login, Settings};
-use crate::conn::protocol::{Client, Dialer, SessionOptions};
+use crate::conn::protocol::{Client, Dialer, Server, SessionOptions};
 use crate::error::{Failure, Result};
+
+/// How long the servers count as full after one has refused a connection for that reason.
+const FULL_FOR: Duration = Duration::from_secs(10);
+/// The longest wait for a server to reset a connection.
+const MAX_PROBE: Duration = Duration::from_millis(500);
+/// The longest wait for a reset after the end of the stream.
+const RESET_DELAY: Duration = Duration::from_millis(50);
 
 /// What is needed to reach the servers.
 pub(crate) struct Connector {
-    pub(crate) servers: Vec<Endpoint>,
+    servers: Arc<[Server]>,
     pub(crate) login: Option<Login>,
     pub(crate) tls: Option<TlsClient>,
     pub(crate) timeout: Duration,
     pub(crate) round_trip: Arc<RoundTrip>,
     /// Whether a session has ever been opened.
     reached: AtomicBool,
+    /// When a server was last found to be full, and the error for that.
+    full: Mutex<Option<(BootTime, Failure)>>,
     clock: Clock,
 }
 
 impl Connector {
     pub(crate) fn new(settings: &Settings, clock: &Clock) -> Self {
         Self {
-            servers: settings.servers.clone(),
+            servers: settings.servers.iter().cloned().map(Server::new).collect(),
             login: settings.login.clone(),
             tls: settings.tls.clone(),
             timeout: settings.timeout,
             round_trip: Arc::default(),
             reached: AtomicBool::new(false),
+            full: Mutex::default(),
             clock: clock.clone(),
         }
+    }
+
+    pub(crate) fn endpoints(&self) -> impl Iterator<Item = &Endpoint> {
+        self.servers.iter().map(|server| &server.endpoint)
+    }
+
+    /// Returns the error with which a full server has lately refused a connection, if one has.
+    pub(crate) fn lately_full(&self) -> Option<Failure> {
+        let (at, failure) = self.full.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        (self.clock.now().since(at) < FULL_FOR).then_some(failure)
     }
 
     pub(crate) fn has_connected(&self) -> bool {
@@ -59,8 +80,12 @@ impl Connector {
     }
 
     async fn connect_in_time(&self, login: Option<Login>, options: SessionOptions) -> Result<Client> {
-        let dialer =
-            Dialer { servers: self.servers.clone(), tls: self.tls.clone(), login, timeout: self.timeout };
+        let password = match &self.login {
+            Some(Login::Sasl { user: _, password }) => Some(password.clone()),
+            Some(Login::Digest(_)) | None => None,
+        };
+        let (servers, tls, round_trip) = (self.servers.clone(), self.tls.clone(), self.round_trip.clone());
+        let dialer = Dialer { servers, tls, login, password, timeout: self.timeout, round_trip };
         let mut first = Box::pin(self.attempt(dialer.clone(), options));
         let mut connected = self.clock.within(self.timeout, first.as_mut()).await;
         if connected.is_none() {
@@ -82,18 +107,45 @@ impl Connector {
         match Client::connect(dialer, options).await {
             Ok(client) => {
                 self.reached.store(true, Ordering::Relaxed);
-                // The handshake is followed by a ping.
+                // The handshake is followed by a login or a ping.
                 self.round_trip.record(self.clock.now().since(started) / 2);
                 Ok(client)
             }
-            Err(failure) => {
-                if failure.kind() != StoreErrorKind::Unavailable || self.reached.load(Ordering::Relaxed) {
-                    return Err(failure);
-                }
-                let probes = join_all(self.servers.iter().map(|server| self.wrong_scheme(server)));
-                Err(probes.await.into_iter().flatten().next().unwrap_or(failure))
+            Err(failure) if failure.kind() == StoreErrorKind::Unavailable => {
+                Err(self.diagnose().await.unwrap_or(failure))
             }
+            Err(failure) => Err(failure),
         }
+    }
+
+    /// Looks for the reason why all servers have closed the connection.
+    async fn diagnose(&self) -> Option<Failure> {
+        let probes = join_all(self.endpoints().map(|server| self.full_server(server))).await;
+        if let Some(full) = probes.into_iter().flatten().next() {
+            *self.full.lock().unwrap_or_else(PoisonError::into_inner) = Some((self.clock.now(), full));
+        }
+        // The probe may have got a connection that had just become free.
+        let full = self.lately_full();
+        if full.is_some() || self.has_connected() {
+            return full;
+        }
+        join_all(self.endpoints().map(|server| self.wrong_scheme(server))).await.into_iter().flatten().next()
+    }
+
+    /// Returns the failure to report if this server has too many connections. It then resets a connection on which
+    /// nothing was sent. A server without a leader waits for the handshake, and a proxy without a server just closes.
+    async fn full_server(&self, server: &Endpoint) -> Option<Failure> {
+        let probe = async {
+            let mut stream = TcpStream::connect(server.to_string()).await?;
+            if stream.read(&mut [0]).await? == 0 {
+                // It ends its side of the stream just before the reset.
+                drop(tokio::time::timeout(RESET_DELAY, stream.ready(Interest::ERROR)).await);
+            }
+            stream.take_error()?.map_or(Ok(()), Err)
+        };
+        let error = tokio::time::timeout((self.timeout / 6).min(MAX_PROBE), probe).await.ok()?.err()?;
+        matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe)
+            .then(|| Failure::server_full(server))
     }
 
     /// Returns the failure to report if this server proves the URL's scheme wrong. In both directions, a server just

@@ -1,41 +1,32 @@
 //! Opens and pools sessions, sends their heartbeats, and detects when they end.
 
-use std::collections::HashMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak};
 use std::time::Duration;
 
 use leasehold_core::{BootTime, ClaimId, Clock, SuspectedLoss};
 use tokio::sync::{Notify, watch};
-use tokio::task::JoinHandle;
 
 use crate::config::Settings;
 use crate::conn::Session;
 use crate::conn::connector::Connector;
 use crate::conn::heartbeat::{HEARTBEATS_PER_TIMEOUT, Heartbeats, WAITER_HEARTBEATS_PER_TIMEOUT};
-use crate::conn::protocol::{Acl, Permission, SessionOptions, SessionState};
+use crate::conn::protocol::{Acl, Error, Permission, SessionOptions, SessionState};
 use crate::conn::purpose::Purpose;
+use crate::conn::slots::{PooledSession, Slots};
 use crate::error::{Failure, Result};
 use crate::schema::paths::Paths;
 
 const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
-/// How long an unused session is kept for reuse.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The interval between checks for idle sessions.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The TTL used for a session that is opened without a claim.
 const DEFAULT_TTL: Duration = Duration::from_secs(10);
 /// The margin for a late ping from the leader, which pings its followers every half tick.
 const PING_MARGIN: Duration = Duration::from_millis(50);
 /// After a failed connection attempt, no new attempt is made for this long.
 const RECONNECT_DELAY: Duration = Duration::from_millis(50);
-
-struct PooledSession {
-    session: Arc<Session>,
-    task: JoinHandle<()>,
-    last_used: BootTime,
-}
-
-type Slot = Arc<tokio::sync::Mutex<Option<PooledSession>>>;
 
 /// The session pool of one store.
 pub(crate) struct SessionPool {
@@ -46,7 +37,11 @@ pub(crate) struct SessionPool {
     tick: Duration,
     root: String,
     clock: Clock,
-    slots: Mutex<HashMap<Purpose, Slot>>,
+    slots: Arc<Slots>,
+    /// The servers' `maxSessionTimeout`, once they have granted less than was asked.
+    max_lifetime: Mutex<Option<Duration>>,
+    /// Starts the task that closes idle sessions.
+    idle_task: Once,
     /// The time and error of the last connection attempt, if it failed.
     last_failure: Mutex<Option<(BootTime, Failure)>>,
     loss: Arc<LossSignal>,
@@ -55,13 +50,16 @@ pub(crate) struct SessionPool {
 /// Signals that a connection was lost.
 #[derive(Debug, Default)]
 struct LossSignal {
-    raised: AtomicBool,
+    raised: Mutex<Option<SuspectedLoss>>,
     notify: Notify,
 }
 
 impl LossSignal {
-    fn raise(&self) {
-        self.raised.store(true, Ordering::Release);
+    fn raise(&self, loss: SuspectedLoss) {
+        let mut raised = lock(&self.raised);
+        if *raised != Some(SuspectedLoss::Replaced) {
+            *raised = Some(loss);
+        }
         self.notify.notify_one();
     }
 }
@@ -75,7 +73,9 @@ impl SessionPool {
             tick: settings.tick,
             root: paths.root().to_owned(),
             clock: clock.clone(),
-            slots: Mutex::default(),
+            slots: Arc::default(),
+            max_lifetime: Mutex::default(),
+            idle_task: Once::new(),
             last_failure: Mutex::default(),
             loss: Arc::default(),
         }
@@ -83,73 +83,63 @@ impl SessionPool {
 
     /// Returns the session for a claim with this TTL.
     pub(crate) async fn for_claim(&self, id: ClaimId, ttl: Duration) -> Result<Arc<Session>> {
-        self.get(if self.dedicated { Purpose::Dedicated(id, ttl) } else { Purpose::Shared(ttl) }).await
+        // All TTLs above the servers' limit get the same timeout.
+        let shared = Purpose::Shared(lock(&self.max_lifetime).map_or(ttl, |max| ttl.min(max)));
+        let purpose = if self.dedicated { Purpose::Dedicated(id, ttl) } else { shared };
+        match self.get(purpose).await {
+            Err(failure) if failure.is_server_full() && self.slots.make_room() => {
+                tokio::time::sleep(RECONNECT_DELAY).await;
+                self.get(purpose).await
+            }
+            result => result,
+        }
     }
 
-    /// Returns the waiter session, which expires soon after its process dies.
+    /// Returns the waiter session, which expires soon after its process dies. It is not opened while the servers are
+    /// full, because waiters can do without it.
     pub(crate) async fn for_waiters(&self) -> Result<Arc<Session>> {
-        self.get(Purpose::Waiting).await
+        match self.connector.lately_full() {
+            Some(failure) => self.waiter_session_if_connected().ok_or(failure),
+            None => self.get(Purpose::Waiting).await,
+        }
     }
 
     /// Returns the waiter session if it is already connected.
     pub(crate) fn waiter_session_if_connected(&self) -> Option<Arc<Session>> {
-        connected(self.lock().get(&Purpose::Waiting)?)
+        self.slots.connected(self.clock.now(), |purpose| *purpose == Purpose::Waiting)
     }
 
-    /// Returns any connected shared session, or opens one. For operations without a claim.
+    /// Returns any connected session that is not dedicated, or opens one. For operations without a claim.
     pub(crate) async fn any(&self) -> Result<Arc<Session>> {
-        let slots: Vec<(Purpose, Slot)> =
-            self.lock().iter().map(|(purpose, slot)| (*purpose, slot.clone())).collect();
-        for (purpose, slot) in slots {
-            if let Purpose::Shared(_) = purpose
-                && let Some(session) = connected(&slot)
-            {
-                return Ok(session);
-            }
+        match self.slots.connected(self.clock.now(), |purpose| !matches!(purpose, Purpose::Dedicated(..))) {
+            Some(session) => Ok(session),
+            None => self.get(Purpose::Shared(DEFAULT_TTL)).await,
         }
-        self.get(Purpose::Shared(DEFAULT_TTL)).await
     }
 
     /// Closes the dedicated session of a claim that has ended, if it has one.
     pub(crate) fn forget(&self, id: ClaimId) {
-        self.lock().retain(|purpose, slot| {
-            let is_dedicated = matches!(purpose, Purpose::Dedicated(owner, _) if *owner == id);
-            if is_dedicated && let Ok(mut guard) = slot.try_lock() {
-                PooledSession::close_in(&mut guard);
-            }
-            !is_dedicated
-        });
+        self.slots.close_dedicated(id);
     }
 
-    /// Waits until a connection is lost. Returns `SuspectedLoss::Replaced`, which warns holders until their
-    /// leases are verified, because reconnecting may take a long time.
+    /// Waits until a connection is lost.
     pub(crate) async fn suspected_loss(&self) -> SuspectedLoss {
-        while !self.loss.raised.swap(false, Ordering::AcqRel) {
+        loop {
+            if let Some(loss) = lock(&self.loss.raised).take() {
+                return loss;
+            }
             self.loss.notify.notified().await;
         }
-        SuspectedLoss::Replaced
     }
 
     /// Closes all connections. The sessions expire later on the servers.
     pub(crate) fn close(&self) {
-        for (_, slot) in self.lock().drain() {
-            if let Ok(mut guard) = slot.try_lock() {
-                PooledSession::close_in(&mut guard);
-            }
-        }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<Purpose, Slot>> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn lock_last_failure(&self) -> MutexGuard<'_, Option<(BootTime, Failure)>> {
-        self.last_failure.lock().unwrap_or_else(PoisonError::into_inner)
+        self.slots.close_all();
     }
 
     async fn get(&self, purpose: Purpose) -> Result<Arc<Session>> {
-        let slot = self.lock().entry(purpose).or_default().clone();
-        // Hold the slot's mutex while connecting, so that concurrent callers share the session.
+        let (purpose, slot) = self.slots.slot(purpose);
+        let asked = self.clock.now();
         let mut guard = slot.lock().await;
         let now = self.clock.now();
         if let Some(pooled) = &mut *guard
@@ -160,36 +150,22 @@ impl SessionPool {
         }
         PooledSession::close_in(&mut guard);
         // Rate-limit connection attempts. Fail at once instead of sleeping, because a caller that times out
-        // while waiting cannot tell whether its request was sent.
-        if let Some((at, failure)) = &*self.lock_last_failure()
-            && now.since(*at) < RECONNECT_DELAY
+        // while waiting cannot tell whether its request was sent. Callers that waited for an attempt share its failure.
+        if let Some((at, failure)) = &*lock(&self.last_failure)
+            && asked.since(*at) < RECONNECT_DELAY
         {
             return Err(failure.clone());
         }
         let connected = self.connect(purpose).await;
-        let last_failure = connected.as_ref().err().map(|failure| (self.clock.now(), failure.clone()));
-        *self.lock_last_failure() = last_failure;
+        *lock(&self.last_failure) =
+            connected.as_ref().err().map(|failure| (self.clock.now(), failure.clone()));
         let session = Arc::new(connected?);
         let task = tokio::spawn(run_heartbeats(session.clone(), self.root.clone(), self.loss.clone()));
-        *guard = Some(PooledSession { session: session.clone(), task, last_used: now });
-        drop(guard);
-        self.sweep(now);
-        Ok(session)
-    }
-
-    /// Closes sessions that have been unused for longer than `IDLE_TIMEOUT`.
-    fn sweep(&self, now: BootTime) {
-        self.lock().retain(|_, slot| {
-            let Ok(mut guard) = slot.try_lock() else { return true };
-            // The heartbeat task and the slot each hold one reference.
-            let idle = |pooled: &PooledSession| {
-                Arc::strong_count(&pooled.session) <= 2 && now.since(pooled.last_used) > IDLE_TIMEOUT
-            };
-            if guard.as_ref().is_some_and(idle) {
-                PooledSession::close_in(&mut guard);
-            }
-            guard.is_some() || Arc::strong_count(slot) > 1
+        *guard = Some(PooledSession { session: session.clone(), task, last_used: self.clock.now() });
+        self.idle_task.call_once(|| {
+            tokio::spawn(close_idle_sessions(Arc::downgrade(&self.slots), self.clock.clone()));
         });
+        Ok(session)
     }
 
     /// Opens a temporary session to find the timeout that the server grants when asked for `lifetime`.
@@ -209,12 +185,17 @@ impl SessionPool {
         let wanted = purpose.lifetime(max_lag);
         let client = self.connector.connect(SessionOptions { timeout: wanted, detached: true }).await?;
         let lifetime = client.session_timeout();
+        {
+            // The protocol has whole milliseconds. An administrator may have raised the limit.
+            let (mut max, is_capped) = (lock(&self.max_lifetime), lifetime.as_millis() < wanted.as_millis());
+            *max = if is_capped { Some(lifetime) } else { max.filter(|max| *max >= lifetime) };
+        }
         let lag = (lifetime / 4).min(max_lag);
         let acl = if self.connector.login.is_some() { Acl::creator() } else { Acl::anyone(Permission::ALL) };
         let mut session = Session {
             client,
             lifetime,
-            max_lease_ttl: purpose.max_lease_ttl(wanted, lifetime),
+            is_stretched: lifetime > wanted || purpose == Purpose::Waiting,
             waiters_only: purpose == Purpose::Waiting,
             timeout: self.connector.timeout,
             round_trip: self.connector.round_trip.clone(),
@@ -235,25 +216,22 @@ impl SessionPool {
 impl fmt::Debug for SessionPool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SessionPool")
-            .field("servers", &self.connector.servers)
+            .field("servers", &self.connector.endpoints().collect::<Vec<_>>())
             .field("dedicated", &self.dedicated)
             .finish_non_exhaustive()
     }
 }
 
-impl PooledSession {
-    fn close_in(slot: &mut Option<Self>) {
-        if let Some(Self { session, task, last_used: _ }) = slot.take() {
-            task.abort();
-            session.ended.store(true, Ordering::Release);
-            session.end.send_replace(true);
-        }
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn connected(slot: &Slot) -> Option<Arc<Session>> {
-    let session = slot.try_lock().ok()?.as_ref()?.session.clone();
-    (session.client.state() == SessionState::Connected).then_some(session)
+async fn close_idle_sessions(slots: Weak<Slots>, clock: Clock) {
+    loop {
+        tokio::time::sleep(IDLE_CHECK_INTERVAL).await;
+        let Some(slots) = slots.upgrade() else { return };
+        slots.close_idle(clock.now());
+    }
 }
 
 /// Sends a session's heartbeats and detects disconnects and expiry. Losing the waiter session does not warn holders,
@@ -273,9 +251,9 @@ async fn run_heartbeats(session: Arc<Session>, root: String, loss: Arc<LossSigna
             session.clock.sleep_until(sent.after(interval)).await;
         }
     };
-    let suspect_loss = || {
+    let suspect_loss = |kind| {
         if !session.waiters_only {
-            loss.raise();
+            loss.raise(kind);
         }
     };
     let watching = async {
@@ -283,13 +261,16 @@ async fn run_heartbeats(session: Arc<Session>, root: String, loss: Arc<LossSigna
             let state = *states.borrow_and_update();
             match state {
                 SessionState::Connected => {}
-                SessionState::Disconnected => suspect_loss(),
+                // The client has left a server that may just be slow.
+                SessionState::Disconnected(Error::Silent) => suspect_loss(SuspectedLoss::Cut),
+                // This warns the holders until their leases are verified, because reconnecting may take long.
+                SessionState::Disconnected(_) => suspect_loss(SuspectedLoss::Replaced),
                 SessionState::Ended(_) => break,
             }
         }
         session.ended.store(true, Ordering::Release);
         session.end.send_replace(true);
-        suspect_loss();
+        suspect_loss(SuspectedLoss::Replaced);
     };
     tokio::select! {
         () = heartbeating => {}

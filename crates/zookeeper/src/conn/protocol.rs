@@ -5,10 +5,14 @@
 
 mod digest;
 mod driver;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz;
 mod link;
 mod multi;
 mod node;
 mod requests;
+mod servers;
+mod traffic;
 mod watches;
 mod wire;
 
@@ -17,6 +21,7 @@ pub(crate) use link::{Dialer, SessionOptions};
 pub(crate) use multi::{MultiReadResult, MultiWriteError};
 pub(crate) use node::{Acl, CreateMode, Permission, Stat};
 pub(crate) use requests::Client;
+pub(crate) use servers::Server;
 pub(crate) use watches::Watcher;
 
 pub(crate) use crate::error::Error;

@@ -9,7 +9,7 @@ use crate::conn::heartbeat::HEARTBEATS_PER_TIMEOUT;
 /// The purpose of a session, which is its key in the pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Purpose {
-    /// Shared by all claims with this TTL.
+    /// Shared by claims with this TTL, and by some with a shorter one.
     Shared(Duration),
     /// Dedicated to one claim with this TTL.
     Dedicated(ClaimId, Duration),
@@ -34,14 +34,11 @@ impl Purpose {
             Self::Waiting => WAITER_TTL,
         }
     }
+}
 
-    /// Returns the maximum TTL to report for leases, given the requested and the granted session timeout.
-    pub(crate) fn max_lease_ttl(self, requested: Duration, granted: Duration) -> Duration {
-        match self {
-            Self::Shared(ttl) | Self::Dedicated(_, ttl) if granted <= requested => ttl.min(granted),
-            _ => granted,
-        }
-    }
+/// Rounds a TTL up to a power of two seconds, so that any number of TTLs needs only a few sessions.
+pub(crate) fn rounded_up(ttl: Duration) -> Duration {
+    Duration::from_secs((ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0)).next_power_of_two())
 }
 
 #[cfg(test)]
@@ -54,6 +51,13 @@ mod tests {
     }
 
     #[test]
+    fn ttls_are_never_rounded_down() {
+        let rounded =
+            [100, 1000, 1001, 30_000, 32_000].map(|ms| rounded_up(Duration::from_millis(ms)).as_secs());
+        assert_eq!(rounded, [1, 1, 2, 32, 32]);
+    }
+
+    #[test]
     fn session_timeout_lets_a_renewal_yield_the_full_ttl() {
         let max_lag = Duration::from_millis(1050);
         for millis in [100, 1000, 2000, 4000, 5000, 30_000, 3_600_000] {
@@ -63,10 +67,6 @@ mod tests {
             let left = min_renewed_ttl(lifetime, max_lag);
             assert!(left + Duration::from_micros(1) >= ttl, "{ttl:?}: {left:?} of {lifetime:?}");
             assert!(lifetime <= ttl * 3 / 2, "{ttl:?}: {lifetime:?}");
-            assert_eq!(purpose.max_lease_ttl(lifetime, lifetime), ttl);
-            // By default, servers clamp the timeout to between 2 and 20 ticks.
-            assert_eq!(purpose.max_lease_ttl(lifetime, lifetime * 2), lifetime * 2);
-            assert_eq!(purpose.max_lease_ttl(lifetime, ttl / 2), ttl / 2);
         }
         assert_eq!(Purpose::Waiting.lifetime(max_lag), WAITER_TTL);
     }

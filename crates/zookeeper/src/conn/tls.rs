@@ -10,16 +10,16 @@ use tokio_rustls::client::TlsStream;
 
 use crate::error::{Failure, Result};
 
-/// Opens a TLS connection to a server, with the current certificate files.
-pub(crate) async fn connect_tls(server: &Endpoint, tls: &TlsClient) -> Result<TlsStream<TcpStream>> {
+/// Starts TLS on a connection to a server, with the current certificate files.
+pub(crate) async fn start_tls(
+    stream: TcpStream,
+    server: &Endpoint,
+    tls: &TlsClient,
+) -> Result<TlsStream<TcpStream>> {
     let name = tls.server_name(&server.host);
     let name = name.map_err(|reason| Failure::explained(StoreErrorKind::Denied, &reason))?;
-    let connected = async {
-        let stream = TcpStream::connect(server.to_string()).await?;
-        stream.set_nodelay(true)?;
-        TlsConnector::from(tls.current().config.clone()).connect(name, stream).await
-    };
-    connected.await.map_err(|error| tls_failure(server, error))
+    let connected = TlsConnector::from(tls.current().config.clone()).connect(name, stream).await;
+    connected.map_err(|error| tls_failure(server, error))
 }
 
 pub(super) fn tls_failure(server: &Endpoint, error: io::Error) -> Failure {

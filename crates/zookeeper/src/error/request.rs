@@ -41,6 +41,10 @@ pub(crate) enum Error {
     NoHosts,
     #[error("the connection was lost")]
     ConnectionLoss,
+    #[error("the server does not respond")]
+    Silent,
+    #[error("the servers have lost transactions that this client has seen")]
+    Rebuilt,
     #[error("the client is closed")]
     ClientClosed,
     #[error("the server's response is malformed")]
@@ -72,7 +76,7 @@ impl Error {
         })
     }
 
-    /// Returns whether reconnecting cannot help.
+    /// Returns whether this ends a session that has a connection.
     pub(crate) fn ends_session(self) -> bool {
         matches!(self, Self::SessionExpired | Self::AuthFailed | Self::ClientClosed)
     }

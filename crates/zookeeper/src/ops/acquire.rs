@@ -205,14 +205,7 @@ async fn enqueue(
     cx.wait_streak.store(0, Ordering::Relaxed);
     if claim.seen.is_some_and(|seen| node.token <= seen) {
         session.delete(&node.path).await?;
-        return Err(Failure::new(
-            StoreErrorKind::Protocol,
-            format!(
-                "the zxid went back to {}: the ensemble was restored from a backup or replaced",
-                node.token
-            ),
-        )
-        .help("tokens would decrease: stop the clients that use them, or use another lock name"));
+        return Err(Failure::tokens_went_back(node.token));
     }
     record_node(cx, claim, node.clone());
     if session.waiters_only {
@@ -401,7 +394,7 @@ async fn record_grant(
     started: BootTime,
 ) -> Result<Step> {
     write_deferred_cooldown(cx, session, claim).await?;
-    let ttl = session.remaining_after_write(sent, started);
+    let ttl = session.remaining_after_write(sent, started, claim.ttl);
     if ttl.is_zero() {
         return Err(Failure::session_may_have_expired());
     }

@@ -70,7 +70,7 @@ async fn extend_lease(cx: &Arc<Context>, renew: &Renew) -> Result<Option<Duratio
         return take_back_or_lose(cx, renew, started, &session).await;
     }
     // `started` is slightly before the write was sent, so using it is conservative.
-    let ttl = session.remaining_after_write(started, started);
+    let ttl = session.remaining_after_write(started, started, claim.ttl);
     if ttl.is_zero() {
         return Err(Failure::session_may_have_expired());
     }
@@ -130,7 +130,7 @@ async fn take_over(
         let sent = cx.clock.now();
         // The node has moved again or is gone.
         let Some(next) = replace_node(&session, &path, &value).await? else { continue };
-        let ttl = session.remaining_after_write(sent, started);
+        let ttl = session.remaining_after_write(sent, started, claim.ttl);
         if ttl.is_zero() {
             return Err(Failure::session_may_have_expired());
         }

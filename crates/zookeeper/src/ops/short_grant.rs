@@ -82,7 +82,7 @@ pub(crate) async fn move_short_grant(
     {
         return Ok(None);
     }
-    let ttl = to.remaining_after_write(sent, started);
+    let ttl = to.remaining_after_write(sent, started, claim.ttl);
     let recorded = cx.claims.update(claim.id, |local| {
         (local.session, local.moving) = (to.clone(), None);
         local.node = Some(Node { path: next, token: node.token });

@@ -58,7 +58,7 @@ fn hashed_form(text: &str) -> Vec<u8> {
 }
 
 /// Returns the first value of `name` in a list such as `a=1,b="2,3"`.
-fn directive(list: &[u8], name: &str) -> Option<String> {
+pub(super) fn directive(list: &[u8], name: &str) -> Option<String> {
     let mut chars = str::from_utf8(list).ok()?.chars().peekable();
     while chars.peek().is_some() {
         let key: String = chars.by_ref().take_while(|char| *char != '=').collect();

@@ -1,20 +1,24 @@
 //! The task of a session: it sends requests in order, matches their responses, pings and reconnects.
 //!
 //! A request is never sent twice. If its connection fails, it fails with an unknown outcome. Requests that are made
-//! without a connection wait for the next one.
+//! without a connection wait for the next one. A server that owes a response and is silent for one request timeout is
+//! left for another.
 
-use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold_core::store_support::Login as Password;
 use leasehold_core::{BootTime, Clock};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
+use crate::config::Login;
 use crate::conn::protocol::link::{Broken, Dialer, Link, Ticket, receive};
-use crate::conn::protocol::watches::{Key, Watches};
-use crate::conn::protocol::wire::{Reader, Reply, Writer, op, xid};
+use crate::conn::protocol::servers::in_order;
+use crate::conn::protocol::traffic::{Command, Traffic};
+use crate::conn::protocol::wire::{Writer, op};
 use crate::error::Error;
 
 const MAX_PING_INTERVAL: Duration = Duration::from_secs(10);
@@ -26,7 +30,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SessionState {
     Connected,
-    Disconnected,
+    /// The client is reconnecting. The error is the last thing that went wrong.
+    Disconnected(Error),
     Ended(Error),
 }
 
@@ -36,54 +41,23 @@ impl SessionState {
     }
 }
 
-type Responder = oneshot::Sender<Result<Vec<u8>, Error>>;
-
-pub(super) enum Command {
-    Request {
-        op: i32,
-        body: Writer,
-        watch: Option<(Key, oneshot::Sender<()>)>,
-        responder: Responder,
-    },
-    /// A watcher was dropped.
-    Unwatch(Key),
-}
-
 pub(super) struct Driver {
     pub(super) dialer: Dialer,
     pub(super) ticket: Ticket,
     pub(super) detached: bool,
     pub(super) commands: mpsc::UnboundedReceiver<Command>,
     pub(super) state: watch::Sender<SessionState>,
+    pub(super) last_received: BootTime,
 }
 
 impl Driver {
-    pub(super) async fn run(mut self, mut link: Link) {
-        // The servers time the session, so a test's clock does not apply.
-        let clock = Clock::system();
-        let error = loop {
-            let mut traffic = Traffic::new(clock.now());
-            let Err(broken) = self.serve(link, &mut traffic, &clock).await;
-            let fatal = broken.fatal();
-            self.state.send_replace(fatal.map_or(SessionState::Disconnected, SessionState::Ended));
-            for responder in traffic.in_flight.drain(..).flatten() {
-                drop(responder.send(Err(fatal.unwrap_or(Error::ConnectionLoss))));
-            }
-            if let Some(error) = fatal {
-                break error;
-            }
-            // Only a server can say that the session has expired, but by then it is very likely.
-            let left = traffic.last_received.after(self.ticket.timeout * 7 / 5).since(clock.now());
-            match timeout(left, self.reconnect()).await.unwrap_or(Err(Error::SessionExpired)) {
-                Ok(next) => link = next,
-                Err(error) => {
-                    self.state.send_replace(SessionState::Ended(error));
-                    break error;
-                }
-            }
-            self.state.send_replace(SessionState::Connected);
-            // Dropping `traffic` wakes its watchers, which read their nodes again and set new watches.
+    /// Runs until the session ends, or `disconnect` is notified.
+    pub(super) async fn run(mut self, link: Link, disconnect: Arc<Notify>) {
+        let error = tokio::select! {
+            error = self.keep_connected(link) => error,
+            () = disconnect.notified() => Error::ClientClosed,
         };
+        self.state.send_replace(SessionState::Ended(error));
         self.commands.close();
         while let Some(command) = self.commands.recv().await {
             if let Command::Request { responder, .. } = command {
@@ -92,21 +66,82 @@ impl Driver {
         }
     }
 
-    async fn reconnect(&mut self) -> Result<Link, Error> {
-        let mut pause = FIRST_PAUSE;
+    /// Returns the error that ends the session.
+    async fn keep_connected(&mut self, mut link: Link) -> Error {
+        // The servers time the session, so a test's clock does not apply.
+        let clock = Clock::system();
         loop {
-            for server in self.dialer.shuffled() {
+            let (mut traffic, server) = (Traffic::default(), link.server);
+            let Err(broken) = self.serve(link, &mut traffic, &clock).await;
+            let error = broken.error();
+            if error.ends_session() {
+                self.state.send_replace(SessionState::Ended(error));
+                traffic.fail(error);
+                return error;
+            }
+            self.dialer.servers[server].set_doubted(true);
+            self.state.send_replace(SessionState::Disconnected(error));
+            traffic.fail(if error == Error::Silent { error } else { Error::ConnectionLoss });
+            // Only a server can say that the session has expired, but by then it is very likely.
+            let left = self.last_received.after(self.ticket.timeout * 7 / 5).since(clock.now());
+            match timeout(left, self.reconnect(&clock)).await.unwrap_or(Err(Error::SessionExpired)) {
+                Ok(next) => link = next,
+                Err(error) => return error,
+            }
+            self.state.send_replace(SessionState::Connected);
+            // Dropping `traffic` wakes its watchers, which read their nodes again and set new watches.
+        }
+    }
+
+    /// Tries one server at a time, because each server that sees the session takes it away from the others.
+    async fn reconnect(&mut self, clock: &Clock) -> Result<Link, Error> {
+        let (mut pause, mut is_first_round) = (FIRST_PAUSE, true);
+        loop {
+            // The link may have become slow.
+            let limit = self.dialer.patience() * if is_first_round { 1 } else { 2 };
+            let limit = limit.min(self.ticket.max_silence());
+            let mut password = self.read_password().await;
+            for server in in_order(&self.dialer.servers) {
                 if self.detached && self.commands.is_closed() && self.commands.is_empty() {
                     return Err(Error::ClientClosed);
                 }
-                match self.dialer.open(server, &mut self.ticket).await {
-                    Ok(link) => return Ok(link),
-                    Err(broken) => broken.fatal().map_or(Ok(()), Err)?,
+                let started = clock.now();
+                let error = match self.dialer.open(server, &mut self.ticket, limit).await {
+                    Ok(link) => {
+                        self.dialer.round_trip.record(clock.now().since(started) / 2);
+                        return Ok(link);
+                    }
+                    Err(broken) => broken.error(),
+                };
+                if error == Error::SessionExpired {
+                    return Err(error);
+                }
+                // The session lives on. Another server may know the password, or a new one may be on its way.
+                if error == Error::AuthFailed {
+                    self.state.send_replace(SessionState::Disconnected(error));
+                    if let Some((password, source)) = password.take().zip(self.dialer.password.as_ref()) {
+                        drop(password.refused(source));
+                    }
+                }
+                // A server that is behind the client closes the connection without a word.
+                let may_be_behind = error == Error::ConnectionLoss && !is_first_round;
+                if may_be_behind && self.dialer.is_behind(server, self.ticket.zxid, limit).await {
+                    return Err(Error::Rebuilt);
                 }
             }
             sleep(pause.mul_f64(1.0 - fastrand::f64() / 2.0)).await;
-            pause = (pause * 2).min(MAX_PAUSE);
+            (pause, is_first_round) = ((pause * 2).min(MAX_PAUSE), false);
         }
+    }
+
+    /// Gives the dialer the current SASL password.
+    async fn read_password(&mut self) -> Option<Password> {
+        let current =
+            Password::current(self.dialer.password.as_ref()?, self.dialer.timeout / 2).await.ok()?;
+        if let Some(Login::Sasl { user: _, password }) = &mut self.dialer.login {
+            password.clone_from(&current.password);
+        }
+        Some(current)
     }
 
     /// Serves one connection until it fails, or the client is dropped and all responses have arrived.
@@ -116,35 +151,36 @@ impl Driver {
         traffic: &mut Traffic,
         clock: &Clock,
     ) -> Result<Infallible, Broken> {
-        let Link { stream, mut input } = link;
+        let Link { stream, mut input, server: _ } = link;
         let (mut reader, mut writer) = tokio::io::split(stream);
-        let tick = (self.ticket.timeout / 20).max(Duration::from_millis(1));
+        let ping_interval = (self.ticket.timeout * 3 / 20).min(MAX_PING_INTERVAL);
+        let tick = (self.ticket.timeout / 20).min(self.dialer.timeout / 6).max(Duration::from_millis(1));
         let mut ticks = interval(tick);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut last_sent, mut flushed, mut closing) = (clock.now(), true, false);
-        while !(closing && traffic.in_flight.is_empty()) {
+        self.last_received = last_sent;
+        // For how long the server has owed a response and sent nothing. It is counted in ticks, so that a pause of
+        // this process does not count.
+        let mut silence: Option<Duration> = None;
+        while !closing || traffic.is_waiting() {
             let writing = !flushed || !traffic.output.is_empty();
             tokio::select! {
                 biased;
                 received = receive(&mut reader, &mut input) => {
                     received?;
-                    traffic.last_received = clock.now();
-                    let mut unread = Reader(&input);
-                    while let Some(frame) = unread.frame()? {
-                        traffic.handle(&Reply::parse(frame)?, &mut self.ticket.zxid)?;
-                    }
-                    input.drain(..input.len() - unread.0.len());
+                    (self.last_received, silence) = (clock.now(), None);
+                    traffic.consume(&mut input, &mut self.ticket.zxid)?;
                 }
                 sent = send(&mut writer, &mut traffic.output), if writing => {
                     (flushed, last_sent) = (sent?, clock.now());
                 }
                 _ = ticks.tick() => {
-                    let now = clock.now();
-                    if now.since(traffic.last_received) >= self.ticket.max_silence() {
-                        return Err(Error::ConnectionLoss.into());
+                    silence = traffic.is_waiting().then(|| silence.map_or(Duration::ZERO, |so_far| so_far + tick));
+                    if silence >= Some(self.dialer.patience().min(self.ticket.max_silence())) {
+                        return Err(Error::Silent.into());
                     }
-                    if !writing && now.since(last_sent) >= (tick * 3).min(MAX_PING_INTERVAL) {
-                        Writer::default().frame(&[xid::PING, op::PING], &mut traffic.output);
+                    if !writing && clock.now().since(last_sent) >= ping_interval {
+                        traffic.ping();
                     }
                 }
                 command = self.commands.recv(), if !closing => {
@@ -183,96 +219,4 @@ async fn send(to: &mut (impl AsyncWrite + Unpin), output: &mut Vec<u8>) -> Resul
         written => drop(output.drain(..written)),
     }
     Ok(false)
-}
-
-/// The requests and watches of one connection. A server responds in the order of the requests.
-struct Traffic {
-    output: Vec<u8>,
-    in_flight: VecDeque<Option<Responder>>,
-    /// The number of responses so far, which is also the number of the first request in flight.
-    answered: u64,
-    watches: Watches,
-    last_received: BootTime,
-}
-
-impl Traffic {
-    fn new(now: BootTime) -> Self {
-        let (output, in_flight, watches) = Default::default();
-        Self { output, in_flight, answered: 0, watches, last_received: now }
-    }
-
-    fn accept(&mut self, command: Command) {
-        match command {
-            Command::Request { op, body, watch, responder } => {
-                let number = self.push(op, &body, Some(responder));
-                if let Some((key, watcher)) = watch {
-                    self.watches.add(key, number, watcher);
-                }
-            }
-            Command::Unwatch(key) => {
-                if self.watches.prune(&key) {
-                    self.push(op::REMOVE_WATCHES, &Writer::default().bytes(&key.1).int(key.0 as i32), None);
-                }
-            }
-        }
-    }
-
-    /// Queues a request, and returns its number.
-    fn push(&mut self, op: i32, body: &Writer, responder: Option<Responder>) -> u64 {
-        let number = self.answered + self.in_flight.len() as u64;
-        body.frame(&[xid_of(number), op], &mut self.output);
-        self.in_flight.push_back(responder);
-        number
-    }
-
-    fn handle(&mut self, reply: &Reply<'_>, zxid: &mut i64) -> Result<(), Error> {
-        match reply.xid {
-            xid::PING => {}
-            xid::EVENT => {
-                let mut event = Reader(reply.body?);
-                let (event_type, _state, path) = (event.int()?, event.int()?, event.text()?);
-                self.watches.fire(event_type, &path, self.answered);
-            }
-            xid if xid == xid_of(self.answered) => {
-                let responder = self.in_flight.pop_front().ok_or(Error::Malformed)?;
-                self.answered += 1;
-                *zxid = reply.zxid.max(*zxid);
-                if let Some(responder) = responder {
-                    drop(responder.send(reply.body.map(<[u8]>::to_vec)));
-                }
-            }
-            _ => return Err(Error::Malformed),
-        }
-        Ok(())
-    }
-}
-
-/// Returns the id of a request. It wraps around without reaching the reserved ids, which are negative.
-fn xid_of(number: u64) -> i32 {
-    (number % i32::MAX as u64) as i32 + 1
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn request_ids_stay_positive() {
-        let last = i32::MAX as u64 - 1;
-        assert_eq!([0, last, last + 1].map(xid_of), [1, i32::MAX, 1]);
-    }
-
-    #[test]
-    fn response_out_of_order_fails_the_connection() {
-        let (mut traffic, mut zxid) = (Traffic::new(BootTime::from_nanos(0)), 0);
-        for _ in 0..2 {
-            traffic.push(op::SYNC, &Writer::default(), None);
-        }
-        let mut handle = |xid| traffic.handle(&Reply { xid, zxid: 9, body: Ok(&[]) }, &mut zxid);
-        assert_eq!(
-            [2, 1, 2, 3].map(&mut handle),
-            [Err(Error::Malformed), Ok(()), Ok(()), Err(Error::Malformed)]
-        );
-        assert_eq!(zxid, 9);
-    }
 }

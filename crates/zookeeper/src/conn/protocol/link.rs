@@ -1,19 +1,26 @@
 //! Opens a connection to one server: TLS, the session handshake and the login.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use leasehold_core::store_support::TlsClient;
-use leasehold_core::{Endpoint, StoreErrorKind};
+use leasehold_core::{RoundTrip, Secret, StoreErrorKind};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::config::Login;
 use crate::conn::protocol::digest::{Answer, URI};
+use crate::conn::protocol::multi::check_root;
+use crate::conn::protocol::servers::{Server, in_order};
 use crate::conn::protocol::wire::{Reader, Reply, Writer, op, xid};
-use crate::conn::tls::{connect_tls, tls_failure};
+use crate::conn::tls::{start_tls, tls_failure};
 use crate::error::{Error, Failure};
+
+/// The longest that a new session waits for one server before it tries the next one too.
+const MAX_HEAD_START: Duration = Duration::from_millis(500);
 
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -49,7 +56,8 @@ impl Ticket {
         Self { id: 0, password: vec![0; 16], timeout, zxid: 0 }
     }
 
-    /// Returns how long a server may stay silent. That leaves time to try another before the session expires.
+    /// Returns the longest that a server may stay silent, whatever the request timeout. That leaves time to try
+    /// another before the session expires.
     pub(super) fn max_silence(&self) -> Duration {
         self.timeout * 2 / 5
     }
@@ -63,11 +71,10 @@ pub(super) enum Broken {
 }
 
 impl Broken {
-    /// Returns the error that ends the session, if this is one.
-    pub(super) fn fatal(&self) -> Option<Error> {
+    pub(super) fn error(&self) -> Error {
         match self {
-            Self::Protocol(error) if error.ends_session() => Some(*error),
-            _ => None,
+            Self::Protocol(error) => *error,
+            Self::Io(_) | Self::Local(_) => Error::ConnectionLoss,
         }
     }
 }
@@ -88,6 +95,8 @@ impl From<io::Error> for Broken {
 pub(super) struct Link {
     pub(super) stream: Box<dyn Stream>,
     pub(super) input: Vec<u8>,
+    /// The index of its server.
+    pub(super) server: usize,
 }
 
 impl Link {
@@ -105,7 +114,7 @@ impl Link {
                 receive(&mut self.stream, &mut self.input).await?;
             }
         };
-        timeout(limit, exchange).await.map_err(|_| Error::ConnectionLoss)?
+        timeout(limit, exchange).await.map_err(|_| Error::Silent)?
     }
 
     /// Like `exchange`, but returns the body of a successful response.
@@ -123,47 +132,86 @@ pub(super) async fn receive(from: &mut (impl AsyncRead + Unpin), input: &mut Vec
 /// The servers of a session, and how to log in to them.
 #[derive(Clone)]
 pub(crate) struct Dialer {
-    pub(crate) servers: Vec<Endpoint>,
+    pub(crate) servers: Arc<[Server]>,
     pub(crate) tls: Option<TlsClient>,
     pub(crate) login: Option<Login>,
-    /// The request timeout. For a new session, each server may use at least its share of it.
+    /// Where newer SASL passwords come from.
+    pub(crate) password: Option<Secret>,
+    /// The request timeout.
     pub(crate) timeout: Duration,
+    pub(crate) round_trip: Arc<RoundTrip>,
 }
 
 impl Dialer {
-    /// Returns the servers in a random order.
-    pub(super) fn shuffled(&self) -> Vec<&Endpoint> {
-        let mut servers: Vec<_> = self.servers.iter().collect();
-        fastrand::shuffle(&mut servers);
-        servers
+    /// Returns how long a response may take on the current link.
+    pub(super) fn patience(&self) -> Duration {
+        self.timeout + self.round_trip.extra_time()
     }
 
-    /// Creates a session on the first server that accepts one. Tries each server once.
-    pub(super) async fn create(&self, ticket: &mut Ticket) -> Result<Link, Failure> {
+    /// Creates a session on the first server that accepts one. Tries each server once, and gives it a head start on the
+    /// next.
+    pub(super) async fn create(&self, session_timeout: Duration) -> Result<(Link, Ticket), Failure> {
+        let share = self.timeout.div_f64(self.servers.len() as f64);
+        let attempt = async |server| {
+            let mut ticket = Ticket::new(session_timeout);
+            let limit = ticket.max_silence().max(share);
+            (server, self.open(server, &mut ticket, limit).await.map(|link| (link, ticket)))
+        };
+        let (mut untried, mut attempts) = (in_order(&self.servers).into_iter(), FuturesUnordered::new());
         let mut reported = Failure::from(Error::NoHosts);
-        for server in self.shuffled() {
-            let failure = match self.open(server, ticket).await {
-                Ok(link) => return Ok(link),
-                Err(Broken::Protocol(error)) if error.ends_session() => return Err(error.into()),
-                Err(Broken::Io(error)) if self.tls.is_some() => tls_failure(server, error),
-                Err(Broken::Local(failure)) => failure,
-                Err(_) => continue,
-            };
+        loop {
+            attempts.extend(untried.next().map(&attempt));
             // One server that is down must not hide that the others refuse this client.
-            if reported.kind() != StoreErrorKind::Denied {
+            let is_denied = reported.kind() == StoreErrorKind::Denied;
+            let failure = match timeout(share.min(MAX_HEAD_START), attempts.next()).await {
+                Ok(Some((_, Ok(created)))) => return Ok(created),
+                Ok(Some((_, Err(Broken::Protocol(error))))) if error.ends_session() => error.into(),
+                Ok(Some((server, Err(Broken::Io(error))))) if self.tls.is_some() => {
+                    tls_failure(&self.servers[server].endpoint, error)
+                }
+                Ok(Some((_, Err(Broken::Local(failure))))) => failure,
+                Ok(None) => return Err(reported),
+                Err(_) if is_denied && untried.len() == 0 => return Err(reported),
+                Ok(Some((_, Err(_)))) | Err(_) => continue,
+            };
+            if !is_denied {
                 reported = failure;
             }
         }
-        Err(reported)
     }
 
-    /// Connects to one server, and creates or continues the ticket's session there.
-    pub(super) async fn open(&self, server: &Endpoint, ticket: &mut Ticket) -> Result<Link, Broken> {
-        let share =
-            if ticket.id == 0 { self.timeout.div_f64(self.servers.len() as f64) } else { Duration::ZERO };
-        let limit = ticket.max_silence().max(share);
-        let stream = timeout(limit, self.connect(server)).await;
-        let mut link = Link { stream: stream.map_err(|_| Error::ConnectionLoss)??, input: Vec::new() };
+    /// Returns whether a server's ensemble has lost transactions up to `zxid`. This takes a write in a new session,
+    /// because a server that merely lags is behind too.
+    pub(super) async fn is_behind(&self, server: usize, zxid: i64, limit: Duration) -> bool {
+        let latest = async {
+            let mut link =
+                self.open(server, &mut Ticket::new(SessionOptions::default().timeout), limit).await?;
+            self.servers[server].set_doubted(true);
+            let mut output = Vec::new();
+            check_root().frame(&[1, op::MULTI], &mut output);
+            let latest = {
+                let response = link.exchange(&output, limit).await?;
+                let reply = Reply::parse(&response)?;
+                reply.body.map(|_| reply.zxid)?
+            };
+            output.clear();
+            Writer::default().frame(&[2, op::CLOSE_SESSION], &mut output);
+            drop(link.exchange(&output, limit).await);
+            Ok::<_, Broken>(latest)
+        };
+        latest.await.is_ok_and(|latest| (1..zxid).contains(&latest))
+    }
+
+    /// Connects to one server, and creates or continues the ticket's session there. Each step may take `limit`.
+    pub(super) async fn open(
+        &self,
+        server: usize,
+        ticket: &mut Ticket,
+        limit: Duration,
+    ) -> Result<Link, Broken> {
+        let stream = timeout(limit, self.connect(&self.servers[server])).await;
+        let mut link = Link { stream: stream.map_err(|_| Error::Silent)??, input: Vec::new(), server };
+        let is_new = ticket.id == 0;
         let millis = ticket.timeout.as_millis().try_into().unwrap_or(i32::MAX);
         let mut output = Vec::new();
         // The protocol version comes first. The last field refuses a read-only server.
@@ -178,32 +226,36 @@ impl Dialer {
             None => {}
         }
         accept_session(&link.exchange(&output, limit).await?, ticket)?;
-        let limit = ticket.max_silence().max(share);
-        if let Some(Login::Sasl { user, password }) = &self.login {
-            finish_sasl(&mut link, user, password.expose(), limit).await?;
+        // The server may have granted a longer session.
+        let limit = if is_new { limit.max(ticket.max_silence()) } else { limit };
+        let is_logged_in = match &self.login {
+            Some(Login::Sasl { user, password }) => {
+                finish_sasl(&mut link, user, password.expose(), limit).await?
+            }
+            Some(Login::Digest(_)) | None => false,
+        };
+        if !is_logged_in {
+            // A server that requires a login says so only in response to another request.
+            output.clear();
+            Writer::default().frame(&[xid::PING, op::PING], &mut output);
+            link.request(&output, limit).await?;
         }
-        // A server that requires a login says so only in response to another request.
-        output.clear();
-        Writer::default().frame(&[xid::PING, op::PING], &mut output);
-        link.request(&output, limit).await?;
         if let Some(Login::Digest(_)) = self.login {
             // That was the response to the login, and this is the ping's.
             link.request(&[], limit).await?;
         }
+        self.servers[server].set_doubted(false);
         Ok(link)
     }
 
-    async fn connect(&self, server: &Endpoint) -> Result<Box<dyn Stream>, Broken> {
-        if let Some(tls) = &self.tls {
-            return Ok(Box::new(Box::pin(connect_tls(server, tls)).await.map_err(Broken::Local)?));
-        }
-        let stream = TcpStream::connect(server.to_string()).await?;
-        stream.set_nodelay(true)?;
-        Ok(Box::new(stream))
+    async fn connect(&self, server: &Server) -> Result<Box<dyn Stream>, Broken> {
+        let stream = server.connect().await?;
+        let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
+        Ok(Box::new(Box::pin(start_tls(stream, &server.endpoint, tls)).await.map_err(Broken::Local)?))
     }
 }
 
-fn accept_session(response: &[u8], ticket: &mut Ticket) -> Result<(), Error> {
+pub(super) fn accept_session(response: &[u8], ticket: &mut Ticket) -> Result<(), Error> {
     let mut reader = Reader(response);
     let (version, millis, id, password) = (reader.int()?, reader.int()?, reader.long()?, reader.bytes()?);
     if id == 0 || millis <= 0 {
@@ -225,12 +277,12 @@ fn sasl_request(token: &str) -> Vec<u8> {
 }
 
 /// Reads the server's challenge and answers it. A server that has no SASL users, or that admits clients whose login
-/// failed, sends no token, and the session continues without a login.
-async fn finish_sasl(link: &mut Link, user: &str, password: &str, limit: Duration) -> Result<(), Broken> {
+/// failed, sends no token, and the session continues without a login. Returns whether there is a login.
+async fn finish_sasl(link: &mut Link, user: &str, password: &str, limit: Duration) -> Result<bool, Broken> {
     let response = link.request(&[], limit).await?;
     let challenge = Reader(&response).bytes()?;
     if challenge.is_empty() {
-        return Ok(());
+        return Ok(false);
     }
     let mut random = [0; 16];
     getrandom::fill(&mut random).map_err(|error| io::Error::other(error.to_string()))?;
@@ -238,7 +290,7 @@ async fn finish_sasl(link: &mut Link, user: &str, password: &str, limit: Duratio
         Answer::new(challenge, user, password, URI, &format!("{:032x}", u128::from_ne_bytes(random)))?;
     let response = link.request(&sasl_request(&answer.message), limit).await?;
     match Reader(&response).bytes()? {
-        [] => Ok(()),
-        proof => Ok(answer.verify(proof)?),
+        [] => Ok(false),
+        proof => Ok(answer.verify(proof).map(|()| true)?),
     }
 }

@@ -72,6 +72,13 @@ impl MultiWriter<'_> {
     }
 }
 
+/// Returns the body of a transaction that changes nothing.
+pub(super) fn check_root() -> Writer {
+    let mut operations = Operations::default();
+    operations.add(op::CHECK, &Writer::default().bytes("/").int(ANY_VERSION));
+    operations.finish()
+}
+
 /// In a failed transaction, every result is an error. Those before the operation that failed have the code zero.
 fn first_failure(reader: &mut Reader<'_>) -> Result<Option<(usize, Error)>, Error> {
     let mut index = 0;

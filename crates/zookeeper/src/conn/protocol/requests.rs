@@ -1,13 +1,16 @@
 //! The handle of a session, and its requests for single nodes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, TryFutureExt as _};
-use tokio::sync::{mpsc, oneshot, watch};
+use leasehold_core::BootTime;
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 
-use crate::conn::protocol::driver::{Command, Driver, SessionState};
+use crate::conn::protocol::driver::{Driver, SessionState};
 use crate::conn::protocol::link::{Dialer, SessionOptions, Ticket};
 use crate::conn::protocol::node::{Acl, CreateOptions, Stat};
+use crate::conn::protocol::traffic::Command;
 use crate::conn::protocol::watches::{Key, Kind, Watcher};
 use crate::conn::protocol::wire::{Reader, Writer, op};
 use crate::error::{Error, Failure};
@@ -26,19 +29,33 @@ pub(crate) struct Client {
     timeout: Duration,
     commands: mpsc::UnboundedSender<Command>,
     state: watch::Receiver<SessionState>,
+    disconnect: Arc<Notify>,
 }
 
 impl Client {
     /// Creates a session, and spawns its task.
     pub(crate) async fn connect(dialer: Dialer, options: SessionOptions) -> Result<Self, Failure> {
-        let mut ticket = Ticket::new(options.timeout);
-        let link = dialer.create(&mut ticket).await?;
+        let (link, ticket) = dialer.create(options.timeout).await?;
         let (sender, commands) = mpsc::unbounded_channel();
         let state = watch::Sender::new(SessionState::Connected);
-        let client =
-            Self { id: ticket.id, timeout: ticket.timeout, commands: sender, state: state.subscribe() };
-        tokio::spawn(Driver { dialer, ticket, detached: options.detached, commands, state }.run(link));
+        let client = Self::new(&ticket, sender, state.subscribe());
+        let last_received = BootTime::default();
+        let driver = Driver { dialer, ticket, detached: options.detached, commands, state, last_received };
+        tokio::spawn(driver.run(link, client.disconnect.clone()));
         Ok(client)
+    }
+
+    pub(super) fn new(
+        ticket: &Ticket,
+        commands: mpsc::UnboundedSender<Command>,
+        state: watch::Receiver<SessionState>,
+    ) -> Self {
+        Self { id: ticket.id, timeout: ticket.timeout, commands, state, disconnect: Arc::default() }
+    }
+
+    /// Closes the connection for good, and leaves the session to expire.
+    pub(crate) fn disconnect(&self) {
+        self.disconnect.notify_one();
     }
 
     pub(crate) fn session_id(&self) -> i64 {
