@@ -1,6 +1,7 @@
 //! Manages the connection to the cluster: one member at a time, with a timeout on every request.
 
 pub(crate) mod client;
+mod host;
 mod login;
 pub(crate) mod proto;
 mod tls_probe;
@@ -16,20 +17,19 @@ use std::time::Duration;
 
 use leasehold_core::{Op, Result as StoreResult, SuspectedLoss};
 use tokio::sync::Notify;
-use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::config::Settings;
+use crate::conn::host::Host;
 use crate::conn::login::{Login, Token};
 use crate::conn::proto::ResponseHeader;
 use crate::conn::tls_probe::diagnose_tls;
 use crate::error::{Category, Failure, Result};
 
-/// The HTTP/2 ping interval while requests are in flight. etcd disconnects clients that ping more often than
-/// every 5 s (`--grpc-keepalive-min-time`), so request timeouts usually detect a dead connection first.
-const PING_INTERVAL: Duration = Duration::from_secs(6);
-/// Idle time before a TCP keepalive, well below the 60 s after which common load balancers drop a connection.
-const TCP_KEEPALIVE: Duration = Duration::from_secs(15);
+/// After this many channels in a row have timed out, the client logs in again. A cluster that was rebuilt or restored
+/// does not refuse an older token, but waits until its log is as long as it was at that login.
+const TIMEOUTS_PER_TOKEN: usize = 2;
 const TOKEN_HEADER: &str = "token";
 
 type ResponseFuture<T> = Pin<Box<dyn Future<Output = Result<Response<T>, Status>> + Send>>;
@@ -40,6 +40,8 @@ pub(crate) struct Connection {
     current: AtomicUsize,
     /// Whether any call has succeeded.
     answered: AtomicBool,
+    /// How many channels have timed out since the last response.
+    timeouts: AtomicUsize,
     settings: Settings,
     login: Option<Login>,
     seen: Mutex<Seen>,
@@ -47,9 +49,17 @@ pub(crate) struct Connection {
     loss_notify: Notify,
 }
 
-struct Host {
-    address: String,
-    channel: Mutex<Option<Channel>>,
+/// A member in the URL, and the generation of the channel that a request has used.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Route {
+    index: usize,
+    generation: usize,
+}
+
+/// How a streaming call was sent.
+pub(crate) struct Stream {
+    pub(crate) route: Route,
+    token: Option<Token>,
 }
 
 /// The cluster id and revision from the responses so far.
@@ -64,9 +74,8 @@ struct Seen {
 impl Connection {
     pub(crate) fn new(settings: &Settings) -> StoreResult<Self> {
         let hosts = settings.addresses.iter().map(|address| {
-            endpoint(address, settings)
-                .map_err(|failure| failure.into_error(Op::Open, None, &settings.label))?;
-            Ok(Host { address: address.clone(), channel: Mutex::new(None) })
+            Host::new(address, settings)
+                .map_err(|failure| failure.into_error(Op::Open, None, &settings.label))
         });
         let hosts = hosts.collect::<StoreResult<Vec<_>>>()?;
         // Start at a random member to spread the load.
@@ -75,6 +84,7 @@ impl Connection {
             hosts,
             current,
             answered: AtomicBool::new(false),
+            timeouts: AtomicUsize::new(0),
             settings: settings.clone(),
             login: settings
                 .login
@@ -114,8 +124,8 @@ impl Connection {
         let mut attempts = self.hosts.len().max(2);
         let mut logged_in = false;
         loop {
-            let index = self.current.load(Ordering::Relaxed) % self.hosts.len().max(1);
-            let failure = match self.call_member(index, message.clone(), &send).await {
+            let route = self.route();
+            let failure = match self.call_member(route.index, message.clone(), &send).await {
                 Ok(response) => {
                     self.answered.store(true, Ordering::Relaxed);
                     return Ok((response, unknown));
@@ -130,7 +140,7 @@ impl Connection {
                     attempts += 1;
                 }
                 Category::Unavailable | Category::NotConnected => {
-                    self.fail_over(index);
+                    self.fail_over(route);
                     if attempts == 0 {
                         let failure = match self.misconfiguration(&failure).await {
                             // A client that never got through has not changed anything.
@@ -168,67 +178,87 @@ impl Connection {
         let Some(host) = self.hosts.get(index) else {
             return Err(Failure::malformed("the URL has no member"));
         };
+        let (generation, mut token) = (host.generation(), None);
         let response = async {
-            let channel = host.channel(&self.settings)?;
+            let channel = host.channel(&self.settings).await?;
             let request = self.authenticated(&channel, &host.address, message).await?;
-            let token = request.metadata().get(TOKEN_HEADER).cloned();
-            let response = send(channel, request).await;
-            let response = response.map_err(|status| Failure::from_status(&status, &host.address));
-            response.inspect_err(|failure| self.discard_refused_token(failure, token.as_ref()))
+            token = request.metadata().get(TOKEN_HEADER).cloned();
+            send(channel, request).await.map_err(|status| Failure::from_status(&status, &host.address))
         };
         match tokio::time::timeout(self.settings.timeout, response).await {
-            // The channel would reconnect by itself, but with the old certificates.
-            Ok(Err(failure)) if failure.is_transport() => {
-                host.disconnect();
+            Ok(Ok(response)) => {
+                self.timeouts.store(0, Ordering::Relaxed);
+                Ok(response.into_inner())
+            }
+            Ok(Err(failure)) => {
+                // The channel would reconnect by itself, but with the old certificates.
+                if failure.is_transport() {
+                    host.disconnect(generation);
+                }
+                self.discard_refused_token(&failure, token.as_ref());
                 Err(failure)
             }
-            Ok(response) => response.map(Response::into_inner),
             Err(_) => {
                 // A silent connection would time out again, so close it.
-                host.disconnect();
+                if host.disconnect(generation)
+                    && let Some((login, token)) = self.login.as_ref().zip(token.as_ref())
+                    && (self.timeouts.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(TIMEOUTS_PER_TOKEN)
+                {
+                    login.discard(token);
+                }
                 Err(Failure::timed_out(&host.address))
             }
         }
     }
 
-    /// Prepares a streaming call. Returns the current member's channel, the authenticated request and the
-    /// member's index.
-    pub(crate) async fn prepare_stream<M>(&self, message: M) -> Result<(Channel, Request<M>, usize)> {
+    fn route(&self) -> Route {
         let index = self.current.load(Ordering::Relaxed) % self.hosts.len().max(1);
-        let Some(host) = self.hosts.get(index) else {
+        Route { index, generation: self.hosts.get(index).map_or(0, Host::generation) }
+    }
+
+    /// Prepares a streaming call. Returns the current member's channel and the authenticated request.
+    pub(crate) async fn prepare_stream<M>(&self, message: M) -> Result<(Channel, Request<M>, Stream)> {
+        let route = self.route();
+        let Some(host) = self.hosts.get(route.index) else {
             return Err(Failure::malformed("the URL has no member"));
         };
-        let channel = host.channel(&self.settings)?;
-        let prepared =
-            tokio::time::timeout(self.settings.timeout, self.authenticated(&channel, &host.address, message));
-        match prepared.await {
-            Ok(request) => Ok((channel, request?, index)),
-            Err(_) => {
-                self.fail_over(index);
-                Err(Failure::timed_out(&host.address))
-            }
-        }
+        let prepared = async {
+            let channel = host.channel(&self.settings).await?;
+            let request = self.authenticated(&channel, &host.address, message).await?;
+            let token = request.metadata().get(TOKEN_HEADER).cloned();
+            Ok((channel, request, Stream { route, token }))
+        };
+        let prepared = tokio::time::timeout(self.settings.timeout, prepared).await;
+        prepared.unwrap_or_else(|_| Err(Failure::timed_out(&host.address))).inspect_err(
+            |failure: &Failure| {
+                if matches!(failure.category(), Category::Unavailable | Category::NotConnected) {
+                    self.fail_over(route);
+                }
+            },
+        )
     }
 
     /// Converts the status that ended a stream to an error. `None` means that the member went silent.
-    pub(crate) fn stream_error(&self, index: usize, status: Option<&Status>) -> Failure {
-        let address = self.hosts.get(index).map_or("", |host| &host.address);
+    pub(crate) fn stream_error(&self, stream: &Stream, status: Option<&Status>) -> Failure {
+        let address = self.hosts.get(stream.route.index).map_or("", |host| &host.address);
         let failure = status
             .map_or_else(|| Failure::timed_out(address), |status| Failure::from_status(status, address));
-        self.discard_refused_token(&failure, None);
+        self.discard_refused_token(&failure, stream.token.as_ref());
         failure
     }
 
     fn discard_refused_token(&self, failure: &Failure, token: Option<&Token>) {
-        if let Some(login) = self.login.as_ref().filter(|_| failure.category() == Category::Unauthenticated) {
+        if let Some((login, token)) = self.login.as_ref().zip(token)
+            && failure.category() == Category::Unauthenticated
+        {
             login.discard(token);
         }
     }
 
     /// Fails over to the next member, unless another task already has.
-    pub(crate) fn fail_over(&self, index: usize) {
+    pub(crate) fn fail_over(&self, Route { index, generation }: Route) {
         if let Some(host) = self.hosts.get(index) {
-            host.disconnect();
+            host.disconnect(generation);
         }
         let next = (index + 1) % self.hosts.len().max(1);
         let _ = self.current.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
@@ -236,7 +266,9 @@ impl Connection {
     }
 
     pub(crate) fn close(&self) {
-        self.hosts.iter().for_each(Host::disconnect);
+        for host in &self.hosts {
+            host.disconnect(host.generation());
+        }
         self.login.iter().for_each(Login::close);
     }
 
@@ -299,54 +331,10 @@ impl Connection {
     }
 }
 
-impl Host {
-    /// Returns the channel, creating it with the current certificates on first use or after a disconnect.
-    fn channel(&self, settings: &Settings) -> Result<Channel> {
-        let mut channel = lock(&self.channel);
-        match &*channel {
-            Some(channel) => Ok(channel.clone()),
-            None => Ok(channel.insert(endpoint(&self.address, settings)?.connect_lazy()).clone()),
-        }
-    }
-
-    fn disconnect(&self) {
-        *lock(&self.channel) = None;
-    }
-}
-
 impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Connection").field("store", &self.settings.label).finish_non_exhaustive()
     }
-}
-
-fn endpoint(address: &str, settings: &Settings) -> Result<Endpoint> {
-    let scheme = if settings.tls.is_some() { "https" } else { "http" };
-    let invalid = |error: &dyn std::error::Error| {
-        let why = error.source().map_or_else(|| error.to_string(), ToString::to_string);
-        Failure::new(leasehold_core::StoreErrorKind::Denied, format!("cannot connect to {address}: {why}"))
-            .help("check hosts and ports, and ca=, cert= and key=")
-    };
-    let endpoint = Endpoint::from_shared(format!("{scheme}://{address}")).map_err(|error| invalid(&error))?;
-    let endpoint = endpoint
-        .connect_timeout(settings.timeout)
-        .http2_keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(settings.timeout)
-        .tcp_keepalive(Some(TCP_KEEPALIVE))
-        .tcp_nodelay(true);
-    let Some(tls) = &settings.tls else { return Ok(endpoint) };
-    let (loaded, mut config) = (tls.current(), ClientTlsConfig::new());
-    if let Some((cert, key)) = &loaded.identity {
-        config = config.identity(Identity::from_pem(cert, key));
-    }
-    let name = tls.server_name(host_of(address)).map_err(|error| invalid(&error))?;
-    let config = config.domain_name(name.to_str());
-    endpoint.tls_config_with_verifier(config, loaded.verifier.clone()).map_err(|error| invalid(&error))
-}
-
-/// Returns the host of `host:port`, without IPv6 brackets.
-fn host_of(address: &str) -> &str {
-    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

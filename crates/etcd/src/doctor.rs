@@ -1,5 +1,6 @@
-//! Health checks: the cluster's members, leader, versions, alarms, minimum TTL and
-//! encryption.
+//! Health checks: the cluster's members, leader, versions, alarms, space, minimum TTL and encryption.
+
+mod space;
 
 use std::time::Duration;
 
@@ -55,6 +56,8 @@ pub(crate) async fn checkup(cx: &Context) -> Vec<Check> {
     let mut checks =
         vec![check_members(cx, &statuses).await, check_leader(&statuses), check_versions(&statuses)];
     checks.push(check_alarms(&statuses));
+    checks.push(space::check_compaction(cx).await);
+    checks.push(space::check_quota(cx, &statuses).await);
     checks.push(check_ttl(cx).await);
     checks.push(check_cleartext(cx));
     checks

@@ -246,11 +246,21 @@ pub(crate) fn single_request<M>(message: M) -> (impl Stream<Item = M>, oneshot::
     (futures_util::stream::iter([message]).chain(end), open)
 }
 
+/// Checks the channel after each `pause`, and returns once it has not answered within `timeout`.
+pub(crate) async fn until_silent(channel: Channel, pause: Duration, timeout: Duration) {
+    loop {
+        tokio::time::sleep(pause).await;
+        if tokio::time::timeout(timeout, responds(channel.clone())).await != Ok(true) {
+            return;
+        }
+    }
+}
+
 /// Returns whether anything answers on this channel. An error from the server is an answer too.
 ///
 /// Unlike a watch's progress request, which a gRPC proxy ignores, a health check always gets a response. It
 /// needs no login.
-pub(crate) async fn responds(channel: Channel) -> bool {
+async fn responds(channel: Channel) -> bool {
     let mut client = tonic::client::Grpc::new(channel);
     if client.ready().await.is_err() {
         return false;

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 
+use super::client::until_silent;
 use super::lock;
 use super::proto::AuthenticateRequest;
 use super::proto::auth_client::AuthClient;
@@ -53,9 +54,9 @@ impl Login {
         result.unwrap_or_else(|| Err(Failure::timed_out(address)))
     }
 
-    /// Discards a token that the cluster has refused, unless it has been replaced. `None` stands for any token.
-    pub(super) fn discard(&self, refused: Option<&Token>) {
-        lock(&self.token).take_if(|token| refused.is_none_or(|refused| refused == token));
+    /// Discards a token that the cluster does not accept, unless it has been replaced.
+    pub(super) fn discard(&self, refused: &Token) {
+        lock(&self.token).take_if(|token| refused == token);
     }
 
     /// Ends the logins that no request waits for.
@@ -68,8 +69,11 @@ impl Login {
         let (token, timeout) = (self.token.clone(), self.timeout);
         let login =
             log_in(channel.clone(), address.to_owned(), self.user.clone(), self.password.clone(), timeout);
+        // A slow login goes on, but one on a dead connection must not hold up the login on the next.
+        let silent = until_silent(channel.clone(), timeout / 2, timeout);
         tokio::spawn(async move {
             tokio::select! {
+                () = Box::pin(silent) => {}
                 () = sender.closed() => {}
                 () = tokio::time::sleep(timeout.max(LOGIN_TIMEOUT)) => {}
                 result = Box::pin(login) => {

@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::host_of;
+use super::host::host_of;
 use crate::config::Settings;
 use crate::error::Failure;
 

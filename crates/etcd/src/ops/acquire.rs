@@ -458,10 +458,10 @@ fn record_grant(
         return Err(Failure::new(
             StoreErrorKind::Protocol,
             format!(
-                "the cluster revision went back from {highest_seen} to {created}: it was restored from a snapshot"
+                "the cluster revision went back from {highest_seen} to {created}: it was rebuilt or restored from a snapshot"
             ),
         )
-        .help("tokens would decrease: stop the clients that use them, or restore with --bump-revision")
+        .help("restore with --bump-revision; or reset the highest token at each resource that checks them, and restart this program")
         .unknown());
     };
     let must_move = lease != own.lease;

@@ -9,14 +9,14 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
-use crate::conn::Connection;
-use crate::conn::client::{responds, single_request};
+use crate::conn::client::{single_request, until_silent};
 use crate::conn::proto::event::EventType;
 use crate::conn::proto::watch_client::WatchClient;
 use crate::conn::proto::watch_create_request::FilterType;
 use crate::conn::proto::watch_request::RequestUnion;
 use crate::conn::proto::{WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::conn::version::{Version, known_bugs};
+use crate::conn::{Connection, Stream};
 use crate::error::{Category, Failure, MAX_RESPONSE_BYTES, Result};
 use crate::schema::keys::all_queues;
 use crate::state::Context;
@@ -127,7 +127,7 @@ async fn run_stream(
 pub(super) struct WatchStream<'a> {
     conn: &'a Connection,
     channel: Channel,
-    member: usize,
+    sent: Stream,
     responses: Streaming<WatchResponse>,
     _open: oneshot::Sender<()>,
 }
@@ -136,35 +136,34 @@ impl<'a> WatchStream<'a> {
     pub(super) async fn open(conn: &'a Connection, create: WatchCreateRequest) -> Result<Self> {
         let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
         let (requests, _open) = single_request(create);
-        let (channel, mut request, member) = conn.prepare_stream(requests).await?;
+        let (channel, mut request, sent) = conn.prepare_stream(requests).await?;
         // With this header, a member that loses its leader closes the stream instead of going silent.
         request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
         let mut client = WatchClient::new(channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
         match tokio::time::timeout(conn.timeout(), client.watch(request)).await {
-            Ok(Ok(response)) => Ok(Self { conn, channel, member, responses: response.into_inner(), _open }),
-            Ok(Err(status)) => Err(broken(conn, member, Some(&status))),
-            Err(_) => Err(broken(conn, member, None)),
+            Ok(Ok(response)) => Ok(Self { conn, channel, sent, responses: response.into_inner(), _open }),
+            Ok(Err(status)) => Err(broken(conn, &sent, Some(&status))),
+            Err(_) => Err(broken(conn, &sent, None)),
         }
     }
 
     /// Waits for the next response. Fails if the stream ends, or its connection goes silent.
     async fn next(&mut self) -> Result<WatchResponse> {
-        let Self { conn, channel, member, responses, .. } = self;
-        let silent = async {
-            loop {
-                tokio::time::sleep(IDLE_TIMEOUT).await;
-                if tokio::time::timeout(conn.timeout(), responds(channel.clone())).await != Ok(true) {
-                    break;
-                }
-            }
-        };
+        let Self { conn, channel, sent, responses, .. } = self;
+        let silent = until_silent(channel.clone(), IDLE_TIMEOUT, conn.timeout());
         tokio::select! {
             message = responses.message() => match message {
-                Ok(Some(message)) => Ok(message),
-                Ok(None) => Err(broken(conn, *member, None)),
-                Err(status) => Err(broken(conn, *member, Some(&status))),
+                Ok(Some(message)) => {
+                    // This is how a watch reports a token that has expired.
+                    if message.canceled {
+                        conn.stream_error(sent, Some(&Status::unknown(&message.cancel_reason)));
+                    }
+                    Ok(message)
+                }
+                Ok(None) => Err(broken(conn, sent, None)),
+                Err(status) => Err(broken(conn, sent, Some(&status))),
             },
-            () = silent => Err(broken(conn, *member, None)),
+            () = silent => Err(broken(conn, sent, None)),
         }
     }
 
@@ -176,10 +175,10 @@ impl<'a> WatchStream<'a> {
 }
 
 /// Returns the error for a stream that ended with `status` or went silent, and leaves a member that is at fault.
-fn broken(conn: &Connection, member: usize, status: Option<&Status>) -> Failure {
-    let failure = conn.stream_error(member, status);
+fn broken(conn: &Connection, sent: &Stream, status: Option<&Status>) -> Failure {
+    let failure = conn.stream_error(sent, status);
     if !has_unreadable_events(&failure) {
-        conn.fail_over(member);
+        conn.fail_over(sent.route);
     }
     failure
 }
