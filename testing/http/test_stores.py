@@ -12,7 +12,7 @@ from support import until
 
 
 def longest_seconds(store):
-    """A TTL that outlasts a test. The test ZooKeeper allows sessions of only 10 s."""
+    """A TTL that outlasts a test. ZooKeeper allows sessions of only 40 s, and a test waits for one to end."""
     return 9 if scheme(store) == "zookeeper" else 600
 
 
@@ -146,7 +146,7 @@ def test_zookeeper_rounds_a_ttl_up_and_refuses_one_above_its_sessions(serve, nam
 
     assert granted("5001ms") == granted("5900ms") == granted("6s") >= 6000
     for fields in [{}, {"wait": "5s"}]:
-        assert "ttl" in str(problem(post(server, name, ttl="11s", **fields), 400)).lower()
+        assert "ttl" in str(problem(post(server, name, ttl="41s", **fields), 400)).lower()
         assert status(server, name)["state"] == "free"
 
 

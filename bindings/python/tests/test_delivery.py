@@ -25,7 +25,6 @@ KEEP_LEASE = """
     SELECT 1 FROM leasehold_claim WHERE name = %s AND %s BETWEEN token AND first_token + run - 1
     AND until_at > (extract(epoch FROM clock_timestamp()) * 1000000)::bigint FOR SHARE
 """
-# The longest that the test ZooKeeper allows.
 TTL = 10
 
 Body = Callable[[], Awaitable[None]]

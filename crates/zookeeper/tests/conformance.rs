@@ -55,7 +55,7 @@ fn fixture(shared: &SharedCluster, members: usize) -> Check<Fixture> {
 fn start(members: usize) -> Result<Ensemble, StartError> {
     // The minimum is that of a server with the default tick. Shorter sessions lose their connection on a busy machine.
     let server = ZooKeeper::default().line("minSessionTimeout=4000").line("maxSessionTimeout=60000");
-    let servers = Ensemble::start(members, &server)?;
+    let servers = Ensemble::start(members, &server.for_many_hosts())?;
     servers.wait_until_stable()?;
     Ok(servers)
 }

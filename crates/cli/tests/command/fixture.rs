@@ -7,11 +7,11 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 use leasehold_harness::faults::proxy::Proxy;
-use leasehold_harness::servers::etcd::Etcd;
+use leasehold_harness::servers::etcd::{self, Etcd};
 use leasehold_harness::servers::mysql::Mysqld;
 use leasehold_harness::servers::postgres::Postgres;
 use leasehold_harness::servers::redis::Redis;
-use leasehold_harness::servers::zookeeper::ZooKeeper;
+use leasehold_harness::servers::zookeeper::{self, ZooKeeper};
 use leasehold_harness::servers::{Server, or_skip};
 use tempfile::TempDir;
 
@@ -36,6 +36,16 @@ pub(crate) enum Kind {
     Mysql,
 }
 
+fn zookeeper_config() -> ZooKeeper {
+    // The default limit is shorter than the TTLs in these tests.
+    let config = ZooKeeper::default().line("maxSessionTimeout=600000");
+    match env!("CARGO_CRATE_NAME") {
+        // These load the data of version 0.1.0 or run it, and it has no SASL. Many cases share a server.
+        "compat" | "extended" => config.without_login().for_many_hosts(),
+        _ => config,
+    }
+}
+
 pub(crate) struct Fixture {
     kind: Kind,
     remote: Option<(Proxy, Server)>,
@@ -53,7 +63,7 @@ impl Fixture {
             Kind::Sqlite => return Some(Self::sqlite()),
             Kind::Redis => Redis::default().start(),
             Kind::Etcd => Etcd::default().start(),
-            Kind::Zookeeper => ZooKeeper::default().line("maxSessionTimeout=600000").start(),
+            Kind::Zookeeper => zookeeper_config().start(),
             Kind::Postgres => Postgres::default().start(),
             Kind::Mysql => Mysqld::mariadb().start(),
         };
@@ -88,8 +98,8 @@ impl Fixture {
         match (self.kind, address) {
             (Kind::Sqlite, _) | (_, None) => format!("sqlite:{}", self.path("locks.db").display()),
             (Kind::Redis, Some(address)) => format!("redis://{address}"),
-            (Kind::Etcd, Some(address)) => format!("etcd://{address}"),
-            (Kind::Zookeeper, Some(address)) => format!("zookeeper://{address}"),
+            (Kind::Etcd, Some(address)) => etcd::url_at(self.server(), address),
+            (Kind::Zookeeper, Some(address)) => zookeeper::url_at(self.server(), address),
             (Kind::Postgres, Some(address)) => format!("postgres://locks@{address}/locks"),
             (Kind::Mysql, Some(address)) => format!("mysql://locks@{address}/locks"),
         }

@@ -10,7 +10,7 @@ use leasehold_core::{
 };
 use leasehold_etcd::EtcdStore;
 use leasehold_harness::faults::proxy::{Fault, Mode, Proxy};
-use leasehold_harness::servers::etcd::{Etcd, encode_base64, query, url};
+use leasehold_harness::servers::etcd::{Etcd, encode_base64, query, url, url_at};
 use leasehold_harness::servers::{Server, or_skip};
 
 fn start(etcd: Etcd) -> Option<Server> {
@@ -223,7 +223,7 @@ async fn release_leaves_no_key_and_no_lease() {
 async fn wait_survives_a_frozen_connection_and_compaction() {
     let Some(server) = start(Etcd::default()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, proxied) = (open(&url(&server)), open(&format!("etcd://{}?timeout=2s", proxy.address())));
+    let (store, proxied) = (open(&url(&server)), open(&(url_at(&server, proxy.address()) + "?timeout=2s")));
     let (held, waiting) = (claim("job"), claim("job"));
     let before = proxied.inspect(&held.name).await.unwrap().cursor;
     granted(&store, &held).await;
@@ -261,7 +261,7 @@ async fn wait_survives_a_frozen_connection_and_compaction() {
 async fn frozen_connection_times_out_with_an_unknown_outcome() {
     let Some(server) = start(Etcd::default()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let proxied = open(&format!("etcd://{}?timeout=2s", proxy.address()));
+    let proxied = open(&(url_at(&server, proxy.address()) + "?timeout=2s"));
     let held = claim("job");
     let token = granted(&proxied, &held).await;
     proxy.set(Mode::Freeze);
@@ -280,7 +280,8 @@ async fn frozen_connection_times_out_with_an_unknown_outcome() {
 
 #[tokio::test]
 async fn wiped_cluster_is_detected_and_grants_no_lower_token() {
-    let Some(mut server) = start(Etcd::default()) else { return };
+    // The users are wiped too.
+    let Some(mut server) = start(Etcd::default().without_login()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
     for _ in 0..5 {
         let held = claim("job");
@@ -363,7 +364,7 @@ async fn doctor_reports_its_checks_and_leaves_no_key() {
     assert!(greeting.starts_with("etcd 3."), "{greeting}");
     assert_eq!(store.ping().await.unwrap(), None);
     let checks = store.checkup().await;
-    for name in ["members", "leader", "version", "alarms", "leases", "cleartext"] {
+    for name in ["members", "leader", "version", "alarms", "compaction", "quota", "leases", "cleartext"] {
         let check = checks.iter().find(|check| check.name == name).unwrap();
         assert!(check.health != Health::Failed, "{check:?}");
         assert_eq!(check.fix.is_some(), check.health != Health::Ok, "{check:?}");
@@ -387,7 +388,7 @@ async fn release_with_a_lost_reply_is_not_a_loss_and_keeps_its_cooldown() {
     for (kind, release_mode) in [("open", ReleaseMode::Open), ("cooldown", cooldown)] {
         for request in 0.. {
             let proxy = Proxy::start(server.address(), 1).unwrap();
-            let store = open(&format!("etcd://{}?timeout=10s", proxy.address()));
+            let store = open(&(url_at(&server, proxy.address()) + "?timeout=10s"));
             let held = claim(&format!("{kind}{request}"));
             granted(&store, &held).await;
             proxy.fail_at_request(request, Fault::LostReply);

@@ -10,7 +10,7 @@ use leasehold_core::{
 };
 use leasehold_etcd::EtcdStore;
 use leasehold_harness::faults::proxy::{Fault, Mode, Proxy};
-use leasehold_harness::servers::etcd::{Etcd, encode_base64, keys_from, query, url};
+use leasehold_harness::servers::etcd::{Etcd, encode_base64, keys_from, query, url, url_at};
 use leasehold_harness::servers::{Server, or_skip};
 
 fn open(url: &str) -> EtcdStore {
@@ -186,7 +186,7 @@ async fn batches_fit_any_limit_on_operations() {
 async fn late_first_attempt_is_refused_after_persist_or_release() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (slow, other) = (open(&format!("etcd://{}", proxy.address())), open(&url(&server)));
+    let (slow, other) = (open(&url_at(&server, proxy.address())), open(&url(&server)));
     cycle(&slow, 1).await;
     let claims = ["persisted", "released"].map(claim);
     proxy.set(Mode::Freeze);
@@ -207,7 +207,7 @@ async fn lost_reply_is_an_unknown_outcome_that_persist_and_release_resolve() {
     let mut errors = 0;
     for request in 0.. {
         let proxy = Proxy::start(server.address(), 1).unwrap();
-        let store = open(&format!("etcd://{}", proxy.address()));
+        let store = open(&url_at(&server, proxy.address()));
         cycle(&store, 1).await;
         let held = claim(&format!("job{request}"));
         proxy.fail_at_request(request, Fault::LostReply);

@@ -6,6 +6,7 @@ mod fresh;
 mod handoff;
 mod limits;
 mod mock;
+mod production;
 mod proxy;
 mod round_trips;
 mod tls;

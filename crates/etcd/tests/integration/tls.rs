@@ -155,7 +155,9 @@ fn base64(text: &str) -> &'static str {
 
 #[tokio::test]
 async fn concurrent_requests_share_one_login() {
-    let Some(server) = or_skip(Etcd::default().start()) else { return };
+    let Some(server) = or_skip(Etcd::default().without_login().arg("--bcrypt-cost=10").start()) else {
+        return;
+    };
     for (path, body) in [
         ("/v3/auth/user/add", r#"{"name":"root","password":"hunter2"}"#),
         ("/v3/auth/role/add", r#"{"name":"root"}"#),
@@ -173,7 +175,7 @@ async fn concurrent_requests_share_one_login() {
 
 #[tokio::test]
 async fn minimal_permissions_suffice_and_login_is_repeated_after_a_restart() {
-    let Some(mut server) = or_skip(Etcd::default().start()) else { return };
+    let Some(mut server) = or_skip(Etcd::default().without_login().start()) else { return };
     let permission = format!(
         r#"{{"name":"locks","perm":{{"permType":"READWRITE","key":"{}","range_end":"{}"}}}}"#,
         base64("lock/"),

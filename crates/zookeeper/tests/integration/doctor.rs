@@ -7,7 +7,8 @@ use leasehold_harness::servers::{Server, or_skip};
 use leasehold_zookeeper::ZooKeeperStore;
 
 fn start() -> Option<Server> {
-    or_skip(ZooKeeper::default().start())
+    // A login without TLS is a finding.
+    or_skip(ZooKeeper::default().without_login().start())
 }
 
 fn open(url: &str) -> ZooKeeperStore {
@@ -26,9 +27,8 @@ async fn doctor_reports_its_checks_and_leaves_no_node() {
         let check = checks.iter().find(|check| check.name == name).unwrap();
         assert_eq!(check.health, Health::Ok, "{check:?}");
     }
-    // By default the session timeout ranges from 2 to 20 ticks.
     let sessions = checks.iter().find(|check| check.name == "sessions").unwrap();
-    assert!(sessions.says.contains("1.0s to 10.0s"), "{sessions:?}");
+    assert!(sessions.says.contains("1.0s to 40.0s"), "{sessions:?}");
     let name = LockName::parse("bare").unwrap();
     assert!(store.bare(&name).await.unwrap().is_some());
     assert!(store.list("", None).await.unwrap().is_empty());

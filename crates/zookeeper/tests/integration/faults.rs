@@ -9,7 +9,6 @@ mod takeover;
 mod waiter_session;
 mod watches;
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
@@ -19,7 +18,7 @@ use leasehold_core::{
     WAITER_TTL,
 };
 use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::zookeeper::{Ensemble, ZooKeeper, url};
+use leasehold_harness::servers::zookeeper::{self, Ensemble, ZooKeeper, url};
 use leasehold_harness::servers::{Server, or_skip};
 use leasehold_zookeeper::ZooKeeperStore;
 use rustix::process::Signal;
@@ -31,10 +30,6 @@ fn server_config() -> ZooKeeper {
 
 fn open(url: &str) -> ZooKeeperStore {
     ZooKeeperStore::open(&url.parse().unwrap()).unwrap()
-}
-
-fn url_of(address: SocketAddr) -> String {
-    format!("zookeeper://{address}")
 }
 
 /// Lists a lock's queue nodes, as another client sees them.
@@ -50,7 +45,7 @@ async fn lease_is_lost_when_its_node_is_deleted() {
     let token = granted(&store, &held).await;
     let status = store.claim(&held).await.unwrap();
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
-    let client = Client::connect(&server.address().to_string()).await.unwrap();
+    let client = zookeeper::client(&server).await.unwrap();
     let [node] = &nodes(&client, "job").await[..] else { panic!("expected one node") };
     client.delete(&format!("/leasehold/job/{node}"), None).await.unwrap();
     soon("the deletion is seen", store.changed(&held.name, &status.cursor)).await.unwrap();
@@ -66,12 +61,12 @@ async fn lease_is_lost_when_its_node_is_deleted() {
 async fn node_is_adopted_after_a_lost_response() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let store = open(&url_of(proxy.address()));
+    let store = open(&zookeeper::url_at(&server, proxy.address()));
     // Create the session and the directory first.
     let first = claim("job");
     granted(&store, &first).await;
     end(&store, &first).await;
-    let client = Client::connect(&server.address().to_string()).await.unwrap();
+    let client = zookeeper::client(&server).await.unwrap();
     let held = claim("job");
     proxy.drop_next_replies(1);
     let error = store.claim(&held).await.unwrap_err();
@@ -99,7 +94,7 @@ async fn node_is_adopted_after_a_lost_response() {
 async fn release_after_a_lost_response_leaves_no_node() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let store = open(&url_of(proxy.address()));
+    let store = open(&zookeeper::url_at(&server, proxy.address()));
     let first = claim("job");
     granted(&store, &first).await;
     end(&store, &first).await;
@@ -112,7 +107,7 @@ async fn release_after_a_lost_response_leaves_no_node() {
         }
     })
     .await;
-    let client = Client::connect(&server.address().to_string()).await.unwrap();
+    let client = zookeeper::client(&server).await.unwrap();
     assert!(nodes(&client, "job").await.is_empty());
     assert_eq!(store.claim(&held).await.unwrap().state, State::Spent);
 }
@@ -153,7 +148,7 @@ async fn claim_after_its_release_is_never_granted() {
 async fn partitioned_session_warns_and_then_loses_all_its_leases() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, other) = (open(&url_of(proxy.address())), open(&url(&server)));
+    let (store, other) = (open(&zookeeper::url_at(&server, proxy.address())), open(&url(&server)));
     let clock = Clock::system();
     let held = ["a", "b"].map(|name| Claim { ttl: Duration::from_secs(2), ..claim(name) });
     let mut tokens = Vec::new();
@@ -223,7 +218,7 @@ async fn repeated_claim_of_an_expired_lease_leaves_no_node() {
     granted(&store, &held).await;
     clock.advance(held.ttl);
     assert_eq!(store.claim(&held).await.unwrap().state, State::Spent);
-    let client = Client::connect(&server.address().to_string()).await.unwrap();
+    let client = zookeeper::client(&server).await.unwrap();
     soon("the node is deleted although its session is alive", async {
         while !nodes(&client, "job").await.is_empty() {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -236,7 +231,7 @@ async fn repeated_claim_of_an_expired_lease_leaves_no_node() {
 async fn reconnects_are_rate_limited() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let store = open(&url_of(proxy.address()));
+    let store = open(&zookeeper::url_at(&server, proxy.address()));
     let held = Claim { ttl: Duration::from_secs(2), ..claim("job") };
     granted(&store, &held).await;
     // The proxy closes each connection on its first request.
@@ -295,7 +290,7 @@ impl IsolatableFollower {
     }
 
     fn url(&self) -> String {
-        url_of(self.ensemble.servers[self.follower].address())
+        url(&self.ensemble.servers[self.follower])
     }
 }
 
@@ -319,7 +314,7 @@ async fn isolated_member_does_not_grant() {
     let leader = cluster.ensemble.leader().unwrap();
     let clock = Clock::frozen();
     let store = ZooKeeperStore::open_with(&cluster.url().parse().unwrap(), clock.clone()).unwrap();
-    let other = open(&url_of(cluster.ensemble.servers[leader].address()));
+    let other = open(&url(&cluster.ensemble.servers[leader]));
     let (held, waiter) = (claim("job"), claim("job"));
     granted(&other, &held).await;
     let cursor = waits(&store, &waiter).await;
@@ -338,7 +333,7 @@ async fn isolated_member_does_not_grant() {
 async fn failed_try_creates_no_node() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let store = open(&url(&server));
-    let client = Client::connect(&server.address().to_string()).await.unwrap();
+    let client = zookeeper::client(&server).await.unwrap();
     // A persistent directory survives being empty, so its `cversion` keeps counting.
     client.mkdir("/leasehold/job", &CreateMode::Persistent.with_acls(Acls::anyone_all())).await.unwrap();
     for round in 0..5 {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_conformance::direct::{claim, soon};
 use leasehold_core::StoreErrorKind::Protocol;
 use leasehold_core::{Ledger as _, LockName, MarkerKind, RecordId, Store as _};
-use leasehold_harness::servers::zookeeper::{ZooKeeper, query, url};
+use leasehold_harness::servers::zookeeper::{self, ZooKeeper, query, url};
 use leasehold_harness::servers::{Server, or_skip};
 use leasehold_zookeeper::ZooKeeperStore;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions};
@@ -16,8 +16,7 @@ const PERSISTENT: CreateOptions<'static> = CreateMode::Persistent.with_acls(Acls
 
 async fn start(config: ZooKeeper) -> Option<(Server, ZooKeeperStore, Client)> {
     let server = or_skip(config.start())?;
-    let connector = Client::connector().with_session_timeout(Duration::from_secs(60));
-    let client = connector.connect(&server.address().to_string()).await.unwrap();
+    let client = zookeeper::client(&server).await.unwrap();
     client.mkdir("/leasehold", &PERSISTENT).await.unwrap();
     let store = open(&url(&server), "");
     Some((server, store, client))

@@ -3,15 +3,20 @@
 use leasehold_conformance::direct::{claim, granted, waits};
 use leasehold_core::StoreErrorKind::Denied;
 use leasehold_core::{Doctor as _, Ledger as _, MarkerOutcome, Store as _};
-use leasehold_harness::servers::zookeeper::url;
+use leasehold_harness::servers::zookeeper::{ZooKeeper, url};
 use leasehold_harness::servers::{Server, or_skip};
 use leasehold_zookeeper::ZooKeeperStore;
 use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, Error, Permission};
 
 use crate::support::{assert_error, marker, name, open, record, server_config, use_lock};
 
+/// These tests choose the logins, and look at the nodes as an outsider.
+fn open_config() -> ZooKeeper {
+    server_config().without_login()
+}
+
 fn start() -> Option<Server> {
-    or_skip(server_config().sasl_user("ann", "ann-pw").sasl_user("bob", "bob-pw").start())
+    or_skip(open_config().sasl_user("ann", "ann-pw").sasl_user("bob", "bob-pw").start())
 }
 
 fn as_user(server: &Server, user: &str, options: &str) -> ZooKeeperStore {
@@ -31,7 +36,7 @@ fn both_users() -> [Acl; 2] {
 
 #[tokio::test]
 async fn sasl_login_is_checked_and_its_password_file_is_read_for_each_session() {
-    let config = server_config().sasl_user("ann", "hunter2").line("sessionRequireClientSASLAuth=true");
+    let config = open_config().sasl_user("ann", "hunter2").line("sessionRequireClientSASLAuth=true");
     let Some(server) = or_skip(config.start()) else { return };
     assert_error(&open(&url(&server), "").inspect(&name("a")).await.unwrap_err(), Denied, "password_file=");
     let file = server.folder().join("password");
@@ -52,7 +57,7 @@ async fn sasl_login_is_checked_and_its_password_file_is_read_for_each_session() 
 async fn sasl_passwords_need_not_be_ascii() {
     let logins = [("latin", "pässword"), ("other", "päss€word")];
     let config =
-        logins.iter().fold(server_config(), |config, (user, password)| config.sasl_user(user, password));
+        logins.iter().fold(open_config(), |config, (user, password)| config.sasl_user(user, password));
     let Some(server) = or_skip(config.line("sessionRequireClientSASLAuth=true").start()) else { return };
     for (user, password) in logins {
         let file = server.folder().join(user);
@@ -90,7 +95,7 @@ async fn logins_share_a_lock_and_its_history_with_the_acl_of_the_root() {
 
 #[tokio::test]
 async fn open_root_gives_each_login_a_history_and_keeps_it_private() {
-    let Some(server) = or_skip(server_config().start()) else { return };
+    let Some(server) = or_skip(open_config().start()) else { return };
     let outsider = create_root(&server, Acls::anyone_all()).await;
     for user in ["ann", "bob"] {
         let file = server.folder().join(user);

@@ -17,9 +17,10 @@ struct TlsServer {
     identity: String,
 }
 
+/// Starts a server that identifies its clients by their certificates.
 fn start() -> Option<TlsServer> {
     let port = Port::reserve().unwrap();
-    let server = or_skip(server_config().tls(port.number()).sasl_user("ann", "pw").start())?;
+    let server = or_skip(server_config().without_login().tls(port.number()).sasl_user("ann", "pw").start())?;
     let Certificates { ca, certificate, key, .. } = Certificates::of(server.folder());
     let identity = format!("cert={}&key={}", certificate.display(), key.display());
     Some(TlsServer { server, port, ca: format!("ca={}", ca.display()), identity })

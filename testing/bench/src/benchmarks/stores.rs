@@ -1,6 +1,7 @@
 //! Benchmarks the other stores, each against the usual alternatives on that store.
 
 use leasehold_harness::BoxError;
+use leasehold_harness::servers::consensus::{Consensus, ConsensusKind};
 use leasehold_harness::servers::standalone::{Kind, Standalone};
 
 use crate::figures::{Figures, Load};
@@ -41,7 +42,13 @@ fn measure(
     budget: Budget,
     figures: &mut Figures,
 ) -> Result<(), BoxError> {
-    let (store, baton) = (Standalone::open(kind, 32)?, tempfile::NamedTempFile::new()?);
+    // The other clients of these two take only an address.
+    let store = match kind {
+        Kind::Etcd => Standalone::Consensus(Consensus::for_many_hosts(ConsensusKind::Etcd, true)?),
+        Kind::Zookeeper => Standalone::Consensus(Consensus::for_many_hosts(ConsensusKind::ZooKeeper, true)?),
+        kind => Standalone::open(kind, 32)?,
+    };
+    let baton = tempfile::NamedTempFile::new()?;
     let request = RoundRequest::uncontended(tasks);
     figures.add(Load::Many, Runner::new(store.url(), 1).measure(uncontended, &request, budget));
     // With few acquisitions per process, a difference of one would look unfair.

@@ -73,11 +73,12 @@ impl Servers {
         Ok(match deployment {
             Deployment::Redis => Self::Redis(Nodes::start(1, &Redis::default())?),
             Deployment::Quorum => Self::Redis(Nodes::start(5, &Redis::default())?),
+            // The third-party contenders take only an address.
             Deployment::ZooKeeper => {
                 // Allow sessions long enough to survive pauses on a busy machine.
-                Self::ZooKeeper(ZooKeeper::default().line("maxSessionTimeout=60000").start()?)
+                Self::ZooKeeper(ZooKeeper::default().without_login().line("maxSessionTimeout=60000").start()?)
             }
-            Deployment::Etcd => Self::Etcd(Etcd::default().start()?),
+            Deployment::Etcd => Self::Etcd(Etcd::default().without_login().start()?),
         })
     }
 

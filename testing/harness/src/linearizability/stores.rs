@@ -112,7 +112,7 @@ pub fn etcd_with_faults() -> Result<impl Backend, StartError> {
 ///
 /// Fails if the server cannot be started.
 pub fn zookeeper() -> Result<impl Backend, StartError> {
-    let server = ZooKeeper::default().start()?;
+    let server = ZooKeeper::default().for_many_hosts().start()?;
     let url = move |seed| Ok((format!("{}/run{seed}", zookeeper_url(&server)), ()));
     Ok(ByUrl::new("zookeeper", url, CONCURRENCY).ttl(ZOOKEEPER_TTL))
 }
@@ -123,7 +123,7 @@ pub fn zookeeper() -> Result<impl Backend, StartError> {
 ///
 /// Fails if the server cannot be started.
 pub fn zookeeper_with_faults() -> Result<impl Backend, StartError> {
-    let server = ZooKeeper::default().start()?;
+    let server = ZooKeeper::default().for_many_hosts().start()?;
     let open = move |seed, clock: Clock| {
         let url = format!("{}/run{seed}", zookeeper_url(&server)).parse()?;
         Ok(Arc::new(ZooKeeperStore::open_with(&url, clock)?) as Arc<dyn Store>)

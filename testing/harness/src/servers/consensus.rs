@@ -2,9 +2,9 @@
 
 use std::io;
 
-use super::etcd::{Etcd, Members};
+use super::etcd::{self, Etcd, Members};
 use super::net::Host;
-use super::zookeeper::{Ensemble, ZooKeeper};
+use super::zookeeper::{self, Ensemble, ZooKeeper};
 use super::{Server, StartError, until};
 
 /// The kind of cluster.
@@ -38,6 +38,22 @@ impl Consensus {
         })
     }
 
+    /// Starts one server for clients that stand for those of many hosts. Third-party clients may need it `without_login`.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start).
+    pub fn for_many_hosts(kind: ConsensusKind, without_login: bool) -> Result<Self, StartError> {
+        let (mut zookeeper, mut etcd) = (ZooKeeper::default().for_many_hosts(), Etcd::default());
+        if without_login {
+            (zookeeper, etcd) = (zookeeper.without_login(), etcd.without_login());
+        }
+        Ok(match kind {
+            ConsensusKind::ZooKeeper => Self::ZooKeeper(Ensemble::start(1, &zookeeper)?),
+            ConsensusKind::Etcd => Self::Etcd(Members::start(1, &etcd)?),
+        })
+    }
+
     /// Starts one member on each host.
     ///
     /// # Errors
@@ -53,12 +69,12 @@ impl Consensus {
     /// Returns the store URL for `addresses`, with timeouts that suit these test servers.
     #[must_use]
     pub fn url_of(&self, addresses: &[String]) -> String {
-        let all = addresses.join(",");
+        let (server, all) = (&self.servers()[0], addresses.join(","));
         match self {
             Self::ZooKeeper(_) => {
-                format!("zookeeper://{all}?timeout=500ms&tick={}ms", super::zookeeper::TICK)
+                format!("{}?timeout=500ms&tick={}ms", zookeeper::url_at(server, all), zookeeper::TICK)
             }
-            Self::Etcd(_) => format!("etcd://{all}?timeout=500ms"),
+            Self::Etcd(_) => etcd::url_at(server, all) + "?timeout=500ms",
         }
     }
 

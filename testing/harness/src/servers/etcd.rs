@@ -1,5 +1,6 @@
 //! An etcd for tests: one server, or the members of a cluster.
 
+use std::fmt::Display;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -14,15 +15,22 @@ use super::{Port, Recipe, Server, StartError, raw_client};
 const MIN_TOMBSTONE_TTL: u64 = 16;
 /// The default of `--max-txn-ops`.
 const MAX_TXN_OPS: usize = 128;
+/// The user and password of the store's URL. It may read and write all keys, and is no administrator.
+const LOGIN: (&str, &str) = ("locks", "etcd-secret");
+const ROOT: &str = r#"{"name":"root","password":"root-secret"}"#;
+/// A file in the folder of a server that demands the login.
+const CLOSED: &str = "closed";
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// The configuration of a test etcd.
+/// The configuration of a test etcd. By default it demands a login, and has etcd's default limits.
 #[derive(Debug, Clone, Default)]
 pub struct Etcd {
     /// Extra command-line arguments, such as `--quota-backend-bytes=1048576`.
     pub args: Vec<String>,
     /// The host of a test network to run on, instead of this machine.
     pub host: Option<Host>,
+    /// Whether authentication stays disabled.
+    is_open: bool,
     member: Member,
 }
 
@@ -46,7 +54,21 @@ impl Etcd {
         if self.member.peer_port.is_none() {
             self.member.peer_port = Some(Arc::new(Port::reserve()?));
         }
-        Server::start(self)
+        let (is_open, is_first, host) = (self.is_open, self.member.number == 0, self.host.clone());
+        let server = Server::start(self)?;
+        if !is_open {
+            std::fs::write(server.folder().join(CLOSED), "")?;
+            if is_first {
+                enable_authentication(host.as_ref(), server.address())?;
+            }
+        }
+        Ok(server)
+    }
+
+    /// Leaves authentication disabled. Its [`url`] has no login.
+    #[must_use]
+    pub fn without_login(self) -> Self {
+        Self { is_open: true, ..self }
     }
 
     /// Adds a command-line argument.
@@ -60,7 +82,41 @@ impl Etcd {
 /// Returns the store URL.
 #[must_use]
 pub fn url(server: &Server) -> String {
-    format!("etcd://{}", server.address())
+    url_at(server, server.address())
+}
+
+/// Returns the store URL for other `addresses` of a server or its cluster, such as that of a proxy.
+#[must_use]
+pub fn url_at(server: &Server, addresses: impl Display) -> String {
+    let login = server.folder().join(CLOSED).exists().then(|| format!("{}:{}@", LOGIN.0, LOGIN.1));
+    format!("etcd://{}{addresses}", login.unwrap_or_default())
+}
+
+fn enable_authentication(host: Option<&Host>, address: SocketAddr) -> io::Result<()> {
+    let (user, password) = LOGIN;
+    let steps = [
+        ("user/add", ROOT),
+        ("role/add", r#"{"name":"root"}"#),
+        ("user/grant", r#"{"user":"root","role":"root"}"#),
+        ("user/add", &format!(r#"{{"name":"{user}","password":"{password}"}}"#)),
+        ("role/add", r#"{"name":"keys"}"#),
+        ("role/grant", r#"{"name":"keys","perm":{"permType":"READWRITE","key":"AA==","range_end":"AA=="}}"#),
+        ("user/grant", &format!(r#"{{"user":"{user}","role":"keys"}}"#)),
+        ("enable", "{}"),
+    ];
+    steps.iter().try_for_each(|(path, body)| post(host, address, &format!("/v3/auth/{path}"), body).map(drop))
+}
+
+/// Sends a request to the JSON gateway. Logs in as root only if the request needs it, because a login needs a quorum.
+fn post(host: Option<&Host>, address: SocketAddr, path: &str, body: &str) -> io::Result<String> {
+    match raw_client::http(host, address, path, Some(body)) {
+        Err(error) if error.to_string().contains("user name is empty") => {}
+        reply => return reply,
+    }
+    let login = raw_client::http(host, address, "/v3/auth/authenticate", Some(ROOT))?;
+    let login: serde_json::Value = serde_json::from_str(unchunked(&login)).map_err(io::Error::other)?;
+    let authorization = format!("Authorization: {}\r\n", text(&login["token"]));
+    raw_client::http_with(host, address, path, &authorization, Some(body))
 }
 
 /// Sends a request to the JSON gateway, such as `/v3/maintenance/status` with `{}`, and returns the response.
@@ -69,7 +125,7 @@ pub fn url(server: &Server) -> String {
 ///
 /// Fails if the request fails.
 pub fn query(server: &Server, path: &str, body: &str) -> io::Result<String> {
-    raw_client::http(None, server.address(), path, Some(body))
+    post(None, server.address(), path, body)
 }
 
 /// Returns the number of KV and lease requests that the server has received.
@@ -137,7 +193,7 @@ impl Recipe for Etcd {
     }
 
     fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
-        let Self { args, host, member } = self;
+        let Self { args, host, is_open: _, member } = self;
         let Member { number, peer_port, all } = member;
         let (ip, name) = (self.ip(), name(*number));
         let at = format!("http://{ip}:{port}");
@@ -153,6 +209,8 @@ impl Recipe for Etcd {
             .arg(format!("--initial-advertise-peer-urls={peers}"));
         command.arg(format!("--initial-cluster={all}"));
         command.args(["--logger=zap", "--log-outputs=stderr", "--log-level=warn"]);
+        // At the default cost, each of the many short-lived clients would keep a processor busy for 70 ms.
+        command.arg("--bcrypt-cost=4");
         command.args(args).current_dir(folder);
         Ok(command)
     }
@@ -174,7 +232,11 @@ impl Recipe for Etcd {
 ///
 /// Fails if it does not start.
 pub fn start_proxy(server: &Server) -> Result<Server, StartError> {
-    Server::start(Proxy { backend: server.address() })
+    let proxy = Server::start(Proxy { backend: server.address() })?;
+    if server.folder().join(CLOSED).exists() {
+        std::fs::write(proxy.folder().join(CLOSED), "")?;
+    }
+    Ok(proxy)
 }
 
 struct Proxy {
@@ -196,7 +258,9 @@ impl Recipe for Proxy {
     }
 
     fn is_ready(&self, _folder: &Path, port: u16) -> bool {
-        raw_client::http(None, (self.ip(), port).into(), "/health", None).is_ok()
+        // Its health check has no login.
+        let health = raw_client::http(None, (self.ip(), port).into(), "/health", None);
+        health.err().is_none_or(|error| error.to_string().starts_with("HTTP/"))
     }
 }
 
@@ -214,7 +278,9 @@ struct Status {
 }
 
 impl Kind for Etcd {
-    const SCHEME: &'static str = "etcd";
+    fn url_at(server: &Server, addresses: &str) -> String {
+        url_at(server, addresses)
+    }
 
     fn members(&self, count: usize, hosts: &[Host]) -> io::Result<Vec<Self>> {
         let ports = (0..count).map(|_| Port::reserve().map(Arc::new)).collect::<io::Result<Vec<_>>>()?;
@@ -260,7 +326,7 @@ impl Members {
     ///
     /// Fails if the request fails.
     pub fn query(&self, member: usize, path: &str, body: &str) -> io::Result<serde_json::Value> {
-        let reply = raw_client::http(self.host(member), self.servers[member].address(), path, Some(body))?;
+        let reply = post(self.host(member), self.servers[member].address(), path, body)?;
         serde_json::from_str(unchunked(&reply)).map_err(io::Error::other)
     }
 
@@ -390,6 +456,13 @@ mod tests {
         for text in ["", "lock/demo/7587", "~\u{ff}"] {
             assert_eq!(decode_base64(&encode_base64(text)), text);
         }
+    }
+
+    #[test]
+    fn demands_a_login() {
+        let Some(server) = or_skip(Etcd::default().start()) else { return };
+        let refusal = raw_client::http(None, server.address(), "/v3/kv/range", Some(r#"{"key":"YQ=="}"#));
+        assert!(refusal.unwrap_err().to_string().contains("user name is empty"));
     }
 
     #[test]

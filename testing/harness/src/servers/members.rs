@@ -9,8 +9,8 @@ use super::{Server, StartError, addresses, start_all, until};
 
 /// How to configure a cluster of one kind of server and find its leader.
 pub trait Kind: Clone + Send + Sized {
-    /// The scheme of the store's URL.
-    const SCHEME: &'static str;
+    /// Returns the store URL for the comma-separated `addresses`, with the login that `server` demands.
+    fn url_at(server: &Server, addresses: &str) -> String;
 
     /// Returns the configurations of `count` members, with reserved ports and one of `hosts` each, if given.
     ///
@@ -69,7 +69,7 @@ impl<K: Kind> Members<K> {
     /// Returns the store URL with `more` appended, such as `?timeout=500ms`.
     #[must_use]
     pub fn url(&self, more: &str) -> String {
-        format!("{}://{}{more}", K::SCHEME, addresses(&self.servers))
+        K::url_at(&self.servers[0], &addresses(&self.servers)) + more
     }
 
     /// Returns the leader's index.

@@ -29,10 +29,21 @@ pub(super) fn http(
     path: &str,
     body: Option<&str>,
 ) -> io::Result<String> {
+    http_with(host, address, path, "", body)
+}
+
+/// Like [`http`], with further header lines.
+pub(super) fn http_with(
+    host: Option<&Host>,
+    address: SocketAddr,
+    path: &str,
+    headers: &str,
+    body: Option<&str>,
+) -> io::Result<String> {
     let method = if body.is_some() { "POST" } else { "GET" };
     let body = body.unwrap_or_default();
     let head = format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n");
-    let request = format!("{head}Content-Length: {}\r\n\r\n{body}", body.len());
+    let request = format!("{head}{headers}Content-Length: {}\r\n\r\n{body}", body.len());
     let reply = tcp_request(host, address, &request)?;
     match reply.split_once("\r\n\r\n") {
         Some((head, body)) if head.split_whitespace().nth(1) == Some("200") => Ok(body.to_owned()),

@@ -1,12 +1,14 @@
 //! A ZooKeeper for tests: one server, or the members of an ensemble.
 
+use std::fmt::Display;
 use std::io;
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
+use std::time::Duration;
 
-use zookeeper_client::{Client, Error};
+use zookeeper_client::{Client, Error, SaslOptions};
 
 use super::certificates::Certificates;
 use super::members::{Kind, ip_of};
@@ -17,10 +19,14 @@ use super::{Port, Recipe, Server, StartError, raw_client};
 pub const TICK: u64 = 500;
 /// The launcher that runs `java` with ZooKeeper on the class path.
 pub const TOOL: &str = "zookeeper-java";
+/// The SASL user and password that a server demands, unless it is [open](ZooKeeper::without_login).
+const LOGIN: (&str, &str) = ("locks", "zoo-secret");
+/// A file in the folder of an open server.
+const OPEN: &str = "open";
 const AUTH: &str = "org.apache.zookeeper.server.auth";
 const MAIN: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 
-/// The configuration of a test ZooKeeper.
+/// The configuration of a test ZooKeeper. By default it demands SASL, and has ZooKeeper's default limits.
 #[derive(Debug, Clone, Default)]
 pub struct ZooKeeper {
     /// Lines of its configuration, such as `maxSessionTimeout=5000`.
@@ -31,7 +37,9 @@ pub struct ZooKeeper {
     pub host: Option<Host>,
     /// A second client port, for TLS.
     secure_port: Option<u16>,
-    /// The SASL users and their passwords.
+    /// Whether it admits clients without a login.
+    is_open: bool,
+    /// Further SASL users and their passwords.
     sasl_users: Vec<(String, String)>,
     /// The server ID in an ensemble, or `None` if standalone.
     member: Option<usize>,
@@ -63,6 +71,18 @@ impl ZooKeeper {
         Self { secure_port: Some(port), ..self }
     }
 
+    /// Admits clients without a login, and has only the SASL users that the test adds. Its [`url`] has no login.
+    #[must_use]
+    pub fn without_login(self) -> Self {
+        Self { is_open: true, ..self }
+    }
+
+    /// Lifts the limit of 60 connections from one host, for a test whose clients stand for those of many hosts.
+    #[must_use]
+    pub fn for_many_hosts(self) -> Self {
+        self.line("maxClientCnxns=0")
+    }
+
     /// Adds a user for SASL with DIGEST-MD5.
     #[must_use]
     pub fn sasl_user(mut self, user: &str, password: &str) -> Self {
@@ -81,7 +101,31 @@ impl ZooKeeper {
 /// Returns the store URL.
 #[must_use]
 pub fn url(server: &Server) -> String {
-    format!("zookeeper://{}", server.address())
+    url_at(server, server.address())
+}
+
+/// Returns the store URL for other `addresses` of a server or its ensemble, such as that of a proxy.
+#[must_use]
+pub fn url_at(server: &Server, addresses: impl Display) -> String {
+    let login = login(server).map(|(user, password)| format!("{user}:{password}@"));
+    format!("zookeeper://{}{addresses}", login.unwrap_or_default())
+}
+
+fn login(server: &Server) -> Option<(&'static str, &'static str)> {
+    (!server.folder().join(OPEN).exists()).then_some(LOGIN)
+}
+
+/// Connects a third-party client, with the login of the server's [`url`].
+///
+/// # Errors
+///
+/// Fails if the server does not respond.
+pub async fn client(server: &Server) -> Result<Client, Error> {
+    let mut connector = Client::connector().with_session_timeout(Duration::from_secs(20));
+    if let Some((user, password)) = login(server) {
+        connector = connector.with_sasl(SaslOptions::digest_md5(user, password));
+    }
+    connector.connect(&server.address().to_string()).await
 }
 
 /// Sends a four-letter command, such as `mntr`.
@@ -148,7 +192,7 @@ fn with_client<T>(
 ) -> io::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let reply = runtime.block_on(async {
-        let client = Client::connect(&server.address().to_string()).await?;
+        let client = client(server).await?;
         operation(&client).await
     });
     reply.map_err(io::Error::other)
@@ -160,7 +204,7 @@ impl Recipe for ZooKeeper {
     }
 
     fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
-        let Self { lines, properties, host, secure_port, sasl_users, member, peer_ports: _ } = self;
+        let Self { lines, properties, host, secure_port, is_open, sasl_users, member, peer_ports: _ } = self;
         let data = folder.join("data");
         std::fs::create_dir_all(&data)?;
         if let Some(member) = member {
@@ -170,9 +214,13 @@ impl Recipe for ZooKeeper {
             format!("dataDir={}", data.display()),
             format!("clientPort={port}"),
             format!("clientPortAddress={}", self.ip()),
+            // A quarter of the usual tick, so that sessions expire and leaders change sooner.
             format!("tickTime={TICK}"),
+            // The limit that the usual tick gives.
+            "maxSessionTimeout=40000".to_owned(),
+            // Its fixed port would allow only one server.
             "admin.enableServer=false".to_owned(),
-            "maxClientCnxns=0".to_owned(),
+            // Tests read counters, watches and sessions.
             "4lw.commands.whitelist=*".to_owned(),
         ];
         let mut properties = properties.clone();
@@ -182,6 +230,13 @@ impl Recipe for ZooKeeper {
                 format!("secureClientPortAddress={}", self.ip()),
             ]);
             all.extend(tls_lines(folder)?);
+        }
+        let mut sasl_users = sasl_users.clone();
+        if *is_open {
+            std::fs::write(folder.join(OPEN), "")?;
+        } else {
+            sasl_users.push((LOGIN.0.to_owned(), LOGIN.1.to_owned()));
+            all.push("sessionRequireClientSASLAuth=true".to_owned());
         }
         if !sasl_users.is_empty() {
             let users: Vec<_> =
@@ -195,6 +250,7 @@ impl Recipe for ZooKeeper {
         let file = folder.join("zookeeper.cfg");
         std::fs::write(&file, all.join("\n") + "\n")?;
         let mut command = Host::command_on(host.as_ref(), program);
+        // Many servers run at once.
         command.arg("-Xmx192m");
         command.args(properties.iter().map(|property| format!("-D{property}")));
         command.arg(MAIN).arg(file).current_dir(folder);
@@ -250,12 +306,15 @@ fn mode(host: Option<&Host>, port: u16) -> io::Result<Mode> {
 pub type Ensemble = super::members::Members<ZooKeeper>;
 
 impl Kind for ZooKeeper {
-    const SCHEME: &'static str = "zookeeper";
+    fn url_at(server: &Server, addresses: &str) -> String {
+        url_at(server, addresses)
+    }
 
     fn members(&self, count: usize, hosts: &[Host]) -> io::Result<Vec<Self>> {
         if count == 1 {
             return Ok(vec![Self { host: hosts.first().cloned(), ..self.clone() }]);
         }
+        // These have no defaults. A busy machine needs 10 s to start, and a lost member is noticed after 2 s.
         let mut lines = vec!["initLimit=20".to_owned(), "syncLimit=4".to_owned()];
         let mut peer_ports = self.peer_ports.clone();
         for member in 0..count {
@@ -336,6 +395,15 @@ mod tests {
         server.kill();
         assert!(query(&server, "srvr").is_err());
         server.restart().unwrap();
+    }
+
+    #[tokio::test]
+    async fn demands_a_login() {
+        let Some(server) = or_skip(ZooKeeper::default().start()) else { return };
+        let outsider =
+            async { Client::connect(&server.address().to_string()).await?.list_children("/").await };
+        assert!(outsider.await.is_err());
+        assert_eq!(client(&server).await.unwrap().list_children("/").await.unwrap(), ["zookeeper"]);
     }
 
     #[test]

@@ -105,7 +105,7 @@ async fn mysql() {
 
 #[tokio::test]
 async fn etcd() {
-    let Some(server) = or_skip(etcd::Etcd::default().arg("--bcrypt-cost=4").start()) else { return };
+    let Some(server) = or_skip(etcd::Etcd::default().without_login().start()) else { return };
     for (path, body) in [
         ("user/add", r#"{"name":"root","password":"admin"}"#),
         ("user/add", r#"{"name":"locks","password":"unset"}"#),

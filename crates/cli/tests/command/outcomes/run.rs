@@ -96,7 +96,7 @@ fn a_wait_that_runs_out_does_not_call_an_exited_holder_alive_on_sqlite() {
 
 #[test]
 fn a_ttl_that_zookeeper_caps_is_reported() {
-    let Some(server) = or_skip(ZooKeeper::default().line("maxSessionTimeout=40000").start()) else { return };
+    let Some(server) = or_skip(ZooKeeper::default().start()) else { return };
     let fixture = Fixture::with_server(Kind::Zookeeper, server);
     let capped = fixture.run(&["run", "job", "--ttl", "20m", "--", "echo", "ran"]);
     assert_eq!((capped.code, capped.stdout.as_str()), (Some(0), "ran\n"), "{capped:?}");

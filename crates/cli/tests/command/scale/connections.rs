@@ -1,8 +1,9 @@
-//! More waiting processes than a SQL server has connections.
+//! More waiting processes than a server has connections.
 
 use leasehold_harness::servers::mysql::{self, Mysqld};
 use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::postgres::{self, Postgres};
+use leasehold_harness::servers::zookeeper::{self, ZooKeeper};
 
 use crate::fixture::{Fixture, Kind, Process, wait_until};
 
@@ -70,6 +71,42 @@ fn thirty_waiters_run_on_mysql() {
 fn thirty_waiters_create_the_tables_on_postgres() {
     let Some(fixture) = postgres_with(25) else { return };
     assert_all_ran(&fixture, (0..30).map(|_| start_waiter(&fixture)).collect());
+}
+
+/// Starts `count` waiters behind a holder, and returns the holder too.
+fn queue_on_zookeeper(fixture: &Fixture, count: usize) -> (Process, Vec<Process>) {
+    let holder = fixture.spawn(&["run", "c", "--", "sh", "-c", HOLD]);
+    wait_until("the lock is held", || fixture.path("held").exists());
+    (holder, (0..count).map(|_| start_waiter(fixture)).collect())
+}
+
+#[test]
+fn forty_waiters_leave_connections_for_others_on_zookeeper() {
+    let Some(fixture) = Fixture::start(Kind::Zookeeper) else { return };
+    let (holder, waiters) = queue_on_zookeeper(&fixture, 40);
+    wait_until("all wait, with one connection each", || {
+        let ask = |command| zookeeper::query(fixture.server(), command).unwrap_or_default();
+        ask("dump").matches("/leasehold/c/").count() == 41 && ask("srvr").contains("Connections: 42\n")
+    });
+    std::fs::write(fixture.path("done"), "").unwrap();
+    assert_eq!(holder.wait().code, Some(0));
+    assert_all_ran(&fixture, waiters);
+}
+
+#[test]
+fn more_waiters_than_connections_run_on_zookeeper() {
+    let Some(server) = or_skip(ZooKeeper::default().line("maxClientCnxns=8").start()) else { return };
+    let fixture = Fixture::with_server(Kind::Zookeeper, server);
+    let (holder, waiters) = queue_on_zookeeper(&fixture, 16);
+    // Each of these takes a whole timeout, which the waiters without a connection have to outlast.
+    for _ in 0..2 {
+        wait_until("the server is full", || {
+            fixture.run(&["-s", &fixture.direct_url(), "status", "c"]).stderr.contains("maxClientCnxns")
+        });
+    }
+    std::fs::write(fixture.path("done"), "").unwrap();
+    assert_eq!(holder.wait().code, Some(0));
+    assert_all_ran(&fixture, waiters);
 }
 
 #[test]

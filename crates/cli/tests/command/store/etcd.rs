@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold_harness::encoding;
 use leasehold_harness::servers::Server;
-use leasehold_harness::servers::etcd::{Etcd, keys, remove};
+use leasehold_harness::servers::etcd::{Etcd, keys, remove, url_at};
 
 use super::{Capabilities, Driver};
 
@@ -29,7 +29,7 @@ impl Driver for Store {
     }
 
     fn url_at(&self, addresses: &[SocketAddr]) -> String {
-        format!("etcd://{}", addresses[0])
+        url_at(&self.0, addresses[0])
     }
 
     fn other_url(&self) -> String {

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use leasehold_harness::encoding;
 use leasehold_harness::servers::Server;
-use leasehold_harness::servers::zookeeper::{ZooKeeper, nodes, remove};
+use leasehold_harness::servers::zookeeper::{ZooKeeper, nodes, remove, url_at};
 
 use super::{Capabilities, Driver};
 
 pub(super) const CAPABILITIES: Capabilities = Capabilities {
     name: "zookeeper",
-    // The default limit of 20 ticks is shorter than the TTLs in these tests.
+    // The default limit of 40 s is shorter than the TTLs in these tests.
     start: |_| Ok(Box::new(Store(ZooKeeper::default().line("maxSessionTimeout=600000").start()?))),
     display_prefix: "zookeeper://127.0.0.1:",
     is_server: true,
@@ -30,7 +30,7 @@ impl Driver for Store {
     }
 
     fn url_at(&self, addresses: &[SocketAddr]) -> String {
-        format!("zookeeper://{}", addresses[0])
+        url_at(&self.0, addresses[0])
     }
 
     fn other_url(&self) -> String {

@@ -2,7 +2,7 @@
 //! exclude both.
 
 use leasehold_core::{Claim, ClaimId, ClaimStatus, LockMode, Release, State, Store};
-use leasehold_harness::servers::zookeeper::url;
+use leasehold_harness::servers::zookeeper::{self, url};
 use zookeeper_client::{Acls, Client, CreateMode};
 
 use crate::faults::{claim, end, granted, open, or_skip, server_config, soon, waits};
@@ -30,7 +30,7 @@ async fn enqueue_foreign(client: &Client, stem: &str) -> String {
 async fn foreign_readers_share_with_readers_and_block_writers() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let store = open(&url(&server));
-    let client = Client::connect(&server.address().to_string()).await.unwrap();
+    let client = zookeeper::client(&server).await.unwrap();
     for stem in READERS {
         let theirs = enqueue_foreign(&client, stem).await;
         let (reader, writer) = (claim_in_mode(LockMode::SHARED), claim_in_mode(LockMode::EXCLUSIVE));
@@ -53,7 +53,7 @@ async fn foreign_readers_share_with_readers_and_block_writers() {
 async fn foreign_writers_block_readers_and_writers() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let store = open(&url(&server));
-    let client = Client::connect(&server.address().to_string()).await.unwrap();
+    let client = zookeeper::client(&server).await.unwrap();
     for stem in WRITERS {
         for mode in [LockMode::SHARED, LockMode::EXCLUSIVE] {
             let theirs = enqueue_foreign(&client, stem).await;
@@ -75,7 +75,7 @@ async fn foreign_writers_block_readers_and_writers() {
 async fn reader_does_not_overtake_a_waiting_foreign_writer() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let store = open(&url(&server));
-    let client = Client::connect(&server.address().to_string()).await.unwrap();
+    let client = zookeeper::client(&server).await.unwrap();
     for (read_stem, write_stem) in READERS.into_iter().zip(WRITERS) {
         let reader = enqueue_foreign(&client, read_stem).await;
         let writer = enqueue_foreign(&client, write_stem).await;
@@ -95,7 +95,7 @@ async fn reader_does_not_overtake_a_waiting_foreign_writer() {
 async fn curator_read_node_may_reuse_its_write_position() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let store = open(&url(&server));
-    let client = Client::connect(&server.address().to_string()).await.unwrap();
+    let client = zookeeper::client(&server).await.unwrap();
     let writer = enqueue_foreign(&client, WRITERS[0]).await;
     // Curator's read node reuses the sequence number of its write node.
     let reader = format!("/leasehold/job/{}{}", READERS[0], &writer[writer.len() - 10..]);

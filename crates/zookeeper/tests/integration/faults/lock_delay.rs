@@ -5,13 +5,10 @@ use std::time::Duration;
 use leasehold_core::{Claim, Clock, LockDelay, QueuePolicy, Release, ReleaseMode, Renewal, State, Store};
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::Server;
-use leasehold_harness::servers::zookeeper::url;
+use leasehold_harness::servers::zookeeper::{self, url};
 use leasehold_zookeeper::ZooKeeperStore;
-use zookeeper_client::Client;
 
-use crate::faults::{
-    TIMEOUT, claim, end, granted, nodes, open, or_skip, renewed, server_config, soon, url_of,
-};
+use crate::faults::{TIMEOUT, claim, end, granted, nodes, open, or_skip, renewed, server_config, soon};
 
 const TTL: Duration = Duration::from_secs(3);
 
@@ -25,7 +22,7 @@ fn no_wait_claim() -> Claim {
 
 /// Lists the cooldown markers on the server.
 async fn deferred_cooldowns(server: &Server) -> Vec<String> {
-    let client = Client::connect(&server.address().to_string()).await.unwrap();
+    let client = zookeeper::client(server).await.unwrap();
     nodes(&client, "%lh/after/job").await
 }
 
@@ -67,7 +64,7 @@ async fn unreleased_lease_starts_its_cooldown() {
         [(Duration::ZERO, long, long), (second, Duration::ZERO, TTL + second), (second, long, long)]
     {
         let proxy = Proxy::start(server.address(), 1).unwrap();
-        let (proxied, store) = (open(&url_of(proxy.address())), open(&url(&server)));
+        let (proxied, store) = (open(&zookeeper::url_at(&server, proxy.address())), open(&url(&server)));
         let dying = claim_with_delay(delay, at_least);
         // Connect first, so that this client sees the lease while it is held.
         assert!(store.inspect(&dying.name).await.unwrap().holders.is_empty());

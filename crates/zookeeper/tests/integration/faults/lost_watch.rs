@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use leasehold_core::{Clock, Release, Store};
-use leasehold_harness::servers::zookeeper::{query, url};
+use leasehold_harness::servers::zookeeper::{self, query, url};
 use leasehold_zookeeper::ZooKeeperStore;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::faults::{claim, end, granted, open, or_skip, server_config, soon, url_of, waits};
+use crate::faults::{claim, end, granted, open, or_skip, server_config, soon, waits};
 
 /// The interval at which a waiter polls regardless of watches.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -60,7 +60,9 @@ async fn waiter_polls_when_its_watch_event_is_lost() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let (address, lost) = drop_watch_events(server.address()).await;
     let (store, clock) = (open(&url(&server)), Clock::frozen());
-    let proxied = ZooKeeperStore::open_with(&url_of(address).parse().unwrap(), clock.clone()).unwrap();
+    let proxied =
+        ZooKeeperStore::open_with(&zookeeper::url_at(&server, address).parse().unwrap(), clock.clone())
+            .unwrap();
     let (held, waiter) = (claim("job"), claim("job"));
     granted(&store, &held).await;
     let cursor = waits(&proxied, &waiter).await;

@@ -12,14 +12,14 @@ use leasehold_core::{
 };
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::Server;
-use leasehold_harness::servers::zookeeper::url;
+use leasehold_harness::servers::zookeeper::{self, url};
 use leasehold_zookeeper::ZooKeeperStore;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use zookeeper_client::Client;
 
 use crate::faults::lost_watch::packet;
-use crate::faults::{claim, end, granted, nodes, or_skip, renewed, server_config, soon, url_of, waits};
+use crate::faults::{claim, end, granted, nodes, or_skip, renewed, server_config, soon, waits};
 use crate::support::open;
 
 /// Operation codes of the wire protocol.
@@ -105,9 +105,9 @@ impl Setup {
         let server = or_skip(server_config().line("minSessionTimeout=20000").start())?;
         let (address, log) = log_requests(server.address(), old).await;
         let (proxy, clock) = (Proxy::start(address, 1).unwrap(), Clock::frozen());
-        let proxied = format!("{}?timeout=30s", url_of(proxy.address())).parse().unwrap();
+        let proxied = format!("{}?timeout=30s", zookeeper::url_at(&server, proxy.address())).parse().unwrap();
         let store = ZooKeeperStore::open_with(&proxied, clock.clone()).unwrap();
-        let client = Client::connect(&server.address().to_string()).await.unwrap();
+        let client = zookeeper::client(&server).await.unwrap();
         Some(Self { store, clock, proxy, log, other: open(&url(&server), ""), client, _server: server })
     }
 

@@ -3,10 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use leasehold_core::{Release, Renewal, Store, Token};
-use zookeeper_client::Client;
 
 use crate::faults::{claim, end, granted, nodes, open, or_skip, renewed, server_config, soon, waits};
-use leasehold_harness::servers::zookeeper::url;
+use leasehold_harness::servers::zookeeper::{self, url};
 
 #[tokio::test]
 async fn renewal_from_another_session_takes_over() {
@@ -15,7 +14,7 @@ async fn renewal_from_another_session_takes_over() {
     let (held, waiter) = (claim("job"), claim("job"));
     let token = granted(&store, &held).await;
     let cursor = waits(&store, &waiter).await;
-    let client = Client::connect(&server.address().to_string()).await.unwrap();
+    let client = zookeeper::client(&server).await.unwrap();
     for renewer in [&other, &store, &other, &other] {
         let Renewal::Kept { ttl, .. } = renewed(renewer, &held, token).await.unwrap() else {
             panic!("the renewal must succeed")
@@ -54,7 +53,7 @@ async fn lock_is_never_free_during_a_takeover() {
     let (store, other) = (open(&url(&server)), open(&url(&server)));
     let held = claim("job");
     let token = granted(&store, &held).await;
-    let client = Client::connect(&server.address().to_string()).await.unwrap();
+    let client = zookeeper::client(&server).await.unwrap();
     let over = AtomicBool::new(false);
     let takeovers = async {
         for _ in 0..TAKEOVERS {

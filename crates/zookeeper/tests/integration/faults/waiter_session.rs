@@ -5,17 +5,16 @@ use std::time::Duration;
 
 use leasehold_core::{Clock, Release, ReleaseMode, Renewal, State, Store, WAITER_TTL};
 use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::zookeeper::url;
+use leasehold_harness::servers::zookeeper::{self, url};
 use leasehold_zookeeper::ZooKeeperStore;
-use zookeeper_client::Client;
 
-use crate::faults::{claim, end, granted, nodes, open, or_skip, renewed, server_config, soon, url_of, waits};
+use crate::faults::{claim, end, granted, nodes, open, or_skip, renewed, server_config, soon, waits};
 
 #[tokio::test]
 async fn dead_waiter_does_not_block_for_its_ttl() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, proxied) = (open(&url(&server)), open(&url_of(proxy.address())));
+    let (store, proxied) = (open(&url(&server)), open(&zookeeper::url_at(&server, proxy.address())));
     let (held, dying, next) = (claim("job"), claim("job"), claim("job"));
     granted(&store, &held).await;
     waits(&proxied, &dying).await;
@@ -43,7 +42,7 @@ async fn dead_waiter_does_not_block_for_its_ttl() {
 async fn moved_node_keeps_its_position_and_token() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
-    let client = Client::connect(&server.address().to_string()).await.unwrap();
+    let client = zookeeper::client(&server).await.unwrap();
     let mut last = granted(&store, &claim("other")).await;
     let held = claim("job");
     granted(&store, &held).await;
@@ -83,8 +82,10 @@ async fn slow_response_keeps_the_position() {
         ZooKeeperStore::open_with(&format!("{url}?timeout=20s").parse().unwrap(), clock.clone()).unwrap()
     };
     let clock = Clock::frozen();
-    let (proxied, store) =
-        (open_with_clock(url_of(proxy.address()), &clock), open_with_clock(url(&server), &Clock::frozen()));
+    let (proxied, store) = (
+        open_with_clock(zookeeper::url_at(&server, proxy.address()), &clock),
+        open_with_clock(url(&server), &Clock::frozen()),
+    );
     let (held, slow, next, abandoned) = (claim("job"), claim("job"), claim("job"), claim("job"));
     granted(&store, &held).await;
     waits(&proxied, &slow).await;
@@ -117,8 +118,8 @@ async fn slow_response_keeps_the_position() {
 async fn lost_response_keeps_the_position_and_leaves_no_node() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, proxied) = (open(&url(&server)), open(&url_of(proxy.address())));
-    let client = Client::connect(&server.address().to_string()).await.unwrap();
+    let (store, proxied) = (open(&url(&server)), open(&zookeeper::url_at(&server, proxy.address())));
+    let client = zookeeper::client(&server).await.unwrap();
     // After the first round, the sessions and the directory already exist.
     for abandons in [false, true, false, true] {
         for lost_replies in [1, 2] {
@@ -173,7 +174,7 @@ async fn lost_response_keeps_the_position_and_leaves_no_node() {
 async fn expected_waiter_starts_in_the_waiter_session_and_still_gets_its_full_ttl() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let store = open(&url(&server));
-    let client = Client::connect(&server.address().to_string()).await.unwrap();
+    let client = zookeeper::client(&server).await.unwrap();
     granted(&store, &claim("job")).await;
     for waiter in [claim("job"), claim("job"), claim("job")] {
         waits(&store, &waiter).await;

@@ -5,10 +5,10 @@ use std::time::Duration;
 use leasehold_core::{Clock, Store};
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::Server;
-use leasehold_harness::servers::zookeeper::{query, url};
+use leasehold_harness::servers::zookeeper::{self, query, url};
 use leasehold_zookeeper::ZooKeeperStore;
 
-use crate::faults::{claim, end, granted, or_skip, server_config, soon, url_of, waits};
+use crate::faults::{claim, end, granted, or_skip, server_config, soon, waits};
 use crate::support::open;
 
 async fn until_watches(server: &Server, count: usize) {
@@ -26,8 +26,11 @@ async fn waiter_sees_a_release_that_happened_without_a_connection() {
     let Some(server) = or_skip(server_config().line("minSessionTimeout=60000").start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
     let store = open(&url(&server), "");
-    let proxied =
-        ZooKeeperStore::open_with(&url_of(proxy.address()).parse().unwrap(), Clock::frozen()).unwrap();
+    let proxied = ZooKeeperStore::open_with(
+        &zookeeper::url_at(&server, proxy.address()).parse().unwrap(),
+        Clock::frozen(),
+    )
+    .unwrap();
     let (held, waiter) = (claim("job"), claim("job"));
     granted(&store, &held).await;
     let cursor = waits(&proxied, &waiter).await;

@@ -45,7 +45,9 @@ impl Etcd {
     /// Fails if etcd is not installed or the cluster does not form.
     pub fn start(count: usize, isolable: bool) -> Result<Self, StartError> {
         require("etcdctl")?;
-        let (members, net) = start(count, isolable, &etcd::Etcd::default())?;
+        // These users have etcd's default cost of a login, and the least permissions.
+        let config = etcd::Etcd::default().without_login().arg("--bcrypt-cost=10");
+        let (members, net) = start(count, isolable, &config)?;
         for (path, body) in [
             ("user/add", r#"{"name":"root","password":"admin"}"#),
             ("user/add", &format!(r#"{{"name":"locks","password":"{PASSWORD}"}}"#)),
@@ -75,12 +77,12 @@ impl ZooKeeper {
     pub fn start(count: usize, isolable: bool) -> Result<Self, StartError> {
         let users = NamedTempFile::new()?;
         write_users(&users, PASSWORD)?;
-        // The values of `zoo_sample.cfg`.
+        // The values of `zoo_sample.cfg`, and a login whose password can be changed.
         let config = zookeeper::ZooKeeper::default()
+            .without_login()
             .line("tickTime=2000")
             .line("initLimit=10")
             .line("syncLimit=5")
-            .line(format!("maxClientCnxns={MAX_CONNECTIONS}"))
             .line(format!("authProvider.sasl={AUTH}.SASLAuthenticationProvider"))
             .property(format!("java.security.auth.login.config={}", users.path().display()))
             .property("zookeeper.sessionRequireClientSASLAuth=true")

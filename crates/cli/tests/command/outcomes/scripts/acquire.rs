@@ -155,7 +155,7 @@ fn acquire_keeps_waiting_through_an_outage_on_redis() {
 
 #[test]
 fn ttl_capped_by_zookeeper_is_reported() {
-    let Some(server) = or_skip(ZooKeeper::default().line("maxSessionTimeout=40000").start()) else { return };
+    let Some(server) = or_skip(ZooKeeper::default().start()) else { return };
     let fixture = Fixture::with_server(Kind::Zookeeper, server);
     let refused = run(&fixture, "acquire import --ttl 5m");
     expect(&refused, 78, "the TTL is 40s, not 5m");

@@ -31,7 +31,7 @@ fn a_sqlite_path_through_a_file_is_not_an_outage() {
 
 #[test]
 fn zookeeper_shows_the_session_timeout_as_the_ttl() {
-    let Some(server) = or_skip(ZooKeeper::default().line("maxSessionTimeout=40000").start()) else { return };
+    let Some(server) = or_skip(ZooKeeper::default().start()) else { return };
     let fixture = Fixture::with_server(Kind::Zookeeper, server);
     let hold = "touch held; until [ -e done ]; do sleep 0.05; done";
     let holder = fixture.spawn(&["run", "job", "--ttl", "20m", "--", "sh", "-c", hold]);

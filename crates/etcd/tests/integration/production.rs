@@ -1,0 +1,72 @@
+//! Tokens that the cluster no longer accepts, silent connections, and a database that fills up.
+
+use futures_util::future::join_all;
+use leasehold_conformance::direct::{claim, granted, soon};
+use leasehold_core::{Doctor as _, Health, LockName, Store as _};
+use leasehold_etcd::EtcdStore;
+use leasehold_harness::faults::proxy::{Mode, Proxy};
+use leasehold_harness::servers::etcd::{Etcd, Members, put_all, url, url_at};
+use leasehold_harness::servers::or_skip;
+
+fn open(url: &str) -> EtcdStore {
+    EtcdStore::open(&url.parse().unwrap()).unwrap()
+}
+
+#[tokio::test]
+async fn requests_on_a_silent_connection_share_the_next_one() {
+    let Some(server) = or_skip(Etcd::default().start()) else { return };
+    let proxy = Proxy::start(server.address(), 1).unwrap();
+    let (store, name) =
+        (open(&(url_at(&server, proxy.address()) + "?timeout=5s")), LockName::parse("a").unwrap());
+    store.inspect(&name).await.unwrap();
+    proxy.set(Mode::FreezeOld);
+    for snapshot in join_all((0..100).map(|_| store.inspect(&name))).await {
+        snapshot.unwrap();
+    }
+    assert_eq!(proxy.counts().connections, 2);
+}
+
+/// The new cluster holds back its response until its log has reached the index in the token.
+#[tokio::test]
+async fn token_of_a_cluster_with_a_longer_log_is_replaced() {
+    let Some(old) = or_skip(Etcd::default().start()) else { return };
+    let Some(new) = or_skip(Etcd::default().start()) else { return };
+    for _ in 0..20 {
+        put_all(&old, &["key".to_owned()], "").unwrap();
+    }
+    let proxy = Proxy::start(old.address(), 1).unwrap();
+    let (store, name) = (open(&url_at(&old, proxy.address())), LockName::parse("a").unwrap());
+    soon("the old cluster responds", async { while store.inspect(&name).await.is_err() {} }).await;
+    proxy.redirect_to(new.address());
+    soon("the new cluster responds", async { while store.inspect(&name).await.is_err() {} }).await;
+}
+
+#[tokio::test]
+async fn watch_replaces_an_expired_token() {
+    let Some(server) = or_skip(Etcd::default().arg("--auth-token-ttl=1").start()) else { return };
+    let (store, name) = (open(&(url(&server) + "?timeout=5s")), LockName::parse("job").unwrap());
+    let cursor = store.inspect(&name).await.unwrap().cursor;
+    // The server checks once a second for unused tokens, and shows nothing of that.
+    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+    granted(&open(&url(&server)), &claim("job")).await;
+    soon("the change is seen", store.changed(&name, &cursor)).await.unwrap();
+}
+
+#[tokio::test]
+async fn doctor_warns_without_compaction_and_near_the_quota() {
+    let Some(one) = or_skip(Members::start(1, &Etcd::default().arg("--quota-backend-bytes=8388608"))) else {
+        return;
+    };
+    let store = open(&one.url("?timeout=20s"));
+    let health =
+        async |name: &str| store.checkup().await.into_iter().find(|check| check.name == name).unwrap().health;
+    assert_eq!([health("compaction").await, health("quota").await], [Health::Warning, Health::Ok]);
+    let fill = async {
+        while health("quota").await == Health::Ok {
+            put_all(&one.servers[0], &["key".to_owned()], &"x".repeat(200_000)).unwrap();
+        }
+    };
+    soon("the quota is nearly full", fill).await;
+    one.compact(0).unwrap();
+    assert_eq!([health("compaction").await, health("quota").await], [Health::Ok, Health::Warning]);
+}
