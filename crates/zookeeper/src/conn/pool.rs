@@ -83,9 +83,7 @@ impl SessionPool {
 
     /// Returns the session for a claim with this TTL.
     pub(crate) async fn for_claim(&self, id: ClaimId, ttl: Duration) -> Result<Arc<Session>> {
-        // All TTLs above the servers' limit get the same timeout.
-        let shared = Purpose::Shared(lock(&self.max_lifetime).map_or(ttl, |max| ttl.min(max)));
-        let purpose = if self.dedicated { Purpose::Dedicated(id, ttl) } else { shared };
+        let purpose = self.purpose_of(id, ttl);
         match self.get(purpose).await {
             Err(failure) if failure.is_server_full() && self.slots.make_room() => {
                 tokio::time::sleep(RECONNECT_DELAY).await;
@@ -93,6 +91,20 @@ impl SessionPool {
             }
             result => result,
         }
+    }
+
+    /// Returns the session for a claim with this TTL if it is already connected.
+    pub(crate) fn for_claim_if_connected(&self, id: ClaimId, ttl: Duration) -> Option<Arc<Session>> {
+        let wanted = self.purpose_of(id, ttl);
+        self.slots.connected(self.clock.now(), |purpose| *purpose == wanted)
+    }
+
+    fn purpose_of(&self, id: ClaimId, ttl: Duration) -> Purpose {
+        if self.dedicated {
+            return Purpose::Dedicated(id, ttl);
+        }
+        // All TTLs above the servers' limit get the same timeout.
+        Purpose::Shared(lock(&self.max_lifetime).map_or(ttl, |max| ttl.min(max)))
     }
 
     /// Returns the waiter session, which expires soon after its process dies. It is not opened while the servers are

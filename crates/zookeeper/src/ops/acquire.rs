@@ -380,7 +380,8 @@ async fn blocked_by(
         (None, Verdict::Behind(at)) => (waiting, Some(view.entries[at].node.clone())),
         (None, Verdict::Crowded) => (waiting, None),
     };
-    let _ = cx.claims.update(claim.id, |local| local.blocker = blocker);
+    let reserved = (ahead <= 1).then(|| cx.sessions.for_claim_if_connected(claim.id, claim.ttl)).flatten();
+    let _ = cx.claims.update(claim.id, |local| (local.blocker, local.reserved) = (blocker, reserved));
     Ok(Some(Step::Done(claim_status(claim.id, state))))
 }
 

@@ -18,6 +18,8 @@ pub(crate) struct LocalClaim {
     pub(crate) session: Arc<Session>,
     /// The previous session, while the outcome of a move is unknown.
     pub(crate) from: Option<Arc<Session>>,
+    /// The session for its TTL, which a waiter that is next in line keeps open. The server may be full by its turn.
+    pub(crate) reserved: Option<Arc<Session>>,
     /// The directory of the lock's queue.
     pub(crate) queue: String,
     pub(crate) mode: LockMode,
@@ -57,6 +59,7 @@ impl LocalClaim {
             mode,
             node,
             value,
+            reserved: None,
             moving: None,
             blocker: None,
             first: None,

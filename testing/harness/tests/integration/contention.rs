@@ -14,8 +14,8 @@ use leasehold_witness::contention::ContentionTest;
 
 /// The duration in TTLs.
 const DURATION_TTLS: u32 = 6;
-/// The time for any session on the test servers to expire.
-const SESSION_EXPIRY: Duration = Duration::from_secs(14);
+/// The time for the sessions of these clients to expire. The longest, for requests without a claim, lasts 12 s.
+const SESSION_EXPIRY: Duration = Duration::from_secs(16);
 
 #[tokio::test]
 async fn two_hundred_processes_on_sqlite_never_overlap_or_leak() {

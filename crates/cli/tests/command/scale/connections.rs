@@ -84,9 +84,13 @@ fn queue_on_zookeeper(fixture: &Fixture, count: usize) -> (Process, Vec<Process>
 fn forty_waiters_leave_connections_for_others_on_zookeeper() {
     let Some(fixture) = Fixture::start(Kind::Zookeeper) else { return };
     let (holder, waiters) = queue_on_zookeeper(&fixture, 40);
-    wait_until("all wait, with one connection each", || {
+    wait_until("all wait, and only the first has a second connection", || {
         let ask = |command| zookeeper::query(fixture.server(), command).unwrap_or_default();
-        ask("dump").matches("/leasehold/c/").count() == 41 && ask("srvr").contains("Connections: 42\n")
+        // That includes the holder's and the one that asks.
+        let reply = ask("srvr");
+        let connections =
+            reply.lines().find_map(|line| line.strip_prefix("Connections: ")?.parse::<u32>().ok());
+        ask("dump").matches("/leasehold/c/").count() == 41 && connections.is_some_and(|count| count <= 43)
     });
     std::fs::write(fixture.path("done"), "").unwrap();
     assert_eq!(holder.wait().code, Some(0));
