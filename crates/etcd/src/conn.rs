@@ -179,13 +179,23 @@ impl Connection {
             return Err(Failure::malformed("the URL has no member"));
         };
         let (generation, mut token) = (host.generation(), None);
-        let response = async {
+        let prepared = async {
             let channel = host.channel(&self.settings).await?;
             let request = self.authenticated(&channel, &host.address, message).await?;
-            token = request.metadata().get(TOKEN_HEADER).cloned();
-            send(channel, request).await.map_err(|status| Failure::from_status(&status, &host.address))
+            Ok::<_, Failure>((channel, request))
         };
-        match tokio::time::timeout(self.settings.timeout, response).await {
+        // A slow login must not use up the time of the request itself.
+        let response = match tokio::time::timeout(self.settings.timeout, prepared).await {
+            Ok(Ok((channel, request))) => {
+                token = request.metadata().get(TOKEN_HEADER).cloned();
+                let response = tokio::time::timeout(self.settings.timeout, send(channel, request)).await;
+                response
+                    .map(|response| response.map_err(|status| Failure::from_status(&status, &host.address)))
+            }
+            Ok(Err(failure)) => Ok(Err(failure)),
+            Err(elapsed) => Err(elapsed),
+        };
+        match response {
             Ok(Ok(response)) => {
                 self.timeouts.store(0, Ordering::Relaxed);
                 Ok(response.into_inner())

@@ -2,7 +2,7 @@
 //! they time out.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use leasehold_core::Secret;
@@ -29,34 +29,38 @@ pub(super) struct Login {
     password: Secret,
     /// The timeout of a request.
     timeout: Duration,
-    token: Arc<Mutex<Option<Token>>>,
+    token: watch::Sender<Option<Token>>,
     /// By address, so that a member that hangs does not hold up the login to another.
     pending: Mutex<HashMap<String, Pending>>,
 }
 
 impl Login {
     pub(super) fn new(user: String, password: Secret, timeout: Duration) -> Self {
-        Self { user, password, timeout, token: Arc::default(), pending: Mutex::default() }
+        Self { user, password, timeout, token: watch::Sender::new(None), pending: Mutex::default() }
     }
 
-    /// Returns the current token, or logs in to this member.
+    /// Returns the current token, or logs in to this member. A login to another member may finish first.
     pub(super) async fn token(&self, channel: &Channel, address: &str) -> Result<Token> {
         let mut pending = {
             // The token stays locked, so that a login cannot end between the two checks.
-            let (token, mut all) = (lock(&self.token), lock(&self.pending));
+            let (token, mut all) = (self.token.borrow(), lock(&self.pending));
             if let Some(token) = &*token {
                 return Ok(token.clone());
             }
             all.retain(|_, pending| pending.has_changed().is_ok() && pending.borrow().is_none());
             all.entry(address.to_owned()).or_insert_with(|| self.start(channel, address)).clone()
         };
-        let result = pending.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
+        let mut tokens = self.token.subscribe();
+        let result = tokio::select! {
+            result = pending.wait_for(Option::is_some) => result.ok().and_then(|result| result.clone()),
+            token = tokens.wait_for(Option::is_some) => token.ok().and_then(|token| token.clone()).map(Ok),
+        };
         result.unwrap_or_else(|| Err(Failure::timed_out(address)))
     }
 
     /// Discards a token that the cluster does not accept, unless it has been replaced.
     pub(super) fn discard(&self, refused: &Token) {
-        lock(&self.token).take_if(|token| refused == token);
+        self.token.send_if_modified(|token| token.take_if(|token| refused == token).is_some());
     }
 
     /// Ends the logins that no request waits for.
@@ -78,7 +82,7 @@ impl Login {
                 () = tokio::time::sleep(timeout.max(LOGIN_TIMEOUT)) => {}
                 result = Box::pin(login) => {
                     if let Ok(new) = &result {
-                        *lock(&token) = Some(new.clone());
+                        token.send_replace(Some(new.clone()));
                     }
                     sender.send_replace(Some(result));
                 }

@@ -54,19 +54,19 @@ async fn watch_replaces_an_expired_token() {
 
 #[tokio::test]
 async fn doctor_warns_without_compaction_and_near_the_quota() {
-    let Some(one) = or_skip(Members::start(1, &Etcd::default().arg("--quota-backend-bytes=8388608"))) else {
+    let Some(one) = or_skip(Members::start(1, &Etcd::default().arg("--quota-backend-bytes=2097152"))) else {
         return;
     };
     let store = open(&one.url("?timeout=20s"));
     let health =
         async |name: &str| store.checkup().await.into_iter().find(|check| check.name == name).unwrap().health;
     assert_eq!([health("compaction").await, health("quota").await], [Health::Warning, Health::Ok]);
-    let fill = async {
-        while health("quota").await == Health::Ok {
-            put_all(&one.servers[0], &["key".to_owned()], &"x".repeat(200_000)).unwrap();
+    for _ in 0..50 {
+        put_all(&one.servers[0], &["key".to_owned()], &"x".repeat(50_000)).unwrap();
+        if health("quota").await == Health::Warning {
+            break;
         }
-    };
-    soon("the quota is nearly full", fill).await;
+    }
     one.compact(0).unwrap();
     assert_eq!([health("compaction").await, health("quota").await], [Health::Ok, Health::Warning]);
 }

@@ -109,14 +109,19 @@ fn enable_authentication(host: Option<&Host>, address: SocketAddr) -> io::Result
 
 /// Sends a request to the JSON gateway. Logs in as root only if the request needs it, because a login needs a quorum.
 fn post(host: Option<&Host>, address: SocketAddr, path: &str, body: &str) -> io::Result<String> {
-    match raw_client::http(host, address, path, Some(body)) {
-        Err(error) if error.to_string().contains("user name is empty") => {}
-        reply => return reply,
+    match raw_client::post(host, address, path, "", body) {
+        Err(error) if error.to_string().contains("user name is empty") => {
+            raw_client::post(host, address, path, &authorization(host, address)?, body)
+        }
+        reply => reply,
     }
-    let login = raw_client::http(host, address, "/v3/auth/authenticate", Some(ROOT))?;
+}
+
+/// Logs in as root, and returns the header line for that.
+fn authorization(host: Option<&Host>, address: SocketAddr) -> io::Result<String> {
+    let login = raw_client::post(host, address, "/v3/auth/authenticate", "", ROOT)?;
     let login: serde_json::Value = serde_json::from_str(unchunked(&login)).map_err(io::Error::other)?;
-    let authorization = format!("Authorization: {}\r\n", text(&login["token"]));
-    raw_client::http_with(host, address, path, &authorization, Some(body))
+    Ok(format!("Authorization: {}\r\n", text(&login["token"])))
 }
 
 /// Sends a request to the JSON gateway, such as `/v3/maintenance/status` with `{}`, and returns the response.
@@ -172,9 +177,12 @@ pub fn put_all(server: &Server, keys: &[String], value: &str) -> io::Result<()> 
     let value = encode_base64(value);
     let put =
         |key: &String| format!(r#"{{"request_put":{{"key":"{}","value":"{value}"}}}}"#, encode_base64(key));
+    let login = server.folder().join(CLOSED).exists().then(|| authorization(None, server.address()));
+    let login = login.transpose()?.unwrap_or_default();
     keys.chunks(MAX_TXN_OPS).try_for_each(|keys| {
         let puts = keys.iter().map(put).collect::<Vec<_>>().join(",");
-        query(server, "/v3/kv/txn", &format!(r#"{{"success":[{puts}]}}"#)).map(drop)
+        raw_client::post(None, server.address(), "/v3/kv/txn", &login, &format!(r#"{{"success":[{puts}]}}"#))
+            .map(drop)
     })
 }
 

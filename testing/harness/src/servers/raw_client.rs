@@ -9,12 +9,23 @@ use super::net::Host;
 
 /// The connect and read timeout.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The read timeout of a request that makes the server work.
+const POST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sends `request` from the server's own host and reads until the connection closes.
 pub(super) fn tcp_request(host: Option<&Host>, address: SocketAddr, request: &str) -> io::Result<String> {
+    exchange(host, address, request, WAIT_TIMEOUT)
+}
+
+fn exchange(
+    host: Option<&Host>,
+    address: SocketAddr,
+    request: &str,
+    timeout: Duration,
+) -> io::Result<String> {
     Host::run_inside(host, || {
         let mut stream = TcpStream::connect_timeout(&address, WAIT_TIMEOUT)?;
-        stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
+        stream.set_read_timeout(Some(timeout))?;
         stream.write_all(request.as_bytes())?;
         let mut reply = Vec::new();
         stream.read_to_end(&mut reply)?;
@@ -29,22 +40,33 @@ pub(super) fn http(
     path: &str,
     body: Option<&str>,
 ) -> io::Result<String> {
-    http_with(host, address, path, "", body)
+    http_with(host, address, path, "", body, WAIT_TIMEOUT)
 }
 
-/// Like [`http`], with further header lines.
-pub(super) fn http_with(
+/// Like [`http`], with further header lines, and more time for a busy machine.
+pub(super) fn post(
+    host: Option<&Host>,
+    address: SocketAddr,
+    path: &str,
+    headers: &str,
+    body: &str,
+) -> io::Result<String> {
+    http_with(host, address, path, headers, Some(body), POST_TIMEOUT)
+}
+
+fn http_with(
     host: Option<&Host>,
     address: SocketAddr,
     path: &str,
     headers: &str,
     body: Option<&str>,
+    timeout: Duration,
 ) -> io::Result<String> {
     let method = if body.is_some() { "POST" } else { "GET" };
     let body = body.unwrap_or_default();
     let head = format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n");
     let request = format!("{head}{headers}Content-Length: {}\r\n\r\n{body}", body.len());
-    let reply = tcp_request(host, address, &request)?;
+    let reply = exchange(host, address, &request, timeout)?;
     match reply.split_once("\r\n\r\n") {
         Some((head, body)) if head.split_whitespace().nth(1) == Some("200") => Ok(body.to_owned()),
         _ => Err(io::Error::other(reply)),
