@@ -45,7 +45,10 @@ class Scene:
     def configure(self, rule: str = "", *, top: str = "", store: str | None = None) -> None:
         """Writes the configuration: `rule` goes into this lock's `[[lock]]` table, and `top` before it."""
         text = f'store = "{store or self.relay.url}"\n{top}\n[[lock]]\nmatch = "{self.name}"\n{rule}\n'
-        Path(self.environment["LEASEHOLD_CONFIG"]).write_text(text)
+        path = Path(self.environment["LEASEHOLD_CONFIG"])
+        # The URL has a password.
+        path.touch(0o600)
+        path.write_text(text)
 
     def prepare(self, kind: Kind, **options: Unpack[Options]) -> Call:
         """Returns a call that is ready to start."""

@@ -5,7 +5,7 @@ import contextlib
 import os
 import sqlite3
 import uuid
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 import django.conf
 import django.db
@@ -44,7 +44,7 @@ def login(tmp_path):
         if dialect != "sqlite":
             url = urlsplit(next(url for url in os.environ["LEASEHOLD_TEST_URLS"].split() if url.startswith(dialect)))
             arguments = {"host": url.hostname, "port": url.port, "database": url.path[1:]}
-            arguments |= {"user": url.username, "password": url.password or ""}
+            arguments |= {"user": url.username, "password": unquote(url.password or "")}
         connect = next(connect for kind, connect in DRIVERS.values() if kind == dialect)
         with contextlib.closing(connect(**arguments)) as connection:
             connection.cursor().execute(leasehold.fence_table(dialect))

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use leasehold_conformance::{Check, Fixture, Suite};
 use leasehold_core::{LockName, Store as _};
-use leasehold_harness::servers::mysql::{Flavor, Mysqld, query};
+use leasehold_harness::servers::mysql::{Flavor, LOGIN, Mysqld, query};
 use leasehold_harness::servers::schema_pool::{InUse, SchemaPool};
 use leasehold_harness::servers::{Server, require};
 use leasehold_mysql::MySqlStore;
@@ -53,7 +53,7 @@ async fn fixture(shared: &Shared, flavor: Flavor, pool: SchemaPool) -> Check<Fix
             query(server, &TABLES.map(|table| format!("DELETE FROM {case}.leasehold_{table}")).join(";"))?;
         }
         // The timeout is long because concurrent cases share one disk.
-        (format!("mysql://locks@{}/{case}?timeout=30s", server.address()).parse().unwrap(), case)
+        (format!("mysql://{LOGIN}{}/{case}?timeout=30s", server.address()).parse().unwrap(), case)
     };
     let (one, two) = (MySqlStore::open(&url)?, MySqlStore::open(&url)?);
     // The first request creates the tables, which takes longer than any case allows for a claim.

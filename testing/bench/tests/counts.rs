@@ -19,7 +19,7 @@ const MAX_BYTES: usize = 885;
 
 #[tokio::test]
 async fn redis_lock_takes_two_small_commands() {
-    let Some(server) = or_skip(Redis::default().start()) else { return };
+    let Some(server) = or_skip(Redis::default().without_login().start()) else { return };
     let output = recording::record(&url(&server)).await.unwrap();
     assert_eq!([output.acquire.len(), output.release.len()], [1, 1]);
     let bytes = |template: &Template| template.command(&recording::name(1), 1).get_packed_command().len();
@@ -30,7 +30,7 @@ async fn redis_lock_takes_two_small_commands() {
 
 #[test]
 fn redis_lock_allocates_little() {
-    let Some(server) = or_skip(Redis::default().start()) else { return };
+    let Some(server) = or_skip(Redis::default().without_login().start()) else { return };
     let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold-bench"));
     command.args(["play", "ours", &url(&server), "--one-thread"]);
     let mut child = SubjectProcess::start("ours", &mut command).unwrap();

@@ -1,5 +1,7 @@
 //! Runs real servers as child processes, each with its own directory and port.
 //!
+//! A server keeps its vendor's default limits and requires a login, which its URL carries. Each override states its reason.
+//!
 //! # Adding a kind of server
 //!
 //! Add a file to this module. Shared code handles the port, the directory, the readiness wait, the log,
@@ -121,6 +123,10 @@ pub(crate) trait Recipe: Send + Sync {
     /// Where it listens.
     fn ip(&self) -> Ipv4Addr {
         Host::ip(self.host())
+    }
+    /// Returns the user and password for a URL, with the `@`. Empty if there are none.
+    fn login(&self) -> &'static str {
+        ""
     }
     /// Returns whether the server forks worker processes.
     fn is_multi_process(&self) -> bool {
@@ -254,6 +260,12 @@ impl Server {
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         (self.recipe.ip(), self.port.number()).into()
+    }
+
+    /// The user and password for its URL, with the `@`. Empty if there are none.
+    #[must_use]
+    pub fn login(&self) -> &'static str {
+        self.recipe.login()
     }
 
     /// Where it keeps its files.

@@ -6,18 +6,13 @@ mod doctor;
 mod third_party;
 mod torture;
 
-use leasehold_harness::servers::redis::{Redis, query, socket};
+use leasehold_harness::servers::redis::{Redis, query, socket_url as url};
 use leasehold_harness::servers::{Server, or_skip};
 
 /// Starts Redis with these configuration lines. Returns `None`, and reports a skip, if it is not installed.
 fn start(lines: &[&str]) -> Option<Server> {
     let redis = lines.iter().fold(Redis::default(), |redis, line| redis.line(*line));
     or_skip(redis.start())
-}
-
-/// Returns the URL of the server's Unix socket.
-fn url(server: &Server) -> String {
-    format!("redis+unix://{}", socket(server).display())
 }
 
 /// Sends a command that must succeed, and returns the raw reply.

@@ -95,13 +95,14 @@ impl Fixture {
     }
 
     fn url_at(&self, address: Option<SocketAddr>) -> String {
+        let login = self.remote.as_ref().map_or("", |(_, server)| server.login());
         match (self.kind, address) {
             (Kind::Sqlite, _) | (_, None) => format!("sqlite:{}", self.path("locks.db").display()),
-            (Kind::Redis, Some(address)) => format!("redis://{address}"),
+            (Kind::Redis, Some(address)) => format!("redis://{login}{address}"),
             (Kind::Etcd, Some(address)) => etcd::url_at(self.server(), address),
             (Kind::Zookeeper, Some(address)) => zookeeper::url_at(self.server(), address),
-            (Kind::Postgres, Some(address)) => format!("postgres://locks@{address}/locks"),
-            (Kind::Mysql, Some(address)) => format!("mysql://locks@{address}/locks"),
+            (Kind::Postgres, Some(address)) => format!("postgres://{login}{address}/locks"),
+            (Kind::Mysql, Some(address)) => format!("mysql://{login}{address}/locks"),
         }
     }
 

@@ -38,6 +38,7 @@ pub(crate) struct Backend {
 impl Backend {
     /// Returns `None`, and reports a skip, if the server is not installed.
     pub(crate) fn start(store: Store) -> Option<Self> {
+        // The cases of a sweep run side by side.
         const CONNECTIONS: &str = "max_connections = 500";
         let database = |kind, server| Some(vec![Fixture::with_server(kind, or_skip(server)?)]);
         let plain = |kind, count| (0..count).map(|_| Fixture::start(kind)).collect::<Option<Vec<_>>>();

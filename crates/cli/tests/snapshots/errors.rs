@@ -22,8 +22,9 @@ fn usage_errors() {
     transcript.assert_snapshot("refused");
 }
 
+/// The snapshot shows the URLs, so they have no login.
 fn start(lines: &[&str]) -> Option<Server> {
-    or_skip(lines.iter().fold(Redis::default(), |redis, line| redis.line(*line)).start())
+    or_skip(lines.iter().fold(Redis::default().without_login(), |redis, line| redis.line(*line)).start())
 }
 
 #[test]

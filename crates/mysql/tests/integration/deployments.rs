@@ -40,7 +40,9 @@ async fn schema_loads_twice(flavor: Flavor) {
 }
 
 async fn options_of_other_drivers_are_understood(flavor: Flavor) {
-    let Some(server) = or_skip(Mysqld { tls: true, ..Mysqld::new(flavor) }.start()) else { return };
+    // The last case has no TLS, without which MySQL refuses the first login with a password.
+    let config = Mysqld { tls: true, ..Mysqld::new(flavor) }.without_login();
+    let Some(server) = or_skip(config.start()) else { return };
     let ca = Certificates::of(server.folder()).ca.display().to_string();
     let socket = server.folder().join("mysql.sock").display().to_string();
     for (host, options, connects) in [

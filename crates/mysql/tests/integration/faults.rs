@@ -9,7 +9,7 @@ use leasehold_core::{
     State, Store, SuspectedLoss,
 };
 use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::mysql::{Flavor, Mysqld, kill_connections, query, url};
+use leasehold_harness::servers::mysql::{Flavor, LOGIN, Mysqld, kill_connections, query, url};
 use leasehold_harness::servers::{Server, or_skip};
 use leasehold_mysql::{MySql, MySqlStore};
 use leasehold_sql::{Connection as _, Database, Statement};
@@ -188,7 +188,7 @@ async fn claim_on_a_stopped_server_can_be_retried(flavor: Flavor) {
 async fn claim_is_retried_after_a_lost_reply(flavor: Flavor) {
     let Some(server) = start(Mysqld::new(flavor)) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let proxied = open(&format!("mysql://locks@{}/locks?timeout=10s", proxy.address()));
+    let proxied = open(&format!("mysql://{LOGIN}{}/locks?timeout=10s", proxy.address()));
     granted(&proxied, &claim("first")).await;
     // Lose the response to each round trip in turn: the transaction's first half, then the commit.
     for lost in 0..4 {
@@ -217,7 +217,7 @@ async fn read_only_server_is_skipped(flavor: Flavor) {
     let Some(replica) = start(Mysqld::new(flavor).line("read_only = ON")) else { return };
     let error = open_with_long_timeout(&replica).claim(&claim("job")).await.unwrap_err();
     assert!(error.to_string().contains("read-only") && error.help().is_some(), "{error}");
-    let both = format!("mysql://locks@{},{}/locks?timeout=10s", replica.address(), server.address());
+    let both = format!("mysql://{LOGIN}{},{}/locks?timeout=10s", replica.address(), server.address());
     granted(&open(&both), &claim("job")).await;
     assert_eq!(query(&server, "SELECT COUNT(*) FROM leasehold_claim").unwrap(), "1");
 }
@@ -268,12 +268,12 @@ async fn doctor_warns_about_weak_durability(flavor: Flavor) {
 }
 
 async fn rejected_login_comes_with_help(flavor: Flavor) {
-    let Some(server) = start(Mysqld { password: true, ..Mysqld::new(flavor) }) else { return };
+    let Some(server) = start(Mysqld::new(flavor)) else { return };
     let wrong = format!("mysql://locks:hunter2@{}/locks?timeout=10s", server.address());
     let error = open(&wrong).claim(&claim("job")).await.unwrap_err();
     assert!(error.help().unwrap().contains("password_file="), "{error}");
     assert!(!format!("{error} {error:?}").contains("hunter2"));
-    let right = leasehold_harness::servers::mysql::password_url(&server);
+    let right = leasehold_harness::servers::mysql::url(&server);
     let none = right.strip_suffix("/locks").unwrap().to_owned() + "/nowhere";
     let error = open(&format!("{none}?timeout=10s")).claim(&claim("job")).await.unwrap_err();
     assert!(error.help().is_some(), "{error}");
@@ -293,7 +293,7 @@ async fn lock_names_match_the_servers_sha1() {
 async fn long_idle_connection_is_not_reused(flavor: Flavor) {
     let Some(server) = start(Mysqld::new(flavor)) else { return };
     let (proxy, clock) = (Proxy::start(server.address(), 1).unwrap(), Clock::frozen());
-    let url = format!("mysql://locks@{}/locks?timeout=10s", proxy.address());
+    let url = format!("mysql://{LOGIN}{}/locks?timeout=10s", proxy.address());
     let store = MySqlStore::open_with(&url.parse().unwrap(), clock.clone()).unwrap();
     let held = claim("job");
     granted(&store, &held).await;

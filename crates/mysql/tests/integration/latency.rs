@@ -25,6 +25,7 @@ struct Measurement {
 #[tokio::test]
 #[ignore = "a measurement: cargo test -p leasehold-mysql --test integration latency:: -- --ignored --nocapture"]
 async fn handoff_latency() {
+    // The measurement has hundreds of clients.
     let lines = ["max_connections = 4000", "innodb_file_per_table = OFF"];
     let Some(server) = or_skip(lines.into_iter().fold(Mysqld::mariadb(), Mysqld::line).start()) else {
         return;

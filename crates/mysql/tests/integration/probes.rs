@@ -6,7 +6,7 @@ use std::thread::spawn;
 
 use leasehold_conformance::direct::{claim, end, granted, waits};
 use leasehold_core::Release;
-use leasehold_harness::servers::mysql::Mysqld;
+use leasehold_harness::servers::mysql::{LOGIN, Mysqld};
 use leasehold_harness::servers::or_skip;
 use leasehold_mysql::MySqlStore;
 
@@ -45,7 +45,7 @@ async fn every_probe_is_optional() {
     let Some(server) = or_skip(Mysqld::mariadb().start()) else { return };
     for words in [&["@@hostname", "DATABASE()", "@@read_only"][..], &["@@server_id"]] {
         let url = format!(
-            "mysql://locks@{}/locks?ssl-mode=disabled&timeout=20s",
+            "mysql://{LOGIN}{}/locks?ssl-mode=disabled&timeout=20s",
             misspelling(server.address(), words)
         );
         let store = MySqlStore::open(&url.parse().unwrap()).unwrap();

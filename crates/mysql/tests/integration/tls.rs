@@ -3,14 +3,14 @@
 use leasehold_conformance::direct::{claim, granted};
 use leasehold_core::{Doctor as _, Health, Store as _};
 use leasehold_harness::servers::certificates::{Certificates, HOST};
-use leasehold_harness::servers::mysql::{Flavor, Mysqld, query};
+use leasehold_harness::servers::mysql::{Flavor, LOGIN, Mysqld, query};
 use leasehold_harness::servers::or_skip;
 use leasehold_mysql::MySqlStore;
 
 async fn certificate_issuer_and_host_name_are_verified(flavor: Flavor) {
     let Some(server) = or_skip(Mysqld { tls: true, ..Mysqld::new(flavor) }.start()) else { return };
     let open = |host: &str, more: &str| {
-        let url = format!("mysql://locks@{host}:{}/locks?timeout=10s{more}", server.address().port());
+        let url = format!("mysql://{LOGIN}{host}:{}/locks?timeout=10s{more}", server.address().port());
         MySqlStore::open(&url.parse().unwrap()).unwrap()
     };
     let ca = format!("&ca={}", Certificates::of(server.folder()).ca.display());
@@ -44,8 +44,11 @@ async fn client_certificate_is_presented_and_rotated(flavor: Flavor) {
     let Some(server) = or_skip(Mysqld { tls: true, ..Mysqld::new(flavor) }.start()) else { return };
     query(&server, "ALTER USER locks@'localhost', locks@'127.0.0.1', locks@'%' REQUIRE X509").unwrap();
     let own = Certificates::stranger(server.folder()).unwrap();
-    let url =
-        format!("mysql://locks@{HOST}:{}/locks?timeout=10s&ca={}", server.address().port(), own.ca.display());
+    let url = format!(
+        "mysql://{LOGIN}{HOST}:{}/locks?timeout=10s&ca={}",
+        server.address().port(),
+        own.ca.display()
+    );
     let open = |url: &str| MySqlStore::open(&url.parse().unwrap()).unwrap();
     let store = open(&format!("{url}&{}", own.identity()));
     assert!(!store.greet().await.unwrap_err().is_retryable());

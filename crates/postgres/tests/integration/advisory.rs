@@ -6,7 +6,7 @@ use leasehold_conformance::direct::soon;
 use leasehold_core::{LockName, StoreUrl};
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::pgbouncer::{self, PgBouncer};
-use leasehold_harness::servers::postgres::{Postgres, query, terminate_backends, url};
+use leasehold_harness::servers::postgres::{LOGIN, Postgres, query, terminate_backends, url};
 use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::advisory::SessionLock;
 
@@ -73,7 +73,7 @@ async fn holder_is_notified_when_its_session_ends() {
 async fn holder_is_notified_before_the_next_grant() {
     let Some((server, direct)) = start() else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let url = format!("postgres://locks@{}/locks", proxy.address()).parse().unwrap();
+    let url = format!("postgres://{LOGIN}{}/locks", proxy.address()).parse().unwrap();
     let lock = SessionLock::lock(&url, &job()).await.unwrap();
     proxy.set(Mode::FreezeOld);
     let next = tokio::spawn(async move { SessionLock::lock(&direct, &job()).await });

@@ -9,7 +9,7 @@ use std::process::Command;
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{Doctor as _, Health, Release, Renewal, Store as _, SuspectedLoss};
 use leasehold_harness::servers::pgbouncer::PgBouncer;
-use leasehold_harness::servers::postgres::{PASSWORD, Postgres, query, url};
+use leasehold_harness::servers::postgres::{LOGIN, PASSWORD, Postgres, query, url};
 use leasehold_harness::servers::standby::Standby;
 use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::PostgresStore;
@@ -42,7 +42,7 @@ async fn urls_of_other_clients_reach_the_same_lock() {
 async fn connect_timeout_extends_the_connection_deadline() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let url =
-        format!("postgres://locks@{}/locks?timeout=500ms&connect_timeout=1", silent.local_addr().unwrap());
+        format!("postgres://{LOGIN}{}/locks?timeout=500ms&connect_timeout=1", silent.local_addr().unwrap());
     let error = open(&url).greet().await.unwrap_err();
     assert!(error.to_string().contains("within 1s"), "{error}");
 }
@@ -54,7 +54,7 @@ async fn primary_is_found_behind_a_standby_and_a_silent_host() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let hosts =
         format!("{},{},{}", standby.server.address(), silent.local_addr().unwrap(), primary.address());
-    let url = format!("postgres://locks@{hosts}/locks?timeout=5s&connect_timeout=20");
+    let url = format!("postgres://{LOGIN}{hosts}/locks?timeout=5s&connect_timeout=20");
     let store = open(&url);
     let database = leasehold_postgres::Postgres::from_url(&url.parse().unwrap()).unwrap();
     let heard = tokio::sync::Notify::new();
@@ -83,7 +83,7 @@ async fn failover_is_noticed_without_any_probe_function_but_the_start_time() {
     let token = granted(&first, &held).await;
     let Some(standby) = or_skip(Standby::start(&primary)) else { return };
     let store = open(&format!(
-        "postgres://locks@{},{}/locks?timeout=20s",
+        "postgres://{LOGIN}{},{}/locks?timeout=20s",
         standby.server.address(),
         primary.address()
     ));
@@ -141,14 +141,13 @@ async fn environment_supplies_the_password_and_stricter_tls() {
         open(&url).greet().await.unwrap();
         return;
     }
-    let mut config = Postgres::default();
-    config.password = true;
-    let Some(server) = or_skip(config.start()) else { return };
+    let Some(server) = start() else { return };
+    let url = format!("postgres://locks@{}/locks?timeout=20s", server.address());
     let connects = |variables: &[(&str, &str)]| {
         let mut child = Command::new(std::env::current_exe().unwrap());
         child.args(["--exact", "deployments::environment_supplies_the_password_and_stricter_tls"]);
         child.env_clear().env("HOME", server.folder()).envs(variables.iter().copied());
-        child.env(CHILD_URL, format!("{}?timeout=20s", url(&server))).output().unwrap().status.success()
+        child.env(CHILD_URL, &url).output().unwrap().status.success()
     };
     assert!(!connects(&[]));
     assert!(connects(&[("PGPASSWORD", PASSWORD), ("PGDATABASE", "other"), ("PGUSER", "other")]));

@@ -11,7 +11,7 @@ use leasehold_core::{
 use leasehold_harness::faults::proxy::{Fault, Mode, Proxy};
 use leasehold_harness::servers::clock::{self, FakeClock};
 use leasehold_harness::servers::pgbouncer::{self, PgBouncer};
-use leasehold_harness::servers::postgres::{Postgres, query, restart, terminate_backends, url};
+use leasehold_harness::servers::postgres::{LOGIN, Postgres, query, restart, terminate_backends, url};
 use leasehold_harness::servers::standby::Standby;
 use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::PostgresStore;
@@ -70,7 +70,8 @@ async fn lease_survives_a_terminated_session_and_a_restart() {
 async fn retried_claim_is_granted_once() {
     let Some(server) = start(Postgres::default()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, direct) = (open(&format!("postgres://locks@{}/locks", proxy.address())), open(&url(&server)));
+    let (store, direct) =
+        (open(&format!("postgres://{LOGIN}{}/locks", proxy.address())), open(&url(&server)));
     granted(&direct, &claim("first")).await;
     for lost in 1..=12 {
         let held = claim(&format!("job{lost}"));
@@ -99,7 +100,7 @@ async fn retried_claim_is_granted_once() {
 async fn stalled_transaction_does_not_block_others() {
     let Some(server) = start(Postgres::default()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (slow, other) = (open(&format!("postgres://locks@{}/locks", proxy.address())), open(&url(&server)));
+    let (slow, other) = (open(&format!("postgres://{LOGIN}{}/locks", proxy.address())), open(&url(&server)));
     granted(&slow, &claim("first")).await;
     proxy.set(Mode::Delay(Duration::from_millis(300)));
     let silent = claim("job");
@@ -155,7 +156,7 @@ async fn lease_lost_in_a_failover_is_reported() {
     let kept_token = granted(&first, &kept).await;
     let Some(standby) = or_skip(Standby::start(&primary)) else { return };
     standby.wait_until_caught_up(&primary).unwrap();
-    let both = format!("postgres://locks@{},{}/locks", primary.address(), standby.server.address());
+    let both = format!("postgres://{LOGIN}{},{}/locks", primary.address(), standby.server.address());
     let store = open(&both);
     standby.pause_replication().unwrap();
     let lost = claim("lost");
@@ -173,7 +174,7 @@ async fn lease_lost_in_a_failover_is_reported() {
 async fn standby_is_rejected_with_help() {
     let Some(primary) = start(Postgres::default()) else { return };
     let Some(standby) = or_skip(Standby::start(&primary)) else { return };
-    let store = open(&format!("postgres://locks@{}/locks", standby.server.address()));
+    let store = open(&format!("postgres://{LOGIN}{}/locks", standby.server.address()));
     let error = store.claim(&claim("job")).await.unwrap_err();
     assert!(error.to_string().contains("standby") && !error.outcome_unknown(), "{error}");
     assert!(error.help().unwrap().contains("primary"));
@@ -214,8 +215,8 @@ async fn printed_grants_are_sufficient() {
     let Some(server) = start(Postgres::default()) else { return };
     let owner = open(&url(&server));
     granted(&owner, &claim("first")).await;
-    let restricted = format!("postgres://few@{}/locks", server.address());
-    query(&server, "CREATE ROLE few LOGIN").unwrap();
+    let restricted = format!("postgres://few:word@{}/locks", server.address());
+    query(&server, "CREATE ROLE few LOGIN PASSWORD 'word'").unwrap();
     let refused = open(&restricted).claim(&claim("job")).await.unwrap_err();
     assert!(refused.help().unwrap().contains("grants.sql"), "{refused}: {:?}", refused.help());
     query(&server, &PostgresStore::setup(&restricted.parse().unwrap()).unwrap().grants).unwrap();
@@ -296,7 +297,7 @@ async fn record_is_not_duplicated_after_a_lost_reply() {
     let Some(server) = start(Postgres::default()) else { return };
     for request in 0.. {
         let proxy = Proxy::start(server.address(), 1).unwrap();
-        let store = open(&format!("postgres://locks@{}/locks", proxy.address()));
+        let store = open(&format!("postgres://{LOGIN}{}/locks", proxy.address()));
         let name = claim(&format!("job{request}")).name;
         let ledger = store.ledger().unwrap();
         // Leaves a connection in the pool.

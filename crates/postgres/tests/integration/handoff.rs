@@ -9,7 +9,7 @@ use leasehold_core::{
 };
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::Server;
-use leasehold_harness::servers::postgres::query;
+use leasehold_harness::servers::postgres::{LOGIN, query};
 use leasehold_postgres::PostgresStore;
 
 use crate::shortcuts::{fresh, race, start, statements, token};
@@ -34,7 +34,7 @@ fn fair() -> Claim {
 /// Opens a client that never polls, and waits until its listener works. The lock must be held.
 async fn listening(server: &Server) -> (PostgresStore, Proxy) {
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let url = format!("postgres://locks@{}/locks?timeout=30s", proxy.address());
+    let url = format!("postgres://{LOGIN}{}/locks?timeout=30s", proxy.address());
     let store = PostgresStore::open_with(&url.parse().unwrap(), Clock::frozen()).unwrap();
     let probe = fair();
     queue(server, &store, &probe).await;

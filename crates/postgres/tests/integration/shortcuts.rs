@@ -11,7 +11,7 @@ use leasehold_core::{
 };
 use leasehold_harness::faults::proxy::{Fault, Proxy};
 use leasehold_harness::servers::pgbouncer::{self, PgBouncer};
-use leasehold_harness::servers::postgres::{Postgres, query, url};
+use leasehold_harness::servers::postgres::{LOGIN, Postgres, query, url};
 use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::PostgresStore;
 use tokio_postgres::{Client, NoTls};
@@ -194,7 +194,7 @@ async fn statement_obeys_tombstones_deadlines_cooldowns_and_tokens() {
 async fn grant_whose_reply_is_lost_is_found_by_a_repeat() {
     let Some((server, direct)) = start().await else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, held) = (open(&format!("postgres://locks@{}/locks", proxy.address())), claim("job"));
+    let (store, held) = (open(&format!("postgres://{LOGIN}{}/locks", proxy.address())), claim("job"));
     store.list("", None).await.unwrap();
     proxy.fail_at_request(0, Fault::LostReply);
     assert!(fresh(&store, &held).await.unwrap_err().outcome_unknown());

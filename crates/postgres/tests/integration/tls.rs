@@ -2,7 +2,7 @@
 
 use leasehold_core::Doctor as _;
 use leasehold_harness::servers::certificates::{CertificateKind, Certificates, HOST};
-use leasehold_harness::servers::postgres::{Postgres, password_url};
+use leasehold_harness::servers::postgres::{Postgres, url};
 use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::PostgresStore;
 
@@ -10,14 +10,14 @@ const IP: &str = "127.0.0.1";
 
 fn start(certificate: CertificateKind, needs_client_certificate: bool) -> Option<Server> {
     let mut config = Postgres::default();
-    (config.tls, config.password) = (true, true);
+    config.tls = true;
     (config.certificate, config.needs_client_certificate) = (certificate, needs_client_certificate);
     or_skip(config.start())
 }
 
 /// Returns whether the login succeeds. A failure must be a refusal, not an outage.
 async fn connects(server: &Server, host: &str, options: &str) -> bool {
-    let url = format!("{}?timeout=20s&{options}", password_url(server).replace(IP, host));
+    let url = format!("{}?timeout=20s&{options}", url(server).replace(IP, host));
     let result = PostgresStore::open(&url.parse().unwrap()).unwrap().greet().await;
     result.inspect_err(|error| assert!(!error.is_retryable(), "{options}: {error}")).is_ok()
 }
@@ -48,10 +48,8 @@ async fn verify_ca_with_a_file_skips_only_the_host_name() {
 
 #[tokio::test]
 async fn required_channel_binding_refuses_a_plain_connection() {
-    let mut config = Postgres::default();
-    config.password = true;
-    let Some(server) = or_skip(config.start()) else { return };
-    let url = format!("{}?timeout=20s&channel_binding=require", password_url(&server));
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
+    let url = format!("{}?timeout=20s&channel_binding=require", url(&server));
     let error = PostgresStore::open(&url.parse().unwrap()).unwrap().greet().await.unwrap_err();
     assert!(error.help().unwrap().contains("channel_binding="), "{error}");
 }
@@ -93,7 +91,7 @@ async fn rotated_certificates_are_used_by_the_next_connection() {
     let Some(server) = start(CertificateKind::Issued, true) else { return };
     let own = Certificates::stranger(server.folder()).unwrap();
     let options = format!("timeout=20s&ca={}&{}", own.ca.display(), own.identity());
-    let url = format!("{}?{options}", password_url(&server).replace(IP, HOST));
+    let url = format!("{}?{options}", url(&server).replace(IP, HOST));
     let store = PostgresStore::open(&url.parse().unwrap()).unwrap();
     assert!(!store.greet().await.unwrap_err().is_retryable());
     own.rotate_to(&Certificates::of(server.folder())).unwrap();

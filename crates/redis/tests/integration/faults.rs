@@ -10,6 +10,12 @@ use leasehold_redis::RedisStore;
 
 /// Starts a server, or prints the reason and skips the test.
 macro_rules! server {
+    (without_login $(, $option:literal)*) => {
+        match skip_reason() {
+            None => Server::without_login(&[$($option),*]).unwrap(),
+            Some(reason) => return eprintln!("skipped: {reason}"),
+        }
+    };
     ($($option:literal),*) => {
         match skip_reason() {
             None => Server::start(&[$($option),*]).unwrap(),

@@ -65,7 +65,7 @@ impl Deployment {
                 &cluster.servers[cluster.master_of(cluster.slot_of(key).unwrap()).unwrap()]
             }
         };
-        redis::Client::open(format!("redis://{}", server.address())).unwrap().get_connection().unwrap()
+        redis::Client::open(servers::url(server)).unwrap().get_connection().unwrap()
     }
 
     /// Sends a command, whose words are separated by spaces, to the server that stores `key`.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_core::{Code, Error, LockName, Store};
 use leasehold_harness::servers::certificates::{CertificateKind, Certificates, HOST, authority};
-use leasehold_harness::servers::redis::{self as servers, Redis};
+use leasehold_harness::servers::redis::{self as servers, LOGIN, Redis};
 use leasehold_redis::RedisStore;
 
 use crate::support::server::{Server, skip_reason};
@@ -47,7 +47,7 @@ async fn trusts_only_the_named_ca() {
     std::fs::write(&other, authority().unwrap().pem()).unwrap();
     let (plain, _) = url.split_once('?').unwrap();
     let (text, help) =
-        rejection(&format!("{}?ca={}", plain.replace("//", "//:hunter2@"), other.display())).await;
+        rejection(&format!("{}?ca={}", plain.replace(LOGIN, ":hunter2@"), other.display())).await;
     assert!(text.contains("certificate") && help.contains("ca="), "{text}: {help}");
 
     // Without `ca=`, only the system's CAs are trusted.
@@ -68,7 +68,7 @@ async fn tls_mismatch_is_explained() {
 
     let plain = Server::start(&[]).unwrap();
     let (_, options) = url.split_once('?').unwrap();
-    let address = servers::url(plain.running()).replace("redis://127.0.0.1", "rediss://localhost");
+    let address = servers::url(plain.running()).replace("redis:", "rediss:").replace("127.0.0.1", HOST);
     let (text, help) = rejection(&format!("{address}?{options}&timeout=2s")).await;
     assert!(help.contains("redis://"), "{text}: {help}");
 }
@@ -97,7 +97,7 @@ async fn client_certificate_is_presented_and_rotated() {
     let own = Certificates::stranger(server.folder()).unwrap();
     let [ca, cert, key] = [&own.ca, &own.certificate, &own.key].map(|path| path.display());
     let options = format!("timeout=20s&ssl_ca_certs={ca}&ssl_certfile={cert}&ssl_keyfile={key}");
-    let url = format!("rediss://{HOST}:{}?{options}", server.address().port());
+    let url = format!("rediss://{LOGIN}{HOST}:{}?{options}", server.address().port());
     let (_, help) = rejection(&format!("{}&timeout=20s&{}", servers::tls_url(server), own.identity())).await;
     assert!(help.contains("cert="), "{help}");
     let store = RedisStore::open(&url.parse().unwrap()).unwrap();
@@ -142,8 +142,11 @@ async fn each_kind_of_certificate_is_verified_as_far_as_asked() {
         for (query, expected) in queries.into_iter().zip(expected).chain(never.map(|query| (query, false))) {
             let file = if query.contains("OTHER") { &other.ca } else { &files.ca };
             let query = query.replace("OTHER", "CA").replace("CA", file.to_str().unwrap());
-            let url =
-                format!("rediss://{}?timeout=20s&{}&{query}", server.running().address(), files.identity());
+            let url = format!(
+                "rediss://{LOGIN}{}?timeout=20s&{}&{query}",
+                server.running().address(),
+                files.identity()
+            );
             let result = inspect(&url).await.map_err(|error| error.code());
             assert_eq!(
                 result,

@@ -24,7 +24,7 @@ const PATHS: [&str; 4] =
     ["/v1/overview", "/v1/overview/locks", "/v1/overview/locks/order:0", "/v1/overview/doctor"];
 
 pub(super) fn measure(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    let redis = Redis::default().start()?;
+    let redis = Redis::default().without_login().start()?;
     let fill = "for i = ARGV[1], ARGV[2] - 1 do redis.call('SET', 'cache:' .. i, i) end return 'OK'";
     for first in (0..OTHER_KEYS).step_by(KEYS_PER_SCRIPT) {
         query(&redis, &["EVAL", fill, "0", &first.to_string(), &(first + KEYS_PER_SCRIPT).to_string()])?;

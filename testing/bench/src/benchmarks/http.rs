@@ -21,7 +21,7 @@ const CONNECTIONS: usize = 64;
 const WAITERS: usize = 10_000;
 
 pub(super) fn measure(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    let redis = Redis::default().start()?;
+    let redis = Redis::default().without_login().start()?;
     let (server, address) = serve(&redis)?;
     let address = address.as_str();
     let (mut runner, request) = (Runner::new(address.to_owned(), 1), RoundRequest::uncontended(CONNECTIONS));

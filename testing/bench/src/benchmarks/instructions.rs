@@ -46,7 +46,7 @@ fn count<T>(
     // The program may be a script that executes the server.
     let wrapper = [&valgrind, "--tool=cachegrind", "--cache-sim=no", "--trace-children=yes", &out];
     let wrapper = wrapper.map(str::to_owned).to_vec();
-    let mut server = Redis { wrapper, program: Some(program), ..Redis::default() }.start()?;
+    let mut server = Redis { wrapper, program: Some(program), ..Redis::default().without_login() }.start()?;
     let done = work(&server)?;
     server.stop(Signal::TERM)?;
     let counts = std::fs::read_to_string(counts.path())?;

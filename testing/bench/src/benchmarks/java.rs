@@ -9,7 +9,7 @@ use crate::runner::{Budget, Runner};
 use crate::subjects::{JAVA, JAVA_REDISSON_LAYOUT, REDISSON_THREADS};
 
 pub(super) fn measure(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    let server = Redis::default().start()?;
+    let server = Redis::default().without_login().start()?;
     let mut runner = Runner::at(&server, 1);
     for (load, threads) in [(Load::One, 1), (Load::Many, 64)] {
         let (subjects, request) =

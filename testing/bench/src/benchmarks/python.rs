@@ -14,7 +14,7 @@ use crate::subjects::{PYTHON_ASYNCIO, PYTHON_BLOCKING, PYTHON_REDIS_LOCK, REDIS_
 const LOCKS_PER_MILLI: f64 = 1000.0;
 
 pub(super) fn measure(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    let server = Redis::default().start()?;
+    let server = Redis::default().without_login().start()?;
     let mut runner = Runner::at(&server, 1);
     let (one, many) = (RoundRequest::new_names(1), RoundRequest::new_names(MANY));
     let threads = [PYTHON_BLOCKING, PYTHON_REDIS_LOCK, REDIS_PY_BLOCKING];

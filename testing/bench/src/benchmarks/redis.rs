@@ -23,7 +23,7 @@ const LEASES: usize = 1_000_000;
 
 /// Each task reuses its own lock.
 pub(super) fn pairs(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    let server = Redis::default().start()?;
+    let server = Redis::default().without_login().start()?;
     let (mut runner, budget) = (Runner::at(&server, 1), Budget { slices: 4, ..budget });
     // These differ by a few percent, which needs the finest interleaving.
     let one = [LEASEHOLD, LEASEHOLD_ATTEMPT, LEASEHOLD_BLOCKING, RSLOCK, RAW];
@@ -36,7 +36,7 @@ pub(super) fn pairs(budget: Budget, figures: &mut Figures) -> Result<(), BoxErro
 
 /// Each lock has a new name.
 pub(super) fn peers(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    let server = Redis::default().start()?;
+    let server = Redis::default().without_login().start()?;
     let mut runner = Runner::at(&server, 1);
     figures.add(Load::Many, runner.measure(LIBRARIES, &RoundRequest::new_names(MANY), budget));
     let (scripts, budget) = ([REDLOCK, REDIS_PY, REDIS_LOCK], budget.halved());
@@ -48,7 +48,7 @@ pub(super) fn peers(budget: Budget, figures: &mut Figures) -> Result<(), BoxErro
 
 /// Like `peers`, with the round trip of a network.
 pub(super) fn delay(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    let server = Redis::default().start()?;
+    let server = Redis::default().without_login().start()?;
     let proxy = DelayProxy::start(server.address(), Duration::from_millis(1))?;
     let mut runner = Runner::at(&server, 1).through(proxy.address());
     figures.add(Load::Many, runner.measure(LIBRARIES, &RoundRequest::new_names(MANY), budget.halved()));
@@ -60,7 +60,7 @@ pub(super) fn delay(budget: Budget, figures: &mut Figures) -> Result<(), BoxErro
 
 /// One contended lock, between processes and within one.
 pub(super) fn handoff(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    let (server, baton) = (Redis::default().start()?, tempfile::NamedTempFile::new()?);
+    let (server, baton) = (Redis::default().without_login().start()?, tempfile::NamedTempFile::new()?);
     let mut measure = |load, subjects: &[Subject], processes, request| {
         figures.add(load, Runner::at(&server, processes).measure(subjects, &request, budget));
     };
@@ -75,7 +75,7 @@ pub(super) fn handoff(budget: Budget, figures: &mut Figures) -> Result<(), BoxEr
 pub(super) fn held(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
     let leases = LEASES.min(LEASES / 1000 * budget.millis as usize);
     let request = |tasks, millis| RoundRequest { millis, ..RoundRequest::uncontended(tasks) };
-    let server = Redis::default().start()?;
+    let server = Redis::default().without_login().start()?;
     let mut runner = Runner::at(&server, 1);
     let before = runner.run_once(HOLDER, &request(1, 100))?.memory;
     // Measure two renewals of each lease, after its first.

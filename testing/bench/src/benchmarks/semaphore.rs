@@ -11,7 +11,7 @@ use crate::runner::{Budget, Runner};
 use crate::subjects::{SEMAPHORE, STORE_SEMAPHORES, Subject, TOKIO_SEMAPHORE};
 
 pub(super) fn redis(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    let server = Redis::default().start()?;
+    let server = Redis::default().without_login().start()?;
     let mut runner = Runner::at(&server, 1);
     figures.add(
         Load::Tasks,

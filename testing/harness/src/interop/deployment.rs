@@ -96,7 +96,7 @@ impl Servers {
     pub(super) fn third_party_address(&self) -> String {
         match self {
             Self::Redis(nodes) => {
-                let each = nodes.servers.iter().map(|server| format!("redis://{}", server.address()));
+                let each = nodes.servers.iter().map(crate::servers::redis::url);
                 each.collect::<Vec<_>>().join(",")
             }
             Self::ZooKeeper(server) | Self::Etcd(server) => server.address().to_string(),

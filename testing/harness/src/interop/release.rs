@@ -60,7 +60,9 @@ pub struct Measured {
 /// Fails if Redis is not installed or a waiter fails to acquire the lock.
 pub async fn measure(mode: WaitMode, waiters: usize, duration: Duration) -> Result<Measured, BoxError> {
     let events = if mode == WaitMode::Events { "Kgx" } else { "" };
-    let server = Redis::default().line(format!("notify-keyspace-events \"{events}\"")).start()?;
+    // The third-party holder connects for each command, and commands are counted.
+    let server =
+        Redis::default().without_login().line(format!("notify-keyspace-events \"{events}\"")).start()?;
     let clock = Clock::system();
     let until = clock.now().after(duration);
     let mut clients = Vec::new();
@@ -125,12 +127,12 @@ impl Round {
                 // Stagger the pollers.
                 tokio::time::sleep(BASELINE_POLL_INTERVAL.mul_f64(fastrand::f64())).await;
                 while !over.load(Ordering::SeqCst) {
-                    if query_socket(&socket, &["SET", "lock:job", &me, "NX", "PX", "60000"])?
+                    if query_socket(&socket, None, &["SET", "lock:job", &me, "NX", "PX", "60000"])?
                         .starts_with("+OK")
                     {
                         over.store(true, Ordering::SeqCst);
                         let acquired = clock.now();
-                        query_socket(&socket, &["DEL", "lock:job"])?;
+                        query_socket(&socket, None, &["DEL", "lock:job"])?;
                         return Ok(acquired);
                     }
                     tokio::time::sleep(BASELINE_POLL_INTERVAL).await;

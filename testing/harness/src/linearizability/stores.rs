@@ -140,7 +140,7 @@ const DATABASE_TTL: Duration = Duration::from_secs(1);
 ///
 /// Fails if the server cannot be started.
 pub fn postgres() -> Result<impl Backend, StartError> {
-    let server = Database::Postgres.start(&[], false)?;
+    let server = Database::Postgres.start(&[Database::MANY_CLIENTS], false)?;
     let url = move |seed| Ok((schema_url(&server, seed)?, ()));
     Ok(ByUrl::new("postgres", url, CONCURRENCY / 2).ttl(DATABASE_TTL))
 }
@@ -151,7 +151,7 @@ pub fn postgres() -> Result<impl Backend, StartError> {
 ///
 /// Fails if the server cannot be started.
 pub fn postgres_with_faults() -> Result<impl Backend, StartError> {
-    let server = Database::Postgres.start(&[], false)?;
+    let server = Database::Postgres.start(&[Database::MANY_CLIENTS], false)?;
     let open = move |seed, clock: Clock| {
         let url = schema_url(&server, seed)?.parse()?;
         Ok(Arc::new(PostgresStore::open_with(&url, clock)?) as Arc<dyn Store>)
@@ -171,7 +171,7 @@ fn schema_url(server: &Server, seed: u64) -> Check<String> {
 ///
 /// Fails if the server cannot be started.
 pub fn mysql(database: Database) -> Result<impl Backend, StartError> {
-    let server = database.start(&[], false)?;
+    let server = database.start(&[Database::MANY_CLIENTS], false)?;
     let url = move |seed| Ok((database_url(&server, seed)?, ()));
     Ok(ByUrl::new("mysql", url, CONCURRENCY / 2).ttl(DATABASE_TTL))
 }
@@ -182,7 +182,7 @@ pub fn mysql(database: Database) -> Result<impl Backend, StartError> {
 ///
 /// Fails if the server cannot be started.
 pub fn mysql_with_faults(database: Database) -> Result<impl Backend, StartError> {
-    let server = database.start(&[], false)?;
+    let server = database.start(&[Database::MANY_CLIENTS], false)?;
     let open = move |seed, clock: Clock| {
         let url = database_url(&server, seed)?.parse()?;
         Ok(Arc::new(MySqlStore::open_with(&url, clock)?) as Arc<dyn Store>)
@@ -195,7 +195,7 @@ fn database_url(server: &Server, seed: u64) -> Check<String> {
         server,
         &format!("CREATE DATABASE IF NOT EXISTS run{seed}; GRANT ALL ON run{seed}.* TO 'locks'@'127.0.0.1'"),
     )?;
-    Ok(format!("mysql://locks@{}/run{seed}", server.address()))
+    Ok(format!("mysql://{}{}/run{seed}", server.login(), server.address()))
 }
 
 /// The TTL for Redlock. A node must respond within a tenth of it.

@@ -10,7 +10,7 @@ use leasehold_core::Clock;
 pub use migration::Migration;
 
 use super::net::Host;
-use super::redis::{Redis, bulk_reply, check_reply, ok, query};
+use super::redis::{Redis, bulk_reply, check_reply, ok, password_of, query};
 use super::{Server, StartError, addresses, until};
 
 const SLOTS: usize = 16_384;
@@ -77,6 +77,7 @@ impl Cluster {
         let redis = redis
             .clone()
             .clustered()
+            // The default of 15 s would dominate every failover test.
             .line(format!("cluster-node-timeout {}", node_timeout.as_millis()))
             // Keep each replica with its master.
             .line("cluster-allow-replica-migration no")
@@ -122,7 +123,7 @@ impl Cluster {
     /// Returns the store URL with `more` appended, such as `?min_replicas=1`.
     #[must_use]
     pub fn url(&self, more: &str) -> String {
-        format!("redis+cluster://{}{more}", addresses(&self.servers))
+        format!("redis+cluster://{}{}{more}", self.servers[0].login(), addresses(&self.servers))
     }
 
     /// Returns the slot of a key.
@@ -208,7 +209,8 @@ impl Cluster {
     ///
     /// Fails if the server does not respond.
     pub fn resume_replication(&self, replica: usize) -> io::Result<()> {
-        ok(&self.servers[replica], &["CONFIG", "SET", "masteruser", "", "masterauth", ""])
+        let server = &self.servers[replica];
+        ok(server, &["CONFIG", "SET", "masteruser", "", "masterauth", password_of(server).unwrap_or("")])
     }
 
     /// Waits until all running nodes agree on slot ownership, all slots are served and all replicas are

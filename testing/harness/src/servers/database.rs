@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use rustix::process::Signal;
 
 use super::mysql::{self, Flavor, Mysqld};
-use super::postgres::{self, Postgres};
+use super::postgres::{self, LOGIN, Postgres};
 use super::replica::{self, Replica};
 use super::standby::Standby;
 use super::{Server, StartError, clock};
@@ -32,8 +32,10 @@ pub enum Follower {
 }
 
 impl Database {
-    /// Starts a server sized for many clients, with extra configuration lines `more` and optionally a [fake
-    /// clock](clock::FakeClock).
+    /// A configuration line for tests with dozens of clients, whose pools together exceed the default limit.
+    pub const MANY_CLIENTS: &str = "max_connections = 400";
+
+    /// Starts a server with extra configuration lines `more` and optionally a [fake clock](clock::FakeClock).
     ///
     /// # Errors
     ///
@@ -63,10 +65,12 @@ impl Database {
     ///
     /// As [`start`](Self::start), or if the primary lacks its [configuration](Self::primary_config).
     pub fn start_replica(self, primary: &Server) -> Result<Follower, StartError> {
+        // A standby's limit must not be below its primary's.
+        let more = [Self::MANY_CLIENTS];
         Ok(match self {
-            Self::Postgres => Follower::Postgres(Standby::start_with(for_postgres(&[]), primary)?),
+            Self::Postgres => Follower::Postgres(Standby::start_with(for_postgres(&more), primary)?),
             Self::MariaDb | Self::MySql => {
-                Follower::Mysqld(Replica::start(for_mysqld(Flavor::of(primary), &[]), primary)?)
+                Follower::Mysqld(Replica::start(for_mysqld(Flavor::of(primary), &more), primary)?)
             }
         })
     }
@@ -78,7 +82,7 @@ impl Database {
             Self::Postgres => "postgres",
             Self::MariaDb | Self::MySql => "mysql",
         };
-        format!("{scheme}://locks@{address}/locks")
+        format!("{scheme}://{LOGIN}{address}/locks")
     }
 
     /// Terminates all sessions of the user `locks`.
@@ -161,8 +165,8 @@ impl Follower {
 
 /// Tests kill processes, not machines, so the page cache keeps written data and syncing to a shared disk is
 /// unnecessary.
-const POSTGRES_LINES: [&str; 2] = ["max_connections = 400", "fsync = off"];
-const MYSQLD_LINES: [&str; 2] = ["max_connections = 400", "innodb-flush-method = nosync"];
+const POSTGRES_LINES: [&str; 1] = ["fsync = off"];
+const MYSQLD_LINES: [&str; 1] = ["innodb-flush-method = nosync"];
 
 fn for_postgres(more: &[&str]) -> Postgres {
     let lines = POSTGRES_LINES.iter().chain(more);

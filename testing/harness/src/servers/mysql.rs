@@ -9,8 +9,8 @@ use std::time::Duration;
 use super::certificates::Certificates;
 use super::locate::beside;
 use super::net::Host;
-use super::postgres::ESCAPED;
-pub use super::postgres::PASSWORD;
+use super::postgres::login;
+pub use super::postgres::{LOGIN, PASSWORD};
 use super::raw_client::stdout_of;
 use super::{Recipe, Server, StartError, clock, replica, require, template};
 
@@ -39,28 +39,27 @@ impl Flavor {
         if server.recipe.tool() == Self::MySql.tool() { Self::MySql } else { Self::MariaDb }
     }
 
-    /// Settings that keep a server small and quick to start. They also apply when its data directory is created.
+    /// Settings that let many servers start quickly on one machine. They also apply when its data directory is created.
     fn small(self) -> impl Iterator<Item = &'static str> {
         let both = [
-            "innodb-buffer-pool-size=32M",
+            // It must fit in the smaller redo log.
             "innodb-log-buffer-size=4M",
-            "innodb-buffer-pool-load-at-startup=OFF",
             // Asynchronous I/O contexts are limited per machine.
             "innodb-use-native-aio=OFF",
+            // MySQL allocates and clears about 200 MB for it at startup.
             "performance-schema=OFF",
+            // A test network has no name server.
             "skip-name-resolve",
         ];
+        // Each server copies its data directory, most of which is the redo log and the doublewrite files.
         let own: &[&str] = match self {
-            Self::MariaDb => {
-                &["innodb-log-file-size=8M", "aria-pagecache-buffer-size=8M", "key-buffer-size=1M"]
-            }
+            Self::MariaDb => &["innodb-log-file-size=8M"],
             Self::MySql => &[
                 "innodb-redo-log-capacity=32M",
                 "innodb-doublewrite=OFF",
                 // The dedicated log threads spin.
                 "innodb-log-writer-threads=OFF",
-                "innodb-read-io-threads=1",
-                "innodb-write-io-threads=1",
+                // The X protocol has a fixed port.
                 "loose-mysqlx=OFF",
             ],
         };
@@ -95,7 +94,7 @@ pub struct Mysqld {
     pub flavor: Flavor,
     /// Additional configuration lines, such as `wait_timeout = 2`.
     pub lines: Vec<String>,
-    /// The user `locks` needs the [`PASSWORD`].
+    /// The user `locks` needs the [`PASSWORD`], as it does by default.
     pub password: bool,
     /// TCP connections must use TLS. See [`Certificates::of`] for the authority to trust.
     pub tls: bool,
@@ -109,7 +108,7 @@ impl Mysqld {
     /// The default configuration.
     #[must_use]
     pub fn new(flavor: Flavor) -> Self {
-        Self { flavor, lines: Vec::new(), password: false, tls: false, clock: None, host: None }
+        Self { flavor, lines: Vec::new(), password: true, tls: false, clock: None, host: None }
     }
 
     /// A MariaDB with the default configuration.
@@ -134,6 +133,12 @@ impl Mysqld {
             require("mariadb")?;
         }
         Server::start(self)
+    }
+
+    /// Gives the user `locks` an empty password.
+    #[must_use]
+    pub fn without_login(self) -> Self {
+        Self { password: false, ..self }
     }
 
     /// Adds a configuration line.
@@ -207,6 +212,10 @@ impl Recipe for Mysqld {
         greeting.is_ok()
     }
 
+    fn login(&self) -> &'static str {
+        login(self.password)
+    }
+
     fn host(&self) -> Option<&Host> {
         self.host.as_ref()
     }
@@ -222,7 +231,8 @@ fn socket_in(folder: &Path) -> PathBuf {
 }
 
 /// The statements that run at every start, and are not replicated. An anonymous local account would take precedence over
-/// one for any host, so each user also gets local accounts.
+/// one for any host, so each user also gets local accounts. `replica` has no password, because MySQL would accept one
+/// only over TLS.
 fn setup(password: &str) -> String {
     let users = ["localhost", "127.0.0.1", "%"].map(|host| {
         let (user, replica) = (format!("'locks'@'{host}'"), format!("'replica'@'{host}'"));
@@ -239,13 +249,7 @@ fn setup(password: &str) -> String {
 /// The store URL for the user `locks`.
 #[must_use]
 pub fn url(server: &Server) -> String {
-    format!("mysql://locks@{}/locks", server.address())
-}
-
-/// The same with the [`PASSWORD`].
-#[must_use]
-pub fn password_url(server: &Server) -> String {
-    format!("mysql://locks:{ESCAPED}@{}/locks", server.address())
+    format!("mysql://{}{}/locks", server.login(), server.address())
 }
 
 /// Runs statements as the administrator in the database `locks`. Returns one row per line, with tabs between columns.
@@ -334,7 +338,7 @@ mod tests {
     }
 
     fn enforces_password_tls_and_rights(flavor: Flavor) {
-        let config = Mysqld { password: true, tls: true, ..Mysqld::new(flavor) };
+        let config = Mysqld { tls: true, ..Mysqld::new(flavor) };
         let Some(server) = or_skip(config.start()) else { return };
         let (verify, plain) = match flavor {
             Flavor::MariaDb => ("--ssl-verify-server-cert", "--skip-ssl"),
@@ -351,7 +355,8 @@ mod tests {
 
     fn kills_connections(flavor: Flavor) {
         let Some(server) = or_skip(Mysqld::new(flavor).start()) else { return };
-        let mut session = as_user(&server, "", "SELECT sleep(600)").arg("--skip-reconnect").spawn().unwrap();
+        let mut session =
+            as_user(&server, PASSWORD, "SELECT sleep(600)").arg("--skip-reconnect").spawn().unwrap();
         let sleeps = "SELECT count(*) FROM information_schema.processlist WHERE state = 'User sleep'";
         until("the session sleeps", || Ok(query(&server, sleeps)? == "1")).unwrap();
         kill_connections(&server).unwrap();

@@ -1,8 +1,8 @@
 //! Independent Redis servers for Redlock.
 
 use super::net::Host;
-use super::redis::{Redis, query};
-use super::{Server, StartError, start_all};
+use super::redis::{LOGIN, Redis, query};
+use super::{Server, StartError, addresses, start_all};
 
 /// Independent servers.
 #[derive(Debug)]
@@ -36,7 +36,8 @@ impl Nodes {
     /// Returns the Redlock URL with `more` appended, such as `?node_timeout=1s`.
     #[must_use]
     pub fn url(&self, more: &str) -> String {
-        url(self.servers.iter().map(|server| server.address().to_string()), more)
+        let login = self.servers.first().map_or("", Server::login);
+        format!("redlock+redis://{login}{}{more}", addresses(&self.servers))
     }
 
     /// Counts the reachable nodes that have `key`.
@@ -48,7 +49,7 @@ impl Nodes {
     }
 }
 
-/// Returns the Redlock URL for `addresses`.
+/// Returns the Redlock URL for `addresses`, with the default login.
 pub fn url(addresses: impl Iterator<Item = String>, more: &str) -> String {
-    format!("redlock+redis://{}{more}", addresses.collect::<Vec<_>>().join(","))
+    format!("redlock+redis://{LOGIN}{}{more}", addresses.collect::<Vec<_>>().join(","))
 }

@@ -7,10 +7,10 @@ use std::process::Command;
 
 use super::net::Host;
 pub use super::postgres::url;
-use super::postgres::{PASSWORD, query_as};
+use super::postgres::{LOGIN, PASSWORD, query_as};
 use super::{Recipe, Server, StartError, find, raw_client, unprivileged};
 
-/// Opens and closes an admin console session, which works even without a PostgreSQL backend.
+/// Begins a login to the admin console, which works even without a PostgreSQL backend.
 const HELLO: &str = "\0\0\0\x2b\0\x03\0\0user\0pgbouncer\0database\0pgbouncer\0\0X\0\0\0\x04";
 
 /// The configuration of a test PgBouncer.
@@ -75,9 +75,10 @@ impl Recipe for PgBouncer {
     fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
         let Self { lines, host, backend } = self;
         unprivileged::give(folder)?;
-        // The password is for the backend. PgBouncer itself trusts all clients.
-        let users = folder.join("users.txt");
+        let (users, rules) = (folder.join("users.txt"), folder.join("hba.conf"));
         std::fs::write(&users, format!("\"locks\" \"{PASSWORD}\"\n\"pgbouncer\" \"\"\n"))?;
+        // The harness administers it over its socket.
+        std::fs::write(&rules, "local all all trust\nhost all all 0.0.0.0/0 scram-sha-256\n")?;
         let mut all = vec![
             "[databases]".to_owned(),
             format!("locks = host={} port={}", backend.ip(), backend.port()),
@@ -86,8 +87,10 @@ impl Recipe for PgBouncer {
             format!("listen_port = {port}"),
             format!("unix_socket_dir = {}", folder.display()),
             format!("auth_file = {}", users.display()),
-            "auth_type = trust".to_owned(),
+            "auth_type = hba".to_owned(),
+            format!("auth_hba_file = {}", rules.display()),
             "admin_users = pgbouncer".to_owned(),
+            // The mode in which sessions keep no state, which is the hard one for a client.
             "pool_mode = transaction".to_owned(),
         ];
         all.extend(lines.iter().cloned());
@@ -101,6 +104,10 @@ impl Recipe for PgBouncer {
     fn is_ready(&self, _folder: &Path, port: u16) -> bool {
         let reply = raw_client::tcp_request(self.host(), (self.ip(), port).into(), HELLO);
         reply.is_ok_and(|reply| reply.starts_with('R'))
+    }
+
+    fn login(&self) -> &'static str {
+        LOGIN
     }
 
     fn host(&self) -> Option<&Host> {
@@ -118,9 +125,7 @@ mod tests {
 
     #[test]
     fn queries_reach_postgres_before_and_after_a_restart() {
-        let Some(backend) = or_skip(Postgres { password: true, ..Postgres::default() }.start()) else {
-            return;
-        };
+        let Some(backend) = or_skip(Postgres::default().start()) else { return };
         let Some(mut server) = or_skip(PgBouncer::start_for(&backend)) else { return };
         let asks = |server: &Server| {
             let mut psql = Command::new(find("psql").unwrap());

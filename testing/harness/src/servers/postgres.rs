@@ -7,7 +7,6 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use ring::{digest, hmac};
 use rustix::process::Signal;
 
 use super::certificates::{CertificateKind, Certificates};
@@ -18,7 +17,8 @@ use super::{Recipe, Server, StartError, clock, raw_client, standby, template, un
 
 /// The role's password, if [required](Postgres::password). It has characters that URLs must escape.
 pub const PASSWORD: &str = "open/sesame:100%@";
-pub(super) const ESCAPED: &str = "open%2Fsesame%3A100%25%40";
+/// The role and its password in a URL.
+pub const LOGIN: &str = "locks:open%2Fsesame%3A100%25%40@";
 
 /// Arguments for `initdb`. Where ICU is available, text does not sort bytewise, as in most installations.
 const INITDB: [&str; 5] =
@@ -30,11 +30,11 @@ const HELLO: &str = "\0\0\0\x29\0\x03\0\0user\0postgres\0database\0postgres\0\0X
 const LOGIN_REJECTED: &str = "C28000";
 
 /// The configuration of a test PostgreSQL.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct Postgres {
     /// Lines of its configuration, such as `max_connections = 10`.
     pub lines: Vec<String>,
-    /// TCP connections need the [`PASSWORD`].
+    /// TCP connections need the [`PASSWORD`], as they do by default.
     pub password: bool,
     /// TCP connections must use TLS. See [`Certificates::of`] for the CA.
     pub tls: bool,
@@ -50,6 +50,21 @@ pub struct Postgres {
     pub(super) primary: Option<SocketAddr>,
 }
 
+impl Default for Postgres {
+    fn default() -> Self {
+        Self {
+            lines: Vec::new(),
+            password: true,
+            tls: false,
+            certificate: CertificateKind::default(),
+            needs_client_certificate: false,
+            clock: None,
+            host: None,
+            primary: None,
+        }
+    }
+}
+
 impl Postgres {
     /// Starts the server and waits until it responds.
     ///
@@ -58,6 +73,12 @@ impl Postgres {
     /// Fails if it is not installed or does not start.
     pub fn start(self) -> Result<Server, StartError> {
         Server::start(self)
+    }
+
+    /// Lets any role in without a password.
+    #[must_use]
+    pub fn without_login(self) -> Self {
+        Self { password: false, ..self }
     }
 
     /// Adds a configuration line.
@@ -71,13 +92,12 @@ impl Postgres {
 /// Returns the store URL for role `locks` and database `locks`.
 #[must_use]
 pub fn url(server: &Server) -> String {
-    format!("postgres://locks@{}/locks", server.address())
+    format!("postgres://{}{}/locks", server.login(), server.address())
 }
 
-/// The same with the [`PASSWORD`].
-#[must_use]
-pub fn password_url(server: &Server) -> String {
-    format!("postgres://locks:{ESCAPED}@{}/locks", server.address())
+/// Returns the URL's login for a SQL server that does or does not require the password.
+pub(super) const fn login(password: bool) -> &'static str {
+    if password { LOGIN } else { "locks@" }
 }
 
 /// Runs SQL as the superuser in the database `locks`. Returns one row per line, with `|` between columns.
@@ -151,7 +171,6 @@ impl Recipe for Postgres {
             format!("unix_socket_directories = '{}'", folder.display()),
             // Keep shared memory in the data directory, so that a kill does not leak it.
             "dynamic_shared_memory_type = mmap".to_owned(),
-            "shared_buffers = 32MB".to_owned(),
         ];
         if *tls {
             let made = Certificates::of(folder);
@@ -170,6 +189,7 @@ impl Recipe for Postgres {
         let login = if *password { "scram-sha-256" } else { "trust" };
         let over = if *tls { "hostssl" } else { "host" };
         let check = if *needs_client_certificate { " clientcert=verify-ca" } else { "" };
+        // The harness administers the server over its socket, and its standbys log in as the superuser.
         let who = format!(
             "local all all trust\nhost replication all all trust\n{over} all all all {login}{check}\n"
         );
@@ -193,6 +213,10 @@ impl Recipe for Postgres {
         self.host.as_ref()
     }
 
+    fn login(&self) -> &'static str {
+        login(self.password)
+    }
+
     /// PostgreSQL forks one process per session, plus background workers.
     fn is_multi_process(&self) -> bool {
         true
@@ -205,20 +229,6 @@ impl Recipe for Postgres {
 
 /// Creates the role and its database, one statement per line.
 const SETUP: &str = "CREATE ROLE locks LOGIN PASSWORD '{}';\nCREATE DATABASE locks OWNER locks;\n";
-
-/// Returns a statement that sets the role's password. Its SCRAM secret has one iteration, because the default of 4,096
-/// takes an unoptimized client up to a second for each connection on a busy machine.
-pub(super) fn set_password(password: &str) -> String {
-    let sign = |key: &[u8], text: &[u8]| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text);
-    let salted = sign(password.as_bytes(), b"salt\0\0\0\x01");
-    let stored_key = digest::digest(&digest::SHA256, sign(salted.as_ref(), b"Client Key").as_ref());
-    let keys = [stored_key.as_ref(), sign(salted.as_ref(), b"Server Key").as_ref()].map(|key| {
-        let hex: Vec<_> = key.iter().map(|byte| format!("{byte:02x}")).collect();
-        format!("encode('\\x{}', 'base64')", hex.concat())
-    });
-    let secret = format!("'SCRAM-SHA-256$1:c2FsdA==$' || {}", keys.join(" || ':' || "));
-    format!("DO $$ BEGIN EXECUTE format('ALTER ROLE locks PASSWORD %L', {secret}); END $$")
-}
 
 /// Initializes a data directory.
 fn make(program: &Path, data: &Path) -> io::Result<()> {
@@ -290,11 +300,9 @@ mod tests {
 
     #[test]
     fn enforces_the_password() {
-        let Some(server) = or_skip(Postgres { password: true, ..Postgres::default() }.start()) else {
-            return;
-        };
+        let Some(server) = or_skip(Postgres::default().start()) else { return };
         let asks = |url: String| query_by_url(&server, &url, "SELECT 1").output().unwrap().status.success();
-        assert!(asks(password_url(&server)) && !asks(url(&server)));
+        assert!(asks(url(&server)) && !asks(url(&server).replace(LOGIN, "locks@")));
     }
 
     #[test]
@@ -302,7 +310,7 @@ mod tests {
         let Some(server) = or_skip(Postgres { tls: true, ..Postgres::default() }.start()) else { return };
         let ca = Certificates::of(server.folder()).ca;
         let asks = |more: String| {
-            let url = format!("postgres://locks@{HOST}:{}/locks?{more}", server.address().port());
+            let url = format!("postgres://{LOGIN}{HOST}:{}/locks?{more}", server.address().port());
             query_by_url(&server, &url, "SELECT 1").output().unwrap().status.success()
         };
         assert!(asks(format!("sslmode=verify-full&sslrootcert={}", ca.display())));

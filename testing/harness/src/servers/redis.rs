@@ -13,11 +13,18 @@ use super::clock::FakeClock;
 use super::net::Host;
 use super::{Recipe, Server, StartError, clock};
 
+/// The password of the user `default`.
+pub const PASSWORD: &str = "open-sesame";
+/// The same in a URL.
+pub const LOGIN: &str = ":open-sesame@";
+
 /// The configuration of a test Redis.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct Redis {
     /// Lines of its configuration, such as `maxmemory 2mb`. By default it keeps nothing on disk.
     pub lines: Vec<String>,
+    /// Clients need the [`PASSWORD`], as they do by default.
+    pub password: bool,
     /// The fake clock library: see [`clock::library`].
     pub clock: Option<PathBuf>,
     /// The TCP port requires TLS; the Unix socket does not. See [`Certificates::of`] for the CA.
@@ -32,6 +39,21 @@ pub struct Redis {
     pub program: Option<PathBuf>,
 }
 
+impl Default for Redis {
+    fn default() -> Self {
+        Self {
+            lines: Vec::new(),
+            password: true,
+            clock: None,
+            tls: false,
+            certificates: None,
+            host: None,
+            wrapper: Vec::new(),
+            program: None,
+        }
+    }
+}
+
 impl Redis {
     /// Starts the server and waits until it responds.
     ///
@@ -40,6 +62,12 @@ impl Redis {
     /// Fails if it is not installed or does not start.
     pub fn start(self) -> Result<Server, StartError> {
         Server::start(self)
+    }
+
+    /// Lets anyone in, for tests that set up their own logins, count commands or use a raw socket.
+    #[must_use]
+    pub fn without_login(self) -> Self {
+        Self { password: false, ..self }
     }
 
     /// Enables cluster mode.
@@ -65,20 +93,20 @@ impl Redis {
 /// Returns the store URL for the TCP port.
 #[must_use]
 pub fn url(server: &Server) -> String {
-    format!("redis://{}", server.address())
+    format!("redis://{}{}", server.login(), server.address())
 }
 
 /// Returns the TLS store URL, with the certificate's host name and the CA.
 #[must_use]
 pub fn tls_url(server: &Server) -> String {
     let ca = Certificates::of(server.folder()).ca;
-    format!("rediss://{HOST}:{}?ca={}", server.address().port(), ca.display())
+    format!("rediss://{}{HOST}:{}?ca={}", server.login(), server.address().port(), ca.display())
 }
 
 /// Returns the store URL for the Unix socket.
 #[must_use]
 pub fn socket_url(server: &Server) -> String {
-    format!("redis+unix://{}", socket(server).display())
+    format!("redis+unix://{}{}", server.login(), socket(server).display())
 }
 
 /// Offsets the server's [fake clock](Redis::clock) from the system time.
@@ -99,6 +127,19 @@ pub fn freeze(server: &Server, clock: &Clock) -> io::Result<()> {
     FakeClock::of(server)?.set(clock.wall_micros())
 }
 
+/// Returns the `redis` crate's URL for the Unix socket.
+#[must_use]
+pub fn driver_url(server: &Server) -> String {
+    let options = password_of(server).map(|password| format!("?pass={password}")).unwrap_or_default();
+    format!("unix://{}{options}", socket(server).display())
+}
+
+/// Returns the password that the server was started with.
+#[must_use]
+pub fn password_of(server: &Server) -> Option<&'static str> {
+    (server.login() == LOGIN).then_some(PASSWORD)
+}
+
 /// Returns the path of the Unix socket.
 #[must_use]
 pub fn socket(server: &Server) -> PathBuf {
@@ -115,16 +156,26 @@ fn socket_in(folder: &Path) -> PathBuf {
 ///
 /// Fails if the server does not respond.
 pub fn query(server: &Server, args: &[&str]) -> io::Result<String> {
-    query_socket(&socket(server), args)
+    query_socket(&socket(server), password_of(server), args)
 }
 
 // The name that the frozen tests in `crates/cli/tests/compat` use.
 #[doc(hidden)]
 pub use self::query as ask;
 
-pub(crate) fn query_socket(socket: &Path, args: &[&str]) -> io::Result<String> {
+pub(crate) fn query_socket(socket: &Path, password: Option<&str>, args: &[&str]) -> io::Result<String> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(Duration::from_secs(2)))?;
+    if let Some(password) = password {
+        let reply = send(&mut stream, &["AUTH", password])?;
+        if !reply.starts_with("+OK") {
+            return Ok(reply);
+        }
+    }
+    send(&mut stream, args)
+}
+
+fn send(stream: &mut UnixStream, args: &[&str]) -> io::Result<String> {
     let mut request = format!("*{}\r\n", args.len());
     for word in args {
         request.push_str(&format!("${}\r\n{word}\r\n", word.len()));
@@ -179,14 +230,17 @@ impl Recipe for Redis {
             format!("port {}", if self.tls { 0 } else { port }),
             format!("unixsocket {}", socket_in(folder).display()),
             format!("dir {}", folder.display()),
+            // A restart must lose the data unless a test asks for persistence.
             "save \"\"".to_owned(),
             "daemonize no".to_owned(),
         ];
         if self.tls {
             lines.extend(tls_lines(port, self.certificates.as_deref().unwrap_or(folder))?);
         }
-        if self.host.is_some() {
-            // Only the test can reach this host.
+        if self.password {
+            lines.extend([format!("requirepass {PASSWORD}"), format!("masterauth {PASSWORD}")]);
+        } else if self.host.is_some() {
+            // Without a password, the server would refuse the other hosts. Only the test can reach them.
             lines.push("protected-mode no".to_owned());
         }
         lines.extend(self.lines.iter().cloned());
@@ -203,9 +257,13 @@ impl Recipe for Redis {
     }
 
     fn is_ready(&self, folder: &Path, _port: u16) -> bool {
-        // A server that demands a password is also ready.
-        let answer = query_socket(&socket_in(folder), &["PING"]);
-        answer.is_ok_and(|answer| answer.starts_with("+PONG") || answer.starts_with("-NOAUTH"))
+        // A server that demands a test's own password is also ready.
+        let answer = query_socket(&socket_in(folder), self.password.then_some(PASSWORD), &["PING"]);
+        answer.is_ok_and(|answer| ["+PONG", "-NOAUTH", "-WRONGPASS"].iter().any(|it| answer.starts_with(it)))
+    }
+
+    fn login(&self) -> &'static str {
+        if self.password { LOGIN } else { "" }
     }
 
     fn host(&self) -> Option<&Host> {
@@ -227,6 +285,16 @@ mod tests {
         assert!(query(&server, &["GET", "a"]).is_err());
         server.restart().unwrap();
         assert_eq!(query(&server, &["GET", "a"]).unwrap(), "$1\r\nb\r\n");
+    }
+
+    #[test]
+    fn requires_a_login_by_default() {
+        for (redis, expected) in [(Redis::default(), "-NOAUTH"), (Redis::default().without_login(), "+PONG")]
+        {
+            let Some(server) = or_skip(redis.start()) else { return };
+            assert!(query_socket(&socket(&server), None, &["PING"]).unwrap().starts_with(expected));
+            assert_eq!(query(&server, &["PING"]).unwrap(), "+PONG\r\n");
+        }
     }
 
     #[test]

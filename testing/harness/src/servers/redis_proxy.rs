@@ -9,6 +9,8 @@ use std::thread;
 
 use crc::{CRC_16_XMODEM, Crc};
 
+use super::redis::LOGIN;
+
 /// Lua that precedes each script. It passes every command to `refusal` first, and `pcall` cannot catch the result.
 const GUARD: &str = "local real = redis \
     local function guard(run) return function(...) \
@@ -79,7 +81,7 @@ impl RedisProxy {
     /// Returns the store URL, with a timeout that suits a busy machine.
     #[must_use]
     pub fn url(&self) -> String {
-        format!("redis://{}?timeout=30s", self.0.address)
+        format!("redis://{LOGIN}{}?timeout=30s", self.0.address)
     }
 }
 
@@ -105,8 +107,15 @@ impl Shared {
                 continue;
             }
             self.guard_script(&mut words);
+            let command = redis::Cmd::new().arg(&words).get_packed_command();
+            if words[0] == b"AUTH" {
+                for shard in &mut shards[1..] {
+                    shard.get_mut().write_all(&command)?;
+                    read_frame(shard)?;
+                }
+            }
             let shard = &mut shards[keys_of(&words).first().map_or(0, |key| self.shard_of(key))];
-            shard.get_mut().write_all(&redis::Cmd::new().arg(&words).get_packed_command())?;
+            shard.get_mut().write_all(&command)?;
             if words[0] == b"SUBSCRIBE" {
                 return relay(requests, shard.get_ref());
             }
@@ -165,7 +174,7 @@ fn keys_of(words: &[Vec<u8>]) -> &[Vec<u8>] {
             let count = words.get(2).and_then(|count| std::str::from_utf8(count).ok()?.parse::<usize>().ok());
             count.and_then(|count| words.get(3..3 + count))
         }
-        Some(b"SUBSCRIBE" | b"PUBLISH" | b"SCAN" | b"INFO" | b"CONFIG") => None,
+        Some(b"AUTH" | b"SUBSCRIBE" | b"PUBLISH" | b"SCAN" | b"INFO" | b"CONFIG") => None,
         _ => words.get(1..2),
     };
     keys.unwrap_or_default()

@@ -11,24 +11,27 @@ use tempfile::TempDir;
 
 use super::certificates::{Certificates, HOST};
 use super::net::Host;
-use super::redis::{Redis, query, query_socket, tls_lines};
+use super::redis::{LOGIN, PASSWORD, Redis, password_of, query, query_socket, tls_lines};
 use super::{PAUSE, Recipe, Server, StartError, until};
 
 /// The master's name in Sentinel.
 pub const NAME: &str = "main";
+/// The file in each sentinel's directory that has the sentinels' password.
+const PASSWORD_FILE: &str = "password";
 /// A manual failover that takes longer than this is assumed to be aborted.
 const FAILOVER_RETRY: Duration = Duration::from_secs(5);
 
 /// The configuration of a Sentinel deployment.
 #[derive(Debug, Clone)]
 pub struct SentinelConfig {
-    /// The configuration of each server. If it enables TLS, the sentinels use TLS too.
+    /// The configuration of each server. If it enables TLS or the password, so do the sentinels.
     pub redis: Redis,
     /// How many replicas the master has.
     pub replicas: usize,
     /// The number of sentinels. The quorum is half of them, rounded up.
     pub sentinels: usize,
-    /// After how long a server that is silent counts as down.
+    /// After how long a server that is silent counts as down. Sentinel's default of 30 s would dominate every
+    /// failover test.
     pub down_after: Duration,
     /// The host of each server and its sentinel. Those without an entry run locally.
     pub hosts: Vec<Host>,
@@ -52,7 +55,7 @@ pub struct SentinelDeployment {
     certificates: Option<TempDir>,
 }
 
-/// Shortens Sentinel's internal periods, in milliseconds.
+/// Shortens Sentinel's internal periods, in milliseconds, so that failovers are quick.
 const SHORT_PERIODS: &[&str] = &[
     "SENTINEL",
     "DEBUG",
@@ -79,6 +82,7 @@ struct Sentinel {
     master: SocketAddr,
     quorum: usize,
     down_after: Duration,
+    password: bool,
     host: Option<Host>,
     certificates: Option<PathBuf>,
 }
@@ -92,9 +96,9 @@ impl Recipe for Sentinel {
         // Sentinel keeps its state in this file, so a restart must not overwrite it.
         let file = folder.join("sentinel.conf");
         if !file.exists() {
-            let Self { master, quorum, down_after, host: _, certificates } = self;
+            let Self { master, quorum, down_after, password, host: _, certificates } = self;
             let (ip, of) = (peer_name(*master, certificates.is_some()), master.port());
-            let mut lines = vec![format!("bind {}", self.ip()), "protected-mode no".to_owned()];
+            let mut lines = vec![format!("bind {}", self.ip())];
             match certificates {
                 None => lines.push(format!("port {port}")),
                 Some(certificates) => {
@@ -120,6 +124,16 @@ impl Recipe for Sentinel {
                 format!("sentinel failover-timeout {NAME} {}", down_after.as_millis() * 3),
                 format!("sentinel parallel-syncs {NAME} 2"),
             ]);
+            if *password {
+                lines.extend([
+                    format!("requirepass {PASSWORD}"),
+                    format!("sentinel auth-pass {NAME} {PASSWORD}"),
+                ]);
+                std::fs::write(folder.join(PASSWORD_FILE), PASSWORD)?;
+            } else {
+                // Without a password, it would refuse the other hosts of a test network.
+                lines.push("protected-mode no".to_owned());
+            }
             std::fs::write(&file, lines.join("\n") + "\n")?;
         }
         let mut command = Host::command_on(self.host.as_ref(), program);
@@ -132,7 +146,12 @@ impl Recipe for Sentinel {
     }
 
     fn is_ready(&self, folder: &Path, _port: u16) -> bool {
-        query_socket(&socket(folder), SHORT_PERIODS).is_ok_and(|answer| answer.starts_with("+OK"))
+        let answer = query_socket(&socket(folder), self.password.then_some(PASSWORD), SHORT_PERIODS);
+        answer.is_ok_and(|answer| answer.starts_with("+OK"))
+    }
+
+    fn login(&self) -> &'static str {
+        if self.password { LOGIN } else { "" }
     }
 }
 
@@ -175,7 +194,7 @@ impl SentinelDeployment {
         let (quorum, down_after) = (sentinels.div_ceil(2), *down_after);
         let sentinel = |number: usize| {
             let (host, certificates) = (hosts.get(number).cloned(), shared.clone());
-            Sentinel { master: address, quorum, down_after, host, certificates }
+            Sentinel { master: address, quorum, down_after, password: redis.password, host, certificates }
         };
         let sentinels =
             (0..*sentinels).map(|number| Server::start(sentinel(number))).collect::<Result<_, _>>()?;
@@ -184,25 +203,28 @@ impl SentinelDeployment {
         Ok(deployment)
     }
 
-    /// Returns the store URL with `more` appended, such as `?min_replicas=1`. With TLS it includes the CA and a
-    /// client certificate.
+    /// Returns the store URL with `more` appended, such as `?min_replicas=1`. It has the logins, and with TLS the CA
+    /// and a client certificate.
     #[must_use]
     pub fn url(&self, more: &str) -> String {
         let tls = self.certificates.is_some();
         let address = |one: &Server| format!("{}:{}", peer_name(one.address(), tls), one.address().port());
         let addresses = self.sentinels.iter().map(address).collect::<Vec<_>>().join(",");
-        match &self.certificates {
-            None => format!("redis+sentinel://{addresses}/{NAME}{more}"),
-            Some(folder) => {
-                let files = Certificates::of(folder.path());
-                let more = more.replacen('?', "&", 1);
-                format!(
-                    "rediss+sentinel://{addresses}/{NAME}?ca={}&{}{more}",
-                    files.ca.display(),
-                    files.identity()
-                )
-            }
-        }
+        let files = self.certificates.as_ref().map(|folder| Certificates::of(folder.path()));
+        let options = [
+            files.map(|files| format!("ca={}&{}", files.ca.display(), files.identity())),
+            self.password_option(),
+            more.strip_prefix('?').map(str::to_owned),
+        ];
+        let options = options.into_iter().flatten().collect::<Vec<_>>().join("&");
+        let (scheme, login) = (if tls { "rediss" } else { "redis" }, self.sentinels[0].login());
+        format!("{scheme}+sentinel://{login}{addresses}/{NAME}?{options}").trim_end_matches('?').to_owned()
+    }
+
+    /// Returns the URL option with the sentinels' password, if they have one.
+    pub(super) fn password_option(&self) -> Option<String> {
+        let file = self.sentinels[0].folder().join(PASSWORD_FILE);
+        password_of(&self.sentinels[0]).map(|_| format!("sentinel_password_file={}", file.display()))
     }
 
     fn awake(&self) -> impl Iterator<Item = &Server> {
@@ -344,7 +366,8 @@ impl SentinelDeployment {
     ///
     /// Fails if the server does not respond.
     pub fn resume_replication(&self, replica: usize) -> io::Result<()> {
-        self.query(replica, &["CONFIG", "SET", "masteruser", "", "masterauth", ""]).map(drop)
+        let password = password_of(&self.servers[replica]).unwrap_or("");
+        self.query(replica, &["CONFIG", "SET", "masteruser", "", "masterauth", password]).map(drop)
     }
 
     /// Deletes a key from a [paused](Self::pause_replication) replica, as if it had never been replicated.

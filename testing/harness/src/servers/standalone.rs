@@ -49,10 +49,11 @@ impl Standalone {
     ///
     /// Fails if the server is not installed or does not start.
     pub fn open(kind: Kind, processes: u32) -> Result<Self, StartError> {
-        // Each process has a few connections.
+        // Each process has a few connections. PostgreSQL's default limit of 100 is enough for 16.
         let connections = format!("max_connections = {}", processes * 6);
+        let more: &[&str] = if processes > 16 { &[&connections] } else { &[] };
         let database = |database: Database| -> Result<Self, StartError> {
-            Ok(Self::Database(database, database.start(&[&connections], false)?))
+            Ok(Self::Database(database, database.start(more, false)?))
         };
         match kind {
             Kind::Sqlite => {

@@ -14,7 +14,7 @@ pub struct Twemproxy {
 }
 
 impl Twemproxy {
-    /// Starts a twemproxy in front of `server` and waits until it listens.
+    /// Starts a twemproxy in front of `server`, which must need no login, and waits until it listens.
     ///
     /// # Errors
     ///

@@ -74,7 +74,7 @@ struct Counts {
 }
 
 async fn all(server: &Server, tries: u64, seed: u64) -> Check<Outcome> {
-    let url = format!("redis://{}", server.address());
+    let url = crate::servers::redis::url(server);
     let (holder, dropper) = (Leasehold::connect(&url).await?, Leasehold::connect(&url).await?);
     let counts = Arc::new(Counts::default());
     let each = (0..NAMES).map(|number| {

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use crate::BoxError;
 use crate::servers::Server;
-use crate::servers::redis::{query, socket, socket_url};
+use crate::servers::redis::{driver_url, query, socket_url};
 use leasehold_witness::latency::quantile;
 
 /// Long enough that no lease expires.
@@ -157,7 +157,7 @@ async fn contender(server: &Server, mode: WaitMode) -> Result<Client, BoxError> 
     Ok(match mode {
         WaitMode::Notified => Client::Notified(Leasehold::connect(&socket_url(server)).await?),
         WaitMode::Polls(every) => {
-            let client = redis::Client::open(format!("unix://{}", socket(server).display()))?;
+            let client = redis::Client::open(driver_url(server))?;
             Client::Polls(client.get_multiplexed_async_connection().await?, every)
         }
     })

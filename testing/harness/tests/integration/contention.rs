@@ -68,7 +68,7 @@ pub(crate) async fn on_sqlite(processes: u32, ttl: Duration) {
 }
 
 async fn on_sql(database: Database) {
-    let Some(server) = or_skip(database.start(&[], false)) else { return };
+    let Some(server) = or_skip(database.start(&[Database::MANY_CLIENTS], false)) else { return };
     let ttl = Duration::from_secs(1);
     let url = database.url(server.address());
     contend(Some(url.clone()), 32, Duration::from_millis(20), ttl, ttl * 3).await;

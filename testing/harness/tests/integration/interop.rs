@@ -190,7 +190,7 @@ async fn never_pause(url: &str, journal: &Path, turns: &Cell<u64>, done: &Cell<b
 async fn redis_py_gets_turns_among_four_clients_that_always_wait() {
     let Some(server) = servers::or_skip(servers::redis::Redis::default().start()) else { return };
     let redis_py = THIRD_PARTY_CLIENTS.iter().find(|one| one.name == "redis-py").unwrap();
-    let (url, journal) = (format!("redis://{}", server.address()), tempfile::NamedTempFile::new().unwrap());
+    let (url, journal) = (servers::redis::url(&server), tempfile::NamedTempFile::new().unwrap());
     let (journal, counts, done) = (journal.path(), [const { Cell::new(0) }; 4], Cell::new(false));
     let third_party = async {
         while counts.iter().any(|turns| turns.get() == 0) {

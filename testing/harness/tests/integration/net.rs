@@ -19,7 +19,7 @@ fn net(hosts: usize) -> Option<Net> {
     or_skip(Net::start(hosts))
 }
 
-/// Sends `INCR` from `host` and returns whether a reply arrived.
+/// Sends `INCR` from `host`, without a login, and returns whether a reply arrived.
 fn can_reach(host: &Host, to: SocketAddr) -> bool {
     let host = host.clone();
     let asked = std::thread::spawn(move || {
@@ -35,7 +35,7 @@ fn can_reach(host: &Host, to: SocketAddr) -> bool {
 #[test]
 fn partition_blocks_traffic_until_healed() {
     let Some(net) = net(3) else { return };
-    let Some(server) = or_skip(Redis::default().on(&net.hosts[0]).start()) else { return };
+    let Some(server) = or_skip(Redis::default().without_login().on(&net.hosts[0]).start()) else { return };
     let to = server.address();
     let namespace = |process: &str| std::fs::read_link(format!("/proc/{process}/ns/net")).unwrap();
     assert_ne!(namespace(&server.pid().unwrap().as_raw_nonzero().to_string()), namespace("self"));
@@ -55,7 +55,7 @@ fn partition_blocks_traffic_until_healed() {
 #[test]
 fn one_way_partition_drops_only_replies() {
     let Some(net) = net(2) else { return };
-    let Some(server) = or_skip(Redis::default().on(&net.hosts[0]).start()) else { return };
+    let Some(server) = or_skip(Redis::default().without_login().on(&net.hosts[0]).start()) else { return };
     let mut stream = {
         let (host, to) = (net.hosts[1].clone(), server.address());
         let connects = std::thread::spawn(move || {
@@ -82,7 +82,7 @@ fn nothing_is_left_when_the_test_is_killed() {
     const CHILD_VARIABLE: &str = "LEASEHOLD_TEST_MAKES_A_NETWORK";
     if std::env::var_os(CHILD_VARIABLE).is_some() {
         let Some(net) = net(1) else { return };
-        let server = Redis::default().on(&net.hosts[0]).start().unwrap();
+        let server = Redis::default().without_login().on(&net.hosts[0]).start().unwrap();
         println!("\npid {:?}", server.pid().unwrap().as_raw_nonzero());
         std::thread::sleep(WAIT_TIMEOUT);
         return;

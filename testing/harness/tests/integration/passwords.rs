@@ -73,14 +73,12 @@ async fn redis() {
 
 #[tokio::test]
 async fn postgres() {
-    let mut config = postgres::Postgres::default();
-    config.password = true;
-    let Some(server) = or_skip(config.start()) else { return };
+    let Some(server) = or_skip(postgres::Postgres::default().start()) else { return };
     let rotate = |password: &str| {
         postgres::query(&server, &format!("ALTER ROLE locks PASSWORD '{password}'")).unwrap();
         postgres::terminate_backends(&server).unwrap();
     };
-    survives_rotation(&postgres::url(&server), rotate).await;
+    survives_rotation(&format!("postgres://locks@{}/locks", server.address()), rotate).await;
 }
 
 async fn on_mysqld(config: mysql::Mysqld) {
@@ -90,7 +88,7 @@ async fn on_mysqld(config: mysql::Mysqld) {
         mysql::query(&server, &["localhost", "127.0.0.1", "%"].map(alter).concat()).unwrap();
         mysql::kill_connections(&server).unwrap();
     };
-    survives_rotation(&mysql::url(&server), rotate).await;
+    survives_rotation(&format!("mysql://locks@{}/locks", server.address()), rotate).await;
 }
 
 #[tokio::test]
@@ -144,7 +142,7 @@ fn redlock_with_client_certificates_and_a_blocking_callback() {
     CertificateKind::Issued.make(&files).unwrap();
     let config =
         redis::Redis { tls: true, certificates: Some(folder.path().to_owned()), ..Default::default() };
-    let config = config.line("tls-auth-clients yes").line("requirepass hunter2");
+    let config = config.without_login().line("tls-auth-clients yes").line("requirepass hunter2");
     let Some(nodes) = or_skip(Nodes::start(3, &config)) else { return };
     let options = format!(
         "?restart_delay=0s&node_timeout=5s&server_name={HOST}&ca={}&{}",

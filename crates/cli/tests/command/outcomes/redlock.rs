@@ -7,7 +7,7 @@ use std::time::Duration;
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::nodes::{self, Nodes};
 use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::redis::{Redis, query};
+use leasehold_harness::servers::redis::{LOGIN, Redis, query};
 
 use crate::fixture::{Fixture, wait_until};
 
@@ -104,7 +104,9 @@ async fn connecting_with_tls_and_a_password_does_not_use_up_the_node_timeout() {
     }
     let nodes = Nodes { servers };
     let (_proxies, url) = far_away(&nodes);
-    let url = url.replace("redis://", "rediss://locks:password@").replace("127.0.0.1", "localhost");
+    let url = url
+        .replace(&format!("redis://{LOGIN}"), "rediss://locks:password@")
+        .replace("127.0.0.1", "localhost");
     acquire_and_release(&format!("{url}&ca={}", home.path("ca.pem").display())).await;
 }
 

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use leasehold::Leasehold;
 use leasehold_harness::faults::proxy::Mode;
+use leasehold_harness::servers::or_skip;
+use leasehold_harness::servers::postgres::Postgres;
+use leasehold_harness::servers::redis::Redis;
 
 use crate::fixture::{Fixture, Kind, wait_until};
 
@@ -14,7 +17,16 @@ const INTERCONTINENTAL: Duration = Duration::from_millis(400);
 
 /// A `run` waits behind a holder with a direct connection. Its command outlasts a short grant.
 fn waiter_runs_to_the_end(kind: Kind, round_trip: Duration) {
-    let Some(store) = Fixture::start(kind) else { return };
+    // At the longest round trip, those of a login do not fit in the default timeouts.
+    let store = match kind {
+        Kind::Redis if round_trip == LONGEST => {
+            or_skip(Redis::default().without_login().start()).map(|server| Fixture::with_server(kind, server))
+        }
+        Kind::Postgres => or_skip(Postgres::default().without_login().start())
+            .map(|server| Fixture::with_server(kind, server)),
+        _ => Fixture::start(kind),
+    };
+    let Some(store) = store else { return };
     let direct = store.direct_url();
     let hold = "touch held; until [ -e done ]; do sleep 0.05; done";
     let holder = store.spawn(&["-s", &direct, "run", "w", "-c", hold]);

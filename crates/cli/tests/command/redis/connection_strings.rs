@@ -13,9 +13,8 @@ use crate::test_env::{TestEnv, code, stderr, stdout};
 
 #[test]
 fn every_spelling_reaches_the_same_lock() {
-    let Some(env) = TestEnv::redis_with(Redis::default().line("user locks on >hunter2 ~* &* +@all")) else {
-        return;
-    };
+    let redis = Redis::default().without_login().line("user locks on >hunter2 ~* &* +@all");
+    let Some(env) = TestEnv::redis_with(redis) else { return };
     let server = env.redis_store().server();
     let (address, socket) = (server.address(), socket(server));
     let socket = socket.display();
@@ -45,7 +44,8 @@ fn status_of_free_lock(store: &str) -> i32 {
 
 #[test]
 fn lettuce_url_logs_in_to_the_sentinels() {
-    let config = SentinelConfig { replicas: 0, sentinels: 1, ..SentinelConfig::default() };
+    let redis = Redis::default().without_login();
+    let config = SentinelConfig { redis, replicas: 0, sentinels: 1, ..SentinelConfig::default() };
     let Some(deployment) = or_skip(SentinelDeployment::start(&config)) else { return };
     let sentinel = &deployment.sentinels[0];
     let reply = query(sentinel, &["ACL", "SETUSER", "app", "on", ">hunter2", "&*", "+@all"]).unwrap();
@@ -57,9 +57,7 @@ fn lettuce_url_logs_in_to_the_sentinels() {
 
 #[test]
 fn libpq_jdbc_and_sqlalchemy_strings_log_in_to_postgres() {
-    let mut settings = Postgres::default();
-    settings.password = true;
-    let Some(server) = or_skip(settings.start()) else { return };
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
     let address = server.address();
     let escaped = PASSWORD.replace('%', "%25").replace('/', "%2F");
     for store in [
@@ -78,11 +76,14 @@ fn libpq_jdbc_and_sqlalchemy_strings_log_in_to_postgres() {
 #[test]
 fn jdbc_rails_and_sqlalchemy_strings_log_in_to_mysql() {
     let Some(server) = or_skip(Mysqld::new(Flavor::MariaDb).start()) else { return };
-    let address = server.address();
+    let (login, address) = (server.login(), server.address());
+    let escaped = PASSWORD.replace('%', "%25").replace('/', "%2F");
     for store in [
-        format!("jdbc:mysql://{address}/locks?user=locks&useSSL=false&useLegacyDatetimeCode=false"),
-        format!("mysql2://locks@{address}/locks?encoding=utf8mb4&pool=5&timeout=5000"),
-        format!("mysql+pymysql://locks@{address}/locks?charset=utf8mb4"),
+        format!(
+            "jdbc:mysql://{address}/locks?user=locks&password={escaped}&useSSL=false&useLegacyDatetimeCode=false"
+        ),
+        format!("mysql2://{login}{address}/locks?encoding=utf8mb4&pool=5&timeout=5000"),
+        format!("mysql+pymysql://{login}{address}/locks?charset=utf8mb4"),
     ] {
         assert_eq!(status_of_free_lock(&store), 1, "{store}");
     }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::redis::Redis;
+use leasehold_harness::servers::redis::{LOGIN, Redis};
 
 use crate::any_store::lease_loss::{IGNORES_SIGTERM, TTL, assert_killed_before, inject_after_renewal};
 use crate::test_env::{MAX_DELAY, Running, TestEnv, code, stderr, timed, wait_until};
@@ -12,7 +12,7 @@ use crate::test_env::{MAX_DELAY, Running, TestEnv, code, stderr, timed, wait_unt
 /// Starts a proxy in front of the test's Redis server. Returns the proxy and its URL.
 fn network(env: &TestEnv) -> (Proxy, String) {
     let proxy = Proxy::start(env.redis_store().server().address(), 1).unwrap();
-    let url = format!("redis://{}", proxy.address());
+    let url = format!("redis://{LOGIN}{}", proxy.address());
     (proxy, url)
 }
 

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::process::Output;
 
 use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::redis::Redis;
+use leasehold_harness::servers::redis::{LOGIN, Redis};
 
 use crate::any_store::store_errors::run;
 use crate::test_env::{MAX_DELAY, TestEnv, code, stderr, timed};
@@ -35,7 +35,7 @@ fn check_14_refused_connection_is_reported() {
 fn check_14_network_faults_follow_the_store_down_policy() {
     let Some(env) = TestEnv::redis() else { return };
     let network = Proxy::start(env.redis_store().server().address(), 1).unwrap();
-    let url = format!("redis://{}", network.address());
+    let url = format!("redis://{LOGIN}{}", network.address());
     for mode in [Mode::Freeze, Mode::Refuse, Mode::DropReplies] {
         network.set(mode);
         let (output, took) = timed(|| run(&env, &url, &["--timeout", "1s"]));
@@ -60,7 +60,8 @@ const STORE_DOWN_POLICIES: [&[&str]; 3] = [&[], &["--store-down", "run"], &["--s
 
 #[test]
 fn check_14_refused_login_is_not_an_outage() {
-    let Some(env) = TestEnv::redis_with(Redis::default().line("requirepass hunter2")) else { return };
+    let redis = Redis::default().without_login().line("requirepass hunter2");
+    let Some(env) = TestEnv::redis_with(redis) else { return };
     let address = env.redis_store().server().address();
     for flags in STORE_DOWN_POLICIES {
         let output = run(&env, &env.url(), flags);

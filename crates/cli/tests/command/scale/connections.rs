@@ -118,13 +118,14 @@ fn one_connection_is_enough_to_create_the_tables() {
     for kind in [Kind::Postgres, Kind::Mysql] {
         let Some(fixture) = Fixture::start(kind) else { return };
         if kind == Kind::Postgres {
-            let user = "CREATE USER few CONNECTION LIMIT 1; GRANT ALL ON SCHEMA public TO few";
+            let user =
+                "CREATE USER few PASSWORD 'word' CONNECTION LIMIT 1; GRANT ALL ON SCHEMA public TO few";
             postgres::query(fixture.server(), user).unwrap();
         } else {
-            let user = "CREATE USER few WITH MAX_USER_CONNECTIONS 1; GRANT ALL ON locks.* TO few";
+            let user = "CREATE USER few IDENTIFIED BY 'word' WITH MAX_USER_CONNECTIONS 1; GRANT ALL ON locks.* TO few";
             mysql::query(fixture.server(), user).unwrap();
         }
-        let url = fixture.direct_url().replace("locks@", "few@");
+        let url = fixture.direct_url().replace(fixture.server().login(), "few:word@");
         let run = fixture.run(&["-s", &url, "run", "c", "--wait", "30s", "--", "echo", "ran"]);
         assert_eq!(run.stdout, "ran\n", "{run:?}");
     }
@@ -151,8 +152,8 @@ fn a_mariadb_waiter_retries_its_first_connection_beyond_the_timeout() {
     let Some(fixture) = Fixture::start(Kind::Mysql) else { return };
     let query = |sql: &str| mysql::query(fixture.server(), sql).unwrap();
     assert_eq!(fixture.run(&["init"]).code, Some(0));
-    query("CREATE USER few WITH MAX_USER_CONNECTIONS -1; GRANT ALL ON locks.* TO few");
-    let url = fixture.direct_url().replace("locks@", "few@");
+    query("CREATE USER few IDENTIFIED BY 'word' WITH MAX_USER_CONNECTIONS -1; GRANT ALL ON locks.* TO few");
+    let url = fixture.direct_url().replace(fixture.server().login(), "few:word@");
     let run = ["-s", &url, "--timeout", "1s", "run", "c"];
     let waiter =
         fixture.spawn(&[&run[..], &["--wait", "2m", "--store-down", "skip", "--", "echo", "ran"]].concat());

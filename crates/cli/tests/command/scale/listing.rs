@@ -8,6 +8,7 @@ use leasehold::Leasehold;
 use leasehold_harness::faults::proxy::Mode;
 use leasehold_harness::servers::nodes;
 use leasehold_harness::servers::redis;
+use leasehold_harness::servers::redis::LOGIN;
 
 use super::round_trips::RoundTrips;
 use crate::fixture::{Finished, Fixture, Kind};
@@ -122,7 +123,7 @@ fn a_scan_may_outlast_the_timeout(servers: usize, url: impl Fn(Vec<String>) -> S
 
 #[test]
 fn a_long_scan_shows_progress_on_redis() {
-    a_scan_may_outlast_the_timeout(1, |addresses| with_patience(&format!("redis://{}", addresses[0])));
+    a_scan_may_outlast_the_timeout(1, |addresses| with_patience(&format!("redis://{LOGIN}{}", addresses[0])));
 }
 
 #[test]

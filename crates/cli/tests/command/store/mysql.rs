@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use leasehold_harness::servers::Server;
-use leasehold_harness::servers::mysql::{Mysqld, query};
+use leasehold_harness::servers::mysql::{LOGIN, Mysqld, query};
 
 use super::{Capabilities, Driver};
 
@@ -31,13 +31,13 @@ impl Driver for Store {
     }
 
     fn url_at(&self, addresses: &[SocketAddr]) -> String {
-        format!("mysql://locks@{}/locks", addresses[0])
+        format!("mysql://{LOGIN}{}/locks", addresses[0])
     }
 
     fn other_url(&self) -> String {
         let create = "CREATE DATABASE IF NOT EXISTS other; GRANT ALL ON other.* TO 'locks'@'127.0.0.1'";
         query(&self.0, create).unwrap();
-        format!("mysql://locks@{}/other", self.0.address())
+        format!("mysql://{LOGIN}{}/other", self.0.address())
     }
 
     fn same_url(&self) -> String {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use leasehold_harness::servers::Server;
-use leasehold_harness::servers::postgres::{Postgres, query};
+use leasehold_harness::servers::postgres::{LOGIN, Postgres, query};
 
 use super::{Capabilities, Driver};
 
@@ -28,7 +28,7 @@ impl Driver for Store {
     }
 
     fn url_at(&self, addresses: &[SocketAddr]) -> String {
-        format!("postgres://locks@{}/locks", addresses[0])
+        format!("postgres://{LOGIN}{}/locks", addresses[0])
     }
 
     fn other_url(&self) -> String {

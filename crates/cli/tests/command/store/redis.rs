@@ -39,7 +39,7 @@ impl Driver for Store {
     }
 
     fn url_at(&self, addresses: &[SocketAddr]) -> String {
-        format!("redis://{}", addresses[0])
+        format!("redis://{}{}", self.0.login(), addresses[0])
     }
 
     fn other_url(&self) -> String {
@@ -47,7 +47,7 @@ impl Driver for Store {
     }
 
     fn same_url(&self) -> String {
-        format!("valkey://{}/0?timeout=2s&prefix=lock:", self.0.address())
+        format!("valkey://{}{}/0?timeout=2s&prefix=lock:", self.0.login(), self.0.address())
     }
 
     fn delete_leases(&self) {

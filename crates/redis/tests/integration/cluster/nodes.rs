@@ -1,7 +1,7 @@
 //! Nodes that hang, crash or are replaced.
 
 use leasehold_harness::servers::certificates::{Certificates, HOST};
-use leasehold_harness::servers::redis::{Redis, tls_url};
+use leasehold_harness::servers::redis::{LOGIN, Redis, tls_url};
 
 use crate::cluster::*;
 
@@ -177,14 +177,15 @@ async fn one_seed_discovers_all_nodes() {
     // Nothing listens at the first address.
     let unused = leasehold_harness::servers::Port::reserve().unwrap();
     let dead_address = format!("127.0.0.1:{}", unused.number());
-    let url = format!("redis+cluster://{dead_address},{address}");
+    let url = format!("redis+cluster://{LOGIN}{dead_address},{address}");
     let store = RedisStore::open(&url.parse().unwrap()).unwrap();
     for text in name_per_node(&cluster) {
         granted(&store, &claim(&text)).await;
     }
-    assert_eq!(store.to_string(), url);
+    assert_eq!(store.to_string(), url.replace(LOGIN, ""));
     let alone =
-        RedisStore::open(&format!("redis+cluster://{dead_address}?timeout=100ms").parse().unwrap()).unwrap();
+        RedisStore::open(&format!("redis+cluster://{LOGIN}{dead_address}?timeout=100ms").parse().unwrap())
+            .unwrap();
     let error = alone.claim(&claim("x")).await.unwrap_err();
     assert!(!error.outcome_unknown() && error.to_string().contains(&dead_address), "{error}");
 }
@@ -193,12 +194,12 @@ async fn one_seed_discovers_all_nodes() {
 async fn wrong_scheme_suggests_the_right_one() {
     let cluster = cluster!(masters_only());
     let [_, text, _] = name_per_node(&cluster);
-    let one =
-        RedisStore::open(&format!("redis://{}", cluster.servers[0].address()).parse().unwrap()).unwrap();
+    let one = RedisStore::open(&format!("redis://{LOGIN}{}", cluster.servers[0].address()).parse().unwrap())
+        .unwrap();
     let error = one.claim(&claim(&text)).await.unwrap_err();
     assert!(error.help().unwrap().contains("redis+cluster:"), "{error:?}");
     let server = crate::support::server::Server::start(&[]).unwrap();
-    let url = format!("redis+cluster://{}", server.running().address());
+    let url = format!("redis+cluster://{LOGIN}{}", server.running().address());
     let error = RedisStore::open(&url.parse().unwrap()).unwrap().claim(&claim("x")).await.unwrap_err();
     assert!(error.help().unwrap().contains("use redis:"), "{error:?}");
 }

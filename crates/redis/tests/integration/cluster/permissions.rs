@@ -1,6 +1,7 @@
 //! The ACL permissions that a cluster user needs, and the errors when some are missing.
 
 use leasehold_core::{Check, Health};
+use leasehold_harness::servers::redis::LOGIN;
 
 use crate::cluster::*;
 use crate::support::setup::{CLUSTER_PERMISSIONS, MIN_PERMISSIONS};
@@ -12,7 +13,7 @@ fn with_permissions(permissions: &str) -> ClusterConfig {
 }
 
 fn restricted_store(cluster: &Cluster) -> RedisStore {
-    let url = cluster.url("").replace("://", "://locks:password@");
+    let url = cluster.url("").replace(LOGIN, "locks:password@");
     RedisStore::open(&url.parse().unwrap()).unwrap()
 }
 

@@ -94,7 +94,7 @@ async fn migration_keeps_the_queue_order() {
 #[tokio::test]
 async fn broadcast_replaces_denied_shard_channels() {
     let mut shape = masters_only();
-    shape.redis = shape.redis.line("user default on nopass ~* &* +@all -ssubscribe");
+    shape.redis = shape.redis.without_login().line("user default on nopass ~* &* +@all -ssubscribe");
     let cluster = cluster!(shape);
     let (one, two) = (non_polling_store(&cluster.url("")), non_polling_store(&cluster.url("")));
     let (holder, waiter) = (claim("all"), Claim { turn: QueuePolicy::Fifo, ..claim("all") });

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use leasehold_core::{Clock, Code, Ledger, MarkerOutcome, Release, State, Store};
 use leasehold_harness::faults::proxy::{Mode, Proxy};
+use leasehold_harness::servers::redis::LOGIN;
 use leasehold_redis::RedisStore;
 use rustix::process::Signal;
 
@@ -89,7 +90,7 @@ async fn unreachable_server_fails_without_effect() {
 async fn idle_connection_is_checked_before_use() {
     let server = server!();
     let proxy = Proxy::start(server.running().address(), 1).unwrap();
-    let (url, clock) = (format!("redis://{}?timeout=2s", proxy.address()), Clock::frozen());
+    let (url, clock) = (format!("redis://{LOGIN}{}?timeout=2s", proxy.address()), Clock::frozen());
     let store = RedisStore::open_with(&url.parse().unwrap(), clock.clone()).unwrap();
     store.mark(&marker("first")).await.unwrap();
     clock.advance(Duration::from_secs(70));

@@ -3,6 +3,7 @@
 use std::os::unix::fs::symlink;
 
 use leasehold_core::{Grant, State, Store};
+use leasehold_harness::servers::redis::LOGIN;
 use rustix::process::Signal;
 
 use crate::faults::*;
@@ -108,7 +109,7 @@ async fn timeout_has_an_unknown_outcome_and_discards_the_socket() {
 #[tokio::test]
 async fn socket_closed_by_the_server_allows_a_retry_and_is_reopened() {
     let server = server!();
-    let url = format!("redis://{}?timeout=30s", server.running().address());
+    let url = format!("redis://{LOGIN}{}?timeout=30s", server.running().address());
     let (store, job) = (RedisStore::open(&url.parse().unwrap()).unwrap(), claim("job"));
     open_socket(&store).await;
     let clients: String = command(&server, &["CLIENT", "LIST"]);
@@ -130,7 +131,8 @@ async fn another_server_at_the_same_address_is_not_used() {
     let link = server.dir().join("link");
     symlink(server.socket(), &link).unwrap();
     let store =
-        RedisStore::open(&format!("redis+unix://{}?timeout=30s", link.display()).parse().unwrap()).unwrap();
+        RedisStore::open(&format!("redis+unix://{LOGIN}{}?timeout=30s", link.display()).parse().unwrap())
+            .unwrap();
     cycle(&store).await;
     std::fs::remove_file(&link).unwrap();
     symlink(other.socket(), &link).unwrap();

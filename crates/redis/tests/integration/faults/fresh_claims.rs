@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use async_trait::async_trait;
 use leasehold_core::{Clock, State, Store};
 use leasehold_harness::faults::proxy::{Fault, Proxy};
+use leasehold_harness::servers::redis::LOGIN;
 use leasehold_redis::{Dial, Wire};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
@@ -49,7 +50,7 @@ impl Dial for Interceptor {
 async fn undelivered(server: &Server, options: &str, claims: &[Claim]) -> (RedisStore, Vec<u8>) {
     let kept = Arc::new(Mutex::new(None));
     let dial = Arc::new(Interceptor { socket: server.socket(), kept: Arc::clone(&kept) });
-    let url = format!("redis://localhost?timeout=30s{options}").parse().unwrap();
+    let url = format!("redis://{LOGIN}localhost?timeout=30s{options}").parse().unwrap();
     let store = RedisStore::open_through(&url, Clock::system(), dial).unwrap();
     load_scripts(&store).await;
     *kept.lock().unwrap() = Some(Vec::new());
@@ -108,8 +109,8 @@ async fn late_request_is_refused_after_persisting() {
 async fn grant_with_a_lost_reply_is_found_or_released() {
     let server = server!();
     let proxy = Proxy::start(server.running().address(), 1).unwrap();
-    let store =
-        RedisStore::open(&format!("redis://{}?timeout=30s", proxy.address()).parse().unwrap()).unwrap();
+    let store = RedisStore::open(&format!("redis://{LOGIN}{}?timeout=30s", proxy.address()).parse().unwrap())
+        .unwrap();
     for claims in [claims(1), claims(3)] {
         load_scripts(&store).await;
         proxy.fail_at_request(0, Fault::LostReply);

@@ -189,7 +189,7 @@ async fn error_names_the_restriction() {
 
 #[tokio::test]
 async fn twemproxy_is_named() {
-    let server = server!();
+    let server = server!(without_login);
     let Some(proxy) = or_skip(Twemproxy::start_for(server.running())) else { return };
     for database in [0, 3] {
         let store = open(&format!("redis://{}/{database}?timeout=30s", proxy.address()));

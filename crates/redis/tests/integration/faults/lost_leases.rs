@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use leasehold_core::{Claim, Release, ReleaseMode, Store};
 use leasehold_harness::faults::proxy::{Fault, Mode, Proxy};
+use leasehold_harness::servers::redis::LOGIN;
 
 use crate::faults::*;
 
@@ -43,7 +44,8 @@ async fn downgrade_between_the_requests_of_a_renewal_is_not_a_loss() {
     let server = server!();
     let proxy = Proxy::start(server.running().address(), 1).unwrap();
     let renewer =
-        RedisStore::open(&format!("redis://{}?timeout=30s", proxy.address()).parse().unwrap()).unwrap();
+        RedisStore::open(&format!("redis://{LOGIN}{}?timeout=30s", proxy.address()).parse().unwrap())
+            .unwrap();
     let (store, writer) = (store(&server, ""), claim("x"));
     let token = granted(&store, &writer).await;
     let reader = Claim { share: LockMode::SHARED, reshape: 1, succeeds: Some(writer.id), ..writer };

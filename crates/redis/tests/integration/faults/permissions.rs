@@ -11,7 +11,7 @@ use crate::support::setup::MIN_PERMISSIONS;
 
 #[tokio::test]
 async fn minimum_permissions_suffice() {
-    let server = server!();
+    let server = server!(without_login);
     let permissions = MIN_PERMISSIONS.strip_prefix("locks on >password ").unwrap();
     let _: () = command(&server, &["ACL", "SETUSER", "admin", "on", ">pw", "~*", "&*", "+@all"]);
     let admin =
@@ -90,7 +90,7 @@ async fn release_works_without_publish() {
 
 #[tokio::test]
 async fn wrong_login_or_database_is_denied() {
-    let server = server!("--requirepass", "pw");
+    let server = server!(without_login, "--requirepass", "pw");
     for (login, database, cause) in
         [("", 0, "password"), ("", 3, "password"), (":wrong@", 0, "password"), (":pw@", 99, "no database")]
     {

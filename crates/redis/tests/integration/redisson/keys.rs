@@ -92,7 +92,8 @@ async fn a_lease_is_renewed_while_its_slot_migrates() {
     query(source, &["CLUSTER", "SETSLOT", &slot.to_string(), "MIGRATING", &id(target)]).unwrap();
     // The lock moves, and its tombstone stays behind.
     let address = target.address().to_string().replace(':', " ");
-    assert_eq!(deployment.send::<String>("moving", &format!("MIGRATE {address} moving 0 10000")), "OK");
+    let migrate = format!("MIGRATE {address} moving 0 10000 AUTH {}", servers::PASSWORD);
+    assert_eq!(deployment.send::<String>("moving", &migrate), "OK");
     assert!(matches!(renewed(&store, &holder, token).await.unwrap(), Renewal::Kept { .. }));
 }
 

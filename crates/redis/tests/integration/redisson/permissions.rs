@@ -17,7 +17,7 @@ fn store_with(deployment: &Deployment, rules: &str, layout: &str) -> RedisStore 
     for server in servers {
         assert!(query(server, &line.split_whitespace().collect::<Vec<_>>()).unwrap().contains("OK"));
     }
-    let url = deployment.url(layout).replace("://", "://locks:password@");
+    let url = deployment.url(layout).replace(servers::LOGIN, "locks:password@");
     RedisStore::open_with(&url.parse().unwrap(), Clock::frozen()).unwrap()
 }
 

@@ -58,7 +58,7 @@ impl Host {
             Self::Server(server) => setup.url(server),
             Self::Proxied(_, proxy) => proxy.url(),
             Self::Cluster(cluster, _) if setup == Setup::Endpoint => {
-                format!("tair://{}?timeout=10s", cluster.servers[0].address())
+                format!("tair://{}{}?timeout=10s", cluster.servers[0].login(), cluster.servers[0].address())
             }
             // A busy machine may respond slowly.
             Self::Cluster(cluster, _) if setup == Setup::OneSlot => {

@@ -32,6 +32,11 @@ impl Server {
         Self::with_config(config_with(options))
     }
 
+    /// The same without a login.
+    pub(crate) fn without_login(options: &[&str]) -> io::Result<Self> {
+        Self::with_config(config_with(options).without_login())
+    }
+
     /// Starts a server with a test-controlled clock.
     pub(crate) fn with_clock(options: &[&str]) -> io::Result<Self> {
         Self::with_config(with_test_clock(config_with(options))?)
@@ -86,8 +91,7 @@ impl Server {
 
     /// Opens a plain connection, as a third-party client would.
     pub(crate) fn connect(&self) -> redis::Connection {
-        let url = format!("unix://{}", self.socket().display());
-        redis::Client::open(url).unwrap().get_connection().unwrap()
+        redis::Client::open(servers::driver_url(&self.running)).unwrap().get_connection().unwrap()
     }
 
     /// Sets the time, in microseconds since the Unix epoch.

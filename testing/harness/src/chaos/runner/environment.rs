@@ -75,7 +75,9 @@ impl RedisEnv {
             Injection::StepForward | Injection::StepBack | Injection::ClockJitter => {
                 redis.clock = Some(clock::library()?);
             }
-            Injection::Busy => redis = redis.line("lua-time-limit 50"),
+            // These two send commands on connections that do not log in.
+            Injection::Busy => redis = redis.without_login().line("lua-time-limit 50"),
+            Injection::Duplicate => redis = redis.without_login(),
             _ => {}
         }
         // Define the user in the config file so that it survives restarts.

@@ -55,9 +55,12 @@ impl SqlEnv {
             SqlFault::Failover => database.primary_config(),
             _ => &[],
         };
-        let server = database.start(more, fake_clock)?;
-        let pooler = (failure == SqlFault::Pooler)
-            .then(|| PgBouncer::new(server.address()).line("max_client_conn = 400").start());
+        let server = database.start(&[more, &[Database::MANY_CLIENTS]].concat(), fake_clock)?;
+        // The clients have more connections than the default of 100, and its one thread cannot log them all in within
+        // their short timeout.
+        let pooler = (failure == SqlFault::Pooler).then(|| {
+            PgBouncer::new(server.address()).line("max_client_conn = 400").line("auth_type = trust").start()
+        });
         let follower = (failure == SqlFault::Failover).then(|| database.start_replica(&server));
         let proxy_count = if failure.affects_connections() { MANY_CLIENTS } else { 0 };
         let proxies =

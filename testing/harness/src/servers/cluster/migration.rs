@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::super::redis::{check_reply, ok, query};
+use super::super::redis::{check_reply, ok, password_of, query};
 use super::{Cluster, until};
 
 /// The timeout for migrating one key.
@@ -68,7 +68,10 @@ impl Migration<'_> {
         let Self { cluster, slot: _, from, to } = self;
         let address = cluster.servers[*to].address();
         let (ip, port) = (address.ip().to_string(), address.port().to_string());
-        check_reply(&query(&cluster.servers[*from], &["MIGRATE", &ip, &port, key, "0", MIGRATE_MILLIS])?)
+        let mut migrate = vec!["MIGRATE", &ip, &port, key, "0", MIGRATE_MILLIS];
+        migrate
+            .extend(password_of(&cluster.servers[*to]).into_iter().flat_map(|password| ["AUTH", password]));
+        check_reply(&query(&cluster.servers[*from], &migrate)?)
     }
 
     /// Migrates all keys.

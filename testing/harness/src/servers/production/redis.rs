@@ -103,7 +103,7 @@ impl Deployment for Sentinel {
     }
 
     fn url(&self, addresses: &str) -> String {
-        format!("redis+sentinel://locks@{addresses}/{NAME}")
+        format!("redis+sentinel://locks@{addresses}/{NAME}?{}", self.0.password_option().unwrap_or_default())
     }
 
     fn set_password(&mut self, password: &str) -> io::Result<()> {
@@ -115,7 +115,11 @@ impl Deployment for Sentinel {
         let (ip, port) = (master.address().ip().to_string(), master.address().port().to_string());
         // Remove it everywhere first, or a sentinel would learn the old address from the others. The quorum cannot
         // be reached, because the sentinels' own connections go silent too.
-        for command in [&["SENTINEL", "REMOVE", NAME][..], &["SENTINEL", "MONITOR", NAME, &ip, &port, "9"]] {
+        for command in [
+            &["SENTINEL", "REMOVE", NAME][..],
+            &["SENTINEL", "MONITOR", NAME, &ip, &port, "9"],
+            &["SENTINEL", "SET", NAME, "auth-pass", redis::PASSWORD],
+        ] {
             self.0.sentinels.iter().try_for_each(|sentinel| ok(sentinel, command))?;
         }
         let mut proxies = proxies_for(self.addresses())?;

@@ -46,11 +46,7 @@ impl Sql {
     /// Fails if the server is not installed or does not start.
     pub fn start(database: Database) -> Result<Self, StartError> {
         let server = match database {
-            Database::Postgres => {
-                let mut config = Postgres::default();
-                config.password = true;
-                config.start()
-            }
+            Database::Postgres => Postgres::default().start(),
             Database::MariaDb => Mysqld::mariadb().start(),
             Database::MySql => Mysqld::mysql().start(),
         }?;
@@ -105,7 +101,9 @@ impl Deployment for Sql {
 
     fn set_password(&mut self, password: &str) -> io::Result<()> {
         match self.database {
-            Database::Postgres => postgres::query(&self.server, &postgres::set_password(password)),
+            Database::Postgres => {
+                postgres::query(&self.server, &format!("ALTER ROLE locks PASSWORD '{password}'"))
+            }
             Database::MariaDb | Database::MySql => {
                 let alter = |host| format!("ALTER USER locks@'{host}' IDENTIFIED BY '{password}';");
                 mysql::query(&self.server, &["localhost", "127.0.0.1", "%"].map(alter).concat())

@@ -135,7 +135,7 @@ impl Fleet {
     pub(super) async fn with_lease(mut self, ttl: Duration) -> Self {
         let (url, bystander) = (self.0[0].url.clone(), self.0[0].bystander.clone());
         let holder = connect(&url).await;
-        release(take(&holder, "warm", CALLERS).await).await;
+        release(take(&holder, "warm", 2 * LEASES).await).await;
         let leases = vec![holder.lock("short").ttl(ttl).acquire().await.unwrap()];
         self.0.push(Group { url, holder, leases, bystander, waiter: None });
         self

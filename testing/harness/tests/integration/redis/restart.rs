@@ -48,7 +48,7 @@ impl Log {
 async fn held(redis: Redis) -> Option<(Server, Arc<Log>, Lease)> {
     let server = or_skip(redis.start())?;
     let log = Arc::new(Log::default());
-    let url = format!("redis://{}", server.address());
+    let url = format!("redis://{}{}", server.login(), server.address());
     let client = Leasehold::builder().observer(log.clone()).connect(&url).await.unwrap();
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
     Some((server, log, lease))

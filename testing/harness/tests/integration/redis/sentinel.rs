@@ -335,8 +335,9 @@ async fn unknown_master_and_non_sentinel_are_reported() {
     for sentinel in &deployment.sentinels {
         assert!(message.contains(&format!("{} monitors only main", sentinel.address())), "{message}");
     }
-    let server = deployment.servers[0].address();
-    let client = Leasehold::connect(&format!("redis+sentinel://{server}/main")).await.unwrap();
+    let (server, url) = (deployment.servers[0].address(), deployment.url(""));
+    let (_, options) = url.split_once("/main").unwrap();
+    let client = Leasehold::connect(&format!("redis+sentinel://{server}/main{options}")).await.unwrap();
     let error = client.lock("x").acquire_within(WAIT_TIMEOUT).await.unwrap_err();
     assert!(error.to_string().contains("this server is not a sentinel"), "{error}");
 }
@@ -428,7 +429,8 @@ async fn doctor_checks_sentinels_and_the_old_master() {
 
 #[tokio::test]
 async fn sentinel_login_works_with_minimal_permissions() {
-    let Some(deployment) = deployment() else { return };
+    let redis = Redis::default().without_login();
+    let Some(deployment) = start(&SentinelConfig { redis, ..SentinelConfig::default() }) else { return };
     let page = include_str!("../../../../../docs/stores/redis-sentinel.md");
     let (_, permissions) = page.split_once("A user of the sentinels needs").unwrap();
     let permissions: Vec<&str> =

@@ -154,10 +154,6 @@ fn a_standby_outlives_a_late_rotation_of_its_password_file_on_redis() {
 }
 
 fn redis_command(fixture: &Fixture, line: &str) {
-    use std::io::{Read as _, Write as _};
-    let mut connection = std::net::TcpStream::connect(fixture.server().address()).unwrap();
-    connection.write_all(format!("{line}\r\n").as_bytes()).unwrap();
-    let mut response = [0; 3];
-    connection.read_exact(&mut response).unwrap();
-    assert_eq!(&response, b"+OK");
+    let words: Vec<_> = line.split(' ').collect();
+    assert_eq!(leasehold_harness::servers::redis::query(fixture.server(), &words).unwrap(), "+OK\r\n");
 }

@@ -2,7 +2,7 @@
 
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::nodes::{self, Nodes};
-use leasehold_harness::servers::redis::query;
+use leasehold_harness::servers::redis::{LOGIN, query};
 use serde_json::Value;
 
 use super::three_nodes;
@@ -168,7 +168,7 @@ fn history_merges_the_records_of_all_nodes() {
 fn a_user_without_ledger_permissions_can_still_run() {
     let Some(mut quorum) = Quorum::start() else { return };
     quorum.on_every_node(RELEASED_ACL);
-    quorum.url = quorum.url.replace("://", "://locks:password@");
+    quorum.url = quorum.url.replace(LOGIN, "locks:password@");
     assert!(quorum.runs("job --once key") && !quorum.runs("job --once key"));
     let doctor = quorum.expect("doctor", 0).stdout;
     assert!(doctor.contains("\nskip  shared ") && doctor.contains("\nok    markers "), "{doctor}");

@@ -93,7 +93,7 @@ fn everything_after_the_command_shares_one_timeout_on_redis() {
 #[test]
 fn fail_open_does_not_cover_a_refused_login_on_postgres() {
     let Some(fixture) = Fixture::start(Kind::Postgres) else { return };
-    let url = fixture.url().replace("locks@", "nobody@");
+    let url = fixture.url().replace(fixture.server().login(), "nobody@");
     for policy in ["skip", "run"] {
         let run =
             fixture.run(&["run", "job", "-s", &url, "--wait", "0", "--store-down", policy, "-c", "echo ran"]);

@@ -92,7 +92,7 @@ fn release_finds_the_store_and_namespace_of_its_lease_on_sqlite() {
 
 #[test]
 fn exports_have_no_password_and_release_uses_the_configured_one_on_redis() {
-    let Some(server) = or_skip(Redis::default().start()) else { return };
+    let Some(server) = or_skip(Redis::default().without_login().start()) else { return };
     leasehold_harness::servers::redis::query(&server, &["CONFIG", "SET", "requirepass", "hunter2"]).unwrap();
     let fixture = Fixture::with_server(Kind::Redis, server);
     let url = fixture.url().replace("//", "//:hunter2@");

@@ -17,14 +17,12 @@ fn assert_refused(url: &str, hint: &str) {
 
 #[test]
 fn postgres_refuses_a_missing_password_and_missing_tls() {
-    let mut settings = Postgres::default();
-    settings.password = true;
-    let Some(server) = or_skip(settings.start()) else { return };
-    assert_refused(&postgres::url(&server), "password_file=");
-    assert_refused(&format!("{}?sslmode=require", postgres::password_url(&server)), "sslmode=");
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
+    assert_refused(&format!("postgres://locks@{}/locks", server.address()), "password_file=");
+    assert_refused(&format!("{}?sslmode=require", postgres::url(&server)), "sslmode=");
     // A later host that is down does not turn the refusal into an outage.
     let Some(mut down) = or_skip(PgBouncer::start_for(&server)) else { return };
-    assert_refused(&format!("postgres://stranger@{}/nowhere", down.address()), "pooler");
+    assert_refused(&format!("postgres://{}{}/nowhere", down.login(), down.address()), "pooler");
     down.kill();
     assert_refused(&format!("postgres://locks@{},{}/locks", server.address(), down.address()), "password");
 }
@@ -40,8 +38,8 @@ fn postgres_refuses_an_untrusted_certificate() {
 
 #[test]
 fn mysql_needs_tls_for_the_first_login_with_caching_sha2_password() {
-    let Some(server) = or_skip(Mysqld { password: true, ..Mysqld::mysql() }.start()) else { return };
-    let url = mysql::password_url(&server);
+    let Some(server) = or_skip(Mysqld::mysql().start()) else { return };
+    let url = mysql::url(&server);
     assert_refused(&format!("{url}?ssl-mode=disabled"), "ssl-mode=required");
     assert_refused(&format!("{url}?ssl-mode=verify_identity"), "ca=");
     let run = Fixture::sqlite().run(&["-s", &url, "run", "job", "--", "echo", "ran"]);

@@ -45,9 +45,9 @@ fn a_new_mysql_database_locks_waits_and_keeps_history() {
 #[test]
 fn a_postgres_user_with_the_printed_grants_keeps_history() {
     let Some(fixture) = Fixture::start(Kind::Postgres) else { return };
-    let url = format!("postgresql://least@{}/locks?schema=jobs", fixture.server().address());
+    let url = format!("postgresql://least:word@{}/locks?schema=jobs", fixture.server().address());
     let (schema, grants) = (printed(&fixture, &url, "schema.sql"), printed(&fixture, &url, "grants.sql"));
-    let setup = format!("CREATE ROLE least LOGIN; CREATE SCHEMA jobs;\n{schema}\n{grants}");
+    let setup = format!("CREATE ROLE least LOGIN PASSWORD 'word'; CREATE SCHEMA jobs;\n{schema}\n{grants}");
     postgres::query(fixture.server(), &setup).unwrap();
     assert_records_history(&fixture, &url);
 }
@@ -55,12 +55,16 @@ fn a_postgres_user_with_the_printed_grants_keeps_history() {
 #[test]
 fn a_postgres_user_without_sequence_privileges_keeps_history() {
     let Some(fixture) = Fixture::start(Kind::Postgres) else { return };
-    let url = format!("postgres://least@{}/locks", fixture.server().address());
+    let url = format!("postgres://least:word@{}/locks", fixture.server().address());
     let schema = printed(&fixture, &url, "schema.sql");
     let grants = "GRANT SELECT, INSERT, UPDATE, DELETE
                   ON leasehold_name, leasehold_claim, leasehold_ended, leasehold_mark, leasehold_record TO least;
                   GRANT SELECT, UPDATE ON leasehold_layout TO least";
-    postgres::query(fixture.server(), &format!("CREATE ROLE least LOGIN;\n{schema}\n{grants}")).unwrap();
+    postgres::query(
+        fixture.server(),
+        &format!("CREATE ROLE least LOGIN PASSWORD 'word';\n{schema}\n{grants}"),
+    )
+    .unwrap();
     assert_records_history(&fixture, &url);
 }
 

@@ -49,7 +49,9 @@ fn check(fixture: &Fixture, scheme: &str, rows: &[(&str, &str, Outcome)]) {
 
 #[test]
 fn postgres_without_tls() {
-    let Some(fixture) = Fixture::start(Kind::Postgres) else { return };
+    // `PGREQUIREAUTH` must refuse a server that asks for no password.
+    let Some(server) = or_skip(Postgres::default().without_login().start()) else { return };
+    let fixture = Fixture::with_server(Kind::Postgres, server);
     let rows = [
         ("", "", Connects),
         ("", "PGREQUIRESSL=1", Exits(77)),
@@ -113,9 +115,9 @@ fn postgres_with_tls() {
 #[test]
 fn postgres_with_scram_over_tls_1_3() {
     let mut config = Postgres::default();
-    (config.tls, config.password) = (true, true);
+    config.tls = true;
     let Some(server) = or_skip(config.start()) else { return };
-    let url = leasehold_harness::servers::postgres::password_url(&server);
+    let url = leasehold_harness::servers::postgres::url(&server);
     let fixture = Fixture::sqlite();
     let variables = [("PGREQUIREAUTH", "scram-sha-256"), ("PGSSLMINPROTOCOLVERSION", "TLSv1.3")];
     let init =

@@ -26,9 +26,10 @@ final class JdbcDatabase implements AutoCloseable {
         boolean isPostgres = uri.getScheme().equals("postgres");
         String schema = "shedlock_" + UUID.randomUUID().toString().replace("-", "");
         String address = "://" + uri.getHost() + ":" + uri.getPort() + uri.getPath();
+        String[] login = uri.getUserInfo().split(":", 2);
         connection = new SingleConnectionDataSource(isPostgres
                 ? "jdbc:postgresql" + address + "?currentSchema=" + schema
-                : "jdbc:mariadb" + address + "?allowPublicKeyRetrieval=true", uri.getUserInfo(), "", true);
+                : "jdbc:mariadb" + address + "?allowPublicKeyRetrieval=true", login[0], login[1], true);
         jdbc = new JdbcTemplate(connection);
         url = store + "?layout=shedlock" + (isPostgres ? "&schema=" + schema : "");
         if (isPostgres) {

@@ -1,0 +1,54 @@
+//! The client's connections, when they go silent and when the server has no more.
+
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use leasehold_conformance::direct::{claim, granted, renewed, soon};
+use leasehold_core::{Doctor as _, Renewal};
+use leasehold_harness::faults::proxy::{Mode, Proxy};
+use leasehold_harness::servers::or_skip;
+use leasehold_harness::servers::postgres::{LOGIN, Postgres, query, url};
+use leasehold_postgres::PostgresStore;
+use leasehold_sql::Database as _;
+use tokio::time::timeout;
+
+fn open(url: &str) -> PostgresStore {
+    PostgresStore::open(&url.parse().unwrap()).unwrap()
+}
+
+#[tokio::test]
+async fn one_abandoned_request_replaces_all_idle_connections() {
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
+    let proxy = Proxy::start(server.address(), 1).unwrap();
+    let (store, held) =
+        (open(&format!("postgres://{LOGIN}{}/locks?timeout=10s", proxy.address())), claim("job"));
+    let token = granted(&store, &held).await;
+    try_join_all((0..6).map(|_| store.greet())).await.unwrap();
+    assert!(proxy.counts().connections >= 6);
+
+    proxy.set(Mode::FreezeOld);
+    // The engine gives up a renewal after a quarter of the TTL, which can be before the store's timeout.
+    assert!(timeout(Duration::from_secs(5), renewed(&store, &held, token)).await.is_err());
+    assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
+}
+
+#[tokio::test]
+async fn silent_listener_ends() {
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
+    let proxy = Proxy::start(server.address(), 1).unwrap();
+    let url = format!("postgres://{LOGIN}{}/locks?timeout=2s&connect_timeout=30", proxy.address());
+    let database = leasehold_postgres::Postgres::from_url(&url.parse().unwrap()).unwrap();
+    let silence = |_: Option<&str>| proxy.set(Mode::FreezeOld);
+    let failure =
+        timeout(Duration::from_secs(60), database.hear("test", &silence)).await.unwrap().unwrap_err();
+    assert!(failure.message().contains("does not respond to the listener"), "{failure:?}");
+}
+
+#[tokio::test]
+async fn requests_share_the_only_connection_that_the_server_allows() {
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
+    let store = open(&format!("{}?timeout=20s", url(&server)));
+    store.greet().await.unwrap();
+    query(&server, "ALTER ROLE locks CONNECTION LIMIT 1").unwrap();
+    soon("every request is served", try_join_all((0..20).map(|_| store.greet()))).await.unwrap();
+}
