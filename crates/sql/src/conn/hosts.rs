@@ -31,6 +31,10 @@ impl Hosts {
     /// # Errors
     ///
     /// Returns the most telling failure if none succeeds within `limit`.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "these times only set Tokio's timers, and no lease depends on them"
+    )]
     pub async fn connect<C: Connection>(
         &self,
         attempts: Vec<impl Future<Output = Result<C>>>,
