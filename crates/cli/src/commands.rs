@@ -14,6 +14,7 @@ pub(crate) mod jobs;
 pub(crate) mod lead;
 pub(crate) mod list;
 pub(crate) mod pause;
+pub(crate) mod prune;
 pub(crate) mod release;
 pub(crate) mod renew;
 pub(crate) mod resume;

@@ -19,6 +19,7 @@ mod ledger;
 mod lock_delay;
 mod model;
 mod renewal;
+mod sweeper;
 mod tokens;
 mod transfer;
 mod try_acquire;
@@ -83,6 +84,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Case> {
         lock_delay::CASES,
         fresh::CASES,
         ledger::CASES,
+        sweeper::CASES,
         model::CASES,
         workload::CASES,
     ];

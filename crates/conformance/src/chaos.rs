@@ -363,6 +363,10 @@ impl Ledger for Chaos {
     async fn eviction_policy(&self) -> Option<String> {
         self.inner.ledger()?.eviction_policy().await
     }
+
+    fn sweeper(&self) -> Option<&dyn leasehold_core::Sweeper> {
+        self.inner.ledger()?.sweeper()
+    }
 }
 
 impl fmt::Display for Chaos {

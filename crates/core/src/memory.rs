@@ -15,11 +15,13 @@ use crate::{
     BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Counters, Cursor, Expiry,
     Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Moment, Queue, QueueEntry,
     Queueing, Reach, Readiness, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime,
-    Snapshot, Store, TokenSource, Tombstones, Wake, Watch,
+    Snapshot, Store, Sweeper, TokenSource, Tombstones, Wake, Watch,
 };
 
 /// All queues are swept after this many operations, so that unused names do not accumulate.
 const SWEEP_EVERY: u64 = 1024;
+/// The records that one step of pruning reads.
+const PRUNE_PAGE: usize = 250;
 
 /// A store that keeps claims in the memory of this process.
 ///
@@ -43,6 +45,7 @@ struct Inner {
     removed_version: u64,
     marks: HashMap<(MarkerKind, LockName, String), (Marker, BootTime, BootTime)>,
     records: BTreeMap<RecordId, (Record, BootTime)>,
+    last_record: u64,
 }
 
 struct Slot {
@@ -140,6 +143,7 @@ impl Inner {
         self.operations += 1;
         if self.operations.is_multiple_of(SWEEP_EVERY) {
             self.counters.sweep(at.wall.as_micros());
+            self.marks.retain(|_, (_, _, until)| *until > at.boot);
             self.sweep(at.boot);
         }
     }
@@ -345,8 +349,8 @@ impl Ledger for MemoryStore {
     async fn record(&self, record: &Record) -> Result<RecordId> {
         let now = self.0.clock.now();
         let mut inner = self.lock();
-        let last = inner.records.last_key_value().map_or(0, |(id, _)| id.0);
-        let id = RecordId(last + 1);
+        inner.last_record += 1;
+        let id = RecordId(inner.last_record);
         inner.records.insert(id, (record.clone(), now));
         let same = inner.records.iter().filter(|(_, (other, _))| other.name == record.name);
         let same: Vec<_> = same.map(|(id, (other, _))| (*id, other.kind)).collect();
@@ -372,6 +376,31 @@ impl Ledger for MemoryStore {
             .collect();
         found.reverse();
         Ok(found)
+    }
+
+    fn sweeper(&self) -> Option<&dyn Sweeper> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl Sweeper for MemoryStore {
+    async fn old_records(&self, age: Duration, from: &str) -> Result<(Vec<LockName>, Option<String>)> {
+        let (now, inner) = (self.0.clock.now(), self.lock());
+        let later = inner.records.range(RecordId(from.parse().unwrap_or(0))..);
+        let mut old = later.take_while(|(_, (_, created))| now.since(*created) >= age);
+        let names = old.by_ref().take(PRUNE_PAGE).map(|(_, (record, _))| record.name.clone()).collect();
+        Ok((names, old.next().map(|(id, _)| format!("{:020}", id.0))))
+    }
+
+    async fn remove_records(&self, locks: &[(LockName, Duration)], dry_run: bool) -> Result<u64> {
+        let (now, mut count) = (self.0.clock.now(), 0);
+        self.lock().records.retain(|_, (record, created)| {
+            let is_old = locks.iter().any(|(name, age)| *name == record.name && now.since(*created) >= *age);
+            count += u64::from(is_old);
+            dry_run || !is_old
+        });
+        Ok(count)
     }
 }
 

@@ -5,6 +5,7 @@ mod data_loss;
 mod direct;
 mod doctor;
 mod ledger;
+mod sweeper;
 
 use std::fmt;
 use std::os::fd::OwnedFd;
@@ -23,6 +24,7 @@ pub use data_loss::SuspectedLoss;
 pub use direct::{Direct, DirectReply};
 pub use doctor::{Check, Doctor, Health};
 pub use ledger::{Ledger, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind};
+pub use sweeper::{Sweeper, Swept};
 
 /// Receives one result of a batch, with the index of its request.
 pub type OnResult<'a, T> = &'a (dyn Fn(usize, Result<T>) + Sync);

@@ -11,6 +11,7 @@ mod names;
 pub mod retention;
 pub mod row_limits;
 pub mod shell;
+pub mod stages;
 mod tls;
 mod unbatched;
 

@@ -2,6 +2,7 @@
 //! remaining lifetime.
 
 mod age;
+pub(crate) mod prune;
 
 use std::time::Duration;
 

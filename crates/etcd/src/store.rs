@@ -11,12 +11,12 @@ use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
     Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner,
     Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot,
-    Store, StoreUrl, SuspectedLoss, TokenSource, Wake, Watch,
+    Store, StoreUrl, SuspectedLoss, Sweeper, TokenSource, Wake, Watch,
 };
 
 use crate::config::Settings;
 use crate::doctor::{baseline, checkup, greet, ping};
-use crate::ledger::{append_record, create_marker, delete_marker, read_markers, read_records};
+use crate::ledger::{append_record, create_marker, delete_marker, prune, read_markers, read_records};
 use crate::ops::acquire::batch::submit_batch;
 use crate::ops::acquire::fresh::submit_fresh;
 use crate::ops::acquire::{ClaimRequest, submit_claim};
@@ -186,6 +186,21 @@ impl Ledger for EtcdStore {
         max: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
         read_records(&self.0, name, after, max).await.map_err(self.0.error_for(Op::Ledger, name))
+    }
+
+    fn sweeper(&self) -> Option<&dyn Sweeper> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl Sweeper for EtcdStore {
+    async fn old_records(&self, age: Duration, from: &str) -> Result<(Vec<LockName>, Option<String>)> {
+        prune::old_records(&self.0, age, from).await.map_err(self.0.error_for(Op::Ledger, None))
+    }
+
+    async fn remove_records(&self, locks: &[(LockName, Duration)], dry_run: bool) -> Result<u64> {
+        prune::remove_records(&self.0, locks, dry_run).await.map_err(self.0.error_for(Op::Ledger, None))
     }
 }
 

@@ -52,6 +52,6 @@ pub use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Cooldown, Cursor, Direct, DirectReply,
     Doctor, Entry, Expiry, Fencing, Grant, Ledger, LockDelay, LockMode, LockModeSupport, LockName, Moment,
     OnResult, Owner, Queue, QueuePolicy, Queueing, Reach, Release, ReleaseMode, Renew, Renewal, SHORT_GRANT,
-    ServerTime, Snapshot, State, Store, SuspectedLoss, TOMBSTONE_TTL, Tenure, Token, TokenSource, Verdict,
-    WAITER_TTL, Wake, admit,
+    ServerTime, Snapshot, State, Store, SuspectedLoss, Sweeper, Swept, TOMBSTONE_TTL, Tenure, Token,
+    TokenSource, Verdict, WAITER_TTL, Wake, admit,
 };

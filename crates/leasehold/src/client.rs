@@ -5,6 +5,7 @@ mod direct;
 mod identity;
 mod inspect;
 pub(crate) mod ledger;
+pub(crate) mod prune;
 pub(crate) mod shared_read;
 
 use std::fmt;
@@ -372,7 +373,8 @@ impl Leasehold {
         let config = Config::load(Overrides::default())?;
         config.warnings().for_each(|warning| tracing::warn!("{warning}"));
         let store = config.store(None)?;
-        let builder = builder.namespace(namespace.unwrap_or_else(|| config.namespace().value));
+        let builder =
+            builder.namespace(namespace.unwrap_or_else(|| config.namespace().value)).history_rules(&config);
         let timeout = timeout.or((store.timeout.origin != Origin::Default).then_some(store.timeout.value));
         let mut client = timeout.into_iter().fold(builder, Builder::timeout).open(store.url).await?;
         if let Some(scope) = config.scope() {

@@ -40,7 +40,8 @@ pub use choice::{
     Descendants, OnBusy, OnFail, OnInterrupt, OnLost, OnPaused, OnceAfter, Scope, SignalScope, StoreDown,
     Wait,
 };
-pub use duration::{exact, parse_duration};
+pub(crate) use duration::MIN_HISTORY_KEEP;
+pub use duration::{exact, parse_duration, parse_history_keep};
 use error::with_source;
 use file::{Contents, File};
 pub use leasehold_core::redact;

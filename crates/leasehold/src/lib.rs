@@ -109,6 +109,8 @@ mod client;
 
 mod engine;
 
+mod retention;
+
 mod store;
 
 mod telemetry;
@@ -121,6 +123,7 @@ pub mod config;
 pub use client::Leasehold;
 pub use client::builder::Builder;
 pub use client::ledger::AsyncLedger;
+pub use client::prune::Pruned;
 pub use config::period::{Period, Zone};
 pub use doctor::Baseline;
 pub use engine::state::status::LeaseState;

@@ -11,7 +11,7 @@ use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Error,
     Expiry, Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op,
     Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime,
-    Snapshot, Store, StoreUrl, SuspectedLoss, TokenSource, Wake,
+    Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, TokenSource, Wake,
 };
 
 use crate::config::Settings;
@@ -231,6 +231,21 @@ impl Ledger for RedisStore {
 
     async fn eviction_policy(&self) -> Option<String> {
         self.0.eviction_policy().await
+    }
+
+    fn sweeper(&self) -> Option<&dyn Sweeper> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl Sweeper for RedisStore {
+    async fn old_records(&self, age: Duration, from: &str) -> Result<(Vec<LockName>, Option<String>)> {
+        self.0.old_records(age, from).await.map_err(self.0.error_for(Op::Ledger, None))
+    }
+
+    async fn remove_records(&self, locks: &[(LockName, Duration)], dry_run: bool) -> Result<u64> {
+        self.0.remove_records(locks, dry_run).await.map_err(self.0.error_for(Op::Ledger, None))
     }
 }
 

@@ -13,12 +13,13 @@ use leasehold_core::{BootTime, Clock, LockName};
 use tokio::sync::OnceCell;
 
 use self::database::Database;
-use self::pool::{Pool, PooledConnection};
+use self::pool::{Pool, PooledConnection, Priority};
 use self::read::PendingReads;
 use crate::error::{Failure, Recovery, Result};
 use crate::schema::queries::Queries;
 use crate::schema::shedlock::Shedlock;
 use crate::schema::statement::{Row, Statement};
+use crate::schema::sweep::SweepQueries;
 
 /// The delay before retrying after a conflict.
 const RETRY_DELAY: Duration = Duration::from_millis(5);
@@ -28,6 +29,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(5);
 pub(crate) struct Client<D: Database> {
     pub(crate) pool: Pool<D>,
     pub(crate) queries: Queries,
+    pub(crate) sweeps: SweepQueries,
     /// The statements for ShedLock's table, if it is shared.
     pub(crate) shedlock: Option<Shedlock>,
     pub(crate) clock: Clock,
@@ -40,6 +42,7 @@ impl<D: Database> Client<D> {
     pub(crate) fn new(database: D, clock: Clock) -> Self {
         Self {
             queries: Queries::new(&D::DIALECT, D::SLOW_LINK, database.tables()),
+            sweeps: SweepQueries::new(&D::DIALECT, database.tables()),
             shedlock: database
                 .shedlock()
                 .map(|table| Shedlock::new(&D::DIALECT.shedlock, D::LIST_SHEDLOCK, &table)),
@@ -101,6 +104,21 @@ impl<D: Database> Client<D> {
         writes: Vec<Statement>,
     ) -> Result<Vec<Vec<Row>>> {
         run_commit(conn, &self.with_commit(writes, Vec::new())).await
+    }
+
+    /// Runs statements that are safe to repeat in one transaction, with retries.
+    pub(crate) async fn write(&self, statements: Vec<Statement>) -> Result<()> {
+        if statements.is_empty() {
+            return Ok(());
+        }
+        let batch = self.with_commit(self.begin().into_iter().chain(statements).collect(), Vec::new());
+        let attempt = || async {
+            let mut conn = self.pool.checkout(Priority::Normal).await?;
+            conn.run(&batch).await?;
+            conn.recycle();
+            Ok(())
+        };
+        self.retry(attempt).await
     }
 
     /// Appends the commit, and the wake-ups for databases that do not deliver notifications by themselves.

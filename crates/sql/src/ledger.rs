@@ -11,6 +11,7 @@ use crate::conn::pool::{PooledConnection, Priority};
 use crate::error::{Failure, Result};
 use crate::schema::rows::{micros, number};
 use crate::schema::statement::{Row, Statement, Value};
+use crate::schema::sweep::PAGE;
 
 /// Begins a transaction and reads a marker. Locks the row of the lock name, which serializes changes to
 /// its markers.
@@ -103,6 +104,41 @@ pub(crate) async fn records<D: Database>(
     };
     let rows = client.read(query).await?;
     rows.into_iter().rev().filter_map(|row| decode_record(row).transpose()).collect()
+}
+
+/// A position is the id of a record. The pass ends with a page of young records.
+pub(crate) async fn old_records<D: Database>(
+    client: &Client<D>,
+    age: Duration,
+    from: &str,
+) -> Result<(Vec<LockName>, Option<String>)> {
+    let values = vec![micros(age), number(from.parse().unwrap_or(0))];
+    let rows = client.read(Statement::new(&client.sweeps.oldest_records, values)).await?;
+    let (is_full, mut names, mut last, mut has_old) = (rows.len() == PAGE, Vec::new(), 0, false);
+    for mut row in rows {
+        let (id, name, is_old) = (row.int()?, row.text()?, row.int()? == 1);
+        names.extend(LockName::parse(&name).ok().filter(|_| is_old));
+        (last, has_old) = (id, has_old || is_old);
+    }
+    Ok((names, (is_full && has_old).then(|| last.to_string())))
+}
+
+pub(crate) async fn remove_records<D: Database>(
+    client: &Client<D>,
+    locks: &[(LockName, Duration)],
+    dry_run: bool,
+) -> Result<u64> {
+    let of_each = |text| -> Vec<_> {
+        locks
+            .iter()
+            .map(|(name, age)| Statement::new(text, vec![name.as_str().into(), micros(*age)]))
+            .collect()
+    };
+    let counts = client.read_all(&of_each(&client.sweeps.count_records)).await?;
+    if !dry_run {
+        client.write(of_each(&client.sweeps.delete_records)).await?;
+    }
+    counts.into_iter().flatten().map(|mut row| row.count::<u64>()).sum()
 }
 
 fn decode_marker(mut row: Row, kind: MarkerKind, name: &LockName) -> Result<Marker> {

@@ -1,7 +1,6 @@
 //! The lock operations. Each applies the queue state machine to a lock's rows in a short transaction.
 
 mod acquire;
-mod cleanup;
 mod group_commit;
 pub(crate) mod list;
 mod pinned;
@@ -10,12 +9,11 @@ mod release;
 mod renew;
 mod request;
 mod shortcuts;
+mod sweep;
 mod transaction;
 
-use std::sync::atomic::AtomicU32;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use leasehold_core::BootTime;
 use tokio::sync::Semaphore;
 
 use self::group_commit::Lanes;
@@ -37,9 +35,6 @@ pub(crate) struct Context<D: Database> {
     renewal_waits: Semaphore,
     shortcuts: Option<ShortcutState>,
     known: KnownLocks,
-    /// Operations since the last cleanup.
-    ops_since_cleanup: AtomicU32,
-    next_cleanup: Mutex<BootTime>,
 }
 
 impl<D: Database> Context<D> {
@@ -56,8 +51,6 @@ impl<D: Database> Context<D> {
             lanes: Lanes::default(),
             renewal_waits: Semaphore::new(MAX_RENEWAL_CONNECTIONS - 1),
             known: KnownLocks::default(),
-            ops_since_cleanup: AtomicU32::new(0),
-            next_cleanup: Mutex::default(),
         }
     }
 }

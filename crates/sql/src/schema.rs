@@ -7,6 +7,7 @@ pub(crate) mod rows;
 pub(crate) mod shedlock;
 pub(crate) mod shortcuts;
 pub(crate) mod statement;
+pub(crate) mod sweep;
 pub(crate) mod template;
 
 use leasehold_core::UrlError;

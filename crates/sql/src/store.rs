@@ -12,7 +12,7 @@ use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
     Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner,
     Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot,
-    Store, StoreUrl, SuspectedLoss, TokenSource, Wake, Watch,
+    Store, StoreUrl, SuspectedLoss, Sweeper, Swept, TokenSource, Wake, Watch,
 };
 
 use crate::conn::Client;
@@ -248,6 +248,29 @@ impl<D: Database> Ledger for SqlStore<D> {
         limit: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
         ledger::records(self.client(), name, after, limit).await.map_err(self.failed(Op::Ledger, name))
+    }
+
+    fn sweeper(&self) -> Option<&dyn Sweeper> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl<D: Database> Sweeper for SqlStore<D> {
+    fn needs_sweeping(&self) -> bool {
+        true
+    }
+
+    async fn sweep(&self, from: &str, dry_run: bool) -> Result<Swept> {
+        self.context().sweep(from, dry_run).await.map_err(self.failed(Op::Ledger, None))
+    }
+
+    async fn old_records(&self, age: Duration, from: &str) -> Result<(Vec<LockName>, Option<String>)> {
+        ledger::old_records(self.client(), age, from).await.map_err(self.failed(Op::Ledger, None))
+    }
+
+    async fn remove_records(&self, locks: &[(LockName, Duration)], dry_run: bool) -> Result<u64> {
+        ledger::remove_records(self.client(), locks, dry_run).await.map_err(self.failed(Op::Ledger, None))
     }
 }
 

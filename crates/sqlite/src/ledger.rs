@@ -1,5 +1,7 @@
 //! The ledger: markers and records, stored alongside claims.
 
+use std::time::Duration;
+
 use leasehold_core::store_support::retention;
 use leasehold_core::store_support::row_limits::{
     MAX_MARKER_BYTES, MAX_MARKERS, MAX_RECORD_BYTES, MAX_TEXT_CHARS,
@@ -12,6 +14,9 @@ use crate::schema::rows::{parse_name, wall_after};
 use crate::schema::time::{duration, nanos, to_sql};
 use crate::state::Client;
 use crate::state::db::WriteOptions;
+
+/// The records that one step of pruning reads.
+const PRUNE_PAGE: usize = 250;
 
 pub(crate) async fn put_marker(client: &Client, marker: &Marker) -> Result<MarkerOutcome> {
     let request = marker.clone();
@@ -150,6 +155,58 @@ pub(crate) async fn records(
                 }
                 found.reverse();
                 Ok(found)
+            })
+        })
+        .await
+}
+
+/// A position is the id of a record. The pass ends with a page of young records.
+pub(crate) async fn old_records(
+    client: &Client,
+    age: Duration,
+    from: &str,
+) -> Result<(Vec<LockName>, Option<String>)> {
+    let after: i64 = from.parse().unwrap_or(0);
+    let page = client.run(Op::Ledger, None, move |db, cancelled| {
+        db.read(cancelled, |db, at| {
+            let sql =
+                format!("SELECT id, name, made <= ? FROM record WHERE id > ? ORDER BY id LIMIT {PRUNE_PAGE}");
+            let newest = to_sql(at.boot.as_nanos()).saturating_sub(nanos(age));
+            let mut query = db.connection.prepare_cached(&sql)?;
+            let rows = query.query_map([newest, after], |row| row.try_into())?;
+            Ok(rows.collect::<rusqlite::Result<Vec<(i64, String, bool)>>>()?)
+        })
+    });
+    let page = page.await?;
+    let old: Vec<_> = page.iter().filter(|(.., is_old)| *is_old).collect();
+    let next = page.get(PRUNE_PAGE - 1).filter(|_| !old.is_empty()).map(|(id, ..)| id.to_string());
+    Ok((old.iter().filter_map(|(_, name, _)| LockName::parse(name).ok()).collect(), next))
+}
+
+pub(crate) async fn remove_records(
+    client: &Client,
+    locks: &[(LockName, Duration)],
+    dry_run: bool,
+) -> Result<u64> {
+    let locks = locks.to_vec();
+    let remove = move |connection: &Connection, now: i64| {
+        let rows = "FROM record WHERE name = ? AND made <= ?";
+        let counts = locks.iter().map(|(name, age)| {
+            let values = params![name.as_str(), now.saturating_sub(nanos(*age))];
+            Ok(if dry_run {
+                connection
+                    .query_row(&format!("SELECT count(*) {rows}"), values, |row| row.get::<_, u32>(0))?
+                    .into()
+            } else {
+                connection.prepare_cached(&format!("DELETE {rows}"))?.execute(values)? as u64
+            })
+        });
+        counts.sum::<error::Result<u64>>()
+    };
+    client
+        .run(Op::Ledger, None, move |db, cancelled| {
+            db.write(WriteOptions::LEASE, cancelled, |tx| {
+                remove(tx.connection, to_sql(tx.at.boot.as_nanos()))
             })
         })
         .await

@@ -4,3 +4,4 @@ pub(crate) mod acquire;
 pub(crate) mod list;
 pub(crate) mod release;
 pub(crate) mod renew;
+pub(crate) mod sweep;

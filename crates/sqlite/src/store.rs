@@ -11,7 +11,7 @@ use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
     Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner,
     Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot,
-    Store, StoreUrl, SuspectedLoss, TokenSource, WaiterRegistry, Wake, Watch,
+    Store, StoreUrl, SuspectedLoss, Sweeper, Swept, TokenSource, WaiterRegistry, Wake, Watch,
 };
 
 use crate::config::Settings;
@@ -221,6 +221,29 @@ impl Ledger for SqliteStore {
         limit: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
         ledger::records(self.client(), name, after, limit).await
+    }
+
+    fn sweeper(&self) -> Option<&dyn Sweeper> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl Sweeper for SqliteStore {
+    fn needs_sweeping(&self) -> bool {
+        true
+    }
+
+    async fn sweep(&self, from: &str, dry_run: bool) -> Result<Swept> {
+        crate::ops::sweep::sweep(self.client(), from, dry_run).await
+    }
+
+    async fn old_records(&self, age: Duration, from: &str) -> Result<(Vec<LockName>, Option<String>)> {
+        ledger::old_records(self.client(), age, from).await
+    }
+
+    async fn remove_records(&self, locks: &[(LockName, Duration)], dry_run: bool) -> Result<u64> {
+        ledger::remove_records(self.client(), locks, dry_run).await
     }
 }
 

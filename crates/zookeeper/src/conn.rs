@@ -3,6 +3,7 @@
 mod acl;
 pub(crate) mod client;
 pub(crate) mod connector;
+mod expired;
 mod heartbeat;
 pub(crate) mod multi_read;
 pub(crate) mod pool;

@@ -1,6 +1,8 @@
 //! Markers and run history. Markers and records are persistent nodes whose age depends only on the
 //! servers' clock.
 
+pub(crate) mod sweep;
+
 use std::time::Duration;
 
 use leasehold_core::store_support::retention::{MAX_RECORDS, TRIM_EVERY, excess_with_headroom};
@@ -44,7 +46,9 @@ pub(crate) async fn create_marker(cx: &Context, marker: &Marker) -> Result<Marke
             return Ok(MarkerOutcome::Already(Box::new(existing)));
         }
         // The marker has expired. Another client may delete it first.
-        let _ = session.try_call(session.client().delete(&path, Some(stat.version))).await?;
+        let (directory, node) = path.rsplit_once('/').unwrap_or_default();
+        let is_expired = |data: &[u8], stat: &Stat| is_expired_marker(*kind, name, data, stat, now);
+        session.delete_if(directory, &[node.to_owned()], is_expired).await?;
     }
     Err(Failure::new(StoreErrorKind::Unavailable, "the marker changed on every attempt"))
 }
@@ -60,7 +64,7 @@ pub(crate) async fn read_markers(cx: &Context, kind: MarkerKind, name: &LockName
     let mut found = read_all(&session, &all, nodes).await?;
     // Newest first.
     found.sort_by_key(|(_, _, stat)| std::cmp::Reverse(stat.czxid));
-    let mut markers = Vec::new();
+    let (mut markers, mut expired) = (Vec::new(), Vec::new());
     for (order, (node, data, stat)) in found.into_iter().enumerate() {
         let path = format!("{all}/{node}");
         check_data(&path, &stat)?;
@@ -70,12 +74,10 @@ pub(crate) async fn read_markers(cx: &Context, kind: MarkerKind, name: &LockName
                 let tie_break = Duration::from_nanos(u64::try_from(order).unwrap_or(0));
                 markers.push(Marker { age: marker.age + tie_break, ..marker });
             }
-            None => {
-                let delete = session.client().delete(&path, Some(stat.version));
-                let _ = session.try_call(delete).await?;
-            }
+            None => expired.push(node),
         }
     }
+    session.delete_if(&all, &expired, |data, stat| is_expired_marker(kind, name, data, stat, now)).await?;
     Ok(markers)
 }
 
@@ -91,7 +93,11 @@ pub(crate) async fn delete_marker(
     let marker = parse_marker(kind, name, &data, &stat, server_time(cx, &session).await?);
     // A marker that cannot be read can still be removed by its key.
     let was_active = !matches!(marker, Ok(None));
-    Ok(session.delete(&path).await? && was_active)
+    match session.delete_reusable(&path, None).await? {
+        Ok(()) => Ok(was_active),
+        Err(Error::NoNode) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
 }
 
 pub(crate) async fn append_record(cx: &Context, record: &Record) -> Result<RecordId> {
@@ -222,6 +228,10 @@ fn record_id(stat: &Stat) -> Result<RecordId> {
 
 fn age_of(stat: &Stat, now: i64) -> Duration {
     Duration::from_millis(u64::try_from(now.saturating_sub(stat.mtime)).unwrap_or(0))
+}
+
+fn is_expired_marker(kind: MarkerKind, name: &LockName, data: &[u8], stat: &Stat, now: i64) -> bool {
+    matches!(parse_marker(kind, name, data, stat, now), Ok(None))
 }
 
 /// Parses a stored marker. Returns `None` if it has expired.

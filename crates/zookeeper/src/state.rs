@@ -7,6 +7,7 @@ pub(crate) mod queue;
 pub(crate) mod relocate;
 pub(crate) mod size;
 
+use std::collections::VecDeque;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
@@ -31,6 +32,8 @@ pub(crate) struct Context {
     pub(crate) multi_read: MultiRead,
     pub(crate) claims: LocalClaims,
     pub(crate) listings: Listings<Candidates>,
+    /// The nodes that unfinished sweeps have yet to examine.
+    pub(crate) sweeps: Listings<VecDeque<String>>,
     pub(crate) checked: CheckedSizes,
     pub(crate) clock: Clock,
     /// The number of consecutive claims that had to wait.
@@ -52,6 +55,7 @@ impl Context {
             multi_read: MultiRead::default(),
             claims: LocalClaims::default(),
             listings: Listings::default(),
+            sweeps: Listings::default(),
             checked: CheckedSizes::default(),
             clock,
             wait_streak: AtomicUsize::new(0),

@@ -11,12 +11,12 @@ use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
     Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Op, Owner, Queueing,
     Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot, Store,
-    StoreUrl, SuspectedLoss, TokenSource, Unsupported, Wake, Watch,
+    StoreUrl, SuspectedLoss, Sweeper, Swept, TokenSource, Unsupported, Wake, Watch,
 };
 
 use crate::config::Settings;
 use crate::doctor::{baseline, checkup, greet, ping};
-use crate::ledger::{append_record, create_marker, delete_marker, read_markers, read_records};
+use crate::ledger::{append_record, create_marker, delete_marker, read_markers, read_records, sweep};
 use crate::ops::acquire::submit_claim;
 use crate::ops::inspect::read_snapshot;
 use crate::ops::list::{list_names, scan_names};
@@ -178,6 +178,29 @@ impl Ledger for ZooKeeperStore {
         max: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
         read_records(&self.0, name, after, max).await.map_err(self.0.error_for(Op::Ledger, name))
+    }
+
+    fn sweeper(&self) -> Option<&dyn Sweeper> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl Sweeper for ZooKeeperStore {
+    fn needs_sweeping(&self) -> bool {
+        true
+    }
+
+    async fn sweep(&self, from: &str, dry_run: bool) -> Result<Swept> {
+        sweep::sweep(&self.0, from, dry_run).await.map_err(self.0.error_for(Op::Ledger, None))
+    }
+
+    async fn old_records(&self, age: Duration, from: &str) -> Result<(Vec<LockName>, Option<String>)> {
+        sweep::old_records(&self.0, age, from).await.map_err(self.0.error_for(Op::Ledger, None))
+    }
+
+    async fn remove_records(&self, locks: &[(LockName, Duration)], dry_run: bool) -> Result<u64> {
+        sweep::remove_records(&self.0, locks, dry_run).await.map_err(self.0.error_for(Op::Ledger, None))
     }
 }
 

@@ -1,5 +1,6 @@
 //! The parts of the benchmark: what each runs, and the columns of its table.
 
+mod aged;
 mod dashboard;
 mod http;
 mod instructions;
@@ -12,7 +13,7 @@ mod stores;
 use leasehold::Clock;
 use leasehold_harness::BoxError;
 
-use crate::figures::Load::{Held, Many, MoreTasks, NewRedis, One, Processes, Tasks};
+use crate::figures::Load::{Aged, Held, Many, MoreTasks, NewRedis, One, Processes, Tasks};
 use crate::figures::{Column, Figures};
 use crate::metrics::Metrics;
 use crate::report::{Outcome, Report, Table};
@@ -46,6 +47,7 @@ const PARTS: &[Part] = &[
     Part { name: "postgres", table: &store("PostgreSQL"), measure: stores::postgres },
     Part { name: "mariadb", table: &store("MariaDB"), measure: stores::mariadb },
     Part { name: "semaphore-stores", table: &STORE_SEMAPHORES, measure: semaphore::other_stores },
+    Part { name: "aged", table: &AGED, measure: aged::measure },
 ];
 
 /// Enough tasks to saturate a connection.
@@ -132,6 +134,16 @@ const SEMAPHORE: Table = Table {
 const STORE_SEMAPHORES: Table = Table {
     title: "Other stores: a semaphore with 5 permits, and 10 ms of work per task",
     columns: &[("300 tasks: s", Tasks, Metrics::seconds)],
+};
+
+const AGED: Table = Table {
+    title: "Aged stores: 4 tasks, and a new name for each lock",
+    columns: &[
+        ("empty: locks/s", Many, |it| it.rate),
+        TAIL,
+        ("aged: locks/s", Aged, |it| it.rate),
+        ("p99, ms", Aged, |it| it.p99 / 1000.0),
+    ],
 };
 
 const fn store(title: &'static str) -> Table {

@@ -22,6 +22,8 @@ pub(crate) enum Load {
     Held,
     /// Like `Many`, on the newest Redis.
     NewRedis,
+    /// Like `Many`, on a store that has been in use for long.
+    Aged,
 }
 
 /// Selects or computes one figure.

@@ -106,6 +106,16 @@ pub const STORE_SEMAPHORES: [(Option<Kind>, Subject); 7] = [
     (Some(Kind::Mariadb), Subject { name: "MariaDB", ..SEMAPHORE }),
     (Some(Kind::Mysql), Subject { name: "MySQL", ..SEMAPHORE }),
 ];
+/// Leasehold on each store that is aged.
+pub const AGED_STORES: [(Kind, Subject); 7] = [
+    (Kind::Sqlite, Subject { name: "SQLite", ..LEASEHOLD }),
+    (Kind::Redis, Subject { name: "Redis", ..LEASEHOLD }),
+    (Kind::Etcd, Subject { name: "etcd", ..LEASEHOLD }),
+    (Kind::Zookeeper, Subject { name: "ZooKeeper", ..LEASEHOLD }),
+    (Kind::Postgres, Subject { name: "PostgreSQL", ..LEASEHOLD }),
+    (Kind::Mariadb, Subject { name: "MariaDB", ..LEASEHOLD }),
+    (Kind::Mysql, Subject { name: "MySQL", ..LEASEHOLD }),
+];
 /// A semaphore within the process.
 pub const TOKIO_SEMAPHORE: Subject = multi_thread("tokio, in-process", "tokio-semaphore");
 /// Acquire and release requests to `leasehold serve`.

@@ -1,13 +1,13 @@
 //! The performance targets: what each compares, its floor and its goal.
 
 use crate::figures::Figures;
-use crate::figures::Load::{Held, Many, MoreTasks, NewRedis, One, Processes, Tasks, TwoProcesses};
+use crate::figures::Load::{Aged, Held, Many, MoreTasks, NewRedis, One, Processes, Tasks, TwoProcesses};
 use crate::metrics::{Metrics, format_number};
 use crate::subjects::{
-    BASELINE, DASHBOARD, ETCD_LOCK, ETCD_PUT, HANDWRITTEN, HOLDER, HTTP_HEALTH, HTTP_LOCKS, JAVA, LEASEHOLD,
-    LEASEHOLD_ATTEMPT, LEASEHOLD_BLOCKING, LEASEHOLD_FAIR, POLLING, PYTHON_ASYNCIO, PYTHON_BLOCKING, RAW,
-    RAW_REPLAY, REDIS_PY, REDIS_PY_BLOCKING, REDISSON, REDISSON_THREADS, REDSYNC, RSLOCK, RUEIDISLOCK,
-    SEMAPHORE, SQL_REPLAY, STORE_SEMAPHORES, Subject, TOKIO_SEMAPHORE, ZOOKEEPER_RECIPE,
+    AGED_STORES, BASELINE, DASHBOARD, ETCD_LOCK, ETCD_PUT, HANDWRITTEN, HOLDER, HTTP_HEALTH, HTTP_LOCKS,
+    JAVA, LEASEHOLD, LEASEHOLD_ATTEMPT, LEASEHOLD_BLOCKING, LEASEHOLD_FAIR, POLLING, PYTHON_ASYNCIO,
+    PYTHON_BLOCKING, RAW, RAW_REPLAY, REDIS_PY, REDIS_PY_BLOCKING, REDISSON, REDISSON_THREADS, REDSYNC,
+    RSLOCK, RUEIDISLOCK, SEMAPHORE, SQL_REPLAY, STORE_SEMAPHORES, Subject, TOKIO_SEMAPHORE, ZOOKEEPER_RECIPE,
 };
 
 /// Computes a target's value from the results of its part.
@@ -165,6 +165,11 @@ pub(crate) const TARGETS: &[Target] = &[
         all.get(Processes, LEASEHOLD_FAIR, |it| it.handoff / 1000.0)
     }),
     target("postgres", "PostgreSQL, `fair()`: unfairness", Max(1.1), unfairness),
+    target("aged", "The worst store: p99 when aged / when empty", Max(2.0), |all| {
+        let ratio = |(_, subject)| all.get(Aged, subject, |it| it.p99) / all.get(Many, subject, |it| it.p99);
+        // A store that was not measured makes the result NaN.
+        AGED_STORES.map(ratio).into_iter().max_by(|a, b| a.abs().total_cmp(&b.abs())).unwrap_or(f64::NAN)
+    }),
     target("mariadb", "MariaDB: rate / the same statements, unbatched", Min(0.9), |all| {
         rate_over(all, SQL_REPLAY)
     }),

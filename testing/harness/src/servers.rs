@@ -20,6 +20,7 @@
 //! The program is found by its name ([`find`]); `LEASEHOLD_TEST_SERVERS` selects another version under the
 //! same name. `xtask/src/servers/catalog.rs` lists where each program comes from.
 
+pub mod aged;
 pub mod certificates;
 pub mod clock;
 pub mod cluster;

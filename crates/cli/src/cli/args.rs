@@ -19,6 +19,7 @@ use crate::commands::jobs::{JOBS_HELP, JobsArgs};
 use crate::commands::lead::args::{LEAD_HELP, LeadArgs};
 use crate::commands::list::{LIST_HELP, ListArgs};
 use crate::commands::pause::{PAUSE_HELP, PauseArgs};
+use crate::commands::prune::{PRUNE_HELP, PruneArgs};
 use crate::commands::release::{RELEASE_HELP, ReleaseArgs};
 use crate::commands::renew::{RENEW_HELP, RenewArgs};
 use crate::commands::resume::ResumeArgs;
@@ -112,6 +113,9 @@ pub(crate) enum Command {
     /// Delete a --once marker so the job can run again
     #[command(after_help = FORGET_HELP)]
     Forget(ForgetArgs),
+    /// Remove expired data and old history
+    #[command(after_help = PRUNE_HELP)]
+    Prune(PruneArgs),
     /// Check the store's permissions, clocks and settings; suggest fixes
     #[command(after_help = DOCTOR_HELP)]
     Doctor(DoctorArgs),

@@ -13,8 +13,8 @@ use crate::commands::lead::{self, hooks};
 #[cfg(feature = "top")]
 use crate::commands::top;
 use crate::commands::{
-    bench, break_lease, check, config, doctor, explain, forget, history, init, jobs, list, pause, release,
-    renew, resume, run, status, torture, watch,
+    bench, break_lease, check, config, doctor, explain, forget, history, init, jobs, list, pause, prune,
+    release, renew, resume, run, status, torture, watch,
 };
 use crate::context::settings;
 use crate::output::error::Failure;
@@ -120,6 +120,7 @@ fn dispatch(cli: Cli, argv: &[OsString], printer: Printer) -> Result<u8, Failure
         Command::Doctor(args) => block_on(doctor::doctor(args, &global, usage::parse_invocation, printer)),
         Command::Bench(args) => block_on(bench::bench(args, &global, printer)),
         Command::Torture(args) => block_on(torture::torture(args, &global, printer)),
+        Command::Prune(args) => block_on(prune::prune(args, &global, printer)),
         Command::Forget(args) => block_on(forget::forget(args, &global, printer)),
     }
 }

@@ -24,6 +24,7 @@ use crate::commands::forget::ForgetOutput;
 use crate::commands::init::InitOutput;
 use crate::commands::jobs::RetireOutput;
 use crate::commands::pause::PauseOutput;
+use crate::commands::prune::PruneOutput;
 use crate::commands::resume::ResumeOutput;
 use crate::commands::run::dry_run::DryRunOutput;
 use crate::commands::torture::verdict::TortureOutput;
@@ -42,6 +43,7 @@ fn schemas() -> Vec<(&'static str, String)> {
         ("config.json", generate::<SettingOutput>("leasehold config show --json")),
         ("doctor.json", generate::<DoctorOutput>("leasehold doctor --json")),
         ("error.json", generate::<ErrorOutput>("Errors under --json")),
+        ("prune.json", generate::<PruneOutput>("leasehold prune --json")),
         ("forget.json", generate::<ForgetOutput>("leasehold forget --json")),
         ("history.json", generate::<HistoryEntry>("leasehold history --json")),
         ("init.json", generate::<InitOutput>("leasehold init --json")),

@@ -97,7 +97,8 @@ async fn open_for(
     let scope = config.scope().map(|scope| scope.value);
     // Check the scope first, to avoid creating a database file that is then refused.
     check_scope(scope, reach_of(choice), &choice.to_string())?;
-    let builder = Leasehold::builder().namespace(config.namespace().value).clock(Clock::system());
+    let builder =
+        Leasehold::builder().namespace(config.namespace().value).history_rules(config).clock(Clock::system());
     // Only a timeout that the user has chosen ends a wait during an outage.
     let builder = if choice.timeout.origin == Origin::Default {
         builder

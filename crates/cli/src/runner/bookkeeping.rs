@@ -154,7 +154,7 @@ impl<'a> Bookkeeper<'a> {
         if !self.is_allowed(started?) {
             return Ok(false);
         }
-        if self.plan.is_leader {
+        if self.plan.is_leader && self.plan.options.job.writes_history {
             self.record_term_start(client, lease).await;
         }
         Ok(true)

@@ -27,6 +27,7 @@ mod nested;
 mod once;
 mod overdue;
 mod pause;
+mod prune;
 mod replace;
 mod report;
 pub(crate) mod schema;

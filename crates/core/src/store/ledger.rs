@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use crate::{LockName, Result};
+use crate::{LockName, Result, Sweeper};
 
 /// The maximum lifetime of a marker or cooldown. "Forever" means fifty years, which keeps times in
 /// microseconds below 2^53.
@@ -195,6 +195,11 @@ pub trait Ledger: Send + Sync {
     /// `maxmemory-policy volatile-lru`. Returns `None` if there is no such setting or the server does not
     /// report it.
     async fn eviction_policy(&self) -> Option<String> {
+        None
+    }
+
+    /// Returns the means to remove expired data and old records. The default is `None`.
+    fn sweeper(&self) -> Option<&dyn Sweeper> {
         None
     }
 }

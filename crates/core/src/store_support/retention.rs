@@ -9,6 +9,9 @@ use crate::{Record, RecordKind};
 pub const MAX_RECORDS: usize = Record::MAX_PER_LOCK as usize;
 /// The number of newest records that a lock keeps, whatever their kind.
 pub const NEWEST_RECORDS: usize = Record::MIN_PER_LOCK as usize;
+/// In a store with tables, a record that is a day old goes once this many of all locks follow it. Skips count only
+/// against skips.
+pub const MAX_RECORDS_IN_ALL: usize = 100_000;
 /// The number of writes between two calls of [`excess_with_headroom`].
 pub const TRIM_EVERY: usize = 100;
 

@@ -10,13 +10,15 @@ use leasehold_core::{Clock, ConfigError, MemoryStore, Owner, Result, Scheme, Sto
 
 use crate::client::identity;
 use crate::client::{Client, Leasehold};
-use crate::config::{DEFAULT_TIMEOUT, MIN_PASSWORD_TIMEOUT};
+use crate::config::{Config, DEFAULT_TIMEOUT, MIN_PASSWORD_TIMEOUT};
 use crate::engine::errors;
 use crate::engine::shared::Shared;
 use crate::engine::shared::claims::ClaimFactory;
 use crate::engine::shared::dispatch::Dispatcher;
 use crate::engine::shared::idle::IdleCounter;
+use crate::engine::shared::sweeps::Sweeps;
 use crate::engine::thread;
+use crate::retention::Retention;
 use crate::store::open::{self, Opened};
 use crate::telemetry::event::Observer;
 
@@ -35,6 +37,8 @@ pub struct Builder {
     on_local_set: bool,
     idle: Option<IdleCounter>,
     password: Option<PasswordCallback>,
+    history_keep: Option<Duration>,
+    history_rules: Option<Config>,
 }
 
 struct PasswordCallback(Box<dyn Fn() -> Result<String, Box<dyn StdError + Send + Sync>> + Send + Sync>);
@@ -126,6 +130,22 @@ impl Builder {
         callback: impl Fn() -> Result<String, Box<dyn StdError + Send + Sync>> + Send + Sync + 'static,
     ) -> Self {
         self.password = Some(PasswordCallback(Box::new(callback)));
+        self
+    }
+
+    /// Removes the history records of this client's namespace once they have this age, in the background. By default,
+    /// none are removed because of their age.
+    ///
+    /// The last day is always kept, and so are a job's last success and all that follows it.
+    pub fn history_keep(mut self, keep: Duration) -> Self {
+        self.history_keep = Some(keep);
+        self
+    }
+
+    /// Applies the `history_keep` keys of a configuration.
+    #[doc(hidden)]
+    pub fn history_rules(mut self, config: &Config) -> Self {
+        self.history_rules = Some(config.clone());
         self
     }
 
@@ -270,6 +290,8 @@ impl Builder {
             on_local_set,
             idle,
             password: _,
+            history_keep,
+            history_rules,
         } = self;
         let mut owner = owner.unwrap_or_else(identity::this_process);
         if let Some(program) = program {
@@ -287,6 +309,7 @@ impl Builder {
             queues: Arc::default(),
             expiry: Arc::default(),
             paths: Default::default(),
+            sweeps: Sweeps::new(Retention::new(&namespace, history_keep, history_rules)),
             on_local_set,
             idle,
         };

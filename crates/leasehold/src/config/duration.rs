@@ -212,6 +212,42 @@ impl Visitor<'_> for DurationVisitor {
     }
 }
 
+/// History that is younger than this is never removed because of its age.
+pub(crate) const MIN_HISTORY_KEEP: Duration = Duration::from_secs(86_400);
+
+/// Parses the age at which history is removed.
+///
+/// # Errors
+///
+/// As [`parse_duration`], and if the age is under a day.
+pub fn parse_history_keep(text: &str) -> Result<Duration, ConfigError> {
+    HistoryKeep::try_from(DurationValue(parse_duration(text)?)).map(Duration::from)
+}
+
+/// The value of `history_keep`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Deserialize)]
+#[serde(try_from = "DurationValue")]
+pub(super) struct HistoryKeep(Duration);
+
+impl TryFrom<DurationValue> for HistoryKeep {
+    type Error = ConfigError;
+
+    fn try_from(DurationValue(keep): DurationValue) -> Result<Self, ConfigError> {
+        if keep < MIN_HISTORY_KEEP {
+            let error =
+                ConfigError::new(format!("history is kept for at least 1d, so {} is too short", exact(keep)));
+            return Err(error.code(Code::VALUE).help("to write none, use --no-history or history = false"));
+        }
+        Ok(Self(keep))
+    }
+}
+
+impl From<HistoryKeep> for Duration {
+    fn from(HistoryKeep(keep): HistoryKeep) -> Self {
+        keep
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

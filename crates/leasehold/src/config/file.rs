@@ -13,7 +13,7 @@ use super::choice::{
     Descendants, OnBusy, OnFail, OnInterrupt, OnLost, OnPaused, OnceAfter, Scope, SignalScope, StoreDown,
     Wait,
 };
-use super::duration::DurationValue;
+use super::duration::{DurationValue, HistoryKeep};
 use super::error::with_source;
 use super::log_to::LogTo;
 use super::pattern::Pattern;
@@ -107,6 +107,8 @@ lock_tables! {
     once_keep: DurationValue,
     once_tolerance: DurationValue,
     respect_pauses: bool,
+    history: bool,
+    history_keep: HistoryKeep,
     tz: String,
     overdue: DurationValue,
     on_fail: OnFail,

@@ -49,6 +49,10 @@ pub struct LockSettings {
     pub once_tolerance: Option<Setting<Duration>>,
     /// Whether `once_per`, `only_one` and the ShedLock provider obey pauses, as other jobs always do.
     pub respect_pauses: Option<Setting<bool>>,
+    /// Whether runs and skips write history records.
+    pub history: Option<Setting<bool>>,
+    /// The age at which history records are removed.
+    pub history_keep: Option<Setting<Duration>>,
     /// The time zone of the period.
     pub tz: Option<Setting<String>>,
     /// The time without a successful run after which the job is reported as overdue.
@@ -121,6 +125,14 @@ impl Config {
             rule.pattern.prefix() == rule.pattern.as_str() && (once.is_some() || overdue.is_some())
         };
         rules.filter(is_job).map(|rule| rule.pattern.as_str())
+    }
+
+    /// Returns the shortest `history_keep` of any table, if one has that key.
+    #[must_use]
+    pub fn shortest_history_keep(&self) -> Option<Duration> {
+        let contents = self.files.iter().map(|file| &file.contents);
+        let tables = contents.flat_map(|file| file.rules.iter().map(Rule::options).chain([file.run.clone()]));
+        tables.filter_map(|table| table.history_keep).map(Duration::from).min()
     }
 
     /// Returns a warning for each setting that is valid, but probably not what was meant.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use leasehold_core::{Clock, Lost, LostReason, Store};
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -53,6 +53,10 @@ pub(crate) struct Engine {
     pub(super) wakeups: Rc<WakeBatch>,
     /// Cancelled when the client starts closing, so that tasks stop waiting for the store.
     pub(crate) closing: CancellationToken,
+    /// Cancelled when the client or the process is about to end, and its releases are done.
+    pub(super) ending: CancellationToken,
+    /// Locked for as long as the client may sweep.
+    pub(super) sweeping: Mutex<()>,
     pub(super) latency: Latency,
 }
 
@@ -71,6 +75,8 @@ impl Engine {
             cleanup: CleanupTracker::default(),
             wakeups: WakeBatch::new(),
             closing: CancellationToken::new(),
+            ending: CancellationToken::new(),
+            sweeping: Mutex::new(()),
             latency: Latency::new(shared.timeout),
             shared,
         }

@@ -11,5 +11,6 @@ mod refusal;
 pub(crate) mod release;
 pub(crate) mod renew;
 pub(crate) mod request;
+pub(crate) mod sweep;
 pub(crate) mod transfer;
 pub(crate) mod trial;

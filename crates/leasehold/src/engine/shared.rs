@@ -10,6 +10,7 @@ pub(crate) mod nesting;
 pub(crate) mod paths;
 mod queue;
 pub(crate) mod queues;
+pub(crate) mod sweeps;
 pub(crate) mod waiter;
 
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use self::inbox::Inbox;
 use self::paths::{Path, PathCounters};
 pub(crate) use self::queue::Status;
 use self::queues::LocalQueues;
+use self::sweeps::Sweeps;
 use self::waiter::Offer;
 use crate::engine::panics;
 use crate::engine::state::LeaseInner;
@@ -44,6 +46,7 @@ pub(crate) struct Shared {
     pub(crate) queues: Arc<LocalQueues>,
     pub(crate) expiry: Arc<ExpiryTimer>,
     pub(crate) paths: PathCounters,
+    pub(crate) sweeps: Sweeps,
     /// Whether the engine runs as a task on the current thread instead of on a thread of its own.
     pub(crate) on_local_set: bool,
     /// Notified when the thread goes idle, which a simulation waits for.
@@ -51,7 +54,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Reports a request to the observers.
+    /// Reports a request to the observers, and counts it toward the next sweep.
     pub(crate) fn report_request(
         &self,
         op: Op,
@@ -59,6 +62,9 @@ impl Shared {
         sent: BootTime,
         error: Option<&Error>,
     ) {
+        if error.is_none() && matches!(op, Op::Claim | Op::Release) {
+            self.sweeps.count_write();
+        }
         if self.events.is_observed() {
             let took = self.clock.now().since(sent);
             self.events.emit(&Event::Asked { op, name: name.cloned(), took, error: error.cloned() });

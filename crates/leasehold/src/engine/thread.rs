@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use self::command::{Command, Handle};
 use crate::engine::context::Engine;
 use crate::engine::context::outbox::Outbox;
-use crate::engine::ops::{deadlock, first, release, renew};
+use crate::engine::ops::{deadlock, first, release, renew, sweep};
 use crate::engine::panics;
 use crate::engine::shared::Shared;
 
@@ -89,6 +89,7 @@ async fn run(
         engine.spawn(renew::run(engine.clone())),
         engine.spawn(renew::watch_data_loss(engine.clone())),
         engine.spawn(deadlock::run(engine.clone())),
+        engine.spawn(sweep::run(engine.clone())),
     ];
     let (mut closing, mut timeout) = (None, engine.shared.timeout);
     while let Some(command) = commands.recv().await {

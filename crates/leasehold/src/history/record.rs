@@ -145,6 +145,14 @@ impl RecordText {
         !matches!(self.outcome.as_deref(), None | Some("ok" | "resigned" | "skipped" | "busy" | "timed_out"))
     }
 
+    /// Returns whether its writer had a period or an overdue limit.
+    pub(crate) fn shows_a_job(&self) -> bool {
+        let is_dated = |slot: &str| {
+            slot.split_once('-').is_some_and(|(year, _)| year.len() == 4 && year.parse::<u16>().is_ok())
+        };
+        self.overdue_ms.is_some() || self.slot.as_deref().is_some_and(is_dated)
+    }
+
     /// Returns the host, or `?`.
     #[must_use]
     pub fn host(&self) -> &str {

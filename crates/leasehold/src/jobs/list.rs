@@ -44,16 +44,12 @@ pub async fn search_history(
         Err(Error::Unsupported(_)) => Vec::new(),
         records => records?,
     };
-    let is_dated = |slot: &str| {
-        slot.split_once('-').is_some_and(|(year, _)| year.len() == 4 && year.parse::<u16>().is_ok())
-    };
     let prefix =
         if client.namespace().is_empty() { String::new() } else { format!("{}:", client.namespace()) };
     let names = records.iter().filter_map(|(_, record)| {
         let (text, name) = (RecordText::of(record), record.name.as_str().strip_prefix(&prefix)?);
-        let is_job = text.overdue_ms.is_some()
-            || text.slot.as_deref().is_some_and(is_dated)
-            || (record.kind != RecordKind::Event && config.lock(name).overdue.is_some());
+        let is_job =
+            text.shows_a_job() || (record.kind != RecordKind::Event && config.lock(name).overdue.is_some());
         LockName::parse(name).ok().filter(|_| is_job)
     });
     Ok((names.collect(), records.last().map_or(after, |(id, _)| *id)))

@@ -26,6 +26,7 @@ pub struct JobOptions {
     pub overdue: Option<Duration>,
     pub on_fail: Option<OnFail>,
     pub respect_pauses: Option<bool>,
+    pub history: Option<bool>,
 }
 
 /// Which keys of the configuration apply. An API keeps ignoring the keys that it ignored when it was released.
@@ -134,6 +135,8 @@ pub struct JobSettings {
     pub respects_pauses: bool,
     /// What it writes besides its marker.
     pub recording: Recording,
+    /// Whether `recording` includes history records. The list of jobs does not depend on them.
+    pub writes_history: bool,
 }
 
 impl JobSettings {
@@ -153,6 +156,9 @@ impl JobSettings {
             overdue,
             on_fail,
             respect_pauses,
+            history,
+            // The client removes old records.
+            history_keep: _,
             // These belong to the lock.
             ttl: _,
             grace: _,
@@ -223,6 +229,7 @@ impl JobSettings {
                 _ if overdue.is_some() || rules == Rules::ShedLock => Recording::List,
                 _ => Recording::History,
             },
+            writes_history: options.history.or(value(history, true)).unwrap_or(true),
             once,
             overdue,
         })

@@ -13,6 +13,7 @@ mod renew;
 mod scan;
 mod spent;
 mod split_vote;
+mod sweeper;
 mod unreleased;
 
 use std::collections::HashMap;

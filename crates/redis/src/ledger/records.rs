@@ -17,10 +17,12 @@ use crate::error::{Failure, Result};
 use crate::ops::Context;
 use crate::schema::keys::LAST_RECORD_ID;
 use crate::schema::reply::{Reply, number, text};
-use crate::schema::script::{READ_RECORDS, RECORD};
+use crate::schema::script::{OLDEST_RECORDS, READ_RECORDS, RECORD, REMOVE_RECORDS};
 
 /// The number of records that one request reads.
 const PAGE_SIZE: usize = 1000;
+/// The number of records that one step of pruning reads.
+const PRUNE_PAGE: usize = 250;
 
 /// The keys that hold the records of one prefix.
 struct RecordKeys {
@@ -95,6 +97,33 @@ impl Context {
             found.truncate(limit);
         }
         Ok(found.iter().rev().filter_map(|stored| stored.parse(now)).collect())
+    }
+
+    /// A position is the id of a record, padded so that positions compare as text.
+    pub(crate) async fn old_records(
+        &self,
+        age: Duration,
+        from: &str,
+    ) -> Result<(Vec<LockName>, Option<String>)> {
+        let RecordKeys { ids, all, by_name: _ } = RecordKeys::of(self.prefix());
+        let after: u64 = from.parse().unwrap_or(0);
+        let args = [format!("({after}"), PRUNE_PAGE.to_string(), age.as_micros().to_string()]
+            .map(String::into_bytes);
+        let mut reply = Reply::new(self.router.run(&OLDEST_RECORDS, &[ids, all], &args).await?)?;
+        let (last, names) = (text(reply.next()?)?, Reply::new(reply.next()?)?.strings()?);
+        let next = (names.len() == PRUNE_PAGE).then(|| format!("{last:0>20}"));
+        Ok((names.iter().filter_map(|name| LockName::parse(name).ok()).collect(), next))
+    }
+
+    pub(crate) async fn remove_records(&self, locks: &[(LockName, Duration)], dry_run: bool) -> Result<u64> {
+        let removals = locks.iter().map(async |(name, age)| {
+            let RecordKeys { ids, all, by_name } = RecordKeys::of(self.prefix());
+            let args = [age.as_micros().to_string(), u8::from(dry_run).to_string()].map(String::into_bytes);
+            let removed =
+                self.router.run(&REMOVE_RECORDS, &[ids, all, format!("{by_name}{name}")], &args).await?;
+            number(&removed).map(i64::unsigned_abs)
+        });
+        Ok(futures_util::future::try_join_all(removals).await?.into_iter().sum())
     }
 
     async fn newest_shared_records(

@@ -63,6 +63,10 @@ scripts! {
     RECORD = ["bounded", "declared", "counter", "record"];
     /// Reads one page of history records.
     READ_RECORDS = ["bounded", "read_records"];
+    /// Finds the names that have old history records.
+    OLDEST_RECORDS = ["oldest_records"];
+    /// Removes the old history records of one name.
+    REMOVE_RECORDS = ["remove_records"];
     /// Does nothing. Used to test access to keys.
     NOOP = ["noop"];
     /// Records the client's list of quorum nodes.

@@ -68,7 +68,6 @@ impl<D: Database> Context<D> {
         let Response::Claimed(result) = self.clone().submit(request).await? else {
             return Err(Failure::invalid_data("wrong response type"));
         };
-        self.cleanup_if_due().await;
         Ok(*result)
     }
 

@@ -93,7 +93,7 @@ impl<D: Database> Context<D> {
         let mut conn = self.client.pool.checkout(priority).await?;
         let originals = self.lock_queues(&mut conn, targets, OnLocked::Wait).await?;
         let Some(originals) = originals.into_iter().collect::<Option<Vec<_>>>() else {
-            // A cleanup deleted the row while this transaction waited for it.
+            // A sweep deleted the row while this transaction waited for it.
             return Err(Failure::disconnected("the lock's row was deleted during the request")
                 .with_recovery(Recovery::Again));
         };
@@ -161,7 +161,7 @@ impl<D: Database> Context<D> {
     }
 
     /// Begins a transaction, then locks and loads the given queues. An entry is `None` if its row was skipped
-    /// as locked, or was deleted by a cleanup during the wait.
+    /// as locked, or was deleted by a sweep during the wait.
     pub(crate) async fn lock_queues(
         &self,
         conn: &mut PooledConnection<'_, D>,

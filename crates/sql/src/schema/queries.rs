@@ -58,10 +58,6 @@ pub(crate) struct Queries {
     pub(crate) records: Arc<str>,
     pub(crate) records_by_name: Arc<str>,
     pub(crate) trim_records: Arc<str>,
-    pub(crate) newest_excess_record: Arc<str>,
-    pub(crate) delete_old_records: Arc<str>,
-    pub(crate) expired_locks: Arc<str>,
-    pub(crate) cleanup: Vec<Arc<str>>,
     pub(crate) schema_version: Arc<str>,
 }
 
@@ -177,27 +173,6 @@ impl Queries {
             records: expand(&format!("{record} AND id > ? ORDER BY id DESC LIMIT ?")),
             records_by_name: expand(&format!("{record} AND id > ? AND name = ? ORDER BY id DESC LIMIT ?")),
             trim_records: expand(&retention::trim_statement("{t}record")),
-            // Skips do not count, so that they cannot displace runs.
-            newest_excess_record: expand(
-                "SELECT id FROM {t}record WHERE kind <> 'skip' ORDER BY id DESC LIMIT 1 OFFSET 100000",
-            ),
-            delete_old_records: expand("DELETE FROM {t}record WHERE made <= {now} - 86400000000 AND id <= ?"),
-            expired_locks: expand(
-                "SELECT name FROM (SELECT DISTINCT name FROM {t}claim WHERE until_at <= {now}
-                   UNION SELECT name FROM {t}name WHERE shut_until <= {now}) lapsed LIMIT ?",
-            ),
-            cleanup: all(&[
-                "DELETE FROM {t}ended WHERE until_at <= {now}",
-                "DELETE FROM {t}mark WHERE until_at <= {now}",
-                // Drop the counter of a lock that was unused for a day, but only if the clock is past its
-                // last token. After a backward clock step that may take a year, and dropping it sooner would
-                // make tokens decrease.
-                "DELETE FROM {t}name WHERE used <= {now} - 86400000000 AND last_token <= {now} - 86400000000
-                   AND shut_until IS NULL
-                   AND NOT EXISTS (SELECT 1 FROM {t}claim WHERE {t}claim.name = {t}name.name)",
-                "DELETE FROM {t}record WHERE kind = 'skip' AND made <= {now} - 86400000000
-                   AND id <= (SELECT most FROM (SELECT max(id) - 100000 AS most FROM {t}record) newest)",
-            ]),
             schema_version: expand("SELECT version, compatible FROM {t}layout LIMIT 1"),
         }
     }

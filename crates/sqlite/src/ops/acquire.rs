@@ -63,7 +63,7 @@ pub(crate) async fn claim_all(client: &Client, claims: &[Claim], lifetime: Lifet
     let result = client
         .run(Op::Claim, None, move |db, cancelled| {
             let life = db.liveness.register()?;
-            let done = db.write(WriteOptions::for_claims(&request), cancelled, |tx| {
+            db.write(WriteOptions::for_claims(&request), cancelled, |tx| {
                 check()?;
                 tx.update_all(&request, |pairs, at, counter| {
                     let batch = Queue::claim_all(at, pairs, counter, Some(&life))?;
@@ -74,9 +74,7 @@ pub(crate) async fn claim_all(client: &Client, claims: &[Claim], lifetime: Lifet
                     }
                     Ok(batch_result(pairs, batch, at))
                 })
-            });
-            db.cleanup_if_due();
-            done
+            })
         })
         .await?;
     result

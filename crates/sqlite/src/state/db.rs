@@ -4,7 +4,7 @@ use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
 
 use leasehold_core::{
-    BootTime, Claim, Code, Counter, LockDelay, LockName, Moment, Queue, StoreErrorKind, WaiterRegistry,
+    Claim, Code, Counter, LockDelay, LockName, Moment, Queue, StoreErrorKind, WaiterRegistry,
 };
 use rusqlite::Connection;
 
@@ -41,10 +41,6 @@ pub(crate) struct Db {
     pub(crate) pending: Vec<(Message, u32)>,
     /// Write transactions since the last cleanup.
     pub(crate) writes: u32,
-    /// When the last cleanup ran.
-    pub(crate) last_cleanup: BootTime,
-    /// The newest record when a cleanup last removed old ones.
-    pub(crate) checked_record: i64,
     /// Prevents recursion while dead clients are removed, because removing them detects them again.
     pub(crate) removing_dead: bool,
     pub(crate) progress: Arc<Progress>,
@@ -116,8 +112,6 @@ impl Db {
             sender,
             pending,
             writes: 0,
-            last_cleanup: BootTime::default(),
-            checked_record: 0,
             removing_dead: false,
             progress: Arc::default(),
         };
@@ -191,7 +185,7 @@ impl Db {
         mut work: impl FnMut(&mut Transaction<'_>) -> Result<T>,
     ) -> Result<T> {
         self.reopen_if_replaced()?;
-        self.writes += 1;
+        self.writes = self.writes.saturating_add(1);
         let (mut freed_space, mut reopened) = (false, false);
         loop {
             match self.attempt(options.durable, cancelled, &mut work) {

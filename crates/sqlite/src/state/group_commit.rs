@@ -103,7 +103,6 @@ impl Db {
                 if run_separately { self.try_batch(std::slice::from_mut(&mut item)) } else { done.clone() };
             item.respond(done);
         }
-        self.cleanup_if_due();
     }
 
     fn try_batch(&mut self, items: &mut [Box<dyn BatchItem>]) -> Result<()> {

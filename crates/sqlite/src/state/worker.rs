@@ -190,7 +190,7 @@ fn run_worker(
                 let _ = reply.send(db.close());
                 return;
             }
-            Err(RecvTimeoutError::Timeout) if retry.is_none() => db.cleanup(true),
+            Err(RecvTimeoutError::Timeout) if retry.is_none() => db.cleanup_when_idle(),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => {
                 // Dropped without `close`, so there is no caller to report an error to.

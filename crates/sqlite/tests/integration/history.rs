@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, granted};
-use leasehold_core::Clock;
+use leasehold_core::{Clock, Sweeper as _};
 use leasehold_sqlite::SqliteStore;
 
 #[tokio::test]
-async fn cleanup_removes_old_skips_and_counts_only_other_records_against_runs() {
+async fn a_sweep_removes_old_skips_and_counts_only_other_records_against_runs() {
     let home = tempfile::tempdir().unwrap();
     let (path, clock) = (home.path().join("locks.db"), Clock::frozen());
     let url = format!("sqlite:{}", path.display()).parse().unwrap();
@@ -20,9 +20,9 @@ async fn cleanup_removes_old_skips_and_counts_only_other_records_against_runs() 
     let db = rusqlite::Connection::open(&path).unwrap();
     db.busy_timeout(Duration::from_secs(60)).unwrap();
     db.execute(fill, []).unwrap();
-    // A client cleans up within this many writes.
-    for number in 0..1030 {
-        granted(&store, &claim(&format!("job:{number}"))).await;
+    let mut position = Some(String::new());
+    while let Some(from) = position {
+        position = store.sweep(&from, false).await.unwrap().next;
     }
     let oldest = "SELECT group_concat(id, ' ' ORDER BY id) FROM record WHERE id <= 14";
     assert_eq!(db.query_row(oldest, [], |row| row.get::<_, String>(0)).unwrap(), "2 3 12 13 14");

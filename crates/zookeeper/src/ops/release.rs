@@ -22,9 +22,6 @@ use crate::state::queue::{QueueView, read_queue, read_queue_after_write, read_qu
 const MAX_ATTEMPTS: usize = 8;
 /// How long beyond its TTL this client remembers a released id.
 const ENDED_ID_TTL: Duration = Duration::from_secs(60);
-/// The age in milliseconds after which tombstones are deleted. Each sweep checks `SWEEP_SIZE` of them.
-const TOMBSTONE_RETENTION_MS: i64 = 3_600_000;
-const SWEEP_SIZE: usize = 16;
 
 pub(crate) async fn release_claim(
     cx: &Context,
@@ -218,26 +215,14 @@ pub(crate) async fn end_cooldowns(cx: &Context, name: &LockName, by: &Owner) -> 
     Err(Failure::new(StoreErrorKind::Unavailable, "the cooldown changed on every attempt to end it"))
 }
 
-/// Writes a tombstone for `id` and deletes some old ones.
+/// Writes a tombstone for `id`.
 async fn write_tombstone(cx: &Context, session: &Session, id: ClaimId) -> Result<()> {
     let all = cx.paths.tombstones();
     let directory = session.ensure_common(&all, Permission::NONE);
-    let now =
-        match session.try_create(&cx.paths.tombstone(id), b"", CreateMode::Persistent, directory).await? {
-            Ok((stat, _)) => stat.ctime,
-            Err(Error::NodeExists) => return Ok(()),
-            Err(error) => return Err(error.into()),
-        };
-    let tombstones = session.directory(&all).await?;
-    let from = fastrand::usize(..tombstones.len().max(1));
-    for tombstone in tombstones.iter().cycle().skip(from).take(SWEEP_SIZE.min(tombstones.len())) {
-        let path = format!("{all}/{tombstone}");
-        let Some(stat) = session.call(session.client().check_stat(&path)).await? else { continue };
-        if now.saturating_sub(stat.ctime) > TOMBSTONE_RETENTION_MS {
-            session.delete(&path).await?;
-        }
+    match session.try_create(&cx.paths.tombstone(id), b"", CreateMode::Persistent, directory).await? {
+        Ok(_) | Err(Error::NodeExists) => Ok(()),
+        Err(error) => Err(error.into()),
     }
-    Ok(())
 }
 
 /// Deletes all nodes of claim `id` in `view`. Returns whether any was deleted.

@@ -66,9 +66,14 @@ impl Paths {
         format!("{}/{}", self.tombstones(), guid(id))
     }
 
+    /// Returns the directory of all markers of one kind, which has a subdirectory per lock.
+    pub(crate) fn all_markers(&self, kind: MarkerKind) -> String {
+        self.internal(&format!("mark/{}", kind.word()))
+    }
+
     /// Returns the directory of a lock's markers of one kind.
     pub(crate) fn markers(&self, kind: MarkerKind, name: &LockName) -> String {
-        format!("{}/{}", self.internal(&format!("mark/{}", kind.word())), escape(name.as_str()))
+        format!("{}/{}", self.all_markers(kind), escape(name.as_str()))
     }
 
     pub(crate) fn marker(&self, kind: MarkerKind, name: &LockName, key: &str) -> String {

@@ -304,8 +304,7 @@ pub(crate) async fn active_cooldown(
             Some(_) => {}
             None => {
                 // Ignore a rejection, because another client may have deleted or restarted the cooldown.
-                let delete = session.client().delete(&cooldown.path, Some(cooldown.version));
-                let _ = session.try_call(delete).await?;
+                let _ = session.delete_reusable(&cooldown.path, Some(cooldown.version)).await?;
             }
         }
     }

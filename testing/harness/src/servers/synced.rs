@@ -223,6 +223,10 @@ impl Direct for Synced {
 
 #[async_trait]
 impl Ledger for Synced {
+    fn sweeper(&self) -> Option<&dyn leasehold_core::Sweeper> {
+        self.store.ledger()?.sweeper()
+    }
+
     async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
         let _request = self.begin_request();
         self.own_ledger()?.mark(mark).await

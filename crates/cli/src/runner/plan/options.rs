@@ -57,6 +57,9 @@ pub(crate) struct OptionArgs {
     /// Capture the command's output, and print it only if the command fails
     #[arg(long, help_heading = "Output", hide_short_help = true)]
     pub(crate) only_errors: bool,
+    /// Write no history record; the list of jobs is still updated
+    #[arg(long, help_heading = "Output", hide_short_help = true)]
+    pub(crate) no_history: bool,
     /// Show store, holder and timeline; run nothing
     #[arg(long, help_heading = "Output")]
     pub(crate) dry_run: bool,
@@ -95,6 +98,7 @@ impl Options {
             paused,
             report,
             only_errors,
+            no_history,
             dry_run,
         } = args;
         let job = JobOptions {
@@ -109,6 +113,7 @@ impl Options {
             overdue,
             on_fail,
             respect_pauses: None,
+            history: no_history.then_some(false),
         };
         Ok(Self {
             job: JobSettings::resolve(job, &file, Rules::All)?,

@@ -13,6 +13,7 @@ use leasehold_core::{Clock, Process};
 use tokio::sync::mpsc::WeakUnboundedSender;
 
 use crate::engine::context::Engine;
+use crate::engine::ops::sweep;
 use crate::engine::panics;
 use crate::engine::thread::command::{Command, Handle};
 
@@ -52,6 +53,7 @@ impl Flush {
                 // An acquire that was just dropped withdraws its claim first.
                 tokio::task::yield_now().await;
                 engine.cleanup.releases_done().await;
+                sweep::finish(&engine).await;
                 engine.shared.events.flush();
                 flush.finish();
             }

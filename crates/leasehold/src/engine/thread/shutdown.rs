@@ -10,7 +10,7 @@ use leasehold_core::{LostReason, Op, Result, fault};
 use crate::engine::context::Engine;
 use crate::engine::context::watchdog::Key;
 use crate::engine::errors;
-use crate::engine::ops::release;
+use crate::engine::ops::{release, sweep};
 use crate::store::leftovers::may_remain;
 
 /// The minimum time for cleanup, whatever the timeout, so that releases still reach a slow server.
@@ -35,8 +35,11 @@ pub(crate) async fn close(engine: &Rc<Engine>, timeout: Duration) -> Result<()> 
         engine.cleanup.idle().await;
     };
     let left = match clock.within(timeout, drain).await {
-        // A quorum finishes its releases on slow nodes while it closes.
-        Some(()) => deadline.since(clock.now()).max(MIN_CLEANUP),
+        Some(()) => {
+            sweep::finish(engine).await;
+            // A quorum finishes its releases on slow nodes while it closes.
+            deadline.since(clock.now()).max(MIN_CLEANUP)
+        }
         None => Duration::ZERO,
     };
     let left = left.saturating_add(DISCONNECT);

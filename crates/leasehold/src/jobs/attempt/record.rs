@@ -55,9 +55,12 @@ impl Attempt {
         text: RecordText,
     ) -> Result<Option<Overdue>> {
         let settings = self.settings.clone();
-        if settings.recording == Recording::Off {
+        if settings.recording != Recording::List
+            && (settings.recording == Recording::Off || !settings.writes_history)
+        {
             return Ok(None);
         }
+        client.client.shared.sweeps.count_write();
         let also =
             self.also.iter().filter_map(|name| Some(name.within(client.namespace()).ok()?.to_string()));
         let text = RecordText {
@@ -116,10 +119,13 @@ impl AsyncLedger<Option<Overdue>> for WriteRecord {
 }
 
 impl WriteRecord {
-    /// Returns the newest records, including this one.
+    /// Returns the newest records, including this one if it is written.
     async fn write_history(&self, ledger: &dyn Ledger) -> Result<Vec<(RecordId, leasehold_core::Record)>> {
         let Self { kind, name, by, text, after, .. } = self;
         let mut records = ledger.records(Some(&name.full), RecordId(0), WINDOW).await?;
+        if !self.settings.writes_history {
+            return Ok(records);
+        }
         let is_repeat = after.get().is_some();
         let after = *after.get_or_init(|| records.last().map(|(id, _)| *id).unwrap_or_default());
         let is_own = |record: &leasehold_core::Record| {

@@ -37,6 +37,8 @@ pub struct SavedAttempt {
     overdue_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     on_fail: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    history: Option<bool>,
 }
 
 impl SavedAttempt {
@@ -72,6 +74,7 @@ impl SavedAttempt {
             on_fail: self.on_fail.as_deref().map(str::parse).transpose()?,
             wait: None,
             respect_pauses: None,
+            history: self.history,
         };
         let mut settings = JobSettings::resolve(options, file, Rules::Http)?;
         if let Some(once) = &mut settings.once {
@@ -94,6 +97,7 @@ impl Attempt {
             wait: _,
             respects_pauses: _,
             recording: _,
+            writes_history,
         } = &self.settings;
         let once = once.as_ref();
         let unless_zero = |time: Duration| Some(millis(time)).filter(|ms| *ms > 0);
@@ -110,6 +114,7 @@ impl Attempt {
             at_most_ms: at_most.map(millis),
             overdue_ms: overdue.map(millis),
             on_fail: (*on_fail != OnFail::Hold).then(|| on_fail.to_string()),
+            history: (!writes_history).then_some(false),
         }
     }
 

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use leasehold_core::{
     Code, Doctor as _, Error, ErrorDetail, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Op, Record,
-    RecordId, Result, StoreError, StoreErrorKind, Unsupported,
+    RecordId, Result, StoreError, StoreErrorKind, Sweeper, Unsupported,
 };
 
 use super::Quorum;
@@ -98,6 +98,10 @@ impl Ledger for Quorum {
         let responses =
             self.on_ledgers(None, (), |ledger, ()| Box::pin(async { Ok(ledger.eviction_policy().await) }));
         self.gather_ledgers(None, responses).await.ok()?.into_iter().flatten().next()
+    }
+
+    fn sweeper(&self) -> Option<&dyn Sweeper> {
+        Some(self)
     }
 }
 

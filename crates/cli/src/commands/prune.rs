@@ -1,0 +1,98 @@
+//! `leasehold prune`: removes expired data and old history now.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use leasehold::config::parse_history_keep;
+use leasehold::{Builder, Clock, Pruned};
+use leasehold_query::json::{self, V1, Version};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::context::connect::{self, NOTHING_DONE, write_failure};
+use crate::context::global::Global;
+use crate::context::observer::ClientObserver;
+use crate::context::{missing_file, settings};
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::printer::{Printer, print};
+
+/// The time between two progress lines.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+pub(crate) const PRUNE_HELP: &str = "\
+Live leases, cooldowns, markers, pauses and jobs always stay, and so do a job's last success and the last day of history.
+Clients do the same work in the background, a little at a time. It is safe to interrupt, and to run beside them.
+
+Examples:
+  leasehold prune --dry-run          count what would be removed
+  leasehold prune                    remove expired data, and history beyond history_keep
+  leasehold prune --older-than 30d   also remove history that is 30 days old";
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct PruneArgs {
+    /// Remove history of this age, at least 1d [default: history_keep, or else none]
+    #[arg(long, value_name = "DUR", value_parser = parse_history_keep)]
+    pub(crate) older_than: Option<Duration>,
+    /// Count what would be removed; remove nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+/// The result of pruning a store.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct PruneOutput {
+    v: Version,
+    /// Whether the counts are of what would be removed.
+    dry_run: bool,
+    /// The number of expired claims, tombstones, cooldowns, markers and counters.
+    expired: u64,
+    /// The number of history records that were too old.
+    records: u64,
+}
+
+/// Prunes the store.
+pub(crate) async fn prune(args: PruneArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
+    let PruneArgs { older_than, dry_run } = args;
+    let config = settings::config(global)?;
+    let (store, mut pruned) = (config.store(None)?, Pruned::default());
+    if missing_file::path(&store).is_none() {
+        let observer = Arc::new(ClientObserver::new(printer));
+        let customize = |builder| older_than.into_iter().fold(builder, Builder::history_keep);
+        let client = connect::open_with(&config, &store, &observer, printer, customize).await;
+        let client = client.map_err(|error| connect::failure(&error, NOTHING_DONE, false))?;
+        let (clock, mut shown) = (Clock::system(), Clock::system().now());
+        let on_progress = |so_far: Pruned| {
+            if clock.now().since(shown) >= PROGRESS_INTERVAL {
+                shown = clock.now();
+                printer.notice(
+                    "",
+                    format_args!("examined {}; {} so far", so_far.examined, describe(so_far, dry_run)),
+                );
+            }
+        };
+        let effect = if dry_run { NOTHING_DONE } else { "some data may have been removed; run this again" };
+        pruned = client.prune(dry_run, on_progress).await.map_err(|error| write_failure(&error, effect))?;
+        connect::close(client, store.timeout.value, printer).await;
+    }
+    if printer.json {
+        print(&json::line(&PruneOutput { v: V1, dry_run, expired: pruned.expired, records: pruned.records }));
+    } else if printer.level >= 0 {
+        print(&format!("{}\n", describe(pruned, dry_run)));
+        if older_than.or(config.shortest_history_keep()).is_none() {
+            print("  history was left alone; to remove it, give --older-than or set history_keep\n");
+        }
+    }
+    Ok(exit::OK)
+}
+
+fn describe(pruned: Pruned, dry_run: bool) -> String {
+    let count = |number: u64, what: &str| format!("{number} {what}{}", if number == 1 { "" } else { "s" });
+    let verb = if dry_run { "would remove" } else { "removed" };
+    format!(
+        "{verb} {} and {}",
+        count(pruned.expired, "expired item"),
+        count(pruned.records, "history record")
+    )
+}

@@ -1,0 +1,92 @@
+//! Decides which history records are too old to keep. Stores only find and remove records by their age.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use leasehold_core::{Ledger, LockName, MarkerKind, Record, RecordId, RecordKind, Result, Sweeper, Swept};
+
+use crate::config::{Config, MIN_HISTORY_KEEP};
+use crate::history::{RecordText, WINDOW};
+
+/// The most locks whose records are read at once.
+const LOCKS_AT_ONCE: usize = 32;
+/// How much older than a job's last success a record must be, because ages grow between two requests.
+const MARGIN: Duration = Duration::from_secs(3600);
+
+/// How long the history of one namespace is kept.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Retention {
+    namespace: String,
+    /// The limit for all locks. It overrides the configuration.
+    keep: Option<Duration>,
+    config: Option<Config>,
+}
+
+impl Retention {
+    pub(crate) fn new(namespace: &str, keep: Option<Duration>, config: Option<Config>) -> Self {
+        let namespace = if namespace.is_empty() { String::new() } else { format!("{namespace}:") };
+        Self { namespace, keep, config }
+    }
+
+    /// Returns the shortest limit of any lock, or `None` if no history is removed.
+    pub(crate) fn shortest(&self) -> Option<Duration> {
+        let keep = self.keep.or_else(|| self.config.as_ref()?.shortest_history_keep());
+        keep.map(|keep| keep.max(MIN_HISTORY_KEEP))
+    }
+
+    /// Returns a name within the namespace.
+    pub(crate) fn name(&self, name: &str) -> Result<LockName> {
+        Ok(LockName::parse(&format!("{}{name}", self.namespace))?)
+    }
+
+    /// Takes one step of removing old records. `seen` has the locks that this pass has dealt with.
+    pub(crate) async fn step(
+        &self,
+        (ledger, sweeper): (&dyn Ledger, &dyn Sweeper),
+        from: &str,
+        seen: &mut BTreeSet<LockName>,
+        dry_run: bool,
+    ) -> Result<Swept> {
+        let Some(shortest) = self.shortest() else { return Ok(Swept::default()) };
+        let (mut names, next) = sweeper.old_records(shortest, from).await?;
+        let (examined, mut removed) = (names.len() as u64, 0);
+        names.retain(|name| seen.insert(name.clone()));
+        for batch in names.chunks(LOCKS_AT_ONCE) {
+            let ages = try_join_all(batch.iter().map(|name| self.age_to_remove(ledger, name))).await?;
+            let locks: Vec<_> =
+                batch.iter().zip(ages).filter_map(|(name, age)| Some((name.clone(), age?))).collect();
+            if !locks.is_empty() {
+                removed += sweeper.remove_records(&locks, dry_run).await?;
+            }
+        }
+        Ok(Swept::new(examined.max(removed), removed, next))
+    }
+
+    /// Returns the age from which a lock's records go. A job keeps its last success and all that follows, and if it has
+    /// had none, everything.
+    async fn age_to_remove(&self, ledger: &dyn Ledger, name: &LockName) -> Result<Option<Duration>> {
+        let Some(short) = name.as_str().strip_prefix(&self.namespace) else { return Ok(None) };
+        let rules = self.config.as_ref().map(|config| config.lock(short)).unwrap_or_default();
+        let Some(keep) = self.keep.or(rules.history_keep.map(|keep| keep.value)) else { return Ok(None) };
+        let keep = keep.max(MIN_HISTORY_KEEP);
+        let mut records = ledger.records(Some(name), RecordId(0), WINDOW).await?;
+        let is_job = rules.overdue.is_some()
+            || records.iter().any(|(_, record)| RecordText::of(record).shows_a_job())
+            || !ledger.marks(MarkerKind::Job, name).await?.is_empty();
+        if !is_job {
+            return Ok(Some(keep));
+        }
+        if records.len() == WINDOW && last_success(&records).is_none() {
+            records = ledger.records(Some(name), RecordId(0), 2 * usize::from(Record::MAX_PER_LOCK)).await?;
+        }
+        Ok(last_success(&records).map(|age| keep.max(age.saturating_add(MARGIN))))
+    }
+}
+
+/// Returns the age of the newest successful run.
+fn last_success(records: &[(RecordId, Record)]) -> Option<Duration> {
+    let mut runs =
+        records.iter().rev().map(|(_, record)| record).filter(|record| record.kind == RecordKind::Run);
+    runs.find(|record| RecordText::of(record).is_success()).map(|record| record.age)
+}

@@ -1,0 +1,89 @@
+//! Stores that have been in use for long: locks stay quick to get, and what has expired goes.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use leasehold::{Leasehold, OnceOutcome};
+use leasehold_harness::servers::aged::{BULK_NAMES, JOB_NAMES, age};
+use leasehold_harness::servers::or_skip;
+use leasehold_harness::servers::standalone::{Kind, Standalone};
+
+async fn run_once(client: &Leasehold, name: &str, remember: Duration) -> bool {
+    let outcome = client.once(name).remember(remember).run(async |_| Ok::<(), ()>(())).await;
+    matches!(outcome.unwrap(), OnceOutcome::Ran(Ok(())))
+}
+
+async fn expired(client: &Leasehold) -> u64 {
+    client.prune(true, |_| ()).await.unwrap().expired
+}
+
+async fn a_million_names(kind: Kind) {
+    let Some(store) = or_skip(Standalone::open(kind, 8)) else { return };
+    age(&store).await.unwrap();
+    let (client, before) = (Leasehold::connect(&store.url()).await.unwrap(), store.count_entries().unwrap());
+    let has_bulk = !matches!(kind, Kind::Etcd | Kind::Zookeeper);
+    assert!(before >= if has_bulk { BULK_NAMES } else { JOB_NAMES }, "{before}");
+    let held = client.lock("old:25").acquire().await.unwrap();
+    let lock = async |number| {
+        let lease = client.lock(format!("order:{number}")).acquire_within(Duration::from_secs(1)).await;
+        lease.unwrap().release().await.unwrap();
+    };
+    stream::iter(0..3000).for_each_concurrent(4, lock).await;
+
+    client.prune(false, |_| ()).await.unwrap();
+    let (removed, token) = (before.saturating_sub(store.count_entries().unwrap()), held.token());
+    if has_bulk && kind != Kind::Redis {
+        // The new names have counters and tombstones too.
+        assert!(removed >= BULK_NAMES / 25 - 6001, "{removed}");
+        assert!(removed <= BULK_NAMES / 25 + JOB_NAMES, "{removed}");
+    }
+    held.ensure(Duration::from_secs(25)).await.unwrap();
+    held.release().await.unwrap();
+    assert!(client.lock("old:25").acquire().await.unwrap().token() > token);
+    let hour = Duration::from_secs(3600);
+    assert!(!run_once(&client, "done:0", hour).await && run_once(&client, "done:1", hour).await);
+}
+
+/// No client lives long enough for a sweep in the background, and the markers take several steps.
+async fn short_lived_clients(kind: Kind) {
+    let Some(store) = or_skip(Standalone::open(kind, 8)) else { return };
+    let connect = async || Leasehold::connect(&store.url()).await.unwrap();
+    let (writer, reader) = (connect().await, connect().await);
+    assert!(run_once(&writer, "kept", Duration::from_secs(3600)).await);
+    let write =
+        async |number| assert!(run_once(&writer, &format!("order:{number}"), Duration::from_secs(3)).await);
+    stream::iter(0..300).for_each_concurrent(8, write).await;
+    writer.close().await.unwrap();
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let (before, left) = (store.count_entries().unwrap(), expired(&reader).await);
+    assert!(left > 0);
+    // Each sweeps with a chance of one in four.
+    for round in 0.. {
+        assert!(round < 200, "{} expired items are left", expired(&reader).await);
+        let client = connect().await;
+        for _ in 0..32 {
+            client.lock("cron").attempt().await.unwrap().release().await.unwrap();
+        }
+        client.close().await.unwrap();
+        if expired(&reader).await == 0 {
+            break;
+        }
+    }
+    assert!(store.count_entries().unwrap() + left / 2 <= before);
+    assert!(!run_once(&reader, "kept", Duration::from_secs(3600)).await);
+}
+
+macro_rules! on_stores {
+    ($case:ident: $($name:ident $kind:ident),+) => {
+        mod $case {
+            $(#[tokio::test]
+            async fn $name() {
+                super::$case(super::Kind::$kind).await;
+            })+
+        }
+    };
+}
+
+on_stores!(a_million_names: sqlite Sqlite, redis Redis, etcd Etcd, zookeeper Zookeeper, postgres Postgres, mariadb Mariadb, mysql Mysql);
+// Redis and etcd remove what has expired by themselves.
+on_stores!(short_lived_clients: sqlite Sqlite, zookeeper Zookeeper, postgres Postgres, mariadb Mariadb, mysql Mysql);
