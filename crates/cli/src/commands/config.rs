@@ -136,7 +136,8 @@ fn rows(config: &Config, name: Option<&str>) -> Result<Vec<Row>, Failure> {
             .unwrap_or_else(|| default("once_tolerance", "0")),
         row("respect_pauses", lock.respect_pauses, ToString::to_string)
             .unwrap_or_else(|| default("respect_pauses", "false")),
-        row("history", lock.history, ToString::to_string).unwrap_or_else(|| default("history", "true")),
+        row("no_history", lock.no_history, ToString::to_string)
+            .unwrap_or_else(|| default("no_history", "false")),
         row("history_keep", lock.history_keep, |keep| exact(*keep))
             .unwrap_or_else(|| default("history_keep", "none")),
         row("on_interrupt", lock.on_interrupt, ToString::to_string)

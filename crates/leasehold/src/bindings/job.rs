@@ -58,7 +58,7 @@ impl Options {
             overdue: self.overdue,
             on_fail: self.on_fail.as_deref().map(str::parse).transpose()?,
             respect_pauses: self.respect_pauses,
-            history: None,
+            no_history: None,
         })
     }
 }

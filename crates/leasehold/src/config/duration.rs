@@ -236,7 +236,7 @@ impl TryFrom<DurationValue> for HistoryKeep {
         if keep < MIN_HISTORY_KEEP {
             let error =
                 ConfigError::new(format!("history is kept for at least 1d, so {} is too short", exact(keep)));
-            return Err(error.code(Code::VALUE).help("to write none, use --no-history or history = false"));
+            return Err(error.code(Code::VALUE).help("to write none, use --no-history or no_history = true"));
         }
         Ok(Self(keep))
     }

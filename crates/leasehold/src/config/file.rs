@@ -107,7 +107,7 @@ lock_tables! {
     once_keep: DurationValue,
     once_tolerance: DurationValue,
     respect_pauses: bool,
-    history: bool,
+    no_history: bool,
     history_keep: HistoryKeep,
     tz: String,
     overdue: DurationValue,

@@ -49,8 +49,8 @@ pub struct LockSettings {
     pub once_tolerance: Option<Setting<Duration>>,
     /// Whether `once_per`, `only_one` and the ShedLock provider obey pauses, as other jobs always do.
     pub respect_pauses: Option<Setting<bool>>,
-    /// Whether runs and skips write history records.
-    pub history: Option<Setting<bool>>,
+    /// Whether runs and skips write no history records.
+    pub no_history: Option<Setting<bool>>,
     /// The age at which history records are removed.
     pub history_keep: Option<Setting<Duration>>,
     /// The time zone of the period.

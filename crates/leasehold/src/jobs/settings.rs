@@ -26,7 +26,7 @@ pub struct JobOptions {
     pub overdue: Option<Duration>,
     pub on_fail: Option<OnFail>,
     pub respect_pauses: Option<bool>,
-    pub history: Option<bool>,
+    pub no_history: Option<bool>,
 }
 
 /// Which keys of the configuration apply. An API keeps ignoring the keys that it ignored when it was released.
@@ -156,7 +156,7 @@ impl JobSettings {
             overdue,
             on_fail,
             respect_pauses,
-            history,
+            no_history,
             // The client removes old records.
             history_keep: _,
             // These belong to the lock.
@@ -229,7 +229,7 @@ impl JobSettings {
                 _ if overdue.is_some() || rules == Rules::ShedLock => Recording::List,
                 _ => Recording::History,
             },
-            writes_history: options.history.or(value(history, true)).unwrap_or(true),
+            writes_history: !options.no_history.or(value(no_history, true)).unwrap_or(false),
             once,
             overdue,
         })

@@ -28,11 +28,21 @@ const LONG: Duration = Duration::from_secs(30 * 24 * 3600);
 ///
 /// Fails if the store refuses a write.
 pub async fn age(store: &Standalone) -> Result<(), BoxError> {
-    let client = Leasehold::builder().timeout(Duration::from_secs(60)).connect(&store.url()).await?;
-    let jobs = stream::iter(0..JOB_NAMES).map(|number| write_job(&client, number));
-    jobs.buffer_unordered(32).try_collect::<()>().await?;
-    client.close().await?;
+    write_jobs(store, JOB_NAMES).await?;
     write_bulk(store)
+}
+
+/// Writes only this many [names with a marker and a record](JOB_NAMES).
+///
+/// # Errors
+///
+/// Fails if the store refuses a write.
+pub async fn write_jobs(store: &Standalone, count: u64) -> Result<(), BoxError> {
+    let client = Leasehold::builder().timeout(Duration::from_secs(60)).connect(&store.url()).await?;
+    let jobs = stream::iter(0..count).map(|number| write_job(&client, number));
+    jobs.buffer_unordered(32).try_collect::<()>().await?;
+    tokio::time::sleep(SHORT).await;
+    Ok(client.close().await?)
 }
 
 async fn write_job(client: &Leasehold, number: u64) -> Result<(), BoxError> {

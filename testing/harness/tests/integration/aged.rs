@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use leasehold::{Leasehold, OnceOutcome};
-use leasehold_harness::servers::aged::{BULK_NAMES, JOB_NAMES, age};
+use leasehold_harness::servers::aged::{BULK_NAMES, JOB_NAMES, age, write_jobs};
 use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::standalone::{Kind, Standalone};
 
-async fn run_once(client: &Leasehold, name: &str, remember: Duration) -> bool {
-    let outcome = client.once(name).remember(remember).run(async |_| Ok::<(), ()>(())).await;
+async fn run_once(client: &Leasehold, name: &str) -> bool {
+    let outcome = client.once(name).run(async |_| Ok::<(), ()>(())).await;
     matches!(outcome.unwrap(), OnceOutcome::Ran(Ok(())))
 }
 
@@ -37,26 +37,19 @@ async fn a_million_names(kind: Kind) {
         assert!(removed >= BULK_NAMES / 25 - 6001, "{removed}");
         assert!(removed <= BULK_NAMES / 25 + JOB_NAMES, "{removed}");
     }
-    held.ensure(Duration::from_secs(25)).await.unwrap();
+    held.ensure(Duration::from_secs(1)).await.unwrap();
     held.release().await.unwrap();
     assert!(client.lock("old:25").acquire().await.unwrap().token() > token);
-    let hour = Duration::from_secs(3600);
-    assert!(!run_once(&client, "done:0", hour).await && run_once(&client, "done:1", hour).await);
+    assert!(!run_once(&client, "done:0").await && run_once(&client, "done:1").await);
 }
 
 /// No client lives long enough for a sweep in the background, and the markers take several steps.
 async fn short_lived_clients(kind: Kind) {
     let Some(store) = or_skip(Standalone::open(kind, 8)) else { return };
     let connect = async || Leasehold::connect(&store.url()).await.unwrap();
-    let (writer, reader) = (connect().await, connect().await);
-    assert!(run_once(&writer, "kept", Duration::from_secs(3600)).await);
-    let write =
-        async |number| assert!(run_once(&writer, &format!("order:{number}"), Duration::from_secs(3)).await);
-    stream::iter(0..300).for_each_concurrent(8, write).await;
-    writer.close().await.unwrap();
-    tokio::time::sleep(Duration::from_secs(3)).await;
-    let (before, left) = (store.count_entries().unwrap(), expired(&reader).await);
-    assert!(left > 0);
+    write_jobs(&store, 300).await.unwrap();
+    let (reader, before) = (connect().await, store.count_entries().unwrap());
+    assert_eq!(expired(&reader).await, 150);
     // Each sweeps with a chance of one in four.
     for round in 0.. {
         assert!(round < 200, "{} expired items are left", expired(&reader).await);
@@ -69,8 +62,9 @@ async fn short_lived_clients(kind: Kind) {
             break;
         }
     }
-    assert!(store.count_entries().unwrap() + left / 2 <= before);
-    assert!(!run_once(&reader, "kept", Duration::from_secs(3600)).await);
+    // The clients have left a few entries of their own.
+    assert!(store.count_entries().unwrap() + 140 <= before);
+    assert!(!run_once(&reader, "done:0").await && run_once(&reader, "done:1").await);
 }
 
 macro_rules! on_stores {

@@ -113,7 +113,7 @@ impl Options {
             overdue,
             on_fail,
             respect_pauses: None,
-            history: no_history.then_some(false),
+            no_history: no_history.then_some(true),
         };
         Ok(Self {
             job: JobSettings::resolve(job, &file, Rules::All)?,

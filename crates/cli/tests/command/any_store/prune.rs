@@ -42,7 +42,7 @@ fn prune_leaves_all_that_is_live() {
 #[test]
 fn a_run_without_history_still_updates_the_list_of_jobs() {
     let env = TestEnv::new();
-    env.write("quiet.toml", "[run]\nhistory = false\n");
+    env.write("quiet.toml", "[run]\nno_history = true\n");
     for (name, flag) in [("demo", "--no-history"), ("ruled", "--config quiet.toml")] {
         run_ok(&env, &format!("run {name}:plain {flag} -- true"));
         for printed in ["ran\n", ""] {

@@ -38,7 +38,7 @@ pub struct SavedAttempt {
     #[serde(skip_serializing_if = "Option::is_none")]
     on_fail: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    history: Option<bool>,
+    no_history: Option<bool>,
 }
 
 impl SavedAttempt {
@@ -74,7 +74,7 @@ impl SavedAttempt {
             on_fail: self.on_fail.as_deref().map(str::parse).transpose()?,
             wait: None,
             respect_pauses: None,
-            history: self.history,
+            no_history: self.no_history,
         };
         let mut settings = JobSettings::resolve(options, file, Rules::Http)?;
         if let Some(once) = &mut settings.once {
@@ -114,7 +114,7 @@ impl Attempt {
             at_most_ms: at_most.map(millis),
             overdue_ms: overdue.map(millis),
             on_fail: (*on_fail != OnFail::Hold).then(|| on_fail.to_string()),
-            history: (!writes_history).then_some(false),
+            no_history: (!writes_history).then_some(true),
         }
     }
 
