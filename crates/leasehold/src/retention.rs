@@ -3,8 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
-use leasehold_core::{Ledger, LockName, MarkerKind, Record, RecordId, RecordKind, Result, Sweeper, Swept};
+use leasehold_core::{
+    Error, Ledger, LockName, MarkerKind, Record, RecordId, RecordKind, Result, StoreErrorKind, Sweeper, Swept,
+};
 
 use crate::config::{Config, MIN_HISTORY_KEEP};
 use crate::history::{RecordText, WINDOW};
@@ -53,7 +56,8 @@ impl Retention {
         let (examined, mut removed) = (names.len() as u64, 0);
         names.retain(|name| seen.insert(name.clone()));
         for batch in names.chunks(LOCKS_AT_ONCE) {
-            let ages = try_join_all(batch.iter().map(|name| self.age_to_remove(ledger, name))).await?;
+            let age = |name| self.age_to_remove(ledger, name).map(unless_unreadable);
+            let ages = try_join_all(batch.iter().map(age)).await?;
             let locks: Vec<_> =
                 batch.iter().zip(ages).filter_map(|(name, age)| Some((name.clone(), age?))).collect();
             if !locks.is_empty() {
@@ -81,6 +85,14 @@ impl Retention {
             records = ledger.records(Some(name), RecordId(0), 2 * usize::from(Record::MAX_PER_LOCK)).await?;
         }
         Ok(last_success(&records).map(|age| keep.max(age.saturating_add(MARGIN))))
+    }
+}
+
+/// Leaves alone a lock whose data is too large or of a later version, so that it does not stop every pass.
+fn unless_unreadable(age: Result<Option<Duration>>) -> Result<Option<Duration>> {
+    match age {
+        Err(Error::Store(error)) if error.kind == StoreErrorKind::Protocol => Ok(None),
+        age => age,
     }
 }
 

@@ -76,7 +76,7 @@ impl Leasehold {
                         }
                     }
                 };
-                Ok((engine.call(Op::Ledger, None, step_timeout(&engine), step).await?, seen))
+                Ok((engine.timed(Op::Ledger, None, step_timeout(&engine), step).await?, seen))
             }
             .boxed_local()
         });

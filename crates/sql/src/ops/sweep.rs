@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use leasehold_core::store_support::hex_id;
 use leasehold_core::store_support::stages::{MARKER_KINDS, Position};
-use leasehold_core::{ClaimId, LockName, MarkerKind, Swept};
+use leasehold_core::{ClaimId, LockName, MarkerKind, StoreErrorKind, Swept};
 
 use crate::conn::database::Database;
 use crate::conn::pool::Priority;
@@ -46,7 +46,11 @@ impl<D: Database> Context<D> {
                 // An empty operation sweeps a queue, starts its lock delay and notifies its waiters.
                 let batch: Vec<_> = batch.iter().collect();
                 let sweep = || self.update_unpinned(Priority::Normal, &batch, WaitFor::Nothing, |_, _, _| ());
-                self.client.retry(sweep).await?;
+                match self.client.retry(sweep).await {
+                    // A queue that cannot be read must not stop every pass.
+                    Err(failure) if failure.kind() != StoreErrorKind::Protocol => return Err(failure),
+                    _ => {}
+                }
             }
             self.client.write(deletes).await?;
         }

@@ -2,7 +2,7 @@
 
 use leasehold_core::store_support::retention::MAX_RECORDS_IN_ALL;
 use leasehold_core::store_support::stages::{MARKER_KINDS, Position};
-use leasehold_core::{LockName, MarkerKind, Op, Swept};
+use leasehold_core::{LockName, MarkerKind, Op, StoreErrorKind, Swept};
 use rusqlite::{OptionalExtension, Params, params};
 
 use crate::error::Result;
@@ -75,7 +75,11 @@ impl Step<'_> {
         );
         let page = self.read(&query, (self.after, self.now), QUEUES)?;
         for name in page.expired.iter().filter_map(|name| LockName::parse(name).ok()) {
-            self.db.sweep(&name)?;
+            match self.db.sweep(&name) {
+                // A queue that cannot be read must not stop every pass.
+                Err(failure) if failure.kind() != StoreErrorKind::Protocol => return Err(failure),
+                _ => {}
+            }
         }
         Ok(page.swept)
     }

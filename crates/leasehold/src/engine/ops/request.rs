@@ -54,7 +54,7 @@ impl Engine {
     }
 
     /// Like [`call`](Self::call), but neither measures nor reports the request.
-    pub(super) async fn timed<T>(
+    pub(crate) async fn timed<T>(
         &self,
         op: Op,
         name: Option<&LockName>,
