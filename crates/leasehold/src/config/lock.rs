@@ -192,7 +192,7 @@ impl LockSettings {
         fill! {
             ttl wait fair grace busy paused store_down note at_least once once_after once_keep tz overdue
             once_tolerance respect_pauses on_fail only_errors on_lost descendants at_most shared slots also log
-            on_interrupt signal_scope stop_grace
+            on_interrupt signal_scope stop_grace no_history history_keep
         }
     }
 }

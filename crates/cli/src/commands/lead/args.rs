@@ -13,6 +13,7 @@ use super::hooks::Hooks;
 use crate::context::value_parsers::parse_ttl;
 use crate::runner::args::RunArgs;
 use crate::runner::plan::lock_mode::{LockModeArgs, parse_slots};
+use crate::runner::plan::options::OptionArgs;
 
 pub(crate) const LEAD_HELP: &str = "\
 Start it on every host: one runs the command and the others stand by. If the leader dies or cannot
@@ -74,6 +75,9 @@ pub(crate) struct LeadArgs {
     /// A note shown by status, such as an address
     #[arg(long, value_name = "TEXT")]
     pub(crate) note: Option<String>,
+    /// Write no history records
+    #[arg(long, hide_short_help = true)]
+    pub(crate) no_history: bool,
 }
 
 impl LeadArgs {
@@ -99,7 +103,9 @@ impl LeadArgs {
             on_demoted: _,
             descendants,
             note,
+            no_history,
         } = self;
+        let options = OptionArgs { no_history, ..OptionArgs::default() };
         let mode = LockModeArgs { slots, ..LockModeArgs::default() };
         RunArgs {
             name,
@@ -112,6 +118,7 @@ impl LeadArgs {
             signal_scope,
             descendants,
             note,
+            options,
             ..RunArgs::default()
         }
     }
