@@ -21,6 +21,8 @@ use crate::state::queue::read_queue;
 /// `LONG` and `SHORT` are the session timeouts requested to discover the servers' limits.
 const LONG: Duration = Duration::from_secs(24 * 60 * 60);
 const SHORT: Duration = Duration::from_millis(100);
+/// From this many names on, their history needs a limit.
+const MANY_NAMES: i32 = 10_000;
 /// The maximum size of the response to a four-letter command.
 const MAX_RESPONSE_BYTES: u64 = 64 * 1024;
 
@@ -76,7 +78,13 @@ pub(crate) async fn ping(cx: &Context) -> Result<Option<ServerTime>> {
 /// Runs all health checks.
 pub(crate) async fn checkup(cx: &Context) -> Vec<Check> {
     let servers = query_servers(cx).await;
-    vec![check_servers(&servers), check_versions(&servers), check_sessions(cx).await, check_cleartext(cx)]
+    vec![
+        check_servers(&servers),
+        check_versions(&servers),
+        check_sessions(cx).await,
+        check_cleartext(cx),
+        check_history(cx).await,
+    ]
 }
 
 /// Acquires and releases a lock with the fewest possible requests, as a benchmark baseline.
@@ -151,6 +159,21 @@ fn check_cleartext(cx: &Context) -> Check {
         (None, Some(Login::Sasl { .. })) => "without TLS, an eavesdropper can test guesses of the password",
     };
     Check::warning(NAME, Code::CLEARTEXT, exposure, "use zookeepers:// with the servers' secureClientPort")
+}
+
+async fn check_history(cx: &Context) -> Check {
+    const NAME: &str = "history";
+    let directory = async { cx.sessions.any().await?.stat(&cx.paths.all_records()).await };
+    match directory.await.map(|stat| stat.map_or(0, |stat| stat.num_children)) {
+        Ok(names @ MANY_NAMES..) => Check::warning(
+            NAME,
+            Code::FULL,
+            format!("{names} lock names have a history, which the servers keep in memory"),
+            "set history_keep or no_history, or run leasehold prune --older-than 30d",
+        ),
+        Ok(names) => Check::ok(NAME, format!("lock names with a history: {names}")),
+        Err(failure) => Check::untold(NAME, &cx.error_for(Op::Check, None)(failure)),
+    }
 }
 
 fn check_servers(servers: &[(String, Option<ServerInfo>)]) -> Check {

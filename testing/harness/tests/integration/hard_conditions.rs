@@ -3,6 +3,7 @@
 //! While a healthy server is reachable, no lease is lost and new acquires work. The table at the end says which cases
 //! apply to which store.
 
+mod aged;
 mod cases;
 mod clients;
 

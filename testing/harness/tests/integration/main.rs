@@ -5,7 +5,6 @@
     reason = "a failed unwrap fails the test and names the line"
 )]
 
-mod aged;
 mod bank;
 mod contention;
 mod every_store;

@@ -23,6 +23,12 @@ async fn a_million_names(kind: Kind) {
     let (client, before) = (Leasehold::connect(&store.url()).await.unwrap(), store.count_entries().unwrap());
     let has_bulk = !matches!(kind, Kind::Etcd | Kind::Zookeeper);
     assert!(before >= if has_bulk { BULK_NAMES } else { JOB_NAMES }, "{before}");
+    if kind == Kind::Zookeeper {
+        let checks = client.doctor().await;
+        assert!(
+            checks.iter().any(|check| check.name == "history" && check.health == leasehold::Health::Warning)
+        );
+    }
     let held = client.lock("old:25").acquire().await.unwrap();
     let lock = async |number| {
         let lease = client.lock(format!("order:{number}")).acquire_within(Duration::from_secs(1)).await;
