@@ -24,7 +24,7 @@ async fn a_million_names(kind: Kind) {
     let has_bulk = !matches!(kind, Kind::Etcd | Kind::Zookeeper);
     assert!(before >= if has_bulk { BULK_NAMES } else { JOB_NAMES }, "{before}");
     if kind == Kind::Zookeeper {
-        let checks = client.doctor().await;
+        let checks = client.checkup(Duration::from_secs(30)).await.unwrap();
         assert!(
             checks.iter().any(|check| check.name == "history" && check.health == leasehold::Health::Warning)
         );
