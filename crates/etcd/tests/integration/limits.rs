@@ -1,7 +1,9 @@
 //! Many names, and foreign data that is too large to read.
 
+use std::time::Duration;
+
 use leasehold_conformance::direct::{claim, end, granted, renewed};
-use leasehold_core::{Error, LockName, Release, Renewal, Store as _, StoreErrorKind};
+use leasehold_core::{Claim, Error, LockName, Release, Renewal, Store as _, StoreErrorKind};
 use leasehold_etcd::EtcdStore;
 use leasehold_harness::servers::etcd::{Etcd, put_all, requests, url};
 use leasehold_harness::servers::{Server, or_skip};
@@ -36,7 +38,8 @@ async fn many_names_are_listed_in_order_with_one_scan() {
 
 async fn assert_refused(keys: usize, value: &str, limit: &str) {
     let Some((server, store)) = start() else { return };
-    let held = claim("job");
+    // Writing the keys can take longer than the default TTL.
+    let held = Claim { ttl: Duration::from_secs(600), ..claim("job") };
     let token = granted(&store, &held).await;
     let keys: Vec<String> = (1..=keys).map(|n| format!("lock/job/{n:x}")).collect();
     // One request must stay below etcd's limit of 1.5 MiB.
