@@ -166,6 +166,8 @@ def test_mariadb_dump_does_not_block_its_own_lease(processes: Processes, name: s
 def test_pg_dump_does_not_block_its_own_lease(processes: Processes, name: str) -> None:
     shell = Shell(processes, "postgres")
     shell.run(f"psql -c \"CREATE TABLE {shell.table} AS SELECT repeat('x', 1000) FROM generate_series(1, 2000)\"")
+    shell.run(f"psql -c 'CREATE TABLE leasehold_fence_{shell.table} ()'")
     dump = slow_backup(shell, "pg_dump", name)
     assert dump.count("x" * 1000) >= 2000
-    assert "leasehold_" not in dump
+    assert f"leasehold_fence_{shell.table}" in dump
+    assert "leasehold_" not in dump.replace("leasehold_fence", "")

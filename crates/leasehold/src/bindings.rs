@@ -26,11 +26,16 @@ use crate::primitives::election::Election;
 use crate::primitives::election::term::Term;
 use crate::primitives::multi::LockAll;
 use crate::primitives::mutex::Lock;
-pub use crate::store::open::{ForkPause, create_schema};
+pub use crate::store::open::ForkPause;
 
 /// Polls a future for a thread that blocks on it, and so may use the store's direct connection.
 pub fn poll_blocking<F: Future + ?Sized>(future: Pin<&mut F>, context: &mut Context<'_>) -> Poll<F::Output> {
     pin!(poll_as_thread(future)).poll(context)
+}
+
+/// Creates the PostgreSQL schema that `url` names, if it is missing. Needs a Tokio runtime.
+pub async fn create_schema(url: &leasehold_core::StoreUrl) -> Result<()> {
+    crate::store::open::create_schema(url).await
 }
 
 /// Returns a second handle to a lease, which does not release it when it is dropped.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::config::parse_history_keep;
-use leasehold::{Builder, Clock, Pruned};
+use leasehold::{Builder, Clock, Code, ConfigError, Pruned};
 use leasehold_query::json::{self, V1, Version};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -23,6 +23,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) const PRUNE_HELP: &str = "\
 Live leases, cooldowns, markers, pauses and jobs always stay, and so do a job's last success and the last day of history.
+Without a namespace, the history of all namespaces is pruned.
 Clients do the same work in the background, a little at a time. It is safe to interrupt, and to run beside them.
 
 Examples:
@@ -33,11 +34,18 @@ Examples:
 #[derive(Debug, Clone, Args)]
 pub(crate) struct PruneArgs {
     /// Remove history of this age, at least 1d [default: history_keep, or else none]
-    #[arg(long, value_name = "DUR", value_parser = parse_history_keep)]
+    #[arg(long, value_name = "DUR", value_parser = parse_age)]
     pub(crate) older_than: Option<Duration>,
     /// Count what would be removed; remove nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
+}
+
+fn parse_age(text: &str) -> Result<Duration, ConfigError> {
+    if text.trim().parse::<u64>().is_ok() {
+        return Err(ConfigError::new(format!("missing unit: write {}d", text.trim())).code(Code::DURATION));
+    }
+    parse_history_keep(text)
 }
 
 /// The result of pruning a store.
@@ -57,7 +65,9 @@ pub(crate) async fn prune(args: PruneArgs, global: &Global, printer: Printer) ->
     let PruneArgs { older_than, dry_run } = args;
     let config = settings::config(global)?;
     let (store, mut pruned) = (config.store(None)?, Pruned::default());
-    if missing_file::path(&store).is_none() {
+    if let Some(path) = missing_file::path(&store) {
+        printer.warn(format_args!("there is no store at {}, so there is nothing to prune", path.display()));
+    } else {
         let observer = Arc::new(ClientObserver::new(printer));
         let customize = |builder| older_than.into_iter().fold(builder, Builder::history_keep);
         let client = connect::open_with(&config, &store, &observer, printer, customize).await;

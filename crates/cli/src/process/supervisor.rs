@@ -305,7 +305,7 @@ impl Supervisor<'_> {
         {
             self.check_lease(deadlines, now, state, child);
         }
-        if self.at_most.is_some_and(|at| now >= at) && state.stopped.is_none() {
+        if self.time_limit(state).is_some_and(|at| now >= at) {
             let name = self.name;
             let what = if state.ended.is_some() { "what the command left behind" } else { "the command" };
             self.printer
@@ -381,8 +381,18 @@ impl Supervisor<'_> {
         let lease_deadline = deadlines.and_then(|deadlines| deadline(deadlines, self.on_lost)).map(
             |Deadline { term, kill }| term.filter(|_| !state.all_asked).map_or(kill, |term| term.min(kill)),
         );
-        let at_most = self.at_most.filter(|_| state.stopped.is_none());
-        [state.kill_at, warn, lease_deadline, at_most].into_iter().flatten().min()
+        [state.kill_at, warn, lease_deadline, self.time_limit(state)].into_iter().flatten().min()
+    }
+
+    /// Returns when `--at-most` stops the command. During a stop, it applies only if it would kill the command sooner.
+    fn time_limit(&self, state: &State) -> Option<BootTime> {
+        self.at_most.filter(|at| match state.stopped {
+            None => true,
+            Some((StopReason::Signalled | StopReason::Resigned, _)) => {
+                !state.killed && state.kill_at.is_some_and(|kill_at| kill_at > at.after(self.grace))
+            }
+            Some(_) => false,
+        })
     }
 
     fn warn_about_silent_store(&self, deadlines: StopDeadlines, now: BootTime) {

@@ -27,6 +27,7 @@ impl Builder {
         option password_callback(
             callback: impl Fn() -> Result<String, Box<dyn StdError + Send + Sync>> + Send + Sync + 'static
         );
+        option history_keep(keep: Duration);
         option detached();
         option few_connections();
     }

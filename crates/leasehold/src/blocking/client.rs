@@ -17,6 +17,7 @@ use super::reentrant::Scope;
 use super::rwlock::RwLock;
 use super::wait;
 use crate::client::ledger::AsyncLedger;
+use crate::client::prune::Pruned;
 use crate::doctor::Baseline;
 use crate::lease::ticket::LeaseTicket;
 use crate::sim::OnHost;
@@ -72,6 +73,7 @@ impl Leasehold {
         wait inspect(name: impl AsRef<str>) -> Result<Snapshot>;
         wait inspect_many(names: &[impl AsRef<str>]) -> Result<Vec<Result<Snapshot>>>;
         wait list(prefix: &str) -> Result<Vec<LockName>>;
+        wait prune(dry_run: bool, on_progress: impl FnMut(Pruned) + Send) -> Result<Pruned>;
         wait checkup(ttl: Duration) -> Result<Vec<Check>>;
         wait baseline(prefix: &str, concurrency: usize, duration: Duration) -> Result<Option<Baseline>>;
         wait find(name: impl AsRef<str>, token: Token) -> Result<Option<LeaseTicket>>;

@@ -1,7 +1,9 @@
 //! Detects whether a simulation's hosts are still working.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::Wake;
+use std::thread::{self, ThreadId};
 
 use futures_util::FutureExt;
 
@@ -31,5 +33,28 @@ pub(super) struct EventCounter(pub(super) Arc<AtomicU64>);
 impl Observer for EventCounter {
     fn on(&self, _: &Event) {
         self.0.fetch_add(1, Ordering::SeqCst);
+    }
+}
+
+/// A waker that notes whether another thread has used it. A future that only yields must not stop time.
+#[derive(Debug)]
+pub(super) struct WokenByEngine {
+    own_thread: ThreadId,
+    woken: AtomicBool,
+}
+
+impl WokenByEngine {
+    pub(super) fn new() -> Self {
+        Self { own_thread: thread::current().id(), woken: AtomicBool::new(false) }
+    }
+
+    pub(super) fn get(&self) -> bool {
+        self.woken.load(Ordering::SeqCst)
+    }
+}
+
+impl Wake for WokenByEngine {
+    fn wake(self: Arc<Self>) {
+        self.woken.fetch_or(thread::current().id() != self.own_thread, Ordering::SeqCst);
     }
 }

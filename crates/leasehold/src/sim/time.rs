@@ -2,13 +2,15 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use leasehold_core::Clock;
 
 use super::Sim;
+use super::activity::WokenByEngine;
 
 /// Maximum rounds to wait for a program that never goes idle.
 const MAX_ROUNDS: usize = 1000;
@@ -50,10 +52,13 @@ impl Sim {
     pub async fn until<T>(&self, future: impl Future<Output = T>) -> T {
         let mut future = pin!(future);
         loop {
-            if let Some(value) = poll_fn(|context| Poll::Ready(ready(future.as_mut().poll(context)))).await {
+            let woken = Arc::new(WokenByEngine::new());
+            if let Poll::Ready(value) = future.as_mut().poll(&mut Context::from_waker(&woken.clone().into()))
+            {
                 return value;
             }
-            if self.settle().await || self.step(None).await {
+            // An engine may reply before `settle` begins to count, and time must not pass then.
+            if self.settle().await || woken.get() || self.step(None).await {
                 continue;
             }
             // No timer is pending, so only an external event can wake the future.

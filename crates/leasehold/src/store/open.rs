@@ -155,7 +155,7 @@ pub fn setup(url: &StoreUrl) -> Result<Setup> {
 }
 
 /// Creates the PostgreSQL schema that `url` names, if it is missing. Does nothing on other stores. Needs a Tokio runtime.
-pub async fn create_schema(url: &StoreUrl) -> Result<()> {
+pub(crate) async fn create_schema(url: &StoreUrl) -> Result<()> {
     match url.scheme {
         #[cfg(feature = "postgres")]
         Scheme::Postgres => leasehold_postgres::PostgresStore::open(url)?.create_schema().await,

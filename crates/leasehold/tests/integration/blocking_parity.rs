@@ -9,6 +9,7 @@ const EXEMPT: &[(&str, &str)] = &[
     ("Config::*", "it returns the setting `config::Scope`, which is not async"),
     ("Builder::on_local_set", "the tasks of a `LocalSet` must not block"),
     ("Builder::here", "the released name of `on_local_set`"),
+    ("Builder::history_rules", "only the command uses it"),
     ("Scope::check", "it belongs to `config::Scope`, not to the lock scope"),
 ];
 

@@ -47,6 +47,7 @@ fn types_are_send_and_sync() {
     thread_safe::<FallbackLease>();
     thread_safe::<FallbackLock>();
     thread_safe::<Baseline>();
+    thread_safe::<leasehold::Pruned>();
     thread_safe::<LockPair>();
     thread_safe::<Builder>();
     thread_safe::<Election>();
@@ -135,6 +136,7 @@ fn futures_are_send() {
     drop(send(client.inspect("x")));
     drop(send(client.inspect_many(&["a"])));
     drop(send(client.list("")));
+    drop(send(client.prune(true, |_| ())));
     drop(send(client.checkup(Duration::from_secs(30))));
     drop(send(client.baseline("x", 1, Duration::ZERO)));
     drop(send(client.with_ledger(work)));

@@ -54,7 +54,7 @@ pub(crate) struct LeadArgs {
     pub(crate) stop_grace: Option<Duration>,
     /// Forward signals to the main process only · to all descendants [default: to the process group, but HUP and USR2
     /// only to a main process that handles them and is not a shell]
-    #[arg(long, value_name = "main|tree", value_parser = SignalScope::from_str)]
+    #[arg(long, value_name = "main|tree", value_parser = SignalScope::from_str, hide_short_help = true)]
     pub(crate) signal_scope: Option<SignalScope>,
     /// When to restart the command: after a failure [default] · after any exit
     #[arg(long, value_name = "failure|always", value_parser = Restart::from_str)]

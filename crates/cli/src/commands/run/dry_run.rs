@@ -196,7 +196,8 @@ fn timeline(plan: &Plan) -> String {
         line(&exact(at_most), &then);
     }
     if let Some(stop_grace) = plan.stop_grace {
-        line("on SIGTERM", &format!("SIGKILL {} later; the lease is renewed meanwhile", exact(stop_grace)));
+        let later = format!("SIGKILL {} later; the lease is renewed meanwhile", exact(stop_grace));
+        line("on SIGTERM", if stop_grace.is_zero() { "SIGKILL at once" } else { &later });
     }
     text
 }

@@ -111,6 +111,7 @@ fn check_25_json_output_matches_its_schema() {
         ("watch", "watch demo --timeout 100ms"),
         ("resume", "resume d*"),
         ("forget", "forget demo --once k"),
+        ("prune", "prune --dry-run"),
         ("init", "init"),
         ("init", "init --print fence.sql"),
         ("break", &format!("break demo --token {token} --yes")),

@@ -131,6 +131,19 @@ fn stepping_down_takes_the_scope_and_the_stop_grace_from_the_configuration_on_sq
 }
 
 #[test]
+fn a_requested_stop_does_not_lift_the_time_limit_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let job = "trap '' TERM; echo 1 > up; sleep 600";
+    let wrapper = spawn_service(
+        &fixture,
+        &["run", "job", "--at-most", "2s", "--grace", "100ms", "--stop-grace", "10m", "-c", job],
+    );
+    pid_in(&fixture, "up");
+    wrapper.signal("TERM");
+    assert_eq!(wrapper.wait().code, Some(124));
+}
+
+#[test]
 fn the_lock_is_held_for_workers_that_outlive_the_main_process_on_sqlite() {
     // `lead` asks leftover processes to stop, and `run` lets them finish.
     for (wrapper, asked) in [("run", &[][..]), ("lead", &["worker", "detached"])] {
