@@ -95,6 +95,8 @@ async fn ledger_pruning_removes_only_old_records(ctx: &Context) -> Check {
         "only younger records stay: {left:?}"
     );
     sweeper.remove_records(&[(names[1].clone(), Duration::ZERO)], false).await?;
+    // A quorum takes its ids from the clock.
+    ctx.advance(GAP / 30).await;
     ensure!(write(&names[0]).await? > newest, "ids must still increase once all records are gone");
     Ok(())
 }

@@ -107,8 +107,8 @@ impl Context {
     ) -> Result<(Vec<LockName>, Option<String>)> {
         let RecordKeys { ids, all, by_name: _ } = RecordKeys::of(self.prefix());
         let after: u64 = from.parse().unwrap_or(0);
-        let args = [format!("({after}"), PRUNE_PAGE.to_string(), age.as_micros().to_string()]
-            .map(String::into_bytes);
+        let args =
+            [after.to_string(), PRUNE_PAGE.to_string(), age.as_micros().to_string()].map(String::into_bytes);
         let mut reply = Reply::new(self.router.run(&OLDEST_RECORDS, &[ids, all], &args).await?)?;
         let (last, names) = (text(reply.next()?)?, Reply::new(reply.next()?)?.strings()?);
         let next = (names.len() == PRUNE_PAGE).then(|| format!("{last:0>20}"));

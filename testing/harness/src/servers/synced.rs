@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use leasehold_core::{
     BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Grant, Ledger, LockName,
     Marker, MarkerKind, MarkerOutcome, OnResult, Record, RecordId, Release, ReleaseMode, Renew, Renewal,
-    Result, ServerTime, Snapshot, Store, SuspectedLoss, Unsupported,
+    Result, ServerTime, Snapshot, Store, SuspectedLoss, Sweeper, Swept, Unsupported,
 };
 
 use super::clock::FakeClock;
@@ -103,6 +103,10 @@ impl Synced {
     fn begin_request(&self) -> RequestGuard {
         self.sync();
         self.in_flight.begin_request()
+    }
+
+    fn own_sweeper(&self) -> Result<&dyn Sweeper> {
+        self.own_ledger()?.sweeper().ok_or_else(|| Unsupported::new("pruning").into())
     }
 
     fn own_ledger(&self) -> Result<&dyn Ledger> {
@@ -222,9 +226,31 @@ impl Direct for Synced {
 }
 
 #[async_trait]
+impl Sweeper for Synced {
+    fn needs_sweeping(&self) -> bool {
+        self.own_sweeper().is_ok_and(Sweeper::needs_sweeping)
+    }
+
+    async fn sweep(&self, from: &str, dry_run: bool) -> Result<Swept> {
+        let _request = self.begin_request();
+        self.own_sweeper()?.sweep(from, dry_run).await
+    }
+
+    async fn old_records(&self, age: Duration, from: &str) -> Result<(Vec<LockName>, Option<String>)> {
+        let _request = self.begin_request();
+        self.own_sweeper()?.old_records(age, from).await
+    }
+
+    async fn remove_records(&self, locks: &[(LockName, Duration)], dry_run: bool) -> Result<u64> {
+        let _request = self.begin_request();
+        self.own_sweeper()?.remove_records(locks, dry_run).await
+    }
+}
+
+#[async_trait]
 impl Ledger for Synced {
-    fn sweeper(&self) -> Option<&dyn leasehold_core::Sweeper> {
-        self.store.ledger()?.sweeper()
+    fn sweeper(&self) -> Option<&dyn Sweeper> {
+        self.store.ledger()?.sweeper().map(|_| self as &dyn Sweeper)
     }
 
     async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {

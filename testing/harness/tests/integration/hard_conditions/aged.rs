@@ -56,12 +56,13 @@ async fn short_lived_clients(kind: Kind) {
     write_jobs(&store, 300).await.unwrap();
     let (reader, before) = (connect().await, store.count_entries().unwrap());
     assert_eq!(expired(&reader).await, 150);
-    // Each sweeps with a chance of one in four.
+    // Refused attempts leave nothing of their own. Each client sweeps with a chance of one in four.
+    let _held = reader.lock("cron").acquire().await.unwrap();
     for round in 0.. {
         assert!(round < 200, "{} expired items are left", expired(&reader).await);
         let client = connect().await;
-        for _ in 0..32 {
-            client.lock("cron").attempt().await.unwrap().release().await.unwrap();
+        for _ in 0..64 {
+            assert!(client.lock("cron").try_acquire().await.unwrap().is_none());
         }
         client.close().await.unwrap();
         if expired(&reader).await == 0 {
