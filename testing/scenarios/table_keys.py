@@ -196,6 +196,18 @@ def key_overdue(scene: Scene) -> object:
     return "LH0051" in scene.messages()
 
 
+@row(([], "ok"))
+def key_no_history(scene: Scene) -> object:
+    run_with(scene, f'no_history = true\nonce = "{PERIOD}"')
+    return scene.history(), scene.job_state()
+
+
+@row(["ok"])
+def key_history_keep(scene: Scene) -> object:
+    run_with(scene, 'history_keep = "1d"')
+    return scene.history()
+
+
 @row("shared")
 def key_shared(scene: Scene) -> object:
     return holder_with(scene, "shared = true").mode
