@@ -16,6 +16,8 @@ use crate::state::Context;
 use crate::state::cooldown::{CooldownEntry, server_time};
 use crate::state::queue::read_queue;
 
+/// The nodes that one step examines. A server answers in order, so the client's claims wait behind their requests.
+const PAGE_SIZE: usize = 12;
 /// How long a tombstone is kept.
 const TOMBSTONE_RETENTION: Duration = Duration::from_secs(3600);
 
@@ -99,7 +101,7 @@ async fn read_page(
         nodes.sort_unstable();
         nodes.into()
     };
-    let page: Vec<_> = rest.drain(..rest.len().min(MAX_CONCURRENT)).collect();
+    let page: Vec<_> = rest.drain(..rest.len().min(PAGE_SIZE)).collect();
     let next = page.last().filter(|_| !rest.is_empty()).cloned();
     cx.sweeps.pause(directory, next.as_deref().and_then(lock_name).as_slice(), rest, cx.clock.now());
     Ok((page, next))
