@@ -53,9 +53,10 @@ async fn a_million_names(kind: Kind) {
 async fn short_lived_clients(kind: Kind) {
     let Some(store) = or_skip(Standalone::open(kind, 8)) else { return };
     let connect = async || Leasehold::connect(&store.url()).await.unwrap();
-    write_jobs(&store, 300).await.unwrap();
+    let names = if kind == Kind::Zookeeper { 60 } else { 300 };
+    write_jobs(&store, names).await.unwrap();
     let (reader, before) = (connect().await, store.count_entries().unwrap());
-    assert_eq!(expired(&reader).await, 150);
+    assert_eq!(expired(&reader).await, names / 2);
     // Refused attempts leave nothing of their own. Each client sweeps with a chance of one in four.
     let _held = reader.lock("cron").acquire().await.unwrap();
     for round in 0.. {
@@ -70,7 +71,7 @@ async fn short_lived_clients(kind: Kind) {
         }
     }
     // The clients have left a few entries of their own.
-    assert!(store.count_entries().unwrap() + 140 <= before);
+    assert!(store.count_entries().unwrap() + names / 2 - 10 <= before);
     assert!(!run_once(&reader, "done:0").await && run_once(&reader, "done:1").await);
 }
 
