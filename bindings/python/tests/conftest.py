@@ -1,3 +1,4 @@
+import json
 import os
 import subprocess
 import sys
@@ -19,6 +20,11 @@ def isolated(tmp_path, monkeypatch):
         monkeypatch.delenv(name)
     for name in ["HOME", "XDG_CONFIG_HOME", "XDG_STATE_HOME", "XDG_DATA_HOME", "XDG_RUNTIME_DIR"]:
         monkeypatch.setenv(name, str(tmp_path))
+
+
+@pytest.fixture(autouse=True)
+def repeat_warnings():
+    leasehold._process.warn_once.cache_clear()
 
 
 @pytest.fixture
@@ -80,3 +86,20 @@ def until(condition):
 def is_free(client, name):
     snapshot = client.inspect(name)
     return not snapshot.holders and not snapshot.waiters
+
+
+async def call_asgi(app, target):
+    """Posts to an ASGI application, and returns the status and the JSON of its response."""
+    path, _, query = target.partition("?")
+    messages = []
+
+    async def receive():
+        return {"type": "http.request"}
+
+    async def send(message):
+        messages.append(message)
+
+    await app(
+        {"type": "http", "method": "POST", "path": path, "query_string": query.encode(), "headers": []}, receive, send
+    )
+    return messages[0]["status"], json.loads(messages[1]["body"])

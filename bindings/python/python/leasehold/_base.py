@@ -5,13 +5,15 @@ from __future__ import annotations
 import inspect
 import os
 import sys
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Iterable
 from contextvars import ContextVar
+from dataclasses import dataclass
 from datetime import timedelta
-from typing import TYPE_CHECKING, Generic, Literal, TypeAlias, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Literal, TypeAlias, TypedDict, TypeVar
 
 from leasehold import _native
-from leasehold._process import logger, start_logging
+from leasehold._blocks import Blocks
+from leasehold._process import logger, start_logging, warn_once
 from leasehold.errors import LeaseholdError, LeaseLost
 
 if TYPE_CHECKING:
@@ -186,28 +188,15 @@ class NeedsWith:
         raise TypeError("this has not tried the lock yet: use it in a `with` statement, and test what that gives")
 
 
-class Entered(Generic[_T]):
-    """The open `with` blocks of one lock object, which threads or tasks may share."""
+@dataclass
+class _ScopeBlock:
+    """A `with` block of a scope. Tasks and callbacks keep copies of the context after it has ended."""
 
-    __slots__ = ("_blocks",)
-
-    def __init__(self) -> None:
-        self._blocks: dict[object, tuple[Hashable, _T]] = {}
-
-    def push(self, caller: Hashable, value: _T) -> None:
-        """Records a block."""
-        self._blocks[object()] = (caller, value)
-
-    def pop(self, caller: Hashable) -> _T:
-        """Ends the caller's innermost block. Some frameworks leave a block on another thread: that ends the oldest."""
-        while blocks := self._blocks.copy():
-            key = next((key for key in reversed(blocks) if blocks[key][0] == caller), next(iter(blocks)))
-            if (block := self._blocks.pop(key, None)) is not None:
-                return block[1]
-        raise RuntimeError("the lock was not entered")
+    scope: BaseScope | None
+    """`None` once it has ended."""
 
 
-_scopes: ContextVar[tuple[BaseScope, ...]] = ContextVar("leasehold_scopes", default=())
+_scope_blocks: ContextVar[tuple[_ScopeBlock, ...]] = ContextVar("leasehold_scopes", default=())
 
 
 class BaseScope:
@@ -216,21 +205,36 @@ class BaseScope:
     def __init__(self, client: _native.Client, label: str) -> None:
         self._client = client
         self._scope: _native.Scope | None = _native.Scope(label)
+        self._blocks: Blocks[_ScopeBlock] = Blocks()
 
     @classmethod
     def _current(cls, client: _native.Client) -> Self | None:
-        ours = (scope for scope in reversed(_scopes.get()) if isinstance(scope, cls) and scope._client is client)
-        return next(ours, None)
+        scopes = (block.scope for block in reversed(_scope_blocks.get()))
+        return next((scope for scope in scopes if isinstance(scope, cls) and scope._client is client), None)
 
     def __enter__(self) -> Self:
-        _scopes.set((*_scopes.get(), self))
+        block = _ScopeBlock(self)
+        self._blocks.enter(block)
+        _scope_blocks.set((*(outer for outer in _scope_blocks.get() if outer.scope is not None), block))
         return self
 
     def __exit__(self, *_: object) -> None:
-        scopes = list(_scopes.get())
-        if self in scopes:
-            del scopes[-1 - scopes[::-1].index(self)]
-        _scopes.set(tuple(scopes))
+        for block in self._blocks.exit():
+            block.scope = None
+
+
+def report_unmatched_exit(leases: Iterable[Held | None], body_error: BaseException | None) -> None:
+    """Handles the end of a block that may have any of these leases, so that none of them can be released yet."""
+    warn_once(
+        "a shared lock object was left by a call of `__exit__` that matches no `__enter__`, so the release waits for "
+        "its other blocks; use a `with` statement, an ExitStack, or a new `client.lock(...)` for each block"
+    )
+    try:
+        for lease in filter(None, leases):
+            lease._native.check()
+    except LeaseLost as lost:
+        if lost.reason != "released":
+            report_end(lost, body_error)
 
 
 def report_end(failure: LeaseholdError, body_error: BaseException | None) -> None:

@@ -2,6 +2,7 @@
 
 import atexit
 import contextlib
+import functools
 import logging
 import os
 import select
@@ -30,6 +31,12 @@ def check_fork() -> None:
     """Restarts logging in a forked child."""
     if os.getpid() not in _threads:
         start_logging()
+
+
+@functools.lru_cache(maxsize=1024)
+def warn_once(message: str) -> None:
+    """Logs a mistake in the program, which would otherwise be reported at each call."""
+    logger.warning("%s", message)
 
 
 def _forward(descriptor: int) -> None:

@@ -10,7 +10,8 @@ from typing import Generic, ParamSpec, TypeVar
 
 from leasehold import _base, _native
 from leasehold._base import Duration
-from leasehold._sync.wait import caller, ends_within
+from leasehold._blocks import Blocks
+from leasehold._sync.wait import ends_within
 from leasehold._sync.wait import wait as wait_for
 from leasehold.errors import LeaseholdError
 
@@ -76,27 +77,30 @@ _E = TypeVar("_E", bound=_Held | None)
 class _ContextManager(Generic[_E]):
     """Holds what `_enter` returns for the length of a `with` block."""
 
-    __slots__ = ("_entered",)
+    __slots__ = ("_blocks",)
 
     def __init__(self) -> None:
-        self._entered: _base.Entered[_Held | None] = _base.Entered()
+        self._blocks: Blocks[_Held | None] = Blocks()
 
     def _enter(self) -> _E:
         raise NotImplementedError
 
     def __enter__(self) -> _E:
         lease = self._enter()
-        self._entered.push(caller(), lease)
+        self._blocks.enter(lease)
         return lease
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        try:
-            if (lease := self._entered.pop(caller())) is not None:
-                lease.release()
-        except LeaseholdError as failure:
-            _base.report_end(failure, error)
+        if not (ended := self._blocks.exit()):
+            _base.report_unmatched_exit(self._blocks.undecided(), error)
+        # If one release raises, dropping the other calls completes them in the background.
+        for release in [lease._native.release() for lease in ended if lease is not None]:
+            try:
+                wait_for(release)
+            except LeaseholdError as failure:
+                _base.report_end(failure, error)
 
 
 class Lock(_ContextManager[_L]):

@@ -1,9 +1,7 @@
 """Waits for a call on the current thread or greenlet."""
 
 import sys
-import threading
 import time
-from collections.abc import Hashable
 from importlib import import_module
 from typing import TypeVar
 
@@ -28,12 +26,6 @@ def wait(call: "_native.Call[_T]", timeout: float | None = None) -> _T:
         return result
     finally:
         call.cancel()
-
-
-def caller() -> Hashable:
-    """Identifies the current thread or greenlet."""
-    greenlet = sys.modules.get("greenlet")
-    return threading.get_ident() if greenlet is None else id(greenlet.getcurrent())
 
 
 def ends_within(call: "_native.Call[None]", timeout: float | None) -> bool:

@@ -11,6 +11,7 @@ from typing import Any, Generic, Literal, ParamSpec, TypeVar, get_args
 
 from leasehold import _base, _native
 from leasehold._base import Duration
+from leasehold._blocks import Blocks
 from leasehold.aio._wait import wait as wait_for
 from leasehold.errors import LeaseholdError, LeaseLost
 
@@ -107,45 +108,36 @@ class LossWatcher:
         return None if is_only_ours and isinstance(body_error, asyncio.CancelledError) else body_error
 
 
-class _Block:
-    """An open `async with` block."""
-
-    __slots__ = ("_lease", "_watcher")
-
-    def __init__(self, lease: _Held | None, on_lost: OnLost) -> None:
-        self._lease = lease
-        self._watcher = LossWatcher(lease, on_lost)
-
-    async def end(self, body_error: BaseException | None) -> None:
-        body_error = self._watcher.stop(body_error)
-        try:
-            if self._lease is not None:
-                await self._lease.release()
-        except LeaseholdError as failure:
-            _base.report_end(failure, body_error)
-
-
 class _ContextManager(Generic[_E]):
     """Holds what `_enter` returns for the length of an `async with` block."""
 
-    __slots__ = ("_entered", "_on_lost")
+    __slots__ = ("_blocks", "_on_lost")
 
     def __init__(self, on_lost: OnLost) -> None:
         self._on_lost = check_on_lost(on_lost)
-        self._entered: _base.Entered[_Block] = _base.Entered()
+        self._blocks: Blocks[tuple[_Held | None, LossWatcher]] = Blocks()
 
     async def _enter(self) -> _E:
         raise NotImplementedError
 
     async def __aenter__(self) -> _E:
         lease = await self._enter()
-        self._entered.push(asyncio.current_task(), _Block(lease, self._on_lost))
+        self._blocks.enter((lease, LossWatcher(lease, self._on_lost)))
         return lease
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        await self._entered.pop(asyncio.current_task()).end(error)
+        if not (ended := self._blocks.exit()):
+            _base.report_unmatched_exit((lease for lease, _ in self._blocks.undecided()), error)
+        for _, watcher in ended:
+            error = watcher.stop(error)
+        # If one release raises, dropping the other calls completes them in the background.
+        for release in [lease._native.release() for lease, _ in ended if lease is not None]:
+            try:
+                await wait_for(release)
+            except LeaseholdError as failure:
+                _base.report_end(failure, error)
 
 
 class Lock(_ContextManager[_L]):
