@@ -52,6 +52,19 @@ public final class ReentrantLeaseLock implements Lock {
         }
     }
 
+    /**
+     * Like {@link #tryLock(long, TimeUnit)}, but a failure is an exception that names the holder.
+     *
+     * @param wait the longest wait; zero makes one attempt
+     * @throws BusyException if the lock is not free; after a wait, its subclass {@link TimedOutException}
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public void lockWithin(Duration wait) throws InterruptedException {
+        if (!reenter()) {
+            enter(lock.acquire(wait));
+        }
+    }
+
     @Override
     public boolean tryLock() {
         return !isUpgrade() && (reenter() || lock.tryAcquire().map(this::enter).orElse(false));

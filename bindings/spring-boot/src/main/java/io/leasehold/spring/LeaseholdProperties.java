@@ -1,0 +1,142 @@
+package io.leasehold.spring;
+
+import java.time.Duration;
+import org.springframework.boot.context.properties.ConfigurationProperties;
+
+/** The {@code leasehold.*} properties. The comments of the fields are their descriptions in an IDE. */
+@ConfigurationProperties("leasehold")
+class LeaseholdProperties {
+    /** URL of the store, such as redis://cache:6379. */
+    private String url;
+    /** Settings of the application to use instead of a URL: "datasource" or "redis". */
+    private String store;
+    /** Options to add to the store's URL, such as layout=shedlock. Separate several with an ampersand. */
+    private String options;
+    /** User of the store. It replaces that of the application's settings. */
+    private String username;
+    /** Password of the store. It replaces that of the application's settings. */
+    private String password;
+    /** Text that is put before every lock name, with a colon. */
+    private String namespace;
+    /** How long a call retries while the store is unreachable. The default is 5 seconds. */
+    private Duration timeout;
+    /** How long a lock of @Locked, ShedLock or the LockRegistry outlives a node that dies. */
+    private Duration ttl = Duration.ofSeconds(30);
+    /** How long a @Locked method waits for its lock. */
+    private Duration waitFor = Duration.ofSeconds(10);
+    private final Shedlock shedlock = new Shedlock();
+
+    static Duration checkedTtl(Duration ttl) {
+        if (ttl.compareTo(Duration.ofMillis(100)) < 0 || ttl.compareTo(Duration.ofHours(24)) > 0) {
+            throw new IllegalArgumentException("the TTL must be from 100ms to 24h, with a unit, such as 30s.");
+        }
+        return ttl;
+    }
+
+    private static String text(String value) {
+        return value == null || value.isBlank() ? null : value.strip();
+    }
+
+    public String getUrl() {
+        return url;
+    }
+
+    public void setUrl(String value) {
+        url = text(value);
+    }
+
+    public String getStore() {
+        return store;
+    }
+
+    public void setStore(String value) {
+        store = text(value);
+    }
+
+    public String getOptions() {
+        return options;
+    }
+
+    public void setOptions(String value) {
+        options = text(value);
+    }
+
+    public String getUsername() {
+        return username;
+    }
+
+    public void setUsername(String value) {
+        username = text(value);
+    }
+
+    public String getPassword() {
+        return password;
+    }
+
+    public void setPassword(String value) {
+        password = value == null || value.isEmpty() ? null : value;
+    }
+
+    public String getNamespace() {
+        return namespace;
+    }
+
+    public void setNamespace(String value) {
+        namespace = text(value);
+    }
+
+    public Duration getTimeout() {
+        return timeout;
+    }
+
+    public void setTimeout(Duration value) {
+        timeout = value;
+    }
+
+    public Duration getTtl() {
+        return ttl;
+    }
+
+    public void setTtl(Duration value) {
+        ttl = checkedTtl(value);
+    }
+
+    public Duration getWaitFor() {
+        return waitFor;
+    }
+
+    public void setWaitFor(Duration value) {
+        waitFor = value;
+    }
+
+    public Shedlock getShedlock() {
+        return shedlock;
+    }
+
+    /** The properties of the ShedLock provider. */
+    static class Shedlock {
+        /** Whether "leasehold pause" skips a job. */
+        private boolean respectPauses = true;
+        /**
+         * Whether every node with ShedLock's JDBC provider has usingDbTime(). A JVM outside UTC needs this for
+         * layout=shedlock.
+         */
+        private boolean jdbcNodesUseDbTime;
+
+        public boolean isRespectPauses() {
+            return respectPauses;
+        }
+
+        public void setRespectPauses(boolean value) {
+            respectPauses = value;
+        }
+
+        public boolean isJdbcNodesUseDbTime() {
+            return jdbcNodesUseDbTime;
+        }
+
+        public void setJdbcNodesUseDbTime(boolean value) {
+            jdbcNodesUseDbTime = value;
+        }
+    }
+}

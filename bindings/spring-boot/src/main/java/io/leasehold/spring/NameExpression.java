@@ -1,0 +1,104 @@
+package io.leasehold.spring;
+
+import java.lang.reflect.Method;
+import java.util.HashMap;
+import java.util.Map;
+import org.springframework.core.DefaultParameterNameDiscoverer;
+import org.springframework.expression.EvaluationContext;
+import org.springframework.expression.ParseException;
+import org.springframework.expression.spel.ExpressionState;
+import org.springframework.expression.spel.SpelNode;
+import org.springframework.expression.spel.ast.BeanReference;
+import org.springframework.expression.spel.ast.CompoundExpression;
+import org.springframework.expression.spel.ast.ConstructorReference;
+import org.springframework.expression.spel.ast.Elvis;
+import org.springframework.expression.spel.ast.MethodReference;
+import org.springframework.expression.spel.ast.OpPlus;
+import org.springframework.expression.spel.ast.PropertyOrFieldReference;
+import org.springframework.expression.spel.ast.Ternary;
+import org.springframework.expression.spel.ast.TypeReference;
+import org.springframework.expression.spel.ast.VariableReference;
+import org.springframework.expression.spel.standard.SpelExpression;
+import org.springframework.expression.spel.standard.SpelExpressionParser;
+import org.springframework.expression.spel.support.SimpleEvaluationContext;
+import org.springframework.util.ObjectUtils;
+
+/** The expression of a {@link Locked} method. It is parsed once, and arguments are only ever its variables. */
+final class NameExpression {
+    private static final String SPELLING = " Write text in single quotes and arguments with #, as in \"'order:' + #id\".";
+    private static final SpelExpressionParser PARSER = new SpelExpressionParser();
+
+    private final SpelExpression expression;
+    /** The position of the argument for each variable that the expression uses. */
+    private final Map<String, Integer> used = new HashMap<>();
+
+    /** Throws {@link IllegalArgumentException} for an expression that no call could evaluate as it was meant. */
+    NameExpression(String text, Method method) {
+        try {
+            expression = PARSER.parseRaw(text);
+        } catch (ParseException error) {
+            throw new IllegalArgumentException("the name is not an expression." + SPELLING, error);
+        }
+        String[] names = new DefaultParameterNameDiscoverer().getParameterNames(method);
+        Map<String, Integer> variables = new HashMap<>();
+        for (int index = 0; index < method.getParameterCount(); index++) {
+            variables.putIfAbsent("p" + index, index);
+            variables.putIfAbsent("a" + index, index);
+            if (names != null) {
+                variables.put(names[index], index);
+            }
+        }
+        check(expression.getAST(), false, variables, names != null);
+        if (used.isEmpty() && variables.keySet().stream().anyMatch(name -> isTemplate(text, name))) {
+            throw new IllegalArgumentException("the name is constant, so all calls would share one lock." + SPELLING);
+        }
+    }
+
+    String evaluate(Object[] arguments) {
+        EvaluationContext context = SimpleEvaluationContext.forReadOnlyDataBinding().withInstanceMethods().build();
+        used.forEach((name, index) -> context.setVariable(name, arguments[index]));
+        checkOperands(expression.getAST(), new ExpressionState(context));
+        return NameText.of(expression.getValue(context));
+    }
+
+    /** SpEL would concatenate anything, and write "null" for null. A branch that is not taken may have any value. */
+    private static void checkOperands(SpelNode node, ExpressionState state) {
+        if (node instanceof Ternary) {
+            checkOperands(node.getChild(Boolean.TRUE.equals(node.getChild(0).getValue(state)) ? 1 : 2), state);
+        } else if (node instanceof Elvis) {
+            checkOperands(node.getChild(ObjectUtils.isEmpty(node.getChild(0).getValue(state)) ? 1 : 0), state);
+        } else {
+            for (int index = 0; index < node.getChildCount(); index++) {
+                checkOperands(node.getChild(index), state);
+                if (node instanceof OpPlus && !(node.getChild(index) instanceof OpPlus)) {
+                    NameText.of(node.getChild(index).getValue(state));
+                }
+            }
+        }
+    }
+
+    private static boolean isTemplate(String text, String variable) {
+        return text.contains("#" + variable) || text.contains("{" + variable + "}")
+                || text.contains("{" + variable + ".");
+    }
+
+    /** SpEL reads an unknown variable as null, and would report the other mistakes only at the first call. */
+    private void check(SpelNode node, boolean followsDot, Map<String, Integer> variables, boolean hasNames) {
+        if (node instanceof VariableReference) {
+            String name = node.toStringAST().substring(1);
+            if (!variables.containsKey(name)) {
+                throw new IllegalArgumentException(hasNames ? "the method has no parameter " + name + "."
+                        : "the class has no parameter names. Compile it with -parameters, or write #p0 for the first.");
+            }
+            used.put(name, variables.get(name));
+        } else if (!followsDot && (node instanceof PropertyOrFieldReference || node instanceof MethodReference)) {
+            throw new IllegalArgumentException(node.toStringAST() + " is neither text nor an argument." + SPELLING);
+        } else if (node instanceof BeanReference || node instanceof TypeReference
+                || node instanceof ConstructorReference) {
+            throw new IllegalArgumentException("the name can use arguments, but no beans or classes.");
+        }
+        for (int index = 0; index < node.getChildCount(); index++) {
+            check(node.getChild(index), node instanceof CompoundExpression && index > 0, variables, hasNames);
+        }
+    }
+}

@@ -1,0 +1,43 @@
+package io.leasehold.spring;
+
+import java.net.URLEncoder;
+import java.nio.charset.StandardCharsets;
+import java.security.KeyStore;
+import java.util.function.Supplier;
+
+/** Where a store is and how to log in. All but the URL may be {@code null}. It has no text, because it has secrets. */
+final class StoreSettings {
+    String url;
+    String user;
+    Supplier<String> password;
+    KeyStore trustStore;
+
+    StoreSettings(String url) {
+        this.url = url;
+    }
+
+    static String encode(String text) {
+        return URLEncoder.encode(text, StandardCharsets.UTF_8).replace("+", "%20");
+    }
+
+    static IllegalStateException refusal(String store, String reason) {
+        return new IllegalStateException("leasehold.store=" + store + " cannot be used: " + reason
+                + ". Set leasehold.url instead.");
+    }
+
+    /** Takes a login of which an empty part means none. */
+    void login(String name, Supplier<String> secret) {
+        String current = secret.get();
+        user = name == null || name.isEmpty() ? user : name;
+        password = current == null || current.isEmpty() ? password : secret;
+    }
+
+    void addOption(String name, String value) {
+        addOptions(encode(name) + "=" + encode(value));
+    }
+
+    void addOptions(String query) {
+        int fragment = url.contains("#") ? url.lastIndexOf('#') : url.length();
+        url = url.substring(0, fragment) + (url.contains("?") ? "&" : "?") + query + url.substring(fragment);
+    }
+}

@@ -1,0 +1,154 @@
+package io.leasehold.spring;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import java.lang.reflect.Method;
+import java.util.List;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Scope;
+import org.springframework.context.annotation.ScopedProxyMode;
+import org.springframework.util.ReflectionUtils;
+import reactor.core.publisher.Mono;
+
+/** Declarations that would run unlocked or under the wrong name are found at the start. */
+class DeclarationTest extends WithContext {
+    abstract static class Mistakes {
+        @Locked("report")
+        abstract void unquoted();
+
+        @Locked("order:#id")
+        abstract void unparsable(long id);
+
+        @Locked("'order:' + id")
+        abstract void noHash(long id);
+
+        @Locked("'order:' + #ib")
+        abstract void misspelt(long id);
+
+        @Locked("'order:#id'")
+        abstract void quotedVariable(long id);
+
+        @Locked("'order:{id}'")
+        abstract void template(long id);
+
+        @Locked("@names.of(#id)")
+        abstract void bean(long id);
+
+        @Locked(value = "'x'", waitFor = "5")
+        abstract void noUnit();
+
+        @Locked(value = "'x'", ttl = "5ms")
+        abstract void shortTtl();
+
+        @Locked("'x'")
+        abstract Mono<String> mono();
+
+        @Locked("'x'")
+        abstract Callable<String> callable();
+
+        @Locked("'x'")
+        abstract CompletableFuture<Stream<String>> futureStream();
+
+        @Locked("'x'")
+        final void isFinal() {
+        }
+
+        @Locked("'x'")
+        static void isStatic() {
+        }
+    }
+
+    static class Private {
+        @Locked("'x'")
+        private void hidden() {
+        }
+    }
+
+    static class Caller {
+        @Locked("'order:' + #id")
+        public void ship(long id) {
+        }
+
+        @Locked("'order:' + #id")
+        public void underTheSameLock(long id) {
+            ship(id);
+        }
+
+        public void direct() {
+            ship(1);
+        }
+
+        public void byReference(List<Long> ids) {
+            ids.forEach(this::ship);
+        }
+
+        public void throughTheProxy(ObjectProvider<Caller> self) {
+            self.getObject().ship(1);
+        }
+    }
+
+    static class Plain {
+        @Locked("'x'")
+        public String name() {
+            return CurrentLease.get().name();
+        }
+    }
+
+    static class TooEarly {
+        @Bean
+        static BeanFactoryPostProcessor early(Plain plain) {
+            return beans -> { };
+        }
+    }
+
+    static class Scoped {
+        @Bean
+        @Scope(scopeName = "prototype", proxyMode = ScopedProxyMode.TARGET_CLASS)
+        Plain plain() {
+            return new Plain();
+        }
+    }
+
+    @ParameterizedTest
+    @CsvSource({"unquoted,single quotes", "unparsable,single quotes", "noHash,single quotes", "misspelt,no parameter ib",
+        "quotedVariable,constant", "template,constant", "bean,no beans", "noUnit,with a unit", "shortTtl,100ms",
+        "mono,after the release", "callable,after the release", "futureStream,after the release",
+        "isFinal,a final method", "isStatic,a static method"})
+    void aMistakeIsExplained(String name, String explanation) {
+        Method method = ReflectionUtils.findMethod(Mistakes.class, name, (Class<?>[]) null);
+        assertThatThrownBy(() -> LockedMethod.of(method, Mistakes.class, text -> text))
+                .hasMessageContainingAll("Mistakes." + name, explanation);
+    }
+
+    @Test
+    void aClassWithoutParameterNamesNeedsPositions() throws Exception {
+        Method compiledWithoutNames = Math.class.getMethod("abs", long.class);
+        assertThatThrownBy(() -> new NameExpression("'n:' + #a", compiledWithoutNames))
+                .hasMessageContaining("-parameters");
+        assertThat(new NameExpression("'n:' + #p0", compiledWithoutNames).evaluate(new Object[] {7})).isEqualTo("n:7");
+    }
+
+    @Test
+    void aMethodThatNoProxyReachesFailsTheStart() {
+        assertThat(failureOf(application(Private.class))).contains("Private.hidden", "a private method");
+        assertThat(failureOf(application(Plain.class, TooEarly.class))).contains("it has no proxy");
+        application(Scoped.class).run(context -> assertThat(context.getBean(Plain.class).name()).isEqualTo("x"));
+    }
+
+    @Test
+    void aCallThroughThisIsReported(CapturedOutput output) {
+        assertThat(failureOf(application(Caller.class))).isEmpty();
+        assertThat(output).contains("Caller.direct calls the @Locked method ship", "Caller.byReference calls")
+                .doesNotContain("underTheSameLock", "throughTheProxy");
+    }
+}
