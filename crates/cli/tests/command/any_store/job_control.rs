@@ -112,7 +112,7 @@ fn check_04_closing_the_terminal_sends_sighup_and_releases() {
 fn start_suspended_waiter(env: &TestEnv) -> Running {
     let mut shell = spawn_in_terminal(env, "exec bash --norc --noprofile -i");
     shell.type_in(&format!("{BINARY} run demo -w60s -- sh -c 'echo first >> order'\n"));
-    wait_until("the waiter is queued", || env.waiters("demo") == 1);
+    wait_for_queue_helper(env);
     shell.type_in("\u{1a}");
     shell.type_until("echo prompt > prompt\n", "the shell has its prompt", || {
         env.read("prompt") == "prompt\n"
@@ -190,18 +190,14 @@ fn interrupted_waiter_leaves_no_entry_or_helper() {
         let _holder = env.start(&[], "sleep 60");
         let mut shell = spawn_in_terminal(&env, "exec bash --norc --noprofile -i");
         shell.type_in(&format!("{BINARY} run demo -w60s -- touch ran\n"));
-        wait_until("the waiter is queued", || env.waiters("demo") == 1);
-        let id = env.status("demo")["waiters"][0]["id"].as_str().unwrap().to_owned();
-        let pid = id.split('/').nth(1).unwrap().parse().unwrap();
-        let helpers = queue_helpers(pid);
-        assert_eq!(helpers.len(), 1, "expected one queue helper");
+        let (pid, helper) = wait_for_queue_helper(&env);
         if interrupt == "KILL" {
             signal(pid, interrupt);
         } else {
             shell.type_in(interrupt);
         }
         wait_until("the queue is empty", || env.waiters("demo") == 0);
-        wait_until("the queue helper exits", || alive(&helpers).is_empty());
+        wait_until("the queue helper exits", || alive(&[helper]).is_empty());
         shell.type_in("echo code $? > code\nexit\n");
         drop(shell.output());
         assert_eq!(env.read("code"), if interrupt == "KILL" { "code 137\n" } else { "code 130\n" });
@@ -218,18 +214,30 @@ fn run_queues_itself_if_its_helper_is_killed() {
     let holder = env.start(&[], "until [ -e done ]; do sleep 0.02; done");
     let mut shell = spawn_in_terminal(&env, "exec bash --norc --noprofile -i");
     shell.type_in(&format!("{BINARY} run demo -w60s -- sh -c 'echo first >> order'\n"));
-    wait_until("the waiter is queued", || env.waiters("demo") == 1);
-    let id = env.status("demo")["waiters"][0]["id"].as_str().unwrap().to_owned();
-    let [helpers] = queue_helpers(id.split('/').nth(1).unwrap().parse().unwrap())[..] else {
-        panic!("expected one queue helper")
-    };
-    signal(helpers, "KILL");
-    wait_until("run has queued itself", || alive(&[helpers]).is_empty() && env.waiters("demo") == 1);
+    let (_, helper) = wait_for_queue_helper(&env);
+    signal(helper, "KILL");
+    wait_until("run has queued itself", || alive(&[helper]).is_empty() && env.waiters("demo") == 1);
     env.write("done", "");
     assert_eq!(code(holder.output().status), 0);
     shell.type_in("echo code $? > code\nexit\n");
     drop(shell.output());
     assert_eq!((env.read("code"), env.read("order")), ("code 0\n".into(), "first\n".into()));
+}
+
+/// Waits until the only waiter is queued through its helper, and returns the ids of both processes. Before that, the
+/// first attempt of `run` itself is in the queue for a moment.
+fn wait_for_queue_helper(env: &TestEnv) -> (u32, u32) {
+    let mut found = None;
+    wait_until("the queue helper has started", || {
+        let status = env.status("demo");
+        let run = status["waiters"][0]["id"].as_str().and_then(|id| id.split('/').nth(1)?.parse().ok());
+        found = run.map(|run| (run, queue_helpers(run))).filter(|(_, helpers)| !helpers.is_empty());
+        found.is_some()
+    });
+    wait_until("the queue helper is queued", || env.waiters("demo") == 1);
+    let (run, helpers) = found.unwrap();
+    assert_eq!(helpers.len(), 1, "expected one queue helper");
+    (run, helpers[0])
 }
 
 /// Returns the child processes that wait in the queue on behalf of a `run`.
