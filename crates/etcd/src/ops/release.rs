@@ -1,13 +1,14 @@
 //! Releases: write the tombstone, revoke the claim's etcd leases, and optionally start a cooldown. A settled
 //! first attempt has neither a tombstone nor a lease, so its release only deletes the key.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold_core::store_support::encode_cooldown;
 use leasehold_core::{
     ClaimId, LockName, MAX_DURATION, Note, OnResult, Op, Owner, Release, ReleaseMode, StoreErrorKind,
-    TOMBSTONE_TTL, fault,
+    TOMBSTONE_TTL, fault, margin,
 };
 
 use crate::conn::proto::{KeyValue, TxnRequest};
@@ -20,6 +21,8 @@ use crate::state::Context;
 use crate::state::queue::{QueueEntry, read_queue, read_queue_for_claim};
 
 const MAX_ATTEMPTS: usize = 8;
+/// A lease's TTL is rounded up to whole seconds, and etcd looks for expired leases twice a second.
+const MAX_OVERRUN: Duration = Duration::from_millis(1500);
 
 pub(crate) async fn release_claim(
     cx: &Context,
@@ -207,6 +210,7 @@ async fn release_with_cooldown(
         }
         match conn.txn(TxnRequest { compare, success, ..TxnRequest::default() }).await {
             Ok(mut result) if result.succeeded => {
+                lease.into_iter().for_each(|lease| end_on_time(cx, lease, lasting));
                 for deferred in result.deleted()? {
                     conn.revoke(deferred.lease).await?;
                 }
@@ -223,6 +227,23 @@ async fn release_with_cooldown(
         }
     }
     Err(Failure::new(StoreErrorKind::Unavailable, "the queue changed on every attempt"))
+}
+
+/// Revokes the lease of a cooldown that has just begun, once it is over. By itself, the lease would last up to
+/// [`MAX_OVERRUN`] longer, which skips the next run of a job whose cooldown is almost its period.
+fn end_on_time(cx: &Context, lease: i64, lasting: Duration) {
+    if margin(lasting) >= MAX_OVERRUN {
+        return;
+    }
+    let (conn, clock) = (Arc::downgrade(&cx.conn), cx.clock.clone());
+    let end = clock.now().after(lasting + margin(lasting));
+    tokio::spawn(async move {
+        clock.sleep_until(end).await;
+        if let Some(conn) = conn.upgrade() {
+            // The lease expires by itself if this fails.
+            drop(conn.revoke(lease).await);
+        }
+    });
 }
 
 fn outcome_of(deleted: &Option<KeyValue>, id: ClaimId) -> Release {

@@ -1,6 +1,7 @@
 //! Integration tests of the etcd store against real and mock servers.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod cooldowns;
 mod faults;
 mod fresh;
 mod handoff;
