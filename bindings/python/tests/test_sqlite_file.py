@@ -4,6 +4,7 @@ import contextlib
 import os
 import sqlite3
 import subprocess
+import tempfile
 
 import pytest
 from conftest import TIMEOUT, output
@@ -160,3 +161,21 @@ def test_reconnecting_does_not_pile_up_descriptors(client, url):
 
     client.list()
     assert descriptors_after(1) + 20 > descriptors_after(40)
+
+
+def test_a_fork_after_setuid_keeps_the_parents_lease(python):
+    with tempfile.TemporaryDirectory() as directory:
+        os.chmod(directory, 0o755)
+        script = """
+            client = leasehold.connect(URL)
+            lease = client.lock("x", ttl="20s").acquire()
+            # Either way, the process may no longer open the file.
+            os.setuid(65534) if os.geteuid() == 0 else os.chmod(URL.removeprefix("sqlite:"), 0)
+            os.wait() if os.fork() else os._exit(0)
+            time.sleep(0.3)
+            lease.ensure(lease.remaining + 0.05)
+            lease.release()
+            client.lock("x").acquire().release()
+            print("kept")
+        """
+        assert output(python(script, f"sqlite:{directory}/locks.db")) == ["kept"]

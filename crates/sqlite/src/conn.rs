@@ -19,6 +19,10 @@ pub(crate) mod vfs {
 
     pub(crate) fn close_in_forked_children() {}
 
+    pub(crate) fn survives_fork() -> bool {
+        false
+    }
+
     /// A second path cannot be detected with POSIX locks.
     #[derive(Debug)]
     pub(crate) struct LocationLock;

@@ -40,6 +40,11 @@ pub(crate) fn name() -> &'static str {
     if *REGISTERED { NAME } else { BASE }.to_str().unwrap_or_default()
 }
 
+/// Returns whether a forked child can open a database that was open, and idle, at the fork.
+pub(crate) fn survives_fork() -> bool {
+    name().as_bytes() == NAME.to_bytes()
+}
+
 fn register() -> bool {
     // SAFETY: SQLite's built-in VFS is static, and the new one is leaked. The copied methods get the `pAppData` they expect.
     unsafe {

@@ -13,7 +13,7 @@ use crate::conn::file::{self, Files, Opened};
 use crate::conn::liveness::Liveness;
 use crate::conn::retry::{Cancelled, while_busy};
 use crate::conn::socket::{Message, sender};
-use crate::conn::vfs::LocationLock;
+use crate::conn::vfs::{self, LocationLock};
 use crate::error::{Failure, Result, is_busy};
 use crate::schema::rows::{self, has_no_rows};
 use crate::schema::time::{HostTime, from_sql, to_sql};
@@ -132,8 +132,13 @@ impl Db {
         self.reopen()
     }
 
-    /// Closes the database during `work`. If it cannot be opened again, the next transaction retries that.
-    pub(crate) fn while_closed(&mut self, work: impl FnOnce()) {
+    /// Runs `work`, during which the process may fork. With SQLite's own VFS, the database is closed meanwhile. If it
+    /// cannot be opened again, the next transaction retries that.
+    pub(crate) fn while_forking(&mut self, work: impl FnOnce()) {
+        // Avoid reopening: a process that has changed its user may no longer be allowed to.
+        if vfs::survives_fork() {
+            return work();
+        }
         if let Ok(placeholder) = Connection::open_in_memory() {
             (self.connection, self.files) = (placeholder, None);
         }

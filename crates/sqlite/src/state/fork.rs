@@ -1,7 +1,8 @@
-//! Closes the connections of all workers while the process forks.
+//! Pauses all workers while the process forks.
 //!
 //! A child might otherwise find a mutex of SQLite or of the VFS locked forever. Where SQLite's own VFS is used, the child
-//! would also believe that it holds the file locks of an inherited connection, even on a connection of its own.
+//! would also believe that it holds the file locks of an inherited connection, even on a connection of its own, so there a
+//! paused worker closes its connection.
 
 use std::sync::mpsc;
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
@@ -14,7 +15,7 @@ static OPENING: RwLock<()> = RwLock::new(());
 /// The workers of this process. It is used only under `OPENING`.
 static WORKERS: Mutex<Vec<Registered>> = Mutex::new(Vec::new());
 
-/// Asks a worker to close its connection, drop `paused`, and wait until the sender of `resume` is dropped.
+/// Asks a worker to drop `paused`, and wait until the sender of `resume` is dropped.
 pub(crate) struct Pause {
     pub(crate) paused: mpsc::Sender<()>,
     pub(crate) resume: mpsc::Receiver<()>,
@@ -44,7 +45,7 @@ pub(crate) fn workers() -> MutexGuard<'static, Vec<Registered>> {
     workers
 }
 
-/// While this lives, no store of this process has its database open. Drop it in the parent after the fork.
+/// While this lives, no store of this process is inside SQLite. Drop it in the parent after the fork.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct ForkPause {
@@ -53,7 +54,7 @@ pub struct ForkPause {
 }
 
 impl ForkPause {
-    /// Waits until each worker has finished its transaction and closed its connection.
+    /// Waits until each worker has finished its transaction.
     #[must_use]
     pub fn begin() -> Self {
         let opening = OPENING.write().unwrap_or_else(PoisonError::into_inner);

@@ -36,7 +36,7 @@ enum Request {
 
 impl Pausable for mpsc::Sender<Request> {
     fn pause(&self, pause: Pause) {
-        // A worker that has exited has no connection.
+        // A worker that has exited is not inside SQLite.
         drop(self.send(Request::Pause(pause)));
     }
 }
@@ -181,7 +181,7 @@ fn run_worker(
                 }
                 db.run_batched(items, renew);
             }
-            Ok(Request::Pause(Pause { paused, resume })) => db.while_closed(|| {
+            Ok(Request::Pause(Pause { paused, resume })) => db.while_forking(|| {
                 drop(paused);
                 _ = resume.recv();
             }),
