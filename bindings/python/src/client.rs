@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use leasehold::bindings::{connect_configured, list_short_names};
-use leasehold::{Leasehold, Result};
+use leasehold::{Builder, Leasehold, Result};
 use pyo3::prelude::*;
 use tokio::sync::OnceCell;
 
@@ -18,6 +18,7 @@ struct Settings {
     url: Option<String>,
     namespace: Option<String>,
     timeout: Option<Duration>,
+    circuit_breaker: Option<Duration>,
     program: String,
     /// Whether the client is a host of a simulation, which has no store to connect to.
     is_simulated: bool,
@@ -36,8 +37,11 @@ impl Connection {
     }
 
     async fn connect(&self) -> Result<Leasehold> {
-        let Settings { url, namespace, timeout, program, is_simulated } = &*self.settings;
-        let builder = Leasehold::builder().program(program);
+        let Settings { url, namespace, timeout, circuit_breaker, program, is_simulated } = &*self.settings;
+        let builder = circuit_breaker
+            .iter()
+            .copied()
+            .fold(Leasehold::builder().program(program), Builder::circuit_breaker);
         let Some(url) = url else {
             if *is_simulated {
                 return Err(leasehold::ConfigError::new("a simulation cannot be used after a fork").into());
@@ -70,14 +74,17 @@ impl Client {
 #[pymethods]
 impl Client {
     #[new]
+    #[pyo3(signature = (url, namespace, timeout, program, circuit_breaker=None))]
     fn new(
         url: Option<String>,
         namespace: Option<String>,
         timeout: Option<&Bound<'_, PyAny>>,
         program: String,
+        circuit_breaker: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Self> {
-        let timeout = optional_duration(timeout)?;
-        let settings = Arc::new(Settings { url, namespace, timeout, program, is_simulated: false });
+        let (timeout, circuit_breaker) = (optional_duration(timeout)?, optional_duration(circuit_breaker)?);
+        let settings =
+            Arc::new(Settings { url, namespace, timeout, circuit_breaker, program, is_simulated: false });
         Ok(Self { settings, client: PerProcess::new(OnceCell::new()) })
     }
 

@@ -71,7 +71,7 @@ macro_rules! converted_by_pyo3 {
 }
 pub(crate) use converted_by_pyo3;
 
-converted_by_pyo3!(bool, Vec<String>);
+converted_by_pyo3!(bool, String, Vec<String>);
 
 impl ToPython for () {
     fn to_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {

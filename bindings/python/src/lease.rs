@@ -1,8 +1,9 @@
 //! The leases that one acquire returned: one, or several for a multi-lock.
 
-use std::task::Waker;
+use std::future::poll_fn;
+use std::task::{Poll, Waker};
 
-use leasehold::bindings::leases;
+use leasehold::bindings::{export, leases};
 use leasehold::{LeaseState, Lost, LostReason};
 use pyo3::prelude::*;
 
@@ -20,6 +21,11 @@ pub(crate) struct Lease {
     is_view: bool,
     /// The engine knows the holder by the address of this waker, which therefore must not be reused.
     _holder: Waker,
+}
+
+/// Returns the waker of the call that acquires a lease.
+pub(crate) async fn holder() -> Waker {
+    poll_fn(|context| Poll::Ready(context.waker().clone())).await
 }
 
 impl ToPython for Lease {
@@ -121,6 +127,17 @@ impl Lease {
             }
             Ok(())
         })
+    }
+
+    /// Ends the only lease, and returns its ticket. A refusal leaves the lease held.
+    fn export(&self, py: Python<'_>, within: Option<&Bound<'_, PyAny>>) -> PyResult<Call> {
+        let within = optional_duration(within)?;
+        let checked = self.leases.read(py, |held| held.iter().try_for_each(|it| export::check(it, within)));
+        checked.unwrap_or_else(|lost| Err(lost.into())).map_err(|error| to_exception(py, &error))?;
+        let lease = self.leases.take(py).and_then(|mut held| held.pop());
+        Ok(Call::new(
+            async move { export::export(lease.ok_or(Lost::new(LostReason::Released))?, within).await },
+        ))
     }
 
     /// Releases the leases. It does nothing a second time.

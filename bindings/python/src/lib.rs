@@ -8,6 +8,7 @@ mod election;
 mod job;
 mod lock;
 mod sim;
+mod takeover;
 
 mod lease;
 
@@ -38,6 +39,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<lock::Lock>()?;
     module.add_class::<notifier::Notifier>()?;
     module.add_class::<sim::Sim>()?;
+    module.add_class::<takeover::Takeover>()?;
     module.add_function(wrap_pyfunction!(convert::seconds, module)?)?;
     module.add_function(wrap_pyfunction!(log::start_logging, module)?)?;
     module.add_function(wrap_pyfunction!(log::take_log_records, module)?)?;

@@ -1,8 +1,6 @@
 //! A lock of any kind, and its acquire.
 
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use leasehold::bindings::lock::{Description, Kind, Setting, Wait};
@@ -14,7 +12,7 @@ use pyo3::types::PyDict;
 use crate::call::Call;
 use crate::client::{Client, Scope};
 use crate::convert::{check_name, duration, optional_duration};
-use crate::lease::Lease;
+use crate::lease::{Lease, holder};
 
 async fn acquire_or_fail_open(lock: leasehold::Lock, wait: Wait) -> Result<Option<leasehold::Lease>, Error> {
     let lock = lock.fail_open();
@@ -48,7 +46,7 @@ impl Lock {
             } else {
                 description.acquire(client, scope, wait).await?
             };
-            let holder = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+            let holder = holder().await;
             Ok(leases.map(|leases| Lease::new(description.names(), leases, holder)))
         })
     }

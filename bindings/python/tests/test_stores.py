@@ -7,9 +7,11 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import pytest
 from conftest import TIMEOUT, output, until
+from stores import url_of
 
 import leasehold
 
@@ -122,6 +124,21 @@ def test_the_cli_and_python_share_the_mark_of_a_job(client, url):
     assert client.once_per("365d", "report").run(int) == leasehold.Ran(0)
     run = [EXECUTABLE, "run", "--store", url, "--once", "365d", "report", "--", "echo", "ran"]
     assert subprocess.run(run, stdout=subprocess.PIPE, timeout=TIMEOUT, check=True).stdout == b""
+
+
+@pytest.mark.parametrize(
+    ("options", "lock", "warnings"),
+    [({}, "lock:x", 1), ({}, "locks:x", 0), ({"prefix": "lock:"}, "lock:x", 0), ({"prefix": ""}, "lock:x", 0)],
+)
+def test_a_name_that_repeats_the_key_prefix_gets_one_warning(options, lock, warnings, name, caplog):
+    parts = urlsplit(url_of("redis"))
+    query = {key: value for key, value in parse_qsl(parts.query) if key != "prefix"} | options
+    with leasehold.connect(parts._replace(query=urlencode(query)).geturl()) as client:
+        for _ in range(2):
+            client.lock(lock + name).acquire().release()
+    if warnings:
+        until(lambda: caplog.records)
+    assert caplog.text.count(f"name the lock x{name};") == len(caplog.records) == warnings
 
 
 @pytest.mark.parametrize("page", ["README.md", "docs/guide/python.md", "docs/guide/jobs.md"])

@@ -2,6 +2,7 @@
 //! any release.
 
 pub mod detached;
+pub mod export;
 pub mod job;
 pub mod leases;
 pub mod lock;

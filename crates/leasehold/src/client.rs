@@ -4,6 +4,7 @@ pub(crate) mod builder;
 mod direct;
 mod identity;
 mod inspect;
+mod key_prefix;
 pub(crate) mod ledger;
 pub(crate) mod prune;
 pub(crate) mod shared_read;
@@ -24,6 +25,7 @@ use leasehold_core::{
 use tokio::sync::oneshot;
 
 use crate::client::builder::Builder;
+use crate::client::key_prefix::KeyPrefix;
 use crate::config::{Config, Origin, Overrides};
 use crate::engine::errors;
 use crate::engine::ops::release;
@@ -75,6 +77,7 @@ pub(crate) struct Client {
     store_name: String,
     capabilities: Capabilities,
     created: Option<String>,
+    key_prefix: Option<KeyPrefix>,
     pub(crate) shared: Arc<Shared>,
     handle: OnceLock<Handle>,
     starting: Mutex<()>,
@@ -83,13 +86,19 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(opened: Opened, shared: Arc<Shared>, handle: Option<Handle>) -> Arc<Self> {
+    pub(crate) fn new(
+        opened: Opened,
+        shared: Arc<Shared>,
+        handle: Option<Handle>,
+        key_prefix: Option<&'static str>,
+    ) -> Arc<Self> {
         let Opened { store, created } = opened;
         Arc::new(Self {
             store_name: store.to_string(),
             capabilities: store.capabilities(),
             store,
             created,
+            key_prefix: key_prefix.map(KeyPrefix::new),
             shared,
             handle: handle.map_or_else(OnceLock::new, OnceLock::from),
             starting: Mutex::new(()),
@@ -145,6 +154,9 @@ impl Client {
     pub(crate) fn join(&self, waiter: &Arc<Waiter>) -> Result<()> {
         // Start the engine first: nothing else would serve the queue.
         self.handle()?;
+        if let Some(prefix) = &self.key_prefix {
+            waiter.request.locks.iter().for_each(|options| prefix.check(&options.name));
+        }
         let waiter = self.shared.queues.join(waiter)?.and_then(|waiter| self.acquire_direct(waiter));
         waiter.map_or(Ok(()), |waiter| self.send(Command::Acquire(waiter)))
     }

@@ -326,6 +326,12 @@ pub(crate) fn default_tls() -> Tls {
     options.map(|options| TlsClient::new(options).unwrap())
 }
 
+/// Returns the key prefix of a URL that names none, unless that is empty.
+pub fn implied_prefix(url: &StoreUrl) -> Option<&'static str> {
+    let is_default = !url.options.contains_key("prefix") && !Layout::parse(url).ok()?.is_redisson();
+    is_default.then_some(DEFAULT_PREFIX)
+}
+
 #[cfg(test)]
 mod tests {
     use leasehold_core::{Code, Result};

@@ -66,6 +66,8 @@ mod state;
 mod store;
 mod watch;
 
+#[doc(hidden)]
+pub use config::implied_prefix;
 pub use conn::dial::{Dial, Wire};
 pub use redlock::RedisNodes;
 pub use store::RedisStore;

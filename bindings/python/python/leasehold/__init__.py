@@ -20,6 +20,7 @@ from leasehold._sync.client import Client, RwLock, Scope, connect
 from leasehold._sync.election import Election, Term
 from leasehold._sync.job import Job, JobRun, Once
 from leasehold._sync.lock import Lease, LeaseSet, Lock, OptionalLock
+from leasehold._sync.takeover import Takeover
 from leasehold.errors import (
     Busy,
     ConfigError,
@@ -68,6 +69,7 @@ __all__ = [
     "Snapshot",
     "StaleToken",
     "StoreError",
+    "Takeover",
     "Term",
     "TimedOut",
     "Unsupported",

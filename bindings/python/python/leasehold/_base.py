@@ -45,14 +45,16 @@ class LockOptions(TypedDict, total=False):
     at_least: Duration | None
 
 
-def new_client(url: str | None, namespace: str | None, timeout: Duration | None) -> _native.Client:
+def new_client(
+    url: str | None, namespace: str | None, timeout: Duration | None, circuit_breaker: Duration | None = None
+) -> _native.Client:
     """Creates a client that has not connected yet."""
     start_logging()
     directory, script = os.path.split(sys.argv[0] if getattr(sys, "argv", None) else "")
     if script == "__main__.py":
         script = os.path.basename(directory)
     program = "".join(character if character.isprintable() else "?" for character in script[:128])
-    return _native.Client(url, namespace, timeout, "python" if program in ("", "-", "-c") else program)
+    return _native.Client(url, namespace, timeout, "python" if program in ("", "-", "-c") else program, circuit_breaker)
 
 
 def semaphore_size(permits: int) -> int:

@@ -20,6 +20,7 @@ impl Builder {
     mirror! { "Builder"
         option namespace(namespace: impl Into<String>);
         option timeout(timeout: Duration);
+        option circuit_breaker(interval: Duration);
         option owner(owner: Owner);
         option program(program: impl Into<String>);
         option observer(observer: Arc<dyn Observer>);

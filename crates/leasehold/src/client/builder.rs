@@ -13,6 +13,7 @@ use crate::client::{Client, Leasehold};
 use crate::config::{Config, DEFAULT_TIMEOUT, MIN_PASSWORD_TIMEOUT};
 use crate::engine::errors;
 use crate::engine::shared::Shared;
+use crate::engine::shared::breaker::Breaker;
 use crate::engine::shared::claims::ClaimFactory;
 use crate::engine::shared::dispatch::Dispatcher;
 use crate::engine::shared::idle::IdleCounter;
@@ -37,6 +38,7 @@ pub struct Builder {
     on_local_set: bool,
     idle: Option<IdleCounter>,
     password: Option<PasswordCallback>,
+    circuit_breaker: Option<Duration>,
     history_keep: Option<Duration>,
     history_rules: Option<Config>,
 }
@@ -82,6 +84,17 @@ impl Builder {
     /// outage that lasts this long ends the wait.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
+        self
+    }
+
+    /// Makes [fail-open](crate::Lock::fail_open) and [fallback](crate::Lock::or_else) locks skip the store once one of
+    /// them has found it unreachable, so that they do not each wait for the [timeout](Self::timeout).
+    ///
+    /// One of them tries the store again `interval` after the last failure. Any claim, renewal or release that the
+    /// store answers ends the skipping. So work may run without its lock for up to `interval` after the store is
+    /// back. Other locks are not affected.
+    pub fn circuit_breaker(mut self, interval: Duration) -> Self {
+        self.circuit_breaker = Some(interval);
         self
     }
 
@@ -244,6 +257,7 @@ impl Builder {
         }
         let (detached, few_connections) = (self.detached, self.few_connections);
         let shares_shedlock = url.options.get("layout").is_some_and(|layout| layout == "shedlock");
+        let key_prefix = open::implied_key_prefix(&url);
         let (namespace, shared) = self.into_shared();
         let (created_sender, created_receiver) = std::sync::mpsc::channel();
         let clock = shared.clock.clone();
@@ -256,7 +270,7 @@ impl Builder {
         let (handle, opening) = thread::start(shared.clone(), Box::new(opener))?;
         let store = opening.await.map_err(|_| errors::client_closed())??;
         let opened = Opened { store, created: created_receiver.try_recv().ok().flatten() };
-        let client = Client::new(opened, shared, Some(handle));
+        let client = Client::new(opened, shared, Some(handle), key_prefix);
         let client = Leasehold { client, namespace, config: None, shares_shedlock };
         for warning in client.store_warning_lines() {
             tracing::warn!(target: "leasehold::store", "{warning}");
@@ -267,7 +281,7 @@ impl Builder {
     /// Creates a client for an existing store, such as a wrapper or a custom implementation.
     pub fn store(self, store: Arc<dyn Store>) -> Leasehold {
         let (namespace, shared) = self.into_shared();
-        let client = Client::new(Opened { store, created: None }, shared, None);
+        let client = Client::new(Opened { store, created: None }, shared, None, None);
         Leasehold { client, namespace, config: None, shares_shedlock: false }
     }
 
@@ -290,6 +304,7 @@ impl Builder {
             on_local_set,
             idle,
             password: _,
+            circuit_breaker,
             history_keep,
             history_rules,
         } = self;
@@ -298,18 +313,20 @@ impl Builder {
             owner.program = program;
         }
         let (clock, owner) = (clock.unwrap_or_default(), Arc::new(owner));
+        let (is_timeout_explicit, timeout) = (timeout.is_some(), timeout.unwrap_or(DEFAULT_TIMEOUT));
         let shared = Shared {
             claims: ClaimFactory::new(owner.clone(), clock.clone()),
             clock,
             owner,
-            timeout: timeout.unwrap_or(DEFAULT_TIMEOUT),
-            is_timeout_explicit: timeout.is_some(),
+            timeout,
+            is_timeout_explicit,
             events: Dispatcher::new(observers, on_local_set || idle.is_some()),
             inbox: Default::default(),
             queues: Arc::default(),
             expiry: Arc::default(),
             paths: Default::default(),
             sweeps: Sweeps::new(Retention::new(&namespace, history_keep, history_rules)),
+            breaker: circuit_breaker.map(|interval| Breaker::new(interval, timeout)),
             on_local_set,
             idle,
         };

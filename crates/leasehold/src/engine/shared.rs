@@ -1,5 +1,6 @@
 //! The state that a client's engine shares with the threads of its callers.
 
+pub(crate) mod breaker;
 pub(crate) mod claims;
 pub(crate) mod dispatch;
 pub(crate) mod expiry;
@@ -18,6 +19,7 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock, Error, LockName, Op, Owner};
 
+use self::breaker::Breaker;
 use self::claims::ClaimFactory;
 use self::dispatch::Dispatcher;
 use self::expiry::ExpiryTimer;
@@ -47,6 +49,7 @@ pub(crate) struct Shared {
     pub(crate) expiry: Arc<ExpiryTimer>,
     pub(crate) paths: PathCounters,
     pub(crate) sweeps: Sweeps,
+    pub(crate) breaker: Option<Breaker>,
     /// Whether the engine runs as a task on the current thread instead of on a thread of its own.
     pub(crate) on_local_set: bool,
     /// Notified when the thread goes idle, which a simulation waits for.
@@ -54,7 +57,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Reports a request to the observers, and counts it toward the next sweep.
+    /// Reports a request to the observers, the circuit breaker and the count toward the next sweep.
     pub(crate) fn report_request(
         &self,
         op: Op,
@@ -64,6 +67,10 @@ impl Shared {
     ) {
         if error.is_none() && matches!(op, Op::Claim | Op::Release) {
             self.sweeps.count_write();
+        }
+        // A read proves too little: a server without a quorum or a primary may answer it.
+        if let (Some(breaker), None, Op::Claim | Op::Renew | Op::Release) = (&self.breaker, error, op) {
+            breaker.close();
         }
         if self.events.is_observed() {
             let took = self.clock.now().since(sent);

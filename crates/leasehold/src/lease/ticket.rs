@@ -33,7 +33,7 @@ pub struct LeaseTicket {
     pub(crate) transferring: bool,
 }
 
-/// The serialized form of a ticket.
+/// The serialized form of a ticket. Exported tickets contain it, so a new field needs a default.
 #[derive(Serialize, Deserialize)]
 struct Serialized {
     name: String,

@@ -71,10 +71,7 @@ impl Lease {
     /// # taken.release().await });
     /// ```
     pub async fn hand_over(self) -> Result<HandOver> {
-        self.check()?;
-        if !self.client().capabilities().succession {
-            return Err(leasehold_core::Unsupported::here("handing a lease to another owner").into());
-        }
+        self.check_transfer()?;
         let (shared, client) = (self.shared().clone(), self.client().clone());
         let begin = {
             let client = client.clone();
@@ -94,6 +91,29 @@ impl Lease {
             self.forget();
         }
         transferring
+    }
+
+    /// Fails if the lease is lost, or the store cannot transfer it.
+    pub(crate) fn check_transfer(&self) -> Result<()> {
+        self.check()?;
+        if !self.client().capabilities().succession {
+            return Err(leasehold_core::Unsupported::here("handing a lease to another owner").into());
+        }
+        Ok(())
+    }
+}
+
+impl LeaseTicket {
+    /// Returns the options of the claim that succeeds this one.
+    pub(crate) fn into_takeover(self) -> AcquireOptions {
+        let Self { claim, tenure, transferring: _ } = self;
+        AcquireOptions {
+            mode: claim.share,
+            anchored: claim.anchored,
+            lock_delay: claim.aftermath,
+            predecessor: Some(claim.id),
+            ..AcquireOptions::new(claim.name, claim.ttl, tenure.note)
+        }
     }
 }
 
@@ -176,9 +196,8 @@ impl Leasehold {
     ///
     /// If the future is dropped after the takeover, the lease is released in the background.
     pub async fn take_over(&self, ticket: LeaseTicket) -> Result<Lease> {
-        let LeaseTicket { claim, tenure, transferring } = ticket;
-        if !transferring {
-            let message = format!("the lease of {} is still used by its holder", claim.name);
+        if !ticket.transferring {
+            let message = format!("the lease of {} is still used by its holder", ticket.name());
             return Err(ConfigError::new(message)
                 .help(
                     "hand it over first (`Lease::hand_over`), or continue it under the same owner \
@@ -186,14 +205,7 @@ impl Leasehold {
                 )
                 .into());
         }
-        let options = AcquireOptions {
-            mode: claim.share,
-            anchored: claim.anchored,
-            lock_delay: claim.aftermath,
-            predecessor: Some(claim.id),
-            ..AcquireOptions::new(claim.name, claim.ttl, tenure.note)
-        };
-        Acquire::new(self.client.clone(), options.into(), None, false).one().await
+        Acquire::new(self.client.clone(), ticket.into_takeover().into(), None, false).one().await
     }
 }
 

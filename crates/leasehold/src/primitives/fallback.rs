@@ -18,7 +18,8 @@ use crate::telemetry::event::Event;
 ///
 /// The store counts as unreachable if every request fails until the client's timeout or the end of the wait,
 /// whichever comes first. The [first attempt](Lock::acquire_within) always completes, however short the wait.
-/// A claim that the store may have granted anyway is released by its ID in the background.
+/// A claim that the store may have granted anyway is released by its ID in the background. With a
+/// [circuit breaker](crate::Builder::circuit_breaker), later calls do not wait.
 #[derive(Debug, Clone)]
 #[must_use = "a lock does nothing until you call `acquire` or `run`"]
 pub struct FailOpenLock {
@@ -132,6 +133,25 @@ fn is_unreachable(error: &Error) -> bool {
     }
 }
 
+/// Runs an acquire of `lock`, unless the client's circuit breaker is open.
+async fn guarded(lock: &Lock, acquire: impl Future<Output = Result<Lease>>) -> Result<Lease> {
+    let client = lock.client();
+    let Some(breaker) = &client.shared.breaker else { return acquire.await };
+    // An outage must not hide these errors.
+    client.check_fork()?;
+    client.shared.queues.check_open()?;
+    lock.options(false)?;
+    breaker.admit(client.clock().now())?;
+    let result = acquire.await;
+    match &result {
+        Err(error) if is_unreachable(error) => breaker.open(error, client.clock().now()),
+        // The store is there and refuses, as after a change of password. That never fails open.
+        Err(Error::Store(_)) => breaker.close(),
+        _ => {}
+    }
+    result
+}
+
 /// Moves a busy error into the inner `Result`.
 fn unless_busy<T>(response: Result<T>) -> Result<Result<T, Box<Busy>>> {
     match response {
@@ -185,7 +205,7 @@ impl FailOpenLock {
     ///
     /// Same as [`Lock::acquire`].
     pub async fn acquire(&self) -> Result<Held> {
-        self.or_fail_open(self.lock.acquire().await)
+        self.or_fail_open(guarded(&self.lock, self.lock.acquire()).await)
     }
 
     /// Like [`Lock::acquire_within`], but fails open.
@@ -198,7 +218,7 @@ impl FailOpenLock {
     ///
     /// Same as [`Lock::acquire`].
     pub async fn acquire_within(&self, wait: Duration) -> Result<Held> {
-        self.or_fail_open(self.lock.acquire_within(wait).await)
+        self.or_fail_open(guarded(&self.lock, self.lock.acquire_within(wait)).await)
     }
 
     /// Like [`Lock::attempt`], but fails open.
@@ -211,7 +231,7 @@ impl FailOpenLock {
     ///
     /// Same as [`Lock::acquire`].
     pub async fn attempt(&self) -> Result<Held> {
-        self.or_fail_open(self.lock.attempt().await)
+        self.or_fail_open(guarded(&self.lock, self.lock.attempt()).await)
     }
 
     /// Like [`Lock::run`], but runs `work` without a lease if the store is unreachable.
@@ -291,7 +311,7 @@ impl FallbackLock {
     ///
     /// Same as [`Lock::acquire`].
     pub async fn acquire(&self) -> Result<FallbackLease> {
-        match self.first.acquire().await {
+        match guarded(&self.first, self.first.acquire()).await {
             Err(error) if self.should_fall_back(&error)? => {
                 self.second.acquire().await.map(FallbackLease::Second)
             }
@@ -310,7 +330,7 @@ impl FallbackLock {
     ///
     /// Same as [`Lock::acquire`].
     pub async fn acquire_within(&self, wait: Duration) -> Result<FallbackLease> {
-        match self.first.acquire_within(wait).await {
+        match guarded(&self.first, self.first.acquire_within(wait)).await {
             Err(error) if self.should_fall_back(&error)? => {
                 self.second.acquire_within(wait).await.map(FallbackLease::Second)
             }
@@ -328,7 +348,7 @@ impl FallbackLock {
     ///
     /// Same as [`Lock::acquire`].
     pub async fn attempt(&self) -> Result<FallbackLease> {
-        match self.first.attempt().await {
+        match guarded(&self.first, self.first.attempt()).await {
             Err(error) if self.should_fall_back(&error)? => {
                 self.second.attempt().await.map(FallbackLease::Second)
             }

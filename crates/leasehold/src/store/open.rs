@@ -110,6 +110,16 @@ pub(crate) fn open(url: &StoreUrl, clock: Clock, detached: bool, few_connections
     }
 }
 
+/// Returns the text that the store puts before each lock name, although `url` does not show it.
+#[cfg_attr(not(feature = "redis"), expect(unused_variables, reason = "only Redis has such a prefix"))]
+pub(crate) fn implied_key_prefix(url: &StoreUrl) -> Option<&'static str> {
+    #[cfg(feature = "redis")]
+    if ["redis", "valkey", "tair"].iter().any(|family| url.scheme.as_str().contains(family)) {
+        return leasehold_redis::implied_prefix(url);
+    }
+    None
+}
+
 /// The SQL that an administrator runs to prepare a database when the lock user cannot create tables.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]

@@ -1,6 +1,7 @@
 //! Engine guarantees, tested against the memory store and a fault-injecting store.
 
 mod at_least;
+mod breaker;
 pub(crate) mod common;
 mod deadline;
 mod deadlock;

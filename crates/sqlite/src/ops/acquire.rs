@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use leasehold_core::store_support::{batch_result, queue_claim_status};
-use leasehold_core::{
-    BatchResult, BatchState, Claim, ClaimId, ClaimStatus, OnResult, Op, Queue, Rejection, Result,
-};
+use leasehold_core::{BatchResult, BatchState, Claim, ClaimStatus, OnResult, Op, Queue, Rejection, Result};
 
 use crate::state::Client;
 use crate::state::db::WriteOptions;
@@ -50,7 +48,7 @@ fn operation(client: &Client, claim: &Claim, lifetime: Lifetime) -> Operation<Su
         let life = tx.life()?;
         tx.update(&request.name, Some(request.id), |queue, at, counter| {
             let state = queue.claim(at, &request, counter, Some(life.clone()))?;
-            set_liveness(queue, request.id, &life, lifetime);
+            set_liveness(queue, &request, &life, lifetime);
             Ok(queue_claim_status(queue, request.id, state, at))
         })
     };
@@ -69,7 +67,7 @@ pub(crate) async fn claim_all(client: &Client, claims: &[Claim], lifetime: Lifet
                     let batch = Queue::claim_all(at, pairs, counter, Some(&life))?;
                     if let BatchState::All(_) = batch {
                         for (queue, claim) in pairs.iter_mut() {
-                            set_liveness(queue, claim.id, &life, lifetime);
+                            set_liveness(queue, claim, &life, lifetime);
                         }
                     }
                     Ok(batch_result(pairs, batch, at))
@@ -83,9 +81,11 @@ pub(crate) async fn claim_all(client: &Client, claims: &[Claim], lifetime: Lifet
 
 /// Ties a claim to the liveness of the client that last sent it. A detached claim is tied only while it
 /// waits, because notifications are addressed by liveness id.
-fn set_liveness(queue: &mut Queue, id: ClaimId, life: &Arc<str>, lifetime: Lifetime) {
-    if let Some(entry) = queue.members.iter_mut().find(|entry| entry.id == id) {
-        let life = (lifetime == Lifetime::Process || entry.held.is_none()).then_some(life);
+fn set_liveness(queue: &mut Queue, claim: &Claim, life: &Arc<str>, lifetime: Lifetime) {
+    // An exported lease belongs to no process until its receiver takes it over.
+    let is_detached = lifetime == Lifetime::Detached || claim.succeeds.is_some() && claim.owner.pid == 0;
+    if let Some(entry) = queue.members.iter_mut().find(|entry| entry.id == claim.id) {
+        let life = (!is_detached || entry.held.is_none()).then_some(life);
         if entry.life.as_ref() != life {
             entry.life = life.cloned();
         }

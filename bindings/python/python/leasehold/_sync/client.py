@@ -12,6 +12,7 @@ from leasehold._jobs import JobOptions, OnceOptions, OnlyOneOptions
 from leasehold._sync.election import Election
 from leasehold._sync.job import Job, Once, Runner
 from leasehold._sync.lock import Lease, LeaseSet, Lock
+from leasehold._sync.takeover import Takeover
 from leasehold._sync.wait import wait
 from leasehold.errors import LeaseholdError
 from leasehold.info import Ran, Skipped, Snapshot
@@ -23,7 +24,13 @@ _P = ParamSpec("_P")
 _R = TypeVar("_R")
 
 
-def connect(url: str | None = None, *, namespace: str | None = None, timeout: Duration | None = None) -> Client:
+def connect(
+    url: str | None = None,
+    *,
+    namespace: str | None = None,
+    timeout: Duration | None = None,
+    circuit_breaker: Duration | None = None,
+) -> Client:
     """Creates a client. Keep one for the life of the program: threads and forked children can use it.
 
     A store on a server is contacted by the first request.
@@ -32,8 +39,10 @@ def connect(url: str | None = None, *, namespace: str | None = None, timeout: Du
         url: The store's URL. Without it, the CLI's configuration applies, and then the embedded SQLite store.
         namespace: A prefix for all lock names.
         timeout: How long a request may keep failing before it raises `StoreError`.
+        circuit_breaker: Once `fail_open` has found the store unreachable, further calls of it give `None` at once.
+            One of them tries the store again after this long.
     """
-    client = _base.new_client(url, namespace, timeout)
+    client = _base.new_client(url, namespace, timeout, circuit_breaker)
     wait(client.connect())
     return Client(client)
 
@@ -89,6 +98,10 @@ class Client(_Locks):
     def lock_all(self, *names: str, **options: Unpack[LockOptions]) -> Lock[LeaseSet]:
         """Describes up to 64 locks that are acquired together or not at all, without risk of deadlock."""
         return Lock(_native.Lock(self._client, None, names, "all", dict(options)), LeaseSet)
+
+    def take_over(self, ticket: str) -> Takeover:
+        """Describes the receipt of a lease from `Lease.export`. Only one receiver gets it, and only once."""
+        return Takeover(_native.Takeover(self._client, ticket))
 
     def scope(self, label: str = "scope") -> Scope:
         """Returns the scope of the enclosing `with client.scope()` block, or else a new one."""

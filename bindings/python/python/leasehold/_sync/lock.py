@@ -63,6 +63,21 @@ class Lease(_Held, _base.HeldOne):
 
     __slots__ = ()
 
+    def export(self, within: Duration | None = None) -> str:
+        """Ends the lease here, and returns a ticket for `Client.take_over` in any process. The lock stays held.
+
+        The ticket is a secret. Leaving the `with` block no longer releases the lock.
+
+        Args:
+            within: How long the ticket is valid, by default the TTL. If nobody uses it, the lock is then free.
+
+        Raises:
+            LeaseLost: The lease had already ended.
+            Unsupported: The store cannot transfer leases. The lease is still held.
+            StoreError: The store failed. The lease has ended, and its release is retried in the background.
+        """
+        return wait_for(self._native.export(within))
+
 
 class LeaseSet(_Held, _base.HeldMany):
     """The held locks of `Client.lock_all`. It is lost if any of them is."""

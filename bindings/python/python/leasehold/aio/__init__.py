@@ -4,6 +4,7 @@ from leasehold.aio._client import Client, LockOptions, RwLock, Scope, connect
 from leasehold.aio._election import Election, Term
 from leasehold.aio._job import Job, JobRun, Once
 from leasehold.aio._lock import Lease, LeaseSet, Lock, LostEvent, OptionalLock
+from leasehold.aio._takeover import Takeover
 
 __all__ = [
     "Client",
@@ -19,6 +20,7 @@ __all__ = [
     "OptionalLock",
     "RwLock",
     "Scope",
+    "Takeover",
     "Term",
     "connect",
 ]

@@ -12,6 +12,7 @@ from leasehold._jobs import JobOptions, OnceOptions
 from leasehold.aio._election import Election
 from leasehold.aio._job import Job, Once, Runner
 from leasehold.aio._lock import Lease, LeaseSet, Lock, OnLost
+from leasehold.aio._takeover import Takeover
 from leasehold.aio._wait import wait
 from leasehold.errors import LeaseholdError
 from leasehold.info import Ran, Skipped, Snapshot
@@ -38,7 +39,13 @@ class OnlyOneOptions(LockOptions, _jobs.OnlyOneOptions, total=False):
     """The options of `leasehold.OnlyOneOptions`, and `on_lost`."""
 
 
-async def connect(url: str | None = None, *, namespace: str | None = None, timeout: Duration | None = None) -> Client:
+async def connect(
+    url: str | None = None,
+    *,
+    namespace: str | None = None,
+    timeout: Duration | None = None,
+    circuit_breaker: Duration | None = None,
+) -> Client:
     """Creates a client. Keep one for the life of the program: event loops and forked children can use it.
 
     A store on a server is contacted by the first request.
@@ -47,8 +54,10 @@ async def connect(url: str | None = None, *, namespace: str | None = None, timeo
         url: The store's URL. Without it, the CLI's configuration applies, and then the embedded SQLite store.
         namespace: A prefix for all lock names.
         timeout: How long a request may keep failing before it raises `StoreError`.
+        circuit_breaker: Once `fail_open` has found the store unreachable, further calls of it give `None` at once.
+            One of them tries the store again after this long.
     """
-    client = _base.new_client(url, namespace, timeout)
+    client = _base.new_client(url, namespace, timeout, circuit_breaker)
     await wait(client.connect())
     return Client(client)
 
@@ -107,6 +116,10 @@ class Client(_Locks):
         """Describes up to 64 locks that are acquired together or not at all, without risk of deadlock."""
         on_lost = options.pop("on_lost", "raise")
         return Lock(_native.Lock(self._client, None, names, "all", dict(options)), LeaseSet, on_lost)
+
+    def take_over(self, ticket: str, *, on_lost: OnLost = "raise") -> Takeover:
+        """Describes the receipt of a lease from `Lease.export`. Only one receiver gets it, and only once."""
+        return Takeover(_native.Takeover(self._client, ticket), on_lost)
 
     def scope(self, label: str = "scope") -> Scope:
         """Returns the scope of the enclosing `with client.scope()` block, or else a new one."""

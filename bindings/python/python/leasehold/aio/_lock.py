@@ -60,6 +60,10 @@ class Lease(_Held, _base.HeldOne):
 
     __slots__ = ()
 
+    async def export(self, within: Duration | None = None) -> str:
+        """Ends the lease here, and returns a ticket for another process, as `leasehold.Lease.export` does."""
+        return await wait_for(self._native.export(within))
+
 
 class LeaseSet(_Held, _base.HeldMany):
     """The held locks of `Client.lock_all`. It is lost if any of them is."""

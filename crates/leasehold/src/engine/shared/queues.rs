@@ -72,6 +72,11 @@ impl LocalQueues {
         }
     }
 
+    /// Fails once the client is closed.
+    pub(crate) fn check_open(&self) -> Result<()> {
+        self.lock().rejection.clone().map_or(Ok(()), Err)
+    }
+
     /// Admits a waiter at once, or queues it. A set is never queued, and fails as busy instead.
     pub(crate) fn join(&self, waiter: &Arc<Waiter>) -> Result<Option<Admitted>> {
         let mut inner = self.lock();

@@ -1,0 +1,22 @@
+"""The receiving side of an exported lease."""
+
+from __future__ import annotations
+
+from leasehold import _base, _native
+from leasehold.aio._lock import Lease, OnLost, _ContextManager
+from leasehold.aio._wait import wait
+
+
+class Takeover(_ContextManager[Lease], _base.NeedsWith):
+    """A ticket that has not been presented yet. Use it with `async with`."""
+
+    def __init__(self, native: _native.Takeover, on_lost: OnLost) -> None:
+        super().__init__(on_lost)
+        self._native = native
+
+    async def acquire(self) -> Lease:
+        """Takes the lease over, as `leasehold.Takeover.acquire` does."""
+        return Lease(await wait(self._native.acquire()))
+
+    async def _enter(self) -> Lease:
+        return await self.acquire()
