@@ -1,6 +1,7 @@
 //! What Leasehold's bindings for other languages, its CLI and its HTTP service need beyond the public API. It may change in
 //! any release.
 
+mod closing;
 pub mod detached;
 pub mod export;
 pub mod job;
@@ -15,8 +16,10 @@ use std::time::Duration;
 pub use leasehold_core::Process;
 use leasehold_core::{Check, Health, Result};
 
+pub use self::closing::{close_when_idle, let_expire, let_term_expire, stopped};
 use crate::client::Leasehold;
 use crate::client::builder::Builder;
+pub use crate::client::login::Login;
 pub use crate::client::shared_read::SharedRead;
 pub use crate::engine::claim::is_unconfirmed;
 pub use crate::engine::shared::paths::Paths;
@@ -67,6 +70,11 @@ pub async fn connect_configured(
     timeout: Option<Duration>,
 ) -> Result<Leasehold> {
     Leasehold::configured(builder, namespace, timeout).await
+}
+
+/// Adds a login that is given apart from the URL.
+pub fn with_login(builder: Builder, login: Login) -> Builder {
+    builder.login(login)
 }
 
 /// Returns whether the client's URL has `layout=shedlock`.

@@ -6,6 +6,7 @@ mod identity;
 mod inspect;
 mod key_prefix;
 pub(crate) mod ledger;
+pub(crate) mod login;
 pub(crate) mod prune;
 pub(crate) mod shared_read;
 
@@ -82,6 +83,8 @@ pub(crate) struct Client {
     handle: OnceLock<Handle>,
     starting: Mutex<()>,
     seq: AtomicU64,
+    /// Each run of a job has a clone until it is recorded.
+    pub(crate) runs: Arc<()>,
     process: Process,
 }
 
@@ -103,6 +106,7 @@ impl Client {
             handle: handle.map_or_else(OnceLock::new, OnceLock::from),
             starting: Mutex::new(()),
             seq: AtomicU64::new(1),
+            runs: Arc::default(),
             process: Process::this(),
         })
     }
@@ -477,7 +481,8 @@ impl Leasehold {
     ///
     /// Waits first for the store to acknowledge pending releases, for up to the client's timeout (at least 1
     /// s). Leases that are still held are no longer renewed: they become endangered immediately and are lost
-    /// when they expire. Every later request fails.
+    /// when they expire. Every later request fails. To let running work finish, drop the client instead: each
+    /// lease and job keeps it open.
     ///
     /// # Errors
     ///

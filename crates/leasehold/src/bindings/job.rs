@@ -9,7 +9,8 @@ use super::leases;
 use super::lock::{Setting, configure};
 use crate::client::Leasehold;
 use crate::config::Wait;
-use crate::jobs::job::{Job, JobOutcome, Skip, parse_period};
+use crate::config::period::{Zone, timestamp};
+use crate::jobs::job::{Job, JobOutcome, Skip, parse_once, parse_period};
 use crate::jobs::once::{Once, OnceOutcome};
 use crate::jobs::run::JobRun;
 use crate::jobs::{Ending, JobOptions, Rules};
@@ -42,7 +43,7 @@ impl Options {
             (Some(_), Some(_)) => {
                 return Err(ConfigError::new("a job has a period or a key, not both").code(Code::VALUE));
             }
-            (Some(period), None) if rules == Rules::Once => Some(period.parse()?),
+            (Some(period), None) if rules == Rules::Once => Some(parse_once(period)?),
             (Some(period), None) => Some(parse_period(period, "daily")?),
             (None, key) => key.as_deref().map(OnceSpec::key).transpose()?,
         };
@@ -104,6 +105,15 @@ impl Description {
             *defaults = JobOptions { once: given.once.or(defaults.once.take()), ..given };
             Ok(())
         })
+    }
+
+    /// Returns the zone of the job's period if it ignores `zone` to some effect. `zone` is one that the program's
+    /// runtime uses instead of the host's.
+    pub fn zone_instead_of(&self, client: &Leasehold, zone: &str) -> Option<String> {
+        let zone = zone.parse::<Zone>().ok()?;
+        let now = timestamp(client.clock().wall_micros());
+        let is_hosts = zone.rules.to_offset(now) == Zone::local().rules.to_offset(now);
+        Some(self.job(client).default_zone_unlike(&zone).filter(|_| !is_hosts)?.to_string())
     }
 
     /// Takes the job's locks, or returns why it must not run. With [`Rules::Once`], a pause is reported as a cooldown.

@@ -9,6 +9,7 @@ use leasehold_core::store_support::{fetched_secret, load_secret};
 use leasehold_core::{Clock, ConfigError, MemoryStore, Owner, Result, Scheme, Store, StoreUrl, UrlError};
 
 use crate::client::identity;
+use crate::client::login::{CaFile, Login};
 use crate::client::{Client, Leasehold};
 use crate::config::{Config, DEFAULT_TIMEOUT, MIN_PASSWORD_TIMEOUT};
 use crate::engine::errors;
@@ -39,6 +40,7 @@ pub struct Builder {
     idle: Option<IdleCounter>,
     password: Option<PasswordCallback>,
     circuit_breaker: Option<Duration>,
+    login: Login,
     history_keep: Option<Duration>,
     history_rules: Option<Config>,
 }
@@ -209,6 +211,11 @@ impl Builder {
         self
     }
 
+    pub(crate) fn login(mut self, login: Login) -> Self {
+        self.login = login;
+        self
+    }
+
     /// Sets the handle through which the engine thread reports that it is idle.
     pub(crate) fn idle_counter(mut self, idle: IdleCounter) -> Self {
         self.idle = Some(idle);
@@ -247,6 +254,8 @@ impl Builder {
     ///
     /// Dropping the future closes the store.
     pub async fn open(mut self, mut url: StoreUrl) -> Result<Leasehold> {
+        let ca_file = std::mem::take(&mut self.login).attach(&mut url)?;
+        let ca_path = ca_file.as_ref().map(CaFile::path);
         if let Some(callback) = self.password.take() {
             callback.attach(&mut url, self.timeout.unwrap_or(DEFAULT_TIMEOUT))?;
         }
@@ -263,6 +272,7 @@ impl Builder {
         let clock = shared.clock.clone();
         let opener = move || {
             let Opened { store, created } = open::open(&url, clock, detached, few_connections)?;
+            drop(ca_file);
             // Received below, after the store has opened.
             drop(created_sender.send(created));
             Ok(store)
@@ -273,6 +283,8 @@ impl Builder {
         let client = Client::new(opened, shared, Some(handle), key_prefix);
         let client = Leasehold { client, namespace, config: None, shares_shedlock };
         for warning in client.store_warning_lines() {
+            // That path no longer exists.
+            let warning = ca_path.iter().fold(warning, |text, path| text.replace(path, "TRUST_STORE.pem"));
             tracing::warn!(target: "leasehold::store", "{warning}");
         }
         Ok(client)
@@ -305,6 +317,7 @@ impl Builder {
             idle,
             password: _,
             circuit_breaker,
+            login: _,
             history_keep,
             history_rules,
         } = self;

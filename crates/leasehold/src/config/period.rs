@@ -24,6 +24,8 @@ const DAY: u64 = 86_400;
 const MAX_BYTES: usize = 200;
 /// Minimum period. Schedules have at most one-second resolution.
 const MIN_PERIOD: Duration = Duration::from_secs(1);
+/// The end of the advice about a misspelt period. It applies only to the command and its configuration.
+pub(crate) const KEY_FLAG_ADVICE: &str = " For a literal key, use --once-key";
 /// Common unit names that periods do not accept.
 const MISSPELT: [&str; 20] = [
     "sec", "secs", "second", "seconds", "min", "mins", "minute", "minutes", "hr", "hrs", "hour", "hours",
@@ -101,7 +103,7 @@ impl Period {
                 || "write hourly, daily, weekly, monthly or a duration such as 15m.".to_owned(),
                 |word| format!("did you mean {word}?"),
             );
-            return Err(invalid("invalid period", format!("{advice} For a literal key, use --once-key")));
+            return Err(invalid("invalid period", advice + KEY_FLAG_ADVICE));
         }
         Ok(key)
     }

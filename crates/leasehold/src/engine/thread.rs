@@ -2,7 +2,7 @@
 
 pub(super) mod command;
 mod exit;
-mod shutdown;
+pub(crate) mod shutdown;
 
 use std::rc::Rc;
 use std::sync::Arc;

@@ -8,6 +8,7 @@ use super::job::{Job, Skip};
 use super::once::Remembered;
 use super::run::{JobRun, Recorder, warn};
 use super::{Attempt, JobSettings, Recording, Refusal, Rules, Runner, digest, lock_mode, pauses};
+use crate::config::period::{Zone, timestamp};
 use crate::config::{LockSettings, Wait};
 use crate::history::{RecordText, SeenRun, millis};
 use crate::lease::Lease;
@@ -33,6 +34,17 @@ impl Job {
         let mut also = also.map(|other| LockName::parse(other)).collect::<Result<Vec<_>, _>>()?;
         also.retain(|other| *other != name);
         Ok(Attempt::new(name, also, settings, self.client.clock().wall_micros()))
+    }
+
+    /// Returns the job's zone if that is only its default, and its current period would end at another time in `zone`.
+    pub(crate) fn default_zone_unlike(&self, zone: &Zone) -> Option<Zone> {
+        let file = self.file();
+        let attempt = self.attempt(&file).ok()?;
+        let once = attempt.settings().once.as_ref()?;
+        let is_default = file.tz.is_none() && self.options.as_ref().is_ok_and(|options| options.tz.is_none());
+        let now = timestamp(self.client.clock().wall_micros());
+        let end = |zone| once.spec.period().next_start(now, zone);
+        (is_default && end(zone) != end(&once.zone)).then(|| once.zone.clone())
     }
 
     /// Returns the job's own lock.
@@ -73,7 +85,8 @@ impl Job {
         let requested = client.clock().now();
         let begun = Box::pin(self.start(&attempt, &lock, borrowed.as_ref())).await?;
         let waited = client.clock().now().since(requested);
-        let recorder = Recorder { client: client.clone(), attempt, rules: self.rules, waited };
+        let _run = client.client.runs.clone();
+        let recorder = Recorder { client: client.clone(), attempt, rules: self.rules, waited, _run };
         Ok(match begun {
             ControlFlow::Continue(leases) => ControlFlow::Continue(JobRun::new(recorder, borrowed, leases)),
             ControlFlow::Break(stop) => ControlFlow::Break(Box::pin(skip(&recorder, stop)).await),

@@ -12,6 +12,7 @@ use super::once::Remembered;
 use super::run::{Ending, JobRun};
 use super::{JobOptions, Rules};
 use crate::client::Leasehold;
+use crate::config::period::KEY_FLAG_ADVICE;
 use crate::config::{LockSettings, OnFail, OnceAfter, Wait};
 use crate::markers::OnceSpec;
 use crate::primitives::mutex::Lock;
@@ -102,10 +103,18 @@ impl Leasehold {
     }
 }
 
+/// Parses a period or a key that a program gave, so an error names no flag of the command.
+pub(crate) fn parse_once(text: &str) -> Result<OnceSpec, ConfigError> {
+    text.parse().map_err(|mut error: ConfigError| {
+        error.help = error.help.map(|help| help.replace(KEY_FLAG_ADVICE, ""));
+        error
+    })
+}
+
 /// Rejects text that would be taken for a key, which would stop a job for good if it were meant as a name. `example`
 /// shows a valid call.
 pub(crate) fn parse_period(text: &str, example: &str) -> Result<OnceSpec, ConfigError> {
-    let spec: OnceSpec = text.parse()?;
+    let spec = parse_once(text)?;
     if !spec.is_constant() {
         return Ok(spec);
     }

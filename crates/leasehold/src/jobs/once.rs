@@ -96,7 +96,7 @@ impl Leasehold {
     /// # Ok(()) });
     /// ```
     pub fn once_per(&self, period: impl AsRef<str>, name: impl AsRef<str>) -> Once {
-        self.once_in(name.as_ref(), period.as_ref().parse())
+        self.once_in(name.as_ref(), super::job::parse_once(period.as_ref()))
     }
 
     fn once_in(&self, short_name: &str, period: Result<OnceSpec, ConfigError>) -> Once {

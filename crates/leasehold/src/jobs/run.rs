@@ -1,7 +1,7 @@
 //! A run of a [`Job`](crate::Job) from the start of its work, and how it is finished.
 
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -64,6 +64,8 @@ pub(super) struct Recorder {
     pub(super) attempt: Attempt,
     pub(super) rules: Rules,
     pub(super) waited: Duration,
+    /// Keeps a client open that closes when it is idle.
+    pub(super) _run: Arc<()>,
 }
 
 impl Recorder {

@@ -66,7 +66,7 @@ pub(crate) fn trace(event: &Event) {
         Event::WaitsForItself { name, token, held } => tracing::warn!(
             target: TARGET, %name, %token, held_ms = ms(held),
             "this task is waiting for a lock that it acquired itself, and will wait forever unless the \
-             lease was moved to another task; reuse the lease, or acquire the lock in a scope"
+             lease was moved to another task; reuse the lease, or make the acquire reentrant"
         ),
         Event::Deadlock { circle } => {
             let circle = circle.iter().map(DeadlockedWaiter::to_string).collect::<Vec<_>>().join("; ");

@@ -17,7 +17,7 @@ use crate::engine::shared::handoff::HANDOFF_TIMEOUT;
 use crate::engine::shared::queues::LocalQueues;
 use crate::engine::state::renewal::RenewalState;
 use crate::engine::state::{Extended, LeaseInner};
-use crate::engine::{options, panics};
+use crate::engine::{errors, options, panics};
 
 /// Renewals due within this window are batched into one wake-up and one round trip.
 pub(crate) const BATCH_WINDOW: Duration = Duration::from_millis(10);
@@ -38,6 +38,8 @@ pub(crate) struct Entry {
     pub(crate) in_flight: bool,
     /// Whether data loss was suspected after the last renewal was sent, so that its response may be stale.
     pub(crate) loss_suspected: bool,
+    /// Whether the lease is no longer renewed, although its holder may still release it.
+    pub(crate) expiring: bool,
 }
 
 /// Identifies an entry. Slots are reused, so the id keeps a late response from extending the slot's next lease.
@@ -158,9 +160,9 @@ impl Watchdog {
     /// Registers a lease for renewal.
     pub(crate) fn add(&self, lease: Arc<LeaseInner>, renewal: RenewalState) {
         let renew_at = renewal.sent.after(options::renew_after(renewal.granted)).max(lease.since);
-        let (lost, in_flight, loss_suspected) = (false, false, false);
+        let (lost, in_flight, loss_suspected, expiring) = (false, false, false, false);
         let mut entry =
-            Entry { lease, renewal, renew_at, check_at: renew_at, lost, in_flight, loss_suspected };
+            Entry { lease, renewal, renew_at, check_at: renew_at, lost, in_flight, loss_suspected, expiring };
         entry.check_at = entry.limit(renew_at, entry.lease.since);
         let Inner { entries, schedule, .. } = &mut *self.inner.borrow_mut();
         // Memory runs out long before the slots do.
@@ -307,6 +309,18 @@ impl Watchdog {
         Some((entry.lease.clone(), std::mem::take(&mut entry.renewal.occupies_name)))
     }
 
+    /// Stops renewing a lease of a closed client. Returns whether it was being renewed.
+    pub(crate) fn let_expire(&self, lease: &LeaseInner) -> bool {
+        let mut inner = self.inner.borrow_mut();
+        let entry = inner.entry_of(lease).filter(|(entry, _)| !entry.lost);
+        let was_renewed = entry.is_some_and(|(entry, _)| !std::mem::replace(&mut entry.expiring, true));
+        drop(inner);
+        if was_renewed {
+            self.reply_to_ensure(Key::of(lease), &Err(errors::client_closed()));
+        }
+        was_renewed
+    }
+
     /// Renews a lease now, and sends the result to `reply`.
     pub(crate) fn ensure(&self, lease: &LeaseInner, reply: oneshot::Sender<Result<()>>) {
         let (now, mut inner) = (self.clock.now(), self.inner.borrow_mut());
@@ -314,6 +328,9 @@ impl Watchdog {
             send_reply(reply, lease.check().map(drop).map_err(Error::from));
             return;
         };
+        if entry.expiring {
+            return send_reply(reply, Err(errors::client_closed()));
+        }
         entry.renew_at = now;
         schedule.plan(entry, Some(now));
         inner.ensuring.entry(lease.renewal_id).or_default().push(reply);

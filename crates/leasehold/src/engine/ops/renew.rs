@@ -114,6 +114,11 @@ fn check_lease(engine: &Engine, key: Key, now: BootTime) -> Due {
     if entry.lease.max_hold_end().is_some_and(|end| now >= end) {
         return Due::Lost(LostReason::HeldTooLong);
     }
+    if entry.expiring {
+        let next = entry.limit(until, now);
+        schedule.plan(entry, Some(next));
+        return Due::Nothing;
+    }
     let granted = entry.renewal.granted;
     let warn_at = until.before(entry.lease.terms.limits.grace.min(granted / 2));
     let failing = entry.renewal.failures > 0;

@@ -11,6 +11,7 @@ use crate::engine::context::Engine;
 use crate::engine::context::watchdog::Key;
 use crate::engine::errors;
 use crate::engine::ops::{release, sweep};
+use crate::engine::state::LeaseInner;
 use crate::store::leftovers::may_remain;
 
 /// The minimum time for cleanup, whatever the timeout, so that releases still reach a slow server.
@@ -18,20 +19,37 @@ const MIN_CLEANUP: Duration = Duration::from_secs(1);
 /// The extra time for closing connections.
 const DISCONNECT: Duration = Duration::from_millis(250);
 
+/// Fails every wait, refuses new ones, and releases the leases that no caller has received. Renewals go on.
+pub(crate) async fn stop_acquiring(engine: &Rc<Engine>) {
+    engine.refuse_waiters(errors::client_closed());
+    // First attempts now go to their drivers, which withdraw them.
+    engine.first_attempts.idle().await;
+    // No handoff can happen any more, so this also takes those that a caller has retracted too late for its command.
+    for lease in engine.watchdog.unfinished() {
+        if lease.retract() || !lease.is_received() {
+            release::undelivered(engine, lease);
+        }
+    }
+}
+
+/// Waits for the store to acknowledge the pending releases, for up to the client's timeout.
+pub(crate) async fn flush(engine: &Engine) {
+    engine.clock.within(engine.shared.timeout.max(MIN_CLEANUP), engine.cleanup.idle()).await;
+}
+
+/// Stops renewing a lease that can still be released, and warns its holder.
+pub(crate) fn let_expire(engine: &Engine, lease: &LeaseInner) {
+    if engine.watchdog.let_expire(lease) && lease.endanger() {
+        engine.emit_endangered(lease);
+    }
+}
+
 /// Withdraws all waiters, waits up to `timeout` for releases to be acknowledged, and closes the store.
 pub(crate) async fn close(engine: &Rc<Engine>, timeout: Duration) -> Result<()> {
     let (clock, timeout) = (&engine.clock, timeout.max(MIN_CLEANUP));
     let deadline = clock.now().after(timeout);
-    engine.refuse_waiters(errors::client_closed());
     let drain = async {
-        // First attempts now go to their drivers, which withdraw them.
-        engine.first_attempts.idle().await;
-        // No handoff can happen any more, so this also takes those that a caller has retracted too late for its command.
-        for lease in engine.watchdog.unfinished() {
-            if lease.retract() || !lease.is_received() {
-                release::undelivered(engine, lease);
-            }
-        }
+        stop_acquiring(engine).await;
         engine.cleanup.idle().await;
     };
     let left = match clock.within(timeout, drain).await {

@@ -183,6 +183,10 @@ async fn drive(
             // The shared state owns the sender, so this completes only on a status update. A clock jump also
             // causes one.
             _ = status.changed() => {}
+            // The leader of a closed client should stop, even if its lease is renewed until then.
+            () = engine.closing.cancelled(), if !warned.is_cancelled() => {
+                panics::contain(|| warned.cancel());
+            }
             () = clock.sleep_until(stop) => {}
         }
     };

@@ -1,0 +1,105 @@
+//! Closing a client whose work may still be running, as when a framework chooses the order of a shutdown.
+
+use std::future::pending;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use leasehold_core::{Error, Result};
+use tokio::sync::oneshot;
+
+use crate::client::Leasehold;
+use crate::engine::thread::shutdown;
+use crate::engine::{Command, Engine, panics};
+use crate::lease::Lease;
+use crate::primitives::election::term::Term;
+
+/// How often a closed client looks whether its work has ended.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// How long it waits for jobs to be recorded once no lease is left. The caller may never end a run that lost its lease.
+const MAX_RECORD_WAIT: Duration = Duration::from_secs(30);
+/// The most locks that the warning names.
+const MAX_NAMED: usize = 5;
+
+/// Fails all waits and later acquires, tells leaders to stop, and finishes the pending releases. If no lease is held
+/// and no job is running, this then closes the store, as [`Leasehold::close`] does.
+///
+/// Otherwise it logs a warning and returns. Leases are still renewed and can be released, jobs write their markers and
+/// records, and the store is closed in the background after the last has ended. A second call does no harm.
+pub async fn close_when_idle(client: &Leasehold) -> Result<()> {
+    let owned = client.clone();
+    let is_idle = client.client.on_engine(|engine| begin(engine, owned).boxed_local()).await;
+    let closed = if matches!(is_idle, Ok(true)) { client.clone().close().await } else { is_idle.map(drop) };
+    match closed {
+        // It was closed already.
+        Err(Error::Config(_)) => Ok(()),
+        closed => closed,
+    }
+}
+
+/// Returns whether the client is idle now.
+async fn begin(engine: Rc<Engine>, client: Leasehold) -> bool {
+    let is_first = !engine.closing.is_cancelled();
+    shutdown::stop_acquiring(&engine).await;
+    let held = engine.watchdog.unfinished();
+    let is_idle = held.is_empty() && !has_runs(&client);
+    if is_first && !held.is_empty() {
+        let names =
+            held.iter().take(MAX_NAMED).map(|lease| lease.name.as_str()).collect::<Vec<_>>().join(", ");
+        panics::contain(|| {
+            tracing::warn!(
+                target: "leasehold::client",
+                count = held.len(), %names, "the client was closed with leases held, and stays connected until they end"
+            );
+        });
+    }
+    // Also for an idle client, since the caller may have been cancelled.
+    engine.spawn(close_later(engine.clone(), client));
+    if !is_idle {
+        shutdown::flush(&engine).await;
+    }
+    is_idle
+}
+
+async fn close_later(engine: Rc<Engine>, client: Leasehold) {
+    let (clock, mut last_held) = (&engine.clock, engine.clock.now());
+    loop {
+        clock.sleep_until(clock.now().after(INTERVAL)).await;
+        if !engine.watchdog.unfinished().is_empty() {
+            last_held = clock.now();
+        } else if !has_runs(&client) || clock.now().since(last_held) >= MAX_RECORD_WAIT {
+            // No caller is left to hear of a failure, and each failed release has been logged.
+            return drop(client.close().await);
+        }
+    }
+}
+
+fn has_runs(client: &Leasehold) -> bool {
+    Arc::strong_count(&client.client.runs) > 1
+}
+
+/// Stops renewing leases that no work is known to use, after [`close_when_idle`]. They are lost when their TTL ends,
+/// and can be released until then.
+pub fn let_expire<'a>(leases: impl IntoIterator<Item = &'a Lease>) {
+    for lease in leases {
+        let shared = lease.shared().clone();
+        // An engine that has stopped renews nothing.
+        drop(lease.client().call(move |engine| shutdown::let_expire(engine, &shared)));
+    }
+}
+
+/// Like [`let_expire`], for a leader's lease.
+pub fn let_term_expire(term: &Term) {
+    let_expire(term.leases());
+}
+
+/// Returns a future that ends when the client's thread does: after a close or after its last use, once no lease is left.
+/// The future does not keep the client open.
+pub fn stopped(client: &Leasehold) -> impl Future<Output = ()> + use<> {
+    let (running, stopped) = oneshot::channel::<()>();
+    let keep = move |_| pending().map(move |()| drop(running)).boxed_local();
+    // An engine that has stopped drops the command, which ends the future too.
+    drop(client.client.send(Command::Run(Box::new(keep))));
+    stopped.map(drop)
+}
