@@ -124,6 +124,17 @@ pub(crate) fn cancel(call: Handle, _: Request<'_>) -> Result<Reply> {
     Ok(Reply::done())
 }
 
+/// Makes Java run its listener for this handle.
+pub(crate) fn wake(handle: Handle) {
+    WOKEN.push(handle);
+}
+
+/// Ends the current or the next wait of [`next_woken`].
+pub(crate) fn interrupt(_: Handle, _: Request<'_>) -> Result<Reply> {
+    WOKEN.interrupt();
+    Ok(Reply::done())
+}
+
 /// Waits until calls are woken, and returns them.
 pub(crate) fn next_woken(_: Handle, _: Request<'_>) -> Result<Reply> {
     WOKEN.wait();

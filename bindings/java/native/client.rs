@@ -1,11 +1,13 @@
 //! Clients, and their operations that take no lock.
 
-use leasehold::bindings::{connect_configured, list_short_names, shares_shedlock, shedlock_needs_utc};
-use leasehold::{ConfigError, Leasehold, Result, Token};
+use leasehold::bindings::{
+    self, Login, connect_configured, list_short_names, shares_shedlock, shedlock_needs_utc,
+};
+use leasehold::{ConfigError, Leasehold, Result, Secret, Token};
 
 use crate::handles::{Handle, Table};
 use crate::message::{Reply, Request};
-use crate::{call, convert};
+use crate::{call, convert, password};
 
 static CLIENTS: Table<Leasehold> = Table::new();
 
@@ -18,9 +20,19 @@ pub(crate) fn version(_: Handle, _: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().text(env!("CARGO_PKG_VERSION")))
 }
 
-pub(crate) fn connect(_: Handle, mut request: Request<'_>) -> Result<Reply> {
+/// The handle is that of a password source, or 0.
+pub(crate) fn connect(password_source: Handle, mut request: Request<'_>) -> Result<Reply> {
     let (url, namespace, timeout) = (request.optional_text(), request.optional_text(), request.duration());
     let builder = Leasehold::builder().program(request.text());
+    let login = Login {
+        user: request.optional_text(),
+        password: request.optional_text().map(Secret::new),
+        trusted: request.optional_text(),
+        default_ca_warning: request.optional_text(),
+        no_cert_warning: request.optional_text(),
+    };
+    let builder = bindings::with_login(builder, login);
+    let builder = if password_source == 0 { builder } else { password::ask(builder, password_source) };
     call::start(async move {
         let client = if let Some(url) = url {
             let builder = builder.namespace(namespace.unwrap_or_default());
@@ -33,13 +45,28 @@ pub(crate) fn connect(_: Handle, mut request: Request<'_>) -> Result<Reply> {
     })
 }
 
-/// Closes the client. It does nothing a second time.
+/// Closes the client once its leases and jobs have ended. It does nothing a second time.
 pub(crate) fn close(client: Handle, _: Request<'_>) -> Result<Reply> {
     let client = CLIENTS.remove(client);
     call::start(async move {
         if let Some(client) = client {
-            client.close().await?;
+            bindings::close_when_idle(&client).await?;
         }
+        Ok(Reply::done())
+    })
+}
+
+/// Gives up a client that Java can no longer use. Its calls and leases keep it open until they end.
+pub(crate) fn forget(client: Handle, _: Request<'_>) -> Result<Reply> {
+    CLIENTS.remove(client);
+    Ok(Reply::done())
+}
+
+/// Starts a call that ends with the client's engine.
+pub(crate) fn stopped(client: Handle, _: Request<'_>) -> Result<Reply> {
+    let stopped = bindings::stopped(&get(client)?);
+    call::start(async move {
+        stopped.await;
         Ok(Reply::done())
     })
 }

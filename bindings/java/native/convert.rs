@@ -11,8 +11,20 @@ fn failure(class: &str, code: Code, message: &str, hint: &str) -> Reply {
     Reply::new(Status::Failed).text(class).text(&code.to_string()).text(message).text(hint)
 }
 
+fn hint(error: &Error) -> String {
+    match error {
+        // The library's advice is to use a scope, which Java does not have.
+        Error::Busy(busy) | Error::TimedOut { busy, .. }
+            if busy.holder.as_ref().is_some_and(|it| it.is_you) =>
+        {
+            "if this is the same thread, reuse its lease or use reentrant(); otherwise wait longer".to_owned()
+        }
+        _ => error.help().unwrap_or_default(),
+    }
+}
+
 pub(crate) fn error_reply(error: &Error) -> Reply {
-    let reply = |class| failure(class, error.code(), &error.to_string(), &error.help().unwrap_or_default());
+    let reply = |class| failure(class, error.code(), &error.to_string(), &hint(error));
     match error {
         Error::Busy(details) => busy(reply("busy"), details),
         Error::TimedOut { busy: details, .. } => busy(reply("timed_out"), details),

@@ -1,6 +1,6 @@
 //! Leader election.
 
-use leasehold::bindings::next_term;
+use leasehold::bindings::{let_term_expire, next_term};
 use leasehold::{Election, Lost, LostReason, Result, Term};
 
 use crate::handles::{Handle, Table};
@@ -35,6 +35,12 @@ pub(crate) fn ending(term: Handle, _: Request<'_>) -> Result<Reply> {
         }
         Ok(Reply::done())
     })
+}
+
+/// Stops the renewals, after the client was closed.
+pub(crate) fn let_expire(term: Handle, _: Request<'_>) -> Result<Reply> {
+    TERMS.read(term, let_term_expire);
+    Ok(Reply::done())
 }
 
 /// Ends the term. It does nothing a second time.

@@ -12,7 +12,7 @@ use leasehold::Result;
 use crate::convert::{error_reply, panic_reply};
 use crate::handles::Handle;
 use crate::message::{Reply, Request};
-use crate::{call, client, election, job, lease, log};
+use crate::{call, client, election, fence, job, lease, log, password};
 
 type Operation = fn(Handle, Request<'_>) -> Result<Reply>;
 
@@ -52,6 +52,10 @@ export! {
     Java_io_leasehold_Native_version => client::version,
     Java_io_leasehold_Native_connect => client::connect,
     Java_io_leasehold_Native_close => client::close,
+    Java_io_leasehold_Native_forgetClient => client::forget,
+    Java_io_leasehold_Native_clientStopped => client::stopped,
+    Java_io_leasehold_Native_newPasswordSource => password::new_source,
+    Java_io_leasehold_Native_answerPassword => password::answer,
     Java_io_leasehold_Native_namespace => client::namespace,
     Java_io_leasehold_Native_sharesShedLockTable => client::shares_shedlock_table,
     Java_io_leasehold_Native_shedLockNeedsUtc => client::shedlock_table_needs_utc,
@@ -68,19 +72,26 @@ export! {
     Java_io_leasehold_Native_lost => lease::lost,
     Java_io_leasehold_Native_release => lease::release,
     Java_io_leasehold_Native_discard => lease::discard,
+    Java_io_leasehold_Native_letExpire => lease::let_expire,
+    Java_io_leasehold_Native_forgetLease => lease::forget,
     Java_io_leasehold_Native_beginJob => job::begin,
     Java_io_leasehold_Native_setFailureReason => job::set_failure_reason,
     Java_io_leasehold_Native_endJob => job::end,
     Java_io_leasehold_Native_forgetJob => job::forget,
+    Java_io_leasehold_Native_zoneInsteadOf => job::zone_instead_of,
     Java_io_leasehold_Native_campaign => election::campaign,
     Java_io_leasehold_Native_checkTerm => election::check,
     Java_io_leasehold_Native_termEnding => election::ending,
     Java_io_leasehold_Native_resign => election::resign,
+    Java_io_leasehold_Native_letTermExpire => election::let_expire,
+    Java_io_leasehold_Native_fenceStatements => fence::statements,
     Java_io_leasehold_Native_poll => call::poll,
     Java_io_leasehold_Native_block => call::block,
     Java_io_leasehold_Native_cancel => call::cancel,
     Java_io_leasehold_Native_nextWoken => call::next_woken,
+    Java_io_leasehold_Native_interruptDispatcher => call::interrupt,
     Java_io_leasehold_Native_setLogLevel => log::set_level,
     Java_io_leasehold_Native_awaitLogRecords => log::await_records,
+    Java_io_leasehold_Native_interruptLog => log::interrupt,
     Java_io_leasehold_Native_takeLogRecords => log::take_records,
 }

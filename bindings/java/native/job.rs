@@ -79,6 +79,12 @@ pub(crate) fn end(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     call::start(async move { run.finish(ending).await.map(|()| Reply::done()) })
 }
 
+/// Replies with the job's zone, as a list of at most one, if it ignores the JVM's zone to some effect.
+pub(crate) fn zone_instead_of(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let zone = read_description(&mut request)?.zone_instead_of(&client::get(client)?, &request.text());
+    Ok(Reply::done().list(zone, |reply, zone| reply.text(&zone)))
+}
+
 pub(crate) fn forget(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let job = read_description(&mut request)?.job(&client::get(client)?);
     call::start(async move { Ok(Reply::done().flag(job.forget().await?)) })

@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
 use leasehold::bindings::lock::{Description, Kind, Setting, Wait};
-use leasehold::bindings::{job, leases};
+use leasehold::bindings::{self, job, leases};
 use leasehold::jobs::Ending;
 use leasehold::{Lease, Lost, LostReason, Result};
 
@@ -134,6 +134,18 @@ pub(crate) fn release(lease: Handle, mut request: Request<'_>) -> Result<Reply> 
         }
         Ok(Reply::done())
     })
+}
+
+/// Stops the renewals, after the client was closed.
+pub(crate) fn let_expire(lease: Handle, _: Request<'_>) -> Result<Reply> {
+    bindings::let_expire(&views(lease).unwrap_or_default());
+    Ok(Reply::done())
+}
+
+/// Frees the memory of leases that have ended, without a release.
+pub(crate) fn forget(lease: Handle, _: Request<'_>) -> Result<Reply> {
+    take(lease).into_iter().flat_map(|held| held.leases).for_each(Lease::keep);
+    Ok(Reply::done())
 }
 
 /// Releases leases that no caller has seen, in the background and without their cooldown.

@@ -7,11 +7,14 @@
 mod exports;
 
 mod election;
+mod fence;
 mod job;
 
 mod lease;
 
 mod client;
+
+mod password;
 
 mod call;
 mod log;

@@ -20,6 +20,12 @@ pub(crate) fn await_records(_: Handle, _: Request<'_>) -> Result<Reply> {
     Ok(Reply::done())
 }
 
+/// Ends the current or the next wait of [`await_records`].
+pub(crate) fn interrupt(_: Handle, _: Request<'_>) -> Result<Reply> {
+    RECORDS.interrupt();
+    Ok(Reply::done())
+}
+
 /// Takes the records that there are now.
 pub(crate) fn take_records(_: Handle, _: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().list(RECORDS.take(), |reply, (level, text)| reply.number(level.into()).text(&text)))

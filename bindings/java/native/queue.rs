@@ -1,40 +1,58 @@
 //! A queue that the engine fills without waiting, and that a Java thread empties.
 
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
-    items: Mutex<Vec<T>>,
+    state: Mutex<State<T>>,
     filled: Condvar,
     limit: usize,
+}
+
+#[derive(Debug)]
+struct State<T> {
+    items: Vec<T>,
+    is_interrupted: bool,
 }
 
 impl<T> Queue<T> {
     /// Creates a queue that drops new items while it has `limit`.
     pub(crate) const fn new(limit: usize) -> Self {
-        Self { items: Mutex::new(Vec::new()), filled: Condvar::new(), limit }
+        let state = Mutex::new(State { items: Vec::new(), is_interrupted: false });
+        Self { state, filled: Condvar::new(), limit }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State<T>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn push(&self, item: T) {
-        let mut items = self.items.lock().unwrap_or_else(PoisonError::into_inner);
-        let was_empty = items.is_empty();
-        if items.len() < self.limit {
-            items.push(item);
+        let mut state = self.lock();
+        let was_empty = state.items.is_empty();
+        if state.items.len() < self.limit {
+            state.items.push(item);
         }
-        drop(items);
+        drop(state);
         if was_empty {
             self.filled.notify_one();
         }
     }
 
-    /// Waits until there are items.
+    /// Waits until there are items, or for an interrupt.
     pub(crate) fn wait(&self) {
-        let items = self.items.lock().unwrap_or_else(PoisonError::into_inner);
-        drop(self.filled.wait_while(items, |items| items.is_empty()));
+        let waited =
+            self.filled.wait_while(self.lock(), |state| state.items.is_empty() && !state.is_interrupted);
+        waited.unwrap_or_else(PoisonError::into_inner).is_interrupted = false;
+    }
+
+    /// Ends the current or the next wait.
+    pub(crate) fn interrupt(&self) {
+        self.lock().is_interrupted = true;
+        self.filled.notify_one();
     }
 
     /// Takes all items, if there are any.
     pub(crate) fn take(&self) -> Vec<T> {
-        std::mem::take(&mut *self.items.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.lock().items)
     }
 }

@@ -13,7 +13,11 @@ final class Call {
     private final long handle;
 
     Call(Native.Function function, long target, Request request) {
-        handle = Native.invoke(function, target, request).number();
+        this(Native.invoke(function, target, request));
+    }
+
+    Call(Reply started) {
+        handle = started.number();
     }
 
     Call(Native.Function function, long target) {
@@ -50,7 +54,7 @@ final class Call {
         Runnable poll = () -> {
             Reply reply = new Reply(Native.poll(call.handle, NO_ARGUMENTS));
             if (!reply.isPending()) {
-                Threads.CALLBACKS.execute(() -> complete(future, reply, read, discard));
+                Callbacks.execute(() -> complete(future, reply, read, discard));
             }
         };
         Dispatcher.listen(call.handle, poll);

@@ -7,4 +7,9 @@ public final class ConfigException extends LeaseholdException {
     ConfigException(Errors.Basics basics) {
         super(basics);
     }
+
+    /** Creates the exception for an invalid setting that only Java reads. */
+    static ConfigException of(String message, String hint) {
+        return new ConfigException(new Errors.Basics("LH0005", message, hint));
+    }
 }

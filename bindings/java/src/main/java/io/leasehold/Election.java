@@ -1,20 +1,19 @@
 package io.leasehold;
 
 import java.time.Duration;
-import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 
 /** An election and its options. It is immutable. {@code leasehold lead} on the same name joins the same election. */
 public final class Election {
-    private final long client;
+    private final ClientHandle client;
     private final String name;
     private final Duration ttl;
     private final String note;
 
-    Election(long client, String name, Duration ttl, String note) {
+    Election(ClientHandle client, String name, Duration ttl, String note) {
         this.client = client;
-        this.name = Objects.requireNonNull(name, "name");
+        this.name = Arguments.required(name, "name");
         this.ttl = ttl;
         this.note = note;
     }
@@ -26,7 +25,7 @@ public final class Election {
      * @return a copy with this option
      */
     public Election ttl(Duration time) {
-        return new Election(client, name, Request.checked(time), note);
+        return new Election(client, name, Arguments.duration(time, "ttl"), note);
     }
 
     /**
@@ -36,7 +35,7 @@ public final class Election {
      * @return a copy with this option
      */
     public Election note(String text) {
-        return new Election(client, name, ttl, Objects.requireNonNull(text, "text"));
+        return new Election(client, name, ttl, Arguments.required(text, "note"));
     }
 
     /**
@@ -46,12 +45,13 @@ public final class Election {
      * @throws InterruptedException if the thread is interrupted
      */
     public Term campaign() throws InterruptedException {
-        return campaign(Term::new);
+        return campaign(reply -> new Term(reply).watched(client.state(), name, Thread.currentThread()));
     }
 
-    /** {@return a future of <code>campaign()</code>} Cancelling it withdraws the candidate. */
+    /** {@return a future of <code>campaign()</code>} It is given up like that of {@link LeaseLock#acquireAsync()}. */
     public CompletableFuture<Term> campaignAsync() {
-        return campaignAsync(new CompletableFuture<>(), Term::new);
+        Function<Reply, Term> read = reply -> new Term(reply).watched(client.state(), name, null);
+        return GrantFuture.start(() -> campaignAsync(new CompletableFuture<>(), read), Term::isLeading, Term::discard);
     }
 
     /** Campaigns again if a term has ended by the time it is read, as after a pause of the JVM. */
@@ -83,6 +83,6 @@ public final class Election {
     }
 
     private Call start() {
-        return new Call(Native::campaign, client, new Request().text(name).duration(ttl).text(note));
+        return client.call(Native::campaign, new Request().text(name).duration(ttl).text(note));
     }
 }

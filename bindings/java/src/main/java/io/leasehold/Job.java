@@ -3,16 +3,8 @@ package io.leasehold;
 import io.leasehold.JobSpec.Option;
 import java.time.Duration;
 import java.time.ZoneId;
-import java.util.Arrays;
-import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
-import java.util.concurrent.CompletionStage;
-import java.util.concurrent.ExecutionException;
-import java.util.concurrent.Flow;
-import java.util.concurrent.Future;
-import java.util.concurrent.FutureTask;
-import java.util.stream.BaseStream;
 
 /**
  * The same job as {@code leasehold run NAME}: it obeys pauses, and each run is recorded. It is immutable. Its options
@@ -209,14 +201,12 @@ public final class Job {
      *     the lease's TTL; the job may then run again
      */
     public <T, E extends Exception> JobResult<T> run(Work<T, E> work) throws E, InterruptedException {
-        Objects.requireNonNull(work, "work");
-        Reply reply = spec.begin().await();
-        return JobRun.hasBegun(reply)
-                ? new JobResult.Ran<>(runUnder(new JobRun(reply), work)) : new JobResult.Skipped<>(reply);
+        Arguments.required(work, "work");
+        return runIfBegun(spec.begin().await(), work);
     }
 
     /**
-     * Like {@link #run}, on a daemon thread of its own. Cancelling the future, or ending it with {@code orTimeout},
+     * Like {@link #run}, on a daemon thread. Cancelling the future, or ending it with {@code orTimeout},
      * interrupts that thread. The lock is held until the work has stopped.
      *
      * @param <T> the type of the job's result
@@ -224,24 +214,8 @@ public final class Job {
      * @return a future of what {@link #run} returns or throws
      */
     public <T> CompletableFuture<JobResult<T>> runAsync(Work<T, ? extends Exception> work) {
-        Objects.requireNonNull(work, "work");
-        CompletableFuture<JobResult<T>> future = new CompletableFuture<>();
-        FutureTask<JobResult<T>> task = new FutureTask<>(() -> run(work)) {
-            @Override
-            protected void set(JobResult<T> result) {
-                super.set(result);
-                future.complete(result);
-            }
-
-            @Override
-            protected void setException(Throwable failure) {
-                super.setException(failure);
-                future.completeExceptionally(failure);
-            }
-        };
-        future.whenComplete((result, error) -> task.cancel(true));
-        Threads.CALLBACKS.execute(task);
-        return future;
+        Arguments.required(work, "work");
+        return Runner.async(spec::begin, reply -> runIfBegun(reply, work));
     }
 
     /**
@@ -253,12 +227,18 @@ public final class Job {
         return spec.forget();
     }
 
+    private static <T, E extends Exception> JobResult<T> runIfBegun(Reply reply, Work<T, E> work)
+            throws E, InterruptedException {
+        return JobRun.hasBegun(reply)
+                ? new JobResult.Ran<>(runUnder(JobRun.around(reply), work)) : new JobResult.Skipped<>(reply);
+    }
+
     private static <T, E extends Exception> T runUnder(JobRun run, Work<T, E> work) throws E, InterruptedException {
         Interrupter interrupter = Interrupter.watch(run.lease());
         T value;
         try {
             value = work.run(run);
-            complete(value);
+            Runner.complete(value);
             // Work that returns because of an interrupt has probably stopped halfway.
             if (interrupter.stop() == null && Thread.interrupted()) {
                 throw new InterruptedException("the job returned while its thread was interrupted");
@@ -275,27 +255,5 @@ public final class Job {
         }
         run.end(null, null);
         return value;
-    }
-
-    /** Waits for work that was left to a future. An interrupt cancels that. */
-    private static void complete(Object value) throws InterruptedException {
-        if ((value instanceof CompletionStage<?> stage ? stage.toCompletableFuture() : value) instanceof Future<?> it) {
-            try {
-                complete(it.get());
-            } catch (ExecutionException failed) {
-                throw new CompletionException(failed.getCause());
-            } finally {
-                it.cancel(true);
-            }
-        } else if (value instanceof BaseStream || value != null && isPublisher(value.getClass())) {
-            throw new IllegalArgumentException("the job returned a " + value.getClass().getName()
-                    + ", whose work would run without the lock: consume it in the job, or return a future");
-        }
-    }
-
-    /** Reactor and RxJava are not dependencies, so their interface is known only by its name. */
-    private static boolean isPublisher(Class<?> type) {
-        return type != null && (type == Flow.Publisher.class || type.getName().equals("org.reactivestreams.Publisher")
-                || isPublisher(type.getSuperclass()) || Arrays.stream(type.getInterfaces()).anyMatch(Job::isPublisher));
     }
 }

@@ -2,7 +2,6 @@ package io.leasehold;
 
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
-import java.util.Objects;
 
 /** One run of a {@link Job}, as its work receives it. Any thread may use it. */
 public final class JobRun {
@@ -11,6 +10,13 @@ public final class JobRun {
     /** Reads a grant, and fails if it has already ended. */
     JobRun(Reply reply) {
         lease = Lease.receive(reply);
+    }
+
+    /** Reads the grant of a run that ends when its work returns, whatever that does with the lease. */
+    static JobRun around(Reply reply) {
+        JobRun run = new JobRun(reply);
+        run.lease.deferRelease();
+        return run;
     }
 
     /** Reads whether a job has begun. The warnings of a skip are logged before the caller can exit. */
@@ -22,7 +28,7 @@ public final class JobRun {
         return begun;
     }
 
-    /** {@return the lease that prevents concurrent runs} The work must not release it. */
+    /** {@return the lease that prevents concurrent runs} Closing or releasing it takes effect when the run ends. */
     public Lease lease() {
         return lease;
     }
@@ -44,13 +50,14 @@ public final class JobRun {
      * @param reason text of which the first line is kept, up to 200 bytes
      */
     public void setFailureReason(String reason) {
-        Request request = new Request().text(wellFormed(Objects.requireNonNull(reason, "reason")));
+        Request request = new Request().text(wellFormed(Arguments.required(reason, "reason")));
         Native.invoke(Native::setFailureReason, lease.handle(), request);
     }
 
     /** Finishes the run, as a success if {@code failure} is {@code null}. A cooldown replaces the job's own. */
     void end(String failure, Duration cooldown) {
-        Request request = new Request().text(failure == null ? null : wellFormed(failure)).duration(cooldown);
+        Request request = new Request().text(failure == null ? null : wellFormed(failure))
+                .duration(cooldown == null ? lease.deferredCooldown() : cooldown);
         try {
             lease.handOff(Native::endJob, request).awaitUninterruptibly();
         } finally {

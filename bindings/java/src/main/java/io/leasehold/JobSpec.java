@@ -6,32 +6,35 @@ import java.time.ZoneOffset;
 import java.util.EnumMap;
 import java.util.Locale;
 import java.util.Map;
-import java.util.Objects;
 
 /** The description of a job of any kind. {@code job.rs} reads it, with the names of both enums. */
-record JobSpec(long client, Rules rules, String name, Map<Option, Object> options) {
+record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object> options) {
     /** Which keys of the configuration apply. */
     enum Rules { ALL, ONCE, SHEDLOCK }
 
     enum Option {
         PERIOD, KEY, ZONE, ON_FAIL, AFTER, TOLERANCE, WAIT, AT_LEAST, AT_MOST, OVERDUE, REMEMBER, RESPECT_PAUSES,
-        TTL, LOCK_AT_LEAST, NOTE
+        TTL, LOCK_AT_LEAST, NOTE;
+
+        String label() {
+            return name().toLowerCase(Locale.ROOT).replace('_', ' ');
+        }
     }
 
-    JobSpec(long client, Rules rules, String name) {
-        this(client, rules, Objects.requireNonNull(name, "name"), Map.of());
+    JobSpec(ClientHandle client, Rules rules, String name) {
+        this(client, rules, Arguments.required(name, "name"), Map.of());
     }
 
     JobSpec with(Option option, Duration time) {
-        return set(option, Request.checked(time));
+        return set(option, Arguments.duration(time, option.label()));
     }
 
     JobSpec with(Option option, String text) {
-        return set(option, Objects.requireNonNull(text, option.name().toLowerCase(Locale.ROOT)));
+        return set(option, Arguments.required(text, option.label()));
     }
 
     JobSpec with(Option option, Enum<?> choice) {
-        return set(option, choice.name().toLowerCase(Locale.ROOT));
+        return set(option, Arguments.required(choice, option.label()).name().toLowerCase(Locale.ROOT));
     }
 
     JobSpec with(Option option, boolean flag) {
@@ -39,16 +42,31 @@ record JobSpec(long client, Rules rules, String name, Map<Option, Object> option
     }
 
     JobSpec in(ZoneId zone) {
-        return set(Option.ZONE, ianaName(zone));
+        return set(Option.ZONE, ianaName(Arguments.required(zone, "zone")));
     }
 
     /** Starts a call whose result is a flag, and then a lease if that is set or else a skip. */
     Call begin() {
-        return new Call(Native::beginJob, client, request());
+        if (options.get(Option.PERIOD) instanceof String period && !options.containsKey(Option.ZONE)
+                && client.state().isNewPeriod(period)) {
+            checkZone(ZoneId.systemDefault());
+        }
+        return client.call(Native::beginJob, request());
     }
 
     boolean forget() {
-        return new Call(Native::forgetJob, client, request()).awaitUninterruptibly().flag();
+        return client.call(Native::forgetJob, request()).awaitUninterruptibly().flag();
+    }
+
+    /** The JVM's zone cannot be the default: it would change the keys of markers that other programs share. */
+    private void checkZone(ZoneId jvm) {
+        boolean isWholeHours = !(jvm.normalized() instanceof ZoneOffset offset) || offset.getTotalSeconds() % 3600 == 0;
+        Request request = request().text(isWholeHours ? ianaName(jvm) : jvm.getId());
+        for (String zone : client.invoke(Native::zoneInsteadOf, request).list(Reply::text)) {
+            Logs.warn("the periods of " + name + " begin in " + zone + ", not in the JVM's default zone " + jvm
+                    + " (user.timezone): choose with zone(ZoneId.systemDefault()) or zone(ZoneId.of(\""
+                    + zone + "\"))");
+        }
     }
 
     private JobSpec set(Option option, Object value) {

@@ -5,14 +5,13 @@ import java.time.Duration;
 import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.Map;
-import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Consumer;
 
 /**
  * A held lock, or the locks of {@link Leasehold#lockAll}. It is renewed on a native thread until it is released or
- * lost, or its client is closed. Any thread may release it. The garbage collector never does.
+ * lost. Any thread may release it. The garbage collector never does, but a lease that it finds is logged.
  */
 public final class Lease implements AutoCloseable {
     /** Orders a release before the next acquire in the Java memory model, which cannot see the store. */
@@ -20,6 +19,12 @@ public final class Lease implements AutoCloseable {
 
     private final Map<String, Long> tokens;
     private final long handle;
+    /** Set if the application must end this lease itself. */
+    private volatile Grant grant;
+    private volatile boolean hasDeadline;
+    /** Whether a job releases this lease when its work has returned, and with which cooldown. */
+    private volatile boolean isReleaseDeferred;
+    private volatile Duration deferredCooldown;
 
     private Lease(Reply reply) {
         Map<String, Long> read = new LinkedHashMap<>();
@@ -44,6 +49,13 @@ public final class Lease implements AutoCloseable {
             throw lost;
         }
         return lease;
+    }
+
+    /** Releases the grant of an unread reply to an acquire or a job, if it has one. */
+    static void discardUnread(Reply reply) {
+        if (reply.flag()) {
+            new Lease(reply).discard();
+        }
     }
 
     /** {@return the lock's name, without a namespace; of several locks, the first} */
@@ -93,7 +105,8 @@ public final class Lease implements AutoCloseable {
      * @throws LeaseLostException if the lease is lost
      */
     public void ensure(Duration validity) {
-        new Call(Native::ensure, handle, new Request().duration(Request.checked(validity))).awaitUninterruptibly();
+        Request request = new Request().duration(Arguments.duration(validity, "validity"));
+        new Call(Native::ensure, handle, request).awaitUninterruptibly();
     }
 
     /** Renews the lease now, and throws {@link LeaseLostException} if the store no longer has it. */
@@ -109,7 +122,11 @@ public final class Lease implements AutoCloseable {
      * @throws LeaseLostException if the lease is lost, or its deadline has passed
      */
     public void setDeadline(Duration after) {
-        Native.invoke(Native::setDeadline, handle, new Request().duration(Request.checked(after)));
+        Native.invoke(Native::setDeadline, handle, new Request().duration(Arguments.duration(after, "after")));
+        hasDeadline = true;
+        if (grant != null) {
+            grant.setDeadline();
+        }
     }
 
     /**
@@ -122,16 +139,16 @@ public final class Lease implements AutoCloseable {
 
     /**
      * Calls back once if the lease is lost, or soon if it already is. A release does not count as a loss. The callback
-     * runs on a thread of its own, whose uncaught exception handler gets what it throws.
+     * runs on a daemon thread, whose uncaught exception handler gets what it throws.
      *
      * @param callback receives the reason
      * @return this lease
      */
     public Lease onLost(Consumer<? super LeaseLostException> callback) {
-        Objects.requireNonNull(callback, "callback");
+        Arguments.required(callback, "callback");
         Call.async(() -> new Call(Native::lost, handle)).whenComplete((never, error) -> {
             if (error instanceof LeaseLostException lost && lost.reason() != LeaseLostException.Reason.RELEASED) {
-                Threads.CALLBACKS.execute(() -> callback.accept(lost));
+                Callbacks.execute(() -> callback.accept(lost));
             }
         });
         return this;
@@ -153,12 +170,15 @@ public final class Lease implements AutoCloseable {
      * @param cooldown the time from now
      */
     public void releaseWithCooldown(Duration cooldown) {
-        startRelease(Request.checked(cooldown)).awaitUninterruptibly();
+        if (!defers(Arguments.duration(cooldown, "cooldown"))) {
+            startRelease(cooldown).awaitUninterruptibly();
+        }
     }
 
     /** {@return a future of <code>release()</code>} Cancelling it does not stop the release. */
     public CompletableFuture<Void> releaseAsync() {
-        return Call.async(() -> startRelease(Duration.ZERO));
+        return defers(Duration.ZERO)
+                ? CompletableFuture.completedFuture(null) : Call.async(() -> startRelease(Duration.ZERO));
     }
 
     /**
@@ -169,6 +189,9 @@ public final class Lease implements AutoCloseable {
      */
     @Override
     public void close() {
+        if (isReleaseDeferred) {
+            return;
+        }
         try {
             release();
         } catch (StoreException | ConfigException error) {
@@ -185,6 +208,26 @@ public final class Lease implements AutoCloseable {
         return handle;
     }
 
+    boolean hasDeadline() {
+        return hasDeadline;
+    }
+
+    /** Leaves it to the application to end this lease. {@code acquirer} is {@code null} for the result of a future. */
+    Lease watched(ClientState client, Thread acquirer) {
+        grant = Grant.of(client, this, acquirer);
+        return this;
+    }
+
+    /** Makes the public methods leave the release to a job, which must first write its marker. */
+    void deferRelease() {
+        isReleaseDeferred = true;
+    }
+
+    /** Returns the cooldown that the job's work has asked for, or {@code null}. */
+    Duration deferredCooldown() {
+        return deferredCooldown;
+    }
+
     /** Turns a write lease into a read lease. */
     void downgrade() {
         HANDOFFS.incrementAndGet();
@@ -193,13 +236,32 @@ public final class Lease implements AutoCloseable {
 
     /** Releases a lease that no caller has seen. */
     void discard() {
+        stopWatching();
         Native.invoke(Native::discard, handle);
     }
 
     /** Starts a call that releases the lease. */
     Call handOff(Native.Function function, Request request) {
         HANDOFFS.incrementAndGet();
+        isReleaseDeferred = false;
+        stopWatching();
         return new Call(function, handle, request);
+    }
+
+    private void stopWatching() {
+        if (grant != null) {
+            grant.end();
+        }
+    }
+
+    private boolean defers(Duration cooldown) {
+        boolean defers = isReleaseDeferred;
+        if (defers && cooldown.isZero()) {
+            Logs.warn("the job " + name() + " keeps its lease until its work has returned: remove the release");
+        } else if (defers) {
+            deferredCooldown = cooldown;
+        }
+        return defers;
     }
 
     private Call startRelease(Duration cooldown) {

@@ -2,40 +2,61 @@ package io.leasehold;
 
 import java.time.Duration;
 import java.util.List;
-import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.function.Consumer;
+import java.util.function.Function;
 
 /**
  * A lock and its options. It is immutable, holds nothing, and is cheap to create. Its name and options are checked when
  * it is acquired.
  *
+ * <p>Prefer {@link #run(Duration, Work)} and {@link #runAsync(Duration, Work)}, which always release the lock.
+ *
  * <p>Each acquire is a holder of its own, so a thread that acquires twice waits for itself. {@link #reentrant()}
  * gives a lock that belongs to a thread.
  *
- * <p>An interrupt ends a blocking wait. Cancelling a future, or ending it with {@code orTimeout}, does the same, but
- * only on the future that was returned here and not on one derived from it. Both leave the queue, and release a grant
- * that comes too late.
+ * <p>An interrupt ends a blocking wait. Cancelling a future, or ending it with {@code orTimeout}, does the same. Both
+ * leave the queue, and release a grant that comes too late. So does a future of a lease whose stages have all ended
+ * without running, as after a timeout or a rejection by their executor.
  */
 public final class LeaseLock {
-    private final long client;
-    private final ThreadHolds holds;
+    private final ClientHandle client;
     private final Target target;
     private final LockOptions options;
+
+    /**
+     * Work that runs under a lock.
+     *
+     * @param <T> the type of its result
+     * @param <E> the type of its checked exception
+     */
+    @FunctionalInterface
+    public interface Work<T, E extends Exception> {
+        /**
+         * Does the work.
+         *
+         * @param lease the lease, for its token and {@link Lease#check()}
+         * @return any value but a stream or a publisher; if it is a future, the lock is held until that is done
+         * @throws E if the work failed
+         * @throws InterruptedException if the work was told to stop
+         */
+        T run(Lease lease) throws E, InterruptedException;
+    }
 
     /** What is locked. {@code lease.rs} has the kinds. */
     record Target(String kind, List<String> names, int permits) {
         Target(String kind, String name) {
-            this(kind, List.of(Objects.requireNonNull(name, "name")), 0);
+            this(kind, List.of(Arguments.required(name, "name")), 0);
         }
     }
 
     /** What an acquire does if the lock is not free. {@code lease.rs} reads the names. */
     enum Mode { WAIT, TRY }
 
-    LeaseLock(long client, ThreadHolds holds, Target target, LockOptions options) {
+    LeaseLock(ClientHandle client, Target target, LockOptions options) {
         this.client = client;
-        this.holds = holds;
         this.target = target;
         this.options = options;
     }
@@ -47,8 +68,7 @@ public final class LeaseLock {
      * @return a copy with this option
      */
     public LeaseLock ttl(Duration ttl) {
-        LockOptions old = options;
-        return with(new LockOptions(Request.checked(ttl), old.maxHold(), old.atLeast(), old.note(), old.fair()));
+        return with(options.withTtl(Arguments.duration(ttl, "ttl")));
     }
 
     /**
@@ -59,8 +79,7 @@ public final class LeaseLock {
      * @return a copy with this option
      */
     public LeaseLock maxHold(Duration limit) {
-        LockOptions old = options;
-        return with(new LockOptions(old.ttl(), Request.checked(limit), old.atLeast(), old.note(), old.fair()));
+        return with(options.withMaxHold(Arguments.duration(limit, "maxHold")));
     }
 
     /**
@@ -70,8 +89,7 @@ public final class LeaseLock {
      * @return a copy with this option
      */
     public LeaseLock atLeast(Duration time) {
-        LockOptions old = options;
-        return with(new LockOptions(old.ttl(), old.maxHold(), Request.checked(time), old.note(), old.fair()));
+        return with(options.withAtLeast(Arguments.duration(time, "atLeast")));
     }
 
     /**
@@ -81,13 +99,81 @@ public final class LeaseLock {
      * @return a copy with this option
      */
     public LeaseLock note(String note) {
-        Objects.requireNonNull(note, "note");
-        return with(new LockOptions(options.ttl(), options.maxHold(), options.atLeast(), note, options.fair()));
+        return with(options.withNote(Arguments.required(note, "note")));
     }
 
     /** {@return a copy whose waiters are served in strict arrival order} */
     public LeaseLock fair() {
-        return with(new LockOptions(options.ttl(), options.maxHold(), options.atLeast(), options.note(), true));
+        return with(options.withFair());
+    }
+
+    /**
+     * Makes {@code run} and {@code runAsync} interrupt their work if the lease is lost. They clear that interrupt
+     * afterwards. The other ways to acquire refuse this option, since they do not know which thread does the work.
+     *
+     * @return a copy with this option
+     */
+    public LeaseLock interruptOnLoss() {
+        return with(options.withInterruptOnLoss());
+    }
+
+    /**
+     * Like {@link #run(Duration, Work)}, and waits for the lock without a limit.
+     *
+     * @param <T> the type of the work's result
+     * @param <E> the type of its checked exception
+     * @param work the work
+     * @return what the work returned
+     * @throws E what the work threw
+     * @throws InterruptedException if the thread is interrupted while it waits, or the work throws it
+     */
+    public <T, E extends Exception> T run(Work<T, E> work) throws E, InterruptedException {
+        Arguments.required(work, "work");
+        return runUnder(start(Mode.WAIT, null).await(), work);
+    }
+
+    /**
+     * Waits for the lock, does the work on this thread, and releases the lock however the work ends.
+     *
+     * @param <T> the type of the work's result
+     * @param <E> the type of its checked exception
+     * @param wait the longest wait; zero makes one attempt
+     * @param work the work
+     * @return what the work returned
+     * @throws E what the work threw
+     * @throws InterruptedException if the thread is interrupted while it waits, or the work throws it
+     * @throws BusyException if the lock is not free; after a wait, its subclass {@link TimedOutException}
+     * @throws LeaseLostException if the lease was lost, so another holder may have run at the same time
+     * @throws IllegalArgumentException if the work returned a stream or a publisher, which would run without the lock
+     * @throws CompletionException if the work returned a future that failed
+     */
+    public <T, E extends Exception> T run(Duration wait, Work<T, E> work) throws E, InterruptedException {
+        Arguments.required(work, "work");
+        return runUnder(start(Mode.WAIT, Arguments.duration(wait, "wait")).await(), work);
+    }
+
+    /**
+     * Like {@link #runAsync(Duration, Work)}, and waits for the lock without a limit.
+     *
+     * @param <T> the type of the work's result
+     * @param work the work
+     * @return a future of what {@link #run(Work)} returns or throws
+     */
+    public <T> CompletableFuture<T> runAsync(Work<T, ? extends Exception> work) {
+        return runLater(null, work);
+    }
+
+    /**
+     * Waits for the lock without a thread, and then does the work on a daemon thread. Cancelling the future, or ending
+     * it with {@code orTimeout}, ends the wait or interrupts the work. The lock is held until the work has stopped.
+     *
+     * @param <T> the type of the work's result
+     * @param wait the longest wait
+     * @param work the work
+     * @return a future of what {@link #run(Duration, Work)} returns or throws
+     */
+    public <T> CompletableFuture<T> runAsync(Duration wait, Work<T, ? extends Exception> work) {
+        return runLater(Arguments.duration(wait, "wait"), work);
     }
 
     /**
@@ -97,7 +183,7 @@ public final class LeaseLock {
      * @throws InterruptedException if the thread is interrupted
      */
     public Lease acquire() throws InterruptedException {
-        return read(start(Mode.WAIT, null).await());
+        return readWatched(withoutWork().start(Mode.WAIT, null).await(), Thread.currentThread());
     }
 
     /**
@@ -109,17 +195,19 @@ public final class LeaseLock {
      * @throws InterruptedException if the thread is interrupted
      */
     public Lease acquire(Duration wait) throws InterruptedException {
-        return read(start(Mode.WAIT, Request.checked(wait)).await());
+        Call call = withoutWork().start(Mode.WAIT, Arguments.duration(wait, "wait"));
+        return readWatched(call.await(), Thread.currentThread());
     }
 
     /** {@return the lease if the lock is free now} An unreachable store is an exception, never an empty result. */
     public Optional<Lease> tryAcquire() {
-        return Optional.ofNullable(read(start(Mode.TRY, null).awaitUninterruptibly()));
+        Call call = withoutWork().start(Mode.TRY, null);
+        return Optional.ofNullable(readWatched(call.awaitUninterruptibly(), Thread.currentThread()));
     }
 
     /** {@return a future of <code>acquire()</code>} */
     public CompletableFuture<Lease> acquireAsync() {
-        return Call.async(() -> start(Mode.WAIT, null), LeaseLock::read, Lease::discard);
+        return withoutWork().acquireLater(null);
     }
 
     /**
@@ -129,15 +217,16 @@ public final class LeaseLock {
      * @return a future of the lease
      */
     public CompletableFuture<Lease> acquireAsync(Duration wait) {
-        return Call.async(() -> start(Mode.WAIT, Request.checked(wait)), LeaseLock::read, Lease::discard);
+        return withoutWork().acquireLater(Arguments.duration(wait, "wait"));
     }
 
     /** {@return a future of <code>tryAcquire()</code>} */
     public CompletableFuture<Optional<Lease>> tryAcquireAsync() {
-        return Call.async(
-                () -> start(Mode.TRY, null),
-                reply -> Optional.ofNullable(read(reply)),
-                lease -> lease.ifPresent(Lease::discard));
+        withoutWork();
+        Function<Reply, Optional<Lease>> read = reply -> Optional.ofNullable(readWatched(reply, null));
+        Consumer<Optional<Lease>> discard = lease -> lease.ifPresent(Lease::discard);
+        return GrantFuture.start(() -> Call.async(() -> start(Mode.TRY, null), read, discard),
+                lease -> lease.map(Lease::isValid).orElse(true), discard);
     }
 
     /**
@@ -150,7 +239,8 @@ public final class LeaseLock {
         if (target.kind().equals("semaphore") || target.kind().equals("all")) {
             throw new IllegalStateException("only a mutex, a read lock or a write lock can be reentrant");
         }
-        return new ReentrantLeaseLock(this, holds, target.names().get(0), target.kind().equals("read"));
+        return new ReentrantLeaseLock(
+                withoutWork(), client.state().holds(), target.names().get(0), target.kind().equals("read"));
     }
 
     /**
@@ -162,8 +252,8 @@ public final class LeaseLock {
     public ReentrantReadWriteLeaseLock reentrantReadWrite() {
         String name = reentrant().name();
         return new ReentrantReadWriteLeaseLock(
-                new LeaseLock(client, holds, new Target("read", name), options).reentrant(),
-                new LeaseLock(client, holds, new Target("write", name), options).reentrant());
+                new LeaseLock(client, new Target("read", name), options).reentrant(),
+                new LeaseLock(client, new Target("write", name), options).reentrant());
     }
 
     @Override
@@ -171,19 +261,58 @@ public final class LeaseLock {
         return "LeaseLock[" + target.kind() + " " + String.join(", ", target.names()) + "]";
     }
 
-    Lease acquireUninterruptibly() {
-        return read(start(Mode.WAIT, null).awaitUninterruptibly());
+    private LeaseLock withoutWork() {
+        if (options.interruptOnLoss()) {
+            throw new IllegalStateException("interruptOnLoss() works only with run and runAsync; or use lease.onLost");
+        }
+        return this;
+    }
+
+    private CompletableFuture<Lease> acquireLater(Duration wait) {
+        return GrantFuture.start(
+                () -> Call.async(() -> start(Mode.WAIT, wait), reply -> readWatched(reply, null), Lease::discard),
+                Lease::isValid, Lease::discard);
+    }
+
+    private Lease readWatched(Reply reply, Thread acquirer) {
+        Lease lease = read(reply);
+        return lease == null ? null : lease.watched(client.state(), acquirer);
+    }
+
+    private <T> CompletableFuture<T> runLater(Duration wait, Work<T, ? extends Exception> work) {
+        Arguments.required(work, "work");
+        return Runner.async(() -> start(Mode.WAIT, wait), reply -> runUnder(reply, work));
+    }
+
+    private <T, E extends Exception> T runUnder(Reply granted, Work<T, E> work) throws E, InterruptedException {
+        try (Lease lease = read(granted)) {
+            Interrupter interrupter = options.interruptOnLoss() ? Interrupter.watch(lease) : new Interrupter();
+            try {
+                T value = work.run(lease);
+                Runner.complete(value);
+                return value;
+            } catch (Exception failure) {
+                LeaseLostException loss = interrupter.stop();
+                if (loss != null) {
+                    loss.addSuppressed(failure);
+                    throw loss;
+                }
+                throw failure;
+            } finally {
+                interrupter.stop();
+            }
+        }
     }
 
     private LeaseLock with(LockOptions changed) {
-        return new LeaseLock(client, holds, target, changed);
+        return new LeaseLock(client, target, changed);
     }
 
     Call start(Mode mode, Duration wait) {
         Request request = new Request().number(target.names().size());
         target.names().forEach(request::text);
         options.write(request.text(target.kind()).number(target.permits()));
-        return new Call(Native::acquire, client, request.text(mode.name()).duration(wait));
+        return client.call(Native::acquire, request.text(mode.name()).duration(wait));
     }
 
     static Lease read(Reply reply) {

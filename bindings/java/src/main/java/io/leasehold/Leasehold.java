@@ -1,31 +1,31 @@
 package io.leasehold;
 
 import io.leasehold.LeaseLock.Target;
+import java.nio.file.Path;
+import java.security.KeyStore;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.Collection;
 import java.util.List;
-import java.util.Objects;
 import java.util.Optional;
+import java.util.function.Supplier;
 
 /**
  * A client of one store. Keep one for the life of the program.
  *
  * <pre>{@code
- * try (Lease lease = client.lock("order:17").acquire(Duration.ofSeconds(5))) {
- *     ship(17, lease.check());
- * }
+ * Parcel parcel = client.lock("order:17").run(Duration.ofSeconds(5), lease -> ship(17, lease.check()));
  * }</pre>
  *
  * <p>A lock name is 1 to 512 bytes of UTF-8 without control characters, and is case-sensitive.
  */
 public final class Leasehold implements AutoCloseable {
     private final String store;
-    private final long handle;
-    private final ThreadHolds holds = new ThreadHolds();
+    private final ClientHandle handle;
 
-    private Leasehold(Reply reply) {
+    private Leasehold(Reply reply, Runnable onStop) {
         store = reply.text();
-        handle = reply.number();
+        handle = new ClientHandle(reply.number(), onStop);
     }
 
     /** {@return a client of the store that the CLI's configuration names, or else of the embedded SQLite store} */
@@ -55,17 +55,17 @@ public final class Leasehold implements AutoCloseable {
 
     /** {@return the namespace of every lock name, or empty text} */
     public String namespace() {
-        return Native.invoke(Native::namespace, handle).text();
+        return handle.invoke(Native::namespace, new Request()).text();
     }
 
     /** {@return whether the store's URL has <code>layout=shedlock</code>} */
     public boolean sharesShedLockTable() {
-        return Native.invoke(Native::sharesShedLockTable, handle).flag();
+        return handle.invoke(Native::sharesShedLockTable, new Request()).flag();
     }
 
     /** Asks whether ShedLock's table works only with JVMs in UTC. The result is empty if the store does not tell. */
     Optional<Boolean> shedLockNeedsUtc() {
-        Reply reply = new Call(Native::shedLockNeedsUtc, handle).awaitUninterruptibly();
+        Reply reply = handle.call(Native::shedLockNeedsUtc, new Request()).awaitUninterruptibly();
         return reply.flag() ? Optional.of(reply.flag()) : Optional.empty();
     }
 
@@ -110,7 +110,7 @@ public final class Leasehold implements AutoCloseable {
         if (permits < 1) {
             throw new IllegalArgumentException("a semaphore needs at least one permit, not " + permits);
         }
-        return lockOf(new Target("semaphore", List.of(name), permits));
+        return lockOf(new Target("semaphore", List.of(Arguments.required(name, "name")), permits));
     }
 
     /**
@@ -120,6 +120,7 @@ public final class Leasehold implements AutoCloseable {
      * @return the lock
      */
     public LeaseLock lockAll(Collection<String> names) {
+        Arguments.required(names, "names").forEach(name -> Arguments.required(name, "a name"));
         if (names.isEmpty()) {
             throw new IllegalArgumentException("at least one lock name is needed");
         }
@@ -133,7 +134,7 @@ public final class Leasehold implements AutoCloseable {
      * @return the lock
      */
     public LeaseLock lockAll(String... names) {
-        return lockAll(List.of(names));
+        return lockAll(Arrays.asList(Arguments.required(names, "names")));
     }
 
     /**
@@ -185,7 +186,7 @@ public final class Leasehold implements AutoCloseable {
      * @return its holders, waiters and cooldown
      */
     public Snapshot inspect(String name) {
-        return new Snapshot(new Call(Native::inspect, handle, text(name)).awaitUninterruptibly());
+        return new Snapshot(handle.call(Native::inspect, text(name, "name")).awaitUninterruptibly());
     }
 
     /**
@@ -195,7 +196,7 @@ public final class Leasehold implements AutoCloseable {
      * @return their names, in order
      */
     public List<String> list(String prefix) {
-        return new Call(Native::list, handle, text(prefix)).awaitUninterruptibly().list(Reply::text);
+        return handle.call(Native::list, text(prefix, "prefix")).awaitUninterruptibly().list(Reply::text);
     }
 
     /**
@@ -206,16 +207,25 @@ public final class Leasehold implements AutoCloseable {
      * @return whether that lease was still held
      */
     public boolean breakLease(String name, long token) {
-        return new Call(Native::breakLease, handle, text(name).number(token)).awaitUninterruptibly().flag();
+        return handle.call(Native::breakLease, text(name, "name").number(token)).awaitUninterruptibly().flag();
     }
 
     /**
-     * Fails all waits, finishes pending releases and disconnects. Leases that are still held are not released, since
-     * their work may be running. They are no longer renewed, and are lost when their TTL ends.
+     * Fails all waits and later acquires, tells leaders to stop, and finishes pending releases. It does not wait for
+     * work in progress, which keeps its leases: they are renewed and can be released, and jobs are recorded. The client
+     * disconnects after the last has ended.
+     *
+     * <p>Renewals stop only for a lease or term that the calling thread itself got from {@code acquire},
+     * {@code tryAcquire} or {@code campaign}, or that no code can release any more. It ends with its TTL.
      */
     @Override
     public void close() {
-        new Call(Native::close, handle).awaitUninterruptibly();
+        try {
+            handle.call(Native::close, new Request()).awaitUninterruptibly();
+        } finally {
+            handle.state().closed();
+            Logs.flush();
+        }
     }
 
     @Override
@@ -228,11 +238,11 @@ public final class Leasehold implements AutoCloseable {
     }
 
     private LeaseLock lockOf(Target target) {
-        return new LeaseLock(handle, holds, target, LockOptions.DEFAULTS);
+        return new LeaseLock(handle, target, LockOptions.DEFAULTS);
     }
 
-    private static Request text(String text) {
-        return new Request().text(Objects.requireNonNull(text));
+    private static Request text(String text, String name) {
+        return new Request().text(Arguments.required(text, name));
     }
 
     /** The options of a client. Unlike the other classes, it is not thread-safe. */
@@ -241,6 +251,10 @@ public final class Leasehold implements AutoCloseable {
         private String namespace;
         private Duration timeout;
         private String program = mainName();
+        private String user;
+        private String password;
+        private Supplier<String> passwordSupplier;
+        private String trusted;
 
         private Builder() {
         }
@@ -252,7 +266,7 @@ public final class Leasehold implements AutoCloseable {
          * @return this builder
          */
         public Builder url(String value) {
-            url = Objects.requireNonNull(value, "url");
+            url = Arguments.required(value, "url");
             return this;
         }
 
@@ -263,7 +277,7 @@ public final class Leasehold implements AutoCloseable {
          * @return this builder
          */
         public Builder namespace(String value) {
-            namespace = Objects.requireNonNull(value, "namespace");
+            namespace = Arguments.required(value, "namespace");
             return this;
         }
 
@@ -274,7 +288,7 @@ public final class Leasehold implements AutoCloseable {
          * @return this builder
          */
         public Builder timeout(Duration value) {
-            timeout = Request.checked(value);
+            timeout = Arguments.duration(value, "timeout");
             return this;
         }
 
@@ -285,7 +299,71 @@ public final class Leasehold implements AutoCloseable {
          * @return this builder
          */
         public Builder program(String value) {
-            program = Objects.requireNonNull(value, "program");
+            program = Arguments.required(value, "program");
+            return this;
+        }
+
+        /**
+         * Sets the user, for a URL that has none, such as a JDBC URL.
+         *
+         * @param value the name; empty text means none
+         * @return this builder
+         */
+        public Builder user(String value) {
+            user = Arguments.required(value, "user").isEmpty() ? null : value;
+            return this;
+        }
+
+        /**
+         * Sets the password, for a URL that has none. It needs no escaping.
+         *
+         * @param value the password; empty text means none
+         * @return this builder
+         */
+        public Builder password(String value) {
+            password = Arguments.required(value, "password").isEmpty() ? null : value;
+            passwordSupplier = null;
+            return this;
+        }
+
+        /**
+         * Gets the password from a callback, for passwords that change. It is called by {@link #connect()}, for a new
+         * connection unless its last result is under 5 s old, and after a refused login.
+         *
+         * <p>It runs on a daemon thread and may block for 10 s, or for the {@link #timeout} if that is longer. If its
+         * first call fails, so does {@code connect}. After a later failure, the previous password is tried.
+         *
+         * @param callback returns one line of text
+         * @return this builder
+         */
+        public Builder password(Supplier<String> callback) {
+            passwordSupplier = Arguments.required(callback, "password");
+            password = null;
+            return this;
+        }
+
+        /**
+         * Trusts the certificates of a key store, as {@code ca=} in the URL does those of a file. They are read now.
+         *
+         * @param store a loaded key store
+         * @return this builder
+         * @throws IllegalArgumentException if it has no certificate
+         */
+        public Builder trustStore(KeyStore store) {
+            trusted = TrustStores.toPem(Arguments.required(store, "store"));
+            return this;
+        }
+
+        /**
+         * Like {@link #trustStore(KeyStore)}, for a file.
+         *
+         * @param file a JKS or PKCS #12 file
+         * @param filePassword its password, or {@code null} if it needs none
+         * @return this builder
+         * @throws ConfigException if it cannot be read, or has no certificate
+         */
+        public Builder trustStore(Path file, char[] filePassword) {
+            trusted = TrustStores.toPem(Arguments.required(file, "file"), filePassword);
             return this;
         }
 
@@ -293,8 +371,35 @@ public final class Leasehold implements AutoCloseable {
         public Leasehold connect() {
             NativeLibrary.load();
             Logs.updateLevel();
-            Request request = new Request().text(url).text(namespace).duration(timeout).text(program);
-            return new Leasehold(new Call(Native::connect, Native.NO_HANDLE, request).awaitUninterruptibly());
+            String ignoredStore = ifSet("LEASEHOLD_STORE", "it must be an environment variable; or call url(..)");
+            if (url == null && ignoredStore != null && System.getenv("LEASEHOLD_STORE") == null) {
+                Logs.warn(ignoredStore);
+            }
+            Request request = new Request().text(url).text(namespace).duration(timeout).text(program)
+                    .text(user).text(password).text(trusted)
+                    .text(ifSet("javax.net.ssl.trustStore", "call trustStore(file, password) on Leasehold.builder()"))
+                    .text(ifSet("javax.net.ssl.keyStore", "name PEM files with cert= and key= in the store's URL"));
+            PasswordSource source = new PasswordSource(passwordSupplier);
+            Background.retain();
+            try {
+                Reply reply = new Call(Native::connect, source.handle(), request).awaitUninterruptibly();
+                return new Leasehold(reply, source::close);
+            } catch (RuntimeException error) {
+                source.close();
+                if (source.failure() != null) {
+                    error.initCause(source.failure());
+                }
+                throw error;
+            } finally {
+                Logs.flush();
+                Background.release();
+            }
+        }
+
+        /** Returns a warning if a system property is set that the engine does not read, or else {@code null}. */
+        private static String ifSet(String property, String advice) {
+            return System.getProperty(property, "").isEmpty()
+                    ? null : "Leasehold ignores the system property " + property + ": " + advice;
         }
 
         /** Leaves out the program's arguments, which may contain secrets. */

@@ -3,8 +3,33 @@ package io.leasehold;
 import java.time.Duration;
 
 /** The options of a lock. {@code null} stands for the engine's default. */
-record LockOptions(Duration ttl, Duration maxHold, Duration atLeast, String note, boolean fair) {
-    static final LockOptions DEFAULTS = new LockOptions(null, null, null, null, false);
+record LockOptions(
+        Duration ttl, Duration maxHold, Duration atLeast, String note, boolean fair, boolean interruptOnLoss) {
+    static final LockOptions DEFAULTS = new LockOptions(null, null, null, null, false, false);
+
+    LockOptions withTtl(Duration value) {
+        return new LockOptions(value, maxHold, atLeast, note, fair, interruptOnLoss);
+    }
+
+    LockOptions withMaxHold(Duration value) {
+        return new LockOptions(ttl, value, atLeast, note, fair, interruptOnLoss);
+    }
+
+    LockOptions withAtLeast(Duration value) {
+        return new LockOptions(ttl, maxHold, value, note, fair, interruptOnLoss);
+    }
+
+    LockOptions withNote(String value) {
+        return new LockOptions(ttl, maxHold, atLeast, value, fair, interruptOnLoss);
+    }
+
+    LockOptions withFair() {
+        return new LockOptions(ttl, maxHold, atLeast, note, true, interruptOnLoss);
+    }
+
+    LockOptions withInterruptOnLoss() {
+        return new LockOptions(ttl, maxHold, atLeast, note, fair, true);
+    }
 
     Request write(Request request) {
         return request.duration(ttl).duration(maxHold).duration(atLeast).text(note).flag(fair);

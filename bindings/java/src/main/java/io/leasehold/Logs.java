@@ -21,8 +21,8 @@ final class Logs {
     private Logs() {
     }
 
-    static void start() {
-        Threads.daemon("leasehold-log", Logs::run).start();
+    static void warn(String message) {
+        LOGGER.log(Level.WARNING, message);
     }
 
     /** Tells the engine which events the logger wants now. */
@@ -45,12 +45,11 @@ final class Logs {
         }
     }
 
-    private static void run() {
-        while (true) {
-            Native.invoke(Native::awaitLogRecords, Native.NO_HANDLE);
-            DELIVERY.lock();
-            deliverAndUnlock();
-        }
+    /** Waits for events, and logs them. */
+    static void deliverNext() {
+        Native.invoke(Native::awaitLogRecords, Native.NO_HANDLE);
+        DELIVERY.lock();
+        deliverAndUnlock();
     }
 
     private static void deliverAndUnlock() {
@@ -59,7 +58,7 @@ final class Logs {
             for (long left = records.number(); left > 0; left--) {
                 Level level = LEVELS.getOrDefault(records.number(), Level.ERROR);
                 String message = records.text();
-                Dispatcher.contain(() -> LOGGER.log(level, message));
+                Threads.contain(() -> LOGGER.log(level, message));
             }
         } finally {
             DELIVERY.unlock();

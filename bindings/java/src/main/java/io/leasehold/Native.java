@@ -29,6 +29,14 @@ final class Native {
 
     static native byte[] close(long handle, byte[] request);
 
+    static native byte[] forgetClient(long handle, byte[] request);
+
+    static native byte[] clientStopped(long handle, byte[] request);
+
+    static native byte[] newPasswordSource(long handle, byte[] request);
+
+    static native byte[] answerPassword(long handle, byte[] request);
+
     static native byte[] namespace(long handle, byte[] request);
 
     static native byte[] sharesShedLockTable(long handle, byte[] request);
@@ -61,6 +69,10 @@ final class Native {
 
     static native byte[] discard(long handle, byte[] request);
 
+    static native byte[] letExpire(long handle, byte[] request);
+
+    static native byte[] forgetLease(long handle, byte[] request);
+
     static native byte[] beginJob(long handle, byte[] request);
 
     static native byte[] setFailureReason(long handle, byte[] request);
@@ -68,6 +80,8 @@ final class Native {
     static native byte[] endJob(long handle, byte[] request);
 
     static native byte[] forgetJob(long handle, byte[] request);
+
+    static native byte[] zoneInsteadOf(long handle, byte[] request);
 
     static native byte[] campaign(long handle, byte[] request);
 
@@ -77,6 +91,10 @@ final class Native {
 
     static native byte[] resign(long handle, byte[] request);
 
+    static native byte[] letTermExpire(long handle, byte[] request);
+
+    static native byte[] fenceStatements(long handle, byte[] request);
+
     static native byte[] poll(long handle, byte[] request);
 
     static native byte[] block(long handle, byte[] request);
@@ -85,9 +103,13 @@ final class Native {
 
     static native byte[] nextWoken(long handle, byte[] request);
 
+    static native byte[] interruptDispatcher(long handle, byte[] request);
+
     static native byte[] setLogLevel(long handle, byte[] request);
 
     static native byte[] awaitLogRecords(long handle, byte[] request);
+
+    static native byte[] interruptLog(long handle, byte[] request);
 
     static native byte[] takeLogRecords(long handle, byte[] request);
 }

@@ -49,8 +49,6 @@ final class NativeLibrary {
         } catch (UnsatisfiedLinkError | InvalidPathException error) {
             throw failure(explain(String.valueOf(error.getMessage())), error);
         }
-        Dispatcher.start();
-        Logs.start();
         loaded = true;
     }
 

@@ -3,7 +3,6 @@ package io.leasehold;
 import io.leasehold.JobSpec.Option;
 import java.time.Duration;
 import java.time.ZoneId;
-import java.util.Objects;
 
 /** A job that succeeds once, or once per period. It is immutable, and shares its markers with {@code leasehold run}. */
 public final class Once {
@@ -20,7 +19,7 @@ public final class Once {
         /**
          * Does the work.
          *
-         * @param lease the job's lease, which the job must not release
+         * @param lease the job's lease; closing or releasing it takes effect when the job ends
          * @return any value
          * @throws E if the job failed
          */
@@ -97,10 +96,10 @@ public final class Once {
      *     the lease's TTL; the job may then run again
      */
     public <T, E extends Exception> OnceResult<T> run(Job<T, E> job) throws E, InterruptedException {
-        Objects.requireNonNull(job, "job");
+        Arguments.required(job, "job");
         Reply reply = spec.begin().await();
         if (JobRun.hasBegun(reply)) {
-            return new OnceResult.Ran<>(runUnder(new JobRun(reply), job));
+            return new OnceResult.Ran<>(runUnder(JobRun.around(reply), job));
         }
         JobResult.Skipped<T> skip = new JobResult.Skipped<>(reply);
         return skip.reason() == JobResult.Reason.DONE
@@ -126,6 +125,11 @@ public final class Once {
             throw failure;
         }
         run.end(null, null);
+        if (Runner.isUnfinished(value)) {
+            Logs.warn(run.lease().name() + " is marked as done, but has returned an unfinished "
+                    + value.getClass().getName() + ": finish the work in the job, or use client.job(name), which waits"
+                    + " for a future");
+        }
         return value;
     }
 }

@@ -1,5 +1,6 @@
 package io.leasehold;
 
+import io.leasehold.LeaseLock.Mode;
 import io.leasehold.ThreadHolds.Hold;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
@@ -12,7 +13,8 @@ import java.util.concurrent.locks.Lock;
  * same client and name. The options and the token of its first entry apply to all.
  *
  * <p>If the lease is lost, entering again and each {@link #unlock()} throw {@link LeaseLostException}. The unlock still
- * counts, so the thread can lock afresh once it has left.
+ * counts, so the thread can lock afresh once it has left. After the lease's {@linkplain Lease#setDeadline deadline},
+ * entering again logs a warning, forgets the earlier entries and acquires the lock afresh.
  */
 public final class ReentrantLeaseLock implements Lock {
     private final LeaseLock lock;
@@ -39,16 +41,18 @@ public final class ReentrantLeaseLock implements Lock {
      */
     @Override
     public void lock() {
+        leaveIfPastDeadline();
         if (!reenter()) {
-            enter(lock.acquireUninterruptibly());
+            enter(lock.start(Mode.WAIT, null).awaitUninterruptibly());
         }
     }
 
     @Override
     public void lockInterruptibly() throws InterruptedException {
         throwIfInterrupted();
+        leaveIfPastDeadline();
         if (!reenter()) {
-            enter(lock.acquire());
+            enter(lock.start(Mode.WAIT, null).await());
         }
     }
 
@@ -67,15 +71,17 @@ public final class ReentrantLeaseLock implements Lock {
 
     @Override
     public boolean tryLock() {
-        return !isUpgrade() && (reenter() || lock.tryAcquire().map(this::enter).orElse(false));
+        leaveIfPastDeadline();
+        return !isUpgrade() && (reenter() || enter(lock.start(Mode.TRY, null).awaitUninterruptibly()));
     }
 
     @Override
     public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
         throwIfInterrupted();
-        Duration wait = Duration.ofNanos(Math.max(0, unit.toNanos(time)));
+        Duration wait = Duration.ofNanos(Math.max(0, Arguments.required(unit, "unit").toNanos(time)));
+        leaveIfPastDeadline();
         try {
-            return !isUpgrade() && (reenter() || enter(lock.acquire(wait)));
+            return !isUpgrade() && (reenter() || enter(lock.start(Mode.WAIT, wait).await()));
         } catch (BusyException busy) {
             return false;
         }
@@ -143,6 +149,23 @@ public final class ReentrantLeaseLock implements Lock {
         return "Reentrant" + lock;
     }
 
+    /** Redisson's users leave a lock to its lease time, and take it again later. */
+    private void leaveIfPastDeadline() {
+        Hold hold = holds.get(name);
+        if (hold == null || !hold.lease.hasDeadline()) {
+            return;
+        }
+        try {
+            hold.lease.check();
+        } catch (LeaseLostException lost) {
+            if (lost.reason() == LeaseLostException.Reason.HELD_TOO_LONG) {
+                Logs.warn("the deadline of " + name + " has passed without an unlock, so it is acquired afresh");
+                holds.remove(name);
+                hold.lease.releaseAsync();
+            }
+        }
+    }
+
     private boolean isUpgrade() {
         Hold hold = holds.get(name);
         return hold != null && !isShared && hold.writes == 0;
@@ -160,9 +183,12 @@ public final class ReentrantLeaseLock implements Lock {
         return hold != null;
     }
 
-    private boolean enter(Lease lease) {
-        count(holds.add(name, lease), 1);
-        return true;
+    private boolean enter(Reply reply) {
+        Lease lease = LeaseLock.read(reply);
+        if (lease != null) {
+            count(holds.add(name, lease), 1);
+        }
+        return lease != null;
     }
 
     private void count(Hold hold, int change) {

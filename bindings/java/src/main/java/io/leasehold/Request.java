@@ -4,25 +4,14 @@ import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.Arrays;
-import java.util.Objects;
 
 /** Writes the arguments of a native function. {@code message.rs} describes the format. */
 final class Request {
     private static final long ABSENT = -1;
-    /** The engine's longest duration. A longer one, such as {@code ChronoUnit.FOREVER}, means the same. */
-    private static final Duration MAX_DURATION = Duration.ofDays(100 * 365);
     private static final byte[] EMPTY = {};
 
     private byte[] bytes = EMPTY;
     private int length;
-
-    /** Checks a duration that a caller gave. */
-    static Duration checked(Duration duration) {
-        if (Objects.requireNonNull(duration, "duration").isNegative()) {
-            throw new IllegalArgumentException("a duration must not be negative: " + duration);
-        }
-        return duration.compareTo(MAX_DURATION) > 0 ? MAX_DURATION : duration;
-    }
 
     Request number(long number) {
         append(Long.BYTES).putLong(number);
@@ -35,7 +24,7 @@ final class Request {
 
     /** Writes a duration, which may be {@code null}. */
     Request duration(Duration duration) {
-        return number(duration == null ? ABSENT : checked(duration).toNanos());
+        return number(duration == null ? ABSENT : Arguments.duration(duration, "a duration").toNanos());
     }
 
     /** Writes text, which may be {@code null}. */

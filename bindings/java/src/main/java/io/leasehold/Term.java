@@ -6,12 +6,16 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 
-/** One period of leadership. If renewals fail, it starts to end a sixth of the TTL before its lease expires. */
+/**
+ * One period of leadership. It starts to end when its client is closed or, if renewals fail, a sixth of the TTL before
+ * its lease expires.
+ */
 public final class Term implements AutoCloseable {
     private final long token;
     private final long handle;
     private final CompletableFuture<Void> ending;
     private final CountDownLatch ended = new CountDownLatch(1);
+    private volatile Grant grant;
 
     Term(Reply reply) {
         token = reply.number();
@@ -52,21 +56,43 @@ public final class Term implements AutoCloseable {
      * @throws InterruptedException if the thread is interrupted
      */
     public boolean sleep(Duration time) throws InterruptedException {
-        return !ended.await(Request.checked(time).toNanos(), TimeUnit.NANOSECONDS) && isLeading();
+        return !ended.await(Arguments.duration(time, "time").toNanos(), TimeUnit.NANOSECONDS) && isLeading();
     }
 
     /** {@return a future that completes when the leader should stop, or has resigned} */
     public CompletableFuture<Void> ending() {
-        return ending.thenRunAsync(() -> { }, Threads.CALLBACKS);
+        return ending.thenRunAsync(() -> { }, Callbacks::execute);
     }
 
     /** Resigns. It does nothing a second time, and only logs a failure, since the term is over in any case. */
     @Override
     public void close() {
         try {
-            new Call(Native::resign, handle).awaitUninterruptibly();
+            resign().awaitUninterruptibly();
         } catch (LeaseLostException | StoreException | ConfigException error) {
             Logs.LOGGER.log(Level.WARNING, "the term did not end cleanly: {0}", error.getMessage());
         }
+    }
+
+    long handle() {
+        return handle;
+    }
+
+    /** Leaves it to the application to end this term. {@code acquirer} is {@code null} for the result of a future. */
+    Term watched(ClientState client, String name, Thread acquirer) {
+        grant = Grant.of(client, this, name, acquirer);
+        return this;
+    }
+
+    /** Ends a term that no caller has seen, without waiting. */
+    void discard() {
+        Call.async(this::resign);
+    }
+
+    private Call resign() {
+        if (grant != null) {
+            grant.end();
+        }
+        return new Call(Native::resign, handle);
     }
 }

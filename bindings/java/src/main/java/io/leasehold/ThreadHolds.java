@@ -2,6 +2,7 @@ package io.leasehold;
 
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.BiConsumer;
 
 /** The reentrant locks that the threads of one client hold. Each thread sees only its own. */
 final class ThreadHolds {
@@ -34,6 +35,15 @@ final class ThreadHolds {
 
     void remove(String name) {
         holds.remove(key(name));
+    }
+
+    /** Removes and reports the holds of threads that have ended. */
+    void removeEnded(BiConsumer<Thread, Lease> report) {
+        holds.forEach((key, hold) -> {
+            if (!key.thread().isAlive() && holds.remove(key, hold)) {
+                report.accept(key.thread(), hold.lease);
+            }
+        });
     }
 
     private static Key key(String name) {

@@ -3,25 +3,46 @@ package io.leasehold;
 import java.lang.invoke.MethodHandleProxies;
 import java.lang.invoke.MethodHandles;
 import java.lang.invoke.MethodType;
-import java.util.concurrent.Executor;
-import java.util.concurrent.Executors;
+import java.security.PrivilegedAction;
 import java.util.function.Predicate;
 
 /** The binding's own threads. All are daemons, so none keeps the JVM running. */
 final class Threads {
-    /** Runs users' code. It grows as needed, so code that blocks delays nothing else. */
-    static final Executor CALLBACKS = Executors.newCachedThreadPool(task -> daemon("leasehold-callback", task));
-
+    /** Before this version, a new thread refers to the class loaders of all code on its creator's stack. */
+    private static final int WITHOUT_ACCESS_CONTROL = 24;
     private static final Predicate<Thread> IS_VIRTUAL = findIsVirtual();
 
     private Threads() {
     }
 
-    static Thread daemon(String name, Runnable task) {
-        Thread thread = new Thread(null, task, name, 0, false);
+    /** Starts a thread that keeps no class loader alive but the binding's. */
+    @SuppressWarnings("removal")
+    static void start(String name, Runnable task) {
+        PrivilegedAction<Thread> create = () -> new Thread(null, task, name, 0, false);
+        Thread thread = Runtime.version().feature() < WITHOUT_ACCESS_CONTROL
+                ? java.security.AccessController.doPrivileged(create) : create.run();
         thread.setDaemon(true);
         thread.setContextClassLoader(Threads.class.getClassLoader());
-        return thread;
+        thread.start();
+    }
+
+    /** Runs a task on one of these threads, which must survive it. */
+    static void contain(Runnable task) {
+        try {
+            task.run();
+        } catch (RuntimeException | Error error) {
+            Thread.currentThread().getUncaughtExceptionHandler().uncaughtException(Thread.currentThread(), error);
+        }
+    }
+
+    /** Runs the application's code on one of these threads, with the context class loader of its caller. */
+    static void runWith(ClassLoader loader, Runnable task) {
+        Thread.currentThread().setContextClassLoader(loader);
+        try {
+            task.run();
+        } finally {
+            Thread.currentThread().setContextClassLoader(Threads.class.getClassLoader());
+        }
     }
 
     static boolean isVirtual(Thread thread) {

@@ -118,11 +118,19 @@ class ProviderTest extends WithClients {
         assertThatThrownBy(() -> LeaseholdLockProvider.builder(client).ttl(ZERO)).hasMessageContaining("100 ms");
     }
 
+    static final class Crashes {
+        public static void main(String[] args) {
+            LeaseholdLockProvider.builder(Leasehold.connect(args[0])).ttl(ofSeconds(2)).build()
+                    .lock(Configurations.of(args[1], HOUR, ofMinutes(10))).orElseThrow();
+            Runtime.getRuntime().halt(0);
+        }
+    }
+
     @Test
     void lockAtLeastForOutlivesANodeThatStopsRenewing() throws Exception {
-        provider = LeaseholdLockProvider.builder(client).ttl(ofSeconds(2)).build();
-        lock(HOUR, ofMinutes(10));
-        client.close();
+        try (Child node = Child.jvm(directory, Crashes.class, url, name)) {
+            node.succeed();
+        }
         Await.until(() -> other.inspect(name).holders().isEmpty());
         assertThat(cooldown()).isBetween(ofMinutes(5), ofMinutes(10));
     }
@@ -243,13 +251,12 @@ class ProviderTest extends WithClients {
     }
 
     @Test
-    void aClosedClientFailsLockAndExtendButNotUnlock() {
+    void aClosedClientFailsLockButNotExtendOrUnlock() {
         SimpleLock lock = lock(HOUR, ZERO);
         client.close();
         assertThatThrownBy(() -> provider.lock(forAnHour("other"))).isInstanceOf(LockException.class);
-        assertThat(lock.extend(HOUR, ZERO)).isEmpty();
-        lock.unlock();
-        assertThat(warnings).isNotEmpty();
+        lock.extend(HOUR, ZERO).orElseThrow().unlock();
+        assertThat(isFree(name)).isTrue();
     }
 
     private SimpleLock lock(Duration atMost, Duration atLeast) {

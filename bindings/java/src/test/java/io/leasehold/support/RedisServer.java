@@ -1,10 +1,14 @@
 package io.leasehold.support;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 
+import java.io.BufferedReader;
 import java.io.IOException;
+import java.io.InputStreamReader;
 import java.net.InetAddress;
 import java.net.ServerSocket;
+import java.net.Socket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
@@ -38,6 +42,17 @@ public final class RedisServer implements AutoCloseable {
 
     public String url() {
         return "redis://127.0.0.1:" + port;
+    }
+
+    /** Sends commands on one connection. Each must succeed with a reply of one line. */
+    public void send(String... commands) throws IOException {
+        try (Socket socket = new Socket(InetAddress.getLoopbackAddress(), port)) {
+            BufferedReader replies = new BufferedReader(new InputStreamReader(socket.getInputStream(), UTF_8));
+            for (String command : commands) {
+                socket.getOutputStream().write((command + "\r\n").getBytes(UTF_8));
+                assertThat(replies.readLine()).doesNotStartWith("-");
+            }
+        }
     }
 
     /** Kills the server. */

@@ -1,0 +1,31 @@
+package io.leasehold;
+
+import java.lang.ref.Reference;
+
+/** The means to use a client. The client, its locks and its jobs share one, and it is reclaimed with the last. */
+final class ClientHandle {
+    private final long handle;
+    private final ClientState state;
+
+    ClientHandle(long handle, Runnable onStop) {
+        this.handle = handle;
+        state = new ClientState(this, handle, onStop);
+    }
+
+    ClientState state() {
+        return state;
+    }
+
+    Reply invoke(Native.Function function, Request request) {
+        try {
+            return Native.invoke(function, handle, request);
+        } finally {
+            Reference.reachabilityFence(this);
+        }
+    }
+
+    /** Starts a call, which keeps the native client open by itself. */
+    Call call(Native.Function function, Request request) {
+        return new Call(invoke(function, request));
+    }
+}

@@ -1,0 +1,64 @@
+package io.leasehold;
+
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.BooleanSupplier;
+
+/**
+ * What Java knows of a client until its engine stops. It must not refer to the {@link ClientHandle}, which it watches.
+ */
+final class ClientState extends Monitor.Watch {
+    private final long handle;
+    private final ThreadHolds holds = new ThreadHolds();
+    private final Set<Grant> grants = ConcurrentHashMap.newKeySet();
+    private final Set<String> checkedPeriods = ConcurrentHashMap.newKeySet();
+    private volatile boolean isClosed;
+
+    ClientState(ClientHandle client, long handle, Runnable onStop) {
+        super(client);
+        this.handle = handle;
+        BooleanSupplier check = this::reportEndedThreads;
+        Monitor.repeat(check);
+        // This call also keeps the binding's threads running.
+        Call.async(() -> new Call(Native::clientStopped, handle)).whenComplete((nothing, error) -> {
+            Monitor.cancel(check);
+            onStop.run();
+            Logs.flush();
+        });
+    }
+
+    ThreadHolds holds() {
+        return holds;
+    }
+
+    /** The leases and terms that the application must end itself. */
+    Set<Grant> grants() {
+        return grants;
+    }
+
+    boolean isClosed() {
+        return isClosed;
+    }
+
+    /** Returns whether a period is used for the first time. */
+    boolean isNewPeriod(String period) {
+        return checkedPeriods.add(period);
+    }
+
+    /** Notes that the current thread has closed the client. */
+    void closed() {
+        isClosed = true;
+        grants.forEach(Grant::clientClosed);
+    }
+
+    @Override
+    void dropped() {
+        Native.invoke(Native::forgetClient, handle);
+    }
+
+    private boolean reportEndedThreads() {
+        holds.removeEnded((thread, lease) -> Grant.of(this, lease, null).abandon(
+                "the thread \"" + thread.getName() + "\" has ended without unlocking " + lease.name()));
+        return true;
+    }
+}

@@ -1,0 +1,106 @@
+package io.leasehold;
+
+import java.util.Arrays;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Flow;
+import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Function;
+import java.util.function.Supplier;
+import java.util.stream.BaseStream;
+
+/** Runs the application's work under a lease, for both locks and jobs. */
+final class Runner {
+    private Runner() {
+    }
+
+    /** Reads the result of an acquire, does the work if that is a grant, and ends the lease. */
+    @FunctionalInterface
+    interface Body<T> {
+        T run(Reply reply) throws Exception;
+    }
+
+    /**
+     * Waits for a call without a thread, and then runs the body on one. Completing the future from outside cancels the
+     * call, or interrupts the body.
+     */
+    static <T> CompletableFuture<T> async(Supplier<Call> start, Body<T> body) {
+        ClassLoader loader = Thread.currentThread().getContextClassLoader();
+        CompletableFuture<Reply> replied = Call.async(start, Function.identity(), Lease::discardUnread);
+        CompletableFuture<T> future = new CompletableFuture<>();
+        future.whenComplete((result, error) -> replied.cancel(false));
+        replied.whenCompleteAsync((reply, error) -> {
+            if (error != null) {
+                future.completeExceptionally(error);
+            } else {
+                Threads.runWith(loader, () -> run(future, body, reply));
+            }
+        }, Callbacks::execute);
+        return future;
+    }
+
+    private static <T> void run(CompletableFuture<T> future, Body<T> body, Reply reply) {
+        AtomicBoolean hasStarted = new AtomicBoolean();
+        FutureTask<T> task = new FutureTask<>(() -> {
+            hasStarted.set(true);
+            return body.run(reply);
+        }) {
+            @Override
+            protected void set(T result) {
+                super.set(result);
+                future.complete(result);
+            }
+
+            @Override
+            protected void setException(Throwable failure) {
+                super.setException(failure);
+                future.completeExceptionally(failure);
+            }
+        };
+        future.whenComplete((result, error) -> task.cancel(true));
+        task.run();
+        if (!hasStarted.get()) {
+            Lease.discardUnread(reply);
+        }
+    }
+
+    /** Waits for work that was left to a future. An interrupt cancels that. */
+    static void complete(Object value) throws InterruptedException {
+        if (asFuture(value) instanceof Future<?> future) {
+            try {
+                complete(future.get());
+            } catch (ExecutionException failed) {
+                throw new CompletionException(failed.getCause());
+            } finally {
+                future.cancel(true);
+            }
+        } else if (isLazy(value)) {
+            throw new IllegalArgumentException("the work returned a " + value.getClass().getName()
+                    + ", which would run without the lock: consume it in the work, or return a future");
+        }
+    }
+
+    /** Returns whether a result stands for work that is still to come. */
+    static boolean isUnfinished(Object value) {
+        return value instanceof Future<?> future && !future.isDone() || isLazy(value);
+    }
+
+    private static Object asFuture(Object value) {
+        return value instanceof CompletionStage<?> stage ? stage.toCompletableFuture() : value;
+    }
+
+    private static boolean isLazy(Object value) {
+        return value instanceof BaseStream || value != null && isPublisher(value.getClass());
+    }
+
+    /** Reactor and RxJava are not dependencies, so their interface is known only by its name. */
+    private static boolean isPublisher(Class<?> type) {
+        return type != null && (type == Flow.Publisher.class || type.getName().equals("org.reactivestreams.Publisher")
+                || isPublisher(type.getSuperclass())
+                || Arrays.stream(type.getInterfaces()).anyMatch(Runner::isPublisher));
+    }
+}

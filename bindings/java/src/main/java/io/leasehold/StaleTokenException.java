@@ -1,0 +1,10 @@
+package io.leasehold;
+
+/** A {@linkplain Fence fence} has seen a higher token, so a newer holder has used the resource. Roll back. */
+public final class StaleTokenException extends LeaseholdException {
+    private static final long serialVersionUID = 1;
+
+    StaleTokenException(Errors.Basics basics) {
+        super(basics);
+    }
+}

@@ -1,0 +1,107 @@
+package io.leasehold;
+
+import static io.leasehold.support.Await.inThread;
+import static io.leasehold.support.Await.result;
+import static io.leasehold.support.Await.until;
+import static io.leasehold.support.Environment.newName;
+import static java.time.Duration.ZERO;
+import static java.time.Duration.ofMinutes;
+import static java.time.Duration.ofSeconds;
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import io.leasehold.support.Warnings;
+import io.leasehold.support.WithClients;
+import java.time.Duration;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Future;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.MethodSource;
+
+/** A framework may close the client before the work that uses it has ended. */
+class CloseTest extends WithClients {
+    private static final Duration TTL = ofSeconds(2);
+
+    private final String name = newName();
+    private final Warnings warnings = new Warnings(name);
+
+    @Test
+    void workOfEveryKindKeepsItsLeaseAndFinishes() throws Exception {
+        CountDownLatch started = new CountDownLatch(6);
+        CountDownLatch mayEnd = new CountDownLatch(1);
+        LeaseLock.Work<Long, RuntimeException> work = lease -> {
+            started.countDown();
+            mayEnd.await();
+            return lease.check();
+        };
+        ShedLockRun shedLock = ShedLockRun.begin(client, "shedlock", TTL, ZERO, Optional.empty()).orElseThrow();
+        List<Future<?>> running = List.of(
+                client.job("job").key("1").ttl(TTL).runAsync(run -> work.run(run.lease())),
+                inThread(() -> client.once("once").ttl(TTL).run(work::run)),
+                client.lock(name).ttl(TTL).runAsync(work),
+                inThread(() -> {
+                    try (Lease lease = client.lock("block").ttl(TTL).acquire()) {
+                        return work.run(lease);
+                    }
+                }),
+                inThread(() -> {
+                    ReentrantLeaseLock lock = client.lock("reentrant").ttl(TTL).reentrant();
+                    lock.lock();
+                    work.run(lock.lease());
+                    lock.unlock();
+                    return null;
+                }),
+                inThread(() -> {
+                    try (Term term = client.election("leader").ttl(TTL).campaign()) {
+                        started.countDown();
+                        assertThat(term.sleep(ofMinutes(10))).isFalse();
+                        mayEnd.await();
+                        return term.check();
+                    }
+                }));
+        started.await();
+        client.close();
+        assertThrows(ConfigException.class, () -> client.lock("new").tryAcquire());
+        assertThrows(TimedOutException.class, () -> other.lock(name).acquire(TTL.multipliedBy(2)));
+        assertThat(other.list("")).hasSize(7);
+
+        mayEnd.countDown();
+        shedLock.end(null, ZERO);
+        for (Future<?> each : running) {
+            result(each);
+        }
+        assertThat(other.list("")).isEmpty();
+        assertThat(other.job("job").key("1").run(run -> 0)).isInstanceOf(JobResult.Skipped.class);
+        assertThat(other.once("once").run(lease -> 0)).isInstanceOf(OnceResult.AlreadyDone.class);
+        assertThat(history("job")).startsWith("ok");
+        assertThat(history("shedlock")).containsExactly("ok");
+    }
+
+    @ParameterizedTest
+    @MethodSource("io.leasehold.support.Environment#urls")
+    void aReleaseWorksAfterTheClose(String store) throws Exception {
+        try (Leasehold next = Leasehold.connect(store)) {
+            Leasehold closed = Leasehold.connect(store);
+            Lease lease = closed.lock(name).acquire();
+            closed.close();
+            until(() -> warnings.contain("closed with leases held"));
+            assertThat(next.lock(name).tryAcquire()).isEmpty();
+            lease.release();
+            assertThat(next.inspect(name).holders()).isEmpty();
+        }
+    }
+
+    @Test
+    void aLeaseThatNoCodeCanReleaseEndsWithItsTtl() throws Exception {
+        result(client.lock(name).ttl(TTL).acquireAsync());
+        client.close();
+        until(() -> {
+            System.gc();
+            Thread.sleep(500);
+            return other.inspect(name).holders().isEmpty();
+        });
+    }
+}

@@ -1,0 +1,51 @@
+package io.leasehold;
+
+import static java.time.Duration.ofMillis;
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import io.leasehold.support.WithClients;
+import java.util.List;
+import java.util.Map;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
+
+/** Errors name what is wrong, and advise only what Java can do. */
+class MessagesTest extends WithClients {
+    @Test
+    void aNullArgumentIsNamed() {
+        Map<String, Executable> calls = Map.of(
+                "name", () -> client.semaphore(null, 1),
+                "names", () -> client.lockAll((String[]) null),
+                "a name", () -> client.lockAll("a", null),
+                "prefix", () -> client.list(null),
+                "wait", () -> client.lock("a").acquireAsync(null),
+                "work", () -> client.lock("a").run(null),
+                "ttl", () -> client.lock("a").ttl(null),
+                "zone", () -> client.job("a").zone(null),
+                "on fail", () -> client.job("a").onFail(null),
+                "url", () -> Leasehold.connect(null));
+        calls.forEach((name, call) ->
+                assertThat(assertThrows(NullPointerException.class, call)).hasMessage(name + " must not be null"));
+    }
+
+    @Test
+    void aMisspeltPeriodNamesNoFlag() {
+        for (Executable call : List.<Executable>of(
+                () -> client.oncePer("dayly", "a").run(lease -> null),
+                () -> client.job("a").period("dayly").run(run -> null))) {
+            assertThat(assertThrows(ConfigException.class, call).hint()).isEqualTo("did you mean daily?");
+        }
+    }
+
+    @Test
+    void aTimeoutNamesTheHolder() throws Exception {
+        try (Lease held = client.lock("a").note("nightly").acquire()) {
+            for (LeaseLock lock : List.of(client.lock("a"), other.lock("a"), other.lockAll("a", "b"))) {
+                TimedOutException error = assertThrows(TimedOutException.class, () -> lock.acquire(ofMillis(100)));
+                assertThat(error).hasMessageContainingAll("is held by", "nightly", "reentrant()");
+                assertThat(error.holder().orElseThrow().token()).isEqualTo(held.token());
+            }
+        }
+    }
+}
