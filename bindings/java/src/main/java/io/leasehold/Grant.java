@@ -57,7 +57,7 @@ final class Grant extends Monitor.Watch {
         clear();
     }
 
-    /** Only another thread can still be working under a grant while this one closes the client. */
+    /** A thread that closes the client is taken to have finished its own work, but another may still be working. */
     void clientClosed() {
         if (isAbandoned || acquirer == Thread.currentThread().getId()) {
             Native.invoke(kind.letExpire, handle);

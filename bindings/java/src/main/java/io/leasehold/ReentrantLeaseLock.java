@@ -64,8 +64,10 @@ public final class ReentrantLeaseLock implements Lock {
      * @throws InterruptedException if the thread is interrupted
      */
     public void lockWithin(Duration wait) throws InterruptedException {
+        Duration limit = Arguments.duration(wait, "wait");
+        leaveIfPastDeadline();
         if (!reenter()) {
-            enter(lock.acquire(wait));
+            enter(lock.start(Mode.WAIT, limit).await());
         }
     }
 
