@@ -33,10 +33,13 @@ class GuideTest {
             """;
     private static final String FRAGMENTS = """
             import io.leasehold.*;
+            import java.nio.file.*;
+            import java.sql.*;
             import java.time.*;
             import java.util.*;
             import java.util.concurrent.*;
             import java.util.concurrent.locks.*;
+            import java.util.function.*;
 
             public class Fragments {
                 public static void main(String[] args) throws InterruptedException {

@@ -2,13 +2,8 @@ package io.leasehold.support;
 
 import io.leasehold.Leasehold;
 import io.leasehold.Snapshot;
-import java.io.File;
-import java.io.IOException;
-import java.io.UncheckedIOException;
-import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
-import java.util.UUID;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -16,9 +11,6 @@ import org.junit.jupiter.api.io.TempDir;
 
 /** Gives each test two clients of a new SQLite store. The second stands for another process. */
 public abstract class WithClients {
-    /** A closed client still renews the leases that a test has left, so its store outlives the test's directory. */
-    private static final Path STORES = createUntilExit();
-
     @TempDir
     protected Path directory;
     protected String url;
@@ -30,7 +22,7 @@ public abstract class WithClients {
 
     @BeforeEach
     void connect() {
-        url = "sqlite:" + STORES.resolve(UUID.randomUUID() + ".db");
+        url = SqliteFiles.newUrl();
         client = Leasehold.connect(url);
         other = Leasehold.connect(url);
     }
@@ -60,20 +52,5 @@ public abstract class WithClients {
 
     protected void awaitWaiters(String name, int count) throws Exception {
         Await.until(() -> other.inspect(name).waiters().size() == count);
-    }
-
-    private static Path createUntilExit() {
-        try {
-            Path stores = Files.createTempDirectory("leasehold-stores");
-            Runtime.getRuntime().addShutdownHook(new Thread(() -> delete(stores.toFile())));
-            return stores;
-        } catch (IOException error) {
-            throw new UncheckedIOException(error);
-        }
-    }
-
-    private static void delete(File file) {
-        Stream.ofNullable(file.listFiles()).flatMap(Stream::of).forEach(WithClients::delete);
-        file.delete();
     }
 }
