@@ -30,6 +30,13 @@ final class Background {
         }
     }
 
+    /** Loads what the end of a lease or a client needs. A server may close the class loader right after the client. */
+    static void loadClasses() {
+        List.of(Callbacks.class, Errors.class, Grant.class, JobResult.class, LeaseLostException.class, OnceResult.class,
+                Runner.class, ThreadHolds.class, ConfigException.class, StoreException.class)
+                .forEach(Class::getNestMembers);
+    }
+
     static boolean isNeeded() {
         return USES.get() > 0;
     }

@@ -1,5 +1,6 @@
 package io.leasehold;
 
+import java.time.Duration;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.BooleanSupplier;
@@ -13,11 +14,12 @@ final class ClientState extends Monitor.Watch {
     private final Set<Grant> grants = ConcurrentHashMap.newKeySet();
     private final Set<String> checkedPeriods = ConcurrentHashMap.newKeySet();
     private volatile boolean isClosed;
+    private volatile long expireAt;
 
     ClientState(ClientHandle client, long handle, Runnable onStop) {
         super(client);
         this.handle = handle;
-        BooleanSupplier check = this::reportEndedThreads;
+        BooleanSupplier check = this::check;
         Monitor.repeat(check);
         // This call also keeps the binding's threads running.
         Call.async(() -> new Call(Native::clientStopped, handle)).whenComplete((nothing, error) -> {
@@ -45,10 +47,13 @@ final class ClientState extends Monitor.Watch {
         return checkedPeriods.add(period);
     }
 
-    /** Notes that the current thread has closed the client. */
-    void closed() {
-        isClosed = true;
-        grants.forEach(Grant::clientClosed);
+    /** Notes that the current thread has closed the client. The remaining grants are renewed for {@code grace}. */
+    void closed(Duration grace) {
+        if (!isClosed) {
+            expireAt = System.nanoTime() + grace.toNanos();
+            isClosed = true;
+            grants.forEach(Grant::clientClosed);
+        }
     }
 
     @Override
@@ -56,7 +61,10 @@ final class ClientState extends Monitor.Watch {
         Native.invoke(Native::forgetClient, handle);
     }
 
-    private boolean reportEndedThreads() {
+    private boolean check() {
+        if (isClosed && System.nanoTime() - expireAt >= 0) {
+            grants.forEach(Grant::letExpire);
+        }
         holds.removeEnded((thread, lease) -> Grant.of(this, lease, null).abandon(
                 "the thread \"" + thread.getName() + "\" has ended without unlocking " + lease.name()));
         return true;

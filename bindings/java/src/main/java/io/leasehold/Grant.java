@@ -60,8 +60,12 @@ final class Grant extends Monitor.Watch {
     /** A thread that closes the client is taken to have finished its own work, but another may still be working. */
     void clientClosed() {
         if (isAbandoned || acquirer == Thread.currentThread().getId()) {
-            Native.invoke(kind.letExpire, handle);
+            letExpire();
         }
+    }
+
+    void letExpire() {
+        Native.invoke(kind.letExpire, handle);
     }
 
     @Override
@@ -74,7 +78,7 @@ final class Grant extends Monitor.Watch {
         clear();
         isAbandoned = true;
         if (client.isClosed()) {
-            Native.invoke(kind.letExpire, handle);
+            letExpire();
         } else if (!hasDeadline && isValid()) {
             Logs.warn(why + ", so the lock stays held until the client is closed or the JVM exits");
         }

@@ -20,6 +20,12 @@ import java.util.function.Supplier;
  * <p>A lock name is 1 to 512 bytes of UTF-8 without control characters, and is case-sensitive.
  */
 public final class Leasehold implements AutoCloseable {
+    /**
+     * How long a closed client renews a lease that may be in use. One in a static field looks the same, and must not
+     * keep the application's next deployment out for ever.
+     */
+    private static final Duration CLOSE_GRACE = Duration.ofMinutes(10);
+
     private final String store;
     private final ClientHandle handle;
 
@@ -215,15 +221,21 @@ public final class Leasehold implements AutoCloseable {
      * work in progress, which keeps its leases: they are renewed and can be released, and jobs are recorded. The client
      * disconnects after the last has ended.
      *
-     * <p>Renewals stop only for a lease or term that the calling thread itself got from {@code acquire},
-     * {@code tryAcquire} or {@code campaign}, or that no code can release any more. It ends with its TTL.
+     * <p>That has no time limit for {@code run}, jobs and reentrant locks. Any other lease or term is renewed for 10
+     * more minutes, or not at all if the calling thread itself acquired it or no code can release it. It then ends
+     * with its TTL.
      */
     @Override
     public void close() {
+        close(CLOSE_GRACE);
+    }
+
+    void close(Duration grace) {
+        Background.loadClasses();
         try {
             handle.call(Native::close, new Request()).awaitUninterruptibly();
         } finally {
-            handle.state().closed();
+            handle.state().closed(grace);
             Logs.flush();
         }
     }

@@ -95,6 +95,16 @@ class CloseTest extends WithClients {
     }
 
     @Test
+    void onlyScopedWorkOutlastsTheGracePeriod() throws Exception {
+        Lease stored = result(client.lock("stored").ttl(TTL).acquireAsync());
+        client.lock("scoped").ttl(TTL).run(lease -> {
+            client.close(ZERO);
+            until(() -> !stored.isValid());
+            return lease.check();
+        });
+    }
+
+    @Test
     void aLeaseThatNoCodeCanReleaseEndsWithItsTtl() throws Exception {
         result(client.lock(name).ttl(TTL).acquireAsync());
         client.close();

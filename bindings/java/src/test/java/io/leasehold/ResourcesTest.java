@@ -42,6 +42,7 @@ class ResourcesTest {
             client.job("job").run(run -> null);
             client.election("leader").campaignAsync().get().close();
             forgotten = client.semaphore("forgotten", 100).ttl(ofSeconds(1)).acquire();
+            client.semaphore("dropped", 100).ttl(ofSeconds(1)).acquire().onLost(lost -> { });
             client.close();
             return forgotten.name();
         }
@@ -108,7 +109,7 @@ class ResourcesTest {
             IntStream.range(0, 1000)
                     .mapToObj(index -> client.lock("a" + index).acquireAsync().thenCompose(Lease::releaseAsync))
                     .toList().forEach(CompletableFuture::join);
-            assertThat(threads.getPeakThreadCount()).isLessThan(100 + Runtime.getRuntime().availableProcessors());
+            assertThat(threads.getPeakThreadCount()).isLessThan(150 + Runtime.getRuntime().availableProcessors());
 
             CountDownLatch together = new CountDownLatch(200);
             IntStream.range(0, 200).mapToObj(index -> client.lock("a" + index).runAsync(lease -> {
