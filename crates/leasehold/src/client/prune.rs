@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use futures_util::FutureExt as _;
-use leasehold_core::{LockName, Op, Result, Swept, Unsupported};
+use leasehold_core::{LockName, Result, Swept, Unsupported};
 
 use crate::client::Leasehold;
-use crate::engine::ops::sweep::{Pass, step_timeout};
+use crate::engine::ops::sweep::{Pass, Sweep};
 
 /// What [`Leasehold::prune`] has found.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -60,23 +60,8 @@ impl Leasehold {
     ) -> Result<(Swept, BTreeSet<LockName>)> {
         let step = self.client.on_engine(move |engine| {
             async move {
-                let unsupported = || Unsupported::here("pruning");
-                let ledger = engine.store.ledger().ok_or_else(unsupported)?;
-                let sweeper = ledger.sweeper().ok_or_else(unsupported)?;
-                let step = async {
-                    match pass {
-                        Pass::Expired => sweeper.sweep(&from, dry_run).await,
-                        Pass::History => {
-                            engine
-                                .shared
-                                .sweeps
-                                .retention
-                                .step((ledger, sweeper), &from, &mut seen, dry_run)
-                                .await
-                        }
-                    }
-                };
-                Ok((engine.timed(Op::Ledger, None, step_timeout(&engine), step).await?, seen))
+                let sweep = Sweep::new(&engine).ok_or_else(|| Unsupported::here("pruning"))?;
+                Ok((sweep.step(pass, &from, &mut seen, dry_run).await?, seen))
             }
             .boxed_local()
         });

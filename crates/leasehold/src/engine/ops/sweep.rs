@@ -37,15 +37,14 @@ pub(crate) enum Pass {
 /// Sweeps whenever that is due, until the client ends.
 pub(crate) async fn run(engine: Rc<Engine>) {
     let (sweeps, clock) = (&engine.shared.sweeps, &engine.clock);
-    let Some((ledger, sweeper)) = engine.store.ledger().and_then(|ledger| Some((ledger, ledger.sweeper()?)))
-    else {
-        return;
-    };
-    let passes =
-        [(Pass::Expired, sweeper.needs_sweeping()), (Pass::History, sweeps.retention.shortest().is_some())];
+    let Some(sweep) = Sweep::new(&engine) else { return };
+    let passes = [
+        (Pass::Expired, sweep.sweeper.needs_sweeping()),
+        (Pass::History, sweeps.retention.shortest().is_some()),
+    ];
     let passes: Vec<_> =
         passes.into_iter().filter_map(|(pass, is_needed)| is_needed.then_some(pass)).collect();
-    let (mut delay, sweep) = (START_DELAY, Sweep { engine: &engine, ledger, sweeper });
+    let mut delay = START_DELAY;
     if passes.is_empty() {
         return;
     }
@@ -81,13 +80,19 @@ pub(crate) async fn finish(engine: &Engine) {
     drop(engine.clock.within(MAX_END_DELAY, engine.sweeping.lock()).await);
 }
 
-struct Sweep<'a> {
+pub(crate) struct Sweep<'a> {
     engine: &'a Engine,
     ledger: &'a dyn Ledger,
     sweeper: &'a dyn Sweeper,
 }
 
-impl Sweep<'_> {
+impl<'a> Sweep<'a> {
+    /// Returns `None` if the store cannot be swept.
+    pub(crate) fn new(engine: &'a Engine) -> Option<Self> {
+        let ledger = engine.store.ledger()?;
+        Some(Self { engine, ledger, sweeper: ledger.sweeper()? })
+    }
+
     /// Continues a pass for a while. Returns its position, unless it has ended.
     async fn round(&self, pass: Pass) -> Result<Option<String>> {
         let (clock, ending) = (&self.engine.clock, &self.engine.ending);
@@ -101,7 +106,7 @@ impl Sweep<'_> {
         let mut failure = None;
         while let Some(from) = &position {
             let sent = clock.now();
-            match self.step(pass, from, &mut seen).await {
+            match self.step(pass, from, &mut seen, false).await {
                 Ok(swept) => {
                     ending.run_until_cancelled(clock.sleep_until(self.pause_end(sent, &swept))).await;
                     position = swept.next;
@@ -117,12 +122,18 @@ impl Sweep<'_> {
         failure.map_or(Ok(position), Err)
     }
 
-    async fn step(&self, pass: Pass, from: &str, seen: &mut BTreeSet<LockName>) -> Result<Swept> {
+    pub(crate) async fn step(
+        &self,
+        pass: Pass,
+        from: &str,
+        seen: &mut BTreeSet<LockName>,
+        dry_run: bool,
+    ) -> Result<Swept> {
         match pass {
-            Pass::Expired => self.request(self.sweeper.sweep(from, false)).await,
+            Pass::Expired => self.request(self.sweeper.sweep(from, dry_run)).await,
             Pass::History => {
                 let retention = &self.engine.shared.sweeps.retention;
-                self.request(retention.step((self.ledger, self.sweeper), from, seen, false)).await
+                self.request(retention.step((self.ledger, self.sweeper), from, seen, dry_run)).await
             }
         }
     }
@@ -154,11 +165,7 @@ impl Sweep<'_> {
     }
 
     async fn request<T>(&self, request: impl Future<Output = Result<T>>) -> Result<T> {
-        self.engine.timed(Op::Ledger, None, step_timeout(self.engine), request).await
+        // A step makes many requests.
+        self.engine.timed(Op::Ledger, None, self.engine.shared.timeout.saturating_mul(12), request).await
     }
-}
-
-/// A step makes many requests.
-pub(crate) fn step_timeout(engine: &Engine) -> Duration {
-    engine.shared.timeout.saturating_mul(12)
 }
