@@ -2,6 +2,7 @@
 
 import json
 import os
+import select
 import subprocess
 import sys
 import uuid
@@ -140,7 +141,11 @@ def slow_backup(shell: Shell, tool: str, name: str) -> str:
     os.mkfifo(pipe)
     edits = {"run backup": f"run {name} --ttl 15s", "/backup/shop.sql shop": f"{pipe} {shell.database}"}
     backup = shell.start(adapt(block("sh", tool, "../recipes/backups.md"), edits))
-    with pipe.open(errors="replace") as reader:
+    # A blocking open would wait forever for a tool that has failed.
+    with open(os.open(pipe, os.O_RDONLY | os.O_NONBLOCK), errors="replace") as reader:
+        until(lambda: backup.poll() is not None or select.select([reader], [], [], 0)[0])
+        assert backup.poll() is None, backup.communicate()[0]
+        os.set_blocking(reader.fileno(), True)
         start = reader.read(100_000)
 
         def renewals() -> int:
