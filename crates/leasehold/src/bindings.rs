@@ -8,6 +8,7 @@ pub mod job;
 pub mod leases;
 pub mod lock;
 pub mod log;
+mod target;
 
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
@@ -17,6 +18,7 @@ pub use leasehold_core::Process;
 use leasehold_core::{Check, Health, Result};
 
 pub use self::closing::{close_when_idle, let_expire, let_term_expire, stopped};
+pub use self::target::Target;
 use crate::client::Leasehold;
 use crate::client::builder::Builder;
 pub use crate::client::login::Login;
@@ -24,6 +26,7 @@ pub use crate::client::shared_read::SharedRead;
 pub use crate::engine::claim::is_unconfirmed;
 pub use crate::engine::shared::paths::Paths;
 use crate::engine::state::caller::poll_as_thread;
+pub use crate::engine::thread::descriptors::Epoch;
 use crate::lease::Lease;
 pub use crate::lease::admin::{Broken, break_lease};
 use crate::primitives::election::Election;

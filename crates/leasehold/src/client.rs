@@ -27,7 +27,7 @@ use tokio::sync::oneshot;
 
 use crate::client::builder::Builder;
 use crate::client::key_prefix::KeyPrefix;
-use crate::config::{Config, Origin, Overrides};
+use crate::config::{Config, Origin, Overrides, StoreChoice};
 use crate::engine::errors;
 use crate::engine::ops::release;
 use crate::engine::shared::Shared;
@@ -387,8 +387,18 @@ impl Leasehold {
         timeout: Option<Duration>,
     ) -> Result<Self> {
         let config = Config::load(Overrides::default())?;
-        config.warnings().for_each(|warning| tracing::warn!("{warning}"));
         let store = config.store(None)?;
+        Self::with_config(builder, config, store, namespace, timeout).await
+    }
+
+    pub(crate) async fn with_config(
+        builder: Builder,
+        config: Config,
+        store: StoreChoice,
+        namespace: Option<String>,
+        timeout: Option<Duration>,
+    ) -> Result<Self> {
+        config.warnings().for_each(|warning| tracing::warn!("{warning}"));
         let builder =
             builder.namespace(namespace.unwrap_or_else(|| config.namespace().value)).history_rules(&config);
         let timeout = timeout.or((store.timeout.origin != Origin::Default).then_some(store.timeout.value));

@@ -17,6 +17,8 @@ pub(crate) mod vfs {
         "unix"
     }
 
+    pub(crate) fn forget_descriptors() {}
+
     pub(crate) fn close_in_forked_children() {}
 
     pub(crate) fn survives_fork() -> bool {

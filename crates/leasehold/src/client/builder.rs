@@ -232,7 +232,11 @@ impl Builder {
     ///
     /// Dropping the future closes the store.
     pub async fn connect(self, url: &str) -> Result<Leasehold> {
-        let url: StoreUrl = url.parse().map_err(leasehold_core::Error::from)?;
+        self.open_given(url.parse().map_err(leasehold_core::Error::from)?).await
+    }
+
+    /// Opens a URL that the program has given instead of using the configuration.
+    pub(crate) async fn open_given(self, url: StoreUrl) -> Result<Leasehold> {
         if self.namespace.is_empty()
             && std::env::var_os("LEASEHOLD_NAMESPACE").is_some_and(|set| !set.is_empty())
         {

@@ -1,6 +1,7 @@
 //! Starts the engine's thread and its tasks, and runs it until the client closes.
 
 pub(super) mod command;
+pub(crate) mod descriptors;
 mod exit;
 pub(crate) mod shutdown;
 
@@ -60,6 +61,9 @@ fn serve(
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     if let Some(idle) = &shared.idle {
         runtime.on_thread_park(idle.park_hook());
+    }
+    if let Some(epoch) = descriptors::Epoch::watched() {
+        runtime.on_thread_unpark(|| epoch.halt_without_descriptors());
     }
     let runtime = match runtime.enable_all().build() {
         Ok(runtime) => runtime,

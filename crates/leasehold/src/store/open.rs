@@ -26,6 +26,12 @@ impl ForkPause {
         #[cfg(feature = "sqlite")]
         self.0.end_in_child();
     }
+
+    /// Forgets the stores of this process, whose descriptors the program has closed.
+    pub(crate) fn forget_stores() {
+        #[cfg(feature = "sqlite")]
+        leasehold_sqlite::ForkPause::forget_stores();
+    }
 }
 
 #[cfg(test)]

@@ -406,3 +406,8 @@ impl Liveness {
 
 /// The liveness descriptors of closed stores that still hold leases.
 static KEPT_OPEN: Mutex<Vec<(OwnedFd, BootTime)>> = Mutex::new(Vec::new());
+
+/// Forgets the descriptors of closed stores, which the program has closed.
+pub(crate) fn forget_descriptors() {
+    std::mem::forget(std::mem::take(&mut *KEPT_OPEN.lock().unwrap_or_else(PoisonError::into_inner)));
+}

@@ -25,7 +25,7 @@ use std::{ptr, slice};
 use rusqlite::ffi::{self, sqlite3_file, sqlite3_vfs};
 
 use self::database::Database;
-pub(crate) use self::descriptor::close_in_forked_children;
+pub(crate) use self::descriptor::{close_in_forked_children, forget_descriptors};
 pub(crate) use self::location::LocationLock;
 
 const NAME: &CStr = c"leasehold";

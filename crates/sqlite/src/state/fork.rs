@@ -4,12 +4,14 @@
 //! would also believe that it holds the file locks of an inherited connection, even on a connection of its own, so there a
 //! paused worker closes its connection.
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc;
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 use std::thread::JoinHandle;
 
-use crate::conn::vfs;
+use crate::conn::{liveness, vfs};
 
+static GENERATION: AtomicU32 = AtomicU32::new(0);
 /// Read-locked while a database is being opened, and write-locked during a fork.
 static OPENING: RwLock<()> = RwLock::new(());
 /// The workers of this process. It is used only under `OPENING`.
@@ -37,6 +39,11 @@ pub(crate) struct Registered {
 pub(crate) fn opening() -> RwLockReadGuard<'static, ()> {
     vfs::close_in_forked_children();
     OPENING.read().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns how often the stores have been forgotten.
+pub(crate) fn generation() -> u32 {
+    GENERATION.load(Ordering::SeqCst)
 }
 
 pub(crate) fn workers() -> MutexGuard<'static, Vec<Registered>> {
@@ -78,5 +85,13 @@ impl ForkPause {
     pub fn end_in_child(self) {
         let inherited = std::mem::take(&mut *WORKERS.lock().unwrap_or_else(PoisonError::into_inner));
         std::mem::forget((self.resume, inherited));
+    }
+
+    /// Forgets the workers and descriptors of this process, after the program has closed the descriptors itself.
+    pub fn forget_stores() {
+        GENERATION.fetch_add(1, Ordering::SeqCst);
+        std::mem::forget(std::mem::take(&mut *WORKERS.lock().unwrap_or_else(PoisonError::into_inner)));
+        liveness::forget_descriptors();
+        vfs::forget_descriptors();
     }
 }

@@ -155,6 +155,11 @@ fn run_worker(
     let (mut retry, mut next) = (None, None);
     let clock = Clock::system();
     let mut active = clock.now();
+    let directory = db.liveness.dir().clone();
+    // A later store may have opened the same directory under the same number.
+    let inode = || rustix::fs::fstat(directory.as_fd()).ok().map(|found| (found.st_dev, found.st_ino));
+    let identity = || (fork::generation(), inode());
+    let own = identity();
     loop {
         let idle_in = || active.after(IDLE).since(clock.now());
         let timeout = retry.or((db.writes >= MIN_WRITES_FOR_CLEANUP).then(idle_in));
@@ -163,6 +168,10 @@ fn run_worker(
             (None, Some(limit)) => inbox.recv_timeout(limit),
             (None, None) => inbox.recv().map_err(|_| RecvTimeoutError::Disconnected),
         };
+        // A daemon may have closed every descriptor meanwhile. Their numbers then belong to its own files.
+        while request.is_err() && identity() != own {
+            std::thread::park();
+        }
         if !matches!(request, Ok(Request::Files(_))) {
             active = clock.now();
         }

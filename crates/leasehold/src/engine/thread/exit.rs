@@ -89,6 +89,11 @@ pub(super) fn register(handle: &Handle) -> Option<Registration> {
     Some(Registration(flush))
 }
 
+/// Makes process exit leave the existing engines alone.
+pub(super) fn forget_engines() {
+    std::mem::forget(engines().map(|mut engines| std::mem::take(&mut *engines)));
+}
+
 /// Locks the registry, or gives up: in a forked child, the lock may belong to a thread that does not exist there.
 fn engines() -> Option<MutexGuard<'static, Vec<Arc<Flush>>>> {
     for _ in 0..LOCK_ATTEMPTS {

@@ -72,6 +72,13 @@ fn pool() -> MutexGuard<'static, Pool> {
     pool
 }
 
+/// Forgets the descriptors, which the program has closed.
+pub(crate) fn forget_descriptors() {
+    let mut pool = pool();
+    pool.used.clear();
+    mem::forget(mem::take(&mut pool.unused));
+}
+
 /// Makes forked children close the descriptors. This may wait for a fork in another thread, so do not call it while
 /// holding one off.
 pub(crate) fn close_in_forked_children() {

@@ -1,0 +1,83 @@
+//! The store of a client that connects later, or again after a fork. It must be the same store each time, even if the
+//! process has changed its directory, environment or user by then.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use leasehold_core::{Result, Scheme, StoreUrl};
+
+use crate::client::Leasehold;
+use crate::client::builder::Builder;
+use crate::config::{Config, Overrides, default_database};
+
+/// The options that name a file, without `ssl`, `-` and `_` at their start. Others end with `file`.
+const FILE_OPTIONS: [&str; 4] = ["ca", "cert", "key", "rootcert"];
+
+#[derive(Debug)]
+enum Source {
+    Url(StoreUrl),
+    Config(Config),
+}
+
+/// A store, as a URL or the configuration named it at one moment.
+#[derive(Debug)]
+pub struct Target {
+    source: Source,
+    namespace: Option<String>,
+    timeout: Option<Duration>,
+    directory: Option<PathBuf>,
+}
+
+impl Target {
+    /// Parses the URL or, without one, reads the configuration, which `namespace` and `timeout` override.
+    pub fn new(url: Option<&str>, namespace: Option<String>, timeout: Option<Duration>) -> Result<Self> {
+        let source = match url.map(str::parse::<StoreUrl>).transpose()? {
+            Some(mut url) => {
+                if url.scheme == Scheme::Sqlite && url.path.is_empty() {
+                    let default = default_database().ok().and_then(|path| path.to_str().map(str::to_owned));
+                    url.path = default.unwrap_or_default();
+                }
+                Source::Url(url)
+            }
+            None => Source::Config(Config::load(Overrides::default())?),
+        };
+        Ok(Self { source, namespace, timeout, directory: std::env::current_dir().ok() })
+    }
+
+    /// Opens the store, with the builder's other options.
+    pub async fn connect(&self, builder: Builder) -> Result<Leasehold> {
+        let (namespace, timeout) = (self.namespace.clone(), self.timeout);
+        match &self.source {
+            Source::Url(url) => {
+                let builder = timeout.into_iter().fold(builder, Builder::timeout);
+                builder.namespace(namespace.unwrap_or_default()).open_given(self.anchored(url.clone())).await
+            }
+            Source::Config(config) => {
+                let mut store = config.store(None)?;
+                store.url = self.anchored(store.url);
+                Leasehold::with_config(builder, config.clone(), store, namespace, timeout).await
+            }
+        }
+    }
+
+    /// Makes relative paths refer to the original directory, if the process has left it.
+    fn anchored(&self, mut url: StoreUrl) -> StoreUrl {
+        let current = std::env::current_dir().ok();
+        let Some(directory) = self.directory.as_ref().filter(|_| self.directory != current) else {
+            return url;
+        };
+        let is_file = |option: &str| {
+            let short = option.trim_start_matches("ssl").trim_start_matches(['-', '_']);
+            option.ends_with("file") || FILE_OPTIONS.contains(&short)
+        };
+        // `system` stands for the system's CAs.
+        let files = url.options.iter_mut().filter(|(option, value)| is_file(option) && *value != "system");
+        let database = (url.scheme == Scheme::Sqlite).then_some(&mut url.path);
+        for path in files.map(|(_, path)| path).chain(database).filter(|path| !path.is_empty()) {
+            if let Some(absolute) = directory.join(Path::new(path)).to_str() {
+                *path = absolute.to_owned();
+            }
+        }
+        url
+    }
+}

@@ -1,0 +1,94 @@
+//! Notices that the program has closed the library's file descriptors, as a Python daemon does when it closes all of
+//! them. Their numbers then belong to the program's own files, so nothing may use or close them.
+
+use std::os::fd::OwnedFd;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use leasehold_core::Process;
+
+use super::exit;
+use crate::store::open::ForkPause;
+
+static FIRST: OnceLock<Box<Epoch>> = OnceLock::new();
+
+/// The time from a process's start, its fork, or the closing of its descriptors until the next such event. A client
+/// belongs to one epoch. Only a program that asks for the current one is watched.
+#[derive(Debug)]
+pub struct Epoch {
+    number: u32,
+    process: Process,
+    /// A descriptor that nothing uses, and the device and inode behind it.
+    witness: Option<(OwnedFd, (u64, u64))>,
+    is_closed: AtomicBool,
+    /// A list needs no mutex, which a fork could leave locked.
+    next: OnceLock<Box<Epoch>>,
+}
+
+fn identity(descriptor: &OwnedFd) -> Option<(u64, u64)> {
+    rustix::fs::fstat(descriptor).ok().map(|found| (found.st_dev, found.st_ino))
+}
+
+/// Each pipe has its own inode. The number is above the standard streams, which programs replace.
+fn witness() -> Option<(OwnedFd, (u64, u64))> {
+    let descriptor = rustix::io::fcntl_dupfd_cloexec(std::io::pipe().ok()?.0, 3).ok()?;
+    identity(&descriptor).map(|identity| (descriptor, identity))
+}
+
+impl Epoch {
+    /// Returns the current epoch, as far as [`has_descriptors`](Self::has_descriptors) has found out.
+    pub fn current() -> &'static Self {
+        let mut epoch = FIRST.get_or_init(|| Self::begin(0));
+        while !epoch.is_this_process() || epoch.is_closed.load(Ordering::Relaxed) {
+            epoch = epoch.next.get_or_init(|| {
+                if epoch.is_this_process() {
+                    exit::forget_engines();
+                    ForkPause::forget_stores();
+                }
+                Self::begin(epoch.number + 1)
+            });
+        }
+        epoch
+    }
+
+    fn begin(number: u32) -> Box<Self> {
+        let (process, witness) = (Process::this(), witness());
+        Box::new(Self { number, process, witness, is_closed: false.into(), next: OnceLock::new() })
+    }
+
+    /// Returns the current epoch after a check of the descriptors.
+    pub fn checked() -> &'static Self {
+        let epoch = Self::current();
+        if epoch.has_descriptors() { epoch } else { Self::current() }
+    }
+
+    /// Returns the current epoch if the program is watched.
+    pub fn watched() -> Option<&'static Self> {
+        FIRST.get().map(|_| Self::checked())
+    }
+
+    /// Returns a number that no earlier epoch of this process or its ancestors has.
+    pub fn number(&self) -> u32 {
+        self.number
+    }
+
+    /// Returns whether the epoch began in this process, and not in an ancestor.
+    pub fn is_this_process(&self) -> bool {
+        self.process.is_this()
+    }
+
+    /// Returns whether the descriptors of this epoch are still open. This is a system call.
+    pub fn has_descriptors(&self) -> bool {
+        if self.witness.as_ref().is_some_and(|(descriptor, own)| identity(descriptor) != Some(*own)) {
+            self.is_closed.store(true, Ordering::Relaxed);
+        }
+        !self.is_closed.load(Ordering::Relaxed)
+    }
+
+    /// Blocks forever if the descriptors are gone. Ending the thread would close their numbers again.
+    pub(super) fn halt_without_descriptors(&self) {
+        while !self.has_descriptors() {
+            std::thread::park();
+        }
+    }
+}
