@@ -14,7 +14,7 @@ app = FastAPI()
 locks = leasehold.connect()  # With --preload, this runs once, before gunicorn forks.
 
 
-# FastAPI runs a plain `def` on a thread. For an `async def`, call `leasehold.aio.connect` in the app's lifespan.
+# FastAPI runs a plain `def` on a thread. For an `async def`, use a `leasehold.aio.Client()`.
 @app.post("/accounts/{account}/deposits")
 def deposit(account: int, amount: int) -> dict[str, int]:
     """Deposits the amount, and returns the new balance."""

@@ -7,11 +7,10 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use leasehold::bindings::poll_blocking;
-use leasehold::{Lost, LostReason};
 use pyo3::prelude::*;
 
 use crate::convert::{ToPython, to_exception};
-use crate::notifier::{Notifier, Queue};
+use crate::notifier::Caller;
 use crate::process::Owned;
 
 /// How long a blocking wait goes without checking for signals.
@@ -19,11 +18,7 @@ const SLICE: Duration = Duration::from_millis(50);
 
 type Output = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
 
-struct Running {
-    future: BoxFuture<'static, Output>,
-    /// The engine tells callers apart by their wakers, so a call keeps its own.
-    waker: Option<Waker>,
-}
+type Running = BoxFuture<'static, Output>;
 
 #[pyclass(frozen, module = "leasehold._native")]
 pub(crate) struct Call(Owned<Running>);
@@ -35,16 +30,12 @@ impl Call {
         let output = |result: leasehold::Result<T>| -> Output {
             Box::new(|py| result.map_err(|error| to_exception(py, &error))?.to_python(py))
         };
-        Self(Owned::new(Running { future: future.map(output).boxed(), waker: None }))
+        Self(Owned::new(future.map(output).boxed()))
     }
 
     fn take(&self, py: Python<'_>) -> PyResult<Running> {
-        self.0.take(py).ok_or_else(|| {
-            if self.0.is_inherited() {
-                return to_exception(py, &Lost::new(LostReason::Forked).into());
-            }
-            pyo3::exceptions::PyRuntimeError::new_err("the call has ended")
-        })
+        let running = self.0.take(py).map_err(|lost| to_exception(py, &lost.into()))?;
+        running.ok_or_else(|| pyo3::exceptions::PyRuntimeError::new_err("the call has ended"))
     }
 }
 
@@ -53,7 +44,7 @@ impl Call {
     /// Blocks until the result is ready, without the GIL. Raises `TimeoutError` after `timeout` seconds.
     #[pyo3(signature = (timeout=None))]
     fn wait(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<Py<PyAny>> {
-        let (mut future, parker) = (self.take(py)?.future, Arc::new(Parker::default()));
+        let (mut future, parker) = (self.take(py)?, Arc::new(Parker::default()));
         let (waker, clock) = (Waker::from(parker.clone()), leasehold::Clock::system());
         let limit = timeout.and_then(|seconds| Duration::try_from_secs_f64(seconds.max(0.0)).ok());
         let deadline = limit.map(|limit| clock.now().after(limit));
@@ -76,17 +67,14 @@ impl Call {
         }
     }
 
-    /// Returns the result, or `notifier` itself if there is none yet. `notifier` then reports `key` when it is time to
-    /// poll again.
-    fn poll(&self, notifier: &Bound<'_, Notifier>, key: u64) -> PyResult<Py<PyAny>> {
-        let (py, mut running) = (notifier.py(), self.take(notifier.py())?);
-        let queue = || notifier.get().0.clone();
-        let waker = running.waker.get_or_insert_with(|| Arc::new(QueueWaker { queue: queue(), key }).into());
-        if let Poll::Ready(output) = running.future.poll_unpin(&mut Context::from_waker(waker)) {
+    /// Returns the result, or `caller` itself if there is none yet. Its notifier then reports when to poll again.
+    fn poll(&self, caller: &Bound<'_, Caller>) -> PyResult<Py<PyAny>> {
+        let (py, mut running) = (caller.py(), self.take(caller.py())?);
+        if let Poll::Ready(output) = running.poll_unpin(&mut Context::from_waker(&caller.get().waker)) {
             return output(py);
         }
         *self.0.get(py) = Some(running);
-        Ok(notifier.clone().into_any().unbind())
+        Ok(caller.clone().into_any().unbind())
     }
 
     fn cancel(&self, py: Python<'_>) {
@@ -113,17 +101,5 @@ impl Wake for Parker {
     fn wake(self: Arc<Self>) {
         *self.woken.lock().unwrap_or_else(PoisonError::into_inner) = true;
         self.changed.notify_one();
-    }
-}
-
-#[derive(Debug)]
-struct QueueWaker {
-    queue: Arc<Queue<u64>>,
-    key: u64,
-}
-
-impl Wake for QueueWaker {
-    fn wake(self: Arc<Self>) {
-        self.queue.push(self.key, usize::MAX);
     }
 }

@@ -3,53 +3,46 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use leasehold::bindings::{connect_configured, list_short_names};
-use leasehold::{Builder, Leasehold, Result};
+use leasehold::bindings::{Target, close_when_idle, list_short_names};
+use leasehold::{Builder, ConfigError, Leasehold, Result};
 use pyo3::prelude::*;
 use tokio::sync::OnceCell;
 
 use crate::call::Call;
-use crate::convert::{check_name, optional_duration};
+use crate::convert::{check_name, optional_duration, to_exception};
 use crate::process::PerProcess;
 
 #[derive(Debug, Default)]
 struct Settings {
-    /// `None` for the configured store.
-    url: Option<String>,
-    namespace: Option<String>,
-    timeout: Option<Duration>,
+    /// `None` for a host of a simulation, which has no store to connect to.
+    target: Option<Target>,
     circuit_breaker: Option<Duration>,
     program: String,
-    /// Whether the client is a host of a simulation, which has no store to connect to.
-    is_simulated: bool,
 }
 
 /// The connection of one process, which the first call opens.
 #[derive(Debug, Clone)]
 pub(crate) struct Connection {
     settings: Arc<Settings>,
-    client: Arc<OnceCell<Leasehold>>,
+    /// `None` if the program has closed its descriptors.
+    client: Option<Arc<OnceCell<Leasehold>>>,
 }
 
 impl Connection {
     pub(crate) async fn client(&self) -> Result<&Leasehold> {
-        self.client.get_or_try_init(|| Box::pin(self.connect())).await
+        let client = self.client.as_ref().ok_or_else(|| {
+            ConfigError::new("the program has closed this client's file descriptors")
+                .help("create the client after the process has become a daemon")
+        })?;
+        client.get_or_try_init(|| Box::pin(self.connect())).await
     }
 
     async fn connect(&self) -> Result<Leasehold> {
-        let Settings { url, namespace, timeout, circuit_breaker, program, is_simulated } = &*self.settings;
-        let builder = circuit_breaker
-            .iter()
-            .copied()
-            .fold(Leasehold::builder().program(program), Builder::circuit_breaker);
-        let Some(url) = url else {
-            if *is_simulated {
-                return Err(leasehold::ConfigError::new("a simulation cannot be used after a fork").into());
-            }
-            return connect_configured(builder, namespace.clone(), *timeout).await;
-        };
-        let builder = builder.namespace(namespace.clone().unwrap_or_default());
-        timeout.iter().fold(builder, |builder, timeout| builder.timeout(*timeout)).connect(url).await
+        let Settings { target, circuit_breaker, program } = &*self.settings;
+        let target =
+            target.as_ref().ok_or_else(|| ConfigError::new("a simulation cannot be used after a fork"))?;
+        let builder = Leasehold::builder().program(program);
+        target.connect(circuit_breaker.iter().copied().fold(builder, Builder::circuit_breaker)).await
     }
 }
 
@@ -62,12 +55,11 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn simulated(client: Leasehold) -> Self {
-        let settings = Arc::new(Settings { is_simulated: true, ..Settings::default() });
-        Self { settings, client: PerProcess::new(client.into()) }
+        Self { settings: Arc::default(), client: PerProcess::new(client.into()) }
     }
 
     pub(crate) fn connection(&self, py: Python<'_>) -> Connection {
-        Connection { settings: self.settings.clone(), client: self.client.get(py) }
+        Connection { settings: self.settings.clone(), client: self.client.get(py, OnceCell::initialized) }
     }
 }
 
@@ -76,22 +68,23 @@ impl Client {
     #[new]
     #[pyo3(signature = (url, namespace, timeout, program, circuit_breaker=None))]
     fn new(
-        url: Option<String>,
+        py: Python<'_>,
+        url: Option<&str>,
         namespace: Option<String>,
         timeout: Option<&Bound<'_, PyAny>>,
         program: String,
         circuit_breaker: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Self> {
         let (timeout, circuit_breaker) = (optional_duration(timeout)?, optional_duration(circuit_breaker)?);
-        let settings =
-            Arc::new(Settings { url, namespace, timeout, circuit_breaker, program, is_simulated: false });
+        let target = Target::new(url, namespace, timeout).map_err(|error| to_exception(py, &error))?;
+        let settings = Arc::new(Settings { target: Some(target), circuit_breaker, program });
         Ok(Self { settings, client: PerProcess::new(OnceCell::new()) })
     }
 
     /// The store's name without secrets, once this process has connected.
     #[getter]
     fn store(&self, py: Python<'_>) -> Option<String> {
-        self.client.get(py).get().map(|client| client.store().to_owned())
+        self.connection(py).client?.get().map(|client| client.store().to_owned())
     }
 
     fn connect(&self, py: Python<'_>) -> Call {
@@ -102,10 +95,10 @@ impl Client {
     fn close(&self, py: Python<'_>) -> Call {
         let connection = self.connection(py);
         Call::new(async move {
-            match connection.client().await?.clone().close().await {
-                // It was closed already.
-                Err(leasehold::Error::Config(_)) => Ok(()),
-                closed => closed,
+            if connection.client.is_some() {
+                close_when_idle(connection.client().await?).await
+            } else {
+                Ok(())
             }
         })
     }
@@ -127,7 +120,13 @@ impl Client {
 #[derive(Debug)]
 pub(crate) struct Scope {
     pub(crate) label: Arc<str>,
-    pub(crate) scope: PerProcess<OnceLock<leasehold::Scope>>,
+    scope: PerProcess<OnceLock<leasehold::Scope>>,
+}
+
+impl Scope {
+    pub(crate) fn identity(&self, py: Python<'_>) -> Arc<OnceLock<leasehold::Scope>> {
+        self.scope.get(py, |_| false).unwrap_or_default()
+    }
 }
 
 #[pymethods]

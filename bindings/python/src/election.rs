@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::bindings::next_term;
+use leasehold::bindings::{let_term_expire, next_term};
 use pyo3::prelude::*;
 
 use crate::call::Call;
@@ -13,6 +13,7 @@ use crate::process::Owned;
 #[pyclass(frozen, module = "leasehold._native")]
 #[derive(Debug)]
 pub(crate) struct Election {
+    #[pyo3(get)]
     client: Py<Client>,
     name: String,
     ttl: Option<Duration>,
@@ -37,17 +38,18 @@ impl Election {
         let connection = self.client.get().connection(py);
         let (name, ttl, note) = (self.name.clone(), self.ttl, self.note.clone());
         Call::new(async move {
-            let election = connection.client().await?.election(name);
+            let election = connection.client().await?.election(&name);
             let election = ttl.into_iter().fold(election, leasehold::Election::ttl);
             let term = next_term(&note.into_iter().fold(election, leasehold::Election::note)).await?;
-            Ok(Term { token: term.token().get(), term: Owned::new(term) })
+            Ok(Term { name, token: term.token().get(), term: Owned::new(term) })
         })
     }
 }
 
-#[pyclass(frozen, module = "leasehold._native")]
+#[pyclass(frozen, weakref, module = "leasehold._native")]
 #[derive(Debug)]
 pub(crate) struct Term {
+    name: String,
     #[pyo3(get)]
     token: u64,
     term: Owned<leasehold::Term>,
@@ -55,11 +57,28 @@ pub(crate) struct Term {
 
 converted_by_pyo3!(Term);
 
+fn is_leading(term: &leasehold::Term) -> bool {
+    term.check().is_ok() && !term.cancelled().is_cancelled()
+}
+
+impl Drop for Term {
+    /// After a bare `election.campaign()`, every process would otherwise go on as the leader without a sign of that.
+    fn drop(&mut self) {
+        if self.term.dropped_value().is_some_and(is_leading) {
+            tracing::warn!(
+                name = %self.name,
+                "a term was garbage collected, so this process is no longer the leader; write `term = election.campaign()` \
+                 or `for term in election`"
+            );
+        }
+    }
+}
+
 #[pymethods]
 impl Term {
     #[getter]
     fn leading(&self, py: Python<'_>) -> bool {
-        self.term.read(py, |term| term.check().is_ok() && !term.cancelled().is_cancelled()).unwrap_or(false)
+        self.term.read(py, is_leading).unwrap_or(false)
     }
 
     #[getter]
@@ -86,9 +105,14 @@ impl Term {
         })
     }
 
+    /// Stops the renewals, because the client is closing.
+    fn let_expire(&self, py: Python<'_>) {
+        drop(self.term.read(py, let_term_expire));
+    }
+
     /// Ends the term. It does nothing a second time, or in a forked child.
     fn resign(&self, py: Python<'_>) -> Call {
-        let term = self.term.take(py);
+        let term = self.term.take(py).unwrap_or_default();
         Call::new(async move {
             match term {
                 Some(term) => term.resign().await,

@@ -144,7 +144,7 @@ impl JobRun {
     fn lease(&self, py: Python<'_>) -> PyResult<Lease> {
         let views = self.run.read(py, Run::leases).and_then(|views| leases::check(&views).map(|()| views));
         views.map(|views| Lease::of_job(&self.name, views)).map_err(|lost| {
-            self.run.take(py).into_iter().for_each(Run::discard);
+            self.run.take(py).into_iter().flatten().for_each(Run::discard);
             to_exception(py, &lost.into())
         })
     }
@@ -158,8 +158,7 @@ impl JobRun {
 
     /// Finishes the run. It has succeeded if there is no `failure` and its lease is valid.
     fn end(&self, py: Python<'_>, failure: Option<String>) -> Call {
-        let reason = if self.run.is_inherited() { LostReason::Forked } else { LostReason::Released };
-        let run = self.run.take(py).ok_or(Lost::new(reason));
+        let run = self.run.take(py).and_then(|run| run.ok_or(Lost::new(LostReason::Released)));
         Call::new(async move { run?.finish(Ending { failure, cooldown: None }).await })
     }
 }

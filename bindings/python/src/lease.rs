@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
-use leasehold::bindings::{export, leases};
+use leasehold::bindings::{export, leases, let_expire};
 use leasehold::{LeaseState, Lost, LostReason};
 use pyo3::prelude::*;
 
@@ -11,7 +11,7 @@ use crate::call::Call;
 use crate::convert::{ToPython, duration, optional_duration, to_exception};
 use crate::process::Owned;
 
-#[pyclass(frozen, module = "leasehold._native")]
+#[pyclass(frozen, weakref, module = "leasehold._native")]
 #[derive(Debug)]
 pub(crate) struct Lease {
     /// Never empty. They are released if they are dropped here.
@@ -32,7 +32,7 @@ impl ToPython for Lease {
     /// Fails if a lease has ended since its acquire: a blocking caller may have waited for the GIL for any time.
     fn to_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         if let Err(lost) = self.check(py) {
-            self.leases.take(py).into_iter().flatten().for_each(|lease| drop(lease.unused()));
+            self.leases.take(py).into_iter().flatten().flatten().for_each(|lease| drop(lease.unused()));
             return Err(lost);
         }
         Ok(Py::new(py, self)?.into_any())
@@ -134,7 +134,7 @@ impl Lease {
         let within = optional_duration(within)?;
         let checked = self.leases.read(py, |held| held.iter().try_for_each(|it| export::check(it, within)));
         checked.unwrap_or_else(|lost| Err(lost.into())).map_err(|error| to_exception(py, &error))?;
-        let lease = self.leases.take(py).and_then(|mut held| held.pop());
+        let lease = self.leases.take(py).unwrap_or_default().and_then(|mut held| held.pop());
         Ok(Call::new(
             async move { export::export(lease.ok_or(Lost::new(LostReason::Released))?, within).await },
         ))
@@ -144,12 +144,12 @@ impl Lease {
     #[pyo3(signature = (cooldown=None))]
     fn release(&self, py: Python<'_>, cooldown: Option<&Bound<'_, PyAny>>) -> PyResult<Call> {
         let cooldown = optional_duration(cooldown)?.unwrap_or_default();
-        let (is_inherited, held) = (self.leases.is_inherited(), self.leases.take(py).unwrap_or_default());
-        Ok(Call::new(async move {
-            if is_inherited {
-                return Err(Lost::new(LostReason::Forked).into());
-            }
-            leases::release(held, cooldown).await
-        }))
+        let held = self.leases.take(py);
+        Ok(Call::new(async move { leases::release(held?.unwrap_or_default(), cooldown).await }))
+    }
+
+    /// Stops the renewals, because the client is closing.
+    fn let_expire(&self, py: Python<'_>) {
+        drop(self.leases.read(py, |held| let_expire(held)));
     }
 }

@@ -37,12 +37,14 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<job::JobRun>()?;
     module.add_class::<lease::Lease>()?;
     module.add_class::<lock::Lock>()?;
+    module.add_class::<notifier::Caller>()?;
     module.add_class::<notifier::Notifier>()?;
     module.add_class::<sim::Sim>()?;
     module.add_class::<takeover::Takeover>()?;
     module.add_function(wrap_pyfunction!(convert::seconds, module)?)?;
     module.add_function(wrap_pyfunction!(log::start_logging, module)?)?;
     module.add_function(wrap_pyfunction!(log::take_log_records, module)?)?;
+    module.add_function(wrap_pyfunction!(process::epoch, module)?)?;
     module.add_function(wrap_pyfunction!(process::keep_leases, module)?)?;
     module.add("VERSION", env!("CARGO_PKG_VERSION"))?;
     module.add("STALE_TOKEN_CODE", leasehold::Code::STALE_TOKEN.to_string())?;

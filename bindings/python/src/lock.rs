@@ -27,6 +27,7 @@ async fn acquire_or_fail_open(lock: leasehold::Lock, wait: Wait) -> Result<Optio
 #[pyclass(frozen, module = "leasehold._native")]
 #[derive(Debug)]
 pub(crate) struct Lock {
+    #[pyo3(get)]
     client: Py<Client>,
     scope: Option<Py<Scope>>,
     description: Arc<Description>,
@@ -36,7 +37,7 @@ pub(crate) struct Lock {
 impl Lock {
     fn start(&self, py: Python<'_>, wait: Wait, fails_open: bool) -> Call {
         let (connection, description) = (self.client.get().connection(py), self.description.clone());
-        let scope = self.scope.as_ref().map(|scope| (scope.get().label.clone(), scope.get().scope.get(py)));
+        let scope = self.scope.as_ref().map(|scope| (scope.get().label.clone(), scope.get().identity(py)));
         Call::new(async move {
             let client = connection.client().await?;
             let scope = scope.as_ref().map(|(label, scope)| scope.get_or_init(|| client.scope(label)));

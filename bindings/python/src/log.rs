@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use leasehold::bindings::{Process, log};
+use leasehold::bindings::{Epoch, log};
 use pyo3::prelude::*;
 
 use crate::notifier::Queue;
@@ -12,18 +12,19 @@ const MAX_QUEUED: usize = 10_000;
 
 static RECORDS: OnceLock<Box<Records>> = OnceLock::new();
 
-/// The records of one process. A forked child appends its own, because the parent's may be locked forever.
+/// The records of one epoch. A forked child appends its own, because the parent's may be locked forever.
 #[derive(Debug)]
 struct Records {
-    process: Process,
+    epoch: &'static Epoch,
     queue: Queue<(u8, String)>,
     child: OnceLock<Box<Records>>,
 }
 
-/// Returns the slot for the records of this process.
+/// Returns the slot for the records of the current epoch.
 fn slot() -> &'static OnceLock<Box<Records>> {
     let mut slot = &RECORDS;
-    while let Some(inherited) = slot.get().filter(|records| !records.process.is_this()) {
+    let is_current = |epoch: &Epoch| epoch.is_this_process() && epoch.has_descriptors();
+    while let Some(inherited) = slot.get().filter(|records| !is_current(records.epoch)) {
         slot = &inherited.child;
     }
     slot
@@ -40,12 +41,13 @@ pub(crate) fn start_logging(level: i64) -> PyResult<i32> {
     if let Some(records) = slot().get() {
         return Ok(records.queue.descriptor());
     }
-    let records = Records { process: Process::this(), queue: Queue::new()?, child: OnceLock::new() };
+    let records = Records { epoch: Epoch::checked(), queue: Queue::new()?, child: OnceLock::new() };
     Ok(slot().get_or_init(|| Box::new(records)).queue.descriptor())
 }
 
 /// Returns the queued records, each as a level and a message.
 #[pyfunction]
 pub(crate) fn take_log_records() -> Vec<(u8, String)> {
+    Epoch::watched();
     slot().get().map(|records| records.queue.take()).unwrap_or_default()
 }

@@ -1,7 +1,9 @@
 //! Wakes an event loop from any thread, through a file descriptor and without the GIL.
 
 use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Wake, Waker};
 
 use pyo3::prelude::*;
 use rustix::event::{EventfdFlags, eventfd};
@@ -43,10 +45,10 @@ impl<T> Queue<T> {
     }
 }
 
-/// Reports which calls should be polled again.
+/// Reports which callers should poll again.
 #[pyclass(frozen, module = "leasehold._native")]
 #[derive(Debug)]
-pub(crate) struct Notifier(pub(crate) Arc<Queue<u64>>);
+pub(crate) struct Notifier(Arc<Queue<u64>>);
 
 #[pymethods]
 impl Notifier {
@@ -59,8 +61,35 @@ impl Notifier {
         self.0.descriptor()
     }
 
-    /// Returns the keys of the calls that were woken.
+    fn caller(&self) -> Caller {
+        static KEYS: AtomicU64 = AtomicU64::new(0);
+        let key = KEYS.fetch_add(1, Ordering::Relaxed);
+        Caller { key, waker: Arc::new(QueueWaker { queue: self.0.clone(), key }).into() }
+    }
+
+    /// Returns the keys of the callers that were woken.
     fn take(&self) -> Vec<u64> {
         self.0.take()
+    }
+}
+
+/// A task, which waits for one call at a time. The engine tells tasks apart by their wakers.
+#[pyclass(frozen, module = "leasehold._native")]
+#[derive(Debug)]
+pub(crate) struct Caller {
+    #[pyo3(get)]
+    key: u64,
+    pub(crate) waker: Waker,
+}
+
+#[derive(Debug)]
+struct QueueWaker {
+    queue: Arc<Queue<u64>>,
+    key: u64,
+}
+
+impl Wake for QueueWaker {
+    fn wake(self: Arc<Self>) {
+        self.queue.push(self.key, usize::MAX);
     }
 }

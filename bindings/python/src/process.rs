@@ -1,11 +1,11 @@
-//! Keeps the engine's objects safe across `fork` and at the interpreter's exit.
+//! Keeps the engine's objects safe across `fork`, the closing of all descriptors, and at the interpreter's exit.
 #![expect(unsafe_code, reason = "only `pthread_atfork` sees a fork that C code makes, as uWSGI's does")]
 
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use leasehold::bindings::{ForkPause, Process};
+use leasehold::bindings::{Epoch, ForkPause};
 use leasehold::{Lost, LostReason};
 use pyo3::prelude::*;
 
@@ -21,8 +21,16 @@ pub(crate) fn keep_leases() {
     KEEP_LEASES.store(true, Ordering::SeqCst);
 }
 
+/// Returns a number that changes with a fork, and once the closing of the process's descriptors has been noticed.
+#[pyfunction]
+pub(crate) fn epoch() -> u32 {
+    Epoch::current().number()
+}
+
 pub(crate) fn register_fork_handlers() -> std::io::Result<()> {
     extern "C" fn prepare() {
+        // This forgets the stores whose descriptors have been closed, which must not be paused.
+        Epoch::watched();
         _ = PAUSE.try_with(|pause| _ = pause.borrow_mut().get_or_insert_with(ForkPause::begin));
     }
     extern "C" fn parent() {
@@ -38,16 +46,17 @@ pub(crate) fn register_fork_handlers() -> std::io::Result<()> {
     }
 }
 
-/// A value that only its own process drops. In a forked child, its destructor could wait for a thread that is gone.
+/// A value that is dropped only in its own epoch. In a forked child, its destructor could wait for a thread that is gone.
+/// After the program has closed all descriptors, it would write to the program's files.
 #[derive(Debug)]
 pub(crate) struct Owned<T> {
     value: Mutex<Option<T>>,
-    process: Process,
+    epoch: &'static Epoch,
 }
 
 impl<T> Owned<T> {
     pub(crate) fn new(value: T) -> Self {
-        Self { value: Mutex::new(Some(value)), process: Process::this() }
+        Self { value: Mutex::new(Some(value)), epoch: Epoch::current() }
     }
 
     /// Returns the value, unless it has been taken. Only threads that hold the GIL lock the mutex, so it is never
@@ -56,29 +65,31 @@ impl<T> Owned<T> {
         self.value.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads a value that stands for a lease. Fails if it has been taken or belongs to another process.
+    /// Reads a value that stands for a lease. Fails if it has been taken or belongs to another epoch.
     pub(crate) fn read<R>(&self, py: Python<'_>, read: impl FnOnce(&T) -> R) -> Result<R, Lost> {
-        if self.is_inherited() {
-            return Err(Lost::new(LostReason::Forked));
-        }
+        self.check_epoch()?;
         self.get(py).as_ref().map(read).ok_or(Lost::new(LostReason::Released))
     }
 
-    /// Takes the value, unless it has been taken or belongs to another process.
-    pub(crate) fn take(&self, py: Python<'_>) -> Option<T> {
-        if self.is_inherited() { None } else { self.get(py).take() }
+    /// Takes the value, unless it has been taken. Fails if it belongs to another epoch.
+    pub(crate) fn take(&self, py: Python<'_>) -> Result<Option<T>, Lost> {
+        self.check_epoch().map(|()| self.get(py).take())
     }
 
     /// Returns the value, if dropping this will drop it.
     pub(crate) fn dropped_value(&mut self) -> Option<&T> {
-        if self.is_inherited() || KEEP_LEASES.load(Ordering::SeqCst) {
+        let is_taken = self.value.get_mut().unwrap_or_else(PoisonError::into_inner).is_none();
+        if is_taken || self.check_epoch().is_err() || KEEP_LEASES.load(Ordering::SeqCst) {
             return None;
         }
         self.value.get_mut().unwrap_or_else(PoisonError::into_inner).as_ref()
     }
 
-    pub(crate) fn is_inherited(&self) -> bool {
-        !self.process.is_this()
+    fn check_epoch(&self) -> Result<(), Lost> {
+        if !self.epoch.is_this_process() {
+            return Err(Lost::new(LostReason::Forked));
+        }
+        if self.epoch.has_descriptors() { Ok(()) } else { Err(Lost::new(LostReason::Broken)) }
     }
 }
 
@@ -99,11 +110,16 @@ impl<T: Default> PerProcess<T> {
         Self(Mutex::new(Owned::new(Arc::new(value))))
     }
 
-    pub(crate) fn get(&self, py: Python<'_>) -> Arc<T> {
+    /// Returns `None` if the program has closed the descriptors of a value that `has_descriptors`.
+    pub(crate) fn get(&self, py: Python<'_>, has_descriptors: fn(&T) -> bool) -> Option<Arc<T>> {
         let mut owned = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if owned.is_inherited() {
+        if owned.check_epoch().is_err() {
+            if owned.epoch.is_this_process() && owned.get(py).as_deref().is_some_and(has_descriptors) {
+                return None;
+            }
+            Epoch::checked();
             *owned = Owned::new(Arc::default());
         }
-        owned.get(py).get_or_insert_default().clone()
+        Some(owned.get(py).get_or_insert_default().clone())
     }
 }

@@ -12,6 +12,7 @@ use crate::lease::{Lease, holder};
 #[pyclass(frozen, module = "leasehold._native")]
 #[derive(Debug)]
 pub(crate) struct Takeover {
+    #[pyo3(get)]
     client: Py<Client>,
     ticket: LeaseTicket,
 }

@@ -7,6 +7,10 @@ import sqlite3
 import uuid
 from urllib.parse import unquote, urlsplit
 
+import aiomysql
+import aiosqlite
+import asyncmy
+import asyncpg
 import django.conf
 import django.db
 import pg8000
@@ -149,6 +153,91 @@ def test_an_async_connection_is_refused(login, resource):
 
     with contextlib.closing(psycopg2.connect(**arguments, async_=True)) as db, pytest.raises(TypeError):
         leasehold.fence(db, resource, 5)
+    asyncio.run(main())
+
+
+ASYNC_DRIVERS = {
+    "aiosqlite": ("sqlite", lambda database: aiosqlite.connect(database, isolation_level=None)),
+    "asyncpg": ("postgres", asyncpg.connect),
+    "psycopg": (
+        "postgres",
+        lambda database, **login: psycopg.AsyncConnection.connect(dbname=database, autocommit=True, **login),
+    ),
+    "aiomysql": ("mysql", lambda database, **login: aiomysql.connect(db=database, autocommit=True, **login)),
+    "asyncmy": ("mysql", lambda **login: asyncmy.connect(autocommit=True, **login)),
+}
+
+
+@pytest.mark.parametrize("driver", ASYNC_DRIVERS)
+def test_async_drivers(login, resource, driver):
+    dialect, connect = ASYNC_DRIVERS[driver]
+
+    async def check(db):
+        async def in_transaction(token, end):
+            execute = db.query if dialect == "mysql" else db.execute
+            await execute("BEGIN")
+            try:
+                await leasehold.aio.fence(db, resource, token)
+            finally:
+                await execute(end)
+
+        with pytest.raises(ValueError, match="autocommit"):
+            await leasehold.aio.fence(db, resource, 1)
+        await in_transaction(9, "ROLLBACK")
+        await in_transaction(5, "COMMIT")
+        await in_transaction(5, "COMMIT")
+        with pytest.raises(leasehold.StaleToken):
+            await in_transaction(4, "ROLLBACK")
+        with pytest.raises(TypeError, match=r"leasehold\.aio\.fence"):
+            leasehold.fence(db, resource, 5)
+
+    async def main():
+        db = await connect(**login(dialect))
+        try:
+            await check(db)
+        finally:
+            await (db.ensure_closed() if dialect == "mysql" else db.close())
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("driver", ASYNC_DRIVERS)
+def test_async_sqlalchemy(login, resource, driver):
+    dialect = ASYNC_DRIVERS[driver][0]
+    arguments, scheme = login(dialect), f"{ENGINES[dialect].partition('+')[0]}+{driver}"
+    url = sqlalchemy.URL.create(scheme, arguments.pop("user", None), **arguments)
+    engine = sqlalchemy.ext.asyncio.create_async_engine(url)
+    sessions = sqlalchemy.ext.asyncio.async_sessionmaker(engine)
+
+    async def main():
+        scoped = sqlalchemy.ext.asyncio.async_scoped_session(sessions, asyncio.current_task)
+        for token, connection in enumerate([await engine.connect(), sessions(), scoped], 2):
+            await leasehold.aio.fence(connection, resource, 9)
+            await connection.rollback()
+            await leasehold.aio.fence(connection, resource, token)
+            await connection.commit()
+            with pytest.raises(leasehold.StaleToken):
+                await leasehold.aio.fence(connection, resource, token - 1)
+            await connection.close()
+        async with engine.execution_options(isolation_level="AUTOCOMMIT").begin() as connection:
+            with pytest.raises(ValueError, match="autocommit"):
+                await leasehold.aio.fence(connection, resource, 5)
+        with pytest.raises(TypeError):
+            await leasehold.aio.fence(engine, resource, 5)
+        await engine.dispose()
+
+    asyncio.run(main())
+
+
+def test_the_async_fence_takes_a_pooled_connection_but_no_pool_or_blocking_one(login, resource):
+    async def main():
+        async with asyncpg.create_pool(**login("postgres"), min_size=1) as pool, pool.acquire() as db, db.transaction():
+            await leasehold.aio.fence(db, resource, 5)
+            with DRIVERS["psycopg"][1](**login("postgres")) as blocking:
+                for wrong in [pool, blocking, None]:
+                    with pytest.raises(TypeError, match="expected an async connection"):
+                        await leasehold.aio.fence(wrong, resource, 5)
+
     asyncio.run(main())
 
 

@@ -15,6 +15,7 @@ from leasehold import aio
 from leasehold._base import Duration, JobLease, LockOptions
 from leasehold._fence import fence, fence_table
 from leasehold._jobs import JobOptions, OnlyOneOptions
+from leasehold._names import Name
 from leasehold._native import VERSION
 from leasehold._sync.client import Client, RwLock, Scope, connect
 from leasehold._sync.election import Election, Term
@@ -59,6 +60,7 @@ __all__ = [
     "LeaseholdError",
     "Lock",
     "LockOptions",
+    "Name",
     "Once",
     "OnlyOneOptions",
     "OptionalLock",

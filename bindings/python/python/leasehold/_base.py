@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-import inspect
 import os
 import sys
-from collections.abc import Callable, Iterable
+import weakref
+from collections.abc import Iterable
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Literal, TypeAlias, TypedDict, TypeVar
 
-from leasehold import _native
+from leasehold import _native, _transactions
 from leasehold._blocks import Blocks
+from leasehold._names import check_name
 from leasehold._process import logger, start_logging, warn_once
 from leasehold.errors import LeaseholdError, LeaseLost
 
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
 Duration: TypeAlias = str | float | timedelta
 """Text with a unit such as ``"30s"`` or ``"1h30m"``, a `timedelta`, or a number of seconds."""
 
-_T = TypeVar("_T")
+_H = TypeVar("_H", _native.Lease, _native.Term)
 
 
 class LockOptions(TypedDict, total=False):
@@ -46,15 +47,45 @@ class LockOptions(TypedDict, total=False):
 
 
 def new_client(
-    url: str | None, namespace: str | None, timeout: Duration | None, circuit_breaker: Duration | None = None
+    url: str | None, namespace: str | None, timeout: Duration | None, circuit_breaker: Duration | None
 ) -> _native.Client:
-    """Creates a client that has not connected yet."""
+    """Creates a client that has not connected yet. It reads the configuration now."""
+    for what, text in (("url", url), ("namespace", namespace)):
+        if text is not None:
+            check_name(text, what)
     start_logging()
+    _transactions.watch_sessions()
     directory, script = os.path.split(sys.argv[0] if getattr(sys, "argv", None) else "")
     if script == "__main__.py":
         script = os.path.basename(directory)
     program = "".join(character if character.isprintable() else "?" for character in script[:128])
     return _native.Client(url, namespace, timeout, "python" if program in ("", "-", "-c") else program, circuit_breaker)
+
+
+_outside_blocks: dict[weakref.ref[_native.Lease | _native.Term], _native.Client] = {}
+"""The leases and terms of which no block or loop shows how long they are in use, with their clients."""
+
+
+def outside_block(client: _native.Client, held: _H) -> _H:
+    """Marks a lease or term as one that `close` leaves to its TTL."""
+    _outside_blocks[weakref.ref(held, _outside_blocks.pop)] = client
+    return held
+
+
+def start_close(client: _native.Client) -> _native.Call[None]:
+    """Starts to close a client. Its blocks and jobs keep their leases until they end."""
+    for reference, owner in _outside_blocks.copy().items():
+        if owner is client and (held := reference()) is not None:
+            held.let_expire()
+    return client.close()
+
+
+def check_release(leases: Iterable[Held | None], body_error: BaseException | None) -> None:
+    """Checks the end of a block, before it releases its leases."""
+    if body_error is None and _transactions.are_possible() and any(it and it.state != "lost" for it in leases):
+        _transactions.check_committed(
+            "a lock is released before its transaction commits, so the next holder can read old data"
+        )
 
 
 def semaphore_size(permits: int) -> int:
@@ -137,6 +168,10 @@ class JobLease(HeldOne):
         """
         self._run.set_failure_reason(reason)
 
+    def _ignore_release(self) -> None:
+        # An error here would come after the work, and make the job run again.
+        warn_once("`release()` does nothing in a job, whose lease ends with its run; remove the call")
+
 
 class HeldMany(Held):
     """The state of the leases of a multi-lock."""
@@ -206,7 +241,7 @@ class BaseScope:
 
     def __init__(self, client: _native.Client, label: str) -> None:
         self._client = client
-        self._scope: _native.Scope | None = _native.Scope(label)
+        self._scope: _native.Scope | None = _native.Scope(check_name(label, "a label"))
         self._blocks: Blocks[_ScopeBlock] = Blocks()
 
     @classmethod
@@ -249,29 +284,3 @@ def report_end(failure: LeaseholdError, body_error: BaseException | None) -> Non
         body_error.add_note(f"leasehold: {failure}")
     else:
         logger.warning("%s", failure)
-
-
-def check_function(function: Callable[..., object], *, is_async: bool) -> None:
-    """Rejects a function whose body would run after its call, and so without the lock."""
-    if not callable(function):
-        raise TypeError(f"expected a function, not {type(function).__name__}")
-    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise TypeError("a generator runs after its call has returned: take the lock inside it, in a `with` block")
-    if inspect.iscoroutinefunction(function) and not is_async:
-        raise TypeError("an `async def` needs a client from `leasehold.aio`")
-
-
-def check_decorated_async(function: Callable[..., object]) -> None:
-    """Also rejects a plain function for an async decorator, because its callers would not await the wrapper."""
-    check_function(function, is_async=True)
-    if not inspect.iscoroutinefunction(function):
-        raise TypeError("a client from `leasehold.aio` decorates only an `async def`")
-
-
-def check_result(result: _T) -> _T:
-    """The same for a function whose kind a wrapper has hidden."""
-    if inspect.iscoroutine(result):
-        result.close()
-    elif not inspect.isgenerator(result) and not inspect.isasyncgen(result):
-        return result
-    raise TypeError(f"the function returned a {type(result).__name__}, whose body would run without the lock")

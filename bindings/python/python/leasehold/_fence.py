@@ -6,18 +6,21 @@ import contextlib
 import re
 import sys
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from typing import Any, Literal
 
 from leasehold import _native
 from leasehold.errors import StaleToken
 
 Dialect = Literal["postgres", "mysql", "sqlite"]
+Driver = tuple[Dialect, str]
+"""A dialect and a placeholder."""
 
 _MAX_TOKEN = 2**53 - 1
 
 _MYSQL_NO_SUCH_SAVEPOINT = 1305
 
-_DRIVERS: dict[str, tuple[Dialect, str]] = {
+_DRIVERS: dict[str, Driver] = {
     "sqlite3": ("sqlite", "?"),
     "psycopg": ("postgres", "%s"),
     "psycopg2": ("postgres", "%s"),
@@ -27,7 +30,15 @@ _DRIVERS: dict[str, tuple[Dialect, str]] = {
     "mysql": ("mysql", "%s"),
     "mariadb": ("mysql", "%s"),
 }
-"""The dialect and the placeholder of each driver, by its package."""
+"""The blocking drivers, by package."""
+
+ASYNC_DRIVERS: dict[str, Driver] = {
+    "aiosqlite": ("sqlite", "?"),
+    "asyncpg": ("postgres", "$"),
+    "psycopg": ("postgres", "%s"),
+    "aiomysql": ("mysql", "%s"),
+    "asyncmy": ("mysql", "%s"),
+}
 
 _DJANGO_VENDORS: dict[str, Dialect] = {"postgresql": "postgres", "mysql": "mysql", "sqlite": "sqlite"}
 
@@ -53,13 +64,75 @@ def fence(connection: Any, resource: str, token: int) -> None:
     Raises:
         ValueError: The connection is in autocommit mode with no open transaction, so nothing would be protected.
     """
+    check_arguments(resource, token)
+    database = _Database(connection)
+    for step in steps(database.dialect, database.raw, resource, token):
+        with step.running():
+            database.run(step)
+
+
+@dataclass
+class Step:
+    """A statement of the fence, with ``?`` or ``$1`` as its placeholders. Whoever runs it fills in the result."""
+
+    statement: str
+    parameters: tuple[object, ...] = ()
+    has_rows: bool = False
+    may_lack_savepoint: bool = False
+    rows: Sequence[Any] = ()
+    count: int = 0
+    lacked_savepoint: bool = False
+
+    def text(self, placeholder: str) -> str:
+        """Returns the statement for a driver. The placeholder ``$`` stands for numbered ones."""
+        return self.statement if placeholder == "$" else re.sub(r"\?|\$\d", placeholder, self.statement)
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        """Records the error that the step expects, and lets any other pass."""
+        try:
+            yield
+        except Exception as error:
+            cause = error.__cause__ or error
+            codes = (getattr(cause, "errno", None), *cause.args)
+            if not self.may_lack_savepoint or _MYSQL_NO_SUCH_SAVEPOINT not in codes:
+                raise
+            self.lacked_savepoint = True
+
+
+def check_arguments(resource: str, token: int) -> None:
+    """Checks the arguments of a fence."""
     if not isinstance(resource, str) or isinstance(token, bool) or not isinstance(token, int):
         raise TypeError("resource must be a str and token an int")
     if not 1 <= token <= _MAX_TOKEN:
         raise ValueError(f"{token} is not a fencing token")
-    database = _Database(connection)
-    is_current = database.record(resource, token)
-    if not database.is_in_transaction():
+
+
+def steps(dialect: Dialect, raw: Any, resource: str, token: int) -> Iterator[Step]:
+    """Yields the statements to run on the driver's connection `raw`, and then raises if the fence has failed.
+
+    It asks the server whether the transaction is still open, because drivers' autocommit flags miss a plain BEGIN.
+    """
+    statement = _native.FENCE_SQL[dialect][1]
+    match dialect:
+        case "sqlite":
+            yield (record := Step(statement, (resource, token)))
+            is_current, is_in_transaction = record.count == 1, bool(raw.in_transaction)
+        case "postgres":
+            # In psycopg's pipeline mode, only a fetch waits for the result.
+            yield (record := Step(f"{statement} RETURNING token", (resource, token), has_rows=True))
+            yield (probe := Step("SELECT 1 WHERE txid_current_if_assigned() IS NOT NULL", has_rows=True))
+            is_current, is_in_transaction = bool(record.rows), bool(probe.rows)
+        case "mysql":
+            yield Step(statement, (resource, token, token))
+            yield (highest := Step(_native.MYSQL_HIGHEST_TOKEN, (resource,), has_rows=True))
+            # A savepoint outlives its statement only in a transaction.
+            yield Step("SAVEPOINT leasehold_fence")
+            yield (probe := Step("RELEASE SAVEPOINT leasehold_fence", may_lack_savepoint=True))
+            [row] = highest.rows
+            is_current = (row["token"] if isinstance(row, dict) else row[0]) == token
+            is_in_transaction = not probe.lacked_savepoint
+    if not is_in_transaction:
         raise ValueError("a fence protects nothing in autocommit mode: open a transaction first")
     if not is_current:
         raise StaleToken(
@@ -70,86 +143,55 @@ def fence(connection: Any, resource: str, token: int) -> None:
 
 
 class _Database:
-    """Runs the fence's statements on any kind of connection."""
+    """Runs steps on any kind of blocking connection."""
 
     def __init__(self, connection: Any) -> None:
-        if _is_instance(connection, "sqlalchemy.orm", "Session", "scoped_session"):
+        if is_instance(connection, "sqlalchemy.orm", "Session", "scoped_session"):
             connection = connection.connection()
         self._connection = connection
-        self._is_sqlalchemy = _is_instance(connection, "sqlalchemy.engine", "Connection")
+        self._is_sqlalchemy = is_instance(connection, "sqlalchemy.engine", "Connection")
+        driver: Driver | None
         if (vendor := getattr(connection, "vendor", None)) in _DJANGO_VENDORS:
             connection.ensure_connection()
-            self._raw = connection.connection
-            self._dialect, self._placeholder = _DJANGO_VENDORS[str(vendor)], "%s"
+            self.raw, driver = connection.connection, (_DJANGO_VENDORS[str(vendor)], "%s")
+        elif self._is_sqlalchemy:
+            # Inside `run_sync`, SQLAlchemy makes an async driver look like a blocking one.
+            self.raw = connection.connection.driver_connection
+            driver = find_driver(self.raw, _DRIVERS | ASYNC_DRIVERS)
+            if driver is not None and connection.dialect.paramstyle == "format":
+                driver = (driver[0], "%s")
         else:
-            self._raw = connection.connection.dbapi_connection if self._is_sqlalchemy else connection
-            self._dialect, self._placeholder = _driver(self._raw)
+            is_async = hasattr(connection, "__aenter__") or getattr(connection, "async_", False)
+            self.raw, driver = connection, None if is_async else find_driver(connection, _DRIVERS)
+        if driver is None:
+            raise TypeError(
+                f"expected a blocking connection of {', '.join(_DRIVERS)}, Django or SQLAlchemy, not "
+                f"{type(connection)}; for an async connection, await `leasehold.aio.fence`"
+            )
+        self.dialect, self._placeholder = driver
 
-    def record(self, resource: str, token: int) -> bool:
-        """Records the token, and returns whether it is the highest."""
-        statement = _native.FENCE_SQL[self._dialect][1]
-        match self._dialect:
-            case "sqlite":
-                return self._execute(statement, resource, token) == 1
-            case "postgres":
-                # In psycopg's pipeline mode, only a fetch waits for the result.
-                return bool(self._query(f"{statement} RETURNING token", resource, token))
-            case "mysql":
-                self._execute(statement, resource, token, token)
-                [row] = self._query(_native.MYSQL_HIGHEST_TOKEN, resource)
-                return bool((row["token"] if isinstance(row, dict) else row[0]) == token)
-
-    def is_in_transaction(self) -> bool:
-        """Returns whether the transaction of `record` is still open. Drivers' autocommit flags miss a plain BEGIN."""
-        match self._dialect:
-            case "sqlite":
-                return bool(self._raw.in_transaction)
-            case "postgres":
-                return bool(self._query("SELECT 1 WHERE txid_current_if_assigned() IS NOT NULL"))
-            case "mysql":
-                # A savepoint outlives its statement only in a transaction.
-                self._execute("SAVEPOINT leasehold_fence")
-                try:
-                    self._execute("RELEASE SAVEPOINT leasehold_fence")
-                except Exception as error:
-                    cause = error.__cause__ or error
-                    if _MYSQL_NO_SUCH_SAVEPOINT not in (getattr(cause, "errno", None), *cause.args):
-                        raise
-                    return False
-                return True
-
-    def _execute(self, statement: str, *parameters: object) -> int:
-        with self._cursor(statement, parameters) as cursor:
-            return int(cursor.rowcount)
-
-    def _query(self, statement: str, *parameters: object) -> Sequence[Any]:
-        with self._cursor(statement, parameters) as cursor:
-            return list(cursor.fetchall())
-
-    @contextlib.contextmanager
-    def _cursor(self, statement: str, parameters: tuple[object, ...]) -> Iterator[Any]:
-        statement = re.sub(r"\?|\$\d", self._placeholder, statement)
-        if self._is_sqlalchemy:
-            # SQLAlchemy would not commit a statement that ran on the driver's own cursor.
-            with contextlib.closing(self._connection.exec_driver_sql(statement, parameters)) as result:
-                yield result
-        else:
-            with contextlib.closing(self._connection.cursor()) as cursor:
-                cursor.execute(statement, parameters)
-                yield cursor
+    def run(self, step: Step) -> None:
+        with contextlib.ExitStack() as stack:
+            if self._is_sqlalchemy:
+                # SQLAlchemy would not commit a statement that ran on the driver's own cursor.
+                cursor = self._connection.exec_driver_sql(step.text(self._placeholder), step.parameters)
+                stack.callback(cursor.close)
+            else:
+                cursor = stack.enter_context(contextlib.closing(self._connection.cursor()))
+                cursor.execute(step.text(self._placeholder), step.parameters)
+            if step.has_rows:
+                step.rows = list(cursor.fetchall())
+            else:
+                step.count = cursor.rowcount
 
 
-def _is_instance(value: object, module: str, *classes: str) -> bool:
+def is_instance(value: object, module: str, *classes: str) -> bool:
     """Like `isinstance`, without importing the module."""
     return module in sys.modules and isinstance(value, tuple(getattr(sys.modules[module], name) for name in classes))
 
 
-def _driver(connection: Any) -> tuple[Dialect, str]:
-    is_async = hasattr(connection, "__aenter__") or getattr(connection, "async_", False)
-    if hasattr(connection, "cursor") and not is_async:
-        for kind in type(connection).__mro__:
-            if (driver := _DRIVERS.get(kind.__module__.partition(".")[0])) is not None:
-                return driver
-    raise TypeError(
-        f"expected a blocking connection of {', '.join(_DRIVERS)}, Django or SQLAlchemy, not {type(connection)}"
-    )
+def find_driver(connection: Any, drivers: dict[str, Driver]) -> Driver | None:
+    """Returns the driver of a connection, or `None` for anything else, such as a cursor or a pool."""
+    packages = (kind.__module__.partition(".")[0] for kind in type(connection).__mro__)
+    found = next(filter(None, map(drivers.get, packages)), None)
+    return found if hasattr(connection, "cursor") else None

@@ -7,12 +7,13 @@ import inspect
 import itertools
 import signal
 import traceback
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from types import FrameType
-from typing import Literal, TypedDict
+from typing import Any, Literal, TypedDict
 
-from leasehold import _native
+from leasehold import _native, _transactions
 from leasehold._base import Duration, LockOptions, report_end
+from leasehold._names import Name, Named
 from leasehold.errors import ForkedLease, LeaseholdError
 
 
@@ -23,6 +24,7 @@ class JobOptions(TypedDict, total=False):
         period: The job is skipped once it has succeeded in this period: ``"hourly"``, ``"daily"``, ``"weekly"``,
             ``"monthly"``, a duration such as ``"15m"``, or a cron expression.
         key: The job is skipped once it has succeeded for this key, such as the version of a migration.
+            In a decorator it may be a function, as the name may.
         tz: The time zone of the period, such as ``"Europe/Berlin"`` or ``"local"``.
         tolerance: A run that starts at most this long before a period counts for that period.
         wait: How long to wait for a run that is in progress elsewhere. The default is not to wait.
@@ -37,7 +39,7 @@ class JobOptions(TypedDict, total=False):
     """
 
     period: str | None
-    key: str | None
+    key: Name | None
     tz: str | None
     tolerance: Duration | None
     wait: Duration | None
@@ -80,6 +82,13 @@ class OnlyOneOptions(LockOptions, total=False):
     respect_pauses: bool | None
 
 
+def describe(client: _native.Client, method: str, name: Name, options: Mapping[str, Any]) -> Named[_native.Job[Any]]:
+    """Describes the job of the client's method with this name."""
+    if options.get("key") is None:
+        return Named(lambda name: _native.Job(client, method, name, dict(options)), name)
+    return Named(lambda name, key: _native.Job(client, method, name, {**options, "key": key}), name, options["key"])
+
+
 def _is_handler_call(interrupted: FrameType, frame: FrameType) -> bool:
     """Returns whether the arguments include a signal's number and then the frame that the call interrupted."""
     names, variadic, _, values = inspect.getargvalues(frame)
@@ -113,6 +122,8 @@ def _failure(method: str, error: BaseException | None) -> str | None:
 def ending(method: str, run: _native.JobRun, error: BaseException | None) -> Iterator[_native.Call[None]]:
     """Gives the call that ends a run whose function raised `error` or returned, and handles that call's error."""
     failure = _failure(method, error)
+    if failure is None:
+        _transactions.check_committed("a job ends before its transaction commits, so a rollback leaves it done")
     try:
         yield run.end(failure)
     except LeaseholdError as problem:

@@ -4,7 +4,6 @@ import atexit
 import contextlib
 import functools
 import logging
-import os
 import select
 import sys
 import threading
@@ -14,22 +13,26 @@ from leasehold import _native
 logger = logging.getLogger("leasehold")
 
 _threads: dict[int, threading.Thread] = {}
-"""The logging thread, by process id. A fork from C runs no Python hook, so only the id shows it."""
+"""The logging thread, by epoch. A fork from C runs no Python hook, so only the epoch shows it."""
+
+_level = logging.NOTSET
 
 
 def start_logging() -> None:
     """Makes the engine report events at the logger's current level."""
-    descriptor = _native.start_logging(logger.getEffectiveLevel())
-    thread = threading.Thread(target=_forward, args=(descriptor,), name="leasehold-log", daemon=True)
-    if _threads.setdefault(os.getpid(), thread) is thread:
+    global _level
+    _level = logger.getEffectiveLevel()
+    descriptor, epoch = _native.start_logging(_level), _native.epoch()
+    thread = threading.Thread(target=_forward, args=(descriptor, epoch), name="leasehold-log", daemon=True)
+    if _threads.setdefault(epoch, thread) is thread:
         # No thread can start once the interpreter is exiting. The exit hook then delivers the events.
         with contextlib.suppress(RuntimeError):
             thread.start()
 
 
-def check_fork() -> None:
-    """Restarts logging in a forked child."""
-    if os.getpid() not in _threads:
+def check_logging() -> None:
+    """Follows a fork, the closing of the process's descriptors, and a change of the logger's level."""
+    if _native.epoch() not in _threads or logger.getEffectiveLevel() != _level:
         start_logging()
 
 
@@ -39,12 +42,15 @@ def warn_once(message: str) -> None:
     logger.warning("%s", message)
 
 
-def _forward(descriptor: int) -> None:
-    # gevent replaces `poll` with a version that yields.
-    poll = select.poll()
-    poll.register(descriptor, select.POLLIN)
-    while True:
-        poll.poll()
+def _forward(descriptor: int, epoch: int) -> None:
+    while _native.epoch() == epoch:
+        # gevent replaces both functions with versions that yield. eventlet replaces `select`, and removes `poll`.
+        if hasattr(select, "poll"):
+            poll = select.poll()
+            poll.register(descriptor, select.POLLIN)
+            poll.poll()
+        else:
+            select.select([descriptor], [], [])
         _deliver()
 
 
@@ -55,6 +61,7 @@ def _deliver() -> None:
 
 @atexit.register
 def _exit() -> None:
+    # This also notices closed descriptors, before the engine's own exit hook could write to them.
     _deliver()
     own = {threading.get_ident(), *(thread.ident for thread in _threads.values())}
     # It has a key for every thread. `_current_frames` reads their stacks, and crashes on those that uWSGI cancelled.

@@ -1,13 +1,20 @@
 """What the store reports about locks and jobs. Times are in seconds."""
 
-from dataclasses import dataclass
-from typing import Generic, Literal, TypeVar
+from dataclasses import asdict, dataclass
+from typing import Any, Generic, Literal, TypeVar
 
 _T_co = TypeVar("_T_co", covariant=True)
 
 
+class _Json:
+    """Lets Celery store a result. Its JSON encoder calls `__json__`."""
+
+    def __json__(self: Any) -> dict[str, Any]:
+        return asdict(self)
+
+
 @dataclass(frozen=True)
-class Holder:
+class Holder(_Json):
     """The process that holds a lock, for how long it has, and how much of its TTL is left."""
 
     host: str
@@ -21,7 +28,7 @@ class Holder:
 
 
 @dataclass(frozen=True)
-class Cooldown:
+class Cooldown(_Json):
     """A period in which nobody can acquire a lock."""
 
     left: float
@@ -29,7 +36,7 @@ class Cooldown:
 
 
 @dataclass(frozen=True)
-class BusyInfo:
+class BusyInfo(_Json):
     """Why a lock was not granted. `ahead` counts the holders and waiters before the caller."""
 
     name: str
@@ -39,7 +46,7 @@ class BusyInfo:
 
 
 @dataclass(frozen=True)
-class Entry:
+class Entry(_Json):
     """A holder or a waiter. Waiters, and holders of other libraries, have no token."""
 
     host: str
@@ -54,7 +61,7 @@ class Entry:
 
 
 @dataclass(frozen=True)
-class Snapshot:
+class Snapshot(_Json):
     """The state of one lock. Its name includes the client's namespace."""
 
     name: str
@@ -68,6 +75,9 @@ class Ran(Generic[_T_co]):
     """This caller ran the job, which returned `value`."""
 
     value: _T_co
+
+    def __json__(self) -> dict[str, Any]:
+        return {"outcome": "ran", "value": self.value}
 
 
 @dataclass(frozen=True)
@@ -90,6 +100,9 @@ class Skipped:
     left: float | None = None
     age: float | None = None
 
+    def __json__(self) -> dict[str, Any]:
+        return {"outcome": "skipped", **asdict(self)}
+
 
 @dataclass(frozen=True)
 class AlreadyDone:
@@ -98,9 +111,15 @@ class AlreadyDone:
     by: str
     age: float
 
+    def __json__(self) -> dict[str, Any]:
+        return {"outcome": "already_done", **asdict(self)}
+
 
 @dataclass(frozen=True)
 class InProgress:
     """Another caller is running the job, or its lock is in cooldown. A pause that it respects shows as a cooldown."""
 
     busy: BusyInfo
+
+    def __json__(self) -> dict[str, Any]:
+        return {"outcome": "in_progress", **asdict(self)}

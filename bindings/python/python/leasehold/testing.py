@@ -18,11 +18,11 @@ class Sim:
 
     def client(self, host: str = "a") -> Client:
         """Returns the client of a host, which is created on first use."""
-        return Client(self._native.host(host))
+        return Client._of(self._native.host(host))
 
     def aio_client(self, host: str = "a") -> aio.Client:
         """Returns the client of a host, for asyncio."""
-        return aio.Client(self._native.host(host))
+        return aio.Client._of(self._native.host(host))
 
     def advance(self, time: Duration) -> None:
         """Moves the clock, with all the renewals, expiries and timeouts on the way."""

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import functools
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, ParamSpec, TypeVar
 
-from leasehold import _base, _native
+from leasehold import _base, _jobs, _native
 from leasehold._base import Duration, LockOptions
 from leasehold._jobs import JobOptions, OnceOptions, OnlyOneOptions
+from leasehold._names import Name, Named, Names, check_name
 from leasehold._sync.election import Election
 from leasehold._sync.job import Job, Once, Runner
 from leasehold._sync.lock import Lease, LeaseSet, Lock
@@ -42,27 +42,29 @@ def connect(
         circuit_breaker: Once `fail_open` has found the store unreachable, further calls of it give `None` at once.
             One of them tries the store again after this long.
     """
-    client = _base.new_client(url, namespace, timeout, circuit_breaker)
-    wait(client.connect())
-    return Client(client)
+    client = Client(url, namespace=namespace, timeout=timeout, circuit_breaker=circuit_breaker)
+    wait(client._client.connect())
+    return client
 
 
 class _Locks:
     _client: _native.Client
-    _scope: _native.Scope | None
+    _scope: _native.Scope | None = None
 
-    def _lock(self, name: str, kind: str | int, options: LockOptions) -> Lock[Lease]:
-        return Lock(_native.Lock(self._client, self._scope, [name], kind, dict(options)), Lease)
+    def _lock(self, name: Name, kind: str | int, options: LockOptions) -> Lock[Lease]:
+        return Lock(
+            Named(lambda name: _native.Lock(self._client, self._scope, [name], kind, dict(options)), name), Lease
+        )
 
-    def lock(self, name: str, **options: Unpack[LockOptions]) -> Lock[Lease]:
+    def lock(self, name: Name, **options: Unpack[LockOptions]) -> Lock[Lease]:
         """Describes a lock with one holder at a time. See `LockOptions`."""
         return self._lock(name, "mutex", options)
 
-    def rwlock(self, name: str, **options: Unpack[LockOptions]) -> RwLock:
+    def rwlock(self, name: Name, **options: Unpack[LockOptions]) -> RwLock:
         """Describes a lock for many readers or one writer."""
         return RwLock(self, name, options)
 
-    def semaphore(self, name: str, permits: int, **options: Unpack[LockOptions]) -> Lock[Lease]:
+    def semaphore(self, name: Name, permits: int, **options: Unpack[LockOptions]) -> Lock[Lease]:
         """Describes a lock with up to `permits` holders. All callers must give the same number."""
         return self._lock(name, _base.semaphore_size(permits), options)
 
@@ -70,9 +72,9 @@ class _Locks:
 class RwLock:
     """A read-write lock. A waiting writer holds back new readers."""
 
-    def __init__(self, locks: _Locks, name: str, options: LockOptions) -> None:
+    def __init__(self, locks: _Locks, name: Name, options: LockOptions) -> None:
         self._locks = locks
-        self._name = name
+        self._name = name if callable(name) else check_name(name)
         self._options = options
 
     def read(self, **options: Unpack[LockOptions]) -> Lock[Lease]:
@@ -89,69 +91,91 @@ class Scope(_Locks, _base.BaseScope):
 
 
 class Client(_Locks):
-    """A connection to a store, from `connect`."""
+    """A client of a store. The constructor takes the arguments of `connect`, and the first call connects."""
 
-    def __init__(self, client: _native.Client) -> None:
-        self._client = client
-        self._scope = None
+    def __init__(
+        self,
+        url: str | None = None,
+        *,
+        namespace: str | None = None,
+        timeout: Duration | None = None,
+        circuit_breaker: Duration | None = None,
+    ) -> None:
+        self._client = _base.new_client(url, namespace, timeout, circuit_breaker)
 
-    def lock_all(self, *names: str, **options: Unpack[LockOptions]) -> Lock[LeaseSet]:
+    @classmethod
+    def _of(cls, native: _native.Client) -> Self:
+        client = cls.__new__(cls)
+        client._client = native
+        return client
+
+    def lock_all(self, *names: Names, **options: Unpack[LockOptions]) -> Lock[LeaseSet]:
         """Describes up to 64 locks that are acquired together or not at all, without risk of deadlock."""
-        return Lock(_native.Lock(self._client, None, names, "all", dict(options)), LeaseSet)
+        named = Named(
+            lambda *names: _native.Lock(self._client, None, names, "all", dict(options)), *names, takes_many=True
+        )
+        return Lock(named, LeaseSet)
 
     def take_over(self, ticket: str) -> Takeover:
         """Describes the receipt of a lease from `Lease.export`. Only one receiver gets it, and only once."""
-        return Takeover(_native.Takeover(self._client, ticket))
+        return Takeover(_native.Takeover(self._client, check_name(ticket, "a ticket")))
 
     def scope(self, label: str = "scope") -> Scope:
         """Returns the scope of the enclosing `with client.scope()` block, or else a new one."""
         return Scope._current(self._client) or Scope(self._client, label)
 
-    def job(self, name: str, **options: Unpack[JobOptions]) -> Job:
+    def job(self, name: Name, **options: Unpack[JobOptions]) -> Job:
         """Describes the same job as ``leasehold run NAME``. See `JobOptions`."""
-        return Job(_native.Job(self._client, "job", name, dict(options)))
+        return Job(_jobs.describe(self._client, "job", name, options))
 
     def only_one(
-        self, name: str, **options: Unpack[OnlyOneOptions]
+        self, name: Name, **options: Unpack[OnlyOneOptions]
     ) -> Callable[[Callable[_P, _R]], Callable[_P, _R | None]]:
         """Returns a decorator. While the lock is held or in cooldown, a call is skipped and returns `None`."""
-        runner: Runner[Skipped] = Runner(_native.Job(self._client, "only_one", name, dict(options)))
+        named = _jobs.describe(self._client, "only_one", name, options)
+        runner: Runner[Skipped] = Runner(named)
 
         def decorate(function: Callable[_P, _R]) -> Callable[_P, _R | None]:
-            _base.check_function(function, is_async=False)
+            run = runner(function)
 
-            @functools.wraps(function)
+            @named.wraps(function)
             def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R | None:
-                outcome = runner.run_with_lease(lambda _: function(*args, **kwargs))
+                outcome = run(*args, **kwargs)
                 return outcome.value if isinstance(outcome, Ran) else None
 
             return locked
 
         return decorate
 
-    def once(self, key: str, **options: Unpack[OnceOptions]) -> Once:
+    def once(self, key: Name, **options: Unpack[OnceOptions]) -> Once:
         """Describes a job that runs once for this key. See `OnceOptions`."""
-        return Once(_native.Job(self._client, "once", key, dict(options)))
+        return Once(_jobs.describe(self._client, "once", key, options))
 
-    def once_per(self, period: str, name: str, **options: Unpack[OnceOptions]) -> Once:
+    def once_per(self, period: str, name: Name, **options: Unpack[OnceOptions]) -> Once:
         """Describes a job that runs once in each period, such as ``"daily"``, as with ``leasehold run --once``."""
-        return Once(_native.Job(self._client, "once_per", name, dict(period=period, **options)))
+        return Once(
+            _jobs.describe(self._client, "once_per", name, dict(period=check_name(period, "a period"), **options))
+        )
 
     def election(self, name: str, *, ttl: Duration | None = None, note: str | None = None) -> Election:
         """Describes an election. `inspect` shows its leader as the holder of `name`."""
-        return Election(_native.Election(self._client, name, ttl, note))
+        return Election(_native.Election(self._client, check_name(name), ttl, note))
 
     def inspect(self, name: str) -> Snapshot:
         """Returns the holders, waiters and cooldown of a lock."""
-        return wait(self._client.inspect(name))
+        return wait(self._client.inspect(check_name(name)))
 
     def list(self, prefix: str = "") -> Sequence[str]:
         """Returns the sorted names of the locks that are held, waited for or in cooldown, without the namespace."""
-        return wait(self._client.list(prefix))
+        return wait(self._client.list(check_name(prefix, "a prefix")))
 
     def close(self) -> None:
-        """Finishes pending releases and disconnects. Leases that are still held are left to their TTL."""
-        wait(self._client.close())
+        """Ends all waits, finishes pending releases, and disconnects once no lease is held.
+
+        Running blocks and jobs keep their leases until they end. A lease from `acquire` is left to its TTL, and can
+        still be released.
+        """
+        wait(_base.start_close(self._client))
 
     def __enter__(self) -> Self:
         return self

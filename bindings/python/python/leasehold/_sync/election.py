@@ -30,15 +30,18 @@ class Election:
         self._native = native
 
     def campaign(self) -> Term:
-        """Waits until this process is elected, through any outage of the store."""
+        """Waits until this process is elected, through any outage of the store. Dropping the term resigns."""
+        return Term(_base.outside_block(self._native.client, self._elected()))
+
+    def _elected(self) -> _native.Term:
         while not (term := wait(self._native.campaign())).leading:
             # It ended while this thread waited for the GIL. Dropping it resigns.
             del term
-        return Term(term)
+        return term
 
     def __iter__(self) -> Iterator[Term]:
         while True:
-            term = self.campaign()
+            term = Term(self._elected())
             try:
                 yield term
             finally:

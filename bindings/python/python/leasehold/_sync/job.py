@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import concurrent.futures
-import functools
 import inspect
 import threading
 from collections.abc import Callable
 from typing import Generic, ParamSpec, TypeVar
 
 from leasehold import _base, _jobs, _native
+from leasehold._decorators import check_decorated, check_function, check_result
+from leasehold._names import Named
 from leasehold._sync.lock import LostEvent
 from leasehold._sync.wait import wait
 from leasehold.info import AlreadyDone, InProgress, Ran, Skipped
@@ -29,12 +30,16 @@ class JobRun(_base.JobLease):
         """An event that is set when the job must stop: its lease is lost, or `at_most` has passed."""
         return LostEvent(self._native)
 
+    def release(self) -> None:
+        """Does nothing but warn. The end of the run releases the lease."""
+        self._ignore_release()
+
 
 def _complete(value: object) -> None:
     """Waits for work that a function has left to a future. An interrupt cancels it, unless it has started."""
     while isinstance(future := value, concurrent.futures.Future):
         try:
-            value = _base.check_result(future.result())
+            value = check_result(future.result())
         finally:
             future.cancel()
     if inspect.isawaitable(value):
@@ -44,8 +49,8 @@ def _complete(value: object) -> None:
 class Runner(Generic[_S]):
     """Runs functions as a job whose skips have the type `_S`."""
 
-    def __init__(self, native: _native.Job[_S]) -> None:
-        self._native = native
+    def __init__(self, named: Named[_native.Job[_S]]) -> None:
+        self._named = named
 
     def run(self, job: Callable[_P, _R], *args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | _S:
         """Calls `job`, unless the run is skipped. If it raises, it is not marked as done.
@@ -54,18 +59,22 @@ class Runner(Generic[_S]):
             LeaseLost: The lease was lost. If the job had started by then, another caller may have run it too.
             StoreError: The store failed, before the job or while it was being marked.
         """
-        _base.check_function(job, is_async=False)
-        return self.run_with_lease(lambda _: job(*args, **kwargs))
+        check_function(job, is_async=False)
+        named = self._named.for_calls_of(job)(args, kwargs)
+        return self._run(named.fixed, lambda _: job(*args, **kwargs))
 
     def run_with_lease(self, job: Callable[[JobRun], _R]) -> Ran[_R] | _S:
         """Like `run`, for a job that takes its lease, to check it, read its token or set a reason for a failure."""
-        _base.check_function(job, is_async=False)
-        run, method = wait(self._native.begin()), self._native.method
+        check_function(job, is_async=False)
+        return self._run(self._named.fixed, job)
+
+    def _run(self, native: _native.Job[_S], job: Callable[[JobRun], _R]) -> Ran[_R] | _S:
+        run, method = wait(native.begin()), native.method
         if not isinstance(run, _native.JobRun):
             return run
         lease = JobRun(run)
         try:
-            value = _base.check_result(job(lease))
+            value = check_result(job(lease))
             if method == "job":
                 _complete(value)
         except BaseException as error:
@@ -78,15 +87,16 @@ class Runner(Generic[_S]):
 
     def forget(self) -> bool:
         """Removes the mark of the period or key, so that the job can run again. Returns whether there was one."""
-        return wait(self._native.forget())
+        return wait(self._named.fixed.forget())
 
     def __call__(self, job: Callable[_P, _R]) -> Callable[_P, Ran[_R] | _S]:
         """Decorates a function, so that each call goes through `run`."""
-        _base.check_function(job, is_async=False)
+        check_decorated(job, is_async=False)
+        job_for = self._named.for_calls_of(job)
 
-        @functools.wraps(job)
+        @self._named.wraps(job)
         def run(*args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | _S:
-            return self.run(functools.partial(job, *args, **kwargs))
+            return self._run(job_for(args, kwargs).fixed, lambda _: job(*args, **kwargs))
 
         return run
 

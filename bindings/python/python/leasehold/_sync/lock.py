@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 import threading
 from collections.abc import Callable
 from types import TracebackType
@@ -11,6 +10,8 @@ from typing import Generic, ParamSpec, TypeVar
 from leasehold import _base, _native
 from leasehold._base import Duration
 from leasehold._blocks import Blocks
+from leasehold._decorators import check_decorated, check_result
+from leasehold._names import Named
 from leasehold._sync.wait import ends_within
 from leasehold._sync.wait import wait as wait_for
 from leasehold.errors import LeaseholdError
@@ -110,6 +111,7 @@ class _ContextManager(Generic[_E]):
     ) -> None:
         if not (ended := self._blocks.exit()):
             _base.report_unmatched_exit(self._blocks.undecided(), error)
+        _base.check_release(ended, error)
         # If one release raises, dropping the other calls completes them in the background.
         for release in [lease._native.release() for lease in ended if lease is not None]:
             try:
@@ -125,12 +127,16 @@ class Lock(_ContextManager[_L]):
     the body raised. A lock is not re-entrant, except in a `Scope`.
     """
 
-    __slots__ = ("_native", "_wrap")
+    __slots__ = ("_named", "_wrap")
 
-    def __init__(self, native: _native.Lock, wrap: Callable[[_native.Lease], _L]) -> None:
+    def __init__(self, named: Named[_native.Lock], wrap: Callable[[_native.Lease], _L]) -> None:
         super().__init__()
-        self._native = native
+        self._named = named
         self._wrap = wrap
+
+    @property
+    def _native(self) -> _native.Lock:
+        return self._named.fixed
 
     def acquire(self, wait: Duration | None = None) -> _L:
         """Waits for the lock, by default as long as its own `wait`. Keep the lease: it is released when it is dropped.
@@ -141,12 +147,12 @@ class Lock(_ContextManager[_L]):
             LeaseLost: The lock was granted, and lost again while this thread waited for the GIL.
             StoreError: The store failed for the client's timeout.
         """
-        return self._wrap(wait_for(self._native.acquire(wait)))
+        return self._wrap(_base.outside_block(self._native.client, wait_for(self._native.acquire(wait))))
 
     def try_acquire(self) -> _L | None:
         """Returns a lease if the lock is free, and otherwise `None`."""
         lease = wait_for(self._native.try_acquire())
-        return None if lease is None else self._wrap(lease)
+        return None if lease is None else self._wrap(_base.outside_block(self._native.client, lease))
 
     def if_free(self) -> OptionalLock[_L]:
         """Returns a context manager that does not wait, and gives `None` if the lock is busy."""
@@ -157,16 +163,17 @@ class Lock(_ContextManager[_L]):
         return OptionalLock(self._native.acquire_or_fail_open, self._wrap)
 
     def _enter(self) -> _L:
-        return self.acquire()
+        return self._wrap(wait_for(self._native.acquire()))
 
     def __call__(self, function: Callable[_P, _R]) -> Callable[_P, _R]:
         """Decorates a function, so that each call holds the lock."""
-        _base.check_function(function, is_async=False)
+        check_decorated(function, is_async=False)
+        lock_for = self._named.for_calls_of(function)
 
-        @functools.wraps(function)
+        @self._named.wraps(function)
         def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R:
-            with self:
-                return _base.check_result(function(*args, **kwargs))
+            with Lock(lock_for(args, kwargs), self._wrap):
+                return check_result(function(*args, **kwargs))
 
         return locked
 

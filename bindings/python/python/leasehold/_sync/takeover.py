@@ -21,7 +21,7 @@ class Takeover(_ContextManager[Lease], _base.NeedsWith):
             LeaseLost: The ticket has expired or has been used, or the lock was broken.
             StoreError: The store failed for the client's timeout.
         """
-        return Lease(wait(self._native.acquire()))
+        return Lease(_base.outside_block(self._native.client, wait(self._native.acquire())))
 
     def _enter(self) -> Lease:
-        return self.acquire()
+        return Lease(wait(self._native.acquire()))

@@ -2,30 +2,41 @@
 
 import sys
 import time
+from collections.abc import Callable
 from importlib import import_module
-from typing import TypeVar
+from typing import TypeVar, cast
 
 from leasehold import _native
-from leasehold._process import check_fork
+from leasehold._process import check_logging
 
 _T = TypeVar("_T")
+_WaitReadable = Callable[[int, float | None], object]
 
 
 def wait(call: "_native.Call[_T]", timeout: float | None = None) -> _T:
     """Returns the call's result. Cancels it after any exception, such as `TimeoutError` or `KeyboardInterrupt`."""
-    check_fork()
-    if "gevent" not in sys.modules:
+    check_logging()
+    if (wait_readable := _hub_wait()) is None:
         return call.wait(timeout)
     # Another greenlet of this thread may hold the lock, so let it run.
-    notifier, wait_read = _native.Notifier(), import_module("gevent.socket").wait_read
-    deadline = None if timeout is None else time.monotonic() + timeout
+    notifier = _native.Notifier()
+    caller, deadline = notifier.caller(), None if timeout is None else time.monotonic() + timeout
     try:
-        while isinstance(result := call.poll(notifier, 0), _native.Notifier):
-            wait_read(notifier.fileno(), None if deadline is None else max(deadline - time.monotonic(), 0))
+        while isinstance(result := call.poll(caller), _native.Caller):
+            wait_readable(notifier.fileno(), None if deadline is None else max(deadline - time.monotonic(), 0))
             notifier.take()
         return result
     finally:
         call.cancel()
+
+
+def _hub_wait() -> _WaitReadable | None:
+    """Returns how to wait in this thread's hub, if it has one. A hub that we created would leak with the thread."""
+    if (get_hub := getattr(sys.modules.get("gevent.hub"), "_get_hub", None)) is not None and get_hub() is not None:
+        return cast(_WaitReadable, import_module("gevent.socket").wait_read)
+    if (hubs := sys.modules.get("eventlet.hubs")) is not None and hasattr(getattr(hubs, "_threadlocal", None), "hub"):
+        return lambda fd, timeout: hubs.trampoline(fd, read=True, timeout=timeout, timeout_exc=TimeoutError)
+    return None
 
 
 def ends_within(call: "_native.Call[None]", timeout: float | None) -> bool:

@@ -2,6 +2,7 @@
 
 from leasehold.aio._client import Client, LockOptions, RwLock, Scope, connect
 from leasehold.aio._election import Election, Term
+from leasehold.aio._fence import fence
 from leasehold.aio._job import Job, JobRun, Once
 from leasehold.aio._lock import Lease, LeaseSet, Lock, LostEvent, OptionalLock
 from leasehold.aio._takeover import Takeover
@@ -23,4 +24,5 @@ __all__ = [
     "Takeover",
     "Term",
     "connect",
+    "fence",
 ]

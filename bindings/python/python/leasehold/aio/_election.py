@@ -35,12 +35,15 @@ class Election:
         self._native = native
 
     async def campaign(self) -> Term:
-        """Waits until this process is elected, through any outage of the store."""
-        return Term(await wait(self._native.campaign()))
+        """Waits until this process is elected, through any outage of the store. Dropping the term resigns."""
+        return Term(_base.outside_block(self._native.client, await self._elected()))
+
+    async def _elected(self) -> _native.Term:
+        return await wait(self._native.campaign())
 
     async def __aiter__(self) -> AsyncIterator[Term]:
         while True:
-            term = await self.campaign()
+            term = Term(await self._elected())
             try:
                 yield term
             finally:

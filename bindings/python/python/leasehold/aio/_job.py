@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
-import functools
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Generic, ParamSpec, TypeVar
 
 from leasehold import _base, _jobs, _native
+from leasehold._decorators import check_decorated, check_function, check_result
+from leasehold._names import Named
 from leasehold.aio._lock import LossWatcher, LostEvent, OnLost, check_on_lost
 from leasehold.aio._wait import wait
 from leasehold.info import AlreadyDone, InProgress, Ran, Skipped
@@ -29,18 +30,22 @@ class JobRun(_base.JobLease):
         """An event that is set when the job must stop: its lease is lost, or `at_most` has passed."""
         return LostEvent(self._native)
 
+    async def release(self) -> None:
+        """Does nothing but warn. The end of the run releases the lease."""
+        self._ignore_release()
+
 
 async def _complete(value: object) -> None:
     """Waits for work that a function has left to a future."""
     while isinstance(value, asyncio.Future | concurrent.futures.Future):
-        value = _base.check_result(await asyncio.wrap_future(value))
+        value = check_result(await asyncio.wrap_future(value))
 
 
 class Runner(Generic[_S]):
     """Runs functions as a job whose skips have the type `_S`."""
 
-    def __init__(self, native: _native.Job[_S], on_lost: OnLost) -> None:
-        self._native = native
+    def __init__(self, named: Named[_native.Job[_S]], on_lost: OnLost) -> None:
+        self._named = named
         self._on_lost = check_on_lost(on_lost)
 
     async def run(self, job: Callable[_P, Awaitable[_R]], *args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | _S:
@@ -50,13 +55,17 @@ class Runner(Generic[_S]):
             LeaseLost: The lease was lost. If the job had started by then, another caller may have run it too.
             StoreError: The store failed, before the job or while it was being marked.
         """
-        _base.check_function(job, is_async=True)
-        return await self.run_with_lease(lambda _: job(*args, **kwargs))
+        check_function(job, is_async=True)
+        named = self._named.for_calls_of(job)(args, kwargs)
+        return await self._run(named.fixed, lambda _: job(*args, **kwargs))
 
     async def run_with_lease(self, job: Callable[[JobRun], Awaitable[_R]]) -> Ran[_R] | _S:
         """Like `run`, for a job that takes its lease, to check it, read its token or set a reason for a failure."""
-        _base.check_function(job, is_async=True)
-        run, method = await wait(self._native.begin()), self._native.method
+        check_function(job, is_async=True)
+        return await self._run(self._named.fixed, job)
+
+    async def _run(self, native: _native.Job[_S], job: Callable[[JobRun], Awaitable[_R]]) -> Ran[_R] | _S:
+        run, method = await wait(native.begin()), native.method
         if not isinstance(run, _native.JobRun):
             return run
         lease = JobRun(run)
@@ -64,7 +73,7 @@ class Runner(Generic[_S]):
         try:
             result = job(lease)
             # A plain function has done its work by now, so it must be marked as done too.
-            value = _base.check_result(await result if inspect.isawaitable(result) else result)
+            value = check_result(await result if inspect.isawaitable(result) else result)
             if method == "job":
                 await _complete(value)
         except GeneratorExit:
@@ -82,15 +91,16 @@ class Runner(Generic[_S]):
 
     async def forget(self) -> bool:
         """Removes the mark of the period or key, so that the job can run again. Returns whether there was one."""
-        return await wait(self._native.forget())
+        return await wait(self._named.fixed.forget())
 
     def __call__(self, job: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, Ran[_R] | _S]]:
         """Decorates a function, so that each call goes through `run`."""
-        _base.check_decorated_async(job)
+        check_decorated(job, is_async=True)
+        job_for = self._named.for_calls_of(job)
 
-        @functools.wraps(job)
+        @self._named.wraps(job)
         async def run(*args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | _S:
-            return await self.run(functools.partial(job, *args, **kwargs))
+            return await self._run(job_for(args, kwargs).fixed, lambda _: job(*args, **kwargs))
 
         return run
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import functools
 import sys
 from collections.abc import Awaitable, Callable, Coroutine
 from types import TracebackType
@@ -12,6 +11,8 @@ from typing import Any, Generic, Literal, ParamSpec, TypeVar, get_args
 from leasehold import _base, _native
 from leasehold._base import Duration
 from leasehold._blocks import Blocks
+from leasehold._decorators import check_decorated, check_result
+from leasehold._names import Named
 from leasehold.aio._wait import wait as wait_for
 from leasehold.errors import LeaseholdError, LeaseLost
 
@@ -136,6 +137,7 @@ class _ContextManager(Generic[_E]):
             _base.report_unmatched_exit((lease for lease, _ in self._blocks.undecided()), error)
         for _, watcher in ended:
             error = watcher.stop(error)
+        _base.check_release((lease for lease, _ in ended), error)
         # If one release raises, dropping the other calls completes them in the background.
         for release in [lease._native.release() for lease, _ in ended if lease is not None]:
             try:
@@ -147,21 +149,25 @@ class _ContextManager(Generic[_E]):
 class Lock(_ContextManager[_L]):
     """The description of a lock, as `leasehold.Lock` is. Use it with `async with`, or to decorate an `async def`."""
 
-    __slots__ = ("_native", "_wrap")
+    __slots__ = ("_named", "_wrap")
 
-    def __init__(self, native: _native.Lock, wrap: Callable[[_native.Lease], _L], on_lost: OnLost) -> None:
+    def __init__(self, named: Named[_native.Lock], wrap: Callable[[_native.Lease], _L], on_lost: OnLost) -> None:
         super().__init__(on_lost)
-        self._native = native
+        self._named = named
         self._wrap = wrap
+
+    @property
+    def _native(self) -> _native.Lock:
+        return self._named.fixed
 
     async def acquire(self, wait: Duration | None = None) -> _L:
         """Waits for the lock, as `leasehold.Lock.acquire` does."""
-        return self._wrap(await wait_for(self._native.acquire(wait)))
+        return self._wrap(_base.outside_block(self._native.client, await wait_for(self._native.acquire(wait))))
 
     async def try_acquire(self) -> _L | None:
         """Returns a lease if the lock is free, and otherwise `None`."""
         lease = await wait_for(self._native.try_acquire())
-        return None if lease is None else self._wrap(lease)
+        return None if lease is None else self._wrap(_base.outside_block(self._native.client, lease))
 
     def if_free(self) -> OptionalLock[_L]:
         """Returns a context manager that does not wait, and gives `None` if the lock is busy."""
@@ -172,16 +178,17 @@ class Lock(_ContextManager[_L]):
         return OptionalLock(self._native.acquire_or_fail_open, self._wrap, self._on_lost)
 
     async def _enter(self) -> _L:
-        return await self.acquire()
+        return self._wrap(await wait_for(self._native.acquire()))
 
     def __call__(self, function: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, _R]]:
         """Decorates an `async def`, so that each call holds the lock."""
-        _base.check_decorated_async(function)
+        check_decorated(function, is_async=True)
+        lock_for = self._named.for_calls_of(function)
 
-        @functools.wraps(function)
+        @self._named.wraps(function)
         async def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R:
-            async with self:
-                return _base.check_result(await function(*args, **kwargs))
+            async with Lock(lock_for(args, kwargs), self._wrap, self._on_lost):
+                return check_result(await function(*args, **kwargs))
 
         return locked
 

@@ -16,7 +16,7 @@ class Takeover(_ContextManager[Lease], _base.NeedsWith):
 
     async def acquire(self) -> Lease:
         """Takes the lease over, as `leasehold.Takeover.acquire` does."""
-        return Lease(await wait(self._native.acquire()))
+        return Lease(_base.outside_block(self._native.client, await wait(self._native.acquire())))
 
     async def _enter(self) -> Lease:
-        return await self.acquire()
+        return Lease(await wait(self._native.acquire()))

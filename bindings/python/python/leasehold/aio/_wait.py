@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 import weakref
 from typing import TypeVar
 
 from leasehold import _native
-from leasehold._process import check_fork
+from leasehold._process import check_logging
 
 _T = TypeVar("_T")
-
-_keys = itertools.count()
 
 
 class _Calls:
@@ -22,6 +19,13 @@ class _Calls:
         self.loop = loop
         self.notifier = _native.Notifier()
         self.waiting: dict[int, tuple[_native.Call[object], asyncio.Future[None]]] = {}
+        self._callers: weakref.WeakKeyDictionary[asyncio.Task[object], _native.Caller] = weakref.WeakKeyDictionary()
+
+    def caller(self) -> _native.Caller:
+        """Returns the identity of the current task, by which the engine notices that it waits for its own lease."""
+        if (task := asyncio.current_task(self.loop)) is None:
+            return self.notifier.caller()
+        return self._callers.get(task) or self._callers.setdefault(task, self.notifier.caller())
 
 
 class _Reader:
@@ -55,15 +59,22 @@ def _calls_of(loop: asyncio.AbstractEventLoop) -> _Calls:
 
 async def wait(call: _native.Call[_T]) -> _T:
     """Returns the call's result. Only a running task takes the result, so a cancellation cannot lose it."""
-    check_fork()
-    loop, key = asyncio.get_running_loop(), next(_keys)
-    calls = _calls_of(loop)
+    check_logging()
     try:
-        while isinstance(result := call.poll(calls.notifier, key), _native.Notifier):
+        loop = asyncio.get_running_loop()
+    except RuntimeError:
+        call.cancel()
+        raise RuntimeError(
+            "`leasehold.aio` needs a running asyncio loop; with trio, use `leasehold.connect()` on a worker thread"
+        ) from None
+    calls = _calls_of(loop)
+    caller = calls.caller()
+    try:
+        while isinstance(result := call.poll(caller), _native.Caller):
             woken = loop.create_future()
-            calls.waiting[key] = (call, woken)
+            calls.waiting[caller.key] = (call, woken)
             await woken
         return result
     finally:
-        calls.waiting.pop(key, None)
+        calls.waiting.pop(caller.key, None)
         call.cancel()

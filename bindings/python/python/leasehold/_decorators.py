@@ -1,0 +1,60 @@
+"""What all decorators share: the checks of a decorated function, and of its result."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+from collections.abc import AsyncIterator, Callable, Iterator
+from typing import TypeVar
+
+from leasehold._process import warn_once
+
+_T = TypeVar("_T")
+
+_TASK_QUEUES = frozenset(["celery", "dramatiq", "huey", "taskiq", "procrastinate"])
+"""The packages whose task objects stand for a function that a worker finds by name."""
+
+
+@contextlib.contextmanager
+def _blocking() -> Iterator[None]:
+    yield
+
+
+@contextlib.asynccontextmanager
+async def _awaiting() -> AsyncIterator[None]:
+    yield
+
+
+_GENERATED_MANAGERS = (type(_blocking()), type(_awaiting()))
+
+
+def check_function(function: Callable[..., object], *, is_async: bool) -> None:
+    """Rejects a function whose body would run after its call, and so without the lock."""
+    if not callable(function):
+        raise TypeError(f"expected a function, not {type(function).__name__}")
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise TypeError("a generator runs after its call has returned: take the lock inside it, in a `with` block")
+    if inspect.iscoroutinefunction(function) and not is_async:
+        raise TypeError("an `async def` needs a client from `leasehold.aio`")
+
+
+def check_decorated(function: Callable[..., object], *, is_async: bool) -> None:
+    """Also rejects a plain function for an async decorator, because its callers would not await the wrapper."""
+    if any(kind.__module__.partition(".")[0] in _TASK_QUEUES for kind in type(function).__mro__):
+        name = getattr(function, "__name__", type(function).__name__)
+        warn_once(f"workers run the task {name} without its lock: put Leasehold's decorator below the task decorator")
+    check_function(function, is_async=is_async)
+    if is_async and not inspect.iscoroutinefunction(function):
+        raise TypeError("a client from `leasehold.aio` decorates only an `async def`")
+
+
+def check_result(result: _T) -> _T:
+    """Rejects the result of a function whose kind a wrapper has hidden."""
+    if isinstance(result, _GENERATED_MANAGERS):
+        name = getattr(getattr(result, "gen", None), "__qualname__", "")
+        warn_once(f"the context manager {name} runs without its lock: take the lock inside it, in a `with` block")
+    if inspect.iscoroutine(result):
+        result.close()
+    elif not inspect.isgenerator(result) and not inspect.isasyncgen(result):
+        return result
+    raise TypeError(f"the function returned a {type(result).__name__}, whose body would run without the lock")

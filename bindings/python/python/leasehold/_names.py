@@ -1,0 +1,177 @@
+"""Names that a decorator computes from the arguments of each call."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import inspect
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from inspect import Parameter, Signature
+from typing import Any, Generic, TypeAlias, TypeVar, cast
+
+from leasehold._process import warn_once
+
+Name: TypeAlias = str | Callable[..., str]
+"""A name or, for a decorator, a function that returns one. That takes any of the decorated function's parameters."""
+
+Names: TypeAlias = str | Callable[..., str | Iterable[str]]
+"""The same for `lock_all`, where a function may return several names."""
+
+_T = TypeVar("_T")
+_F = TypeVar("_F", bound=Callable[..., object])
+_OfCall: TypeAlias = Callable[[Sequence[Any], Mapping[str, Any]], _T]
+"""A function of a call's positional and keyword arguments."""
+
+_POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
+_VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
+_PLACEHOLDER = re.compile(r"(?:\{|%\()(\w+)")
+_ADDRESS = re.compile(r"<[^<>]* at 0x[0-9a-f]+>")
+
+
+class Named(Generic[_T]):
+    """A native lock or job, which `build` makes from the names: once or, if any is a function, for each call."""
+
+    __slots__ = ("_build", "_fixed", "_names", "_takes_many")
+
+    def __init__(self, build: Callable[..., _T], *names: Names, takes_many: bool = False) -> None:
+        self._build, self._names, self._takes_many = build, names, takes_many
+        self._fixed: _T | None = None
+        if any(map(callable, names)):
+            # This reports an invalid option now.
+            build(*("computed" if callable(name) else check_name(name) for name in names))
+        else:
+            self._fixed = build(*map(check_name, names))
+
+    @property
+    def fixed(self) -> _T:
+        """The lock or job, outside a decorator."""
+        if self._fixed is None:
+            raise TypeError("a name that is a function works only in a decorator: give the name itself here")
+        return self._fixed
+
+    @property
+    def is_computed(self) -> bool:
+        """Whether a name depends on the arguments."""
+        return self._fixed is None
+
+    def for_calls_of(self, function: Callable[..., object]) -> _OfCall[Named[_T]]:
+        """Returns what gives the lock or job for a call. Raises `TypeError` if the names do not fit `function`."""
+        for name in self._names:
+            if isinstance(name, str):
+                _warn_of_placeholder(name, function)
+        if not self.is_computed:
+            return lambda args, kwargs: self
+        parts = [name if isinstance(name, str) else _adapt(name, function) for name in self._names]
+
+        def build(args: Sequence[Any], kwargs: Mapping[str, Any]) -> Named[_T]:
+            names = ([part] if isinstance(part, str) else self._checked(part(args, kwargs)) for part in parts)
+            return Named(self._build, *(name for some in names for name in some))
+
+        return build
+
+    def _checked(self, result: object) -> list[str]:
+        many = result if self._takes_many and isinstance(result, Iterable) and not isinstance(result, str) else [result]
+        names = [check_name(name, "a computed name or key") for name in many]
+        if address := next(filter(_ADDRESS.search, names), None):
+            raise ValueError(f"the name {address!r} differs in each process: use the object's id, not the object")
+        return names
+
+    def wraps(self, function: Callable[..., object]) -> Callable[[_F], _F]:
+        """Like `functools.wraps`. Celery, which ignores `__wrapped__`, also sees the parameters that give a name."""
+
+        def decorate(wrapper: _F) -> _F:
+            functools.update_wrapper(wrapper, function)
+            if self.is_computed and inspect.isfunction(function) and not hasattr(function, "__wrapped__"):
+                cast(Any, wrapper).__signature__ = inspect.signature(function)
+            return wrapper
+
+        return decorate
+
+
+def check_name(name: object, what: str = "a name") -> str:
+    """Checks the type of a name. The native module checks its text."""
+    if not isinstance(name, str):
+        raise TypeError(f"{what} must be a str, not {type(name).__name__}")
+    return name
+
+
+def _label(function: Callable[..., object]) -> str:
+    return getattr(function, "__qualname__", type(function).__name__)
+
+
+def _warn_of_placeholder(name: str, function: Callable[..., object]) -> None:
+    """Braces alone prove nothing: they also mark a hash tag of Redis Cluster."""
+    if not (fields := _PLACEHOLDER.findall(name)):
+        return
+    with contextlib.suppress(ValueError):
+        parameters = inspect.signature(function).parameters
+        if used := ", ".join(parameter for parameter in parameters if parameter in fields):
+            template = re.sub(r"%\((\w+)\).", r"{\1}", name)
+            warn_once(
+                f"the name {name!r} is not a template, so all calls of {_label(function)} share it; "
+                f"write `lambda {used}: f{template!r}`"
+            )
+
+
+def _adapt(compute: Callable[..., _T], function: Callable[..., object]) -> _OfCall[_T]:
+    """Returns what calls `compute` with those arguments of a call of `function` that it asks for."""
+    if any(is_kind(compute) for is_kind in (inspect.iscoroutinefunction, inspect.isasyncgenfunction)):
+        raise TypeError("the function that computes a name must not be an `async def`")
+    signature = inspect.signature(function)
+    if isinstance(template := getattr(compute, "__self__", None), str) and compute == template.format:
+        return lambda args, kwargs: compute(*args, **_Arguments(signature, args, kwargs).named)
+    wanted = list(inspect.signature(compute).parameters.values())
+    if Parameter.VAR_POSITIONAL in (kinds := {each.kind for each in wanted}) and kinds.issubset(_VARIADIC):
+        return lambda args, kwargs: compute(*args, **(kwargs if Parameter.VAR_KEYWORD in kinds else {}))
+    sources = {each.name: _source(each, index, function) for index, each in enumerate(wanted)}
+
+    def call(args: Sequence[Any], kwargs: Mapping[str, Any]) -> _T:
+        given = _Arguments(signature, args, kwargs)
+        positional: list[Any] = []
+        keywords: dict[str, Any] = {}
+        for each in wanted:
+            if each.kind is Parameter.VAR_POSITIONAL:
+                positional += given.extra
+            elif each.kind is Parameter.VAR_KEYWORD:
+                keywords |= {name: value for name, value in given.named.items() if name not in sources}
+            elif (value := given.named.get(sources[each.name], each.default)) is Parameter.empty:
+                raise TypeError(f"{_label(function)}() is missing the argument {each.name!r}, which its name needs")
+            elif each.kind is Parameter.KEYWORD_ONLY:
+                keywords[each.name] = value
+            else:
+                positional.append(value)
+        return compute(*positional, **keywords)
+
+    return call
+
+
+def _source(wanted: Parameter, index: int, function: Callable[..., object]) -> str:
+    """Returns the name of the argument of `function` that a parameter takes."""
+    parameters = list(inspect.signature(function).parameters.values())
+    names = [each.name for each in parameters if each.kind not in _VARIADIC]
+    if wanted.name in names or wanted.kind in _VARIADIC or wanted.default is not Parameter.empty:
+        return wanted.name
+    if wanted.name.startswith("_") and index < len(parameters) and parameters[index].kind in _POSITIONAL:
+        return parameters[index].name
+    if any(each.kind is Parameter.VAR_KEYWORD for each in parameters):
+        return wanted.name
+    raise TypeError(
+        f"the name needs {wanted.name!r}, which is not a parameter of {_label(function)}({', '.join(names)})"
+    )
+
+
+class _Arguments:
+    """The arguments of a call with the defaults, however the caller has passed them."""
+
+    def __init__(self, signature: Signature, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
+        # An inner decorator may supply the rest.
+        bound = signature.bind_partial(*args, **kwargs)
+        bound.apply_defaults()
+        self.named: dict[str, Any] = {}
+        self.extra: Sequence[Any] = ()
+        for name, value in bound.arguments.items():
+            if (kind := signature.parameters[name].kind) is Parameter.VAR_POSITIONAL:
+                self.extra = value
+            else:
+                self.named |= value if kind is Parameter.VAR_KEYWORD else {name: value}

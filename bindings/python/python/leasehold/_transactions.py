@@ -1,0 +1,74 @@
+"""Warns of a lock or job that ends before the transaction of Django or SQLAlchemy that it should protect."""
+
+from __future__ import annotations
+
+import functools
+import sys
+import traceback
+import weakref
+from contextvars import ContextVar
+from typing import Any
+
+from leasehold._process import warn_once
+
+_sessions: ContextVar[tuple[weakref.ref[Any], ...]] = ContextVar("leasehold_sessions", default=())
+"""The transactions of SQLAlchemy's sessions that this thread or task has begun."""
+
+
+def are_possible() -> bool:
+    """Returns whether the program has imported either framework."""
+    return "django.db" in sys.modules or "sqlalchemy.orm" in sys.modules
+
+
+def watch_sessions() -> None:
+    """Starts to follow SQLAlchemy's sessions, if the program has imported them."""
+    if (session := getattr(sys.modules.get("sqlalchemy.orm"), "Session", None)) is not None:
+        _listen(session)
+
+
+@functools.cache
+def _listen(session: type) -> None:
+    sys.modules["sqlalchemy.event"].listen(session, "after_transaction_create", _on_begin)
+
+
+def _on_begin(session: Any, transaction: Any) -> None:
+    if transaction.parent is None:
+        _sessions.set((*map(weakref.ref, _active_transactions()), weakref.ref(transaction)))
+
+
+def _active_transactions() -> list[Any]:
+    return [each for reference in _sessions.get() if (each := reference()) is not None and each.is_active]
+
+
+def _may_have_writes(transaction: Any) -> bool:
+    """A session also begins a transaction by itself for any read, and those are harmless."""
+    if getattr(getattr(transaction, "origin", None), "name", "AUTOBEGIN") != "AUTOBEGIN":
+        return True
+    session, flushed = (
+        transaction.session,
+        (getattr(transaction, name, None) for name in ("_new", "_dirty", "_deleted")),
+    )
+    return bool(any(flushed) or session.new or session.dirty or session.deleted)
+
+
+def _is_django_atomic() -> bool:
+    connections = getattr(sys.modules.get("django.db"), "connections", None)
+    # Django reads the settings for the first connection.
+    if connections is None or "settings" not in vars(connections) or sys.modules["django"].VERSION < (4, 1):
+        return False
+    blocks = (block for each in connections.all(initialized_only=True) for block in each.atomic_blocks)
+    return any(not getattr(block, "_from_testcase", False) for block in blocks)
+
+
+def check_committed(consequence: str) -> None:
+    """Warns, once for each place in the program, if the caller's transaction is still open."""
+    watch_sessions()
+    if _is_django_atomic():
+        advice = "put `transaction.atomic()` inside it, and exempt the view from ATOMIC_REQUESTS"
+    elif any(map(_may_have_writes, _active_transactions())):
+        advice = "commit the session inside it"
+    else:
+        return
+    for frame, line in traceback.walk_stack(sys._getframe()):
+        if str(frame.f_globals.get("__name__")).partition(".")[0] not in ("leasehold", "contextlib"):
+            return warn_once(f"{frame.f_code.co_filename}:{line}: {consequence}; {advice}")

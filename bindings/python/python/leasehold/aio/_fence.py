@@ -1,0 +1,53 @@
+"""Checks fencing tokens on an async connection."""
+
+from __future__ import annotations
+
+import inspect
+from typing import Any
+
+from leasehold import _fence
+
+
+async def fence(connection: Any, resource: str, token: int) -> None:
+    """Records `token` in the connection's transaction, as `leasehold.fence` does.
+
+    Args:
+        connection: A connection of asyncpg, psycopg, aiosqlite, aiomysql or asyncmy, or SQLAlchemy's `AsyncConnection`
+            or `AsyncSession`.
+        resource: What is protected, usually the lock's name.
+        token: The lease's token.
+
+    Raises:
+        StaleToken: A higher token has been recorded.
+        ValueError: The connection is in autocommit mode with no open transaction, so nothing would be protected.
+    """
+    _fence.check_arguments(resource, token)
+    if _fence.is_instance(connection, "sqlalchemy.ext.asyncio", "async_scoped_session"):
+        connection = connection()
+    if _fence.is_instance(connection, "sqlalchemy.ext.asyncio", "AsyncConnection", "AsyncSession"):
+        await connection.run_sync(_fence.fence, resource, token)
+        return
+    driver = _fence.find_driver(connection, _fence.ASYNC_DRIVERS)
+    if driver is None or _fence.is_instance(connection, "psycopg", "Connection"):
+        raise TypeError(
+            f"expected an async connection of {', '.join(_fence.ASYNC_DRIVERS)} or SQLAlchemy, not "
+            f"{type(connection)}; for a blocking connection, call `leasehold.fence`"
+        )
+    dialect, placeholder = driver
+    for step in _fence.steps(dialect, connection, resource, token):
+        with step.running():
+            await _run(connection, step, placeholder)
+
+
+async def _run(connection: Any, step: _fence.Step, placeholder: str) -> None:
+    if placeholder == "$":
+        # asyncpg's cursors are of another kind.
+        step.rows = await connection.fetch(step.statement, *step.parameters)
+        return
+    cursor = connection.cursor()
+    async with await cursor if inspect.isawaitable(cursor) else cursor as opened:
+        await opened.execute(step.text(placeholder), step.parameters)
+        if step.has_rows:
+            step.rows = list(await opened.fetchall())
+        else:
+            step.count = opened.rowcount

@@ -1,0 +1,200 @@
+"""Decorators: names from arguments, the frameworks that read a signature, and spellings that do something else."""
+
+import asyncio
+import contextlib
+import functools
+import inspect
+import json
+
+import celery
+import fastapi
+import kombu.utils.json
+import pytest
+from conftest import call_asgi
+
+import leasehold
+
+FORMS = {
+    "lock": lambda client, name: client.lock(name),
+    "scope": lambda client, name: client.scope().lock(name),
+    "read": lambda client, name: client.rwlock(name).read(),
+    "write": lambda client, name: client.rwlock(name).write(),
+    "semaphore": lambda client, name: client.semaphore(name, 2),
+    "lock_all": lambda client, name: client.lock_all(name),
+    "only_one": lambda client, name: client.only_one(name),
+    "job": lambda client, name: client.job(name),
+    "once": lambda client, name: client.once(name),
+    "once_per": lambda client, name: client.once_per("daily", name),
+}
+
+
+@pytest.fixture
+def app():
+    with celery.Celery(broker="memory://", set_as_current=False) as app:
+        yield app
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_every_form_takes_its_name_from_the_call(url, client, form):
+    held = []
+
+    def ship(order_id):
+        held.extend(client.list())
+
+    async def ship_async(order_id):
+        ship(order_id)
+
+    FORMS[form](client, lambda order_id: f"order:{order_id}")(ship)(1)
+    asyncio.run(FORMS[form](leasehold.aio.Client(url), lambda order_id: f"order:{order_id}")(ship_async)(order_id=2))
+    assert held == ["order:1", "order:2"]
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        (lambda order, shop: f"{shop}:{order}", "eu:7"),
+        (lambda mode: mode, "fast"),
+        (lambda *, order: f"{order}", "7"),
+        (lambda order, /: f"{order}", "7"),
+        (lambda self, order: f"{self.tenant}:{order}", "acme:7"),
+        (lambda _, order, *rest, **others: f"{order}:{others['shop']}", "7:eu"),
+        (lambda **given: f"{given['order']}", "7"),
+        (lambda order, prefix="p": f"{prefix}:{order}", "p:7"),
+        (lambda shop="other": shop, "eu"),
+        (lambda: "constant", "constant"),
+        ("{shop}:{order}".format, "eu:7"),
+        (functools.partial(lambda prefix, order: f"{prefix}:{order}", "p"), "p:7"),
+    ],
+)
+def test_a_name_does_not_depend_on_how_the_arguments_are_passed(client, name, expected):
+    class Orders:
+        tenant = "acme"
+
+        @client.lock(name)
+        def ship(self, order, shop="eu", *, mode="fast"):
+            return client.list()
+
+    ship = Orders().ship
+    assert ship(7) == ship(order=7) == ship(7, "eu") == ship(mode="fast", shop="eu", order=7) == [expected]
+
+
+def test_variadic_parameters(client):
+    @client.lock(lambda *args, **kwargs: f"{args[0]}:{kwargs['b']}")
+    @client.lock(lambda a, *rest: f"rest:{a}:{rest[0]}")
+    @client.lock(lambda b: f"keyword:{b}")
+    def work(a, *rest, **options):
+        return client.list()
+
+    assert work(1, 2, b=3) == ["1:3", "keyword:3", "rest:1:2"]
+
+
+def test_several_names_and_a_key(client):
+    @client.lock_all("bank", lambda source: f"a:{source}", lambda targets: (f"a:{target}" for target in targets))
+    def transfer(source, targets):
+        return client.list()
+
+    def welcome(user):
+        return user
+
+    assert transfer(1, [2, 1]) == ["a:1", "a:2", "bank"]
+    job = client.job("welcome", key=lambda user: user)
+    assert [job(welcome)("ann"), job.run(welcome, user="bob")] == [leasehold.Ran("ann"), leasehold.Ran("bob")]
+    assert job(welcome)("ann").reason == "done"
+
+
+def test_mistakes_fail_early(client):
+    def ship(order_id):
+        pytest.fail("it ran")
+
+    async def name(order_id):
+        return "x"
+
+    with pytest.raises(TypeError, match=r"needs 'order', which is not a parameter of .*ship\(order_id\)"):
+        client.lock(lambda order: order)(ship)
+    with pytest.raises(TypeError, match="async def"):
+        client.once(name)(ship)
+    with pytest.raises(TypeError, match="tll"):
+        client.lock(lambda: "x", tll="1s")
+    lock = client.lock(lambda order_id: order_id)
+    for use in [lock.__enter__, lock.acquire, lock.if_free, client.once(lambda: "x").forget]:
+        with pytest.raises(TypeError, match="only in a decorator"):
+            use()
+    for arguments, error, message in [
+        ([], TypeError, "missing the argument 'order_id'"),
+        ([None], TypeError, "must be a str, not NoneType"),
+        ([f"order:{object()}"], ValueError, "differs in each process"),
+        ([""], leasehold.ConfigError, "empty"),
+    ]:
+        with pytest.raises(error, match=message):
+            lock(ship)(*arguments)
+
+
+def test_fastapi_sees_the_parameters(url, client):
+    app, aio = fastapi.FastAPI(), leasehold.aio.Client(url)
+
+    @app.post("/blocking/{order_id}")
+    @client.lock(lambda order_id: f"order:{order_id}")
+    def blocking(order_id: int, count: int = 1):
+        return [count, *client.list()]
+
+    @app.post("/async/{order_id}")
+    @aio.lock(lambda order_id: f"order:{order_id}")
+    async def awaiting(order_id: int, count: int = 1):
+        return [count, *await aio.list()]
+
+    for path in ["blocking", "async"]:
+        assert asyncio.run(call_asgi(app, f"/{path}/007?count=2")) == (200, [2, "order:7"])
+
+
+def test_celery_sees_the_parameters(client, app):
+    @app.task(bind=True)
+    @client.lock(lambda order_id: f"order:{order_id}")
+    def ship(self, order_id):
+        return client.list()
+
+    assert ship.apply((7,)).get() == ship.apply(kwargs={"order_id": 7}).get() == ["order:7"]
+    assert list(inspect.signature(ship.run).parameters) == ["order_id"]
+    with pytest.raises(TypeError, match="order_id"):
+        ship.delay()
+
+
+def test_celery_can_store_every_outcome(client, other):
+    def stored(outcome):
+        return json.loads(kombu.utils.json.dumps(outcome))
+
+    once, job = client.once_per("365d", "report"), client.job("x")
+    assert stored(once.run(list)) == {"outcome": "ran", "value": []}
+    assert stored(once.run(list))["outcome"] == "already_done"
+    with other.lock("x") as lease:
+        for outcome, name in [(job.run(list), "skipped"), (client.once("x").run(list), "in_progress")]:
+            assert (stored(outcome)["outcome"], stored(outcome)["busy"]["holder"]["token"]) == (name, lease.token)
+        assert stored(client.inspect("x"))["holders"][0]["token"] == lease.token
+
+
+@pytest.mark.parametrize("form", FORMS)
+@pytest.mark.parametrize("name", ["welcome:{user}", "welcome:%(user)s"])
+def test_a_template_warns_and_keeps_its_key(client, caplog, form, name):
+    held = []
+    FORMS[form](client, "welcome:{tag}")(lambda user: None)
+    assert not caplog.records
+    welcome = FORMS[form](client, name)(lambda user: held.extend(client.list()))
+    assert "write `lambda user: f'welcome:{user}'`" in caplog.text
+    welcome("ann")
+    assert held == [name]
+
+
+@pytest.mark.parametrize("form", ["lock", "only_one", "job"])
+def test_a_decorator_above_a_task_or_a_context_manager_warns(client, app, caplog, form):
+    @FORMS[form](client, "x")
+    @app.task
+    def report():
+        pass
+
+    @FORMS[form](client, "x")
+    @contextlib.contextmanager
+    def session():
+        yield
+
+    session()
+    assert "the task report without its lock: put Leasehold's decorator below" in caplog.text
+    assert "session runs without its lock: take the lock inside it" in caplog.text

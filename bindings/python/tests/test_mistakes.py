@@ -1,0 +1,152 @@
+"""Natural spellings that would silently do something else, and the messages for common mistakes."""
+
+import asyncio
+import contextlib
+
+import pytest
+import sqlalchemy
+import sqlalchemy.ext.asyncio
+import sqlalchemy.orm
+from conftest import output, until
+
+import leasehold
+
+
+def test_a_dropped_term_warns(url, client, caplog):
+    for _ in client.election("kept"):
+        break
+    client.election("kept").campaign().resign()
+    client.election("blocking").campaign()
+
+    async def main():
+        await leasehold.aio.Client(url).election("async").campaign()
+
+    asyncio.run(main())
+    until(lambda: "name=blocking" in caplog.text and "name=async" in caplog.text)
+    assert caplog.text.count("write `term = election.campaign()`") == 2
+
+
+def test_releasing_the_lease_of_a_job_does_not_repeat_it(url, client, caplog):
+    def work(run):
+        run.release()
+        return run.state
+
+    async def work_async(run):
+        await run.release()
+        return run.state
+
+    assert client.once("a").run_with_lease(work) == leasehold.Ran("held")
+    assert asyncio.run(leasehold.aio.Client(url).once("b").run_with_lease(work_async)) == leasehold.Ran("held")
+    assert all(isinstance(client.once(key).run(int), leasehold.AlreadyDone) for key in "ab")
+    assert "does nothing in a job" in caplog.text
+
+
+@pytest.mark.parametrize("kind", [leasehold.Client, leasehold.aio.Client])
+def test_none_is_refused_by_name(url, kind):
+    client = kind(url)
+    for describe in [client.lock, client.rwlock, client.lock_all, client.job, client.once, client.election]:
+        with pytest.raises(TypeError, match="a name must be a str, not NoneType"):
+            describe(None)
+    # Without a period, the name would be a key, and the job would run only once.
+    with pytest.raises(TypeError, match="a period must be a str"):
+        client.once_per(None, "report")
+
+
+def test_a_misspelt_period_names_no_flag(client):
+    with pytest.raises(leasehold.ConfigError) as error:
+        client.once_per("dayly", "report").run(int)
+    assert error.value.hint == "did you mean daily?"
+
+
+def test_a_task_that_waits_for_itself_is_told(url, caplog):
+    lock = leasehold.aio.Client(url).lock("x")
+
+    async def nested():
+        async with lock, lock:
+            pass
+
+    async def main():
+        task = asyncio.create_task(nested())
+        await asyncio.to_thread(until, lambda: "a lock that it acquired itself" in caplog.text)
+        assert task.cancel()
+
+    asyncio.run(main())
+
+
+def test_a_lock_or_job_inside_a_django_transaction_warns(python):
+    script = """
+        import django, logging
+        from django.conf import settings
+        from django.db import transaction
+        client = leasehold.connect(URL)
+        logging.basicConfig(stream=sys.stdout, format="%(message)s")
+        def use():
+            with client.lock("x"), transaction.atomic():
+                pass
+            client.job("y").run(int)
+        client.job("before the settings").run(int)
+        settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}})
+        django.setup()
+        use()
+        import django.test
+        class Test(django.test.TestCase):
+            def test(self):
+                use()
+        import unittest
+        print(unittest.defaultTestLoader.loadTestsFromTestCase(Test).run(unittest.TestResult()).wasSuccessful())
+        for _ in range(2):
+            with transaction.atomic():
+                use()
+    """
+    text = " ".join(output(python(script)))
+    assert text.startswith("True <string>:10: a lock is released before its transaction commits")
+    assert "<string>:12: a job ends before its transaction commits" in text
+    assert text.count("put `transaction.atomic()` inside it") == 2
+
+
+class Base(sqlalchemy.orm.DeclarativeBase):
+    pass
+
+
+class Order(Base):
+    __tablename__ = "orders"
+    id: sqlalchemy.orm.Mapped[int] = sqlalchemy.orm.mapped_column(primary_key=True)
+
+
+@pytest.mark.parametrize(
+    ("begins", "steps", "warns"),
+    [
+        (True, [], True),
+        (False, ["add"], True),
+        (False, ["add", "flush"], True),
+        (False, ["read", "add", "commit", "read"], False),
+    ],
+)
+def test_a_lock_that_ends_before_a_sqlalchemy_commit_warns(client, caplog, begins, steps, warns):
+    engine, order = sqlalchemy.create_engine("sqlite://"), Order()
+    Base.metadata.create_all(engine)
+    with sqlalchemy.orm.Session(engine) as session, session.begin() if begins else contextlib.nullcontext():
+        actions = {"add": lambda: session.add(order), "read": session.query(Order).all}
+        with client.lock("x"):
+            for step in steps:
+                (actions.get(step) or getattr(session, step))()
+    engine.dispose()
+    assert ("commit the session inside it" in caplog.text) == warns
+
+
+def test_only_the_task_with_an_open_async_session_is_warned(url, caplog):
+    lock, session = leasehold.aio.Client(url).lock("x"), sqlalchemy.ext.asyncio.AsyncSession()
+
+    async def use():
+        async with lock:
+            pass
+
+    async def main():
+        other = asyncio.create_task(use())
+        async with session.begin():
+            await other
+            assert not caplog.records
+            await use()
+
+    asyncio.run(main())
+    assert "commit the session inside it" in caplog.text
