@@ -1,0 +1,92 @@
+"""Runs each sample of the guide to frameworks under its framework."""
+
+import asyncio
+import contextlib
+import re
+import sqlite3
+import textwrap
+import types
+from pathlib import Path
+
+import pytest
+import sqlalchemy.ext.asyncio
+from conftest import call_asgi, output
+
+import leasehold
+
+GUIDE = (Path(__file__).parents[3] / "docs/guide/python-frameworks.md").read_text()
+SAMPLES = dict(re.findall(r"^## (\w+)\n.*?^```python\n(.*?)^```", GUIDE, re.DOTALL | re.MULTILINE))
+
+
+@pytest.fixture(autouse=True)
+def configured(isolated, url, monkeypatch):
+    monkeypatch.setenv("LEASEHOLD_STORE", url)
+
+
+@pytest.fixture
+def shop(tmp_path):
+    """A database with the account 17. Afterwards, the test must have made one fenced deposit."""
+    with contextlib.closing(sqlite3.connect(path := tmp_path / "shop.db")) as db:
+        db.executescript(f"{leasehold.fence_table('sqlite')}; CREATE TABLE account AS SELECT 17 AS id, 0 AS balance")
+        yield path
+        assert db.execute("SELECT balance FROM account").fetchall() == [(1,)]
+
+
+def load(section):
+    module = types.ModuleType("sample")
+    exec(SAMPLES[section], vars(module))
+    return module
+
+
+def test_every_sample_is_tested():
+    assert list(SAMPLES) == ["FastAPI", "Celery", "Django", "SQLAlchemy"]
+    assert GUIDE.count("```python") == len(SAMPLES)
+
+
+def test_fastapi(client):
+    app = load("FastAPI").app
+
+    def statuses():
+        return [asyncio.run(call_asgi(app, path))[0] for path in ["/orders/17/ship", "/orders/18/ship", "/import"]]
+
+    with client.lock_all("order:17", "import"):
+        assert statuses() == [503, 200, 409]
+    assert statuses() == [200, 200, 200]
+
+
+def test_celery(python):
+    script = """
+        from celery.contrib.testing.worker import start_worker
+        app.conf.update(broker_url="memory://", result_backend="cache+memory://")
+        app.conf.broker_transport_options = {"polling_interval": 0.01}
+        with start_worker(app, perform_ping_check=False):
+            results = [deposit.delay(17, amount=5), report.delay(), report.delay()]
+            amount, first, second = (result.get(interval=0.01) for result in results)
+            print(amount, first["outcome"], first["value"], second["outcome"], file=sys.__stdout__)
+    """
+    # No day ends between the two runs.
+    sample = SAMPLES["Celery"].replace('"daily"', '"3650d"')
+    assert output(python(sample + textwrap.dedent(script))) == ["5", "ran", "report.pdf", "skipped"]
+
+
+def test_django(python, shop):
+    script = f"""
+        import django, django.test, django.urls, logging
+        database = {{"ENGINE": "django.db.backends.sqlite3", "NAME": {str(shop)!r}, "ATOMIC_REQUESTS": True}}
+        django.conf.settings.configure(DATABASES={{"default": database}}, ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"])
+        django.setup()
+        logging.basicConfig(stream=sys.stdout)
+        urlpatterns = [django.urls.path("<int:account>", deposit)]
+        print(django.test.Client().post("/17").status_code)
+    """
+    assert output(python(SAMPLES["Django"] + textwrap.dedent(script))) == ["200"]
+
+
+def test_sqlalchemy(shop, caplog):
+    async def main():
+        engine = sqlalchemy.ext.asyncio.create_async_engine(f"sqlite+aiosqlite:///{shop}")
+        await load("SQLAlchemy").deposit(sqlalchemy.ext.asyncio.async_sessionmaker(engine), 17)
+        await engine.dispose()
+
+    asyncio.run(main())
+    assert not caplog.records
