@@ -7,6 +7,7 @@ use leasehold::{ConfigError, Leasehold, Result, Secret, Token};
 
 use crate::handles::{Handle, Table};
 use crate::message::{Reply, Request};
+use crate::meter::{self, Meter};
 use crate::{call, convert, password};
 
 static CLIENTS: Table<Leasehold> = Table::new();
@@ -33,6 +34,8 @@ pub(crate) fn connect(password_source: Handle, mut request: Request<'_>) -> Resu
     };
     let builder = bindings::with_login(builder, login);
     let builder = if password_source == 0 { builder } else { password::ask(builder, password_source) };
+    let meter = request.flag().then(Meter::new);
+    let builder = meter.iter().fold(builder, |builder, meter| builder.observer(meter.clone()));
     call::start(async move {
         let client = if let Some(url) = url {
             let builder = builder.namespace(namespace.unwrap_or_default());
@@ -41,12 +44,17 @@ pub(crate) fn connect(password_source: Handle, mut request: Request<'_>) -> Resu
         } else {
             Box::pin(connect_configured(builder, namespace, timeout)).await?
         };
-        Ok(Reply::done().text(client.store()).number(CLIENTS.add(client)))
+        let (reply, handle) = (Reply::done().text(client.store()), CLIENTS.add(client));
+        if let Some(meter) = meter {
+            meter.register(handle);
+        }
+        Ok(reply.number(handle))
     })
 }
 
 /// Closes the client once its leases and jobs have ended. It does nothing a second time.
 pub(crate) fn close(client: Handle, _: Request<'_>) -> Result<Reply> {
+    meter::forget(client);
     let client = CLIENTS.remove(client);
     call::start(async move {
         if let Some(client) = client {
@@ -58,6 +66,7 @@ pub(crate) fn close(client: Handle, _: Request<'_>) -> Result<Reply> {
 
 /// Gives up a client that Java can no longer use. Its calls and leases keep it open until they end.
 pub(crate) fn forget(client: Handle, _: Request<'_>) -> Result<Reply> {
+    meter::forget(client);
     CLIENTS.remove(client);
     Ok(Reply::done())
 }
@@ -77,6 +86,10 @@ pub(crate) fn namespace(client: Handle, _: Request<'_>) -> Result<Reply> {
 
 pub(crate) fn shares_shedlock_table(client: Handle, _: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().flag(shares_shedlock(&get(client)?)))
+}
+
+pub(crate) fn url_prefix(client: Handle, _: Request<'_>) -> Result<Reply> {
+    Ok(Reply::done().list(bindings::url_prefix(&get(client)?), Reply::text))
 }
 
 /// Replies whether the store has told, and then its answer.

@@ -12,7 +12,7 @@ use leasehold::Result;
 use crate::convert::{error_reply, panic_reply};
 use crate::handles::Handle;
 use crate::message::{Reply, Request};
-use crate::{call, client, election, fence, job, lease, log, password};
+use crate::{call, client, election, fence, job, lease, log, meter, password};
 
 type Operation = fn(Handle, Request<'_>) -> Result<Reply>;
 
@@ -59,6 +59,8 @@ export! {
     Java_io_leasehold_Native_namespace => client::namespace,
     Java_io_leasehold_Native_sharesShedLockTable => client::shares_shedlock_table,
     Java_io_leasehold_Native_shedLockNeedsUtc => client::shedlock_table_needs_utc,
+    Java_io_leasehold_Native_urlPrefix => client::url_prefix,
+    Java_io_leasehold_Native_takeMetrics => meter::take,
     Java_io_leasehold_Native_inspect => client::inspect,
     Java_io_leasehold_Native_list => client::list,
     Java_io_leasehold_Native_breakLease => client::break_lease,

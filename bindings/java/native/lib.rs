@@ -18,6 +18,7 @@ mod password;
 
 mod call;
 mod log;
+mod meter;
 
 mod convert;
 

@@ -85,6 +85,11 @@ pub fn shares_shedlock(client: &Leasehold) -> bool {
     client.shares_shedlock
 }
 
+/// Returns the option `prefix` of the client's URL, if it has one.
+pub fn url_prefix(client: &Leasehold) -> Option<&str> {
+    client.url_prefix.as_deref()
+}
+
 /// Returns whether ShedLock's table is known to work only with JVMs in UTC, or `None` if the store does not tell.
 pub async fn shedlock_needs_utc(client: &Leasehold) -> Result<Option<bool>> {
     let checks = client.check_store().await?;

@@ -70,6 +70,8 @@ pub struct Leasehold {
     pub(crate) config: Option<Arc<Config>>,
     /// Whether the URL has `layout=shedlock`, which the store's name does not show.
     pub(crate) shares_shedlock: bool,
+    /// The URL's option `prefix`.
+    pub(crate) url_prefix: Option<Arc<str>>,
 }
 
 /// State shared by all clones of a client.

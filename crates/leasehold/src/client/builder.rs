@@ -270,6 +270,7 @@ impl Builder {
         }
         let (detached, few_connections) = (self.detached, self.few_connections);
         let shares_shedlock = url.options.get("layout").is_some_and(|layout| layout == "shedlock");
+        let url_prefix = url.options.get("prefix").map(|prefix| prefix.as_str().into());
         let key_prefix = open::implied_key_prefix(&url);
         let (namespace, shared) = self.into_shared();
         let (created_sender, created_receiver) = std::sync::mpsc::channel();
@@ -285,7 +286,7 @@ impl Builder {
         let store = opening.await.map_err(|_| errors::client_closed())??;
         let opened = Opened { store, created: created_receiver.try_recv().ok().flatten() };
         let client = Client::new(opened, shared, Some(handle), key_prefix);
-        let client = Leasehold { client, namespace, config: None, shares_shedlock };
+        let client = Leasehold { client, namespace, config: None, shares_shedlock, url_prefix };
         for warning in client.store_warning_lines() {
             // That path no longer exists.
             let warning = ca_path.iter().fold(warning, |text, path| text.replace(path, "TRUST_STORE.pem"));
@@ -298,7 +299,7 @@ impl Builder {
     pub fn store(self, store: Arc<dyn Store>) -> Leasehold {
         let (namespace, shared) = self.into_shared();
         let client = Client::new(Opened { store, created: None }, shared, None, None);
-        Leasehold { client, namespace, config: None, shares_shedlock: false }
+        Leasehold { client, namespace, config: None, shares_shedlock: false, url_prefix: None }
     }
 
     /// Creates a client with a new in-memory store.

@@ -56,6 +56,9 @@ public final class JobRun {
 
     /** Finishes the run, as a success if {@code failure} is {@code null}. A cooldown replaces the job's own. */
     void end(String failure, Duration cooldown) {
+        if (failure == null) {
+            ReleaseObservers.tell(lease, true);
+        }
         Request request = new Request().text(failure == null ? null : wellFormed(failure))
                 .duration(cooldown == null ? lease.deferredCooldown() : cooldown);
         try {

@@ -265,6 +265,7 @@ public final class Lease implements AutoCloseable {
     }
 
     private Call startRelease(Duration cooldown) {
+        ReleaseObservers.tell(this, false);
         return handOff(Native::release, new Request().duration(cooldown));
     }
 }

@@ -75,6 +75,15 @@ public final class Leasehold implements AutoCloseable {
         return reply.flag() ? Optional.of(reply.flag()) : Optional.empty();
     }
 
+    Optional<String> urlPrefix() {
+        return handle.invoke(Native::urlPrefix, new Request()).list(Reply::text).stream().findFirst();
+    }
+
+    /** {@return what was measured since the last call} It is empty without {@link Builder#collectMetrics}. */
+    public List<Measurement> takeMetrics() {
+        return handle.invoke(Native::takeMetrics, new Request()).list(reply -> Measurement.read(reply, store));
+    }
+
     /**
      * Returns a lock that has one holder at a time.
      *
@@ -267,6 +276,7 @@ public final class Leasehold implements AutoCloseable {
         private String password;
         private Supplier<String> passwordSupplier;
         private String trusted;
+        private boolean collectsMetrics;
 
         private Builder() {
         }
@@ -379,6 +389,17 @@ public final class Leasehold implements AutoCloseable {
             return this;
         }
 
+        /**
+         * Sets whether the client keeps metrics for {@link Leasehold#takeMetrics()}. The default is {@code false}.
+         *
+         * @param value whether to keep them
+         * @return this builder
+         */
+        public Builder collectMetrics(boolean value) {
+            collectsMetrics = value;
+            return this;
+        }
+
         /** {@return a new client} A server is contacted by the first request. */
         public Leasehold connect() {
             NativeLibrary.load();
@@ -390,7 +411,8 @@ public final class Leasehold implements AutoCloseable {
             Request request = new Request().text(url).text(namespace).duration(timeout).text(program)
                     .text(user).text(password).text(trusted)
                     .text(ifSet("javax.net.ssl.trustStore", "call trustStore(file, password) on Leasehold.builder()"))
-                    .text(ifSet("javax.net.ssl.keyStore", "name PEM files with cert= and key= in the store's URL"));
+                    .text(ifSet("javax.net.ssl.keyStore", "name PEM files with cert= and key= in the store's URL"))
+                    .flag(collectsMetrics);
             PasswordSource source = new PasswordSource(passwordSupplier);
             Background.retain();
             try {

@@ -43,6 +43,10 @@ final class Native {
 
     static native byte[] shedLockNeedsUtc(long handle, byte[] request);
 
+    static native byte[] urlPrefix(long handle, byte[] request);
+
+    static native byte[] takeMetrics(long handle, byte[] request);
+
     static native byte[] inspect(long handle, byte[] request);
 
     static native byte[] list(long handle, byte[] request);

@@ -42,6 +42,16 @@ public final class ShedLockRun {
     }
 
     /**
+     * Reads the option {@code prefix} of a client's URL.
+     *
+     * @param client the store's client
+     * @return the option, or nothing if the URL leaves it to the default
+     */
+    public static Optional<String> keyPrefix(Leasehold client) {
+        return client.urlPrefix();
+    }
+
+    /**
      * Renews the lease now.
      *
      * @throws LeaseLostException if the store no longer has it

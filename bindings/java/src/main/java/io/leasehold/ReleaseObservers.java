@@ -1,0 +1,20 @@
+package io.leasehold;
+
+import java.util.List;
+import java.util.ServiceLoader;
+
+/** The installed {@link ReleaseObserver}s. */
+final class ReleaseObservers {
+    private static final List<ReleaseObserver> ALL =
+            ServiceLoader.load(ReleaseObserver.class, ReleaseObserver.class.getClassLoader()).stream()
+                    .map(ServiceLoader.Provider::get).toList();
+
+    private ReleaseObservers() {
+    }
+
+    static void tell(Lease lease, boolean isJob) {
+        for (ReleaseObserver observer : ALL) {
+            Threads.contain(() -> observer.beforeRelease(lease, isJob));
+        }
+    }
+}
