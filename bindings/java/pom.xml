@@ -202,6 +202,7 @@
               <configLocation>checkstyle.xml</configLocation>
               <sourceDirectories>
                 <directory>${project.basedir}</directory>
+                <directory>${project.basedir}/../spring-boot</directory>
                 <directory>${project.basedir}/../../testing/bench/peers/java</directory>
                 <directory>${project.basedir}/../../testing/scenarios/drivers</directory>
               </sourceDirectories>

@@ -17,7 +17,9 @@
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <maven.test.skip>true</maven.test.skip>
-    <spring-boot.version>4.2.0</spring-boot.version>
+    <spring-boot-3.version>3.5.16</spring-boot-3.version>
+    <spring-boot-4.version>4.2.0</spring-boot-4.version>
+    <spring-boot.version>${spring-boot-4.version}</spring-boot.version>
     <shedlock.version>7.10.1</shedlock.version>
     <cargo.target>${project.basedir}/../../target</cargo.target>
   </properties>
@@ -48,24 +50,25 @@
     <!-- Each of these turns a feature on if the application has it. -->
     <dependency>
       <groupId>org.springframework.boot</groupId>
-      <artifactId>spring-boot-jdbc</artifactId>
+      <artifactId>spring-boot-starter-jdbc</artifactId>
       <optional>true</optional>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
-      <artifactId>spring-boot-data-redis</artifactId>
+      <artifactId>spring-boot-starter-data-redis</artifactId>
       <optional>true</optional>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-health</artifactId>
+      <version>${spring-boot-4.version}</version>
       <optional>true</optional>
     </dependency>
     <!-- It has the health API of Spring Boot 3. -->
     <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-actuator</artifactId>
-      <version>3.5.16</version>
+      <version>${spring-boot-3.version}</version>
       <optional>true</optional>
     </dependency>
     <!-- Only the compiler needs it, to read the annotations of Health. -->
@@ -73,11 +76,6 @@
       <groupId>com.fasterxml.jackson.core</groupId>
       <artifactId>jackson-annotations</artifactId>
       <scope>provided</scope>
-    </dependency>
-    <dependency>
-      <groupId>com.zaxxer</groupId>
-      <artifactId>HikariCP</artifactId>
-      <optional>true</optional>
     </dependency>
     <dependency>
       <groupId>org.springframework.integration</groupId>
@@ -182,6 +180,21 @@
           <scope>test</scope>
         </dependency>
         <dependency>
+          <groupId>io.micrometer</groupId>
+          <artifactId>micrometer-registry-prometheus</artifactId>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>org.mockito</groupId>
+          <artifactId>mockito-core</artifactId>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>redis.clients</groupId>
+          <artifactId>jedis</artifactId>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
           <groupId>com.h2database</groupId>
           <artifactId>h2</artifactId>
           <scope>test</scope>
@@ -234,6 +247,15 @@
           </plugin>
         </plugins>
       </build>
+    </profile>
+
+    <!-- With `-Pcheck,boot-3 surefire:test`, the classes that were built for Spring Boot 4 are tested on 3. -->
+    <profile>
+      <id>boot-3</id>
+      <properties>
+        <spring-boot.version>${spring-boot-3.version}</spring-boot.version>
+        <maven.test.dependency.excludes>org.springframework.boot:spring-boot-health</maven.test.dependency.excludes>
+      </properties>
     </profile>
   </profiles>
 </project>

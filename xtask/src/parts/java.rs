@@ -1,11 +1,11 @@
-//! The part that checks the Java binding.
+//! The part that checks the Java binding and the Spring Boot starter.
 
 use std::path::Path;
 
 use super::programs::{TIME_LIMIT, build_programs, text, with_stores};
 use crate::Result;
 use crate::command::{CommandLine, Exit};
-use crate::context::Session;
+use crate::context::{Session, Tier};
 use crate::servers::on_path;
 use crate::tally::Tally;
 
@@ -14,9 +14,15 @@ const JNI_WARNINGS: [&str; 3] = ["WARNING in native method", "WARNING: JNI", "Co
 
 const REPOSITORY: &str = "java/repository";
 
-fn maven(command: CommandLine, target: &Path) -> CommandLine {
+const CORE: &str = "bindings/java";
+const STARTER: &str = "bindings/spring-boot";
+
+/// The full tier tests the starter, as it was built, with this older Spring Boot too.
+const WITH_SPRING_BOOT_3: [&str; 2] = ["-Pcheck,boot-3", "surefire:test"];
+
+fn maven(command: CommandLine, project: &str, target: &Path) -> CommandLine {
     command
-        .args(["--batch-mode", "--no-transfer-progress", "--file", "bindings/java"])
+        .args(["--batch-mode", "--no-transfer-progress", "--file", project])
         .args([format!("-Dmaven.repo.local={}", text(&target.join(REPOSITORY)))])
         .args([format!("-Dcargo.target={}", text(target))])
         .args([format!("-Dnative.directory={}", text(&target.join("debug")))])
@@ -30,19 +36,44 @@ pub(super) fn build(session: &mut Session<'_>, phase: &str, tools: &[&str]) -> R
         session.skipped.push(format!("{missing} is not installed"));
         return Ok(false);
     }
-    let build = maven(CommandLine::new("mvn"), session.context.target()).args([phase]).timeout(TIME_LIMIT);
+    let target = session.context.target();
+    let build = maven(CommandLine::new("mvn"), CORE, target).args([phase]).timeout(TIME_LIMIT);
     Ok(build_programs(session)? && session.run_checked(&build)?)
 }
 
-/// Installs the jar in a repository under `target`, and tests it.
+/// Installs the jar and the starter in a repository under `target`. Returns whether that succeeded.
+pub(super) fn install(session: &mut Session<'_>, tools: &[&str]) -> Result<bool> {
+    let target = session.context.target();
+    let starter = maven(CommandLine::new("mvn"), STARTER, target).args(["install"]).timeout(TIME_LIMIT);
+    Ok(build(session, "install", tools)? && session.run_checked(&starter)?)
+}
+
+/// Installs the jar and the starter, and tests them.
 pub(super) fn binding(session: &mut Session<'_>) -> Result<()> {
-    if !build(session, "install", &["go", "python3"])? {
+    if !install(session, &["go", "python3", "openssl"])? {
         return Ok(());
     }
+    // The core's Checkstyle also reads the starter's sources.
+    let mut found = test(session, CORE, &["-Pcheck", "checkstyle:check", "test"])?;
+    found |= test(session, STARTER, &["-Pcheck", "test"])?;
+    if session.context.tier == Tier::Full {
+        test(session, STARTER, &WITH_SPRING_BOOT_3)?;
+    }
+    if !found {
+        session.fail(&CommandLine::new("mvn"), "no Java test has run\n", "");
+    }
+    Ok(())
+}
+
+/// Returns whether the project had a test to run. With a filter, it may have none.
+fn test(session: &mut Session<'_>, project: &str, goals: &[&str]) -> Result<bool> {
     let (root, target) = (session.context.root(), session.context.target());
-    let test = maven(with_stores(session, "mvn"), target)
-        .args(["-Pcheck", "checkstyle:check", "test"])
-        .args(session.context.filter.iter().map(|filter| format!("-Dtest={filter}")).take(1))
+    let filter = session.context.filter.first().map(|filter| format!("-Dtest={filter}"));
+    let may_be_empty = filter.is_some();
+    let test = maven(with_stores(session, "mvn"), project, target)
+        .args(goals.iter().copied())
+        .args(["-Dsurefire.failIfNoSpecifiedTests=false"])
+        .args(filter)
         .env("LEASEHOLD_TEST_ROOT", text(root))
         .env("LEASEHOLD_TEST_EXECUTABLE", text(&target.join("debug/leasehold")))
         .env("LEASEHOLD_TEST_MAVEN_REPOSITORY", text(&target.join(REPOSITORY)));
@@ -50,10 +81,11 @@ pub(super) fn binding(session: &mut Session<'_>) -> Result<()> {
     let tally = tally(&outcome.output);
     session.tally += tally;
     let is_clean = JNI_WARNINGS.iter().all(|warning| !outcome.output.contains(warning));
-    if outcome.exit != Exit::Success || tally.passed == 0 || tally.skipped > 0 || !is_clean {
+    let is_missing = tally.passed == 0 && !may_be_empty;
+    if outcome.exit != Exit::Success || is_missing || tally.skipped > 0 || !is_clean {
         session.fail(&test, if is_clean { "" } else { "the JVM printed a warning\n" }, &outcome.output);
     }
-    Ok(())
+    Ok(tally.passed + tally.failed > 0)
 }
 
 /// Reads the counts in Surefire's summary.

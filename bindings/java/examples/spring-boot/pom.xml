@@ -1,5 +1,6 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Run `mvn install` in bindings/java first. Then `mvn package` here, and `java -jar target/reports.jar` twice. -->
+<!-- Run `mvn install` in bindings/java and in bindings/spring-boot first.
+     Then `mvn package` here, and `java -jar target/reports.jar` twice. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <parent>
@@ -18,17 +19,13 @@
 
   <dependencies>
     <dependency>
-      <groupId>org.springframework.boot</groupId>
-      <artifactId>spring-boot-starter</artifactId>
-    </dependency>
-    <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>
       <artifactId>shedlock-spring</artifactId>
       <version>7.10.1</version>
     </dependency>
     <dependency>
       <groupId>io.leasehold</groupId>
-      <artifactId>leasehold</artifactId>
+      <artifactId>leasehold-spring-boot-starter</artifactId>
       <version>0.1.1</version>
     </dependency>
   </dependencies>

@@ -3,10 +3,11 @@ package example;
 import io.leasehold.Lease;
 import io.leasehold.LeaseLostException;
 import io.leasehold.Leasehold;
+import io.leasehold.spring.CurrentLease;
+import io.leasehold.spring.Locked;
 import java.time.Duration;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
-import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.CommandLineRunner;
 import org.springframework.stereotype.Component;
 
@@ -15,12 +16,14 @@ import org.springframework.stereotype.Component;
 public class Probe implements CommandLineRunner {
     private final Leasehold client;
 
-    Probe(@Value("${locks.url}") String url) {
-        client = Leasehold.connect(url);
+    Probe(Leasehold client) {
+        this.client = client;
     }
 
     @Override
+    @Locked(value = "'probe:' + #arguments.length", waitFor = "1m")
     public void run(String... arguments) {
+        System.out.println("running under " + CurrentLease.get().name());
         String name = UUID.randomUUID().toString();
         Lease lease = client.lock(name).acquireAsync().join();
         Throwable error = client.lock(name).acquireAsync(Duration.ofMillis(50)).handle((no, thrown) -> thrown).join();

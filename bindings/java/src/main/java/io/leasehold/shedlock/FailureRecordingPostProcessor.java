@@ -9,7 +9,7 @@ import org.springframework.beans.factory.config.BeanPostProcessor;
 
 /**
  * Records a {@code @SchedulerLock} method that throws as a failed run. ShedLock does not tell a provider how a method
- * has ended. Add {@code @Import(FailureRecordingPostProcessor.class)} to the Spring application.
+ * has ended. Add {@code @Import(FailureRecordingPostProcessor.class)} to a Spring application without the starter.
  *
  * <p>It needs ShedLock's default mode, {@code PROXY_METHOD}.
  */

@@ -53,6 +53,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
         client = builder.client;
         ttl = builder.ttl;
         respectPauses = builder.respectPauses;
+        RedisKeys.check(client);
         if (client.sharesShedLockTable()) {
             SharedTable.checkNamespace(client.namespace());
             if (!builder.jdbcNodesUseDbTime) {

@@ -31,7 +31,8 @@ final class SharedTable {
             throw new IllegalStateException("layout=shedlock needs ShedLock's JDBC provider to write UTC, and this"
                     + " JVM's time zone is " + zone + ". A node without usingDbTime() writes local time, so a job"
                     + " could run twice or be blocked for hours. Configure usingDbTime() on all such nodes, then"
-                    + " confirm it with LeaseholdLockProvider.builder(client).jdbcNodesUseDbTime().");
+                    + " confirm it with LeaseholdLockProvider.builder(client).jdbcNodesUseDbTime(), or with"
+                    + " leasehold.shedlock.jdbc-nodes-use-db-time=true in the Spring Boot starter.");
         }
     }
 

@@ -25,13 +25,13 @@ class SpringBootTest extends WithClients {
         Path project = copyExample();
         Child.maven(project, "package");
         List<String> command = Child.java(List.of("-jar", project.resolve("target/reports.jar").toString(),
-                "--locks.url=" + url, "--report.cron=* * * * * *", "--report.at-least=9m",
+                "--leasehold.url=" + url, "--report.cron=* * * * * *", "--report.at-least=9m",
                 "--logging.level.net.javacrumbs.shedlock=debug"));
         try (Child first = new Child(directory, Map.of(), command);
                 Child second = new Child(directory, Map.of(), command)) {
             for (Child instance : List.of(first, second)) {
                 instance.awaitOutput("loaded by LaunchedClassLoader");
-                assertThat(instance.output()).contains(
+                assertThat(instance.output()).contains("running under probe:4",
                         "the future failed with io.leasehold.TimedOutException", "the callback got HELD_TOO_LONG");
                 instance.awaitOutput(SKIPPED);
             }

@@ -12,7 +12,8 @@ final class ClientFactory {
     private ClientFactory() {
     }
 
-    static Leasehold.Builder builder(LeaseholdProperties properties, ListableBeanFactory beans, Environment environment) {
+    static Leasehold.Builder builder(
+            LeaseholdProperties properties, ListableBeanFactory beans, Environment environment) {
         requireResolved("url", properties.getUrl());
         requireResolved("options", properties.getOptions());
         requireResolved("namespace", properties.getNamespace());
@@ -20,13 +21,15 @@ final class ClientFactory {
         if (properties.getOptions() != null) {
             settings.addOptions(properties.getOptions().replaceFirst("^[?&]", ""));
         }
-        settings.login(properties.getUsername(), properties::getPassword);
-        Optional.ofNullable(settings.user).ifPresent(user -> settings.addOption("user", user));
-        Optional.ofNullable(settings.password).ifPresent(password -> settings.addOption("password", password.get()));
-        if (settings.trustStore != null) {
-            throw StoreSettings.refusal("redis", "the SSL bundle has a trust store");
-        }
+        settings.login(properties.getUsername(), properties.getPassword());
         Leasehold.Builder builder = Leasehold.builder().url(settings.url);
+        Optional.ofNullable(settings.user).ifPresent(builder::user);
+        if (settings.currentPassword != null) {
+            builder.password(settings.currentPassword);
+        } else if (settings.password != null) {
+            builder.password(settings.password);
+        }
+        Optional.ofNullable(settings.trustStore).ifPresent(builder::trustStore);
         Optional.ofNullable(properties.getNamespace()).ifPresent(builder::namespace);
         Optional.ofNullable(properties.getTimeout()).ifPresent(builder::timeout);
         Optional.ofNullable(environment.getProperty("spring.application.name")).filter(name -> !name.isBlank())

@@ -2,9 +2,9 @@ package io.leasehold.spring;
 
 import com.zaxxer.hikari.HikariDataSource;
 import java.sql.SQLException;
+import java.util.Map;
 import java.util.Properties;
 import java.util.TreeMap;
-import java.util.function.Supplier;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import javax.sql.DataSource;
@@ -35,10 +35,8 @@ final class DataSourceSettings {
             }
             if (source.isWrapperFor(AbstractDriverBasedDataSource.class)) {
                 AbstractDriverBasedDataSource plain = source.unwrap(AbstractDriverBasedDataSource.class);
-                StoreSettings settings = of(plain.getUrl(), plain.getConnectionProperties(), plain.getSchema(),
-                        plain.getCatalog());
-                settings.login(plain.getUsername(), plain::getPassword);
-                return settings;
+                return of(plain.getUrl(), options(plain.getConnectionProperties(), plain.getUsername(),
+                        plain.getPassword()), plain.getSchema(), plain.getCatalog());
             }
         } catch (SQLException error) {
             throw refusal("the DataSource does not tell what it wraps");
@@ -50,14 +48,26 @@ final class DataSourceSettings {
         if (pool.getDataSource() != null || pool.getDataSourceClassName() != null) {
             throw refusal("the pool gets its connections from another DataSource, not from a URL");
         }
-        StoreSettings settings = of(pool.getJdbcUrl(), pool.getDataSourceProperties(), pool.getSchema(),
-                pool.getCatalog());
-        // The password is read for each connection, so that it follows a rotation.
-        settings.login(pool.getUsername(), pool::getPassword);
+        StoreSettings settings = of(pool.getJdbcUrl(),
+                options(pool.getDataSourceProperties(), pool.getUsername(), pool.getPassword()),
+                pool.getSchema(), pool.getCatalog());
+        if (settings.password != null && settings.password.equals(pool.getPassword())) {
+            settings.currentPassword = pool::getPassword;
+        }
         return settings;
     }
 
-    private static StoreSettings of(String url, Properties driverProperties, String schema, String catalog) {
+    private static Map<String, String> options(Properties driverProperties, String user, String password) {
+        Map<String, String> options = new TreeMap<>();
+        if (driverProperties != null) {
+            driverProperties.forEach((name, value) -> options.put(name.toString(), value.toString()));
+        }
+        options.putIfAbsent("user", user);
+        options.putIfAbsent("password", password);
+        return options;
+    }
+
+    private static StoreSettings of(String url, Map<String, String> options, String schema, String catalog) {
         Matcher matcher = DRIVER.matcher(url == null ? "" : url.strip());
         String driver = matcher.matches() ? matcher.group(1) : "unknown";
         if (!driver.matches("postgresql|mysql|mariadb")) {
@@ -65,13 +75,9 @@ final class DataSourceSettings {
                     + " server that all nodes share");
         }
         StoreSettings settings = new StoreSettings(matcher.group());
-        TreeMap<String, String> options = new TreeMap<>();
-        if (driverProperties != null) {
-            driverProperties.forEach((name, value) -> options.put(name.toString(), value.toString()));
-        }
-        String password = options.remove("password");
-        Supplier<String> secret = () -> password;
-        settings.login(options.remove("user"), secret);
+        // As in the drivers, the URL wins.
+        options.keySet().removeIf(name -> url.contains("?" + name + "=") || url.contains("&" + name + "="));
+        settings.login(options.remove("user"), options.remove("password"));
         // The store's parser refuses an option that it cannot honour.
         options.forEach(settings::addOption);
         if (driver.equals("postgresql") && schema != null) {

@@ -19,12 +19,14 @@ final class DeferredWork {
             "org.springframework.web.servlet.mvc.method.annotation.ResponseBodyEmitter",
             "org.springframework.web.servlet.mvc.method.annotation.StreamingResponseBody");
     private static final Set<String> WRAPPERS = Set.of(
-            "java.util.concurrent.CompletionStage", "java.util.concurrent.Future", "org.springframework.http.HttpEntity");
+            "java.util.concurrent.CompletionStage",
+            "java.util.concurrent.Future",
+            "org.springframework.http.HttpEntity");
     private static final ClassValue<Boolean> IS_DEFERRED = new ClassValue<>() {
         @Override
         protected Boolean computeValue(Class<?> type) {
-            return inherits(type, TYPES)
-                    || !inherits(type, WRAPPERS) && ReactiveAdapterRegistry.getSharedInstance().getAdapter(type) != null;
+            return inherits(type, TYPES) || !inherits(type, WRAPPERS)
+                    && ReactiveAdapterRegistry.getSharedInstance().getAdapter(type) != null;
         }
     };
 

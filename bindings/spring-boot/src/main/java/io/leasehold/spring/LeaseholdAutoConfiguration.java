@@ -23,7 +23,7 @@ import org.springframework.core.type.AnnotationMetadata;
 @AutoConfiguration
 @EnableConfigurationProperties(LeaseholdProperties.class)
 @Import({LeaseholdAutoConfiguration.Proxies.class, ShedLockConfiguration.class, LockRegistryConfiguration.class,
-        HealthConfiguration.Boot4.class, HealthConfiguration.Boot3.class})
+        HealthConfiguration.Boot4.class, HealthConfiguration.Boot3.class, MetricsConfiguration.class})
 public final class LeaseholdAutoConfiguration {
     LeaseholdAutoConfiguration() {
     }
@@ -33,7 +33,9 @@ public final class LeaseholdAutoConfiguration {
     @Lazy(false)
     @ConditionalOnMissingBean
     Leasehold leasehold(LeaseholdProperties properties, ListableBeanFactory beans, Environment environment) {
-        Leasehold client = ClientFactory.builder(properties, beans, environment).connect();
+        Leasehold.Builder builder = ClientFactory.builder(properties, beans, environment);
+        beans.getBeanProvider(LeaseholdBuilderCustomizer.class).orderedStream().forEach(it -> it.customize(builder));
+        Leasehold client = builder.connect();
         LogFactory.getLog(LeaseholdAutoConfiguration.class).info("Locks are kept in " + client.store());
         return client;
     }

@@ -46,8 +46,8 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
         List<Method> methods = checked.get(type);
         if (methods == null) {
             methods = !AnnotationUtils.isCandidateClass(type, Locked.class) ? List.of()
-                    : Arrays.stream(ReflectionUtils.getUniqueDeclaredMethods(type, ReflectionUtils.USER_DECLARED_METHODS))
-                            .filter(method -> LockedMethod.annotation(method).isPresent()).toList();
+                    : List.of(ReflectionUtils.getUniqueDeclaredMethods(type, ReflectionUtils.USER_DECLARED_METHODS
+                            .and(method -> LockedMethod.annotation(method).isPresent())));
             methods.forEach(method -> beans.getBean(LockedAdvisor.class).describe(method, type));
             SelfCalls.warn(type, methods);
             checked.put(type, methods);
@@ -67,7 +67,8 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
     /** A test's {@code @MockitoBean} is registered without a proxy, and runs no code of the method. */
     private static boolean isMock(Object bean) {
         try {
-            Class<?> mockito = ClassUtils.forName("org.mockito.internal.util.MockUtil", bean.getClass().getClassLoader());
+            Class<?> mockito =
+                    ClassUtils.forName("org.mockito.internal.util.MockUtil", bean.getClass().getClassLoader());
             return (Boolean) mockito.getMethod("isMock", Object.class).invoke(null, bean);
         } catch (ReflectiveOperationException withoutMockito) {
             return false;

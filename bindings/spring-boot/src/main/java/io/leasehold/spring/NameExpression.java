@@ -25,7 +25,8 @@ import org.springframework.util.ObjectUtils;
 
 /** The expression of a {@link Locked} method. It is parsed once, and arguments are only ever its variables. */
 final class NameExpression {
-    private static final String SPELLING = " Write text in single quotes and arguments with #, as in \"'order:' + #id\".";
+    private static final String SPELLING =
+            " Write text in single quotes and arguments with #, as in \"'order:' + #id\".";
     private static final SpelExpressionParser PARSER = new SpelExpressionParser();
 
     private final SpelExpression expression;

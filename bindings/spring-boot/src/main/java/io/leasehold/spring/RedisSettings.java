@@ -39,8 +39,8 @@ final class RedisSettings {
             settings = ofLettuce(lettuce, properties);
         } else if (factory instanceof JedisConnectionFactory jedis) {
             settings = of(jedis.isRedisSentinelAware() ? jedis.getSentinelConfiguration()
-                    : jedis.isRedisClusterAware() ? jedis.getClusterConfiguration() : jedis.getStandaloneConfiguration(),
-                    jedis.isUseSsl());
+                    : jedis.isRedisClusterAware() ? jedis.getClusterConfiguration()
+                    : jedis.getStandaloneConfiguration(), jedis.isUseSsl());
         } else {
             throw refusal("the settings of a " + factory.getClass().getName() + " cannot be read");
         }
@@ -94,7 +94,7 @@ final class RedisSettings {
         }
         RedisConfiguration.WithAuthentication login = (RedisConfiguration.WithAuthentication) configuration;
         if (login.getPassword().isPresent()) {
-            settings.login(login.getUsername(), () -> text(login.getPassword()));
+            settings.login(login.getUsername(), text(login.getPassword()));
         }
         return settings;
     }

@@ -32,7 +32,8 @@ final class SelfCalls extends ClassVisitor {
         super(SpringAsmInfo.ASM_VERSION);
         this.type = type;
         internalName = Type.getInternalName(type);
-        locked = methods.stream().collect(Collectors.toMap(method -> method.getName() + Type.getMethodDescriptor(method),
+        locked = methods.stream().collect(Collectors.toMap(
+                method -> method.getName() + Type.getMethodDescriptor(method),
                 method -> LockedMethod.annotation(method).getString("value"), (first, second) -> first));
     }
 

@@ -4,12 +4,15 @@ import java.net.URLEncoder;
 import java.nio.charset.StandardCharsets;
 import java.security.KeyStore;
 import java.util.function.Supplier;
+import org.springframework.util.StringUtils;
 
 /** Where a store is and how to log in. All but the URL may be {@code null}. It has no text, because it has secrets. */
 final class StoreSettings {
     String url;
     String user;
-    Supplier<String> password;
+    String password;
+    /** Reads the password again, if it can change. */
+    Supplier<String> currentPassword;
     KeyStore trustStore;
 
     StoreSettings(String url) {
@@ -26,10 +29,14 @@ final class StoreSettings {
     }
 
     /** Takes a login of which an empty part means none. */
-    void login(String name, Supplier<String> secret) {
-        String current = secret.get();
-        user = name == null || name.isEmpty() ? user : name;
-        password = current == null || current.isEmpty() ? password : secret;
+    void login(String name, String secret) {
+        if (StringUtils.hasLength(name)) {
+            user = name;
+        }
+        if (StringUtils.hasLength(secret)) {
+            password = secret;
+            currentPassword = null;
+        }
     }
 
     void addOption(String name, String value) {

@@ -11,6 +11,7 @@ import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
+import org.mockito.Mockito;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
 import org.springframework.boot.test.system.CapturedOutput;
@@ -120,8 +121,9 @@ class DeclarationTest extends WithContext {
     }
 
     @ParameterizedTest
-    @CsvSource({"unquoted,single quotes", "unparsable,single quotes", "noHash,single quotes", "misspelt,no parameter ib",
-        "quotedVariable,constant", "template,constant", "bean,no beans", "noUnit,with a unit", "shortTtl,100ms",
+    @CsvSource({"unquoted,single quotes", "unparsable,single quotes", "noHash,single quotes",
+        "misspelt,no parameter ib", "quotedVariable,constant", "template,constant", "bean,no beans",
+        "noUnit,with a unit", "shortTtl,100ms",
         "mono,after the release", "callable,after the release", "futureStream,after the release",
         "isFinal,a final method", "isStatic,a static method"})
     void aMistakeIsExplained(String name, String explanation) {
@@ -143,6 +145,12 @@ class DeclarationTest extends WithContext {
         assertThat(failureOf(application(Private.class))).contains("Private.hidden", "a private method");
         assertThat(failureOf(application(Plain.class, TooEarly.class))).contains("it has no proxy");
         application(Scoped.class).run(context -> assertThat(context.getBean(Plain.class).name()).isEqualTo("x"));
+    }
+
+    @Test
+    void aMockNeedsNoProxy() {
+        assertThat(failureOf(application().withInitializer(
+                context -> context.getBeanFactory().registerSingleton("mock", Mockito.mock(Plain.class))))).isEmpty();
     }
 
     @Test

@@ -3,9 +3,16 @@ package io.leasehold.spring;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.leasehold.Lease;
+import io.leasehold.LeaseLock;
 import io.leasehold.Leasehold;
 import io.leasehold.support.Await;
 import io.leasehold.support.RedisServer;
+import io.micrometer.core.instrument.MeterRegistry;
+import io.micrometer.core.instrument.binder.MeterBinder;
+import io.micrometer.prometheusmetrics.PrometheusConfig;
+import io.micrometer.prometheusmetrics.PrometheusMeterRegistry;
+import java.util.List;
 import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -21,7 +28,7 @@ import org.springframework.integration.support.locks.DefaultLockRegistry;
 import org.springframework.integration.support.locks.LockRegistry;
 import org.springframework.test.util.ReflectionTestUtils;
 
-/** The beans for ShedLock, Spring Integration and the health endpoint. */
+/** The beans for ShedLock, Spring Integration, the health endpoint and Micrometer. */
 @SuppressWarnings({"rawtypes", "unchecked"}) // These tests also run with Spring Boot 3.
 class LibrariesTest extends WithContext {
     @EnableSchedulerLock(defaultLockAtMostFor = "10m")
@@ -69,7 +76,8 @@ class LibrariesTest extends WithContext {
     @Test
     void theRegistryElectsALeaderAgainAfterALoss() {
         application().withPropertyValues("leasehold.ttl=2s").run(context -> {
-            LockRegistryLeaderInitiator initiator = new LockRegistryLeaderInitiator(context.getBean(LockRegistry.class));
+            LockRegistryLeaderInitiator initiator =
+                    new LockRegistryLeaderInitiator(context.getBean(LockRegistry.class));
             initiator.start();
             Await.until(initiator.getContext()::isLeader);
             long token = other.inspect("leader").holders().get(0).token();
@@ -93,10 +101,32 @@ class LibrariesTest extends WithContext {
     }
 
     @Test
+    void metricsHaveTheEnginesNamesAndNoLockNames() {
+        PrometheusMeterRegistry registry = new PrometheusMeterRegistry(PrometheusConfig.DEFAULT);
+        application().withBean(MeterRegistry.class, () -> registry).run(context -> {
+            context.getBean(MeterBinder.class).bindTo(registry);
+            assertThat(registry.scrape()).contains("leasehold_lost_total{reason=\"expired\",store=\"sqlite\"} 0.0");
+            LeaseLock lock = context.getBean(Leasehold.class).lock("order:17");
+            lock.acquire().close();
+            try (Lease lease = lock.acquire()) {
+                assertThat(lock.tryAcquire()).as(lease.name()).isEmpty();
+            }
+            for (String line : List.of("acquire_total{outcome=\"granted\",store=\"sqlite\"} 2.0",
+                    "acquire_total{outcome=\"busy\",store=\"sqlite\"} 1.0", "hold_seconds_count{store=\"sqlite\"} 2",
+                    "acquire_wait_seconds_count{outcome=\"granted\",store=\"sqlite\"} 2")) {
+                Await.until(() -> registry.scrape().contains("leasehold_" + line));
+            }
+            assertThat(registry.scrape()).contains("leasehold_store_request_seconds").doesNotContain("order");
+        });
+    }
+
+    @Test
     void eachBeanBacksOff() {
         LockProvider provider = configuration -> Optional.empty();
         application().withBean(LockProvider.class, () -> provider).withBean(DefaultLockRegistry.class)
-                .withBean("leaseholdHealthIndicator", String.class, () -> "own").run(context -> {
+                .withBean("leaseholdHealthIndicator", String.class, () -> "own")
+                .withBean("leaseholdMetrics", String.class, () -> "own").run(context -> {
+                    assertThat(context).doesNotHaveBean(MeterBinder.class);
                     assertThat(context).getBean(LockProvider.class).isSameAs(provider);
                     assertThat(context).getBean(LockRegistry.class).isInstanceOf(DefaultLockRegistry.class);
                     assertThat(context).getBean("leaseholdHealthIndicator").isEqualTo("own");

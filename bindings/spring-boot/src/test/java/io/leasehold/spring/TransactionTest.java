@@ -1,6 +1,7 @@
 package io.leasehold.spring;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatNoException;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.leasehold.Lease;
@@ -11,6 +12,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
+import java.util.concurrent.locks.Lock;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.test.system.CapturedOutput;
@@ -117,6 +119,39 @@ class TransactionTest extends WithContext {
             assertThat(counter.read()).isEqualTo(90);
         });
         assertThat(output.getAll()).containsOnlyOnce("Counter.increment was called inside a transaction");
+    }
+
+    @Test
+    void aDirectReleaseBeforeTheCommitWarnsOncePerLine(CapturedOutput output) {
+        with((counter, transaction) -> {
+            for (String name : List.of("first", "second")) {
+                transaction.executeWithoutResult(status -> client.lock(name).tryAcquire().orElseThrow().close());
+            }
+            transaction.executeWithoutResult(status -> {
+                assertThatNoException().isThrownBy(() -> client.once("welcome").run(lease -> 1));
+                assertThatNoException().isThrownBy(() -> client.job("report").run(run -> 1));
+                assertThatNoException().isThrownBy(() -> client.lock("scoped").run(Duration.ZERO, lease -> 1));
+                Lock lock = client.lock("entered").reentrant();
+                lock.lock();
+                lock.unlock();
+            });
+        });
+        assertThat(output).contains("The lock first is released inside an open transaction, at " + getClass().getName(),
+                "The job welcome ends inside", "The job report", "The lock scoped", "The lock entered")
+                .doesNotContain("The lock second");
+    }
+
+    @Test
+    void theRightOrderGivesNoWarning(CapturedOutput output) {
+        with((counter, transaction) -> {
+            client.once("welcome").run(lease -> transaction.execute(status -> counter.read()));
+            try (Lease lease = client.lock("counter").acquire()) {
+                transaction.execute(status -> lease.check());
+            }
+            transaction.setReadOnly(true);
+            transaction.executeWithoutResult(status -> client.lock("reading").tryAcquire().orElseThrow().close());
+        });
+        assertThat(output).doesNotContain("WARN");
     }
 
     @Test

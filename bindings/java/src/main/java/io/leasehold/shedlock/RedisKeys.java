@@ -1,0 +1,27 @@
+package io.leasehold.shedlock;
+
+import io.leasehold.Leasehold;
+import io.leasehold.ShedLockRun;
+import java.lang.System.Logger.Level;
+import java.util.Optional;
+
+/** Warns of the URLs with which this provider would not exclude nodes that have ShedLock's Redis provider. */
+final class RedisKeys {
+    private RedisKeys() {
+    }
+
+    static void check(Leasehold client) {
+        if (!client.store().matches("(redis|valkey|tair).*")) {
+            return;
+        }
+        Optional<String> prefix = ShedLockRun.keyPrefix(client);
+        String start = prefix.orElse("lock:") + (client.namespace().isEmpty() ? "" : client.namespace() + ":");
+        if (prefix.isEmpty() || start.startsWith("job-lock") && !start.matches("job-lock:[^:]+:")) {
+            System.getLogger("io.leasehold.shedlock").log(Level.WARNING, "jobs lock the Redis key " + start
+                    + "NAME, and ShedLock's Redis provider locks job-lock:default:NAME. While any node has that"
+                    + " provider, both run each job: put prefix=job-lock:default: in the store's URL, and use no"
+                    + " namespace."
+                    + (prefix.isEmpty() ? " If none has it, prefix=lock: keeps the keys and ends this warning." : ""));
+        }
+    }
+}

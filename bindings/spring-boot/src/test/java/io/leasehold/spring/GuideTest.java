@@ -1,0 +1,89 @@
+package io.leasehold.spring;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import io.leasehold.support.Environment;
+import java.net.URI;
+import java.net.URL;
+import java.net.URLClassLoader;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.UUID;
+import java.util.regex.Pattern;
+import javax.tools.ToolProvider;
+import org.junit.jupiter.api.Test;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.jdbc.BadSqlGrammarException;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.test.util.ReflectionTestUtils;
+
+/** Compiles the samples of the Spring guide, and runs them on PostgreSQL. */
+class GuideTest extends WithContext {
+    private static final String HEADER = """
+            package shop;
+            import io.leasehold.*;
+            import io.leasehold.spring.*;
+            import org.springframework.jdbc.core.JdbcTemplate;
+            import org.springframework.stereotype.Service;
+            import org.springframework.transaction.annotation.Transactional;
+            import org.springframework.transaction.support.TransactionTemplate;
+            """;
+
+    static List<String> blocks(String page, String language) throws Exception {
+        String guide = Files.readString(Environment.root().resolve("docs/guide").resolve(page));
+        return Pattern.compile("(?s)```" + language + "\n(.*?)```").matcher(guide).results()
+                .map(block -> block.group(1)).toList();
+    }
+
+    @Test
+    void theSamplesRun(CapturedOutput output) throws Exception {
+        List<String> samples = blocks("java-spring.md", "java");
+        assertThat(samples).hasSize(2);
+        Path orders = Files.writeString(directory.resolve("Orders.java"), HEADER + samples.get(0));
+        Path welcome = Files.writeString(directory.resolve("Welcome.java"), HEADER + samples.get(1));
+        assertThat(ToolProvider.getSystemJavaCompiler().run(null, null, null, "-parameters", "-proc:none",
+                "-d", directory.toString(), orders.toString(), welcome.toString())).isZero();
+
+        URI store = URI.create(Environment.url("postgres"));
+        String schema = "guide_" + UUID.randomUUID().toString().replace("-", "");
+        try (URLClassLoader loader = new URLClassLoader(new URL[] {directory.toUri().toURL()})) {
+            Class<?>[] beans = {loader.loadClass("shop.Orders"), loader.loadClass("shop.Welcome")};
+            StoreTest.withDataSource(store).withClassLoader(loader).withUserConfiguration(beans)
+                    .withPropertyValues(blocks("java-spring.md", "properties").get(0).split("\n"))
+                    .withPropertyValues("spring.datasource.hikari.schema=" + schema)
+                    .withConfiguration(boot("jdbc.autoconfigure.JdbcTemplateAutoConfiguration",
+                            "autoconfigure.jdbc.JdbcTemplateAutoConfiguration"))
+                    .withConfiguration(boot("jdbc.autoconfigure.DataSourceTransactionManagerAutoConfiguration",
+                            "autoconfigure.jdbc.DataSourceTransactionManagerAutoConfiguration"))
+                    .withConfiguration(boot("transaction.autoconfigure.TransactionAutoConfiguration",
+                            "autoconfigure.transaction.TransactionAutoConfiguration"))
+                    .run(context -> {
+                        JdbcTemplate jdbc = context.getBean(JdbcTemplate.class);
+                        jdbc.execute("CREATE SCHEMA " + schema);
+                        jdbc.execute("CREATE TABLE orders AS SELECT 17 AS id, 'new' AS state, 0::bigint AS token");
+                        Object shop = context.getBean(beans[0]);
+                        assertThat(beans[0].getMethod("ship", long.class).invoke(shop, 17)).isEqualTo(true);
+
+                        Object bonuses = context.getBean(beans[1]);
+                        Runnable grant = () -> ReflectionTestUtils.invokeMethod(bonuses, "grantBonus", 7L);
+                        assertThatThrownBy(grant::run).isInstanceOf(BadSqlGrammarException.class);
+                        jdbc.execute("CREATE TABLE bonus (id bigint)");
+                        grant.run();
+                        grant.run();
+                        assertThat(jdbc.queryForList("SELECT id FROM bonus", Long.class)).containsExactly(7L);
+                        assertThat(jdbc.queryForList("SELECT * FROM " + schema + ".leasehold_mark")).isNotEmpty();
+                    });
+        }
+        assertThat(output).doesNotContain("WARN");
+    }
+
+    @Test
+    void theGuideTheStarterAndTheCoreHaveOneVersion() throws Exception {
+        String version = blocks("java-spring.md", "xml").get(0).replaceAll("(?s).*<version>(.*)</version>.*", "$1");
+        assertThat(blocks("java.md", "xml").get(0)).contains("<version>" + version + "</version>");
+        assertThat(Files.readString(Environment.root().resolve("bindings/spring-boot/pom.xml")))
+                .contains("starter</artifactId>\n  <version>" + version + "</version>");
+    }
+}

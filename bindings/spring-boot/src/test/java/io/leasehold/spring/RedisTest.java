@@ -1,0 +1,126 @@
+package io.leasehold.spring;
+
+import static io.leasehold.spring.StoreTest.assertShares;
+import static org.assertj.core.api.Assertions.assertThat;
+
+import io.leasehold.support.Await;
+import io.leasehold.support.Child;
+import io.leasehold.support.RedisServer;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.Map;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.Test;
+import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.autoconfigure.ssl.SslAutoConfiguration;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.data.redis.connection.RedisConnectionFactory;
+import org.springframework.data.redis.connection.RedisSocketConfiguration;
+import org.springframework.data.redis.connection.RedisStaticMasterReplicaConfiguration;
+import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
+
+/** {@code leasehold.store=redis} with each kind of Spring's Redis settings. */
+class RedisTest extends WithContext {
+    private static final String PASSWORD = "hunter2@/+%#&";
+    private static final String ENCODED = StoreSettings.encode(PASSWORD);
+
+    /** An application with these properties below {@code spring.data.redis}. */
+    static ApplicationContextRunner withRedis(String... properties) {
+        return unconfigured().withPropertyValues("leasehold.store=redis")
+                .withPropertyValues(Stream.of(properties).map("spring.data.redis."::concat).toArray(String[]::new))
+                .withConfiguration(AutoConfigurations.of(SslAutoConfiguration.class))
+                .withConfiguration(boot("data.redis.autoconfigure.DataRedisAutoConfiguration",
+                        "autoconfigure.data.redis.RedisAutoConfiguration"));
+    }
+
+    @Test
+    void oneServerWithALoginAndADatabase(CapturedOutput output) throws Exception {
+        String socket = directory.resolve("redis.sock").toString();
+        try (RedisServer redis = new RedisServer(directory, "--unixsocket", socket,
+                "--user", "app", "on", ">" + PASSWORD, "~*", "&*", "+@all", "--requirepass", "other")) {
+            String store = "redis://app:" + ENCODED + "@127.0.0.1:" + redis.port() + "/3";
+            assertShares(withRedis("host=127.0.0.1", "port=" + redis.port(), "database=3", "username=app",
+                    "password=" + PASSWORD), store);
+            assertShares(withRedis("url=" + store).withPropertyValues("leasehold.options=prefix=a:"),
+                    store + "?prefix=a:");
+            assertShares(withRedis("url=" + store, "client-type=jedis"), store);
+            RedisSocketConfiguration local = new RedisSocketConfiguration(socket);
+            local.setDatabase(3);
+            local.setPassword("other");
+            assertShares(with(new LettuceConnectionFactory(local)), store);
+            assertThat(failureOf(with(new LettuceConnectionFactory(
+                    new RedisStaticMasterReplicaConfiguration("127.0.0.1", redis.port()))))).contains("static list");
+        }
+        assertThat(output).doesNotContain("hunter2");
+    }
+
+    @Test
+    void sentinelWithItsOwnPassword() throws Exception {
+        int port = RedisServer.freePort();
+        try (RedisServer redis = new RedisServer(directory, "--requirepass", "data")) {
+            Path configuration = Files.write(directory.resolve("sentinel.conf"), List.of(
+                    "bind 127.0.0.1", "port " + port,
+                    "requirepass \"" + PASSWORD + "\"", "sentinel monitor main 127.0.0.1 " + redis.port() + " 1",
+                    "sentinel auth-pass main data"));
+            try (Child sentinel = start("redis-server", configuration.toString(), "--sentinel")) {
+                sentinel.awaitOutput("+monitor");
+                assertShares(withRedis("sentinel.master=main", "sentinel.nodes=127.0.0.1:" + port, "database=2",
+                        "sentinel.password=" + PASSWORD, "password=data"), redis.url() + "/2?password=data");
+            }
+        }
+    }
+
+    @Test
+    void cluster() throws Exception {
+        try (RedisServer redis = new RedisServer(directory, "--cluster-enabled", "yes", "--cluster-announce-ip",
+                "127.0.0.1", "--cluster-port", String.valueOf(RedisServer.freePort()))) {
+            withRedis("host=127.0.0.1", "port=" + redis.port()).run(context -> {
+                try (var connection = context.getBean(RedisConnectionFactory.class).getConnection()) {
+                    connection.execute("CLUSTER", "ADDSLOTSRANGE".getBytes(), "0".getBytes(), "16383".getBytes());
+                    Await.until(() -> new String((byte[]) connection.execute("CLUSTER", "INFO".getBytes()))
+                            .contains("cluster_state:ok"));
+                }
+            });
+            assertShares(withRedis("cluster.nodes=127.0.0.1:" + redis.port()),
+                    "redis+cluster://127.0.0.1:" + redis.port());
+        }
+    }
+
+    @Test
+    void tlsTrustsTheBundle() throws Exception {
+        String certificate = directory.resolve("cert.pem").toString();
+        String key = directory.resolve("key.pem").toString();
+        try (Child openssl = start("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256",
+                "-nodes", "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-addext",
+                "basicConstraints=CA:FALSE", "-out", certificate, "-keyout", key)) {
+            openssl.succeed();
+        }
+        int port = RedisServer.freePort();
+        try (RedisServer redis = new RedisServer(directory, "--tls-port", String.valueOf(port), "--tls-cert-file",
+                certificate, "--tls-key-file", key, "--tls-ca-cert-file", certificate, "--tls-auth-clients",
+                "optional")) {
+            ApplicationContextRunner tls = withRedis("host=127.0.0.1", "port=" + port, "ssl.bundle=ours")
+                    .withPropertyValues("spring.ssl.bundle.pem.ours.truststore.certificate=file:" + certificate);
+            assertShares(tls, redis.url());
+            ApplicationContextRunner mutual = tls.withPropertyValues(
+                    "spring.ssl.bundle.pem.ours.keystore.certificate=file:" + certificate,
+                    "spring.ssl.bundle.pem.ours.keystore.private-key=file:" + key);
+            assertThat(failureOf(mutual)).contains("client certificate");
+            assertShares(mutual.withPropertyValues("leasehold.options=cert=" + certificate + "&key=" + key),
+                    redis.url());
+            assertThat(failureOf(tls.withPropertyValues(
+                    "spring.ssl.bundle.pem.ours.options.enabled-protocols=TLSv1.3"))).contains("restricts");
+        }
+    }
+
+    private static ApplicationContextRunner with(RedisConnectionFactory factory) {
+        return unconfigured().withPropertyValues("leasehold.store=redis")
+                .withBean(RedisConnectionFactory.class, () -> factory);
+    }
+
+    private Child start(String... command) throws Exception {
+        return new Child(directory, Map.of(), List.of(command));
+    }
+}
