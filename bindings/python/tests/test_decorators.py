@@ -109,8 +109,9 @@ def test_mistakes_fail_early(client):
     async def name(order_id):
         return "x"
 
-    with pytest.raises(TypeError, match=r"needs 'order', which is not a parameter of .*ship\(order_id\)"):
-        client.lock(lambda order: order)(ship)
+    for misspelt in [lambda order: order, "{order}".format]:
+        with pytest.raises(TypeError, match=r"needs 'order', which is not a parameter of .*ship\(order_id\)"):
+            client.lock(misspelt)(ship)
     with pytest.raises(TypeError, match="async def"):
         client.once(name)(ship)
     with pytest.raises(TypeError, match="tll"):

@@ -46,20 +46,37 @@ class LockOptions(TypedDict, total=False):
     at_least: Duration | None
 
 
-def new_client(
-    url: str | None, namespace: str | None, timeout: Duration | None, circuit_breaker: Duration | None
-) -> _native.Client:
-    """Creates a client that has not connected yet. It reads the configuration now."""
-    for what, text in (("url", url), ("namespace", namespace)):
-        if text is not None:
-            check_name(text, what)
-    start_logging()
-    _transactions.watch_sessions()
+def _program() -> str:
     directory, script = os.path.split(sys.argv[0] if getattr(sys, "argv", None) else "")
     if script == "__main__.py":
         script = os.path.basename(directory)
     program = "".join(character if character.isprintable() else "?" for character in script[:128])
-    return _native.Client(url, namespace, timeout, "python" if program in ("", "-", "-c") else program, circuit_breaker)
+    return "python" if program in ("", "-", "-c") else program
+
+
+class BaseClient:
+    """A client that has read its configuration, and may not have connected yet."""
+
+    def __init__(
+        self,
+        url: str | None = None,
+        *,
+        namespace: str | None = None,
+        timeout: Duration | None = None,
+        circuit_breaker: Duration | None = None,
+    ) -> None:
+        for what, text in (("url", url), ("namespace", namespace)):
+            if text is not None:
+                check_name(text, what)
+        start_logging()
+        _transactions.watch_sessions()
+        self._client = _native.Client(url, namespace, timeout, _program(), circuit_breaker)
+
+    @classmethod
+    def _of(cls, native: _native.Client) -> Self:
+        client = cls.__new__(cls)
+        client._client = native
+        return client
 
 
 _outside_blocks: dict[weakref.ref[_native.Lease | _native.Term], _native.Client] = {}

@@ -120,6 +120,8 @@ def _adapt(compute: Callable[..., _T], function: Callable[..., object]) -> _OfCa
         raise TypeError("the function that computes a name must not be an `async def`")
     signature = inspect.signature(function)
     if isinstance(template := getattr(compute, "__self__", None), str) and compute == template.format:
+        for field in filter(str.isidentifier, _PLACEHOLDER.findall(template.replace("{{", ""))):
+            _source(Parameter(field, Parameter.KEYWORD_ONLY), len(signature.parameters), function)
         return lambda args, kwargs: compute(*args, **_Arguments(signature, args, kwargs).named)
     wanted = list(inspect.signature(compute).parameters.values())
     if Parameter.VAR_POSITIONAL in (kinds := {each.kind for each in wanted}) and kinds.issubset(_VARIADIC):

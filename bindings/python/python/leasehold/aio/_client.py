@@ -107,24 +107,8 @@ class Scope(_Locks, _base.BaseScope):
     """An identity under which locks are re-entrant. Threads and tasks that share it do not exclude each other."""
 
 
-class Client(_Locks):
+class Client(_Locks, _base.BaseClient):
     """A client of a store. The constructor takes the arguments of `connect`, and the first call connects."""
-
-    def __init__(
-        self,
-        url: str | None = None,
-        *,
-        namespace: str | None = None,
-        timeout: Duration | None = None,
-        circuit_breaker: Duration | None = None,
-    ) -> None:
-        self._client = _base.new_client(url, namespace, timeout, circuit_breaker)
-
-    @classmethod
-    def _of(cls, native: _native.Client) -> Self:
-        client = cls.__new__(cls)
-        client._client = native
-        return client
 
     def lock_all(self, *names: Names, **options: Unpack[LockOptions]) -> Lock[LeaseSet]:
         """Describes up to 64 locks that are acquired together or not at all, without risk of deadlock."""
