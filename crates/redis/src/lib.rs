@@ -43,8 +43,8 @@
 //!   docs/stores/redis-sentinel.md. [`RedisNodes`] opens several independent servers for use as a quorum.
 //! - In a cluster, locks in a migrating slot cannot be acquired or released, and names in different slots
 //!   cannot be claimed atomically. docs/stores/redis-cluster.md lists the other differences.
-//! - Third-party holders send no notification on release, so their waiters poll and notice within 1 s. With
-//!   keyspace events enabled (`notify-keyspace-events Kgx`), they notice immediately.
+//! - Third-party holders send no notification on release, so the first waiter polls every 0.1 s or less. With
+//!   keyspace events enabled (`notify-keyspace-events Kgx`), it notices immediately.
 //! - A lock with thousands of concurrent holders is slow, because each claim reads them all. Listing scans
 //!   all keys.
 //! - Renewals of a plain lease are not counted, because they only extend the key's TTL.

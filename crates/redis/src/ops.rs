@@ -31,6 +31,7 @@ use crate::error::{self, Failure};
 use crate::schema::keys::Keys;
 use crate::schema::reply::Reply;
 use crate::state::contended::Contended;
+use crate::state::foreign_polls::ForeignPolls;
 use crate::state::unanswered::Unanswered;
 use crate::watch::channels::Channels;
 use crate::watch::registry::Waiters;
@@ -45,6 +46,7 @@ pub(crate) struct Context {
     /// The subscriptions in Redisson's layout, which has no queue to register waiters in.
     channels: Channels,
     contended: Contended,
+    foreign_polls: ForeignPolls,
     unanswered: Unanswered,
     /// Cleared for good once native renewals are refused, mostly miss, or meet a slow link.
     renews_natively: AtomicBool,
@@ -75,6 +77,7 @@ impl Context {
             waiters,
             channels: Channels::default(),
             contended: Contended::default(),
+            foreign_polls: ForeignPolls::default(),
             unanswered: Unanswered::default(),
             renews_natively: AtomicBool::new(true),
             blocking: Arc::default(),

@@ -2,6 +2,7 @@
 //! state machine. The submodules hold the state in Redisson's layout, and what the client remembers between requests.
 
 pub(crate) mod contended;
+pub(crate) mod foreign_polls;
 pub(crate) mod redisson;
 pub(crate) mod unanswered;
 
@@ -23,6 +24,9 @@ use crate::schema::reply::{Reply, number, text};
 
 /// What `PTTL` returns for a key that does not exist.
 const TTL_OF_MISSING_KEY: i64 = -2;
+
+/// The note of a cooldown that ends with its placeholder. Must match queue.lua.
+const KEY_BOUND_NOTE: &str = "its holder has exited; deleting the key frees it";
 
 /// The state of one lock at one moment.
 #[derive(Debug)]
@@ -60,8 +64,10 @@ impl LockState {
         let index: HashMap<&str, &str> =
             index.chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect();
 
-        let mut queue =
-            Queue { shut: index.get("s").and_then(|text| parse_cooldown(text, now)), ..Queue::default() };
+        let cooldown = index.get("s").and_then(|text| parse_cooldown(text, now));
+        let shut =
+            cooldown.filter(|cooldown| current == OCCUPIED || cooldown.note.text() != Some(KEY_BOUND_NOTE));
+        let mut queue = Queue { shut, ..Queue::default() };
         let mut foreign = None;
         // Redis keeps a key through the millisecond in which it expires.
         let left = u64::try_from(left).ok().map(|left| (left + 1).saturating_mul(1000));

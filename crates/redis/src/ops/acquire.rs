@@ -146,9 +146,12 @@ impl Context {
             let conn = Arc::downgrade(&attempt.conn);
             let queued = Queued { sent, at: reply.at, reshape: claim.reshape, conn };
             waiters.set_queued(claim.id, queued, subscribed.then(|| self.deadline_after(retry)));
-            let foreign =
-                (subscribed && reply.foreign).then(|| keyspace_channel(settings.database, keys.plain()));
-            waiters.watch_key(claim.id, foreign);
+            if let Some(holder) = &reply.foreign {
+                self.foreign_polls.plan(&claim.name, claim.id, holder, clock.now());
+            }
+            let watches_key = subscribed && reply.foreign.is_some();
+            waiters
+                .watch_key(claim.id, watches_key.then(|| keyspace_channel(settings.database, keys.plain())));
         } else {
             waiters.unregister(claim.id);
         }

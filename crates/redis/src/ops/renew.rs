@@ -4,12 +4,13 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use leasehold_core::{Op, Renew, Renewal, Result, ServerTime, StoreErrorKind, Tenure, fault};
 use redis::{Cmd, RedisWrite as _, Value};
 use tokio::time::timeout;
 
 use super::Context;
+use crate::config::MAX_TTL;
 use crate::conn::link::Connection;
 use crate::conn::router::Attempt;
 use crate::error::{self, Failure};
@@ -151,6 +152,10 @@ impl Context {
     async fn renew_plain(&self, batch: &[&Renew]) -> error::Result<Vec<Renewed>> {
         if self.is_redisson() {
             return Box::pin(self.renew_hashes(batch)).await;
+        }
+        // Such a TTL may not fit the batch's fixed-width field.
+        if batch.iter().any(|renew| renew.claim.ttl > MAX_TTL) {
+            return Box::pin(try_join_all(batch.iter().map(|renew| self.renew_single(renew)))).await;
         }
         let is_simple = |renew: &&Renew| is_tenure_unchanged(renew) && !extends_tombstone(renew);
         let native = if batch.iter().all(is_simple) { self.renew_natively(batch).await? } else { Vec::new() };

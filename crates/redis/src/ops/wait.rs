@@ -23,7 +23,18 @@ impl Context {
         }
         let (since, sequence) = split_cursor(since);
         let done = match Watch::parse(&since) {
-            Some(Watch::Turn(id)) => self.await_turn(name, &keys, id, sequence).await,
+            Some(Watch::Turn(id)) => {
+                let turn = self.await_turn(name, &keys, id, sequence);
+                match self.foreign_polls.take(name, id) {
+                    None => turn.await,
+                    // The poll is the claim itself, because a read would find the key taken again by the time of the claim.
+                    Some(due) => tokio::select! {
+                        biased;
+                        done = turn => done,
+                        () = self.clock.sleep_until(due) => Ok(()),
+                    },
+                }
+            }
             Some(Watch::Hold(id)) => {
                 let is_lost = |lock_state: &LockState| {
                     lock_state.placeholder_lost

@@ -26,14 +26,14 @@ pub(crate) struct ClaimReply {
     pub(crate) upgrade_pending: bool,
     /// The maximum time to wait before polling again.
     pub(crate) retry: Option<Duration>,
-    /// Whether the claim is the first waiter behind a third-party holder.
-    pub(crate) foreign: bool,
+    /// The start of a third-party holder's value, if the claim is the first waiter behind it.
+    pub(crate) foreign: Option<String>,
 }
 
 impl ClaimReply {
     /// Creates the status of a claim that is known to be granted as of server time `at`.
     pub(crate) fn granted(grant: Grant, at: ServerTime) -> Self {
-        Self { state: State::Granted(grant), at, upgrade_pending: false, retry: None, foreign: false }
+        Self { state: State::Granted(grant), at, upgrade_pending: false, retry: None, foreign: None }
     }
 
     /// Creates the status of a fast-path grant, which has the requested TTL and the server time as its token.
@@ -51,7 +51,7 @@ impl ClaimReply {
         let mut reply = Reply::new(value)?;
         let tag = reply.text()?;
         let at = ServerTime::from_micros(reply.unsigned()?);
-        let with_state = |state| Self { state, at, upgrade_pending: false, retry: None, foreign: false };
+        let with_state = |state| Self { state, at, upgrade_pending: false, retry: None, foreign: None };
         let token = |number| Token::new(number).ok_or_else(|| Failure::malformed("a token is out of range"));
         Ok(Ok(match tag.as_str() {
             "g" => {
@@ -64,7 +64,8 @@ impl ClaimReply {
                 let ahead = u32::try_from(reply.unsigned()?).ok();
                 let retry = u64::try_from(reply.number()?).ok().map(Duration::from_micros);
                 let state = State::Waiting { ahead, retry_after: retry };
-                let foreign = reply.number().is_ok_and(|first| first == 1);
+                let is_first = reply.number().is_ok_and(|first| first == 1);
+                let foreign = is_first.then(|| reply.text().unwrap_or_default());
                 Self { state, at, upgrade_pending: tag == "W", retry, foreign }
             }
             "s" | "S" => {
@@ -74,13 +75,7 @@ impl ClaimReply {
                 let expiry = reply.number().ok().and_then(|micros| u64::try_from(micros).ok());
                 let expiry = expiry.map_or(WAITER_TTL, Duration::from_micros);
                 let retry = Some(cooldown.left.min(expiry));
-                Self {
-                    state: State::Closed(cooldown),
-                    at,
-                    upgrade_pending: tag == "S",
-                    retry,
-                    foreign: false,
-                }
+                Self { state: State::Closed(cooldown), at, upgrade_pending: tag == "S", retry, foreign: None }
             }
             "x" => with_state(State::Spent),
             "r" => with_state(State::Refused { counter: token(reply.unsigned()?)? }),

@@ -251,8 +251,10 @@ function ACTIONS.grant(claim, verdict)
   return grant_reply(first, run, duration)
 end
 function ACTIONS.wait(claim, verdict)
-  -- A third-party holder sends no notification, so the first waiter must subscribe to keyspace events.
-  local reply = {'w', now, verdict[3], next_expiry(claim.id), foreign and verdict[3] == 1 and 1 or 0}
+  -- A third-party holder sends no notification, so the first waiter must poll and subscribe to keyspace events. The
+  -- start of the value tells it when the holder changes.
+  local reply = {'w', now, verdict[3], next_expiry(claim.id), 0}
+  if foreign and verdict[3] == 1 then reply[5], reply[6] = 1, string.sub(current, 1, 256) end
   keep_waiting(claim, verdict[2])
   return reply
 end

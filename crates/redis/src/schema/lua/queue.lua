@@ -3,6 +3,8 @@
 --
 -- The variables below describe one lock at a time. `load_lock` reads it and removes expired entries.
 local WAITER_TTL, SHORT_GRANT, LONG_WAIT, TOMBSTONE_TTL = 2000000, 1400000, 100000, 10000000
+-- A cooldown with this note is the rest of a timeout of redis-py's kind, so it ends with its placeholder.
+local KEY_BOUND_NOTE = 'its holder has exited; deleting the key frees it'
 local now = redis.call('TIME')
 now = now[1] * 1000000 + now[2]
 
@@ -260,7 +262,13 @@ local function load_lock(key, index)
   end
   waiters, holders = redis.call('ZRANGE', WAITERS, 0, -1), redis.call('ZRANGE', HOLDERS, 0, -1)
   read_cooldown()
-  if current ~= OCCUPIED then drop_orphans() end
+  if current ~= OCCUPIED then
+    drop_orphans()
+    if cooldown and string.match(cooldown.rest, '|(.*)$') == KEY_BOUND_NOTE then
+      redis.call('HDEL', INDEX, 's')
+      cooldown, freed = nil, true
+    end
+  end
   if #waiters + #holders > 0 then
     if clamp_deadlines() or remove_expired() then return undeclared end
   elseif cooldown and cooldown.expires <= now then

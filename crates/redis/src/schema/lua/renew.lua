@@ -6,6 +6,7 @@ local time, keys, leases = call('TIME'), KEYS, ARGV[1]
 local last_key = #leases / 43
 -- MGET returns nil for a key that is not a string, which cannot be a lease.
 local results = call('MGET', unpack(keys, 1, last_key))
+local own_ttl = last_key == 1 and tonumber(sub(leases, 35))
 local previous, extends_tombstone, ttl_left, tombstone_ttl
 for at = 1, last_key do
   local options = sub(leases, 43 * at - 9, 43 * at)
@@ -15,7 +16,8 @@ for at = 1, last_key do
     ttl_left, tombstone_ttl = string.format('%d', ttl - 1), string.format('%d', 5 * ttl + 9999)
     previous, extends_tombstone = options, sub(options, 1, 1) == '+'
   end
-  results[at] = renew(keys[at], results[at], sub(leases, 43 * at - 42, 43 * at - 10), ttl_left, ARGV[at + 1] or '')
+  results[at] = renew(keys[at], results[at], sub(leases, 43 * at - 42, 43 * at - 10), ttl_left, ARGV[at + 1] or '',
+    own_ttl)
   if extends_tombstone then
     last_key = last_key + 1
     if results[at] == '1' then call('PEXPIRE', keys[last_key], tombstone_ttl) end
