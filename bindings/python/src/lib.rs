@@ -9,6 +9,7 @@ mod job;
 mod lock;
 mod sim;
 mod takeover;
+mod timed;
 
 mod lease;
 
@@ -41,6 +42,8 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<notifier::Notifier>()?;
     module.add_class::<sim::Sim>()?;
     module.add_class::<takeover::Takeover>()?;
+    module.add_class::<timed::TimedLease>()?;
+    module.add_class::<timed::TimedLock>()?;
     module.add_function(wrap_pyfunction!(convert::seconds, module)?)?;
     module.add_function(wrap_pyfunction!(log::start_logging, module)?)?;
     module.add_function(wrap_pyfunction!(log::take_log_records, module)?)?;

@@ -1,4 +1,4 @@
-"""Starts Redis servers on loopback."""
+"""Starts Redis servers on loopback, and has the fixtures for one that a module's tests share."""
 
 import contextlib
 import socket
@@ -6,8 +6,9 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+import pytest
 import redis
-from conftest import TIMEOUT, until
+from conftest import TIMEOUT, output, until
 
 HOST = "127.0.0.1"
 
@@ -52,6 +53,26 @@ class Server(contextlib.AbstractContextManager):
         self.process.kill()
         self.process.wait()
         self._directory.cleanup()
+
+
+@pytest.fixture(scope="module")
+def server():
+    with Server() as server:
+        yield server
+
+
+@pytest.fixture
+def r(server):
+    server.admin.flushall()
+    with server.client() as client:
+        yield client
+
+
+@pytest.fixture
+def script(server, python):
+    """Runs lines that have `r`, its `ADDRESS` and both lock classes, and returns the words that they print."""
+    prelude = ["import redis", "from leasehold.redis import CompatLock, Lock", f"ADDRESS = {HOST!r}, {server.port}"]
+    return lambda *lines: output(python("\n".join([*prelude, "r = redis.Redis(*ADDRESS)", *lines])))
 
 
 def make_certificates(directory):

@@ -1,8 +1,11 @@
-"""How `leasehold.redis.Lock` follows a client's connection settings, or refuses them."""
+"""How the locks of `leasehold.redis` follow a client's connection settings, or refuse them."""
 
+import asyncio
 import contextlib
+import re
 import ssl
 import traceback
+from pathlib import Path
 
 import pytest
 import redis
@@ -12,7 +15,8 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 from redis_servers import HOST, Server, free_port, make_certificates
 
-from leasehold.redis import Lock
+import leasehold.redis.asyncio
+from leasehold.redis import CompatLock, Lock
 
 PASSWORD = "hunter2 :/?#@%41&+é"
 LOGIN = {"username": "a@b", "password": PASSWORD}
@@ -65,10 +69,26 @@ def secure(certificates):
 
 def check(client, name="job"):
     """Checks that the lock is the key which the client sees."""
-    with client.lock(name, timeout=3600, lock_class=Lock) as lock:
-        assert lock.owned() and lock.extend(1) and not client.lock(name).acquire(blocking=False)
-    with client.lock(name, blocking=False):
-        assert not lock.acquire(blocking=False)
+    for kind in [Lock, CompatLock]:
+        with client.lock(name, timeout=3600, lock_class=kind) as lock:
+            assert lock.owned() and lock.extend(1) and not client.lock(name).acquire(blocking=False)
+        with client.lock(name, blocking=False):
+            assert not lock.acquire(blocking=False)
+
+
+def check_async(connect, others=()):
+    """The same for the client of `redis.asyncio` that `connect` returns."""
+
+    async def main():
+        client = connect()
+        try:
+            async with client.lock("job", timeout=3600, lock_class=leasehold.redis.asyncio.CompatLock) as lock:
+                assert await lock.extend(1) and not await client.lock("job").acquire(blocking=False)
+        finally:
+            for each in [client, *others]:
+                await each.aclose()
+
+    asyncio.run(main())
 
 
 def failure(kind, client, match=None):
@@ -93,6 +113,32 @@ def test_database_and_login(server):
             check(client)
             lock = Lock(client, "job")
             assert "hunter2" not in repr(lock) + repr(lock._engine)
+
+
+def test_clients_of_asyncio(server, secure, tls):
+    check_async(lambda: redis.asyncio.Redis(host=HOST, port=server.port, db=3, **LOGIN))
+    check_async(lambda: redis.asyncio.Redis(unix_socket_path=server.socket, **LOGIN))
+    check_async(lambda: redis.asyncio.Redis(host=HOST, port=secure.port, **tls))
+    with pytest.raises(ValueError, match=r"use leasehold\.redis\.asyncio\.CompatLock"):
+        CompatLock(redis.asyncio.Redis(host=HOST, port=server.port), "job")
+    with pytest.raises(ValueError, match=r"use leasehold\.redis\.CompatLock"):
+        leasehold.redis.asyncio.CompatLock(server.client(), "job")
+
+
+def test_the_documented_permissions_are_enough(server):
+    page = (Path(__file__).parents[3] / "docs/stores/redis.md").read_text()
+    server.admin.execute_command(*re.search(r"ACL SETUSER locks [^`]+", page)[0].split())
+    with server.client(username="locks", password="password") as client:
+        first, other = CompatLock(client, "lock:job", 60), CompatLock(client, "lock:job", 60)
+        assert first.acquire(token="a") and first.extend(3600) and first.reacquire() and first.locked()
+        assert not other.acquire(blocking_timeout=0.01)
+        other.local.token = "b"
+        assert not other.owned()
+        other.local.token = "a"
+        assert other.owned() and other.extend(200 * 3600)
+        other.release()
+        assert not first.owned()
+    assert not [entry for entry in server.admin.acl_log() if entry["username"] == "locks" and entry["context"] == "lua"]
 
 
 def test_a_change_of_the_pool_is_followed(server):
@@ -210,6 +256,9 @@ def test_sentinel(certificates, tls, is_encrypted):
 
         with manager().master_for("main", db=2, socket_timeout=TIMEOUT) as client:
             check(client)
+        own = {**tls, "username": "watcher", "password": PASSWORD}
+        watchers = redis.asyncio.Sentinel([(HOST, sentinel.port)], sentinel_kwargs=own, **LOGIN, **tls)
+        check_async(lambda: watchers.master_for("main"), watchers.sentinels)
         failure(ValueError, manager().slave_for("main"), "replica")
         failure(ValueError, manager(force_master_ip=HOST).master_for("main"), "force_master_ip")
         failure(ValueError, manager(min_other_sentinels=1).master_for("main"), "min_other_sentinels")
@@ -224,6 +273,7 @@ def test_cluster(nodes, tls):
         for name in ["a", "b", "{a}:1"]:
             check(client, name)
         assert Lock(client, "a")._engine is Lock(client, "b")._engine
+    check_async(lambda: redis.asyncio.RedisCluster(**settings))
     for name, hook in [("address_remap", lambda address: address), ("redis_connect_func", lambda _: None)]:
         with redis.RedisCluster(**settings, **{name: hook}) as client:
             failure(ValueError, client, name)

@@ -9,6 +9,7 @@ pub mod leases;
 pub mod lock;
 pub mod log;
 mod target;
+pub mod timed;
 
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};

@@ -1,4 +1,4 @@
-"""What outlives a lock object: the engine of each pool, and the leases that have not been released.
+"""What outlives a lock object: the engine of each server and login, and the leases that this process renews.
 
 There is no mutex here, because a fork could leave it locked. Each step is one operation on a built-in container.
 """
@@ -8,50 +8,56 @@ import contextlib
 import weakref
 
 import leasehold
+from leasehold import _native
 from leasehold.redis._url import Target, pool_of, target_of
 
-_engines: "weakref.WeakKeyDictionary[object, tuple[Target, leasehold.Client]]" = weakref.WeakKeyDictionary()
+_EXIT_DELAY = 2.0
+"""The most seconds for which the exit of the process waits for the server."""
+
+_engines: "weakref.WeakValueDictionary[Target, leasehold.Client]" = weakref.WeakValueDictionary()
+_pools: "weakref.WeakKeyDictionary[object, leasehold.Client]" = weakref.WeakKeyDictionary()
 
 
-def engine_of(client: object) -> leasehold.Client:
-    """Returns the engine of a client's pool. It stops when the pool and its leases are gone."""
-    pool, target = pool_of(client), target_of(client)
-    known = _engines.get(pool)
-    if known is None or known[0] != target:
-        if known is not None:
-            # A password was rotated, or a cluster has other nodes. The old engine serves its remaining leases.
-            _engines.pop(pool, None)
-        known = _engines.setdefault(pool, (target, leasehold.connect(target.url, timeout=target.timeout)))
-    return known[1]
+def engine_of(client: object, is_async: bool) -> leasehold.Client:
+    """Returns the engine for a client. It stops when the pools, locks and renewed leases that use it are gone."""
+    pool, target = pool_of(client, is_async), target_of(client, is_async)
+    if (engine := _engines.get(target)) is None:
+        engine = _engines.setdefault(target, leasehold.connect(target.url, timeout=target.timeout))
+    # If a password was rotated, or a cluster has other nodes, the old engine serves only its remaining leases.
+    _pools[pool] = engine
+    return engine
 
 
-class _Unreleased:
+class _Renewed:
     """Keeps leases from the garbage collector, because redis-py's lock stays held when its object is dropped."""
 
     def __init__(self) -> None:
-        self._leases: set[leasehold.Lease] = set()
+        self._leases: dict[_native.TimedLease, leasehold.Client] = {}
         self._until_sweep = 0
 
-    def add(self, lease: leasehold.Lease) -> None:
-        """Keeps a lease, and forgets those that have ended, at a constant average cost."""
+    def keep(self, lease: _native.TimedLease, engine: leasehold.Client) -> None:
+        """Keeps a lease if it needs renewals, and forgets those that no longer do, at a constant average cost."""
         self._until_sweep -= 1
         if self._until_sweep < 0:
-            self._leases.difference_update([old for old in self._leases.copy() if old.state == "lost"])
+            for old in self._leases.copy():
+                if not old.is_renewed:
+                    self.discard(old)
             self._until_sweep = len(self._leases)
-        self._leases.add(lease)
+        if lease.is_renewed:
+            self._leases[lease] = engine
 
-    def discard(self, lease: leasehold.Lease) -> None:
+    def discard(self, lease: _native.TimedLease) -> None:
         """Forgets a lease."""
-        self._leases.discard(lease)
+        self._leases.pop(lease, None)
 
     def outlast_process(self) -> None:
-        """Turns the rest of each timeout into a cooldown, which the server ends without this process."""
-        for lease in self._leases.copy():
-            # This only starts the release. The engine delays the exit for it, within a limit.
-            with contextlib.suppress(TimeoutError, leasehold.LeaseholdError):
-                if lease.state != "lost" and (left := lease.deadline):
-                    lease._native.release(left).wait(0)
+        """Leaves the rest of each timeout to the server."""
+        leases = list(self._leases.copy())
+        # The engine itself delays the exit for the release of a `Lock`, but not for the new TTL of a `CompatLock`.
+        delay = _EXIT_DELAY if any(lease.label for lease in leases) else 0
+        with contextlib.suppress(TimeoutError):
+            _native.TimedLease.outlast_process(leases).wait(delay)
 
 
-unreleased = _Unreleased()
+unreleased = _Renewed()
 atexit.register(unreleased.outlast_process)

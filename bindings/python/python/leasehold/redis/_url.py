@@ -11,7 +11,9 @@ from typing import Any
 from urllib.parse import quote
 
 import redis
-from redis.sentinel import SentinelManagedConnection, SentinelManagedSSLConnection
+import redis.asyncio
+import redis.asyncio.sentinel
+import redis.sentinel
 
 _Settings = Mapping[str, Any]
 
@@ -31,6 +33,9 @@ _TLS_SETTINGS = {
 _CHECKS_HOSTNAME = inspect.signature(redis.SSLConnection).parameters["ssl_check_hostname"].default
 """The default, which changed in redis-py 6."""
 
+_Api = Any
+"""The module `redis` or `redis.asyncio`, which have classes with the same names."""
+
 _HOST = re.compile(r"[\w.:%-]+", re.ASCII)
 
 
@@ -42,49 +47,55 @@ class Target:
     timeout: float | None
 
 
-def pool_of(client: Any) -> object:
-    """Returns the object that owns the client's connections."""
-    classes = type(client).__mro__
-    for base, attribute in ((redis.Redis, "connection_pool"), (redis.RedisCluster, "nodes_manager")):
+def pool_of(client: Any, is_async: bool) -> object:
+    """Returns an object that lives as long as the client's connections."""
+    classes, api = type(client).__mro__, _api(is_async)
+    for base in (api.Redis, api.RedisCluster):
         if base in classes:
             # Such subclasses add a prefix to keys, or queue commands.
             if any(vars(subclass).keys() & {"execute_command", "set"} for subclass in classes[: classes.index(base)]):
                 raise _refused(f"{_class_name(type(client))} changes how commands are sent")
-            return getattr(client, attribute)
-    raise _refused(f"{_class_name(type(client))} is not a blocking redis.Redis or redis.RedisCluster")
+            return client.connection_pool if base is api.Redis else client
+    other = _api(not is_async)
+    advice = f"; use leasehold.{other.__name__}.CompatLock" if {other.Redis, other.RedisCluster} & {*classes} else ""
+    raise _refused(f"{_class_name(type(client))} is not a {api.__name__}.Redis or RedisCluster{advice}")
 
 
-def target_of(client: Any) -> Target:
+def target_of(client: Any, is_async: bool) -> Target:
     """Returns the server, database, login and TLS settings of a client, with no key prefix."""
-    pool = pool_of(client)
-    if isinstance(client, redis.RedisCluster):
-        return _cluster(client)
-    return _sentinel(pool) if type(pool) is redis.SentinelConnectionPool else _single(pool)
+    pool, api = pool_of(client, is_async), _api(is_async)
+    if isinstance(client, api.RedisCluster):
+        return _cluster(api, client)
+    return _sentinel(api, pool) if type(pool) is api.SentinelConnectionPool else _single(api, pool)
 
 
-def _single(pool: Any) -> Target:
-    _expect(type(pool), redis.ConnectionPool, redis.BlockingConnectionPool)
+def _api(is_async: bool) -> _Api:
+    return redis.asyncio if is_async else redis
+
+
+def _single(api: _Api, pool: Any) -> Target:
+    _expect(type(pool), api.ConnectionPool, api.BlockingConnectionPool)
     settings, kind = pool.connection_kwargs, pool.connection_class
-    _expect(kind, redis.Connection, redis.SSLConnection, redis.UnixDomainSocketConnection)
-    tls = _tls(settings, kind is redis.SSLConnection)
-    if kind is redis.UnixDomainSocketConnection:
+    _expect(kind, api.Connection, api.SSLConnection, api.UnixDomainSocketConnection)
+    tls = _tls(settings, kind is api.SSLConnection)
+    if kind is api.UnixDomainSocketConnection:
         return _target("+unix", quote(_path(settings, "path")), settings, tls)
     return _target("", _address(settings.get("host", "localhost"), settings.get("port", 6379)), settings, tls)
 
 
-def _sentinel(pool: Any) -> Target:
+def _sentinel(api: _Api, pool: Any) -> Target:
     settings, kind, manager = pool.connection_kwargs, pool.connection_class, pool.sentinel_manager
-    _expect(kind, SentinelManagedConnection, SentinelManagedSSLConnection)
-    _expect(type(manager), redis.Sentinel)
+    _expect(kind, api.sentinel.SentinelManagedConnection, api.sentinel.SentinelManagedSSLConnection)
+    _expect(type(manager), api.Sentinel)
     _forbid(vars(manager), ("_force_master_ip", "min_other_sentinels"))
     if not pool.is_master:
         raise _refused("it connects to a replica; use master_for")
-    tls = _tls(settings, kind is SentinelManagedSSLConnection)
+    tls = _tls(settings, kind is api.sentinel.SentinelManagedSSLConnection)
     addresses, logins = set(), set()
     for sentinel in list(manager.sentinels):
         own, own_kind = sentinel.connection_pool.connection_kwargs, sentinel.connection_pool.connection_class
-        _expect(own_kind, redis.Connection, redis.SSLConnection)
-        if _tls(own, own_kind is redis.SSLConnection) != tls:
+        _expect(own_kind, api.Connection, api.SSLConnection)
+        if _tls(own, own_kind is api.SSLConnection) != tls:
             raise _refused("its sentinels and its servers have different TLS settings")
         addresses.add(_address(own.get("host", "localhost"), own.get("port", 6379)))
         logins.add(_login(own))
@@ -95,18 +106,20 @@ def _sentinel(pool: Any) -> Target:
     return _target("+sentinel", place, settings, tls, {name: value for name, value in login if value})
 
 
-def _cluster(client: Any) -> Target:
+def _cluster(api: _Api, client: Any) -> Target:
     manager = client.nodes_manager
-    _expect(manager.connection_pool_class, redis.ConnectionPool, redis.BlockingConnectionPool)
-    _forbid(vars(manager), ("address_remap",))
+    _expect(
+        getattr(manager, "connection_pool_class", api.ConnectionPool), api.ConnectionPool, api.BlockingConnectionPool
+    )
+    _forbid({"address_remap": manager.address_remap}, ("address_remap",))
     _forbid(manager.connection_kwargs, ("connection_pool",))
-    # The cluster client replaces the user's hook with its own.
-    settings = {**manager.connection_kwargs, "redis_connect_func": client.user_on_connect_func}
-    kind = settings.get("connection_class", redis.SSLConnection if settings.pop("ssl", False) else redis.Connection)
-    _expect(kind, redis.Connection, redis.SSLConnection)
+    # The cluster client replaces the user's hook with its own. That of asyncio takes none.
+    settings = {**manager.connection_kwargs, "redis_connect_func": getattr(client, "user_on_connect_func", None)}
+    kind = settings.get("connection_class", api.SSLConnection if settings.pop("ssl", False) else api.Connection)
+    _expect(kind, api.Connection, api.SSLConnection)
     nodes = [*manager.startup_nodes.values(), *manager.nodes_cache.values()]
     place = ",".join(sorted({_address(node.host, node.port) for node in nodes}))
-    return _target("+cluster", place, settings, _tls(settings, True) if kind is redis.SSLConnection else {})
+    return _target("+cluster", place, settings, _tls(settings, True) if kind is api.SSLConnection else {})
 
 
 def _target(
