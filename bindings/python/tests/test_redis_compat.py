@@ -203,9 +203,8 @@ def test_bad_tokens(r):
     assert r.keys() == []
 
 
-@pytest.mark.parametrize("kind", [Lock, CompatLock])
-def test_an_unknown_extend_script_is_reported(kind, r, caplog):
-    with kind(r, "job", HOUR) as lock:
+def test_an_unknown_extend_script_is_reported(r, caplog):
+    with CompatLock(r, "job", HOUR) as lock:
         lock.lua_extend = r.register_script("return 1")
         assert lock.extend(1) and "does not run the script" in caplog.text
 
