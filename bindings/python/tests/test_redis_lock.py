@@ -237,6 +237,17 @@ def test_clients_of_one_server_and_login_share_an_engine(kind, r, script, timeou
     assert int(many) < int(few) + 20 and held == "100"
 
 
+def test_a_new_lock_works_after_all_descriptors_were_closed(kind, script):
+    assert script(
+        # Tokio's global pair of sockets exists only in the workspace's build, and must stay open.
+        "import pathlib; leasehold.connect('memory:').close()",
+        "spared = [fd for fd in range(3, 99) if pathlib.Path(f'/proc/self/fd/{fd}').is_socket()][:2]",
+        f"with {kind.__name__}(r, 'before', 60) as before: pass",
+        "for first, last in zip([2, *spared], [*spared, 1024]): os.closerange(first + 1, last)",
+        f"with {kind.__name__}(r, 'after', 60) as lock: print(lock.owned())",
+    ) == ["True"]
+
+
 def test_a_lock_that_was_passed_between_threads_is_owned(r):
     def work():
         for _ in range(10):

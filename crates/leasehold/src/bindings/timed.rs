@@ -84,7 +84,7 @@ impl TimedLock {
         let stored_timeout = timeout.filter(|_| self.timer == Timer::Store);
         let longest = stored_timeout.map_or(RENEWED_TTL, |_| self.longest_ttl(client));
         let ttl = timeout.unwrap_or(longest).min(longest).max(MIN_CLAIM_TTL);
-        let mut lease = match self.claim(client, ttl, wait, label).await {
+        let mut lease = match self.wait_for(client, ttl, wait, label).await {
             Err(Error::Busy(_) | Error::TimedOut { .. }) => return Ok(None),
             lease => lease?,
         };
@@ -111,7 +111,7 @@ impl TimedLock {
         Ok(Some(TimedLease::new(client, token, ticket, state)))
     }
 
-    async fn claim(
+    async fn wait_for(
         &self,
         client: &Leasehold,
         ttl: Duration,
@@ -162,7 +162,7 @@ struct Abandoned<'a>(Option<(&'a Leasehold, &'a Stored)>);
 
 impl Drop for Abandoned<'_> {
     fn drop(&mut self) {
-        drop(self.0.map(|(client, stored)| stored.release(client)));
+        drop(self.0.map(|(client, stored)| stored.end(client)));
     }
 }
 
@@ -323,7 +323,7 @@ impl TimedLease {
             State::Released => return Ok(()),
         };
         let is_repeat = self.is_releasing.swap(true, Ordering::SeqCst);
-        match stored.release(&self.client).await {
+        match stored.end(&self.client).await {
             Err(Error::Lost(_)) if is_repeat => Ok(()),
             released => released,
         }

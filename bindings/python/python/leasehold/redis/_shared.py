@@ -21,7 +21,10 @@ _pools: "weakref.WeakKeyDictionary[object, leasehold.Client]" = weakref.WeakKeyD
 def engine_of(client: object, is_async: bool) -> leasehold.Client:
     """Returns the engine for a client. It stops when the pools, locks and renewed leases that use it are gone."""
     pool, target = pool_of(client, is_async), target_of(client, is_async)
-    if (engine := _engines.get(target)) is None:
+    if (engine := _engines.get(target)) is not None and engine._client.store is None:
+        # It was connected before a fork, or before the program closed its descriptors to become a daemon.
+        engine = _engines[target] = leasehold.connect(target.url, timeout=target.timeout)
+    elif engine is None:
         engine = _engines.setdefault(target, leasehold.connect(target.url, timeout=target.timeout))
     # If a password was rotated, or a cluster has other nodes, the old engine serves only its remaining leases.
     _pools[pool] = engine

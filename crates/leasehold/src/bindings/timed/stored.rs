@@ -47,7 +47,7 @@ impl Stored {
     }
 
     /// Releases the lease, even if the future is never polled.
-    pub(super) fn release(&self, client: &Leasehold) -> impl Future<Output = Result<()>> + use<> {
+    pub(super) fn end(&self, client: &Leasehold) -> impl Future<Output = Result<()>> + use<> {
         self.stop_renewing();
         let (claim, ttl) = (&self.ticket.claim, self.expiry().ttl);
         client.client.release_by_id(claim.name.clone(), claim.id, ttl, ReleaseMode::Open)
@@ -79,7 +79,7 @@ impl Stored {
             Result::<_>::Ok(left)
         };
         let left = client.client.on_engine(|engine| work(engine).boxed_local()).await??;
-        if left.is_zero() { self.release(client).await } else { Ok(()) }
+        if left.is_zero() { self.end(client).await } else { Ok(()) }
     }
 
     /// Returns the time that the lease has left in the store.
