@@ -204,6 +204,7 @@
                 <directory>${project.basedir}</directory>
                 <directory>${project.basedir}/../spring-boot</directory>
                 <directory>${project.basedir}/../../testing/bench/peers/java</directory>
+                <directory>${project.basedir}/../../testing/frameworks/apps</directory>
                 <directory>${project.basedir}/../../testing/scenarios/drivers</directory>
               </sourceDirectories>
               <includeResources>false</includeResources>

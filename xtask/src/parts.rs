@@ -1,6 +1,7 @@
 //! The parts of `cargo xtask test`, in the order in which they run.
 
 mod dependents;
+mod frameworks;
 mod http;
 mod java;
 mod lints;
@@ -79,6 +80,7 @@ pub(crate) const PARTS: &[Part] = &[
     part("versions", Tier::Full, runner::versions, "The default tests on the other server versions")
         .per_store(),
     part("wheel", Tier::Full, python::wheel, "The Python tests after `pip install .` in a new environment"),
+    part("frameworks", Tier::Full, frameworks::run, "FastAPI, Celery and Spring Boot share one counter"),
     part(
         "http-full",
         Tier::Full,

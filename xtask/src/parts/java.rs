@@ -12,7 +12,7 @@ use crate::tally::Tally;
 /// What the JVM prints about a misuse of JNI, and what Surefire prints about any output of the JVM itself.
 const JNI_WARNINGS: [&str; 3] = ["WARNING in native method", "WARNING: JNI", "Corrupted channel"];
 
-const REPOSITORY: &str = "java/repository";
+pub(super) const REPOSITORY: &str = "java/repository";
 
 const CORE: &str = "bindings/java";
 const STARTER: &str = "bindings/spring-boot";

@@ -63,19 +63,21 @@ pub(super) fn package(session: &mut Session<'_>) -> Result<()> {
     run_tests(session, &pytest.args(["-m", "not installed and not full"]))
 }
 
-/// Installs the package as a user does, in a new environment outside the checkout, and tests that.
-pub(super) fn wheel(session: &mut Session<'_>) -> Result<()> {
-    let directory = tempfile::tempdir()?;
-    let environment = directory.path().join("venv");
-    let install = python(&environment, "-m pip install --quiet --config-settings profile=dev .");
+/// Installs the package as a user does, in a new environment. Returns whether that succeeded.
+pub(super) fn install(session: &mut Session<'_>, environment: &Path) -> Result<bool> {
+    let install = python(environment, "-m pip install --quiet --config-settings profile=dev .");
     // Cargo would replace the workspace's executable with one that has fewer features.
     let install = install.env("CARGO_TARGET_DIR", text(&session.context.target().join("python/cargo")));
-    if prepare(session, &environment, REQUIREMENTS)? && session.run_checked(&install)? {
-        let pytest = pytest(session, &environment);
-        run_tests(
-            session,
-            &pytest.env("LEASEHOLD_TEST_EXECUTABLE", text(&environment.join("bin/leasehold"))),
-        )?;
+    Ok(prepare(session, environment, REQUIREMENTS)? && session.run_checked(&install)?)
+}
+
+/// Tests the installed package, in an environment outside the checkout.
+pub(super) fn wheel(session: &mut Session<'_>) -> Result<()> {
+    let environment = tempfile::tempdir()?;
+    if install(session, environment.path())? {
+        let executable = text(&environment.path().join("bin/leasehold"));
+        let pytest = pytest(session, environment.path()).env("LEASEHOLD_TEST_EXECUTABLE", executable);
+        run_tests(session, &pytest)?;
     }
     Ok(())
 }
