@@ -57,10 +57,11 @@ impl Call {
                     polled => polled,
                 }
             });
+            // Before the result is delivered: the handler would otherwise raise just after, and drop a lease.
+            py.check_signals()?;
             if let Poll::Ready(output) = polled {
                 return output(py);
             }
-            py.check_signals()?;
             if slice.is_zero() {
                 return Err(pyo3::exceptions::PyTimeoutError::new_err(()));
             }

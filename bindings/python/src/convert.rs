@@ -62,14 +62,13 @@ pub(crate) trait ToPython: Send + 'static {
 /// Implements [`ToPython`] for types that PyO3 converts.
 macro_rules! converted_by_pyo3 {
     ($($type:ty),+) => {$(
-        impl $crate::convert::ToPython for $type {
+        impl ToPython for $type {
             fn to_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
                 pyo3::IntoPyObjectExt::into_py_any(self, py)
             }
         }
     )+};
 }
-pub(crate) use converted_by_pyo3;
 
 converted_by_pyo3!(bool, String, Vec<String>);
 

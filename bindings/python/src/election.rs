@@ -7,7 +7,7 @@ use pyo3::prelude::*;
 
 use crate::call::Call;
 use crate::client::Client;
-use crate::convert::{check_name, converted_by_pyo3, optional_duration, to_exception};
+use crate::convert::{ToPython, check_name, optional_duration, to_exception};
 use crate::process::Owned;
 
 #[pyclass(frozen, module = "leasehold._native")]
@@ -41,7 +41,7 @@ impl Election {
             let election = connection.client().await?.election(&name);
             let election = ttl.into_iter().fold(election, leasehold::Election::ttl);
             let term = next_term(&note.into_iter().fold(election, leasehold::Election::note)).await?;
-            Ok(Term { name, token: term.token().get(), term: Owned::new(term) })
+            Ok(Term { name, token: term.token().get(), term: Owned::new(term), is_received: false })
         })
     }
 }
@@ -53,9 +53,15 @@ pub(crate) struct Term {
     #[pyo3(get)]
     token: u64,
     term: Owned<leasehold::Term>,
+    is_received: bool,
 }
 
-converted_by_pyo3!(Term);
+impl ToPython for Term {
+    fn to_python(mut self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        self.is_received = true;
+        Ok(Py::new(py, self)?.into_any())
+    }
+}
 
 fn is_leading(term: &leasehold::Term) -> bool {
     term.check().is_ok() && !term.cancelled().is_cancelled()
@@ -64,7 +70,7 @@ fn is_leading(term: &leasehold::Term) -> bool {
 impl Drop for Term {
     /// After a bare `election.campaign()`, every process would otherwise go on as the leader without a sign of that.
     fn drop(&mut self) {
-        if self.term.dropped_value().is_some_and(is_leading) {
+        if self.is_received && self.term.dropped_value().is_some_and(is_leading) {
             tracing::warn!(
                 name = %self.name,
                 "a term was garbage collected, so this process is no longer the leader; write `term = election.campaign()` \

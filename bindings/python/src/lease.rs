@@ -17,8 +17,8 @@ pub(crate) struct Lease {
     /// Never empty. They are released if they are dropped here.
     leases: Owned<Vec<leasehold::Lease>>,
     tokens: Vec<(String, u64)>,
-    /// Whether the leases belong to a run of a job, which releases them.
-    is_view: bool,
+    /// Whether Python code has got the leases and must release them, which it need not for those of a job.
+    is_received: bool,
     /// The engine knows the holder by the address of this waker, which therefore must not be reused.
     _holder: Waker,
 }
@@ -30,11 +30,12 @@ pub(crate) async fn holder() -> Waker {
 
 impl ToPython for Lease {
     /// Fails if a lease has ended since its acquire: a blocking caller may have waited for the GIL for any time.
-    fn to_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+    fn to_python(mut self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         if let Err(lost) = self.check(py) {
             self.leases.take(py).into_iter().flatten().flatten().for_each(|lease| drop(lease.unused()));
             return Err(lost);
         }
+        self.is_received = true;
         Ok(Py::new(py, self)?.into_any())
     }
 }
@@ -44,14 +45,12 @@ impl Lease {
     pub(crate) fn new(names: &[String], leases: Vec<leasehold::Lease>, holder: Waker) -> Self {
         let tokens =
             names.iter().zip(&leases).map(|(name, lease)| (name.clone(), lease.token().get())).collect();
-        Self { leases: Owned::new(leases), tokens, is_view: false, _holder: holder }
+        Self { leases: Owned::new(leases), tokens, is_received: false, _holder: holder }
     }
 
     /// `views` has the lease of the job `name` first.
     pub(crate) fn of_job(name: &str, views: Vec<leasehold::Lease>) -> Self {
-        let mut lease = Self::new(&[name.to_owned()], views, Waker::noop().clone());
-        lease.is_view = true;
-        lease
+        Self::new(&[name.to_owned()], views, Waker::noop().clone())
     }
 
     /// Returns handles that do not release the leases.
@@ -67,7 +66,7 @@ impl Lease {
 impl Drop for Lease {
     /// After `if lock.try_acquire():`, the work would otherwise run without the lock and without a sign of that.
     fn drop(&mut self) {
-        let dropped = self.leases.dropped_value().filter(|_| !self.is_view);
+        let dropped = self.leases.dropped_value().filter(|_| self.is_received);
         for lease in dropped.into_iter().flatten().filter(|lease| lease.check().is_ok()) {
             tracing::warn!(name = %lease.name(), "a lease was garbage collected, which releases it; keep it in a variable");
         }

@@ -43,6 +43,35 @@ def test_ctrl_c_interrupts_a_wait(client, python):
     assert output(waiter) == []
 
 
+@pytest.mark.parametrize("take", ["client.lock('x').acquire()", "client.election('x').campaign()"])
+def test_a_signal_just_before_the_grant_gives_no_warning(python, take):
+    """Celery's soft time limit is such a signal."""
+    script = f"""
+        import logging, signal, threading
+        logging.basicConfig(stream=sys.stdout)
+        client, other = leasehold.connect(URL), leasehold.connect(URL)
+
+        def interrupt(holder):
+            while not other.inspect("x").waiters:
+                time.sleep(0.001)
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+            holder.release()
+
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        for _ in range(5):
+            thread = threading.Thread(target=interrupt, args=[other.lock("x").acquire()])
+            thread.start()
+            try:
+                kept = {take}
+            except KeyboardInterrupt:
+                thread.join()
+                print("interrupted")
+            while client.list():
+                time.sleep(0.001)
+    """
+    assert output(python(script)) == ["interrupted"] * 5
+
+
 @pytest.mark.parametrize("fork", FORKS)
 def test_a_child_uses_the_client_but_not_the_leases_of_its_parent(python, fork):
     parent = python(f"""
