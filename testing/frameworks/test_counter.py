@@ -94,6 +94,7 @@ def test_no_update_is_lost_through_cancellations_and_rolling_restarts(start, db)
     assert committed == {request for request, outcome in outcomes.items() if outcome == "done"}
     cancelled = {request.rsplit("-", 2)[0] for request, outcome in outcomes.items() if outcome == "cancelled"}
     assert cancelled == {instance.name for instance in instances}
+    assert not any("garbage collected" in instance.log.read_text() for instance in instances)
     with leasehold.connect(DATABASE) as client:
         assert not client.inspect("counter").holders
 

@@ -3,7 +3,10 @@ package counter;
 import java.util.concurrent.Callable;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
+import org.springframework.http.HttpStatus;
+import org.springframework.web.bind.annotation.ExceptionHandler;
 import org.springframework.web.bind.annotation.PostMapping;
+import org.springframework.web.bind.annotation.ResponseStatus;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.context.request.async.WebAsyncTask;
 
@@ -29,6 +32,12 @@ public class Application {
     @PostMapping("/ship")
     WebAsyncTask<String> ship(long order, double seconds, double limit) {
         return cancelAfter(limit, () -> work.ship(order, millis(seconds)));
+    }
+
+    /** An interrupted task may end before Spring has reported its timeout. */
+    @ExceptionHandler(InterruptedException.class)
+    @ResponseStatus(HttpStatus.SERVICE_UNAVAILABLE)
+    void cancelled() {
     }
 
     private static WebAsyncTask<String> cancelAfter(double limit, Callable<String> task) {
