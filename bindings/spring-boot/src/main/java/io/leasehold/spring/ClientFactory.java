@@ -45,8 +45,7 @@ final class ClientFactory {
             requireResolved("store", store);
             String url = properties.getUrl() == null ? store : properties.getUrl();
             if (url == null) {
-                throw new IllegalStateException("Leasehold has no store. Set leasehold.url, such as redis://cache:6379,"
-                        + " or use the application's own with leasehold.store=datasource or leasehold.store=redis.");
+                throw new NoStoreAnalyzer.NoStoreException();
             }
             return new StoreSettings(url);
         }
