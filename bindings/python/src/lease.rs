@@ -96,6 +96,11 @@ impl Lease {
         }
     }
 
+    #[getter]
+    fn release_would_free(&self, py: Python<'_>) -> bool {
+        self.leases.read(py, |held| leases::would_free(held)).unwrap_or(false)
+    }
+
     fn check(&self, py: Python<'_>) -> PyResult<()> {
         self.validity(py).map_err(|lost| to_exception(py, &lost.into()))
     }

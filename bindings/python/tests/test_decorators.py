@@ -97,7 +97,7 @@ def test_several_names_and_a_key(client):
         return user
 
     assert transfer(1, [2, 1]) == ["a:1", "a:2", "bank"]
-    job = client.job("welcome", key=lambda user: user)
+    job = client.job(lambda user: f"welcome:{user}", key="first")
     assert [job(welcome)("ann"), job.run(welcome, user="bob")] == [leasehold.Ran("ann"), leasehold.Ran("bob")]
     assert job(welcome)("ann").reason == "done"
 
@@ -109,11 +109,13 @@ def test_mistakes_fail_early(client):
     async def name(order_id):
         return "x"
 
-    for misspelt in [lambda order: order, "{order}".format]:
+    for misspelt in [lambda order: order, lambda order=None: str(order), "{order}".format]:
         with pytest.raises(TypeError, match=r"needs 'order', which is not a parameter of .*ship\(order_id\)"):
             client.lock(misspelt)(ship)
     with pytest.raises(TypeError, match="async def"):
         client.once(name)(ship)
+    with pytest.raises(TypeError, match="compute the name instead"):
+        client.job("ship", key=lambda order_id: order_id)
     with pytest.raises(TypeError, match="tll"):
         client.lock(lambda: "x", tll="1s")
     lock = client.lock(lambda order_id: order_id)

@@ -134,6 +134,18 @@ def test_a_lock_that_ends_before_a_sqlalchemy_commit_warns(client, caplog, begin
     assert ("commit the session inside it" in caplog.text) == warns
 
 
+def test_a_lock_that_its_scope_keeps_past_the_commit_does_not_warn(url, caplog):
+    client, session = leasehold.aio.Client(url), sqlalchemy.ext.asyncio.AsyncSession()
+
+    async def main():
+        async with client.scope() as me, me.lock("x"), session.begin(), client.scope().lock("x", wait=0):
+            pass
+        assert client.scope() is not me
+
+    asyncio.run(main())
+    assert not caplog.records
+
+
 def test_only_the_task_with_an_open_async_session_is_warned(url, caplog):
     lock, session = leasehold.aio.Client(url).lock("x"), sqlalchemy.ext.asyncio.AsyncSession()
 
@@ -145,6 +157,7 @@ def test_only_the_task_with_an_open_async_session_is_warned(url, caplog):
         other = asyncio.create_task(use())
         async with session.begin():
             await other
+            await asyncio.create_task(use())
             assert not caplog.records
             await use()
 

@@ -92,6 +92,12 @@ impl Lease {
         self
     }
 
+    /// Returns whether another lease of its scope would keep the lock after its release.
+    pub(crate) fn is_reentered(&self) -> bool {
+        let scope_ref = self.extras.as_ref().and_then(|extras| extras.scope_ref.as_ref());
+        scope_ref.is_some_and(|scope_ref| scope_ref.is_shared(&self.shared))
+    }
+
     fn take_scope_ref(&mut self) -> Option<ScopeRef> {
         self.extras.as_mut()?.scope_ref.take()
     }

@@ -99,7 +99,8 @@ def start_close(client: _native.Client) -> _native.Call[None]:
 
 def check_release(leases: Iterable[Held | None], body_error: BaseException | None) -> None:
     """Checks the end of a block, before it releases its leases."""
-    if body_error is None and _transactions.are_possible() and any(it and it.state != "lost" for it in leases):
+    frees = (lease._native.release_would_free for lease in leases if lease is not None)
+    if body_error is None and _transactions.are_possible() and any(frees):
         _transactions.check_committed(
             "a lock is released before its transaction commits, so the next holder can read old data"
         )

@@ -24,7 +24,6 @@ class JobOptions(TypedDict, total=False):
         period: The job is skipped once it has succeeded in this period: ``"hourly"``, ``"daily"``, ``"weekly"``,
             ``"monthly"``, a duration such as ``"15m"``, or a cron expression.
         key: The job is skipped once it has succeeded for this key, such as the version of a migration.
-            In a decorator it may be a function, as the name may.
         tz: The time zone of the period, such as ``"Europe/Berlin"`` or ``"local"``.
         tolerance: A run that starts at most this long before a period counts for that period.
         wait: How long to wait for a run that is in progress elsewhere. The default is not to wait.
@@ -39,7 +38,7 @@ class JobOptions(TypedDict, total=False):
     """
 
     period: str | None
-    key: Name | None
+    key: str | None
     tz: str | None
     tolerance: Duration | None
     wait: Duration | None
@@ -84,9 +83,11 @@ class OnlyOneOptions(LockOptions, total=False):
 
 def describe(client: _native.Client, method: str, name: Name, options: Mapping[str, Any]) -> Named[_native.Job[Any]]:
     """Describes the job of the client's method with this name."""
-    if options.get("key") is None:
-        return Named(lambda name: _native.Job(client, method, name, dict(options)), name)
-    return Named(lambda name, key: _native.Job(client, method, name, {**options, "key": key}), name, options["key"])
+    if callable(options.get("key")):
+        raise TypeError(
+            "all keys of a job share its lock, so their runs would skip each other: compute the name instead"
+        )
+    return Named(lambda name: _native.Job(client, method, name, dict(options)), name)
 
 
 def _is_handler_call(interrupted: FrameType, frame: FrameType) -> bool:

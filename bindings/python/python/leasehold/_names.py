@@ -47,7 +47,10 @@ class Named(Generic[_T]):
     def fixed(self) -> _T:
         """The lock or job, outside a decorator."""
         if self._fixed is None:
-            raise TypeError("a name that is a function works only in a decorator: give the name itself here")
+            raise TypeError(
+                "a name that is a function works only in a decorator, without `if_free` or `fail_open`: "
+                "give the name itself here"
+            )
         return self._fixed
 
     @property
@@ -72,7 +75,7 @@ class Named(Generic[_T]):
 
     def _checked(self, result: object) -> list[str]:
         many = result if self._takes_many and isinstance(result, Iterable) and not isinstance(result, str) else [result]
-        names = [check_name(name, "a computed name or key") for name in many]
+        names = [check_name(name, "a computed name") for name in many]
         if address := next(filter(_ADDRESS.search, names), None):
             raise ValueError(f"the name {address!r} differs in each process: use the object's id, not the object")
         return names
@@ -126,6 +129,9 @@ def _adapt(compute: Callable[..., _T], function: Callable[..., object]) -> _OfCa
     wanted = list(inspect.signature(compute).parameters.values())
     if Parameter.VAR_POSITIONAL in (kinds := {each.kind for each in wanted}) and kinds.issubset(_VARIADIC):
         return lambda args, kwargs: compute(*args, **(kwargs if Parameter.VAR_KEYWORD in kinds else {}))
+    # Defaults may capture a loop's variables, but then another parameter must give the name.
+    if wanted and all(each.default is not Parameter.empty and each.name not in signature.parameters for each in wanted):
+        _source(wanted[0].replace(default=Parameter.empty), 0, function)
     sources = {each.name: _source(each, index, function) for index, each in enumerate(wanted)}
 
     def call(args: Sequence[Any], kwargs: Mapping[str, Any]) -> _T:

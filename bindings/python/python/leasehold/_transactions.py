@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import sys
 import traceback
@@ -11,8 +12,8 @@ from typing import Any
 
 from leasehold._process import warn_once
 
-_sessions: ContextVar[tuple[weakref.ref[Any], ...]] = ContextVar("leasehold_sessions", default=())
-"""The transactions of SQLAlchemy's sessions that this thread or task has begun."""
+_sessions: ContextVar[tuple[int, tuple[weakref.ref[Any], ...]]] = ContextVar("leasehold_sessions", default=(0, ()))
+"""A `_task_id`, and the transactions of SQLAlchemy's sessions that it has begun. A new task inherits both."""
 
 
 def are_possible() -> bool:
@@ -33,11 +34,21 @@ def _listen(session: type) -> None:
 
 def _on_begin(session: Any, transaction: Any) -> None:
     if transaction.parent is None:
-        _sessions.set((*map(weakref.ref, _active_transactions()), weakref.ref(transaction)))
+        _sessions.set((_task_id(), (*map(weakref.ref, _active_transactions()), weakref.ref(transaction))))
+
+
+def _task_id() -> int:
+    try:
+        return id(asyncio.current_task())
+    except RuntimeError:
+        return 0
 
 
 def _active_transactions() -> list[Any]:
-    return [each for reference in _sessions.get() if (each := reference()) is not None and each.is_active]
+    task, references = _sessions.get()
+    if not references or task != _task_id():
+        return []
+    return [each for reference in references if (each := reference()) is not None and each.is_active]
 
 
 def _may_have_writes(transaction: Any) -> bool:

@@ -25,6 +25,11 @@ pub fn check(leases: &[Lease]) -> Result<(), Lost> {
     leases.iter().try_for_each(|lease| lease.check().map(drop))
 }
 
+/// Returns whether a release would free a lock that is still held.
+pub fn would_free(leases: &[Lease]) -> bool {
+    check(leases).is_ok() && !leases.iter().all(Lease::is_reentered)
+}
+
 /// Returns the shortest remaining validity.
 pub fn remaining(leases: &[Lease]) -> Duration {
     leases.iter().map(Lease::remaining).min().unwrap_or_default()

@@ -111,6 +111,13 @@ impl ScopeRef {
         held.map(|held| held.end)
     }
 
+    /// Returns whether other leases of the scope share this one's lock.
+    pub(crate) fn is_shared(&self, shared: &LeaseInner) -> bool {
+        let entries = self.scope.entries();
+        let held = entries.get(&self.key).and_then(|entry| entry.held.as_ref());
+        held.is_some_and(|held| held.shared.id == shared.id && held.count > 1)
+    }
+
     /// Removes a transferred lease from the scope, so that it cannot be re-entered.
     pub(crate) fn forget(&self, shared: &LeaseInner) {
         let mut entries = self.scope.entries();

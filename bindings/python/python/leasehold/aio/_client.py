@@ -106,6 +106,12 @@ class RwLock:
 class Scope(_Locks, _base.BaseScope):
     """An identity under which locks are re-entrant. Threads and tasks that share it do not exclude each other."""
 
+    async def __aenter__(self) -> Self:
+        return self.__enter__()
+
+    async def __aexit__(self, *_: object) -> None:
+        self.__exit__()
+
 
 class Client(_Locks, _base.BaseClient):
     """A client of a store. The constructor takes the arguments of `connect`, and the first call connects."""
