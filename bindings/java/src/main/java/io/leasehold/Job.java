@@ -236,9 +236,10 @@ public final class Job {
     private static <T, E extends Exception> T runUnder(JobRun run, Work<T, E> work) throws E, InterruptedException {
         Interrupter interrupter = Interrupter.watch(run.lease());
         T value;
+        boolean wasInterrupted;
         try {
             value = work.run(run);
-            Runner.complete(value);
+            wasInterrupted = Runner.complete(value, run.lease());
             // Work that returns because of an interrupt has probably stopped halfway.
             if (interrupter.stop() == null && Thread.interrupted()) {
                 throw new InterruptedException("the job returned while its thread was interrupted");
@@ -253,6 +254,7 @@ public final class Job {
             }
             throw failure;
         }
+        Runner.restoreInterrupt(wasInterrupted);
         run.end(null, null);
         return value;
     }

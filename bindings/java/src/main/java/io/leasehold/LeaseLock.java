@@ -289,7 +289,7 @@ public final class LeaseLock {
             Interrupter interrupter = options.interruptOnLoss() ? Interrupter.watch(lease) : new Interrupter();
             try {
                 T value = work.run(lease);
-                Runner.complete(value);
+                Runner.restoreInterrupt(Runner.complete(value, lease));
                 return value;
             } catch (Exception failure) {
                 LeaseLostException loss = interrupter.stop();

@@ -68,19 +68,39 @@ final class Runner {
         }
     }
 
-    /** Waits for work that was left to a future. An interrupt cancels that. */
-    static void complete(Object value) throws InterruptedException {
-        if (asFuture(value) instanceof Future<?> future) {
+    /**
+     * Waits for work that was left to a future. An interrupt cancels that only if the lease is lost, because a
+     * cancelled future is done while its code still runs.
+     *
+     * @return whether there was another interrupt, which the caller must restore
+     */
+    static boolean complete(Object value, Lease lease) throws InterruptedException {
+        boolean wasInterrupted = false;
+        Object result = value;
+        while (asFuture(result) instanceof Future<?> future) {
             try {
-                complete(future.get());
+                result = future.get();
             } catch (ExecutionException failed) {
+                restoreInterrupt(wasInterrupted);
                 throw new CompletionException(failed.getCause());
-            } finally {
-                future.cancel(true);
+            } catch (InterruptedException interrupt) {
+                if (!lease.isValid()) {
+                    future.cancel(true);
+                    throw interrupt;
+                }
+                wasInterrupted = true;
             }
-        } else if (isLazy(value)) {
-            throw new IllegalArgumentException("the work returned a " + value.getClass().getName()
+        }
+        if (isLazy(result)) {
+            throw new IllegalArgumentException("the work returned a " + result.getClass().getName()
                     + ", which would run without the lock: consume it in the work, or return a future");
+        }
+        return wasInterrupted;
+    }
+
+    static void restoreInterrupt(boolean wasInterrupted) {
+        if (wasInterrupted) {
+            Thread.currentThread().interrupt();
         }
     }
 

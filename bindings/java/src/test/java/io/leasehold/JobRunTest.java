@@ -90,18 +90,32 @@ class JobRunTest extends WithClients {
     }
 
     @Test
+    void onlyALossCancelsAReturnedFuture() throws Exception {
+        CompletableFuture<Object> finishing = new CompletableFuture<>();
+        CompletableFuture<?> cancelled = client.job("x").runAsync(run -> finishing);
+        until(() -> finishing.getNumberOfDependents() > 0);
+        cancelled.cancel(true);
+        assertThat(isFree("x")).isFalse();
+        assertThat(finishing.complete("done")).isTrue();
+        until(() -> isFree("x"));
+
+        CompletableFuture<Object> endless = new CompletableFuture<>();
+        assertThrows(LeaseLostException.class, () -> client.job("y").run(run -> {
+            run.lease().setDeadline(ofSeconds(0));
+            return endless;
+        }));
+        assertThat(endless).isCancelled();
+    }
+
+    @Test
     void workThatReturnsWhileInterruptedHasFailed() throws Exception {
         Job job = client.job("x").period(PERIOD);
-        CompletableFuture<Object> pending = new CompletableFuture<>();
-        for (Object value : List.of("halfway", pending)) {
-            assertThrows(InterruptedException.class, () -> job.run(run -> {
-                Thread.currentThread().interrupt();
-                return value;
-            }));
-            assertThat(Thread.interrupted()).isFalse();
-        }
-        assertThat(pending).isCancelled();
-        assertThat(history("x")).hasSize(2).containsOnly("failed java.lang.InterruptedException");
+        assertThrows(InterruptedException.class, () -> job.run(run -> {
+            Thread.currentThread().interrupt();
+            return "halfway";
+        }));
+        assertThat(Thread.interrupted()).isFalse();
+        assertThat(history("x")).containsExactly("failed java.lang.InterruptedException");
         assertThat(job.forget()).isFalse();
     }
 

@@ -10,6 +10,7 @@ import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import io.leasehold.support.Await;
 import io.leasehold.support.Warnings;
 import io.leasehold.support.WithClients;
 import java.io.IOException;
@@ -51,6 +52,23 @@ class RunTest extends WithClients {
         assertThrows(BusyException.class, () -> other.lock("a").run(ZERO, lease -> null));
         inner.complete("done");
         result(run);
+        assertThat(isFree("a")).isTrue();
+    }
+
+    @Test
+    void anInterruptDoesNotReleaseBeforeAReturnedFutureIsDone() throws Exception {
+        CompletableFuture<String> inner = new CompletableFuture<>();
+        Future<Boolean> run = Await.inThread(() -> {
+            client.lock("a").run(lease -> {
+                Thread.currentThread().interrupt();
+                return inner;
+            });
+            return Thread.interrupted();
+        });
+        until(() -> inner.isDone() || inner.getNumberOfDependents() > 0);
+        assertThat(isFree("a")).isFalse();
+        assertThat(inner.complete("done")).isTrue();
+        assertThat(result(run)).isTrue();
         assertThat(isFree("a")).isTrue();
     }
 
