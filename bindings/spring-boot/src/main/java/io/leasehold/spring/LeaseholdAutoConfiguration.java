@@ -20,7 +20,8 @@ import org.springframework.core.env.Environment;
 import org.springframework.core.type.AnnotationMetadata;
 
 /** Provides the {@link Leasehold} bean, {@link Locked}, and a bean for each library that the application has. */
-@AutoConfiguration
+@AutoConfiguration(afterName = {"org.springframework.boot.transaction.autoconfigure.TransactionAutoConfiguration",
+        "org.springframework.boot.autoconfigure.transaction.TransactionAutoConfiguration"})
 @EnableConfigurationProperties(LeaseholdProperties.class)
 @Import({LeaseholdAutoConfiguration.Proxies.class, ShedLockConfiguration.class, LockRegistryConfiguration.class,
         HealthConfiguration.Boot4.class, HealthConfiguration.Boot3.class, MetricsConfiguration.class})
@@ -50,6 +51,12 @@ public final class LeaseholdAutoConfiguration {
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static LockedAdvisor leaseholdLockedAdvisor(BeanFactory beans, Environment environment) {
         return new LockedAdvisor(beans, environment);
+    }
+
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static CommitCheckAdvisor leaseholdCommitCheckAdvisor() {
+        return new CommitCheckAdvisor();
     }
 
     @Bean

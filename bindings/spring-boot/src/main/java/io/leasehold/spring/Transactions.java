@@ -40,6 +40,13 @@ final class Transactions {
         return true;
     }
 
+    /** Makes this thread's transaction, if it has one, roll back if the lease is lost by its commit. */
+    static void checkBeforeCommit(Lease lease) {
+        if (isOpen()) {
+            Hold.register(lease, () -> { });
+        }
+    }
+
     static void warnOnce(String place, Supplier<String> message) {
         if (WARNED.add(place)) {
             LOG.warn(message.get());

@@ -31,6 +31,9 @@ import org.springframework.transaction.support.TransactionTemplate;
 /** Locks around and inside transactions. */
 class TransactionTest extends WithContext {
     @EnableTransactionManagement
+    static class Enabled {
+    }
+
     static class Database {
         @Bean
         DataSource dataSource() {
@@ -79,6 +82,13 @@ class TransactionTest extends WithContext {
             });
         }
 
+        @Transactional
+        @Locked("'counter'")
+        void loseAfterWriting() {
+            jdbc.update("UPDATE counter SET n = -1");
+            CurrentLease.get().setDeadline(Duration.ZERO);
+        }
+
         @Locked("'counter'")
         CompletableFuture<String> later() {
             return CompletableFuture.completedFuture("done");
@@ -91,7 +101,8 @@ class TransactionTest extends WithContext {
     }
 
     private void with(Check check) {
-        application(Database.class, Counter.class).run(context -> check.of(context.getBean(Counter.class),
+        application(Enabled.class, Database.class, Counter.class).run(context -> check.of(
+                context.getBean(Counter.class),
                 new TransactionTemplate(context.getBean(PlatformTransactionManager.class))));
     }
 
@@ -152,6 +163,19 @@ class TransactionTest extends WithContext {
             transaction.executeWithoutResult(status -> client.lock("reading").tryAcquire().orElseThrow().close());
         });
         assertThat(output).doesNotContain("WARN");
+    }
+
+    @Test
+    void aLossRollsBackTheMethodsOwnTransaction() throws Exception {
+        Check check = (counter, transaction) -> {
+            assertThatThrownBy(counter::loseAfterWriting).isInstanceOf(LeaseLostException.class);
+            assertThat(counter.read()).isZero();
+        };
+        with(check);
+        application(Database.class, Counter.class)
+                .withConfiguration(boot("transaction.autoconfigure.TransactionAutoConfiguration",
+                        "autoconfigure.transaction.TransactionAutoConfiguration"))
+                .run(context -> check.of(context.getBean(Counter.class), null));
     }
 
     @Test

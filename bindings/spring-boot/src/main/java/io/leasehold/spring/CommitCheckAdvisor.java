@@ -1,0 +1,23 @@
+package io.leasehold.spring;
+
+import org.aopalliance.intercept.MethodInterceptor;
+import org.aopalliance.intercept.MethodInvocation;
+import org.springframework.aop.support.DefaultPointcutAdvisor;
+import org.springframework.aop.support.annotation.AnnotationMatchingPointcut;
+
+/**
+ * Rolls back the transaction of a {@link Locked} method whose lock is lost. It must run inside the transaction's
+ * advisor. Both have the lowest precedence, so the bean that is registered later is the inner one.
+ */
+final class CommitCheckAdvisor extends DefaultPointcutAdvisor {
+    private static final long serialVersionUID = 1L;
+
+    CommitCheckAdvisor() {
+        super(new AnnotationMatchingPointcut(null, Locked.class, true), (MethodInterceptor) CommitCheckAdvisor::invoke);
+    }
+
+    private static Object invoke(MethodInvocation invocation) throws Throwable {
+        Transactions.checkBeforeCommit(CurrentLease.get());
+        return invocation.proceed();
+    }
+}
