@@ -44,9 +44,9 @@ async fn one_acquire_per_interval_tries_the_store() {
     let trial = queued(&sim, lock.acquire()).await;
     assert_eq!(acquire(&sim, &client).await, (false, false), "a trial is in progress");
     assert!(matches!(timed(&sim, trial).await.0, Ok(Held::Open(_))));
+    assert_eq!(acquire(&sim, &client).await, (false, false));
 
     sim.heal(&client).await;
-    assert_eq!(acquire(&sim, &client).await, (false, false));
     sim.advance(INTERVAL).await;
     for _ in 0..2 {
         assert!(acquire(&sim, &client).await.0);
