@@ -17,7 +17,8 @@ const METHOD: &str = "\
 - A semaphore's tasks start together on one client, and a round lasts until all have finished. An error or a sixth holder
   fails it. The runs with 300 and 10,000 tasks have one round.
 - Clients and server share one machine and connect over TCP. The servers are those of the [tests](../testing.md), with one
-  node each. Redis keeps nothing on disk, and is flushed between rounds.
+  node each. Redis keeps nothing on disk, and is flushed between rounds. PostgreSQL has `fsync = off`, and MySQL and
+  MariaDB `innodb-flush-method = nosync`, so their figures are not those of a durable server.
 - Rust clients use Cargo's default release settings (this workspace's `quick` profile). All libraries have their default
   options, except for a 30 s TTL where none is built in, and the settings that rueidislock documents for one server.
   [Their versions are pinned](../../testing/bench/peers). Redisson warms up for at least 100,000 locks and until the JIT
