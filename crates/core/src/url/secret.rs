@@ -149,7 +149,8 @@ impl Login {
                 } else {
                     fetcher.refresh().await;
                 }
-                fetcher.login()
+                let Self { password, stale } = fetcher.login()?;
+                Ok(Self { password, stale: stale.or(fetcher.record_use()) })
             }
         }
     }
@@ -159,7 +160,9 @@ impl Login {
     #[must_use]
     pub fn refused(self, secret: &Secret) -> Option<UrlError> {
         if let Some(Source::Fetched(fetcher)) = &secret.source {
-            fetcher.state.send_modify(|state| state.fetched_at = None);
+            fetcher
+                .state
+                .send_modify(|state| (state.fetched_at, state.refused) = (None, Some(self.password)));
         }
         self.stale
     }
@@ -182,6 +185,10 @@ struct State {
     fetched_at: Option<BootTime>,
     /// The error of the latest fetch.
     error: Option<UrlError>,
+    /// Whether a login has used the result of that fetch.
+    is_used: bool,
+    /// The value that a server refused last.
+    refused: Option<Secret>,
 }
 
 impl Fetcher {
@@ -197,6 +204,15 @@ impl Fetcher {
             Some(password) => Ok(Login { password, stale }),
             None => Err(stale.unwrap_or_else(running)),
         }
+    }
+
+    /// Returns a reason for doubt if the value is being reused, because it may have been rotated since its fetch.
+    fn record_use(&self) -> Option<UrlError> {
+        let mut is_reused = false;
+        self.state.send_modify(|state| {
+            is_reused = std::mem::replace(&mut state.is_used, true) && state.value != state.refused;
+        });
+        is_reused.then(|| UrlError::new(format!("{} may have a newer password", self.name), "try again"))
     }
 
     /// Starts a fetch unless one is running or has just succeeded, and waits for it.
@@ -245,7 +261,8 @@ fn finish(state: &watch::Sender<State>, result: Result<Secret, UrlError>) {
     state.send_modify(|state| match result {
         Ok(value) => {
             let fetched_at = Some(Clock::system().now());
-            *state = State { is_running: false, value: Some(value), fetched_at, error: None };
+            *state =
+                State { value: Some(value), fetched_at, refused: state.refused.take(), ..State::default() };
         }
         Err(error) => (state.is_running, state.error) = (false, Some(error)),
     });
@@ -303,6 +320,18 @@ mod tests {
         assert_eq!(refused(&secret, Duration::ZERO).await, ("first".to_owned(), stale));
         values.send("second").unwrap();
         assert_eq!(refused(&secret, LONG).await, ("second".to_owned(), None));
+    }
+
+    #[tokio::test]
+    async fn refusal_of_a_reused_value_is_final_only_the_second_time() {
+        let secret = fetched_secret("it", LONG, || Ok(b"old".to_vec()));
+        let Some(Source::Fetched(fetcher)) = &secret.source else { panic!("it is fetched") };
+        for expected in [Some("it may have a newer password".to_owned()), None] {
+            Login::current(&secret, LONG).await.unwrap();
+            // The value stays recent, however slowly this runs.
+            fetcher.state.send_modify(|state| state.fetched_at = Some(Clock::system().now().after(LONG)));
+            assert_eq!(refused(&secret, LONG).await.1, expected);
+        }
     }
 
     #[tokio::test]
