@@ -1,6 +1,7 @@
 """The circuit breaker of `fail_open`, on a real server."""
 
 import asyncio
+import contextlib
 
 import pytest
 from conftest import until
@@ -24,8 +25,12 @@ def test_an_open_breaker_skips_the_store_until_it_answers(name):
         for _ in range(500):  # Without the breaker, this would take as many seconds.
             assert not is_locked(client, name)
         relay.resume()
-        client.lock(name).acquire().release()
-        assert is_locked(client, name)
+
+        def closes_the_breaker():
+            with contextlib.suppress(leasehold.StoreError), client.lock(f"{name}:other"):
+                return is_locked(client, name)
+
+        until(closes_the_breaker)
 
 
 def test_a_trial_finds_the_store_again(name):

@@ -17,7 +17,7 @@ with_transfer = pytest.mark.parametrize("url", [url for url in URLS if scheme(ur
 
 @with_transfer
 def test_the_lock_is_never_free_between_sender_and_receiver(client, other, name, caplog):
-    with client.lock(name, ttl="20s", note="order") as lease:
+    with client.lock(name, ttl="60s", note="order") as lease:
         ticket = lease.export("5m")
         with pytest.raises(leasehold.LeaseLost):
             lease.check()
@@ -27,7 +27,7 @@ def test_the_lock_is_never_free_between_sender_and_receiver(client, other, name,
 
     with other.take_over(json.loads(json.dumps(ticket)) + "\n") as taken:
         assert (taken.name, taken.check() > lease.token) == (name, True)
-        assert 0 < taken.remaining <= 20
+        assert 0 < taken.remaining <= 60
         assert client.inspect(name).holders[0].note == "order"
         with pytest.raises(leasehold.LeaseLost), client.take_over(ticket):
             pytest.fail("a second receiver entered")
@@ -55,9 +55,22 @@ def test_one_of_many_receivers_wins(client, other, name):
     winner.release()
 
 
+@pytest.mark.parametrize(("within", "seconds"), [(None, 30), ("10m", 600)])
+def test_a_ticket_lasts_its_time_and_is_not_renewed(leasehold_sim, within, seconds):
+    client = leasehold_sim.client()
+    ticket = client.lock("x").acquire().export(within)
+    leasehold_sim.advance(seconds - 1)
+    assert not is_free(client, "x")
+    leasehold_sim.advance(2)
+    assert is_free(client, "x")
+    with pytest.raises(leasehold.LeaseLost):
+        client.take_over(ticket).acquire()
+
+
+@pytest.mark.full
 @with_transfer
 def test_an_unused_ticket_frees_the_lock(client, other, name):
-    ticket = client.lock(name).acquire().export("100ms")
+    ticket = client.lock(name).acquire().export("5s")
     until(lambda: is_free(other, name))
     with pytest.raises(leasehold.LeaseLost):
         other.take_over(ticket).acquire()

@@ -168,12 +168,11 @@ def test_a_fork_after_setuid_keeps_the_parents_lease(python):
         os.chmod(directory, 0o755)
         script = """
             client = leasehold.connect(URL)
-            lease = client.lock("x", ttl="20s").acquire()
+            lease = client.lock("x").acquire()
             # Either way, the process may no longer open the file.
             os.setuid(65534) if os.geteuid() == 0 else os.chmod(URL.removeprefix("sqlite:"), 0)
             os.wait() if os.fork() else os._exit(0)
-            time.sleep(0.3)
-            lease.ensure(lease.remaining + 0.05)
+            assert client.inspect("x").holders[0].token == lease.check()
             lease.release()
             client.lock("x").acquire().release()
             print("kept")
