@@ -73,7 +73,7 @@ def fence(connection: Any, resource: str, token: int) -> None:
 
 @dataclass
 class Step:
-    """A statement of the fence, with ``?`` or ``$1`` as its placeholders. Whoever runs it fills in the result."""
+    """A statement of the fence, with ``?`` or ``$1`` as its placeholders. The caller fills in the result."""
 
     statement: str
     parameters: tuple[object, ...] = ()

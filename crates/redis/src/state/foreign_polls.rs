@@ -1,6 +1,6 @@
 //! Decides how often the first waiter behind a third-party holder polls.
 //!
-//! Third-party clients do not queue, so the lock goes to whoever polls first after a release, and a client's share of the
+//! Third-party clients do not queue, so the first client to poll after a release gets the lock, and a client's share of the
 //! turns follows its poll rate. Theirs is unknown. A waiter therefore starts at redis-py's default, and polls faster for
 //! each turn that it sees go to another.
 
