@@ -236,8 +236,8 @@ impl<'a> Bookkeeper<'a> {
 
     /// Releases the lease after the command has exited with `code`. Starts a cooldown if `--at-least` has not
     /// elapsed.
-    pub(crate) async fn release(&self, lease: Leases, code: u8) -> Result<()> {
-        match self.release_or_cool_down(lease, code).await {
+    pub(crate) async fn release(&self, client: &Leasehold, lease: Leases, code: u8) -> Result<()> {
+        match self.attempt.release(client, self.release_or_cool_down(lease, code)).await {
             // The lease expired after the command had ended, so the command did have exclusive access.
             Err(Error::Lost(lost)) if lost.reason == LostReason::Expired && self.kept_for_marker.get() => {
                 let store = self.plan.store.to_string();
@@ -292,8 +292,14 @@ impl<'a> Bookkeeper<'a> {
             (kind, info.record(result, self.clock.now()), info.busy.clone())
         };
         let record_outcome = Box::pin(self.attempt.record(client, client.owner(), kind, text));
-        let end = self.clock.now().after(timeout);
-        match tokio::time::timeout(timeout, record_outcome).await {
+        let eviction = async {
+            if self.attempt.has_marker() { Box::pin(eviction_warning(client, "marker")).await } else { None }
+        };
+        let (recorded, eviction) = tokio::join!(
+            tokio::time::timeout(timeout, record_outcome),
+            tokio::time::timeout(timeout, eviction)
+        );
+        match recorded {
             Ok(Ok(Some(overdue))) => {
                 overdue::warn(self.plan, &overdue, busy.as_ref(), &self.clock, self.printer);
             }
@@ -304,13 +310,7 @@ impl<'a> Bookkeeper<'a> {
             Ok(Err(error)) => self.warn_unrecorded(&error),
             Err(_) => return self.warn_unrecorded(&"the store did not respond"),
         }
-        if self.attempt.has_marker()
-            && let Ok(Some(warning)) = tokio::time::timeout(
-                end.since(self.clock.now()),
-                Box::pin(eviction_warning(client, "marker")),
-            )
-            .await
-        {
+        if let Ok(Some(warning)) = eviction {
             let warning = format::sanitize(&warning);
             self.printer.warn(format_args!("{} may run again: {warning}", self.plan.name));
         }

@@ -5,9 +5,11 @@
 //! | [`check`](Attempt::check) | before the acquire |
 //! | [`start`](Attempt::start) | under the lease, before the work |
 //! | [`mark_done`](Attempt::mark_done) or [`mark_failed`](Attempt::mark_failed) | after the work |
+//! | [`release`](Attempt::release) | around the release |
 //! | [`record`](Attempt::record) | after the release, and after a skip |
 
 mod marker;
+mod past;
 pub(super) mod record;
 pub(super) mod saved;
 
@@ -15,6 +17,7 @@ use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::join;
 use leasehold_core::{Error, LockName, Marker, MarkerKind, Owner, Result, Token, fault};
 
@@ -138,6 +141,8 @@ struct State {
     /// Whether the slot is known to be done.
     is_done: bool,
     has_failed_to_mark: bool,
+    /// The read that was started for the record.
+    past: Option<past::Pending>,
 }
 
 impl Attempt {
@@ -298,7 +303,10 @@ impl Attempt {
             && let Ok(name) = entry::Names::new(client, &self.name)
         {
             let (facts, by) = (listed.on_start(settings, &runner.owner.host), runner.owner.id());
-            drop(client.with_ledger(entry::Write { name, by, known: listed, facts }).await);
+            let is_listed = listed.is_listed_as(settings);
+            let write = client.with_ledger(entry::Write { name, by, known: listed, facts });
+            // The work does not wait for the time of its start alone, which goes on in the background.
+            drop(if is_listed { write.now_or_never() } else { Some(write.await) });
         }
         Ok(None)
     }

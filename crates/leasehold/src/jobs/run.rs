@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{OptionFuture, join, join_all};
 use leasehold_core::{
     BootTime, Code, ConfigError, Error, LockMode, Lost, LostReason, Op, RecordKind, Result, StoreError,
     StoreErrorKind, Token,
@@ -260,7 +260,7 @@ impl JobRun {
             let settings = attempt.settings();
             let own = (!settings.at_least.is_zero()).then(|| settings.cooldown(took, succeeded));
             let note = if cooldown.is_some() { String::new() } else { settings.cooldown_note() };
-            Some(release(leases, cooldown.or(own), &note).await)
+            Some(attempt.release(client, release(leases, cooldown.or(own), &note)).await)
         };
         let was_ended = |lost: &Lost| matches!(lost.reason, LostReason::StoreForgot | LostReason::Broken);
         let lost = match (&held, &released) {
@@ -277,10 +277,10 @@ impl JobRun {
                 // The cooldown ends by itself if this fails.
                 drop(replace::report_stopped(client, &name).await);
             }
-            running.recorder.record(RecordKind::Run, text).await;
-            if attempt.has_marker()
-                && tracing::enabled!(tracing::Level::WARN)
-                && let Some(warning) = eviction_warning(client, "marker").await
+            let may_warn = attempt.has_marker() && tracing::enabled!(tracing::Level::WARN);
+            let eviction = OptionFuture::from(may_warn.then(|| eviction_warning(client, "marker")));
+            if let ((), Some(Some(warning))) =
+                join(running.recorder.record(RecordKind::Run, text), eviction).await
             {
                 tracing::warn!(%name, "{warning}");
             }

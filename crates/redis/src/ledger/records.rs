@@ -87,15 +87,15 @@ impl Context {
         if limit == 0 {
             return Ok(Vec::new());
         }
-        let now = self.server_micros(LAST_RECORD_ID).await?;
-        let mut found = self.newest_records(self.prefix(), name, after, limit).await?;
-        if self.prefix() != DEFAULT_PREFIX {
-            // If the page is full, only newer records can still get into it.
-            let after = found.get(limit - 1).map_or(after, |oldest| oldest.id);
-            found.extend(self.newest_shared_records(name, after, limit).await?);
-            found.sort_by_key(|stored| Reverse(stored.id));
-            found.truncate(limit);
-        }
+        let (mut found, shared, now) = tokio::try_join!(
+            biased;
+            self.newest_records(self.prefix(), name, after, limit),
+            self.newest_shared_records(name, after, limit),
+            self.server_micros(LAST_RECORD_ID),
+        )?;
+        found.extend(shared);
+        found.sort_by_key(|stored| Reverse(stored.id));
+        found.truncate(limit);
         Ok(found.iter().rev().filter_map(|stored| stored.parse(now)).collect())
     }
 
@@ -132,6 +132,9 @@ impl Context {
         after: RecordId,
         limit: usize,
     ) -> Result<Vec<Stored>> {
+        if self.prefix() == DEFAULT_PREFIX {
+            return Ok(Vec::new());
+        }
         let mut found = self.newest_records(DEFAULT_PREFIX, name, after, limit).await?;
         let kept_per_name = usize::from(Record::MAX_PER_LOCK);
         // The default prefix's own records may have pushed shared ones out of the page.

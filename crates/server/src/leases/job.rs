@@ -91,7 +91,9 @@ impl Leases {
         self.warn(name, warning);
         let settings = job.settings();
         let cooldown = settings.cooldown(entry.age, has_succeeded);
-        let released = self.release_claim(name, handle, Some((cooldown, &settings.cooldown_note()))).await;
+        let note = settings.cooldown_note();
+        let release = self.release_claim(name, handle, Some((cooldown, &note)));
+        let released = if succeeded.is_some() { job.release(client, release).await } else { release.await };
         let outcome = match succeeded {
             _ if is_late => Some("at_most"),
             Some(true) => Some("ok"),

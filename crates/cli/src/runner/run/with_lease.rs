@@ -120,7 +120,7 @@ impl Run<'_> {
             () = interrupted => {}
         }
         let released = match lease {
-            Some(lease) => self.cleanup(self.bookkeeper.release(lease, code)).await,
+            Some(lease) => self.cleanup(self.bookkeeper.release(client, lease, code)).await,
             None => Some(Ok(())),
         };
         let lost = match (&lease_check, &released) {

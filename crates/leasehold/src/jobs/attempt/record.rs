@@ -1,19 +1,20 @@
 //! Records a run or a skip in the history and in the list of jobs, and checks whether the job is overdue.
 
 use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join};
+use futures_util::future::{BoxFuture, OptionFuture, join};
 use leasehold_core::{
-    Code, Error, Ledger, Marker, MarkerKind, MarkerOutcome, Owner, RecordId, RecordKind, Result,
+    Code, Error, Ledger, Marker, MarkerKind, MarkerOutcome, Owner, Record, RecordId, RecordKind, Result,
 };
 
 use super::Attempt;
+use super::past::{self, Past};
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::config::exact;
-use crate::history::{History, RecordText, WINDOW, millis};
+use crate::history::{History, RecordText, millis};
 use crate::jobs::list::entry::{self, Entry, Names};
 use crate::jobs::list::status::allowed_gap;
 use crate::jobs::{JobSettings, Recording};
@@ -45,6 +46,30 @@ impl fmt::Display for Overdue {
 }
 
 impl Attempt {
+    /// Awaits the release of the run's lease, and meanwhile reads what its [record](Self::record) needs.
+    pub async fn release<T>(&self, client: &Leasehold, release: impl Future<Output = T>) -> T {
+        let read_ahead = async {
+            if let Ok(Some(read)) = self.past_read(client) {
+                self.state().past = Some(read.start(client.clone()));
+            }
+        };
+        join(release, read_ahead).await.0
+    }
+
+    /// Returns `None` if the job records nothing.
+    fn past_read(&self, client: &Leasehold) -> Result<Option<past::Read>> {
+        let JobSettings { recording, writes_history, .. } = self.settings;
+        let is_listed = recording == Recording::List;
+        if !is_listed && (recording == Recording::Off || !writes_history) {
+            return Ok(None);
+        }
+        Ok(Some(past::Read {
+            name: self.name.within(client.namespace())?,
+            is_listed,
+            clock: client.clock().clone(),
+        }))
+    }
+
     /// Writes the record of a run or a skip by `owner`, and returns a warning if the job is overdue. The record of a run
     /// under a lease is retried for the client's timeout, because the job would seem overdue without it.
     pub async fn record(
@@ -54,12 +79,8 @@ impl Attempt {
         kind: RecordKind,
         text: RecordText,
     ) -> Result<Option<Overdue>> {
-        let settings = self.settings.clone();
-        if settings.recording != Recording::List
-            && (settings.recording == Recording::Off || !settings.writes_history)
-        {
-            return Ok(None);
-        }
+        let Some(read) = self.past_read(client)? else { return Ok(None) };
+        let (settings, ahead) = (self.settings.clone(), Arc::new(Mutex::new(self.state().past.take())));
         client.client.shared.sweeps.count_write();
         let also =
             self.also.iter().filter_map(|name| Some(name.within(client.namespace()).ok()?.to_string()));
@@ -74,7 +95,17 @@ impl Attempt {
         };
         let is_retried = kind == RecordKind::Run && text.token.is_some();
         let (name, now) = (Names::new(client, &self.name)?, client.clock().wall_micros());
-        let request = WriteRecord { kind, name, by: owner.id(), text, settings, now, after: Arc::default() };
+        let request = WriteRecord {
+            kind,
+            name,
+            by: owner.id(),
+            text,
+            settings,
+            now,
+            read,
+            ahead,
+            after: Arc::default(),
+        };
         if is_retried { client.read_ledger(request).await } else { client.with_ledger(request).await }
     }
 }
@@ -89,6 +120,9 @@ struct WriteRecord {
     settings: JobSettings,
     /// The wall-clock time, in microseconds.
     now: u64,
+    read: past::Read,
+    /// A read that only the first attempt may use.
+    ahead: Arc<Mutex<Option<past::Pending>>>,
     /// The newest record before the first attempt to write.
     after: Arc<OnceLock<RecordId>>,
 }
@@ -96,7 +130,9 @@ struct WriteRecord {
 impl AsyncLedger<Option<Overdue>> for WriteRecord {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Option<Overdue>>> {
         Box::pin(async move {
-            let (records, listed) = join(self.write_history(ledger), self.write_list(ledger)).await;
+            let Past { records, entry, .. } = self.past(ledger).await?;
+            let (records, listed) =
+                join(self.write_history(ledger, records), self.write_list(ledger, entry)).await;
             let records = records?;
             let listed = match listed {
                 Ok(listed) => Some(listed),
@@ -119,16 +155,27 @@ impl AsyncLedger<Option<Overdue>> for WriteRecord {
 }
 
 impl WriteRecord {
+    async fn past(&self, ledger: &dyn Ledger) -> Result<Past> {
+        let ahead = self.ahead.lock().unwrap_or_else(PoisonError::into_inner).take();
+        match OptionFuture::from(ahead).await {
+            Some(Ok(past)) => Ok(past.as_of(self.read.clock.now())),
+            Some(Err(_)) | None => self.read.clone().run(ledger).await,
+        }
+    }
+
     /// Returns the newest records, including this one if it is written.
-    async fn write_history(&self, ledger: &dyn Ledger) -> Result<Vec<(RecordId, leasehold_core::Record)>> {
+    async fn write_history(
+        &self,
+        ledger: &dyn Ledger,
+        mut records: Vec<(RecordId, Record)>,
+    ) -> Result<Vec<(RecordId, Record)>> {
         let Self { kind, name, by, text, after, .. } = self;
-        let mut records = ledger.records(Some(&name.full), RecordId(0), WINDOW).await?;
         if !self.settings.writes_history {
             return Ok(records);
         }
         let is_repeat = after.get().is_some();
         let after = *after.get_or_init(|| records.last().map(|(id, _)| *id).unwrap_or_default());
-        let is_own = |record: &leasehold_core::Record| {
+        let is_own = |record: &Record| {
             record.kind == *kind && record.by == *by && RecordText::of(record).token == text.token
         };
         if !is_repeat || !records.iter().any(|(id, record)| *id > after && is_own(record)) {
@@ -139,11 +186,11 @@ impl WriteRecord {
         Ok(records)
     }
 
-    async fn write_list(&self, ledger: &dyn Ledger) -> Result<Entry> {
+    async fn write_list(&self, ledger: &dyn Ledger, entry: Result<Vec<Marker>>) -> Result<Entry> {
         if self.settings.recording != Recording::List {
             return Ok(Entry::default());
         }
-        let known = entry::Read(self.name.full.clone()).run(ledger).await?;
+        let known = Entry::of(&entry?);
         let facts = known.on_record(&self.settings, self.kind, &self.text, self.now);
         entry::Write { name: self.name.clone(), by: self.by.clone(), known, facts }.run(ledger).await
     }

@@ -1,15 +1,16 @@
 //! How the list of jobs is stored.
 //!
 //! A job's entry is a few markers under its name, one for each [`Fact`]. Markers cannot be changed, so a writer adds a
-//! new one and then removes those that it replaces. A reader merges whatever it finds, so no fact is lost to a crash or
+//! new one that names those it replaces, and the next writer removes them. A reader merges whatever it finds, so no fact is lost to a crash or
 //! to a concurrent writer. Times are the markers' ages, because host clocks differ.
 //!
 //! An index, under `lh:jobs:0` to `lh:jobs:f`, has one marker for each name.
 
+use std::collections::BTreeSet;
 use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all, try_join_all};
+use futures_util::future::{BoxFuture, join, join_all, try_join_all};
 use leasehold_core::{Ledger, LockName, MAX_DURATION, Marker, MarkerKind, NameError, RecordKind, Result};
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +19,9 @@ use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::history::{EndedRun, History, RecordText, micros, millis};
 use crate::jobs::{JobSettings, OnceSettings, digest};
+
+/// The most keys that one marker names. Any others wait for a later marker.
+const MAX_REPLACED: usize = 64;
 
 /// Returns the names under which a namespace has its index. Several keep each read and write small.
 pub(super) fn index_names(client: &Leasehold) -> impl Iterator<Item = Result<LockName, NameError>> {
@@ -120,11 +124,14 @@ pub(crate) struct Dated {
     pub(super) fact: Fact,
     /// How long before the marker was written it happened.
     pub(super) ago_ms: u64,
+    /// The keys of the markers that it makes redundant.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    replaces: Vec<String>,
 }
 
 impl Fact {
     pub(super) fn dated(self, ago: Duration) -> Dated {
-        Dated { fact: self, ago_ms: millis(ago) }
+        Dated { fact: self, ago_ms: millis(ago), replaces: Vec::new() }
     }
 }
 
@@ -141,14 +148,22 @@ pub(crate) struct Entry {
     pub(super) bad_days: Days,
     pub(super) retired: Option<Duration>,
     keys: Vec<(Discriminant<Fact>, String)>,
+    /// The keys of the markers that others have replaced.
+    redundant: Vec<String>,
 }
 
 impl Entry {
     /// Merges the markers of a job, given newest first. Those of a later version are ignored.
-    fn of(markers: &[Marker]) -> Self {
+    pub(crate) fn of(markers: &[Marker]) -> Self {
+        let parsed =
+            markers.iter().filter_map(|marker| Some((marker, serde_json::from_str(&marker.text).ok()?)));
+        let facts: Vec<(&Marker, Dated)> = parsed.collect();
+        let replaced: BTreeSet<String> = facts.iter().flat_map(|(_, dated)| dated.replaces.clone()).collect();
         let mut entry = Self::default();
-        for marker in markers.iter().rev() {
-            if let Ok(dated) = serde_json::from_str(&marker.text) {
+        for (marker, dated) in facts.into_iter().rev() {
+            if replaced.contains(&marker.key) {
+                entry.redundant.push(marker.key.clone());
+            } else {
                 entry.add(marker.key.clone(), dated, marker.age);
             }
         }
@@ -156,7 +171,9 @@ impl Entry {
     }
 
     /// Adds a fact that was written after all the others.
-    pub(super) fn add(&mut self, key: String, Dated { fact, ago_ms }: Dated, age: Duration) {
+    pub(super) fn add(&mut self, key: String, Dated { fact, ago_ms, replaces }: Dated, age: Duration) {
+        self.redundant
+            .extend(self.keys.extract_if(.., |(_, key)| replaces.contains(key)).map(|(_, key)| key));
         self.keys.push((discriminant(&fact), key));
         let ago = age.saturating_add(Duration::from_millis(ago_ms));
         let end = |last: &mut Option<EndedRun>, all: &mut Days, End { host, ms, reason, days }| {
@@ -171,7 +188,8 @@ impl Entry {
             Fact::Succeeded(run) => end(&mut self.succeeded, &mut self.good_days, run),
             Fact::Failed(run) => end(&mut self.failed, &mut self.bad_days, run),
             Fact::Retired => {
-                *self = Self { retired: Some(ago), keys: std::mem::take(&mut self.keys), ..Self::default() };
+                let Self { keys, redundant, .. } = std::mem::take(self);
+                *self = Self { retired: Some(ago), keys, redundant, ..Self::default() };
             }
         }
     }
@@ -181,6 +199,11 @@ impl Entry {
         let definition = self.definition.iter().fold(Definition::of(settings), Definition::over);
         (self.definition.as_ref() != Some(&definition))
             .then(|| Fact::Known(definition).dated(self.first_seen.unwrap_or(started)))
+    }
+
+    /// Returns whether the list has the job with these settings.
+    pub(crate) fn is_listed_as(&self, settings: &JobSettings) -> bool {
+        self.definition_change(settings, Duration::ZERO).is_none()
     }
 
     /// Returns the facts to write when a run starts.
@@ -264,35 +287,41 @@ impl Write {
         let Names { short, index, key, full: _ } = &self.name;
         ledger.mark(&self.marker(index, key.clone(), short.to_string())).await.map(drop)
     }
+
+    /// A marker that stays is harmless, and the next writer removes it.
+    async fn remove_redundant(&self, ledger: &dyn Ledger, entry: &mut Entry) {
+        let keys = std::mem::take(&mut entry.redundant);
+        join_all(keys.iter().map(|key| ledger.unmark(MarkerKind::Job, &self.name.full, key))).await;
+    }
 }
 
 impl AsyncLedger<Entry> for Write {
-    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Entry>> {
+    fn run(mut self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Entry>> {
         Box::pin(async move {
-            let has = |is_wanted: fn(&Fact) -> bool| self.facts.iter().any(|dated| is_wanted(&dated.fact));
+            let (mut facts, mut entry) = (std::mem::take(&mut self.facts), std::mem::take(&mut self.known));
+            let has = |is_wanted: fn(&Fact) -> bool| facts.iter().any(|dated| is_wanted(&dated.fact));
             // First, so that a job with a definition is always in the index.
             if has(|fact| matches!(fact, Fact::Known(_))) {
                 self.index(ledger).await?;
             }
-            let marker = |dated: &Dated| {
+            let is_retired = has(|fact| matches!(fact, Fact::Retired));
+            let marker = |dated: &mut Dated| {
+                let replaced =
+                    entry.keys.iter().filter(|(kind, _)| is_retired || *kind == discriminant(&dated.fact));
+                dated.replaces = replaced.map(|(_, key)| key.clone()).take(MAX_REPLACED).collect();
                 let (key, text) = (format!("{:016x}", fastrand::u64(..)), serde_json::to_string(dated));
                 self.marker(&self.name.full, key, text.unwrap_or_default())
             };
-            let markers: Vec<_> = self.facts.iter().map(marker).collect();
-            try_join_all(markers.iter().map(|marker| ledger.mark(marker))).await?;
-            let is_retired = has(|fact| matches!(fact, Fact::Retired));
-            let is_replaced =
-                |kind| is_retired || self.facts.iter().any(|new| discriminant(&new.fact) == kind);
-            let mut entry = self.known.clone();
-            let replaced: Vec<_> = entry.keys.extract_if(.., |(kind, _)| is_replaced(*kind)).collect();
-            let full = self.name.full.clone();
-            // A marker that stays is harmless, and the next writer removes it.
-            join_all(replaced.iter().map(|(_, key)| ledger.unmark(MarkerKind::Job, &full, key))).await;
-            if is_retired {
-                drop(ledger.unmark(MarkerKind::Job, &self.name.index, &self.name.key).await);
-            }
-            for (marker, dated) in markers.into_iter().zip(self.facts) {
+            let markers: Vec<_> = facts.iter_mut().map(marker).collect();
+            let marked = try_join_all(markers.iter().map(|marker| ledger.mark(marker)));
+            join(marked, self.remove_redundant(ledger, &mut entry)).await.0?;
+            for (marker, dated) in markers.into_iter().zip(facts) {
                 entry.add(marker.key, dated, Duration::ZERO);
+            }
+            // A retired job has no next writer.
+            if is_retired {
+                self.remove_redundant(ledger, &mut entry).await;
+                drop(ledger.unmark(MarkerKind::Job, &self.name.index, &self.name.key).await);
             }
             Ok(entry)
         })

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use leasehold_core::{ErrorDetail, StoreErrorKind, fault};
 use redis::{Cmd, Value};
+use tokio::sync::OnceCell;
 
 use super::Link;
 use super::connection::Connection;
@@ -29,12 +31,19 @@ impl Link {
         let connector = conn.target.connector.clone();
         // A server may reject the client, or disconnect it, only at the first request.
         let setup_error = |failure: Failure| connector.setup_error(failure);
-        conn.is_known_master = self.check_role(conn).await.map_err(setup_error)?;
-        if self.is_cluster_node {
-            conn.key_rule = KeyRule::SameSlot.into();
-        }
+        // These requests only read, so they need not wait for the role.
+        let keys = OptionFuture::from((!self.is_cluster_node).then(|| self.probe_keys(conn)));
+        let role = redis::cmd("ROLE");
+        let (role, info, keys) = tokio::join!(biased; self.probe(conn, &role), self.server_info(conn), keys);
+        let role = role.map_err(setup_error)?.and_then(Role::from_role);
+        conn.answers_role = role.is_some();
+        conn.is_known_master = self.check_role(conn, role).await.map_err(setup_error)?;
         // If the rule stays unknown, a claim asks again and reports why.
-        let (info, _) = tokio::join!(self.server_info(conn), self.key_rule(conn));
+        let rule = match keys {
+            Some(accepted) => Box::pin(self.deduce_key_rule(conn, accepted)).await.ok(),
+            None => Some(KeyRule::SameSlot),
+        };
+        conn.key_rule = OnceCell::new_with(rule);
         let ServerInfo { run_id, uptime, has_set_ifeq } = info.map_err(setup_error)?;
         conn.has_set_ifeq = has_set_ifeq;
         if let Some((quorum, run_id)) = self.quorum.as_ref().zip(run_id.as_ref()) {
@@ -58,8 +67,9 @@ impl Link {
 
     /// Rejects a server that is not a master: a writable replica would grant locks that its master knows nothing of.
     /// Returns whether the server told its role. If not, only a read-only replica is detected, by the first write.
-    async fn check_role(&self, conn: &mut Connection) -> Result<bool> {
-        let what = match self.role(conn).await? {
+    async fn check_role(&self, conn: &Connection, told: Option<Role>) -> Result<bool> {
+        let role = if told.is_some() { told } else { self.infer_role(conn).await? };
+        let what = match role {
             None => return Ok(false),
             Some(Role::Master) => return Ok(true),
             Some(Role::Replica(_)) if fault!("sentinel_trusts_role") => return Ok(true),
@@ -77,12 +87,8 @@ impl Link {
             .help("use the master's address in the URL, or use redis+sentinel: to find it"))
     }
 
-    /// Asks for the server's role with each command that reports it, until one is answered.
-    async fn role(&self, conn: &mut Connection) -> Result<Option<Role>> {
-        if let Some(role) = self.probe(conn, &redis::cmd("ROLE")).await?.and_then(Role::from_role) {
-            conn.answers_role = true;
-            return Ok(Some(role));
-        }
+    /// Asks a server that does not answer `ROLE` with each other command that reports its role.
+    async fn infer_role(&self, conn: &Connection) -> Result<Option<Role>> {
         if let Some(role) = Role::from_info(&self.info(conn, "replication").await?) {
             return Ok(Some(role));
         }

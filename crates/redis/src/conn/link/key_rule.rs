@@ -50,22 +50,31 @@ const ABILITIES: [Ability; 3] = [
 impl Link {
     /// Returns the server's rule. It is asked once per connection, or again if it could not answer.
     pub(crate) async fn key_rule(&self, conn: &Connection) -> Result<KeyRule> {
-        let detect = || Box::pin(self.detect_key_rule(conn));
+        let detect = || Box::pin(async { self.deduce_key_rule(conn, self.probe_keys(conn).await).await });
         conn.key_rule.get_or_try_init(detect).await.copied().map_err(Failure::not_executed)
     }
 
-    async fn detect_key_rule(&self, conn: &Connection) -> Result<KeyRule> {
-        let keys: Vec<String> = (0..PROBE_KEYS).map(|tag| format!("leasehold:{{{tag}}}:probe")).collect();
-        let accepted = tokio::try_join!(
+    /// Returns whether a script may read keys of several slots, and whether it may read an undeclared key.
+    pub(super) async fn probe_keys(&self, conn: &Connection) -> Result<(bool, bool)> {
+        let keys = spread_keys();
+        tokio::try_join!(
             self.accepts(conn, READ_KEYS, &keys),
             self.accepts(conn, READ_UNDECLARED_KEY, &keys[..1])
-        );
+        )
+    }
+
+    /// Continues from the result of [`probe_keys`](Self::probe_keys). The server's role must have been checked.
+    pub(super) async fn deduce_key_rule(
+        &self,
+        conn: &Connection,
+        accepted: Result<(bool, bool)>,
+    ) -> Result<KeyRule> {
         let rule = match accepted {
             Ok((true, true)) => KeyRule::Any,
             Ok((true, false)) => KeyRule::Declared,
             Ok((false, _)) => {
                 // Each key must work alone. It does not if scripts are refused, or if another node has its slot.
-                try_join_all(keys.chunks(1).map(|key| self.run_probe(conn, READ_KEYS, key))).await?;
+                try_join_all(spread_keys().chunks(1).map(|key| self.run_probe(conn, READ_KEYS, key))).await?;
                 return Ok(KeyRule::SameTag);
             }
             // An ACL may allow only the token counter, which is enough for locks on a single server.
@@ -125,6 +134,10 @@ impl Link {
         }
         failure
     }
+}
+
+fn spread_keys() -> Vec<String> {
+    (0..PROBE_KEYS).map(|tag| format!("leasehold:{{{tag}}}:probe")).collect()
 }
 
 fn eval(source: &str, keys: &[String]) -> Cmd {
