@@ -63,6 +63,7 @@ fn read_description(request: &mut Request<'_>) -> Description {
         request.duration().map(Setting::AtLeast),
         request.optional_text().map(Setting::Note),
         request.flag().then_some(Setting::Fair),
+        request.flag().then_some(Setting::ReleaseInBackground),
     ];
     Description::new(names, kind, settings.into_iter().flatten().collect())
 }

@@ -82,13 +82,17 @@ impl Lock {
         let (mut settings, mut wait) = (Vec::new(), None);
         for (option, value) in options {
             match option.extract::<&str>()? {
-                "ttl" | "wait" | "max_hold" | "at_least" | "note" | "fair" if value.is_none() => {}
+                "ttl" | "wait" | "max_hold" | "at_least" | "note" | "fair" | "release_in_background"
+                    if value.is_none() => {}
                 "ttl" => settings.push(Setting::Ttl(duration(&value)?)),
                 "wait" => wait = Some(duration(&value)?),
                 "max_hold" => settings.push(Setting::MaxHold(duration(&value)?)),
                 "at_least" => settings.push(Setting::AtLeast(duration(&value)?)),
                 "note" => settings.push(Setting::Note(value.extract()?)),
                 "fair" => settings.extend(value.extract::<bool>()?.then_some(Setting::Fair)),
+                "release_in_background" => {
+                    settings.extend(value.extract::<bool>()?.then_some(Setting::ReleaseInBackground))
+                }
                 other => return Err(PyTypeError::new_err(format!("unexpected keyword argument '{other}'"))),
             }
         }

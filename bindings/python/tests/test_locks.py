@@ -9,6 +9,7 @@ import pytest
 from conftest import TIMEOUT, is_free, until
 
 import leasehold
+import leasehold.testing
 
 
 def test_a_lock_excludes_and_its_tokens_rise(client, other):
@@ -223,3 +224,12 @@ def test_a_lease_is_released_at_its_deadline(client, other):
     with other.lock("x", wait="20s"), pytest.raises(leasehold.LeaseLost) as lost:
         lease.set_deadline("1h")
     assert lost.value.reason == "held_too_long"
+
+
+def test_a_background_release_does_not_wait_for_the_store():
+    sim = leasehold.testing.Sim()
+    with sim.client().lock("a", release_in_background=True):
+        sim.cut_off()
+    assert sim.client("b").lock("a").try_acquire() is None
+    sim.heal()
+    assert sim.client("b").lock("a").try_acquire() is not None

@@ -126,6 +126,21 @@ def test_the_cli_and_python_share_the_mark_of_a_job(client, url):
     assert subprocess.run(run, stdout=subprocess.PIPE, timeout=TIMEOUT, check=True).stdout == b""
 
 
+@pytest.mark.parametrize("store", URLS, ids=lambda url: url.partition(":")[0])
+def test_a_background_release_blocks_no_try_of_its_client_and_survives_an_exit(python, store, name):
+    script = f"""
+        lock = leasehold.connect(URL).lock({name!r}, ttl="1m", release_in_background=True)
+        with lock:
+            pass
+        for _ in range({ROUNDS}):
+            lock.try_acquire().release()
+        print("done")
+    """
+    assert output(python(script, store)) == ["done"]
+    with leasehold.connect(store) as client:
+        assert not client.inspect(name).holders
+
+
 @pytest.mark.parametrize(
     ("options", "lock", "warnings"),
     [({}, "lock:x", 1), ({}, "locks:x", 0), ({"prefix": "lock:"}, "lock:x", 0), ({"prefix": ""}, "lock:x", 0)],

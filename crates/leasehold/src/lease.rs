@@ -67,6 +67,8 @@ pub struct Lease {
     released: bool,
     /// Whether dropping it only stops the renewals, because another process may count on the lease.
     pub(crate) keeps_on_drop: bool,
+    /// Whether its release returns without the store's reply.
+    pub(crate) releases_in_background: bool,
     extras: Option<Box<Extras>>,
 }
 
@@ -81,7 +83,7 @@ impl Lease {
     pub(crate) fn new(shared: Arc<LeaseInner>, client: Arc<Client>) -> Self {
         let span = span::lease_span(&shared);
         let extras = (!span.is_disabled()).then(|| Box::new(Extras { scope_ref: None, span }));
-        Self { shared, client, released: false, keeps_on_drop: false, extras }
+        Self { shared, client, released: false, keeps_on_drop: false, releases_in_background: false, extras }
     }
 
     /// Attaches this lease to a scope's reference count.
@@ -124,6 +126,7 @@ impl Lease {
             client: self.client.clone(),
             released: true,
             keeps_on_drop: false,
+            releases_in_background: self.releases_in_background,
             extras: None,
         }
     }
@@ -283,7 +286,8 @@ impl Lease {
         self.listen().cancelled()
     }
 
-    /// Releases the lease and waits for the store to acknowledge it.
+    /// Releases the lease and waits for the store to acknowledge it, unless the lock has the option
+    /// [`release_in_background`](crate::Lock::release_in_background).
     ///
     /// # Errors
     ///
@@ -340,6 +344,11 @@ impl Lease {
             }
             None => return validity.map(drop).map_err(Into::into),
         };
+        if self.releases_in_background {
+            let sent = self.client.release_lease(&self.shared, mode, false);
+            validity?;
+            return sent.map(drop);
+        }
         let blocking = poll_fn(|context| Poll::Ready(TaskId::of(context.waker()).is_blocking())).await;
         let direct =
             (blocking && mode == ReleaseMode::Open).then(|| self.client.release_direct(&self.shared));

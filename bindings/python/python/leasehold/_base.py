@@ -36,6 +36,7 @@ class LockOptions(TypedDict, total=False):
         note: Text that `inspect` and ``leasehold status`` show.
         max_hold: The time after which the lease is no longer renewed, and is reported lost.
         at_least: How long after the acquire the lock stays unavailable, even if it is released sooner.
+        release_in_background: Whether a release returns without waiting for the store.
     """
 
     ttl: Duration | None
@@ -44,6 +45,7 @@ class LockOptions(TypedDict, total=False):
     note: str | None
     max_hold: Duration | None
     at_least: Duration | None
+    release_in_background: bool
 
 
 def _program() -> str:

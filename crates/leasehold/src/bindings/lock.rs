@@ -35,6 +35,7 @@ pub enum Setting {
     AtLeast(Duration),
     Note(String),
     Fair,
+    ReleaseInBackground,
 }
 
 /// How long an acquire waits.
@@ -57,6 +58,7 @@ macro_rules! configured {
             Setting::AtLeast(time) => lock.at_least(*time),
             Setting::Note(note) => lock.note(note),
             Setting::Fair => lock.fair(),
+            Setting::ReleaseInBackground => lock.release_in_background(),
         })
     };
 }

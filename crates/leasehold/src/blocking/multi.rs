@@ -29,6 +29,7 @@ impl LockAll {
         option note(note: impl AsRef<str>);
         option fair();
         option anchored();
+        option release_in_background();
         option at_least(duration: Duration);
         lease acquire() -> LeaseSet;
         lease acquire_within(timeout: Duration) -> LeaseSet;

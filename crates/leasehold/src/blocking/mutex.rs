@@ -37,6 +37,7 @@ impl Lock {
         option note(note: impl AsRef<str>);
         option fair();
         option anchored();
+        option release_in_background();
         option lock_delay(delay: Duration);
         option at_least(duration: Duration);
         option permits(permits: u32);

@@ -121,6 +121,11 @@ impl LockAll {
         self.each(|lock| lock.at_least(duration))
     }
 
+    /// Makes a release return without waiting for the store. See [`Lock::release_in_background`].
+    pub fn release_in_background(self) -> Self {
+        self.each(Lock::release_in_background)
+    }
+
     async fn acquire_with(&self, wait_mode: WaitMode) -> Result<LeaseSet> {
         if self.locks.is_empty() || self.locks.len() > MAX_LOCKS {
             let given = if self.locks.is_empty() {
@@ -133,7 +138,10 @@ impl LockAll {
         }
         let no_wait = matches!(wait_mode, WaitMode::Try { .. });
         let options = self.locks.iter().map(|lock| lock.options(no_wait)).collect::<Result<Vec<_>>>()?;
-        let leases = acquire::acquire_all(&self.client, acquire::sorted(options), wait_mode).await?;
+        let mut leases = acquire::acquire_all(&self.client, acquire::sorted(options), wait_mode).await?;
+        for lease in &mut leases {
+            lease.releases_in_background = self.locks[0].releases_in_background;
+        }
         Ok(LeaseSet::new(self.client.clone(), self.namespace.clone(), leases))
     }
 

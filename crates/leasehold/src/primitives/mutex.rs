@@ -39,6 +39,7 @@ pub struct Lock {
     mode: Result<LockMode, ConfigError>,
     fair: bool,
     anchored: bool,
+    pub(crate) releases_in_background: bool,
     is_job: bool,
     has_fallback: bool,
     lock_delay: LockDelay,
@@ -77,6 +78,7 @@ impl Lock {
             mode: Ok(LockMode::EXCLUSIVE),
             fair: false,
             anchored: false,
+            releases_in_background: false,
             is_job: false,
             has_fallback: false,
             lock_delay: LockDelay::NONE,
@@ -161,6 +163,15 @@ impl Lock {
     pub fn anchored(mut self) -> Self {
         self.anchored = true;
         self.clear_cache()
+    }
+
+    /// Makes a release return without waiting for the store, which saves the caller one round trip.
+    ///
+    /// The release is sent at once and retried, as that of a [dropped lease](Lease#dropping) is. It still fails if the
+    /// lease is known to be lost, but cannot report a loss that only the store knows of, such as a break since the last
+    /// renewal. Other clients may find the lock busy until it arrives.
+    pub fn release_in_background(self) -> Self {
+        Self { releases_in_background: true, ..self }
     }
 
     /// Applies the [rules for a job](AcquireOptions::is_job).
@@ -274,11 +285,13 @@ impl Lock {
         if !self.is_job && outer::may_hold(&options.name) {
             Box::pin(outer::warn_if_held(&self.client, &options.name)).await;
         }
-        match &self.scope {
+        let mut lease = match &self.scope {
             // Boxed to keep the future small for callers that use no scope.
             Some(scope) => Box::pin(scope.acquire(&self.client, options, wait, identify_holder)).await,
             None => Acquire::new(self.client.clone(), options, wait, identify_holder).one().await,
-        }
+        }?;
+        lease.releases_in_background = self.releases_in_background;
+        Ok(lease)
     }
 
     /// Acquires the lock, waiting indefinitely.

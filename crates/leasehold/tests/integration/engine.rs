@@ -1,6 +1,7 @@
 //! Engine guarantees, tested against the memory store and a fault-injecting store.
 
 mod at_least;
+mod background_release;
 mod breaker;
 pub(crate) mod common;
 mod deadline;

@@ -61,7 +61,8 @@ async fn a_job_that_always_fails_is_overdue_and_its_entry_stays_small() {
         assert_eq!(world.state_after(MINUTE).await, expected, "minute {minute}");
     }
     assert!(world.job().await.last_failure.unwrap().reason.unwrap().ends_with("ParseIntError"));
-    assert_eq!(world.store.marks(MarkerKind::Job, &name("a")).await.unwrap().len(), 3);
+    // Three facts, and the failure that the last one has replaced.
+    assert_eq!(world.store.marks(MarkerKind::Job, &name("a")).await.unwrap().len(), 4);
 }
 
 #[tokio::test]

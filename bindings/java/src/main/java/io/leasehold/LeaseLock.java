@@ -108,6 +108,17 @@ public final class LeaseLock {
     }
 
     /**
+     * Makes a release return without waiting for the store, which saves the caller one round trip. The release is
+     * still sent at once and retried, but cannot report a loss that only the store knows of. Other clients may find
+     * the lock busy until it arrives.
+     *
+     * @return a copy with this option
+     */
+    public LeaseLock releaseInBackground() {
+        return with(options.withReleaseInBackground());
+    }
+
+    /**
      * Makes {@code run} and {@code runAsync} interrupt their work if the lease is lost. They clear that interrupt
      * afterwards. The other ways to acquire refuse this option, since they do not know which thread does the work.
      *

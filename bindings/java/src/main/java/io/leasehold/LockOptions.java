@@ -4,34 +4,45 @@ import java.time.Duration;
 
 /** The options of a lock. {@code null} stands for the engine's default. */
 record LockOptions(
-        Duration ttl, Duration maxHold, Duration atLeast, String note, boolean fair, boolean interruptOnLoss) {
-    static final LockOptions DEFAULTS = new LockOptions(null, null, null, null, false, false);
+        Duration ttl,
+        Duration maxHold,
+        Duration atLeast,
+        String note,
+        boolean fair,
+        boolean interruptOnLoss,
+        boolean releaseInBackground) {
+    static final LockOptions DEFAULTS = new LockOptions(null, null, null, null, false, false, false);
 
     LockOptions withTtl(Duration value) {
-        return new LockOptions(value, maxHold, atLeast, note, fair, interruptOnLoss);
+        return new LockOptions(value, maxHold, atLeast, note, fair, interruptOnLoss, releaseInBackground);
     }
 
     LockOptions withMaxHold(Duration value) {
-        return new LockOptions(ttl, value, atLeast, note, fair, interruptOnLoss);
+        return new LockOptions(ttl, value, atLeast, note, fair, interruptOnLoss, releaseInBackground);
     }
 
     LockOptions withAtLeast(Duration value) {
-        return new LockOptions(ttl, maxHold, value, note, fair, interruptOnLoss);
+        return new LockOptions(ttl, maxHold, value, note, fair, interruptOnLoss, releaseInBackground);
     }
 
     LockOptions withNote(String value) {
-        return new LockOptions(ttl, maxHold, atLeast, value, fair, interruptOnLoss);
+        return new LockOptions(ttl, maxHold, atLeast, value, fair, interruptOnLoss, releaseInBackground);
     }
 
     LockOptions withFair() {
-        return new LockOptions(ttl, maxHold, atLeast, note, true, interruptOnLoss);
+        return new LockOptions(ttl, maxHold, atLeast, note, true, interruptOnLoss, releaseInBackground);
     }
 
     LockOptions withInterruptOnLoss() {
-        return new LockOptions(ttl, maxHold, atLeast, note, fair, true);
+        return new LockOptions(ttl, maxHold, atLeast, note, fair, true, releaseInBackground);
+    }
+
+    LockOptions withReleaseInBackground() {
+        return new LockOptions(ttl, maxHold, atLeast, note, fair, interruptOnLoss, true);
     }
 
     Request write(Request request) {
-        return request.duration(ttl).duration(maxHold).duration(atLeast).text(note).flag(fair);
+        return request.duration(ttl).duration(maxHold).duration(atLeast).text(note).flag(fair)
+                .flag(releaseInBackground);
     }
 }

@@ -40,6 +40,20 @@ class LeaseLockTest extends WithClients {
     }
 
     @Test
+    void aBackgroundReleaseFreesTheLockWithoutAskingTheStoreForItsResult() throws Exception {
+        LeaseLock lock = client.lock("a").releaseInBackground().ttl(ofMinutes(10));
+        lock.acquire().release();
+        lock.tryAcquire().orElseThrow().release();
+        until(() -> isFree("a"));
+        Lease background = lock.acquire();
+        Lease awaited = client.lock("b").ttl(ofMinutes(10)).acquire();
+        other.breakLease("a", background.token());
+        other.breakLease("b", awaited.token());
+        background.release();
+        assertThrows(LeaseLostException.class, awaited::release);
+    }
+
+    @Test
     void anInterruptLeavesTheQueue() throws Exception {
         Lease held = other.lock("a").acquire();
         CompletableFuture<Boolean> statusAfter = new CompletableFuture<>();
