@@ -51,8 +51,7 @@ pub(crate) struct Context {
     /// Cleared for good once native renewals are refused, mostly miss, or meet a slow link.
     renews_natively: AtomicBool,
     blocking: Arc<Lender>,
-    /// Whether connections are plain sockets, without TLS or a custom dialer.
-    has_plain_sockets: bool,
+    has_custom_dialer: bool,
     latest_scan: LatestScan,
     clock: Clock,
 }
@@ -70,7 +69,7 @@ impl Context {
         let router =
             Router::new(&settings, dialer, quorum.clone(), &clock, waiters.clone()).map_err(to_error)?;
         Ok(Self {
-            has_plain_sockets: dialer.0.is_none() && !settings.topology.is_encrypted(),
+            has_custom_dialer: dialer.0.is_some(),
             settings,
             router,
             quorum,
@@ -121,23 +120,19 @@ impl Context {
     }
 
     /// Returns whether a script's grant counts at once. One that needs replica confirmation or is subject to
-    /// `restart_delay` must be requested individually.
+    /// `restart_delay` cannot be handed over by another client's release.
     fn grants_at_once(&self) -> bool {
         self.settings.min_replicas == 0 && self.settings.restart_delay.is_zero()
     }
 
     /// Returns whether a claim that is sent only once goes without a tombstone.
     fn skips_tombstones(&self) -> bool {
-        !self.settings.always_tombstones && self.quorum.is_none() && !self.is_redisson()
-    }
-
-    fn allows_batches(&self) -> bool {
-        self.skips_tombstones() && self.grants_at_once()
+        !self.settings.always_tombstones && self.quorum.is_none()
     }
 
     /// Returns whether blocking callers can have a socket of their own.
     pub(crate) fn allows_direct(&self) -> bool {
-        self.allows_batches() && self.has_plain_sockets && !self.router.is_cluster()
+        self.skips_tombstones() && !self.has_custom_dialer && !self.router.is_cluster()
     }
 
     /// Returns the time on the server that stores `key`, in microseconds.

@@ -21,7 +21,7 @@ const MIN_TTL: Duration = Duration::from_secs(1);
 /// The servers of a `redlock+redis:` URL and their shared settings.
 #[derive(Debug)]
 pub struct RedisNodes {
-    /// One store per host, in URL order.
+    /// One store per host, in URL order. These stores write tombstones for fresh claims and settled releases too.
     pub stores: Vec<RedisStore>,
     /// The request timeout for each node.
     pub node_timeout: Duration,

@@ -7,10 +7,13 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock, StoreErrorKind};
 use redis::{Cmd, Parser, Value};
+use rustls::ClientConnection;
 
-use crate::conn::link::Connection;
+use crate::conn::connector::detached::Detached;
+use crate::conn::link::{Connection, wait_command};
 use crate::error::{Failure, Result};
 use crate::schema::keys::KeyRule;
+use crate::schema::reply::number;
 use crate::schema::script::Script;
 
 /// The limit on a reply. Those of grants and releases have a few bytes.
@@ -20,6 +23,7 @@ const MAX_REPLY_BYTES: u64 = 64 << 10;
 pub(crate) struct Socket {
     /// It may be a Unix socket, for which reads, writes and timeouts are the same system calls.
     stream: TcpStream,
+    tls: Option<ClientConnection>,
     /// The timeout that is set on the stream.
     timeout: Duration,
     parser: Parser,
@@ -38,14 +42,17 @@ impl Socket {
         if conn.run_id.is_none() || conn.safe_key_rule().is_sharded() {
             return None;
         }
-        let (socket, run_id) = conn.connector().open_plain().await.ok()?;
+        let Detached { socket, mut tls, run_id } = conn.connector().open_detached().await.ok()?;
         if run_id != conn.run_id {
             return None;
         }
         let stream = TcpStream::from(socket);
         stream.set_nonblocking(false).ok()?;
+        // Each request is encrypted whole.
+        tls.iter_mut().for_each(|tls| tls.set_buffer_limit(None));
         Some(Box::new(Self {
             stream,
+            tls,
             timeout: Duration::MAX,
             parser: Parser::new(),
             conn: Arc::downgrade(conn),
@@ -69,11 +76,27 @@ impl Socket {
             self.timeout = timeout;
         }
         self.last_used = self.clock.now();
-        let deadline = self.last_used.after(timeout);
-        let reply = match self.call(call, deadline) {
-            Err(failure) if failure.is("NOSCRIPT") => self.call(&script.with_source(call), deadline),
+        match self.call(call) {
+            Err(failure) if failure.is("NOSCRIPT") => self.call(&script.with_source(call)),
             reply => reply,
-        }?;
+        }
+    }
+
+    /// Gives `replicas` replicas half of the last script's timeout to confirm its writes. Returns whether they did.
+    pub(crate) fn wait_for_replicas(&mut self, replicas: u32) -> Result<bool> {
+        Ok(number(&self.call(&wait_command(replicas, self.timeout))?)? >= i64::from(replicas))
+    }
+
+    fn call(&mut self, command: &Cmd) -> Result<Value> {
+        // The server does not execute an incomplete request.
+        self.send(command).map_err(|error| Failure::from(error).not_executed())?;
+        let deadline = self.last_used.after(self.timeout);
+        let wire = ReadUntil { stream: &self.stream, clock: &self.clock, deadline, has_read: false };
+        let reply = match &mut self.tls {
+            Some(tls) => self.parser.parse_value(Decrypted { tls, wire }.take(MAX_REPLY_BYTES)),
+            None => self.parser.parse_value(wire.take(MAX_REPLY_BYTES)),
+        };
+        let reply = reply.map_err(|error| Failure::from(error).unknown())?.extract_error()?;
         if !self.is_current() {
             // After a failover, a response from the old master proves nothing.
             let message = "the connection to the server was replaced during the request";
@@ -82,15 +105,32 @@ impl Socket {
         Ok(reply)
     }
 
-    fn call(&mut self, command: &Cmd, deadline: BootTime) -> Result<Value> {
+    fn send(&mut self, command: &Cmd) -> io::Result<()> {
         self.request.clear();
         command.write_packed_command(&mut self.request);
-        let (socket, parser) = (&mut self.stream, &mut self.parser);
-        // The server does not execute an incomplete request.
-        socket.write_all(&self.request).map_err(|error| Failure::from(error).not_executed())?;
-        let reader = ReadUntil { stream: socket, clock: &self.clock, deadline, has_read: false };
-        let reply = parser.parse_value(reader.take(MAX_REPLY_BYTES));
-        Ok(reply.map_err(|error| Failure::from(error).unknown())?.extract_error()?)
+        if let Some(tls) = &mut self.tls {
+            tls.writer().write_all(&self.request)?;
+            self.request.clear();
+            while tls.wants_write() {
+                tls.write_tls(&mut self.request)?;
+            }
+        }
+        self.stream.write_all(&self.request)
+    }
+}
+
+/// Reads the plaintext of a TLS connection.
+struct Decrypted<'a> {
+    tls: &'a mut ClientConnection,
+    wire: ReadUntil<'a>,
+}
+
+impl Read for Decrypted<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.tls.wants_read() && self.tls.read_tls(&mut self.wire)? > 0 {
+            self.tls.process_new_packets().map_err(io::Error::other)?;
+        }
+        self.tls.reader().read(buffer)
     }
 }
 

@@ -119,6 +119,21 @@ impl Cluster {
         self.view().slots.owner(slot).cloned()
     }
 
+    /// Groups items by the owner of their slot, or by the slot itself if the cached slot map has no owner.
+    pub(crate) fn split_by_owner<T>(&self, items: Vec<T>, slot: impl Fn(&T) -> u16) -> Vec<Vec<T>> {
+        let view = self.view();
+        let mut groups: Vec<(std::result::Result<&Address, u16>, Vec<T>)> = Vec::new();
+        for item in items {
+            let slot = slot(&item);
+            let owner = view.slots.owner(slot).ok_or(slot);
+            match groups.iter_mut().find(|(other, _)| *other == owner) {
+                Some((_, group)) => group.push(item),
+                None => groups.push((owner, vec![item])),
+            }
+        }
+        groups.into_iter().map(|(_, group)| group).collect()
+    }
+
     /// Returns the slot ranges that have no master in the cached slot map.
     pub(crate) fn uncovered_slots(&self) -> Vec<String> {
         let slots = self.view().slots.clone();

@@ -1,13 +1,14 @@
 //! Opens connections to one server over TCP, TLS or a Unix socket.
 
+pub(crate) mod detached;
+
 use std::io;
-use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use leasehold_core::store_support::speaks_tls;
+use leasehold_core::store_support::{TlsClient, speaks_tls};
 use leasehold_core::{Secret, StoreErrorKind};
 use redis::aio::{MultiplexedConnection, PubSub, PubSubSink, PubSubStream};
 use redis::{AsyncConnectionConfig, Cmd, ProtocolVersion, PushInfo, RedisConnectionInfo, Value};
@@ -19,13 +20,13 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 use crate::config::ServerAddr;
 use crate::conn::bounded::{Bounded, MAX_MESSAGE_BYTES, MAX_REPLY_BYTES};
-use crate::conn::dial::{Dialer, Wire, connect_tcp};
+use crate::conn::dial::{Dialer, Wire};
 use crate::conn::proxy::detect_command_filter;
 use crate::error::{Failure, Result};
-use crate::schema::reply::{info_field, text};
 
 /// The capacity of the outgoing request buffer. The library's default of 50 is less than the client's thread
 /// can produce in one scheduler turn, and each request beyond it would cost an extra wake-up.
@@ -200,13 +201,7 @@ impl Connector {
             ServerAddr::Unix(path) => Ok(Box::new(UnixStream::connect(path).await?)),
             ServerAddr::Tcp { host, port, tls: None } => Ok(dialer.dial(host, *port).await?),
             ServerAddr::Tcp { host, port, tls: Some(tls) } => {
-                let name =
-                    tls.server_name(host).map_err(|why| Failure::explained(StoreErrorKind::Denied, &why))?;
-                let wire = dialer.dial(host, *port).await?;
-                let mut config = ClientConfig::clone(&tls.current().config);
-                // With `tls-session-caching no`, Redis issues tickets but aborts a handshake that uses one.
-                config.resumption = Resumption::disabled();
-                Ok(Box::new(Box::pin(TlsConnector::from(Arc::new(config)).connect(name, wire)).await?))
+                Ok(Box::new(tls_handshake(tls, host, dialer.dial(host, *port)).await?))
             }
         }
     }
@@ -223,37 +218,6 @@ impl Connector {
             Err(_) => Err(self.timeout_error()),
         };
         self.diagnose(result).await
-    }
-
-    /// Opens a socket without TLS and logs in. Returns it, detached from the runtime, with the server's `run_id`.
-    pub(crate) async fn open_plain(&self) -> Result<(OwnedFd, Option<String>)> {
-        let attempt = |password: Option<Secret>| async move {
-            let (socket, wire): (OwnedFd, Box<dyn Wire>) = match &self.addr {
-                ServerAddr::Unix(path) => {
-                    let stream = UnixStream::connect(path).await?;
-                    (stream.as_fd().try_clone_to_owned()?, Box::new(stream))
-                }
-                ServerAddr::Tcp { host, port, tls: None } => {
-                    let stream = connect_tcp(host, *port).await?;
-                    (stream.as_fd().try_clone_to_owned()?, Box::new(stream))
-                }
-                ServerAddr::Tcp { .. } => {
-                    return Err(Failure::from(io::Error::from(io::ErrorKind::Unsupported)));
-                }
-            };
-            let config = AsyncConnectionConfig::new().set_response_timeout(None);
-            let (mut connection, driver) =
-                multiplex(self.login.with_password(password), wire, config).await?;
-            let info = redis::cmd("INFO").arg("server").clone();
-            // The driver is dropped before it can shut the socket down.
-            let info = tokio::select! {
-                info = connection.send_packed_command(&info) => text(info?)?,
-                () = driver => String::new(),
-            };
-            Ok((socket, info_field(&info, "run_id").map(str::to_owned)))
-        };
-        let opened = Failure::log_in(self.login.password.as_ref(), self.request_timeout, attempt);
-        timeout(2 * self.request_timeout, opened).await.map_err(|_| self.timeout_error())?
     }
 
     /// Opens a RESP3 connection and returns it with a receiver for all push messages. Cluster nodes can end a
@@ -286,6 +250,20 @@ impl Connector {
         };
         timeout(self.request_timeout, subscribing).await.map_err(|_| self.timeout_error())?
     }
+}
+
+/// Opens a stream with `dial`, and verifies the server on it.
+async fn tls_handshake<S: Wire>(
+    tls: &TlsClient,
+    host: &str,
+    dial: impl Future<Output = io::Result<S>>,
+) -> Result<TlsStream<S>> {
+    let name = tls.server_name(host).map_err(|why| Failure::explained(StoreErrorKind::Denied, &why))?;
+    let wire = dial.await?;
+    let mut config = ClientConfig::clone(&tls.current().config);
+    // With `tls-session-caching no`, Redis issues tickets but aborts a handshake that uses one.
+    config.resumption = Resumption::disabled();
+    Ok(Box::pin(TlsConnector::from(Arc::new(config)).connect(name, wire)).await?)
 }
 
 /// Logs in on `wire`. Returns the connection, and the future that performs its I/O.

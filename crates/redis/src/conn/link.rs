@@ -4,6 +4,7 @@
 mod connection;
 mod handshake;
 mod key_rule;
+mod pipeline;
 mod replicas;
 
 use std::pin::{Pin, pin};
@@ -23,6 +24,7 @@ use tokio::time::timeout;
 
 use self::connection::InFlight;
 pub(crate) use self::connection::{Connection, LossSignals};
+pub(crate) use self::replicas::wait_command;
 
 use crate::config::{Settings, Topology};
 use crate::conn::connector::{ConnectOptions, Connector, login};
@@ -426,9 +428,7 @@ impl Link {
     /// Gives `replicas` replicas half the timeout to confirm the writes that this connection has had replies to.
     /// Returns whether they did.
     pub(crate) async fn wait_for_replicas(&self, conn: &Connection, replicas: u32) -> Result<bool> {
-        let timeout_ms = u64::try_from(self.request_timeout.as_millis() / 2).unwrap_or(1).max(1);
-        let mut wait = redis::cmd("WAIT");
-        wait.arg(replicas).arg(timeout_ms);
+        let wait = wait_command(replicas, self.request_timeout);
         let request = async {
             let confirmed = crate::schema::reply::number(&self.call_on(conn, &wait).await?)?;
             Ok(confirmed >= i64::from(replicas))

@@ -222,6 +222,21 @@ impl Router {
         }
     }
 
+    /// Like [`ready_connection`](Self::ready_connection), but only once `restart_delay` has passed.
+    pub(crate) fn granting_connection(&self) -> Option<Arc<Connection>> {
+        let Self::Single(node) = self else { return None };
+        node.link.ready_connection().filter(|conn| node.link.check_restart_delay(conn).is_ok())
+    }
+
+    /// Groups items by the node that stores their keys, according to the cached slot map. No group is empty.
+    pub(crate) fn split_by_node<T>(&self, items: Vec<T>, key: impl Fn(&T) -> String) -> Vec<Vec<T>> {
+        match self {
+            Self::Single(_) if items.is_empty() => Vec::new(),
+            Self::Single(_) => vec![items],
+            Self::Cluster(cluster) => cluster.split_by_owner(items, |item| slot(&key(item))),
+        }
+    }
+
     /// Returns whether a connection has ever completed its handshake.
     pub(crate) fn has_connected(&self) -> bool {
         match self {

@@ -31,7 +31,7 @@ impl Context {
         submission: Submission,
     ) -> Result<ClaimStatus> {
         if self.is_redisson() {
-            return Box::pin(self.acquire_hash(claim)).await;
+            return Box::pin(self.acquire_hash(claim, submission == Submission::Fresh)).await;
         }
         let keys = self.keys(&claim.name)?;
         let to_error = self.error_for(Op::Claim, Some(&claim.name));

@@ -11,6 +11,7 @@ use crate::conn::router::Attempt;
 use crate::error::Failure;
 use crate::schema::claim::{ClaimReply, EncodedClaim};
 use crate::schema::keys::{KeyRule, Keys};
+use crate::schema::redisson::Mode;
 use crate::schema::reply::Reply;
 use crate::schema::script::{CLAIM_ALL, Script};
 
@@ -18,7 +19,7 @@ impl Context {
     /// Grants all claims or none.
     pub(crate) async fn acquire_all(self: &Arc<Self>, claims: &[Claim]) -> Result<BatchResult> {
         if self.is_redisson() {
-            return Box::pin(self.acquire_hashes(claims, true)).await;
+            return Box::pin(self.acquire_hashes(claims, Mode::All)).await;
         }
         check_distinct_names(claims)?;
         let all_keys = claims.iter().map(|claim| self.keys(&claim.name)).collect::<Result<Vec<_>>>()?;

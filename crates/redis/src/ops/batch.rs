@@ -1,24 +1,28 @@
-//! Sends fresh claims and settled releases, many in one script where possible.
+//! Sends fresh claims and settled releases: many in one script, and all scripts for one node in one pipeline.
 //!
 //! Most of the server's cost per lock is fixed: starting the script, reading the clock, taking a token and receiving the
-//! owner. A batch pays it once. It serves only uncontended plain leases, and what it declines is then sent alone.
+//! owner. A batch pays it once. It serves only uncontended plain leases. What it declines, or what the server rejects or
+//! redirects, is then sent alone.
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use leasehold_core::{Claim, ClaimId, ClaimStatus, LockName, OnResult, Op, Release, Result, State};
-use redis::{Cmd, Value};
+use redis::Value;
 
 use super::Context;
 use super::acquire::Submission;
-use crate::error;
-use crate::schema::batch::{self, BatchReply};
-use crate::schema::claim::{ClaimReply, is_fast_path};
+use crate::conn::router::{Attempt, Route};
+use crate::error::{self, Failure};
+use crate::schema::batch::{BatchReply, Call, Encoder};
+use crate::schema::claim::{is_fast_path, is_plain_proposal};
 use crate::schema::keys::KeyRule;
-use crate::schema::script::{CLAIM_BATCH, RELEASE_BATCH, Script};
 
 /// The maximum batch size. A larger batch would block the server for too long.
 const MAX_BATCH: usize = 64;
+
+/// The indices of some of a call's requests.
+type Indices = Vec<usize>;
 
 impl Context {
     pub(crate) async fn claim_fresh(
@@ -27,11 +31,14 @@ impl Context {
         on_result: OnResult<'_, ClaimStatus>,
     ) {
         self.open_direct_if_wanted();
-        if let [claim] = claims {
+        if let ([claim], false) = (claims, self.batches_singles()) {
             return on_result(0, self.claim_alone(claim).await);
         }
-        let groups = self.group(claims.len(), |at| is_fast_path(&claims[at]).then_some(&claims[at].name));
-        join_all(groups.into_iter().map(|group| self.claim_group(claims, group, on_result))).await;
+        let (by_node, alone) =
+            self.split_by_node(claims.len(), |at| &claims[at].name, |at| self.fits_batch(&claims[at]));
+        let batched =
+            join_all(by_node.into_iter().map(|indices| self.claim_batches(claims, indices, on_result)));
+        join(batched, self.claim_each(claims, alone, on_result)).await;
     }
 
     pub(crate) async fn release_settled(
@@ -39,136 +46,257 @@ impl Context {
         leases: &[(LockName, ClaimId)],
         on_result: OnResult<'_, Release>,
     ) {
-        if let [(name, id)] = leases {
+        if let ([(name, id)], false) = (leases, self.batches_singles()) {
             return on_result(0, self.release_alone(name, *id).await);
         }
-        let groups = self.group(leases.len(), |at| Some(&leases[at].0));
-        join_all(groups.into_iter().map(|group| self.release_group(leases, group, on_result))).await;
+        let (by_node, alone) = self.split_by_node(leases.len(), |at| &leases[at].0, |_| true);
+        let batched =
+            join_all(by_node.into_iter().map(|indices| self.release_batches(leases, indices, on_result)));
+        join(batched, self.release_each(leases, alone, on_result)).await;
     }
 
-    /// Splits the indices of `count` requests into batches and groups of one. `name` is `None` for a request that no
-    /// batch can serve.
-    fn group<'a>(&self, count: usize, name: impl Fn(usize) -> Option<&'a LockName>) -> Vec<Vec<usize>> {
-        let allows_batches = self.allows_batches();
-        let (mut groups, mut batched) = (Vec::new(), Vec::with_capacity(count));
-        for at in 0..count {
-            match name(at).filter(|name| allows_batches && !self.contended.contains(name)) {
-                Some(name) => batched.push((at, name)),
-                None => groups.push(vec![at]),
+    /// Returns whether a batch of one is worth trying. Otherwise the ordinary scripts have a fast path of their own, and
+    /// need no second request if it does not apply.
+    fn batches_singles(&self) -> bool {
+        self.is_redisson() || self.quorum.is_some()
+    }
+
+    fn fits_batch(&self, claim: &Claim) -> bool {
+        if self.quorum.is_some() { is_plain_proposal(claim) } else { is_fast_path(claim) }
+    }
+
+    pub(super) fn encoder(&self, rule: KeyRule) -> Encoder<'_> {
+        let (prefix, layout) = (self.prefix(), self.settings.layout);
+        Encoder { prefix, layout, rule, is_quorum_node: self.quorum.is_some() }
+    }
+
+    /// Splits `count` requests into those to be batched, by node, and those to be sent alone.
+    fn split_by_node<'a>(
+        &self,
+        count: usize,
+        name: impl Fn(usize) -> &'a LockName,
+        fits_batch: impl Fn(usize) -> bool,
+    ) -> (Vec<Indices>, Indices) {
+        let allows_batches = self.skips_tombstones() || self.quorum.is_some();
+        let (batched, mut alone): (Indices, Indices) = (0..count)
+            .partition(|at| allows_batches && fits_batch(*at) && !self.contended.contains(name(*at)));
+        let mut by_node = self.router.split_by_node(batched, |at| self.plain_key(name(*at)));
+        if !self.batches_singles() {
+            alone.extend(by_node.extract_if(.., |indices| indices.len() == 1).flatten());
+        }
+        (by_node, alone)
+    }
+
+    /// Forms one node's requests into batches, and returns them with their calls. A batch with an invalid name is added
+    /// to `declined`, so that this name fails alone.
+    fn form_batches<'a>(
+        &self,
+        rule: KeyRule,
+        indices: Indices,
+        name: impl Fn(usize) -> &'a LockName,
+        encode: impl Fn(&Encoder<'_>, &[usize]) -> Option<Call>,
+        declined: &mut Indices,
+    ) -> (Vec<Indices>, Vec<Call>) {
+        let (mut batches, mut calls, encoder) = (Vec::new(), Vec::new(), self.encoder(rule));
+        for mut batch in rule.split(indices, |at| self.plain_key(name(*at))) {
+            while !batch.is_empty() {
+                let rest = batch.split_off(batch.len().min(MAX_BATCH));
+                match encode(&encoder, &batch) {
+                    Some(call) => {
+                        calls.push(call);
+                        batches.push(batch);
+                    }
+                    None => declined.extend(batch),
+                }
+                batch = rest;
             }
         }
-        for together in self.batch_rule().split(batched, |(_, name)| self.plain_key(name)) {
-            groups.extend(together.chunks(MAX_BATCH).map(|batch| batch.iter().map(|(at, _)| *at).collect()));
-        }
-        groups
+        (batches, calls)
     }
 
-    /// Returns the rule by which batches are formed, before the server has been asked for its own.
-    fn batch_rule(&self) -> KeyRule {
-        if self.router.is_cluster() { KeyRule::SameSlot } else { KeyRule::Declared }
+    /// Sends the claims of one node. Its grants count once the replicas have confirmed them, with one `WAIT` for all.
+    async fn claim_batches(
+        self: &Arc<Self>,
+        claims: &[Claim],
+        indices: Indices,
+        on_result: OnResult<'_, ClaimStatus>,
+    ) {
+        let name = |at: usize| &claims[at].name;
+        let fail = |indices: &[usize], failure: Failure| {
+            for at in indices {
+                on_result(*at, Err(self.error_for(Op::Claim, Some(name(*at)))(failure.clone())));
+            }
+        };
+        let mut route = self.router.route(&self.plain_key(name(indices[0])));
+        let (rule, attempt) = match granting_attempt(&mut route).await {
+            Ok(ready) => ready,
+            Err(failure) => return fail(&indices, failure),
+        };
+        let (mut granted, mut declined) = (Vec::with_capacity(indices.len()), Vec::new());
+        let encode = |encoder: &Encoder<'_>, batch: &[usize]| {
+            encoder.claims(&batch.iter().map(|at| &claims[*at]).collect::<Vec<_>>())
+        };
+        let (batches, mut calls) = self.form_batches(rule, indices, name, encode, &mut declined);
+        let tombstones: Vec<_> = calls.iter_mut().map(|call| call.tombstone.take()).collect();
+        for (batch, tombstone) in batches.iter().zip(&tombstones) {
+            if let Some(tombstone) = tombstone {
+                self.unanswered.insert(
+                    tombstone,
+                    batch.iter().map(|at| claims[*at].id).collect(),
+                    self.clock.now(),
+                );
+            }
+        }
+        let replies = run_batches(&mut route, &attempt, calls).await;
+        for ((batch, tombstone), reply) in batches.iter().zip(tombstones).zip(replies) {
+            if let (Some(tombstone), Ok(_)) = (tombstone, &reply) {
+                self.unanswered.remove(&tombstone);
+            }
+            match reply.and_then(BatchReply::of_claims) {
+                Ok(reply) => {
+                    for (position, at) in (1..).zip(batch) {
+                        match reply.status_of(position, &claims[*at]) {
+                            Some(status) => granted.push((*at, status)),
+                            None => declined.push(*at),
+                        }
+                    }
+                }
+                Err(failure) => fail(batch, failure),
+            }
+        }
+        join(
+            self.claim_each(claims, declined, on_result),
+            self.report_grants(&attempt, claims, granted, on_result),
+        )
+        .await;
+    }
+
+    async fn report_grants(
+        self: &Arc<Self>,
+        attempt: &Attempt,
+        claims: &[Claim],
+        granted: Vec<(usize, ClaimStatus)>,
+        on_result: OnResult<'_, ClaimStatus>,
+    ) {
+        if granted.is_empty() {
+            return;
+        }
+        let confirmed = &self.are_writes_confirmed(attempt).await;
+        if matches!(confirmed, Ok(true)) {
+            return granted.into_iter().for_each(|(at, status)| on_result(at, Ok(status)));
+        }
+        join_all(granted.into_iter().map(|(at, status)| async move {
+            on_result(at, self.keep_or_undo(confirmed.clone(), &[&claims[at]]).await.map(|()| status));
+        }))
+        .await;
+    }
+
+    async fn claim_each(
+        self: &Arc<Self>,
+        claims: &[Claim],
+        indices: Indices,
+        on_result: OnResult<'_, ClaimStatus>,
+    ) {
+        join_all(
+            indices.into_iter().map(|at| async move { on_result(at, self.claim_alone(&claims[at]).await) }),
+        )
+        .await;
     }
 
     async fn claim_alone(self: &Arc<Self>, claim: &Claim) -> Result<ClaimStatus> {
         let submission = if self.skips_tombstones() { Submission::Fresh } else { Submission::Ordinary };
         let status = self.acquire(claim, submission).await?;
-        self.contended.set(&claim.name, !(is_fast_path(claim) && matches!(status.state, State::Granted(_))));
+        self.contended
+            .set(&claim.name, !(self.fits_batch(claim) && matches!(status.state, State::Granted(_))));
         Ok(status)
     }
 
-    async fn claim_group(
-        self: &Arc<Self>,
-        claims: &[Claim],
-        mut group: Vec<usize>,
-        on_result: OnResult<'_, ClaimStatus>,
-    ) {
-        if group.len() > 1 {
-            let members: Vec<&Claim> = group.iter().map(|at| &claims[*at]).collect();
-            let reply = self.claim_batch(&members).await;
-            let mut position = 0;
-            group.retain(|at| {
-                position += 1;
-                let claim = &claims[*at];
-                let result = match &reply {
-                    Ok(reply) => reply
-                        .token_of(position)
-                        .map(|token| Ok(ClaimReply::fast_grant(claim, token).into_status(claim, 0))),
-                    Err(failure) => Some(Err(self.error_for(Op::Claim, Some(&claim.name))(failure.clone()))),
-                };
-                result.map(|result| on_result(*at, result)).is_none()
-            });
-        }
-        join_all(
-            group.into_iter().map(|at| async move { on_result(at, self.claim_alone(&claims[at]).await) }),
-        )
-        .await;
-    }
-
-    async fn claim_batch(&self, claims: &[&Claim]) -> error::Result<BatchReply> {
-        // A name that has no valid keys fails when it is sent alone.
-        let Some((call, tombstone)) = batch::claims(self.prefix(), self.batch_rule(), claims) else {
-            return Ok(BatchReply::DECLINED);
-        };
-        self.unanswered.insert(&tombstone, claims.iter().map(|claim| claim.id).collect(), self.clock.now());
-        let reply = self.run_batch(&tombstone, &CLAIM_BATCH, &call).await;
-        if !reply.as_ref().is_err_and(error::Failure::is_unknown) {
-            self.unanswered.remove(&tombstone);
-        }
-        BatchReply::of_claims(reply?)
-    }
-
-    async fn release_group(
+    /// Sends the releases of one node.
+    async fn release_batches(
         &self,
         leases: &[(LockName, ClaimId)],
-        mut group: Vec<usize>,
+        indices: Indices,
         on_result: OnResult<'_, Release>,
     ) {
-        if group.len() > 1 {
-            let members: Vec<&(LockName, ClaimId)> = group.iter().map(|at| &leases[*at]).collect();
-            let reply = self.release_batch(&members).await;
-            let mut position = 0;
-            group.retain(|at| {
-                position += 1;
-                let name = &leases[*at].0;
-                match &reply {
-                    Ok(reply) if reply.served(position) => on_result(*at, Ok(Release::Released)),
-                    Ok(_) => {
-                        self.contended.set(name, true);
-                        return true;
-                    }
-                    Err(failure) => {
-                        on_result(*at, Err(self.error_for(Op::Release, Some(name))(failure.clone())))
+        let name = |at: usize| &leases[at].0;
+        let fail = |indices: &[usize], failure: Failure| {
+            for at in indices {
+                on_result(*at, Err(self.error_for(Op::Release, Some(name(*at)))(failure.clone())));
+            }
+        };
+        let mut route = self.router.route(&self.plain_key(name(indices[0])));
+        let attempt = match route.next_attempt().await {
+            Ok(attempt) => attempt,
+            Err(failure) => return fail(&indices, failure),
+        };
+        let encode = |encoder: &Encoder<'_>, batch: &[usize]| {
+            encoder.releases(&batch.iter().map(|at| (name(*at), leases[*at].1)).collect::<Vec<_>>())
+        };
+        let mut declined = Vec::new();
+        let (batches, calls) =
+            self.form_batches(attempt.conn.safe_key_rule(), indices, name, encode, &mut declined);
+        for (batch, reply) in batches.iter().zip(run_batches(&mut route, &attempt, calls).await) {
+            match reply.and_then(BatchReply::of_releases) {
+                Ok(reply) => {
+                    for (position, at) in (1..).zip(batch) {
+                        if reply.served(position) {
+                            on_result(*at, Ok(Release::Released));
+                        } else {
+                            self.contended.set(name(*at), true);
+                            declined.push(*at);
+                        }
                     }
                 }
-                false
-            });
+                Err(failure) => fail(batch, failure),
+            }
         }
-        join_all(group.into_iter().map(|at| async move {
+        self.release_each(leases, declined, on_result).await;
+    }
+
+    async fn release_each(
+        &self,
+        leases: &[(LockName, ClaimId)],
+        indices: Indices,
+        on_result: OnResult<'_, Release>,
+    ) {
+        join_all(indices.into_iter().map(|at| async move {
             let (name, id) = &leases[at];
             on_result(at, self.release_alone(name, *id).await);
         }))
         .await;
     }
+}
 
-    async fn release_batch(&self, leases: &[&(LockName, ClaimId)]) -> error::Result<BatchReply> {
-        let (Some(call), [(first, _), ..]) = (batch::releases(self.prefix(), leases), leases) else {
-            return Ok(BatchReply::DECLINED);
-        };
-        BatchReply::of_releases(self.run_batch(&self.plain_key(first), &RELEASE_BATCH, &call).await?)
-    }
-
-    /// Runs a batch on the server that stores `key`. Returns nil if the server did not take it.
-    async fn run_batch(&self, key: &str, script: &Script, call: &Cmd) -> error::Result<Value> {
-        let mut route = self.router.route(key);
+/// Connects to a node that may grant locks, and returns its rule for keys.
+async fn granting_attempt(route: &mut Route<'_>) -> error::Result<(KeyRule, Attempt)> {
+    loop {
         let attempt = route.next_attempt().await?;
-        if attempt.conn.safe_key_rule() == KeyRule::SameTag {
-            return Ok(Value::Nil);
+        match attempt.node.link.check_restart_delay(&attempt.conn) {
+            Ok(()) => return Ok((attempt.key_rule().await?, attempt)),
+            Err(failure) => route.on_failure(&attempt, failure).await?,
         }
-        match attempt.run(script, call).await {
+    }
+}
+
+/// Runs one node's batches. A result is nil if the server did not take the batch, and an error if its outcome is unknown.
+async fn run_batches(
+    route: &mut Route<'_>,
+    attempt: &Attempt,
+    calls: Vec<Call>,
+) -> Vec<error::Result<Value>> {
+    let calls = calls.into_iter().map(|call| (call.script, call.command)).collect();
+    let mut replies = attempt.node.link.run_all(&attempt.conn, calls).await;
+    for reply in &mut replies {
+        match reply {
+            Ok(_) => {}
             Err(failure) if failure.is_unknown() => {
-                Err(route.on_failure(&attempt, failure.clone()).await.err().unwrap_or(failure))
+                if let Err(explained) = route.on_failure(attempt, failure.clone()).await {
+                    *failure = explained;
+                }
             }
             // The server may have rejected just one key, or redirected the slot. Single requests handle both.
-            reply => Ok(reply.unwrap_or(Value::Nil)),
+            Err(_) => *reply = Ok(Value::Nil),
         }
     }
+    replies
 }

@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, ClaimId, Direct, Grant, LockName, Op, Release, Result, ServerTime, State};
+use leasehold_core::{Claim, ClaimId, Direct, Grant, LockName, Op, Release, Result, ServerTime};
 use redis::{Cmd, Value};
 
 use super::Context;
 use super::release::{parse_release, release_call};
+use super::replicas::too_few_replicas;
 use crate::conn::blocking::Socket;
 use crate::conn::lender::Loan;
 use crate::error;
-use crate::schema::claim::{ClaimReply, append_fast_path, is_fast_path};
-use crate::schema::keys::{KeyRule, Keys, TOKEN_COUNTER};
-use crate::schema::script::{CLAIM_FREE, RELEASE, Script, with_requested_keys};
+use crate::schema::batch::BatchReply;
+use crate::schema::claim::is_fast_path;
+use crate::schema::script::{RELEASE, Script, with_requested_keys};
 
 impl Context {
     /// Starts to open the socket if callers have asked for it often enough. They have no runtime to do so.
@@ -21,67 +22,85 @@ impl Context {
             return;
         }
         let (loan, clock) = (Loan::new(&self.blocking, &self.clock), self.clock.clone());
-        if let Some(conn) = self.router.ready_connection() {
+        // The socket reaches the same process as this connection, so it needs no check of its own for `restart_delay`.
+        if let Some(conn) = self.router.granting_connection() {
             tokio::spawn(async move { loan.end(Socket::open(&conn, &clock).await) });
         }
     }
 
-    /// Runs a script on the blocking socket. Returns `None` if the socket is unavailable or the script had no effect.
-    fn run_direct(
+    /// Lets `request` use the blocking socket. Returns `None` if the socket is unavailable or the request had no effect.
+    fn with_socket<T>(
         &self,
-        script: &Script,
-        call: impl FnOnce(KeyRule) -> Cmd,
-        timeout: Duration,
-    ) -> Option<error::Result<Value>> {
+        request: impl FnOnce(&mut Socket) -> error::Result<Option<T>>,
+    ) -> Option<error::Result<T>> {
         let mut socket = self.blocking.take(self.clock.now())?;
-        let (loan, call) = (Loan::new(&self.blocking, &self.clock), call(socket.rule));
-        let reply = socket.run(script, &call, timeout.min(self.settings.timeout));
-        loan.end(reply.is_ok().then_some(socket));
-        effect(&call, reply)
+        let loan = Loan::new(&self.blocking, &self.clock);
+        let result = request(&mut socket);
+        loan.end(result.is_ok().then_some(socket));
+        match result {
+            // The engine repeats the request, and handles the error if it recurs.
+            Err(failure) if !failure.is_unknown() => None,
+            result => result.transpose(),
+        }
     }
 
-    /// Returns the keys of a claim, if it is worth trying directly.
-    fn direct_keys(&self, claim: &Claim) -> Option<Keys> {
-        (is_fast_path(claim) && !self.contended.contains(&claim.name)).then(|| self.keys(&claim.name).ok())?
+    fn claim_on(
+        &self,
+        socket: &mut Socket,
+        claim: &Claim,
+        timeout: Duration,
+    ) -> error::Result<Option<(Grant, ServerTime)>> {
+        let Some(call) = self.encoder(socket.rule).claims(&[claim]) else { return Ok(None) };
+        let reply = BatchReply::of_claims(socket.run(call.script, &call.command, timeout)?);
+        let grant = reply.map_err(error::Failure::unknown)?.grant_of(1, claim);
+        let required = self.settings.min_replicas;
+        // The engine repeats an unconfirmed claim, and undoes it if the replicas fail again.
+        if grant.is_some()
+            && required > 0
+            && !socket.wait_for_replicas(required).map_err(error::Failure::unknown)?
+        {
+            return Err(too_few_replicas(required).unknown());
+        }
+        Ok(grant)
     }
-}
 
-/// Returns the reply to a call, or `None` if the call had no effect.
-fn effect(call: &Cmd, reply: error::Result<Value>) -> Option<error::Result<Value>> {
-    match reply {
-        Ok(value) if value == Value::Nil || with_requested_keys(call, &value).is_some() => None,
-        // The engine repeats the request, and handles the error if it recurs.
-        Err(failure) if !failure.is_unknown() => None,
-        reply => Some(reply),
-    }
-}
-
-fn claim_call(claim: &Claim, keys: &Keys) -> Cmd {
-    let mut call = CLAIM_FREE.call(4, 3 * keys.base.len() + 280);
-    keys.append_to(&mut call);
-    keys.append_tombstone(claim.id, &mut call);
-    append_fast_path(claim, true, call.arg(TOKEN_COUNTER));
-    call
-}
-
-fn parse_grant(claim: &Claim, keys: &Keys, value: Value) -> error::Result<(Grant, ServerTime)> {
-    match ClaimReply::parse(claim, keys, value)? {
-        Ok(ClaimReply { state: State::Granted(grant), at, .. }) => Ok((grant, at)),
-        _ => Err(error::Failure::malformed("expected a grant")),
+    fn release_on(
+        &self,
+        socket: &mut Socket,
+        name: &LockName,
+        id: ClaimId,
+        timeout: Duration,
+    ) -> error::Result<Option<Release>> {
+        let rule = socket.rule;
+        let mut run = |script: &Script, call: &Cmd| socket.run(script, call, timeout);
+        let released = if self.is_redisson() {
+            let Some(call) = self.encoder(rule).releases(&[(name, id)]) else { return Ok(None) };
+            let reply = BatchReply::of_releases(run(call.script, &call.command)?);
+            reply.map(|reply| reply.served(1).then_some(Release::Released))
+        } else {
+            let Ok(keys) = self.keys(name) else { return Ok(None) };
+            let call = release_call(&keys, id, rule);
+            let reply = run(&RELEASE, &call)?;
+            let has_effect = reply != Value::Nil && with_requested_keys(&call, &reply).is_none();
+            has_effect.then(|| parse_release(reply)).transpose()
+        };
+        released.map_err(error::Failure::unknown)
     }
 }
 
 impl Direct for Context {
     fn claim(&self, claim: &Claim, timeout: Duration) -> Option<Result<(Grant, ServerTime)>> {
-        let keys = self.direct_keys(claim)?;
-        let reply = self.run_direct(&CLAIM_FREE, |_| claim_call(claim, &keys), timeout)?;
-        let grant = reply.and_then(|value| parse_grant(claim, &keys, value));
+        if !is_fast_path(claim) || self.contended.contains(&claim.name) {
+            return None;
+        }
+        let grant =
+            self.with_socket(|socket| self.claim_on(socket, claim, timeout.min(self.settings.timeout)))?;
         Some(grant.map_err(self.error_for(Op::Claim, Some(&claim.name))))
     }
 
     fn release(&self, name: &LockName, id: ClaimId, timeout: Duration) -> Option<Result<Release>> {
-        let keys = self.keys(name).ok()?;
-        let reply = self.run_direct(&RELEASE, |rule| release_call(&keys, id, rule), timeout)?;
-        Some(reply.and_then(parse_release).map_err(self.error_for(Op::Release, Some(name))))
+        let released =
+            self.with_socket(|socket| self.release_on(socket, name, id, timeout.min(self.settings.timeout)))?;
+        Some(released.map_err(self.error_for(Op::Release, Some(name))))
     }
 }

@@ -22,8 +22,10 @@ impl Context {
         self.contended.set(&claim.name, true);
         self.stop_batch_of(claim.id).await.map_err(&to_error)?;
         let keys = [keys.tombstone(claim.id), keys.plain().to_owned()];
-        let args =
-            [arg(claim.ttl + TOMBSTONE_MARGIN), arg(tombstone_ttl(claim.ttl)), hex(claim.id).into_bytes()];
+        let held = tombstone_ttl(claim.ttl);
+        // The script does not read Redisson's hash, so any claim in that layout counts as held.
+        let not_held = if self.is_redisson() { held } else { claim.ttl + TOMBSTONE_MARGIN };
+        let args = [arg(not_held), arg(held), hex(claim.id).into_bytes()];
         self.router.run(&PERSIST, &keys, &args).await.map(drop).map_err(to_error)
     }
 

@@ -16,15 +16,14 @@ use super::Context;
 use crate::error;
 use crate::schema::claim::millis;
 use crate::schema::keys::hex;
-use crate::schema::redisson::encode_renewal;
+use crate::schema::redisson::{cluster_flag, encode_renewal};
 use crate::schema::reply::{Reply, number};
 use crate::schema::script::{REDISSON_END_COOLDOWN, REDISSON_INSPECT, REDISSON_RELEASE, REDISSON_RENEW};
 use crate::state::redisson::HashLock;
 
 impl Context {
-    /// Returns the first argument of the scripts that publish.
     fn cluster_flag(&self) -> &'static str {
-        if self.router.is_cluster() { "1" } else { "0" }
+        cluster_flag(self.router.is_cluster())
     }
 
     /// Builds the renewal of these leases. It extends the tombstones that are given, which are all or none.

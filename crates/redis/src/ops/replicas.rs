@@ -11,12 +11,22 @@ use crate::error::{self, Failure};
 impl Context {
     /// Waits until `min_replicas` replicas have the new grants, and releases the grants if too few do.
     pub(crate) async fn confirm_grants(self: &Arc<Self>, attempt: &Attempt, claims: &[&Claim]) -> Result<()> {
-        let required = self.settings.min_replicas;
-        if required == 0 {
+        if self.settings.min_replicas == 0 {
             return Ok(());
         }
+        self.keep_or_undo(self.are_writes_confirmed(attempt).await, claims).await
+    }
+
+    /// Returns whether `min_replicas` replicas have every write that this connection has had a reply to.
+    pub(super) async fn are_writes_confirmed(&self, attempt: &Attempt) -> error::Result<bool> {
+        let required = self.settings.min_replicas;
+        Ok(required == 0 || Box::pin(attempt.node.link.wait_for_replicas(&attempt.conn, required)).await?)
+    }
+
+    /// Succeeds if new grants were confirmed, and releases them if too few replicas did so.
+    pub(super) async fn keep_or_undo(&self, confirmed: error::Result<bool>, claims: &[&Claim]) -> Result<()> {
         let name = claims.first().map(|claim| &claim.name);
-        match Box::pin(attempt.node.link.wait_for_replicas(&attempt.conn, required)).await {
+        match confirmed {
             Ok(true) => Ok(()),
             Ok(false) => {
                 let mut undone = true;
@@ -26,7 +36,7 @@ impl Context {
                     undone &= claim.succeeds.is_none()
                         && Box::pin(self.release(&claim.name, claim.id, ReleaseMode::Open)).await.is_ok();
                 }
-                let failure = too_few_replicas(required);
+                let failure = too_few_replicas(self.settings.min_replicas);
                 Err(self.error_for(Op::Claim, name)(if undone { failure } else { failure.unknown() }))
             }
             Err(failure) => Err(self.error_for(Op::Claim, name)(failure.unknown())),
@@ -35,17 +45,14 @@ impl Context {
 
     /// Waits until `min_replicas` replicas have everything written during this visit.
     pub(crate) async fn await_replicas(&self, attempt: &Attempt) -> error::Result<()> {
-        let required = self.settings.min_replicas;
-        if required == 0
-            || attempt.node.link.wait_for_replicas(&attempt.conn, required).await.map_err(Failure::unknown)?
-        {
+        if self.are_writes_confirmed(attempt).await.map_err(Failure::unknown)? {
             return Ok(());
         }
-        Err(too_few_replicas(required).unknown())
+        Err(too_few_replicas(self.settings.min_replicas).unknown())
     }
 }
 
-fn too_few_replicas(required: u32) -> Failure {
+pub(super) fn too_few_replicas(required: u32) -> Failure {
     let message = format!("fewer than {required} replicas confirmed the write (min_replicas={required})");
     Failure::new(StoreErrorKind::Unavailable, message)
         .help("check the replicas: `redis-cli INFO replication`")

@@ -37,7 +37,7 @@ impl ClaimReply {
     }
 
     /// Creates the status of a fast-path grant, which has the requested TTL and the server time as its token.
-    pub(crate) fn fast_grant(claim: &Claim, token: Token) -> Self {
+    fn fast_grant(claim: &Claim, token: Token) -> Self {
         Self::granted(Grant { token, tokens: 1, ttl: claim.ttl }, ServerTime::from_micros(token.get()))
     }
 
@@ -150,9 +150,14 @@ pub(crate) fn append_fast_path(claim: &Claim, is_fresh: bool, call: &mut Cmd) {
     if is_fresh {
         call.arg("");
     } else {
-        call.arg(2 * u64::from(short_millis(claim.ttl)) + 9999);
+        call.arg(tombstone_millis(claim));
     }
     append_time_range(claim.seen, claim.not_after, call);
+}
+
+/// Returns the TTL of the tombstone that a grant writes.
+pub(crate) fn tombstone_millis(claim: &Claim) -> u64 {
+    2 * u64::from(short_millis(claim.ttl)) + 9999
 }
 
 /// Appends the last argument of the claim script: the full claim, including whether it accepts a direct handoff.
@@ -173,6 +178,11 @@ fn is_direct_grant(claim: &Claim) -> bool {
 /// server time as its only token and skips the queue state machine.
 pub(crate) fn is_fast_path(claim: &Claim) -> bool {
     is_direct_grant(claim) && claim.tokens <= 1
+}
+
+/// Returns whether the claim asks for a plain lease with a token that a quorum proposes.
+pub(crate) fn is_plain_proposal(claim: &Claim) -> bool {
+    is_plain(claim) && claim.succeeds.is_none() && claim.proposed.is_some()
 }
 
 /// Appends a fast-path lease: its value template (prefixed with `id`, if given) and its TTL.
@@ -220,7 +230,7 @@ pub(crate) fn append_time_range(seen: Option<Token>, not_after: Option<ServerTim
 const MAX_TIMESTAMP: u64 = 9_999_999_999_999_999;
 
 /// Escapes text for Lua's `string.format` by doubling each `%`.
-struct LuaEscaped<T>(T);
+pub(crate) struct LuaEscaped<T>(pub(crate) T);
 
 impl<T: fmt::Display> fmt::Display for LuaEscaped<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

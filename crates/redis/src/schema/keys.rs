@@ -200,6 +200,10 @@ impl Keys {
         format!("{}:t", self.base)
     }
 
+    pub(crate) fn append_proposal_counter(&self, call: &mut Cmd) {
+        append_joined(&[self.base.as_bytes(), b":t"], call);
+    }
+
     /// Returns the key that holds markers of this kind.
     pub(crate) fn markers(&self, kind: &str) -> String {
         format!("{}:m:{kind}", self.base)

@@ -1,14 +1,16 @@
 //! Names and script arguments of Redisson's layout, in which a lock is a hash with a TTL.
 
+use std::borrow::Cow;
+
 use leasehold_core::{Claim, LockDelay, MAX_DURATION, Renew, ServerTime, Tenure};
-use redis::Cmd;
+use redis::{Cmd, RedisWrite as _};
 
 use crate::config::Layout;
-use crate::schema::claim::OrEmpty;
+use crate::schema::claim::{LuaEscaped, OrEmpty, key_ttl};
 use crate::schema::keys::{Hex, KeyRule, Keys};
 use crate::schema::owner::EncodedOwner;
 
-/// The prefix of the channels on which releases are announced, as in lock.lua.
+/// The prefix of the channels on which releases are announced, as in channel.lua.
 pub(crate) const CHANNEL_PREFIX: &str = "redisson_lock__channel";
 /// The prefix of `RFencedLock`'s token counters.
 pub(crate) const COUNTER_PREFIX: &str = "redisson_lock_token";
@@ -28,13 +30,38 @@ fn derived_name(prefix: &str, key: &str) -> String {
     if key.contains('{') { format!("{prefix}:{key}") } else { format!("{prefix}:{{{key}}}") }
 }
 
+/// What claim.lua is called for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    One = 0,
+    /// Several claims, of which all or none are granted.
+    All = 1,
+    /// One claim that is sent only once, whose grant needs no tombstone.
+    Fresh = 2,
+}
+
+/// Returns the first argument of the scripts that publish.
+pub(crate) fn cluster_flag(is_cluster: bool) -> &'static str {
+    if is_cluster { "1" } else { "0" }
+}
+
+/// Returns the key of the counter that a claim's token comes from.
+pub(crate) fn counter(claim: &Claim, keys: &Keys, layout: Layout, rule: KeyRule) -> Cow<'static, str> {
+    let own = || claim.proposed.map_or_else(|| keys.token_counter(rule), |_| keys.proposal_counter().into());
+    shared_counter(keys, layout, rule).map_or_else(own, Cow::from)
+}
+
+/// Appends a lease for `claim_batch.lua`: its text after the id, as a template for the token, and the TTL of its key.
+pub(crate) fn append_lease(claim: &Claim, call: &mut Cmd) {
+    let (ttl, owner) = (key_ttl(claim), LuaEscaped(EncodedOwner(&claim.owner)));
+    let note = LuaEscaped(claim.note.text().unwrap_or(""));
+    call.write_arg_fmt(format_args!("|%s|1|%s|0|0|{}|0|0|%s|1|{owner}|{note}", ttl + 1));
+    call.arg(ttl);
+}
+
 /// Appends the four keys of a claim for claim.lua.
 pub(crate) fn append_claim_keys(claim: &Claim, keys: &Keys, layout: Layout, rule: KeyRule, call: &mut Cmd) {
-    let counter = shared_counter(keys, layout, rule).unwrap_or_else(|| match claim.proposed {
-        Some(_) => keys.proposal_counter(),
-        None => keys.token_counter(rule).into_owned(),
-    });
-    call.arg(keys.plain()).arg(keys.tombstone(claim.id)).arg(counter);
+    call.arg(keys.plain()).arg(keys.tombstone(claim.id)).arg(&*counter(claim, keys, layout, rule));
     keys.append_tombstone(claim.succeeds.unwrap_or(claim.id), call);
 }
 

@@ -33,10 +33,14 @@ scripts! {
     CLAIM_FREE = ["claim_free"];
     /// Grants many free locks.
     CLAIM_BATCH = ["claim_batch"];
+    /// Grants many free locks on a quorum node.
+    CLAIM_PROPOSED = ["claim_proposed"];
     /// Submits several claims atomically.
     CLAIM_ALL = ["constants", "claim_all_header", "declared", "counter", "queue", "admission", "claim_all"];
     /// Releases a lease or withdraws a waiter.
     RELEASE = ["constants", "token_counter", "handoff", "release_fast", "declared", "queue", "release"];
+    /// Releases a plain lease without waiters, and does nothing in any other case.
+    RELEASE_FREE = ["release_free"];
     /// Releases many plain leases without waiters.
     RELEASE_BATCH = ["release_batch"];
     /// Gives a fresh claim its tombstone.
@@ -74,17 +78,21 @@ scripts! {
     /// Returns the start of the value, the type and the TTL of each key.
     PROBE_KEYS = ["probe_keys"];
     /// Submits one or more claims in Redisson's layout.
-    REDISSON_CLAIM = ["redisson/lock", "counter", "redisson/claim"];
+    REDISSON_CLAIM = ["redisson/channel", "redisson/lock", "counter", "redisson/claim"];
+    /// Grants free locks in Redisson's layout.
+    REDISSON_CLAIM_BATCH = ["redisson/claim_batch"];
+    /// Releases leases without a lock delay in Redisson's layout.
+    REDISSON_RELEASE_BATCH = ["redisson/channel", "redisson/release_batch"];
     /// Renews leases in Redisson's layout.
-    REDISSON_RENEW = ["redisson/lock", "redisson/renew"];
+    REDISSON_RENEW = ["redisson/channel", "redisson/lock", "redisson/renew"];
     /// Releases a lease in Redisson's layout.
-    REDISSON_RELEASE = ["redisson/lock", "redisson/release"];
+    REDISSON_RELEASE = ["redisson/channel", "redisson/lock", "redisson/release"];
     /// Ends a cooldown in Redisson's layout.
-    REDISSON_END_COOLDOWN = ["redisson/lock", "redisson/end_cooldown"];
+    REDISSON_END_COOLDOWN = ["redisson/channel", "redisson/lock", "redisson/end_cooldown"];
     /// Reads the state of a lock in Redisson's layout.
-    REDISSON_INSPECT = ["redisson/lock", "redisson/inspect"];
+    REDISSON_INSPECT = ["redisson/channel", "redisson/lock", "redisson/inspect"];
     /// Tells locks in Redisson's layout from other keys.
-    REDISSON_CLASSIFY = ["redisson/lock", "redisson/classify"];
+    REDISSON_CLASSIFY = ["redisson/channel", "redisson/lock", "redisson/classify"];
 }
 
 impl Script {

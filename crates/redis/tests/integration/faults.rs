@@ -40,13 +40,17 @@ mod ledger;
 mod lost_leases;
 mod maxmemory;
 mod permissions;
+mod quorum_node;
 mod replicas;
 mod restricted;
 mod server_errors;
 mod size_limits;
 
-use crate::support::claims::{fresh, fresh_grants, settle};
+use crate::support::claims::{
+    cycle, direct_grant, fresh, fresh_grants, numbered, open_socket, settle, settle_all,
+};
 use crate::support::server::{Server, skip_reason};
+use crate::support::take_calls;
 
 /// A TTL longer than any test runs.
 const LONG_TTL: Duration = Duration::from_secs(30);

@@ -14,6 +14,7 @@ use redis::FromRedisValue;
 
 use crate::support::wait_until;
 
+mod batches;
 mod data;
 mod keys;
 mod permissions;

@@ -4,10 +4,19 @@
 //! does not grow with the number of claims.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use redis::Cmd;
 use tokio::sync::Mutex;
 
 use crate::error::Result;
+
+/// Builds a `WAIT` that ends within half of the request's `timeout`.
+pub(crate) fn wait_command(replicas: u32, timeout: Duration) -> Cmd {
+    let mut wait = redis::cmd("WAIT");
+    wait.arg(replicas).arg(u64::try_from(timeout.as_millis() / 2).unwrap_or(1).max(1));
+    wait
+}
 
 /// The `WAIT` requests of one connection, numbered from 1.
 #[derive(Default)]

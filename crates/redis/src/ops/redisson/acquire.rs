@@ -14,14 +14,19 @@ use crate::error::{self, Failure};
 use crate::ops::Context;
 use crate::ops::acquire_all::check_one_slot;
 use crate::schema::keys::{KeyRule, Keys};
-use crate::schema::redisson::{append_claim_keys, encode_claim};
+use crate::schema::redisson::{Mode, append_claim_keys, encode_claim};
 use crate::schema::reply::Reply;
 use crate::schema::script::REDISSON_CLAIM;
 use crate::state::redisson::{HashLock, WAITER_CURSOR};
 
 impl Context {
-    pub(in crate::ops) async fn acquire_hash(self: &Arc<Self>, claim: &Claim) -> Result<ClaimStatus> {
-        let status = match self.acquire_hashes(std::slice::from_ref(claim), false).await? {
+    pub(in crate::ops) async fn acquire_hash(
+        self: &Arc<Self>,
+        claim: &Claim,
+        is_fresh: bool,
+    ) -> Result<ClaimStatus> {
+        let mode = if is_fresh { Mode::Fresh } else { Mode::One };
+        let status = match self.acquire_hashes(std::slice::from_ref(claim), mode).await? {
             BatchResult::All(mut statuses) => statuses.pop(),
             BatchResult::None { standing, .. } => Some(standing),
         };
@@ -32,7 +37,7 @@ impl Context {
     pub(in crate::ops) async fn acquire_hashes(
         self: &Arc<Self>,
         claims: &[Claim],
-        is_batch: bool,
+        mode: Mode,
     ) -> Result<BatchResult> {
         check_distinct_names(claims)?;
         if claims.iter().any(|claim| claim.share != LockMode::EXCLUSIVE) {
@@ -41,8 +46,8 @@ impl Context {
         }
         let all_keys = claims.iter().map(|claim| self.keys(&claim.name)).collect::<Result<Vec<_>>>()?;
         let Some(first) = all_keys.first() else { return Ok(BatchResult::All(Vec::new())) };
-        let to_error = self.error_for(Op::Claim, (!is_batch).then_some(&claims[0].name));
-        let call = |rule| self.claim_hashes_call(claims, &all_keys, is_batch, rule);
+        let to_error = self.error_for(Op::Claim, (mode != Mode::All).then_some(&claims[0].name));
+        let call = |rule| self.claim_hashes_call(claims, &all_keys, mode, rule);
         let (attempt, value) = self.run_claims(&REDISSON_CLAIM, first.plain(), call, &to_error).await?;
         let result = match parse_reply(claims, &all_keys, value).map_err(to_error)? {
             Ok(result) => result,
@@ -58,7 +63,7 @@ impl Context {
         &self,
         claims: &[Claim],
         all_keys: &[Keys],
-        is_batch: bool,
+        mode: Mode,
         rule: KeyRule,
     ) -> Result<Cmd> {
         check_one_slot(all_keys, rule)?;
@@ -67,7 +72,7 @@ impl Context {
         for (claim, keys) in claims.iter().zip(all_keys) {
             append_claim_keys(claim, keys, layout, rule, &mut call);
         }
-        call.arg(self.cluster_flag()).arg(u8::from(is_batch));
+        call.arg(self.cluster_flag()).arg(mode as u8);
         for claim in claims {
             call.arg(encode_claim(claim, layout));
         }

@@ -70,6 +70,30 @@ async fn demoted_master_is_reported() {
 }
 
 #[tokio::test]
+async fn restart_delay_blocks_batches_and_direct_claims() {
+    let mut server = server!();
+    let blocked = store(&server, "?restart_delay=1h&timeout=30s");
+    for _ in 0..200 {
+        assert_eq!(direct_grant(&blocked, &claim("job")), None);
+        for result in fresh(&blocked, &numbered("job", 3)).await {
+            let error = result.unwrap_err();
+            assert!(error.to_string().contains("restart_delay") && !error.outcome_unknown(), "{error}");
+        }
+    }
+    assert_eq!(command::<Vec<String>>(&server, &["KEYS", "lock:*"]), [""; 0]);
+
+    let delayed = store(&server, "?restart_delay=1s&timeout=30s");
+    let grants = async || fresh(&delayed, &numbered("warm", 2)).await.iter().all(Result::is_ok);
+    crate::support::wait_until("the end of the delay", grants).await;
+    take_calls(server.running(), []);
+    fresh_grants(&delayed, &numbered("job", 40)).await;
+    assert_eq!(take_calls(server.running(), ["evalsha", "eval"]), [1, 0]);
+    open_socket(&delayed).await;
+    server.restart();
+    assert!(!matches!(delayed.direct().unwrap().claim(&claim("job"), TIMEOUT), Some(Ok(_))));
+}
+
+#[tokio::test]
 async fn restart_delay_blocks_grants() {
     let mut server = server!();
     let delayed = store(&server, "?restart_delay=1s");

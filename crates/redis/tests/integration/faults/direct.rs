@@ -2,41 +2,14 @@
 
 use std::os::unix::fs::symlink;
 
-use leasehold_core::{Grant, State, Store};
-use leasehold_harness::servers::redis::LOGIN;
+use leasehold_core::{State, Store};
+use leasehold_harness::servers::certificates::Certificates;
+use leasehold_harness::servers::redis::{LOGIN, Redis, tls_url};
 use rustix::process::Signal;
 
 use crate::faults::*;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Takes and releases a lock as the engine does for a blocking caller. Returns whether the socket was used.
-async fn cycle(store: &RedisStore) -> bool {
-    let (direct, claims) = (store.direct().unwrap(), [claim("cycle")]);
-    let is_direct = direct.claim(&claims[0], TIMEOUT).transpose().unwrap().is_some();
-    if !is_direct {
-        fresh_grants(store, &claims).await;
-    }
-    let released = match direct.release(&claims[0].name, claims[0].id, TIMEOUT) {
-        Some(released) => released,
-        None => settle(store, &claims).await.remove(0),
-    };
-    assert_eq!(released.unwrap(), Release::Released);
-    is_direct
-}
-
-async fn open_socket(store: &RedisStore) {
-    for _ in 0..20_000 {
-        if cycle(store).await {
-            return;
-        }
-    }
-    panic!("the socket was never opened");
-}
-
-fn direct_grant(store: &RedisStore, claim: &Claim) -> Option<Grant> {
-    store.direct().unwrap().claim(claim, TIMEOUT).map(|granted| granted.unwrap().0)
-}
 
 /// Counts the connections other than the one that asks.
 fn connections(server: &Server) -> usize {
@@ -149,15 +122,38 @@ async fn another_server_at_the_same_address_is_not_used() {
     assert_eq!(command::<i64>(&other, &["DBSIZE"]), 0);
 }
 
+#[tokio::test]
+async fn works_over_tls_with_a_client_certificate() {
+    if let Some(reason) = skip_reason() {
+        return eprintln!("skipped: {reason}");
+    }
+    for protocol in ["TLSv1.2", "TLSv1.3"] {
+        let redis = Redis { tls: true, ..Redis::default() }.line("tls-auth-clients yes");
+        let server = Server::with_config(redis.line(format!("tls-protocols {protocol}"))).unwrap();
+        let identity = Certificates::of(server.running().folder()).identity();
+        let url = format!("{}&{identity}&timeout=30s", tls_url(server.running()));
+        let (store, job) = (RedisStore::open(&url.parse().unwrap()).unwrap(), claim("job"));
+        open_socket(&store).await;
+        let token = direct_grant(&store, &job).unwrap().token;
+        assert_renewed(&store, &job, token).await;
+        // The source of this script fills several TLS records.
+        let _: () = command(&server, &["SCRIPT", "FLUSH"]);
+        assert_eq!(
+            store.direct().unwrap().release(&job.name, job.id, TIMEOUT).unwrap().unwrap(),
+            Release::Released
+        );
+
+        server.signal(Signal::STOP);
+        let result = store.direct().unwrap().claim(&claim("late"), Duration::from_millis(50));
+        server.signal(Signal::CONT);
+        assert!(result.unwrap().unwrap_err().outcome_unknown());
+        open_socket(&store).await;
+    }
+}
+
 #[test]
-fn is_not_offered_where_a_grant_needs_more() {
-    for url in [
-        "redis://localhost?min_replicas=1",
-        "redis://localhost?restart_delay=1s",
-        "redis://localhost?tombstones=always",
-        "rediss://localhost?tls_verify=none",
-        "redis+cluster://localhost",
-    ] {
+fn is_not_offered_with_tombstones_or_in_a_cluster() {
+    for url in ["redis://localhost?tombstones=always", "redis+cluster://localhost"] {
         assert!(RedisStore::open(&url.parse().unwrap()).unwrap().direct().is_none(), "{url}");
     }
 }

@@ -80,11 +80,16 @@ fn claims(count: usize) -> Vec<Claim> {
     (0..count).map(|at| claim(&format!("job:{count}:{at}"))).collect()
 }
 
+fn layouts_and_sizes() -> impl Iterator<Item = (&'static str, Vec<Claim>)> {
+    let layouts = ["", "&layout=redisson&prefix=lock:"];
+    layouts.into_iter().flat_map(|options| [1, 3].map(|count| (options, claims(count))))
+}
+
 #[tokio::test]
 async fn late_request_is_refused_after_a_release() {
     let server = server!();
-    for claims in [claims(1), claims(3)] {
-        let (store, request) = undelivered(&server, "", &claims).await;
+    for (options, claims) in layouts_and_sizes() {
+        let (store, request) = undelivered(&server, options, &claims).await;
         let last = claims.last().unwrap();
         assert_eq!(end(&store, last).await, Release::NotHeld);
         deliver(&server, &request);
@@ -95,8 +100,8 @@ async fn late_request_is_refused_after_a_release() {
 #[tokio::test]
 async fn late_request_is_refused_after_persisting() {
     let server = server!();
-    for claims in [claims(1), claims(3)] {
-        let (store, request) = undelivered(&server, "", &claims).await;
+    for (options, claims) in layouts_and_sizes() {
+        let (store, request) = undelivered(&server, options, &claims).await;
         let last = claims.last().unwrap();
         store.persist(last).await.unwrap();
         assert_eq!(store.claim(last).await.unwrap().state, State::Spent);
@@ -109,9 +114,9 @@ async fn late_request_is_refused_after_persisting() {
 async fn grant_with_a_lost_reply_is_found_or_released() {
     let server = server!();
     let proxy = Proxy::start(server.running().address(), 1).unwrap();
-    let store = RedisStore::open(&format!("redis://{LOGIN}{}?timeout=30s", proxy.address()).parse().unwrap())
-        .unwrap();
-    for claims in [claims(1), claims(3)] {
+    for (options, claims) in layouts_and_sizes() {
+        let url = format!("redis://{LOGIN}{}?timeout=30s{options}", proxy.address());
+        let store = RedisStore::open(&url.parse().unwrap()).unwrap();
         load_scripts(&store).await;
         proxy.fail_at_request(0, Fault::LostReply);
         assert!(fresh(&store, &claims).await.into_iter().all(|result| result.unwrap_err().outcome_unknown()));

@@ -57,6 +57,44 @@ async fn with_replica() -> Option<(Server, Server)> {
 }
 
 #[tokio::test]
+async fn a_batch_has_one_wait_and_is_undone_if_unconfirmed() {
+    let Some((master, replica)) = with_replica().await else { return };
+    for (layout, key) in [("", "lock:job:39"), ("&layout=redisson", "job:39")] {
+        let (store, warm) =
+            (store(&master, &format!("?min_replicas=1&timeout=30s{layout}")), numbered("warm", 2));
+        fresh_grants(&store, &warm).await;
+        settle_all(&store, &warm).await;
+        take_calls(master.running(), []);
+        fresh_grants(&store, &numbered("job", 40)).await;
+        assert_eq!(take_calls(master.running(), ["evalsha", "eval", "wait"]), [1, 0, 1]);
+        assert!(command::<bool>(&replica, &["EXISTS", key]));
+    }
+    replica.signal(Signal::STOP);
+    let (store, claims) = (store(&master, "?min_replicas=1&timeout=3s"), numbered("unconfirmed", 40));
+    for result in fresh(&store, &claims).await {
+        let error = result.unwrap_err();
+        assert!(error.to_string().contains("fewer than 1 replicas") && !error.outcome_unknown(), "{error}");
+    }
+    assert_eq!(take_calls(master.running(), ["wait"]), [1]);
+    assert_eq!(command::<Vec<String>>(&master, &["KEYS", "lock:unconfirmed:*"]), [""; 0]);
+    assert_eq!(store.claim(&claims[39]).await.unwrap().state, leasehold_core::State::Spent);
+    replica.signal(Signal::CONT);
+}
+
+#[tokio::test]
+async fn a_direct_grant_needs_replica_confirmation() {
+    let Some((master, replica)) = with_replica().await else { return };
+    let store = store(&master, "?min_replicas=1&timeout=30s");
+    open_socket(&store).await;
+    direct_grant(&store, &claim("job")).unwrap();
+    assert!(command::<bool>(&replica, &["EXISTS", "lock:job"]));
+    replica.signal(Signal::STOP);
+    let result = store.direct().unwrap().claim(&claim("unconfirmed"), Duration::from_millis(200));
+    replica.signal(Signal::CONT);
+    assert!(result.unwrap().unwrap_err().outcome_unknown());
+}
+
+#[tokio::test]
 async fn writes_need_replica_confirmation() {
     let Some((master, replica)) = with_replica().await else { return };
     // A live replica responds within half of this timeout, even on a busy machine.

@@ -8,7 +8,7 @@ use super::*;
 use crate::support::setup::{CLUSTER_PERMISSIONS, REDISSON_PERMISSIONS};
 
 /// Gives the documented user these rules on every server, and opens a store as that user.
-fn store_with(deployment: &Deployment, rules: &str, layout: &str) -> RedisStore {
+pub(super) fn store_with(deployment: &Deployment, rules: &str, layout: &str) -> RedisStore {
     let servers = match deployment {
         Deployment::Single(server) => std::slice::from_ref(server),
         Deployment::Cluster(cluster) => &cluster.servers[..],

@@ -3,6 +3,7 @@
 use redis::Value;
 
 use super::*;
+use crate::support::claims::{fresh_grants, settle_all};
 
 /// Lock names and their channels.
 const CHANNELS: [(&str, &str); 2] = [
@@ -62,6 +63,10 @@ async fn every_deletion_and_every_shorter_ttl_is_published() {
             expect(&[], "a grant, a renewal and the release of a claim that held nothing");
             end(&store, &holder).await;
             expect(&["0"], "a release");
+            let batch = [claim(key), claim("{orders}:other")];
+            fresh_grants(&store, &batch).await;
+            settle_all(&store, &batch).await;
+            expect(&["0"], "a batch of releases");
 
             granted(&store, &claim(key)).await;
             let id = other.inspect(&name(key)).await.unwrap().holders[0].id;
@@ -169,6 +174,10 @@ async fn a_release_wakes_the_first_live_waiter_of_a_fair_lock() {
             assert_eq!(end(&store, &holder).await, Release::Released);
             assert_eq!(first.messages(), ["0"], "{kind}SUBSCRIBE {channel}");
             assert_eq!(second.messages(), [""; 0], "{kind}SUBSCRIBE {channel}");
+            let batch = [claim(key), claim("{orders}:other")];
+            fresh_grants(&store, &batch).await;
+            settle_all(&store, &batch).await;
+            assert_eq!(first.messages(), ["0"], "{kind}SUBSCRIBE {channel}, after a batch");
             assert_eq!(deployment.on::<u32>("LLEN", &queue, ""), 3);
         }
     }

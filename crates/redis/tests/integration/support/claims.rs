@@ -1,9 +1,12 @@
-//! The default claim for these tests, and calls of the batch methods.
+//! The default claim for these tests, and calls of the batch methods and the direct ones.
 
 use std::sync::Mutex;
+use std::time::Duration;
 
 use leasehold_conformance::direct;
-use leasehold_core::{Claim, QueuePolicy, Release, Result, State, Store, Token};
+use leasehold_core::{Claim, Grant, QueuePolicy, Release, Result, State, Store, Token};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Creates an exclusive claim with a fresh ID and a 30 s TTL.
 pub(crate) fn claim(text: &str, turn: QueuePolicy) -> Claim {
@@ -43,4 +46,44 @@ fn in_order<T>(results: Mutex<Vec<(usize, T)>>, count: usize) -> Vec<T> {
     results.sort_by_key(|(at, _)| *at);
     assert!(results.iter().map(|(at, _)| *at).eq(0..count), "each request gets one result");
     results.into_iter().map(|(_, result)| result).collect()
+}
+
+/// Releases settled leases in one call. All must have been held.
+pub(crate) async fn settle_all(store: &dyn Store, claims: &[Claim]) {
+    for (claim, ended) in claims.iter().zip(settle(store, claims).await) {
+        assert_eq!(ended.unwrap(), Release::Released, "{}", claim.name);
+    }
+}
+
+/// Creates fresh claims that do not wait, for `count` locks whose names start with `stem`.
+pub(crate) fn numbered(stem: &str, count: usize) -> Vec<Claim> {
+    (0..count).map(|at| claim(&format!("{stem}:{at}"), QueuePolicy::Now)).collect()
+}
+
+/// Takes and releases a lock as the engine does for a blocking caller. Returns whether the socket was used.
+pub(crate) async fn cycle(store: &dyn Store) -> bool {
+    let (direct, claims) = (store.direct().unwrap(), [claim("cycle", QueuePolicy::Any)]);
+    let is_direct = direct.claim(&claims[0], TIMEOUT).transpose().unwrap().is_some();
+    if !is_direct {
+        fresh_grants(store, &claims).await;
+    }
+    match direct.release(&claims[0].name, claims[0].id, TIMEOUT) {
+        Some(released) => assert_eq!(released.unwrap(), Release::Released),
+        None => settle_all(store, &claims).await,
+    }
+    is_direct
+}
+
+/// Makes requests until the store has opened its socket for blocking callers.
+pub(crate) async fn open_socket(store: &dyn Store) {
+    for _ in 0..20_000 {
+        if cycle(store).await {
+            return;
+        }
+    }
+    panic!("the socket was never opened");
+}
+
+pub(crate) fn direct_grant(store: &dyn Store, claim: &Claim) -> Option<Grant> {
+    store.direct().unwrap().claim(claim, TIMEOUT).map(|granted| granted.unwrap().0)
 }

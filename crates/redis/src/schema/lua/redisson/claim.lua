@@ -1,5 +1,5 @@
 -- Grants all claims or none. KEYS: for each claim its lock, its tombstone, its token counter, and the tombstone of the
--- lease that it takes over. ARGV: the cluster flag; '1' if the claims are a batch; each claim.
+-- lease that it takes over. ARGV: the cluster flag; '1' if the claims are a batch, or '2' for a fresh claim; each claim.
 -- Returns the server time, then 'granted' and the grants, or a verdict, the index of its claim, and its details.
 local TOKEN_LIMIT = 9007199254740992
 local HOUR, DAY, WEEK_MS = 3600000000, 86400000000, 604800000
@@ -68,7 +68,7 @@ local function grant(claim)
   -- SET comes first, so that a full server refuses the claim.
   call('SET', claim.counter, num(lease.first + lease.run - 1))
   if claim.counter_expires then call('PEXPIREAT', claim.counter, num(lease.first / 1000 + WEEK_MS)) end
-  call('SET', claim.tombstone, '1', 'PX', num(tombstone_ttl(lease)))
+  if ARGV[2] ~= '2' or claim.old then call('SET', claim.tombstone, '1', 'PX', num(tombstone_ttl(lease))) end
   if claim.old and lease_of(lock, claim.old) then
     set_tombstone(claim.old_tombstone, lock.lease.ttl + TOMBSTONE_MARGIN)
   end

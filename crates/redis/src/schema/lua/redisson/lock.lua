@@ -5,9 +5,6 @@ local LEASE, COOLDOWN = 'leasehold:lease', 'leasehold:cooldown' -- Leasehold's h
 local REDISSON_OWNER = '^' .. ('%x'):rep(8) .. ('%-%x%x%x%x'):rep(3) .. '%-' .. ('%x'):rep(12) .. ':%-?%d+$'
 local MAX_FIELDS, MAX_VALUE, MAX_FAIR_WAITERS = 16, 65536, 100
 local TOMBSTONE_MARGIN = 9999
--- For the first message, each Redisson client wakes one waiting thread, or the next one to wait. For the second, it
--- wakes only those that are already asleep.
-local WAKE_ONE, WAKE_ALL = '0', '1'
 
 local time = call('TIME')
 local now = time[1] * 1000000 + time[2]
@@ -69,18 +66,6 @@ end
 local function describe(lock) return {lock.kind, lock.left, string.sub(lock.text, 1, MAX_VALUE)} end
 
 local function lease_of(lock, id) return lock.lease and lock.lease.id == id and lock.lease or nil end
-
-local function derived_name(prefix, key)
-  return prefix .. ':' .. (string.find(key, '{', 1, true) and key or '{' .. key .. '}')
-end
-
--- Scripts that publish get '1' as ARGV[1] in a cluster. Redisson subscribes there to a shard channel or an ordinary one,
--- depending on its settings. A refused message only delays the waiters.
-local function publish(key, message, suffix)
-  local channel = derived_name('redisson_lock__channel', key) .. (suffix or '')
-  if ARGV[1] == '1' then redis.pcall('SPUBLISH', channel, message) end
-  redis.pcall('PUBLISH', channel, message)
-end
 
 -- Wakes a waiter of each Redisson client, and the next one in a fair lock's queue, which has a channel of its own. As in
 -- Redisson, waiters whose time is up do not count. The queue is not declared and may be refused, because an ACL without
