@@ -2,6 +2,7 @@
 //!
 //! `docs/stores/redlock.md` describes the algorithm, its guarantees and its limits.
 
+mod batch;
 mod broadcast;
 mod claim;
 mod doctor;
@@ -9,6 +10,7 @@ mod inspect;
 mod ledger;
 mod node;
 mod records;
+mod release;
 mod renew;
 mod scan;
 mod spent;
@@ -25,7 +27,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use leasehold_core::quorum::majority;
-use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::{
     BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, ConfigError, Cursor, Direct,
     Doctor, Error, Expiry, Fencing, Ledger, LockModeSupport, LockName, OnResult, Op, Owner, Queueing, Reach,
@@ -104,6 +105,7 @@ pub struct QuorumBuilder {
     node_timeout: Duration,
     longest_ttl: Duration,
     label: Option<String>,
+    nodes_keep_tombstones: bool,
 }
 
 impl QuorumBuilder {
@@ -131,6 +133,13 @@ impl QuorumBuilder {
         Self { label: Some(label.into()), ..self }
     }
 
+    /// Declares that `claim_fresh` and `release_settled` on the nodes have exactly the effects of `claim` and `release`,
+    /// which lets the quorum use their batches.
+    #[cfg(feature = "redis")]
+    pub(super) fn nodes_keep_tombstones(self) -> Self {
+        Self { nodes_keep_tombstones: true, ..self }
+    }
+
     /// Builds the quorum.
     ///
     /// # Errors
@@ -138,7 +147,7 @@ impl QuorumBuilder {
     /// Returns an error if the number of nodes is even or less than three, or if a node does not accept
     /// proposed tokens.
     pub fn build(self) -> Result<Quorum> {
-        let Self { nodes, clock, node_timeout, longest_ttl, label } = self;
+        let Self { nodes, clock, node_timeout, longest_ttl, label, nodes_keep_tombstones } = self;
         if nodes.len() < 3 || nodes.len().is_multiple_of(2) {
             let message = format!("cannot form a quorum of {} nodes", nodes.len());
             let help =
@@ -149,7 +158,7 @@ impl QuorumBuilder {
         let label = label.unwrap_or_else(|| {
             format!("quorum of {}", nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
         });
-        let node = |store| Arc::new(Node::new(store, clock.clone(), longest_ttl));
+        let node = |store| Arc::new(Node::new(store, clock.clone(), longest_ttl, nodes_keep_tombstones));
         let nodes = nodes.into_iter().map(node).collect();
         Ok(Quorum(Arc::new(Inner {
             nodes,
@@ -229,6 +238,7 @@ impl Quorum {
             node_timeout: NODE_TIMEOUT,
             longest_ttl: LONGEST_TTL,
             label: None,
+            nodes_keep_tombstones: false,
         }
     }
 
@@ -297,7 +307,7 @@ impl Store for Quorum {
 
     /// Every claim keeps its tombstone, because a slow node may receive it after the quorum has answered.
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
-        claim_each(self, claims, on_result).await;
+        self.claim_batch(claims, on_result).await;
     }
 
     async fn persist(&self, _: &Claim) -> Result<()> {
@@ -305,7 +315,7 @@ impl Store for Quorum {
     }
 
     async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
-        release_each(self, leases, on_result).await;
+        self.release_batch(leases, on_result).await;
     }
 
     fn direct(&self) -> Option<&dyn Direct> {
@@ -325,33 +335,8 @@ impl Store for Quorum {
     }
 
     async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
-        let mut responses = self.release_everywhere(name, id, &mode, *self.0.capabilities.ttl.end());
-        let (mut released, mut not_held, mut outcome, mut report) =
-            (0, 0, Release::NotHeld, Report::default());
-        while let Some(response) = responses.recv().await {
-            match response.result {
-                Ok(Release::NotHeld) => not_held += 1,
-                Ok(result) => (released, outcome) = (released + 1, result),
-                Err(error) => {
-                    report.failed(&response.node, &error);
-                    continue;
-                }
-            }
-            report.ok(&response.node);
-            // Decide by majority: one node may still hold a lease that expired on the others, or may never
-            // have held it.
-            if released >= self.majority_size() {
-                self.0.unreleased.forget(id);
-                return Ok(outcome);
-            }
-            if not_held >= self.blocking_minority() {
-                return Ok(Release::NotHeld);
-            }
-        }
-        if released + not_held >= self.majority_size() {
-            return Ok(outcome);
-        }
-        Err(self.no_majority(Op::Release, Some(name), &report))
+        let responses = self.release_everywhere(name, id, &mode, *self.0.capabilities.ttl.end());
+        self.count_releases(name, id, responses).await
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {

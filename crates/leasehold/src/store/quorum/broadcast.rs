@@ -1,6 +1,7 @@
 //! Sends a request to all nodes concurrently. Each node has its own timeout, the caller reads responses as
 //! they arrive, and slow requests continue in the background.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,20 +28,26 @@ pub(super) struct Response<T> {
 /// A stream of responses.
 pub(super) struct Responses<T> {
     receiver: mpsc::UnboundedReceiver<Response<T>>,
-    /// The requests of a claim.
-    claims: Vec<(Arc<Node>, AbortHandle)>,
+    _claims: Arc<ClaimRequests>,
 }
 
-impl<T> Drop for Responses<T> {
-    /// Stops a claim that has reached no node, because its caller will not withdraw it.
+/// The requests that carry a claim, or a batch of claims, to each node.
+pub(super) struct ClaimRequests(pub(super) Vec<(Arc<Node>, AbortHandle)>);
+
+impl Drop for ClaimRequests {
+    /// Stops claims that have reached no node, because their caller will not withdraw them.
     fn drop(&mut self) {
-        if self.claims.iter().all(|(node, _)| node.unsent(Op::Claim, None).is_some()) {
-            self.claims.iter().for_each(|(_, request)| request.abort());
+        if self.0.iter().all(|(node, _)| node.unsent(Op::Claim, None).is_some()) {
+            self.0.iter().for_each(|(_, request)| request.abort());
         }
     }
 }
 
 impl<T> Responses<T> {
+    pub(super) fn new(receiver: mpsc::UnboundedReceiver<Response<T>>, claims: Arc<ClaimRequests>) -> Self {
+        Self { receiver, _claims: claims }
+    }
+
     /// Returns the next successful response and records failures in `report`. Returns `None` after the last
     /// node.
     pub(super) async fn next_ok(&mut self, report: &mut Report) -> Option<(Response<()>, T)> {
@@ -83,7 +90,7 @@ impl Quorum {
             });
             claims.extend((op == Op::Claim).then(|| (self.0.nodes[index].clone(), request.abort_handle())));
         }
-        Responses { receiver, claims }
+        Responses::new(receiver, Arc::new(ClaimRequests(claims)))
     }
 
     /// Returns the successful responses if they are a majority. Once it has a majority, it waits for the other nodes
@@ -153,6 +160,7 @@ impl Quorum {
             return name.map_or(error.clone(), |name| error.about(name)).into();
         }
         let summary = format!("{ok} of {nodes} nodes answered, {needed} are needed");
+        let result: Vec<String> = result.iter().map(|(node, text)| format!("{node} {text}")).collect();
         let message = format!("{summary}: {}", result.join("; "));
         let is_read = matches!(op, Op::Inspect | Op::List | Op::Check);
         // If all nodes fail in the same way, such as a wrong password or a late request, keep that error's
@@ -179,7 +187,7 @@ impl Quorum {
             [help, rest @ ..] if rest.iter().all(|other| other == help) => help,
             _ => "run leasehold doctor to see what is wrong with each node",
         };
-        let error = error.help(help).detail(ErrorDetail::NoMajority { summary, nodes: result.clone() });
+        let error = error.help(help).detail(ErrorDetail::NoMajority { summary, nodes: result });
         let error = if *unknown && !is_read { error.unknown() } else { error };
         name.map_or(error.clone(), |name| error.about(name)).into()
     }
@@ -211,7 +219,8 @@ impl Quorum {
 /// The result from each node, collected for an error message.
 #[derive(Debug, Default)]
 pub(super) struct Report {
-    result: Vec<String>,
+    /// Each node's name and result. They are joined only if there is an error.
+    result: Vec<(Arc<str>, Cow<'static, str>)>,
     ok: usize,
     failures: Vec<(StoreErrorKind, Code)>,
     /// The help texts of the failures.
@@ -224,12 +233,12 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn ok(&mut self, node: &Node) {
-        self.result.push(format!("{} ok", node.name));
+        self.result.push((node.name.clone(), "ok".into()));
         self.ok += 1;
     }
 
     pub(super) fn excluded(&mut self, node: &Node, why: &str) {
-        self.result.push(format!("{} cannot vote because {why}", node.name));
+        self.result.push((node.name.clone(), format!("cannot vote because {why}").into()));
         self.failures.push((StoreErrorKind::Unavailable, Code::QUORUM));
     }
 
@@ -244,7 +253,7 @@ impl Report {
             Error::Store(error) => (error.kind, error.to_string()),
             other => (StoreErrorKind::Unexpected, other.to_string()),
         };
-        self.result.push(format!("{} {text}", node.name));
+        self.result.push((node.name.clone(), text.into()));
         self.failures.push((kind, error.code()));
     }
 }

@@ -1,29 +1,31 @@
 //! Acquires a lock on a quorum. Proposes a token to all nodes, retries with a higher one while their counters
 //! reject it, and withdraws the claim if it cannot reach a majority.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::quorum::{Tally, Verdict, Vote, proposal};
 use leasehold_core::{
-    Backoff, Claim, ClaimId, ClaimStatus, Cooldown, Cursor, Entry, Error, Grant, LockName, Op, QueuePolicy,
-    Release, ReleaseMode, Result, ServerTime, State, TOMBSTONE_TTL, Token, fault,
+    Backoff, Claim, ClaimStatus, Cooldown, Cursor, Entry, Grant, LockName, Op, QueuePolicy, ReleaseMode,
+    Result, ServerTime, State, TOMBSTONE_TTL, Token, fault,
 };
-use tokio::sync::mpsc;
 
 use super::Quorum;
 use super::broadcast::{Report, Response, Responses, node_request};
 use super::inspect;
-use super::node::{LockCache, Node};
+use super::node::LockCache;
 
 /// Maximum proposals per claim. After that, the claim counts as defeated by competing proposals.
 pub(super) const MAX_ROUNDS: u32 = 4;
 /// How long a claim request stays valid. A node rejects one that arrives later.
 const MAX_IN_FLIGHT: Duration = Duration::from_secs(5);
-/// The delays between attempts to release a claim on a node. The claim's expiry ends them.
-const RELEASE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::MAX);
 /// The upper bounds of the random delay after a conflict.
 const CONFLICT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(640));
+
+/// A proposal that has been sent to all nodes.
+pub(super) struct Ballot {
+    pub(super) proposal: Token,
+    pub(super) responses: Responses<ClaimStatus>,
+}
 
 /// The state and result of one proposal.
 struct Round {
@@ -48,9 +50,8 @@ struct Round {
 }
 
 impl Quorum {
-    /// Runs one claim, making up to `MAX_ROUNDS` proposals.
+    /// Runs one claim, which may have been sent before.
     pub(super) async fn propose(&self, claim: &Claim) -> Result<ClaimStatus> {
-        let name = &claim.name;
         if self.0.spent.has(claim.id, &self.0.clock).await {
             return Ok(self.status(State::Spent, Vec::new()));
         }
@@ -59,11 +60,18 @@ impl Quorum {
         }
         self.back_off_after_conflict(claim).await;
         self.0.unreleased.sending(claim, self.0.clock.now());
-        let mut above = claim.seen.max(self.cache().get(name).and_then(|cache| cache.highest));
-        let mut in_flight = Vec::new();
+        self.vote(claim, None).await
+    }
+
+    /// Decides on a claim with up to `MAX_ROUNDS` proposals, of which the first may have been sent. Rare paths are
+    /// boxed, because a batch holds this future for each claim.
+    pub(super) async fn vote(&self, claim: &Claim, mut sent: Option<Ballot>) -> Result<ClaimStatus> {
+        let name = &claim.name;
+        let (mut above, mut in_flight) = (claim.seen, Vec::new());
         for number in 0..MAX_ROUNDS {
-            let Some(proposal) = self.proposal(above) else { break };
-            let round = self.round(claim, proposal, number == 0, in_flight.clone()).await;
+            let Some(ballot) = sent.take().or_else(|| self.send_proposal(claim, above)) else { break };
+            let proposal = ballot.proposal;
+            let round = self.round(ballot, number == 0, in_flight.clone()).await;
             match round.verdict {
                 Verdict::Won { left } => {
                     self.update_cache(name, |cache| {
@@ -107,9 +115,9 @@ impl Quorum {
                     // change.
                     let in_doubt = !round.involved.is_empty() || !self.waits_behind_holder(claim);
                     let silent = round.silent;
-                    let cursors = self.withdraw(claim, round).await;
+                    let cursors = Box::pin(self.withdraw(claim, round)).await;
                     if in_doubt && matches!(state, State::Waiting { .. }) {
-                        state = self.after_defeat(claim, silent).await?;
+                        state = Box::pin(self.after_defeat(claim, silent)).await?;
                     }
                     return Ok(self.status(state, cursors));
                 }
@@ -117,7 +125,7 @@ impl Quorum {
         }
         self.withdraw_everywhere(claim).await;
         self.update_cache(name, |cache| cache.conflicts = cache.conflicts.saturating_add(1));
-        Ok(self.status(self.after_defeat(claim, 0).await?, Vec::new()))
+        Ok(self.status(Box::pin(self.after_defeat(claim, 0)).await?, Vec::new()))
     }
 
     /// If some nodes report a cooldown, reads more responses until enough do to block a majority, or all have
@@ -197,12 +205,24 @@ impl Quorum {
         proposal(&mut clocks, own, above)
     }
 
-    /// Sends one proposal to all nodes and reads responses until the vote is decided.
-    async fn round(&self, claim: &Claim, proposal: Token, first: bool, in_flight: Vec<usize>) -> Round {
+    /// Proposes a token that exceeds `above` and the lock's cached counter. Returns `None` if there is none.
+    fn send_proposal(&self, claim: &Claim, above: Option<Token>) -> Option<Ballot> {
+        let highest = self.cache().get(&claim.name).and_then(|cache| cache.highest);
+        let proposal = self.proposal(above.max(highest))?;
         let responses = self.request(Op::Claim, Some(&claim.name), self.timeout_for(claim.ttl), |node| {
-            let claim = to_node(claim, proposal, node);
+            let claim = to_node(claim, proposal, node.time());
             node_request(node, async move |store| store.claim(&claim).await)
         });
+        Some(Ballot { proposal, responses })
+    }
+
+    /// Reads the responses to a proposal until the vote is decided.
+    async fn round(
+        &self,
+        Ballot { proposal, responses }: Ballot,
+        first: bool,
+        in_flight: Vec<usize>,
+    ) -> Round {
         let mut tally = Tally::new(self.0.nodes.len(), proposal);
         let mut round = Round {
             first,
@@ -272,65 +292,6 @@ impl Quorum {
         let mut responses = self.release_everywhere(&claim.name, claim.id, &ReleaseMode::Open, claim.ttl);
         while responses.recv().await.is_some() {}
     }
-
-    /// Releases a claim on every node, including those that never responded and so may have granted it.
-    /// Returns a channel with each node's first result. A failed release is retried until it succeeds or the
-    /// claim expires.
-    pub(super) fn release_everywhere(
-        &self,
-        name: &LockName,
-        id: ClaimId,
-        mode: &ReleaseMode,
-        ttl: Duration,
-    ) -> mpsc::UnboundedReceiver<Response<Release>> {
-        let all: Vec<usize> = (0..self.0.nodes.len()).collect();
-        self.release_on(&all, name, id, mode, ttl)
-    }
-
-    /// Like `release_everywhere`, but only on the nodes in `on`.
-    pub(super) fn release_on(
-        &self,
-        on: &[usize],
-        name: &LockName,
-        id: ClaimId,
-        mode: &ReleaseMode,
-        ttl: Duration,
-    ) -> mpsc::UnboundedReceiver<Response<Release>> {
-        let (sender, receiver) = mpsc::unbounded_channel();
-        let now = self.0.clock.now();
-        let ends = now.after(ttl);
-        let expires = self.0.unreleased.ttl(id).map_or(ends, |ttl| now.after(ttl));
-        for (index, node) in self.0.nodes.iter().enumerate().filter(|(index, _)| on.contains(index)) {
-            let (node, name, mode, sender) = (node.clone(), name.clone(), mode.clone(), sender.clone());
-            let (clock, timeout) = (self.0.clock.clone(), self.timeout_for(ttl));
-            let pending = self.0.unreleased.track(&name, id, index, expires);
-            let mut cleanup = Some(self.0.cleanup.subscribe());
-            tokio::spawn(async move {
-                let (mut sender, _pending) = (Some(sender), pending);
-                let mut backoff = RELEASE_BACKOFF;
-                loop {
-                    let sent = clock.now();
-                    let call = node.store.release(&name, id, mode.clone());
-                    let result = node.request(Op::Release, Some(&name), timeout, call).await;
-                    let done = result.is_ok();
-                    // `close` waits for a slow node, but not for one that rejects the request.
-                    if !result.as_ref().is_err_and(Error::outcome_unknown) {
-                        drop(cleanup.take());
-                    }
-                    if let Some(sender) = sender.take() {
-                        // The caller may have stopped reading responses.
-                        drop(sender.send(Response { node: node.clone(), index, sent, result }));
-                    }
-                    let now = clock.now();
-                    if done || now >= ends {
-                        return;
-                    }
-                    clock.sleep_until(now.after(backoff.next_delay()).min(ends)).await;
-                }
-            });
-        }
-        receiver
-    }
 }
 
 impl Round {
@@ -388,14 +349,14 @@ fn has_nothing(result: &Result<ClaimStatus>, first: bool, in_flight: bool) -> bo
 }
 
 /// Builds the claim for one node: a single attempt with a proposed token that the node must accept or reject.
-pub(super) fn to_node(claim: &Claim, proposal: Token, node: &Arc<Node>) -> Claim {
+pub(super) fn to_node(claim: &Claim, proposal: Token, node_time: Option<ServerTime>) -> Claim {
     Claim {
         turn: QueuePolicy::Now,
         tokens: 1,
         seen: None,
         proposed: Some(proposal),
         // The deadline is in that node's own clock.
-        not_after: [claim.not_after, node.time().map(|time| time.after(MAX_IN_FLIGHT))]
+        not_after: [claim.not_after, node_time.map(|time| time.after(MAX_IN_FLIGHT))]
             .into_iter()
             .flatten()
             .min(),

@@ -66,8 +66,8 @@ impl Doctor for Quorum {
             for check in node_checks {
                 match checks.iter_mut().find(|(_, other)| other.name == check.name) {
                     Some((_, other)) if other.health >= check.health => {}
-                    Some(worse) => *worse = (node.name.clone(), check),
-                    None => checks.push((node.name.clone(), check)),
+                    Some(worse) => *worse = (node.name.to_string(), check),
+                    None => checks.push((node.name.to_string(), check)),
                 }
             }
         }

@@ -69,7 +69,7 @@ impl Ledger for Quorum {
             });
         }
         let what = if kind == MarkerKind::Pause { "pause" } else { "marker" };
-        let missed: Vec<_> = missed.iter().map(|node| node.name.as_str()).collect();
+        let missed: Vec<_> = missed.iter().map(|node| &*node.name).collect();
         let message = format!("the {what} could not be removed from {}", missed.join(" and "));
         Err(StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, self)
             .about(name)

@@ -16,7 +16,9 @@ const CLOCK_RESOLUTION: Duration = Duration::from_millis(20);
 /// A member of a quorum.
 pub(super) struct Node {
     pub(super) store: Arc<dyn Store>,
-    pub(super) name: String,
+    pub(super) name: Arc<str>,
+    /// Whether the store writes tombstones for fresh claims and settled releases too.
+    pub(super) keeps_tombstones: bool,
     clock: Clock,
     /// How long the node is excluded from votes after its clock jumps.
     exclusion: Duration,
@@ -49,9 +51,14 @@ fn micros(time: BootTime) -> i128 {
 }
 
 impl Node {
-    pub(super) fn new(store: Arc<dyn Store>, clock: Clock, exclusion: Duration) -> Self {
-        let name = store.to_string();
-        Self { store, name, clock, exclusion, state: Mutex::default() }
+    pub(super) fn new(
+        store: Arc<dyn Store>,
+        clock: Clock,
+        exclusion: Duration,
+        keeps_tombstones: bool,
+    ) -> Self {
+        let name = store.to_string().into();
+        Self { store, name, keeps_tombstones, clock, exclusion, state: Mutex::default() }
     }
 
     /// Runs a request with a timeout, which the store extends while it connects or if its link is slow. A timeout is an error with an unknown outcome.

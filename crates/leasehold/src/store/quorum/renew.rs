@@ -96,7 +96,7 @@ impl Quorum {
         let mut proposal = renew.tenure.token;
         tokio::spawn(async move {
             for _ in 0..MAX_ROUNDS {
-                let claim = to_node(&claim, proposal, &node);
+                let claim = to_node(&claim, proposal, node.time());
                 let call = node.store.claim(&claim);
                 let result = node.request(Op::Claim, Some(&claim.name), timeout, call).await;
                 let Ok(ClaimStatus { state: State::Refused { counter }, .. }) = result else { return };
