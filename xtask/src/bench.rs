@@ -1,30 +1,28 @@
-//! `cargo xtask bench`: benchmarks Leasehold, other libraries and a raw socket, and writes `docs/bench`.
+//! `cargo xtask bench`: benchmarks Leasehold and other libraries, and writes `docs/bench`.
 
 use std::process::Command;
 
+use crate::Result;
 use crate::prove::{Job, run_job};
-use crate::{Result, servers};
 
 pub(crate) const SPEED: &str = "docs/bench/README.md";
-/// The part that counts instructions, and the server that it needs beside the default one.
-const COUNTED: (&str, &str) = ("instructions", "redis-8.8");
-/// The parts that need a package beside the benchmark's own.
+/// The parts and groups of parts that need a package beside the benchmark's own.
 const PACKAGES: [(&str, &str); 4] = [
     ("http", "leasehold-cli"),
-    ("dashboard", "leasehold-cli"),
+    ("trips", "leasehold-cli"),
     ("java", "leasehold-java"),
     ("python", "leasehold-python"),
 ];
 
 /// Benchmarks each implementation in turn. Run it on an otherwise idle machine
 ///
-/// The parts `peers`, `delay` and `java` need Go, a JDK and Maven, and `instructions` needs Valgrind.
+/// The peers need Go, a JDK and Maven.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Measures only these parts; writes no page without --publish
+    /// Measures only these parts, or groups such as `trips`; writes no page without --publish
     #[arg(long, value_name = "PART", value_delimiter = ',')]
     only: Vec<String>,
-    /// Replaces the sections of these parts in the page, and keeps the others
+    /// Replaces the results of these parts in the page, and keeps the others
     #[arg(long, requires = "only")]
     publish: bool,
     /// Rounds per implementation
@@ -33,18 +31,15 @@ pub(crate) struct Args {
     /// Length of a round, in milliseconds
     #[arg(long, value_name = "N", default_value_t = 1000)]
     millis: u32,
+    /// The longest warm-up of a JVM, in seconds
+    #[arg(long, value_name = "N", default_value_t = 40)]
+    jvm_warm_up: u32,
 }
 
 pub(crate) fn run(args: &Args) -> Result<bool> {
-    let runs = |part: &str| args.only.is_empty() || args.only.iter().any(|name| name == part);
+    let runs = |part: &str| args.only.is_empty() || args.only.iter().any(|name| name.starts_with(part));
     let work = |job: &mut Job| {
         let tools = job.tools()?;
-        let (part, version) = COUNTED;
-        if runs(part)
-            && let Err(error) = servers::provide_version(version, job.target())
-        {
-            job.log(&format!("missing    {error}"))?;
-        }
         let mut packages = vec!["leasehold-bench"];
         packages.extend(PACKAGES.into_iter().filter_map(|(part, package)| runs(part).then_some(package)));
         packages.dedup();
@@ -52,8 +47,11 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         let mut command = Command::new(program);
         tools.add_to_path(&mut command)?;
         command.args(["--rounds", &args.rounds.to_string(), "--millis", &args.millis.to_string()]);
+        command.args(["--jvm-warm-up", &args.jvm_warm_up.to_string()]);
         if args.only.is_empty() || args.publish {
-            command.args(["--out", SPEED, "--about", &job.conditions]);
+            // No figure depends on the seed.
+            let about: Vec<_> = job.conditions.split(", ").filter(|it| !it.starts_with("seed ")).collect();
+            command.args(["--out", SPEED, "--about", &about.join(", ")]);
         }
         if !args.only.is_empty() {
             command.args(["--only", &args.only.join(",")]);

@@ -58,7 +58,7 @@ enum Command {
     Torture(torture::Args),
     /// Runs every test that has a row in docs/proof.md
     Nightly(nightly::Args),
-    /// Benchmarks Leasehold, other libraries and a raw socket, and writes docs/bench
+    /// Benchmarks Leasehold and other libraries, and writes docs/bench
     Bench(bench::Args),
     /// Checks that docs/proof.md and docs/bench have every result
     ReleaseCheck,

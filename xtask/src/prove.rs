@@ -240,10 +240,6 @@ impl Job {
         &self.workspace.workspace_root
     }
 
-    pub(crate) fn target(&self) -> &Path {
-        &self.workspace.target_directory
-    }
-
     /// Runs a command and includes its standard output in the result.
     pub(crate) fn run(&mut self, command: &mut Command) -> Result<bool> {
         cargo_package_vars().for_each(|name| _ = command.env_remove(name));

@@ -1,4 +1,4 @@
-//! A TCP proxy that holds back each reply for a fixed time.
+//! A TCP proxy that holds back each reply for a fixed time, and counts sequential round trips.
 //!
 //! The harness's proxy uses tokio's timers, which tick once per millisecond. This one is a single thread with a
 //! precise timer, and takes little CPU time from the subjects.
@@ -28,7 +28,7 @@ pub(crate) struct DelayProxy {
     address: SocketAddr,
     /// Closing it ends the thread.
     running: PipeWriter,
-    thread: JoinHandle<io::Result<()>>,
+    thread: JoinHandle<io::Result<u32>>,
 }
 
 impl DelayProxy {
@@ -43,14 +43,22 @@ impl DelayProxy {
         self.address
     }
 
-    /// Ends the proxy. Returns the error that ended it earlier, if any.
-    pub(crate) fn stop(self) -> io::Result<()> {
+    /// Ends the proxy. Returns the number of sequential round trips, or the error that ended it earlier.
+    ///
+    /// A request is one round trip later than the latest reply that any connection had received before it. TCP's
+    /// handshake does not count, but a server's greeting does.
+    pub(crate) fn stop(self) -> io::Result<u32> {
         drop(self.running);
         self.thread.join().map_err(|_| io::Error::other("the proxy panicked"))?
     }
 }
 
-fn forward(listener: &TcpListener, server: SocketAddr, delay: Duration, stop: &PipeReader) -> io::Result<()> {
+fn forward(
+    listener: &TcpListener,
+    server: SocketAddr,
+    delay: Duration,
+    stop: &PipeReader,
+) -> io::Result<u32> {
     let poller = epoll::create(CreateFlags::CLOEXEC)?;
     let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?;
     let watch = |source: &dyn AsFd, key| epoll::add(&poller, source, EventData::new_u64(key), EventFlags::IN);
@@ -61,13 +69,16 @@ fn forward(listener: &TcpListener, server: SocketAddr, delay: Duration, stop: &P
     let (mut streams, mut replies) = (Vec::<TcpStream>::new(), VecDeque::new());
     let (mut events, mut buffer) = (Vec::with_capacity(256), vec![0; 1 << 16]);
     let (clock, mut armed) = (Clock::system(), None);
+    // The round trips so far, and the one that each connection is in.
+    let (mut trips, mut current) = (0, Vec::new());
     loop {
         rustix::io::retry_on_intr(|| epoll::wait(&poller, spare_capacity(&mut events), None))?;
         for event in events.drain(..) {
             match event.data.u64() {
-                STOP => return Ok(()),
+                STOP => return Ok(trips),
                 TIMER => armed = None,
                 LISTENER => {
+                    current.push(trips + 1);
                     for stream in [listener.accept()?.0, TcpStream::connect(server)?] {
                         stream.set_nodelay(true)?;
                         watch(&stream, streams.len() as u64)?;
@@ -76,21 +87,21 @@ fn forward(listener: &TcpListener, server: SocketAddr, delay: Duration, stop: &P
                 }
                 key => {
                     let (from, to) = (key as usize, key as usize ^ 1);
-                    // A failed write needs no handling: reading that stream fails next.
-                    match streams[from].read(&mut buffer) {
-                        Ok(0) | Err(_) => {
-                            epoll::delete(&poller, &streams[from])?;
-                            drop(streams[to].shutdown(Shutdown::Both));
-                        }
-                        Ok(count) if from < to => drop(streams[to].write_all(&buffer[..count])),
-                        Ok(count) => {
-                            replies.push_back((clock.now().after(delay), to, buffer[..count].to_vec()))
-                        }
+                    let bytes = streams[from].read(&mut buffer).map_or(&[][..], |count| &buffer[..count]);
+                    if bytes.is_empty() {
+                        epoll::delete(&poller, &streams[from])?;
+                    }
+                    if from < to {
+                        current[from / 2] = trips + 1;
+                        pass_on(&streams[to], bytes);
+                    } else {
+                        let trip = if bytes.is_empty() { 0 } else { current[from / 2] };
+                        replies.push_back((clock.now().after(delay), to, trip, bytes.to_vec()));
                     }
                 }
             }
         }
-        while let Some((due, to, bytes)) = replies.front() {
+        while let Some((due, to, trip, bytes)) = replies.front() {
             let left = due.since(clock.now());
             if !left.is_zero() {
                 if armed.replace(*due) != Some(*due) {
@@ -100,10 +111,16 @@ fn forward(listener: &TcpListener, server: SocketAddr, delay: Duration, stop: &P
                 }
                 break;
             }
-            drop(streams[*to].write_all(bytes));
+            trips = trips.max(*trip);
+            pass_on(&streams[*to], bytes);
             replies.pop_front();
         }
     }
+}
+
+/// Writes the bytes, or closes the stream if there are none. An error needs no handling: reading that stream fails next.
+fn pass_on(mut stream: &TcpStream, bytes: &[u8]) {
+    drop(if bytes.is_empty() { stream.shutdown(Shutdown::Both) } else { stream.write_all(bytes) });
 }
 
 #[cfg(test)]
@@ -127,6 +144,35 @@ mod tests {
             drop(client);
             assert_eq!(server.read(&mut bytes).unwrap(), 0);
         }
-        proxy.stop().unwrap();
+        assert_eq!(proxy.stop().unwrap(), 2);
+    }
+
+    #[test]
+    fn concurrent_requests_share_a_round_trip() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let proxy = DelayProxy::start(listener.local_addr().unwrap(), Duration::from_millis(1)).unwrap();
+        let connect = |()| (TcpStream::connect(proxy.address()).unwrap(), listener.accept().unwrap().0);
+        let send = |mut from: &TcpStream, mut to: &TcpStream| {
+            from.write_all(b"x").unwrap();
+            to.read_exact(&mut [0]).unwrap();
+        };
+        let pairs = [(); 2].map(connect);
+        for _ in 0..3 {
+            pairs.iter().for_each(|(client, server)| send(client, server));
+            pairs.iter().for_each(|(client, server)| send(server, client));
+        }
+        // Nobody waits for a request without a reply.
+        send(&pairs[0].0, &pairs[0].1);
+        assert_eq!(proxy.stop().unwrap(), 3);
+    }
+
+    #[test]
+    fn delivers_a_reply_before_the_close_that_follows_it() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let proxy = DelayProxy::start(listener.local_addr().unwrap(), Duration::from_millis(20)).unwrap();
+        let client = TcpStream::connect(proxy.address()).unwrap();
+        listener.accept().unwrap().0.write_all(b"bye").unwrap();
+        assert_eq!(io::read_to_string(client).unwrap(), "bye");
+        assert_eq!(proxy.stop().unwrap(), 1);
     }
 }

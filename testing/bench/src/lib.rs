@@ -1,4 +1,4 @@
-//! Benchmarks acquire and release for Leasehold, other libraries and a raw socket. All are interleaved in one
+//! Benchmarks acquire and release for Leasehold and other libraries. All are interleaved in one
 //! run, because results from another day or machine are not comparable.
 //!
 //! Each subject is a separate process controlled by JSON lines ([`protocol`]), so it can be written in any
@@ -6,7 +6,7 @@
 
 pub mod benchmarks;
 mod delay;
-mod figures;
+mod durable;
 pub mod heap;
 mod metrics;
 pub mod process;
@@ -17,5 +17,4 @@ mod resp;
 mod round;
 mod runner;
 pub mod subjects;
-mod targets;
 mod usage;

@@ -1,28 +1,32 @@
 //! Runs the benchmarks and writes the report.
 
-use std::io::ErrorKind;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 use leasehold_bench::benchmarks::{self, Budget};
+use leasehold_bench::report::{self, Outcome};
 use leasehold_bench::subjects;
 use leasehold_harness::BoxError;
 
-/// Benchmarks acquire and release for Leasehold, other libraries and a raw socket.
+/// Benchmarks acquire and release for Leasehold and other libraries.
 #[derive(Debug, Parser)]
 struct Arguments {
     #[command(subcommand)]
     mode: Option<Mode>,
     /// Rounds per subject, interleaved with the other subjects
-    #[arg(long, default_value_t = 5)]
-    rounds: usize,
+    #[arg(long, default_value = "5")]
+    rounds: NonZeroUsize,
     /// Length of a round, in milliseconds
     #[arg(long, default_value_t = 1000)]
     millis: u64,
+    /// The longest warm-up of a JVM, in seconds
+    #[arg(long, default_value_t = 40)]
+    jvm_warm_up: u32,
     /// Measures only these parts
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// The page in which to replace the sections of the measured parts
+    /// The page in which to replace the results of the measured parts
     #[arg(long)]
     out: Option<PathBuf>,
     /// The run's commit, date and machine, for the page
@@ -43,18 +47,14 @@ enum Mode {
 }
 
 fn main() -> Result<(), BoxError> {
-    let Arguments { mode, rounds, millis, only, out, about } = Arguments::parse();
+    let Arguments { mode, rounds, millis, jvm_warm_up, only, out, about } = Arguments::parse();
     if let Some(Mode::Play { what, url, one_thread }) = mode {
         return subjects::run_subject(&what, &url, one_thread);
     }
-    let report = benchmarks::measure(Budget::new(rounds, millis), &only)?;
-    println!("{}", report.summary());
-    if let Some(out) = out {
-        let previous = match std::fs::read_to_string(&out) {
-            Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-            read => read?,
-        };
-        std::fs::write(out, report.page(&about, &previous))?;
+    let outcomes = benchmarks::measure(Budget::new(rounds.get(), millis, jvm_warm_up), &only, &about)?;
+    if let Some(page) = out {
+        report::publish(&page, &benchmarks::names(), &outcomes)?;
     }
-    if report.is_complete() { Ok(()) } else { Err("some figures are missing".into()) }
+    let failed: Vec<_> = outcomes.iter().filter_map(Outcome::failed).collect();
+    if failed.is_empty() { Ok(()) } else { Err(format!("failed parts: {}", failed.join(",")).into()) }
 }

@@ -1,5 +1,7 @@
 //! Benchmark results and their aggregation.
 
+use std::fmt;
+
 /// A subject's results. One operation is an acquire and a release.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct Metrics {
@@ -13,10 +15,8 @@ pub(crate) struct Metrics {
     pub(crate) p99: f64,
     /// Client CPU time per operation, in microseconds.
     pub(crate) client: f64,
-    /// Server CPU time per operation, in microseconds.
+    /// Redis CPU time per operation, in microseconds.
     pub(crate) server: f64,
-    /// CPU time of the benchmark driver, including its proxy, per operation in microseconds.
-    pub(crate) driver: f64,
     /// Holder changes per second.
     pub(crate) changes: f64,
     /// Unfairness: the ratio of the highest to the lowest acquisition count.
@@ -27,12 +27,8 @@ pub(crate) struct Metrics {
     pub(crate) wake_ups: f64,
     /// Redis script calls per operation.
     pub(crate) scripts: f64,
-    /// Redis publishes per operation.
-    pub(crate) pushes: f64,
-    /// Server instructions per operation, if counted.
-    pub(crate) instructions: f64,
-    /// Median handoff latency, in microseconds.
-    pub(crate) handoff: f64,
+    /// Redis `WAIT` commands per operation.
+    pub(crate) waits: f64,
 }
 
 impl Metrics {
@@ -63,7 +59,6 @@ impl Metrics {
         let of = |metric: fn(&Self) -> f64| one(&mut rounds.iter().map(metric).collect::<Vec<_>>());
         Self {
             pairs: of(|round| round.pairs),
-            driver: of(|round| round.driver),
             rate: of(|round| round.rate),
             p50: of(|round| round.p50),
             p99: of(|round| round.p99),
@@ -74,10 +69,27 @@ impl Metrics {
             memory: of(|round| round.memory),
             wake_ups: of(|round| round.wake_ups),
             scripts: of(|round| round.scripts),
-            pushes: of(|round| round.pushes),
-            instructions: of(|round| round.instructions),
-            handoff: of(|round| round.handoff),
+            waits: of(|round| round.waits),
         }
+    }
+}
+
+/// A subject's median results.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Measured {
+    pub(crate) name: &'static str,
+    pub(crate) metrics: Metrics,
+}
+
+impl fmt::Display for Measured {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Metrics { rate, p50, p99, client, wake_ups, server, scripts, waits, .. } = self.metrics;
+        write!(f, "{}: {rate:.0} locks/s, p50 {p50:.0} µs, p99 {p99:.0} µs; ", self.name)?;
+        write!(f, "per lock: client {client:.1} µs, {wake_ups:.2} wake-ups")?;
+        if server > 0.0 {
+            write!(f, ", Redis {server:.1} µs, {scripts:.3} scripts, {waits:.3} WAITs")?;
+        }
+        Ok(())
     }
 }
 

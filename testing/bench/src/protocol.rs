@@ -66,8 +66,6 @@ pub struct RoundResult {
     pub p50_us: f64,
     /// The 99th percentile of that time, in microseconds.
     pub p99_us: f64,
-    /// Median time from the previous holder's release call to acquisition, in microseconds.
-    pub hand_off_us: f64,
     /// Number of allocations, if counted.
     pub allocations: u64,
     /// Bytes allocated, if counted.

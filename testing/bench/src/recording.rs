@@ -1,5 +1,5 @@
-//! Records the Redis commands that Leasehold sends for one acquire and release, so that baselines can replay
-//! exactly the same commands.
+//! Records the Redis commands that Leasehold sends for one acquire and release, so that a test can bound
+//! their number and size.
 
 use std::io;
 use std::pin::Pin;
@@ -55,14 +55,6 @@ impl Template {
         Self { names: all(NAME.as_bytes()), ids: all(id), bytes, ends }
     }
 
-    /// Creates a template from a line with `$name` and `$id` placeholders.
-    #[must_use]
-    pub fn from_line(line: &str) -> Self {
-        const ID: &str = "<------------------------------>";
-        let line = line.replace("$name", NAME).replace("$id", ID);
-        Self::new(&line.split(' ').collect::<Vec<_>>(), ID.as_bytes())
-    }
-
     /// Builds the command for a lock and claim, as cheaply as hand-written code would.
     #[must_use]
     pub fn command(&self, name: &str, claim: u64) -> Cmd {
@@ -115,7 +107,7 @@ pub async fn record(url: &str) -> Result<Commands, BoxError> {
     };
     let commands = Commands { acquire: templates(&acquire), release: templates(&release) };
 
-    // A replay that the server refuses would look fast.
+    // A replay that the server refuses would look small.
     let mut connection = redis::Client::open(url)?.get_multiplexed_async_connection().await?;
     let (lock, claim) = (name(1), u64::from(std::process::id()) << 32);
     send(&mut connection, &commands.acquire, &lock, claim).await?;
@@ -130,7 +122,7 @@ pub async fn record(url: &str) -> Result<Commands, BoxError> {
 }
 
 /// Finds the claim id: 32 hex digits that an acquire and its release share, and that an earlier lock lacks.
-pub(crate) fn claim_id<'a>(acquire: &[u8], release: &'a [u8], earlier: &[u8]) -> Result<&'a [u8], BoxError> {
+fn claim_id<'a>(acquire: &[u8], release: &'a [u8], earlier: &[u8]) -> Result<&'a [u8], BoxError> {
     let has = |sent: &[u8], id: &[u8]| sent.windows(id.len()).any(|part| part == id);
     let mut candidates = release.windows(32).filter(|id| id.iter().all(u8::is_ascii_hexdigit));
     let id = candidates.find(|id| has(acquire, id) && !has(earlier, id));
@@ -138,7 +130,7 @@ pub(crate) fn claim_id<'a>(acquire: &[u8], release: &'a [u8], earlier: &[u8]) ->
 }
 
 /// Sends the commands of an acquire or a release, in one round trip.
-pub(crate) async fn send(
+async fn send(
     connection: &mut MultiplexedConnection,
     templates: &[Template],
     lock: &str,

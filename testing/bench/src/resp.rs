@@ -1,4 +1,4 @@
-//! A minimal RESP implementation for the raw socket baseline: decodes commands and delimits replies.
+//! Decodes recorded Redis commands.
 //! See <https://redis.io/docs/latest/develop/reference/protocol-spec/>.
 
 /// Returns the line that starts at `at`, and the offset of the next line.
@@ -9,20 +9,6 @@ fn line(bytes: &[u8], at: usize) -> Option<(&[u8], usize)> {
 
 fn number(digits: &[u8]) -> Option<i64> {
     std::str::from_utf8(digits).ok()?.parse().ok()
-}
-
-/// Returns the end offset of the reply that starts at `at`, if it is complete.
-pub(crate) fn end_of(bytes: &[u8], at: usize) -> Option<usize> {
-    let (head, next) = line(bytes, at)?;
-    match head.split_first()? {
-        (b'$', length) => {
-            let Ok(length) = usize::try_from(number(length)?) else { return Some(next) };
-            let end = next + length + 2;
-            (end <= bytes.len()).then_some(end)
-        }
-        (b'*', count) => (0..number(count)?).try_fold(next, |at, _| end_of(bytes, at)),
-        _ => Some(next),
-    }
 }
 
 /// Decodes a byte stream into commands and their arguments.
@@ -50,16 +36,6 @@ fn command(bytes: &[u8]) -> Option<(Vec<Vec<u8>>, &[u8])> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn finds_the_end_of_each_reply() {
-        let whole = b"*3\r\n$1\r\ng\r\n:17\r\n*1\r\n$-1\r\n+OK\r\n";
-        assert_eq!(end_of(whole, 0), Some(whole.len() - 5));
-        assert_eq!(end_of(whole, whole.len() - 5), Some(whole.len()));
-        for cut in 0..whole.len() - 5 {
-            assert_eq!(end_of(&whole[..cut], 0), None, "{cut}");
-        }
-    }
 
     #[test]
     fn decodes_commands() {

@@ -50,6 +50,8 @@ pub(crate) async fn run_round<L: LockClient>(
     let (baton, clock) = (baton.map(Arc::new), Clock::system());
     let started = clock.now();
     let until = started.after(Duration::from_millis(request.millis));
+    // After the end, a contender that backs off may sleep while the lock is free. That must not lower its rate.
+    let ends_on_time = baton.is_some();
     heap::count(request.counts);
     let before = heap::totals();
     let mut tasks = JoinSet::new();
@@ -59,7 +61,7 @@ pub(crate) async fn run_round<L: LockClient>(
         tasks.spawn(async move {
             let mut lock = client.lock(&name);
             let me = u64::from(std::process::id()) << 32 | task as u64;
-            let (mut latencies, mut changes) = (Vec::with_capacity(1 << 12), Vec::new());
+            let (mut latencies, mut changes) = (Vec::with_capacity(1 << 12), 0);
             loop {
                 let begun = clock.now();
                 if begun >= until {
@@ -69,42 +71,40 @@ pub(crate) async fn run_round<L: LockClient>(
                     lock = client.lock(&new_name());
                 }
                 let held = client.acquire(&lock).await?;
-                if let Some(baton) = &baton {
-                    changes.extend(record_holder(baton, me, &clock)?);
-                }
+                let changed = baton.as_ref().map_or(Ok(false), |baton| record_holder(baton, me))?;
                 client.release(&lock, held).await?;
-                latencies.push(clock.now().since(begun).as_nanos() as u64);
+                let ended = clock.now();
+                if ends_on_time && ended > until {
+                    return Ok((latencies, changes));
+                }
+                changes += u64::from(changed);
+                latencies.push(ended.since(begun).as_nanos() as u64);
             }
         });
     }
     let (mut all, mut result) = (Vec::new(), RoundResult { least: u64::MAX, ..RoundResult::default() });
-    let mut handoffs = Vec::new();
     while let Some(done) = tasks.join_next().await {
         let (latencies, changes) = done??;
         let pairs = latencies.len() as u64;
         result.pairs += pairs;
-        handoffs.extend(changes);
+        result.changes += changes;
         (result.least, result.most) = (result.least.min(pairs), result.most.max(pairs));
         all.extend(latencies);
     }
-    result.spent_us = clock.now().since(started).as_micros() as u64;
+    result.spent_us = if ends_on_time { until } else { clock.now() }.since(started).as_micros() as u64;
     let after = heap::totals();
     heap::count(false);
     result.allocations = after.allocations - before.allocations;
     result.bytes = after.bytes - before.bytes;
-    result.changes = handoffs.len() as u64;
-    result.hand_off_us = RoundResult::default().with_latencies(handoffs).p50_us;
     Ok(result.with_latencies(all))
 }
 
-/// Records the holder and the time. If the previous holder was different, returns the nanoseconds since its
-/// record.
-fn record_holder(baton: &File, me: u64, clock: &Clock) -> std::io::Result<Option<u64>> {
-    let (mut last, now) = ([[0; 8]; 2], clock.now().as_nanos());
-    baton.read_at(last.as_flattened_mut(), 0)?;
-    baton.write_all_at([me, now].map(u64::to_ne_bytes).as_flattened(), 0)?;
-    let [who, when] = last.map(u64::from_ne_bytes);
-    Ok((who != me).then(|| now.saturating_sub(when)))
+/// Records the holder. Returns whether the previous one was different.
+fn record_holder(baton: &File, me: u64) -> std::io::Result<bool> {
+    let mut last = [0; 8];
+    baton.read_at(&mut last, 0)?;
+    baton.write_all_at(&me.to_ne_bytes(), 0)?;
+    Ok(last != me.to_ne_bytes())
 }
 
 impl RoundResult {

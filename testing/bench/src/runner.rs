@@ -1,12 +1,10 @@
 //! Runs benchmark subjects in turn against one server, each in its own processes.
 
-use std::net::SocketAddr;
-
 use leasehold_harness::BoxError;
 use leasehold_harness::servers::Server;
-use leasehold_harness::servers::redis::{query, url};
+use leasehold_harness::servers::redis::query;
 
-use crate::metrics::Metrics;
+use crate::metrics::{Measured, Metrics};
 use crate::process::SubjectProcess;
 use crate::protocol::{RoundRequest, RoundResult};
 use crate::subjects::Subject;
@@ -16,11 +14,14 @@ use crate::usage::Usage;
 #[derive(Debug)]
 pub(crate) struct Runner<'a> {
     url: String,
+    /// A subject that has a URL of its own.
+    exception: Option<(Subject, String)>,
+    budget: Budget,
     /// Processes per subject.
     processes: usize,
     running: Vec<(Subject, Vec<SubjectProcess>)>,
-    /// The server, if it is Redis. No statistics are read from other servers.
-    redis: Option<&'a Server>,
+    /// The primaries, if the store is Redis. No statistics are read from other servers.
+    redis: &'a [Server],
 }
 
 /// The measurement budget.
@@ -30,17 +31,18 @@ pub struct Budget {
     pub(crate) rounds: usize,
     /// Length of a round, in milliseconds.
     pub(crate) millis: u64,
-    /// Number of interleaved slices per round. A shared machine's speed changes from second to second.
-    pub(crate) slices: usize,
     /// Length of the round before the first, in milliseconds.
     pub(crate) warm_up: u64,
+    /// The longest warm-up of a subject's JVM, in seconds.
+    pub(crate) jvm_warm_up: u32,
 }
 
 impl Budget {
-    /// Returns a budget of `rounds` rounds per subject, of `millis` milliseconds each.
+    /// Returns a budget of `rounds` rounds per subject, of `millis` milliseconds each. A JVM first warms up for at
+    /// most `jvm_warm_up` seconds.
     #[must_use]
-    pub fn new(rounds: usize, millis: u64) -> Self {
-        Self { rounds, millis, slices: 1, warm_up: millis / 2 }
+    pub fn new(rounds: usize, millis: u64, jvm_warm_up: u32) -> Self {
+        Self { rounds, millis, warm_up: millis / 2, jvm_warm_up }
     }
 
     pub(crate) fn halved(self) -> Self {
@@ -49,18 +51,22 @@ impl Budget {
 }
 
 impl<'a> Runner<'a> {
-    pub(crate) fn new(url: String, processes: usize) -> Self {
-        Self { url, processes, running: Vec::new(), redis: None }
+    pub(crate) fn new(url: String, budget: Budget) -> Self {
+        Self { url, exception: None, budget, processes: 1, running: Vec::new(), redis: &[] }
     }
 
-    /// Like `new`, for a Redis server whose statistics are also read.
-    pub(crate) fn at(redis: &'a Server, processes: usize) -> Self {
-        Self { redis: Some(redis), ..Self::new(url(redis), processes) }
+    /// Flushes these servers between rounds, and reads their statistics.
+    pub(crate) fn on_redis(self, redis: &'a [Server]) -> Self {
+        Self { redis, ..self }
     }
 
-    /// Makes the subjects reach Redis through a proxy.
-    pub(crate) fn through(self, proxy: SocketAddr) -> Self {
-        Self { url: format!("redis://{proxy}"), ..self }
+    /// Gives one subject another URL.
+    pub(crate) fn with_url(self, subject: Subject, url: String) -> Self {
+        Self { exception: Some((subject, url)), ..self }
+    }
+
+    pub(crate) fn processes(self, processes: usize) -> Self {
+        Self { processes, ..self }
     }
 
     /// Runs one round of one subject. If it fails, its processes are killed.
@@ -68,7 +74,9 @@ impl<'a> Runner<'a> {
         let mut children = match self.running.iter().position(|(other, _)| *other == subject) {
             Some(at) => self.running.swap_remove(at).1,
             None => {
-                let mut command = subject.command(&self.url)?;
+                let own = self.exception.as_ref().filter(|(other, _)| *other == subject);
+                let mut command =
+                    subject.command(own.map_or(&self.url, |(_, url)| url), self.budget.jvm_warm_up)?;
                 let start = |_| SubjectProcess::start(subject.name, &mut command);
                 (0..self.processes).map(start).collect::<Result<_, _>>()?
             }
@@ -78,41 +86,54 @@ impl<'a> Runner<'a> {
         Ok(metrics)
     }
 
-    /// Runs interleaved rounds and returns each subject's median results. A subject that fails is reported and
-    /// left out.
-    pub(crate) fn measure(
+    /// Runs interleaved rounds, and prints and returns each subject's median results.
+    pub(crate) fn measure<const N: usize>(
         &mut self,
-        subjects: &[Subject],
+        subjects: [Subject; N],
         request: &RoundRequest,
-        budget: Budget,
-    ) -> Vec<(Subject, Metrics)> {
-        let mut all: Vec<_> = subjects.iter().map(|subject| (*subject, Vec::new())).collect();
-        let slices = std::iter::repeat_n(budget.millis / budget.slices as u64, budget.rounds * budget.slices);
-        for millis in [budget.warm_up].into_iter().chain(slices) {
-            let request = RoundRequest { millis: millis.max(1), ..request.clone() };
-            all.retain_mut(|(subject, slices)| {
-                let result = self.flush().and_then(|()| self.run_once(*subject, &request));
-                let result = result.inspect_err(|error| println!("error: {}: {error}", subject.name));
-                result.map(|metrics| slices.push(metrics)).is_ok()
-            });
-        }
-        let median = |slices: &[Metrics]| {
-            Metrics::median(&slices.chunks(budget.slices).map(Metrics::mean).collect::<Vec<_>>())
-        };
-        all.into_iter().map(|(subject, slices)| (subject, median(&slices[1..]))).collect()
+    ) -> Result<[Measured; N], BoxError> {
+        self.interleave(subjects, request, self.budget, 1)
     }
 
-    /// Deletes leftover keys, which would otherwise expire during the next subject's round.
-    fn flush(&self) -> Result<(), BoxError> {
-        self.redis.map(|redis| query(redis, &["FLUSHALL"])).transpose()?;
-        Ok(())
+    /// Like `measure`, for one caller with new names. Its rounds can be short, and are interleaved in slices,
+    /// because a shared machine's speed changes from second to second.
+    pub(crate) fn measure_latency<const N: usize>(
+        &mut self,
+        subjects: [Subject; N],
+    ) -> Result<[Measured; N], BoxError> {
+        self.interleave(subjects, &RoundRequest::new_names(1), self.budget.halved(), 4)
+    }
+
+    fn interleave<const N: usize>(
+        &mut self,
+        subjects: [Subject; N],
+        request: &RoundRequest,
+        budget: Budget,
+        slices: usize,
+    ) -> Result<[Measured; N], BoxError> {
+        let mut all = subjects.map(|subject| (subject, Vec::new()));
+        let lengths = std::iter::repeat_n(budget.millis / slices as u64, budget.rounds * slices);
+        for millis in [budget.warm_up].into_iter().chain(lengths) {
+            let request = RoundRequest { millis: millis.max(1), ..request.clone() };
+            for (subject, results) in &mut all {
+                // Leftover keys would expire during this subject's round.
+                self.redis.iter().try_for_each(|server| query(server, &["FLUSHALL"]).map(drop))?;
+                results.push(self.run_once(*subject, &request)?);
+            }
+        }
+        Ok(all.map(|(subject, results)| {
+            let rounds: Vec<_> = results[1..].chunks(slices).map(Metrics::mean).collect();
+            let measured = Measured { name: subject.name, metrics: Metrics::median(&rounds) };
+            println!("{} × {measured}", request.tasks * self.processes);
+            measured
+        }))
     }
 }
 
 /// Runs one round in all of a subject's processes concurrently.
 fn measure_round(
     children: &mut [SubjectProcess],
-    redis: Option<&Server>,
+    redis: &[Server],
     request: &RoundRequest,
 ) -> Result<Metrics, BoxError> {
     let before = Usage::read(children, redis)?;
@@ -141,12 +162,9 @@ fn measure_round(
         server: each(|usage| usage.server),
         wake_ups: each(|usage| usage.wake_ups),
         scripts: each(|usage| usage.scripts),
-        pushes: each(|usage| usage.pushes),
-        driver: each(|usage| usage.driver),
-        handoff: median(|results| results.hand_off_us),
+        waits: each(|usage| usage.waits),
         changes: sum(|results| results.changes) / seconds,
         unfairness: most / least.max(0.5),
         memory: memory as f64 / pairs,
-        instructions: f64::NAN,
     })
 }

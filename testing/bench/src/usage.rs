@@ -13,31 +13,30 @@ pub(crate) struct Usage {
     /// CPU time, in microseconds.
     pub(crate) client: f64,
     pub(crate) server: f64,
-    pub(crate) driver: f64,
     pub(crate) wake_ups: f64,
     pub(crate) scripts: f64,
-    pub(crate) pushes: f64,
+    pub(crate) waits: f64,
 }
 
 impl Usage {
-    pub(crate) fn read(children: &[SubjectProcess], redis: Option<&Server>) -> io::Result<Self> {
+    pub(crate) fn read(children: &[SubjectProcess], redis: &[Server]) -> io::Result<Self> {
         let mut usage = Self::default();
-        (usage.driver, _) = scheduled(std::process::id())?;
         for child in children {
             let (micros, wake_ups) = scheduled(child.pid())?;
             usage.client += micros;
             usage.wake_ups += wake_ups;
         }
-        let Some(redis) = redis else { return Ok(usage) };
-        let pid = redis.pid().ok_or_else(|| io::Error::other("the server is not running"))?;
-        (usage.server, _) = scheduled(pid.as_raw_nonzero().get().cast_unsigned())?;
-        let info = query(redis, &["INFO", "commandstats"])?;
-        let count = |name: &str| {
-            let digits = info.lines().find_map(|line| line.strip_prefix(name)?.split(',').next());
-            digits.and_then(|digits| digits.parse().ok()).unwrap_or(0.0)
-        };
-        usage.scripts = count("cmdstat_evalsha:calls=") + count("cmdstat_eval:calls=");
-        usage.pushes = count("cmdstat_publish:calls=");
+        for server in redis {
+            let pid = server.pid().ok_or_else(|| io::Error::other("the server is not running"))?;
+            usage.server += scheduled(pid.as_raw_nonzero().get().cast_unsigned())?.0;
+            let info = query(server, &["INFO", "commandstats"])?;
+            let count = |name: &str| {
+                let digits = info.lines().find_map(|line| line.strip_prefix(name)?.split(',').next());
+                digits.and_then(|digits| digits.parse().ok()).unwrap_or(0.0)
+            };
+            usage.scripts += count("cmdstat_evalsha:calls=") + count("cmdstat_eval:calls=");
+            usage.waits += count("cmdstat_wait:calls=");
+        }
         Ok(usage)
     }
 }

@@ -22,9 +22,9 @@ pub(super) fn fmt(session: &mut Session<'_>) -> Result<()> {
 
 /// These download the libraries that the benchmark compares.
 pub(super) fn peers(session: &mut Session<'_>) -> Result<()> {
-    let out = format!("-Dout={}", session.context.target().join("xtask/redisson").display());
+    let out = format!("-Dout={}", session.context.target().join("xtask/peers").display());
     let maven = ["--batch-mode", "--quiet", "--strict-checksums", &out];
-    for (folder, tool, args) in [("go", "go", &["vet", "./..."][..]), ("redisson", "mvn", &maven)] {
+    for (folder, tool, args) in [("go", "go", &["vet", "./..."][..]), ("java", "mvn", &maven)] {
         if on_path(tool) {
             let dir = session.context.root().join(PEERS).join(folder);
             session.run_checked(&CommandLine::new(tool).args(args.iter().copied()).current_dir(&dir))?;

@@ -1,7 +1,7 @@
 // Command peers benchmarks redsync or rueidislock, with a new name for each lock. See src/protocol.rs for the
 // protocol.
 //
-//	peers redsync|rueidislock HOST:PORT
+//	peers redsync|rueidislock HOST:PORT...
 package main
 
 import (
@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/go-redsync/redsync/v4"
+	redsyncredis "github.com/go-redsync/redsync/v4/redis"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
@@ -40,16 +41,24 @@ type result struct {
 // A pair acquires and releases one lock.
 type pair func(name string) error
 
-var clients = map[string]func(address string) (pair, error){
+var clients = map[string]func(addresses []string) (pair, error){
 	"redsync":     openRedsync,
 	"rueidislock": openRueidislock,
 }
 
 var orders atomic.Int64
 
-func openRedsync(address string) (pair, error) {
-	client := redis.NewClient(&redis.Options{Addr: address})
-	locks := redsync.New(goredis.NewPool(client))
+// With several addresses, redsync runs Redlock.
+func openRedsync(addresses []string) (pair, error) {
+	var pools []redsyncredis.Pool
+	for _, address := range addresses {
+		client := redis.NewClient(&redis.Options{Addr: address})
+		if err := client.Ping(context.Background()).Err(); err != nil {
+			return nil, err
+		}
+		pools = append(pools, goredis.NewPool(client))
+	}
+	locks := redsync.New(pools...)
 	return func(name string) error {
 		mutex := locks.NewMutex(name)
 		if err := mutex.Lock(); err != nil {
@@ -57,13 +66,13 @@ func openRedsync(address string) (pair, error) {
 		}
 		_, err := mutex.Unlock()
 		return err
-	}, client.Ping(context.Background()).Err()
+	}, nil
 }
 
-func openRueidislock(address string) (pair, error) {
+func openRueidislock(addresses []string) (pair, error) {
 	// Its README gives these settings for one server of version 7.0.5 or later.
 	locks, err := rueidislock.NewLocker(rueidislock.LockerOption{
-		ClientOption:   rueidis.ClientOption{InitAddress: []string{address}},
+		ClientOption:   rueidis.ClientOption{InitAddress: addresses},
 		KeyMajority:    1,
 		NoLoopTracking: true,
 	})
@@ -105,10 +114,10 @@ func runRound(lock pair, round request) result {
 }
 
 func main() {
-	if len(os.Args) != 3 || clients[os.Args[1]] == nil {
-		log.Fatal("usage: peers redsync|rueidislock HOST:PORT")
+	if len(os.Args) < 3 || clients[os.Args[1]] == nil {
+		log.Fatal("usage: peers redsync|rueidislock HOST:PORT...")
 	}
-	lock, err := clients[os.Args[1]](os.Args[2])
+	lock, err := clients[os.Args[1]](os.Args[2:])
 	if err != nil {
 		log.Fatal(err)
 	}

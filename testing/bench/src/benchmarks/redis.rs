@@ -1,86 +1,125 @@
-//! The timed benchmarks on Redis.
+//! The Rust library against other libraries, on each kind of Redis deployment.
 
+use std::slice;
 use std::time::Duration;
 
 use leasehold_harness::BoxError;
-use leasehold_harness::servers::redis::Redis;
+use leasehold_harness::servers::Server;
+use leasehold_harness::servers::cluster::{Cluster, ClusterConfig};
+use leasehold_harness::servers::nodes::Nodes;
+use leasehold_harness::servers::redis::{Redis, query, tls_url, url};
 
-use super::MANY;
+use super::{CONTENDERS, MANY, Rows};
 use crate::delay::DelayProxy;
-use crate::figures::{Figures, Load};
-use crate::metrics::Metrics;
 use crate::protocol::RoundRequest;
+use crate::report::Row;
 use crate::runner::{Budget, Runner};
 use crate::subjects::{
-    HANDWRITTEN, HOLDER, LEASEHOLD, LEASEHOLD_ATTEMPT, LEASEHOLD_BLOCKING, LEASEHOLD_FAIR, RAW, RAW_REPLAY,
-    REDIS_LOCK, REDIS_PY, REDISSON, REDLOCK, REDSYNC, RSLOCK, RUEIDISLOCK, Subject,
+    LEASEHOLD, LEASEHOLD_BLOCKING, LEASEHOLD_NOT_AWAITING, REDISSON, REDSYNC, RSLOCK, RUEIDISLOCK,
 };
 
-/// The libraries that run in every workload with new names.
-const LIBRARIES: &[Subject] = &[LEASEHOLD, RSLOCK, RUEIDISLOCK, REDSYNC, REDISSON];
-const CONTENDERS: usize = 16;
-const LEASES: usize = 1_000_000;
-
-/// Each task reuses its own lock.
-pub(super) fn pairs(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    let server = Redis::default().without_login().start()?;
-    let (mut runner, budget) = (Runner::at(&server, 1), Budget { slices: 4, ..budget });
-    // These differ by a few percent, which needs the finest interleaving.
-    let one = [LEASEHOLD, LEASEHOLD_ATTEMPT, LEASEHOLD_BLOCKING, RSLOCK, RAW];
-    let finely = Budget { slices: 10, ..budget };
-    figures.add(Load::One, runner.measure(&one, &RoundRequest::uncontended(1), finely));
-    let many = [LEASEHOLD, RSLOCK, RAW, RAW_REPLAY, HANDWRITTEN];
-    figures.add(Load::Many, runner.measure(&many, &RoundRequest::uncontended(MANY), budget));
-    Ok(())
+pub(super) fn open() -> Redis {
+    Redis::default().without_login()
 }
 
-/// Each lock has a new name.
-pub(super) fn peers(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    let server = Redis::default().without_login().start()?;
-    let mut runner = Runner::at(&server, 1);
-    figures.add(Load::Many, runner.measure(LIBRARIES, &RoundRequest::new_names(MANY), budget));
-    let (scripts, budget) = ([REDLOCK, REDIS_PY, REDIS_LOCK], budget.halved());
-    figures.add(Load::Many, runner.measure(&scripts, &RoundRequest::new_names(MANY), budget));
-    let one = [LIBRARIES, &scripts, &[LEASEHOLD_BLOCKING]].concat();
-    figures.add(Load::One, runner.measure(&one, &RoundRequest::new_names(1), budget.halved()));
-    Ok(())
+pub(super) fn plain(budget: Budget) -> Rows {
+    let server = open().start()?;
+    let mut runner = Runner::new(url(&server), budget).on_redis(slice::from_ref(&server));
+    let mut rows = one_caller(&mut runner, "Redis")?;
+    let [ours, peers @ ..] = runner
+        .measure([LEASEHOLD, RSLOCK, RUEIDISLOCK, REDSYNC, REDISSON], &RoundRequest::new_names(MANY))?;
+    rows.extend(peers.iter().map(|peer| Row::rate("Redis, 256 tasks", &ours, peer)));
+    Ok(rows)
 }
 
-/// Like `peers`, with the round trip of a network.
-pub(super) fn delay(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    let server = Redis::default().without_login().start()?;
+pub(super) fn tls(budget: Budget) -> Rows {
+    let server = Redis { tls: true, ..Redis::default() }.start()?;
+    let mut runner = Runner::new(tls_url(&server), budget).on_redis(slice::from_ref(&server));
+    let mut rows = one_caller(&mut runner, "TLS and password")?;
+    let [ours, rslock] = runner.measure([LEASEHOLD, RSLOCK], &RoundRequest::new_names(MANY))?;
+    rows.push(Row::rate("TLS and password, 256 tasks", &ours, &rslock));
+    Ok(rows)
+}
+
+fn one_caller(runner: &mut Runner<'_>, setup: &str) -> Rows {
+    let [task, thread, rslock] = runner.measure_latency([LEASEHOLD, LEASEHOLD_BLOCKING, RSLOCK])?;
+    Ok(vec![
+        Row::latency(&format!("{setup}, async"), &task, &rslock),
+        Row::latency(&format!("{setup}, blocking"), &thread, &rslock),
+    ])
+}
+
+pub(super) fn redlock(budget: Budget) -> Rows {
+    let nodes = Nodes::start(3, &open())?;
+    // The delay is checked like the default of ten minutes, but passes soon. Uptime has whole seconds.
+    let mut runner = Runner::new(nodes.url("?restart_delay=1s"), budget).on_redis(&nodes.servers);
+    std::thread::sleep(Duration::from_secs(3));
+    let [ours, peers @ ..] = runner.measure([LEASEHOLD, REDSYNC, RSLOCK], &RoundRequest::new_names(MANY))?;
+    Ok(peers.iter().map(|peer| Row::rate("Redlock on 3 nodes, 256 tasks", &ours, peer)).collect())
+}
+
+pub(super) fn cluster(budget: Budget) -> Rows {
+    // The timeout is Redis's default.
+    let node_timeout = Duration::from_secs(15);
+    let cluster = Cluster::start(&ClusterConfig {
+        masters: 3,
+        replicas: 0,
+        node_timeout,
+        redis: open(),
+        hosts: Vec::new(),
+    })?;
+    let mut runner = Runner::new(cluster.url(""), budget).on_redis(&cluster.servers);
+    let [ours, redisson] = runner.measure([LEASEHOLD, REDISSON], &RoundRequest::new_names(MANY))?;
+    Ok(vec![Row::rate("Cluster of 3 primaries, 256 tasks", &ours, &redisson)])
+}
+
+pub(super) fn replica(budget: Budget) -> Rows {
+    let primary = open().line("repl-diskless-sync-delay 0").start()?;
+    let address = primary.address();
+    let replica = open().line(format!("replicaof {} {}", address.ip(), address.port())).start()?;
+    wait_for_replica(&primary)?;
+    let mut runner = Runner::new(url(&primary) + "?min_replicas=1", budget)
+        .on_redis(slice::from_ref(&primary))
+        .with_url(REDISSON, format!("redis://{address},{}", replica.address()));
+    let [ours, redisson] = runner.measure([LEASEHOLD, REDISSON], &RoundRequest::new_names(MANY))?;
+    if let Some(side) = [&ours, &redisson].into_iter().find(|side| side.metrics.waits <= 0.0) {
+        return Err(format!("{} does not wait for the replica", side.name).into());
+    }
+    Ok(vec![Row::rate("One confirmed replica, 256 tasks", &ours, &redisson)])
+}
+
+fn wait_for_replica(primary: &Server) -> Result<(), BoxError> {
+    for _ in 0..600 {
+        if query(primary, &["WAIT", "1", "1"])?.starts_with(":1") {
+            return Ok(());
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    Err("the replica does not connect".into())
+}
+
+/// With the round trip of a network.
+pub(super) fn delay(budget: Budget) -> Rows {
+    let server = open().start()?;
     let proxy = DelayProxy::start(server.address(), Duration::from_millis(1))?;
-    let mut runner = Runner::at(&server, 1).through(proxy.address());
-    figures.add(Load::Many, runner.measure(LIBRARIES, &RoundRequest::new_names(MANY), budget.halved()));
-    let one = [LIBRARIES, &[LEASEHOLD_BLOCKING]].concat();
-    figures.add(Load::One, runner.measure(&one, &RoundRequest::new_names(1), budget.halved().halved()));
+    let mut runner =
+        Runner::new(format!("redis://{}", proxy.address()), budget).on_redis(slice::from_ref(&server));
+    let [awaiting, not_awaiting, one] =
+        runner.measure_latency([LEASEHOLD, LEASEHOLD_NOT_AWAITING, RSLOCK])?;
+    let [ours, rslock] = runner.measure([LEASEHOLD, RSLOCK], &RoundRequest::new_names(MANY))?;
     drop(runner);
-    Ok(proxy.stop()?)
+    proxy.stop()?;
+    Ok(vec![
+        Row::latency("1 ms round trip, async", &awaiting, &one),
+        Row::latency("1 ms round trip, release not awaited", &not_awaiting, &one),
+        Row::rate("1 ms round trip, 256 tasks", &ours, &rslock),
+    ])
 }
 
-/// One contended lock, between processes and within one.
-pub(super) fn handoff(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    let (server, baton) = (Redis::default().without_login().start()?, tempfile::NamedTempFile::new()?);
-    let mut measure = |load, subjects: &[Subject], processes, request| {
-        figures.add(load, Runner::at(&server, processes).measure(subjects, &request, budget));
-    };
-    let waiters = [LEASEHOLD, LEASEHOLD_FAIR, RSLOCK];
-    measure(Load::Processes, &waiters, CONTENDERS, RoundRequest::handoff(baton.path()));
-    measure(Load::Tasks, &[LEASEHOLD, RSLOCK], 1, RoundRequest::contended(CONTENDERS));
-    measure(Load::TwoProcesses, &[LEASEHOLD], 2, RoundRequest::contended(CONTENDERS / 2));
-    Ok(())
-}
-
-/// One process keeps a million leases renewed. A trial with rounds shorter than a second holds fewer.
-pub(super) fn held(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    let leases = LEASES.min(LEASES / 1000 * budget.millis as usize);
-    let request = |tasks, millis| RoundRequest { millis, ..RoundRequest::uncontended(tasks) };
-    let server = Redis::default().without_login().start()?;
-    let mut runner = Runner::at(&server, 1);
-    let before = runner.run_once(HOLDER, &request(1, 100))?.memory;
-    // Measure two renewals of each lease, after its first.
-    runner.run_once(HOLDER, &request(leases, 10 * budget.millis))?;
-    let held = runner.run_once(HOLDER, &request(leases, 20 * budget.millis))?;
-    figures.add(Load::Held, [(HOLDER, Metrics { memory: held.memory - before / held.pairs, ..held })]);
-    Ok(())
+pub(super) fn contended(budget: Budget) -> Rows {
+    let (server, baton) = (open().start()?, tempfile::NamedTempFile::new()?);
+    let mut runner =
+        Runner::new(url(&server), budget).on_redis(slice::from_ref(&server)).processes(CONTENDERS);
+    let [ours, rslock] = runner.measure([LEASEHOLD, RSLOCK], &RoundRequest::handoff(baton.path()))?;
+    Ok(vec![Row::contended("Redis", &ours, &rslock)])
 }

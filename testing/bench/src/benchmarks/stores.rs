@@ -1,59 +1,80 @@
-//! Benchmarks the other stores, each against the usual alternatives on that store.
+//! The stores that write to disk, each against the usual lock on that store.
 
-use leasehold_harness::BoxError;
-use leasehold_harness::servers::consensus::{Consensus, ConsensusKind};
-use leasehold_harness::servers::standalone::{Kind, Standalone};
+use leasehold_harness::servers::{etcd, mysql, postgres, zookeeper};
 
-use crate::figures::{Figures, Load};
+use super::{CONTENDERS, Rows};
+use crate::durable;
 use crate::protocol::RoundRequest;
+use crate::report::Row;
 use crate::runner::{Budget, Runner};
 use crate::subjects::{
-    BASELINE, ETCD_LOCK, ETCD_PUT, LEASEHOLD, LEASEHOLD_FAIR, POLLING, SQL_REPLAY, Subject, ZOOKEEPER_NODE,
+    CURATOR, ETCD_LOCK, LEASEHOLD, LEASEHOLD_FAIR, POLLING, SHEDLOCK, SQLITE_STATEMENTS, Subject,
     ZOOKEEPER_RECIPE,
 };
 
-pub(super) fn sqlite(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    measure(Kind::Sqlite, (&[LEASEHOLD, BASELINE], 16), (&[LEASEHOLD_FAIR], 4), budget, figures)
+pub(super) fn postgres(budget: Budget) -> Rows {
+    let server = durable::postgres()?;
+    uncontended("PostgreSQL", postgres::url(&server), SHEDLOCK, 64, budget)
 }
 
-pub(super) fn etcd(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    measure(Kind::Etcd, (&[LEASEHOLD, ETCD_PUT], 16), (&[LEASEHOLD_FAIR, ETCD_LOCK], 16), budget, figures)
+pub(super) fn mariadb(budget: Budget) -> Rows {
+    let server = durable::mariadb()?;
+    uncontended("MariaDB", mysql::url(&server), SHEDLOCK, 64, budget)
 }
 
-pub(super) fn zookeeper(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    let contended = [LEASEHOLD_FAIR, ZOOKEEPER_RECIPE];
-    // The server's JIT compiler needs time.
-    let budget = Budget { warm_up: 4 * budget.warm_up, ..budget };
-    measure(Kind::Zookeeper, (&[LEASEHOLD, ZOOKEEPER_NODE], 16), (&contended, 16), budget, figures)
+pub(super) fn etcd(budget: Budget) -> Rows {
+    let server = durable::etcd()?;
+    uncontended("etcd", etcd::url(&server), ETCD_LOCK, 16, budget)
 }
 
-pub(super) fn postgres(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    measure(Kind::Postgres, (&[LEASEHOLD, BASELINE], 64), (&[LEASEHOLD_FAIR, POLLING], 16), budget, figures)
+pub(super) fn zookeeper(budget: Budget) -> Rows {
+    let server = durable::zookeeper()?;
+    uncontended("ZooKeeper", zookeeper::url(&server), CURATOR, 16, for_a_jvm(budget))
 }
 
-pub(super) fn mariadb(budget: Budget, figures: &mut Figures) -> Result<(), BoxError> {
-    measure(Kind::Mariadb, (&[LEASEHOLD, SQL_REPLAY], 16), (&[LEASEHOLD_FAIR, POLLING], 16), budget, figures)
+pub(super) fn sqlite(budget: Budget) -> Rows {
+    durable::require_disk()?;
+    let folder = tempfile::tempdir()?;
+    let url = format!("sqlite:{}", folder.path().join("locks.db").display());
+    uncontended("SQLite", url, SQLITE_STATEMENTS, 16, budget)
 }
 
-fn measure(
-    kind: Kind,
-    (uncontended, tasks): (&[Subject], usize),
-    (contended, processes): (&[Subject], usize),
-    budget: Budget,
-    figures: &mut Figures,
-) -> Result<(), BoxError> {
-    // The other clients of these two take only an address.
-    let store = match kind {
-        Kind::Etcd => Standalone::Consensus(Consensus::for_many_hosts(ConsensusKind::Etcd, true)?),
-        Kind::Zookeeper => Standalone::Consensus(Consensus::for_many_hosts(ConsensusKind::ZooKeeper, true)?),
-        kind => Standalone::open(kind, 32)?,
-    };
-    let baton = tempfile::NamedTempFile::new()?;
-    let request = RoundRequest::uncontended(tasks);
-    figures.add(Load::Many, Runner::new(store.url(), 1).measure(uncontended, &request, budget));
-    // With few acquisitions per process, a difference of one would look unfair.
-    let budget = Budget { millis: 3 * budget.millis / 2, ..budget };
-    let request = RoundRequest::handoff(baton.path());
-    figures.add(Load::Processes, Runner::new(store.url(), processes).measure(contended, &request, budget));
-    Ok(())
+pub(super) fn contended_postgres(budget: Budget) -> Rows {
+    let server = durable::postgres()?;
+    contended("PostgreSQL", postgres::url(&server), [LEASEHOLD, POLLING], budget)
+}
+
+pub(super) fn contended_mariadb(budget: Budget) -> Rows {
+    let server = durable::mariadb()?;
+    contended("MariaDB", mysql::url(&server), [LEASEHOLD, POLLING], budget)
+}
+
+pub(super) fn contended_etcd(budget: Budget) -> Rows {
+    let server = durable::etcd()?;
+    contended("etcd, `fair()`", etcd::url(&server), [LEASEHOLD_FAIR, ETCD_LOCK], budget)
+}
+
+pub(super) fn contended_zookeeper(budget: Budget) -> Rows {
+    let (server, subjects) = (durable::zookeeper()?, [LEASEHOLD_FAIR, ZOOKEEPER_RECIPE]);
+    contended("ZooKeeper, `fair()`", zookeeper::url(&server), subjects, for_a_jvm(budget))
+}
+
+/// Gives the server's JIT compiler time.
+fn for_a_jvm(budget: Budget) -> Budget {
+    Budget { warm_up: 8 * budget.warm_up, ..budget }
+}
+
+fn uncontended(store: &str, url: String, peer: Subject, callers: usize, budget: Budget) -> Rows {
+    // These peers spend less of their time in Java code than Redisson does.
+    let budget = Budget { jvm_warm_up: budget.jvm_warm_up * 3 / 4, ..budget };
+    let [ours, theirs] =
+        Runner::new(url, budget).measure([LEASEHOLD, peer], &RoundRequest::new_names(callers))?;
+    Ok(vec![Row::rate(&format!("{store}, {callers} callers"), &ours, &theirs)])
+}
+
+fn contended(store: &str, url: String, subjects: [Subject; 2], budget: Budget) -> Rows {
+    let (baton, mut runner) =
+        (tempfile::NamedTempFile::new()?, Runner::new(url, budget).processes(CONTENDERS));
+    let [ours, theirs] = runner.measure(subjects, &RoundRequest::handoff(baton.path()))?;
+    Ok(vec![Row::contended(store, &ours, &theirs)])
 }

@@ -1,4 +1,4 @@
-//! etcd baselines: a put and a delete, and etcd's built-in lock.
+//! etcd's built-in lock.
 //! See <https://etcd.io/docs/v3.5/dev-guide/api_concurrency_reference_v3/>.
 
 use leasehold_harness::BoxError;
@@ -8,13 +8,13 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
 
-use super::address;
+use super::addresses;
 use crate::round::LockClient;
 
 /// The lease TTL in seconds. Longer than any benchmark.
 const TTL: i64 = 3600;
 
-/// A put, delete, lock or unlock request. The first field of each is a key.
+/// A lock or unlock request. The first field of each is a key.
 #[derive(Clone, Message)]
 struct Keyed {
     #[prost(bytes, tag = "1")]
@@ -40,20 +40,15 @@ struct Lease {
 
 pub(super) struct Etcd {
     grpc: Grpc<Channel>,
-    /// The lease for the built-in lock, or `None` for put and delete.
-    lease: Option<i64>,
+    lease: i64,
 }
 
 impl Etcd {
-    pub(super) async fn putting(url: &str) -> Result<Self, BoxError> {
-        let channel = Channel::from_shared(format!("http://{}", address(url)?))?.connect().await?;
-        Ok(Self { grpc: Grpc::new(channel), lease: None })
-    }
-
-    pub(super) async fn locking(url: &str) -> Result<Self, BoxError> {
-        let (etcd, id) = (Self::putting(url).await?, std::process::id().into());
-        etcd.call::<()>("/etcdserverpb.Lease/LeaseGrant", Lease { ttl: TTL, id }).await?;
-        Ok(Self { lease: Some(id), ..etcd })
+    pub(super) async fn open(url: &str) -> Result<Self, BoxError> {
+        let channel = Channel::from_shared(format!("http://{}", addresses(url)?.concat()))?.connect().await?;
+        let etcd = Self { grpc: Grpc::new(channel), lease: std::process::id().into() };
+        etcd.call::<()>("/etcdserverpb.Lease/LeaseGrant", Lease { ttl: TTL, id: etcd.lease }).await?;
+        Ok(etcd)
     }
 
     async fn call<T: Message + Default + 'static>(
@@ -76,15 +71,11 @@ impl LockClient for Etcd {
     }
 
     async fn acquire(&self, lock: &Vec<u8>) -> Result<Vec<u8>, BoxError> {
-        let request = Keyed { key: lock.clone(), lease: self.lease.unwrap_or(0) };
-        match self.lease {
-            Some(_) => Ok(self.call::<Locked>("/v3lockpb.Lock/Lock", request).await?.key),
-            None => self.call("/etcdserverpb.KV/Put", request).await.map(|()| lock.clone()),
-        }
+        let request = Keyed { key: lock.clone(), lease: self.lease };
+        Ok(self.call::<Locked>("/v3lockpb.Lock/Lock", request).await?.key)
     }
 
     async fn release(&self, _lock: &Vec<u8>, key: Vec<u8>) -> Result<(), BoxError> {
-        let path = self.lease.map_or("/etcdserverpb.KV/DeleteRange", |_| "/v3lockpb.Lock/Unlock");
-        self.call(path, Keyed { key, lease: 0 }).await
+        self.call("/v3lockpb.Lock/Unlock", Keyed { key, lease: 0 }).await
     }
 }

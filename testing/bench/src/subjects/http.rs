@@ -9,11 +9,10 @@ use tokio::sync::{Mutex, OnceCell};
 
 use crate::round::LockClient;
 
-/// Acquires and releases locks, or sends two health checks instead.
+/// Acquires and releases locks.
 #[derive(Debug)]
 pub(super) struct Http {
     pub(super) address: String,
-    pub(super) locks: bool,
 }
 
 #[derive(Debug)]
@@ -47,18 +46,12 @@ impl LockClient for Http {
     }
 
     async fn acquire(&self, lock: &Connection) -> Result<String, BoxError> {
-        if !self.locks {
-            return self.send(lock, "GET /healthz", "").await;
-        }
         let granted = self.send(lock, &format!("POST /v1/locks/{}", lock.name), "").await?;
         let lease = granted.split_once(r#""lease":""#).and_then(|(_, rest)| rest.split('"').next());
         Ok(format!("lease: {}\r\n", lease.ok_or("the response has no lease")?))
     }
 
     async fn release(&self, lock: &Connection, header: String) -> Result<(), BoxError> {
-        if !self.locks {
-            return self.send(lock, "GET /healthz", "").await.map(drop);
-        }
         self.send(lock, &format!("DELETE /v1/locks/{}/lease", lock.name), &header).await.map(drop)
     }
 }

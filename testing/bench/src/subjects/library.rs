@@ -3,21 +3,28 @@
 use std::time::Duration;
 
 use leasehold::{Clock, Lease, Leasehold, Lock, blocking};
-use leasehold_core::QueuePolicy;
 use leasehold_harness::BoxError;
 
 use crate::protocol::{RoundRequest, RoundResult};
 use crate::recording;
 use crate::round::{LockClient, new_name};
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Style {
+    Default,
+    Fair,
+    /// Does not wait for the reply to a release.
+    NotAwaiting,
+}
+
 pub(super) struct Library {
     client: Leasehold,
-    policy: QueuePolicy,
+    style: Style,
 }
 
 impl Library {
-    pub(super) async fn open(url: &str, policy: QueuePolicy) -> Result<Self, BoxError> {
-        Ok(Self { client: Leasehold::connect(url).await?, policy })
+    pub(super) async fn open(url: &str, style: Style) -> Result<Self, BoxError> {
+        Ok(Self { client: Leasehold::connect(url).await?, style })
     }
 }
 
@@ -27,14 +34,18 @@ impl LockClient for Library {
 
     fn lock(&self, name: &str) -> Lock {
         let lock = self.client.lock(name);
-        if self.policy == QueuePolicy::Fifo { lock.fair() } else { lock }
+        if self.style == Style::Fair { lock.fair() } else { lock }
     }
 
     async fn acquire(&self, lock: &Lock) -> Result<Lease, BoxError> {
-        Ok(if self.policy == QueuePolicy::Now { lock.attempt().await? } else { lock.acquire().await? })
+        Ok(lock.acquire().await?)
     }
 
     async fn release(&self, _lock: &Lock, held: Lease) -> Result<(), BoxError> {
+        if self.style == Style::NotAwaiting {
+            drop(held);
+            return Ok(());
+        }
         Ok(held.release().await?)
     }
 }

@@ -4,18 +4,13 @@ use std::io::ErrorKind;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
 
 use leasehold_harness::BoxError;
 use leasehold_harness::interop::clients::{Language, interpreter};
 use leasehold_harness::servers::require;
 
 const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/peers/");
-
-pub(super) fn script(language: Language, file: &str, argument: &str) -> Result<Command, BoxError> {
-    let mut command = interpreter(language).ok_or("not installed; `cargo xtask bench` downloads it")?;
-    command.arg(format!("{PEERS}{file}")).arg(argument);
-    Ok(command)
-}
 
 /// Assembles the Python package from its source and from the module beside this executable, by linking to both.
 pub(super) fn python(subject: &str, url: &str) -> Result<Command, BoxError> {
@@ -31,40 +26,52 @@ pub(super) fn python(subject: &str, url: &str) -> Result<Command, BoxError> {
     for entry in std::fs::read_dir(format!("{PEERS}../../../bindings/python/python/leasehold"))? {
         entry.and_then(|entry| link(entry.path(), entry.file_name()))?;
     }
-    let mut command = script(Language::Python, "python_locks.py", subject)?;
+    let mut pip = Command::new(require("pip3")?);
+    pip.args([
+        "install",
+        "--quiet",
+        "--upgrade",
+        "--only-binary=:all:",
+        "--requirement=requirements.txt",
+        "--target",
+    ]);
+    build(pip.arg(&site), "")?;
+    let mut command =
+        interpreter(Language::Python).ok_or("redis-py is missing; `cargo xtask bench` downloads it")?;
+    command.arg(format!("{PEERS}python_locks.py")).arg(subject);
     let installed = command.get_envs().find(|(name, _)| *name == "PYTHONPATH").and_then(|(_, value)| value);
     let path = std::env::join_paths(installed.into_iter().chain([site.as_os_str()]))?;
     command.env("PYTHONPATH", path).arg(url);
     Ok(command)
 }
 
-pub(super) fn go(library: &str, url: &str) -> Result<Command, BoxError> {
+pub(super) fn go(library: &str, addresses: &[String]) -> Result<Command, BoxError> {
     let program = output("go")?;
     build(Command::new(require("go")?).args(["build", "-o"]).arg(&program), "go")?;
     let mut command = Command::new(program);
-    command.arg(library).arg(super::address(url)?);
+    command.arg(library).args(addresses);
     Ok(command)
 }
 
-pub(super) fn redisson(url: &str) -> Result<Command, BoxError> {
-    java(&redisson_class_path()?, &["RedissonPeer", url])
+pub(super) fn java(main: &[&str], url: &str, warm_up: u32) -> Result<Command, BoxError> {
+    jvm(&peers_class_path()?, main, url, warm_up)
 }
 
-/// Compiles the Java binding, with the library beside this executable, and the program that compares it with Redisson.
-pub(super) fn java_threads(library: &str, url: &str) -> Result<Command, BoxError> {
-    let (out, here) = (output("java")?.display().to_string(), std::env::current_exe()?.with_file_name(""));
+/// Compiles the Java binding, with the library beside this executable, and the program that measures it.
+pub(super) fn java_binding(url: &str, warm_up: u32) -> Result<Command, BoxError> {
+    let (out, here) = (output("binding")?.display().to_string(), std::env::current_exe()?.with_file_name(""));
     let native = format!("-Dnative.directory={}", here.display());
     build(maven(&out)?.args([&native, "compile"]), "../../../bindings/java")?;
-    let class_path = format!("{out}/peer:{out}/classes:{}", redisson_class_path()?);
+    let class_path = format!("{out}/peer:{out}/classes:{}", peers_class_path()?);
     let flags =
         ["-Xlint:all,-path", "-Werror", "-proc:none", "-d", &format!("{out}/peer"), "-cp", &class_path];
-    build(Command::new(require("javac")?).args(flags).arg("ThreadsPeer.java"), "java")?;
-    java(&class_path, &["ThreadsPeer", library, url])
+    build(Command::new(require("javac")?).args(flags).arg("LeaseholdPeer.java"), "java")?;
+    jvm(&class_path, &["LeaseholdPeer"], url, warm_up)
 }
 
-fn redisson_class_path() -> Result<String, BoxError> {
-    let out = output("redisson")?.display().to_string();
-    build(&mut maven(&out)?, "redisson")?;
+fn peers_class_path() -> Result<String, BoxError> {
+    let out = output("java")?.display().to_string();
+    build(&mut maven(&out)?, "java")?;
     Ok(format!("{out}/classes:{}", std::fs::read_to_string(format!("{out}/classpath"))?))
 }
 
@@ -74,9 +81,10 @@ fn maven(out: &str) -> Result<Command, BoxError> {
     Ok(command)
 }
 
-fn java(class_path: &str, arguments: &[&str]) -> Result<Command, BoxError> {
+fn jvm(class_path: &str, main: &[&str], url: &str, warm_up: u32) -> Result<Command, BoxError> {
     let mut command = Command::new(require("java")?);
-    command.args(["-cp", class_path, "-Dslf4j.internal.verbosity=ERROR"]).args(arguments);
+    command.args(["-cp", class_path, "-Dslf4j.internal.verbosity=ERROR", &format!("-Dwarm.up={warm_up}")]);
+    command.args(main).arg(url);
     Ok(command)
 }
 
@@ -85,9 +93,16 @@ fn output(name: &str) -> Result<PathBuf, BoxError> {
     Ok(std::env::current_exe()?.with_file_name("peers").join(name))
 }
 
+/// Runs a build command, unless it has already succeeded in this run.
 fn build(command: &mut Command, folder: &str) -> Result<(), BoxError> {
+    static DONE: Mutex<Vec<String>> = Mutex::new(Vec::new());
+    let (mut done, line) = (DONE.lock().unwrap_or_else(PoisonError::into_inner), format!("{command:?}"));
+    if done.contains(&line) {
+        return Ok(());
+    }
     let output = command.current_dir(format!("{PEERS}{folder}")).output()?;
     if output.status.success() {
+        done.push(line);
         return Ok(());
     }
     Err(format!("the build failed: {}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()))

@@ -8,6 +8,7 @@ use sqlx::mysql::MySqlPoolOptions;
 
 use crate::round::LockClient;
 
+const PAUSE: Duration = Duration::from_millis(10);
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS polled (name INTEGER PRIMARY KEY, held INTEGER)";
 const ACQUIRE: &str = "UPDATE polled SET held = 1 WHERE name = 1 AND held = 0";
 const RELEASE: &str = "UPDATE polled SET held = 0 WHERE name = 1";
@@ -49,9 +50,8 @@ impl LockClient for Polling {
     fn lock(&self, _name: &str) {}
 
     async fn acquire(&self, (): &()) -> Result<(), BoxError> {
-        let pause = Duration::from_millis(if matches!(self, Self::Postgres(_)) { 10 } else { 50 });
         while self.changed_by(ACQUIRE).await? == 0 {
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(PAUSE).await;
         }
         Ok(())
     }

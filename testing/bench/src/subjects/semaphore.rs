@@ -13,12 +13,12 @@ use crate::protocol::RoundResult;
 const PERMITS: u32 = 5;
 const WORK: Duration = Duration::from_millis(10);
 
-/// Runs the tasks under a semaphore of `client`, or else under tokio's. The first error fails the round.
-pub(super) async fn run_round(client: Option<&Leasehold>, tasks: usize) -> Result<RoundResult, BoxError> {
+/// Runs the tasks under a semaphore of `client`. An error or a holder too many fails the round.
+pub(super) async fn run_round(client: &Leasehold, tasks: usize) -> Result<RoundResult, BoxError> {
     let (clock, local) = (Clock::system(), Arc::new(Semaphore::new(PERMITS as usize)));
     let (started, mut running) = (clock.now(), JoinSet::new());
     for _ in 0..tasks {
-        running.spawn(run_task(client.cloned(), local.clone()));
+        running.spawn(run_task(client.clone(), local.clone()));
     }
     while let Some(done) = running.join_next().await {
         done??;
@@ -27,12 +27,7 @@ pub(super) async fn run_round(client: Option<&Leasehold>, tasks: usize) -> Resul
     Ok(RoundResult { pairs: tasks as u64, spent_us, ..RoundResult::default() })
 }
 
-async fn run_task(client: Option<Leasehold>, local: Arc<Semaphore>) -> Result<(), BoxError> {
-    let Some(client) = client else {
-        let _permit = local.acquire().await?;
-        tokio::time::sleep(WORK).await;
-        return Ok(());
-    };
+async fn run_task(client: Leasehold, local: Arc<Semaphore>) -> Result<(), BoxError> {
     let lease = client.semaphore("smtp", PERMITS).acquire().await?;
     let permit = local.try_acquire().map_err(|_| "the semaphore has more holders than permits")?;
     tokio::time::sleep(WORK).await;

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use leasehold_core::StoreUrl;
 use leasehold_harness::BoxError;
+use redis::{Client, TlsCertificates};
 use rslock::{Lock, LockManager};
 
+use super::addresses;
 use crate::round::LockClient;
 
 const TTL: Duration = Duration::from_secs(30);
@@ -12,8 +15,16 @@ const TTL: Duration = Duration::from_secs(30);
 pub(super) struct Rslock(LockManager);
 
 impl Rslock {
-    pub(super) fn open(url: &str) -> Self {
-        Self(LockManager::new(vec![url]))
+    /// Connects to one server with TLS and the URL's password, or to any number of servers with neither.
+    pub(super) fn open(url: &str) -> Result<Self, BoxError> {
+        if let Some(ca) = url.parse::<StoreUrl>()?.options.get("ca") {
+            let certificates = TlsCertificates { client_tls: None, root_cert: Some(std::fs::read(ca)?) };
+            let client = Client::build_with_tls(url.split('?').next().unwrap_or(url), certificates)?;
+            return Ok(Self(LockManager::from_clients(vec![client])));
+        }
+        Ok(Self(LockManager::new(
+            addresses(url)?.iter().map(|address| format!("redis://{address}")).collect(),
+        )))
     }
 }
 

@@ -1,19 +1,18 @@
-//! ZooKeeper baselines: creating and deleting a node, and the lock of the `zookeeper-client` crate.
+//! The lock of the `zookeeper-client` crate.
 
 use leasehold_harness::BoxError;
 use zookeeper_client::{Acls, Client, CreateMode, LockOptions, LockPrefix};
 
-use super::address;
+use super::addresses;
 use crate::round::LockClient;
 
 pub(super) struct ZooKeeper {
     client: Client,
-    by_recipe: bool,
 }
 
 impl ZooKeeper {
-    pub(super) async fn open(url: &str, by_recipe: bool) -> Result<Self, BoxError> {
-        Ok(Self { client: Client::connect(&address(url)?).await?, by_recipe })
+    pub(super) async fn open(url: &str) -> Result<Self, BoxError> {
+        Ok(Self { client: Client::connect(&addresses(url)?.join(",")).await? })
     }
 }
 
@@ -27,10 +26,6 @@ impl LockClient for ZooKeeper {
 
     async fn acquire(&self, lock: &String) -> Result<String, BoxError> {
         let acls = Acls::anyone_all();
-        if !self.by_recipe {
-            self.client.create(lock, b"", &CreateMode::Ephemeral.with_acls(acls)).await?;
-            return Ok(lock.clone());
-        }
         let options = LockOptions::new(acls).with_ancestor_options(CreateMode::Persistent.with_acls(acls))?;
         let held = self.client.lock(LockPrefix::new_curator(lock, "lock-")?, b"", options).await?;
         // Dropping the guard would delete the node a second time and skew the result.

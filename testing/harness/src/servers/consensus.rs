@@ -38,19 +38,17 @@ impl Consensus {
         })
     }
 
-    /// Starts one server for clients that stand for those of many hosts. Third-party clients may need it `without_login`.
+    /// Starts one server for clients that stand for those of many hosts.
     ///
     /// # Errors
     ///
     /// As [`start`](Self::start).
-    pub fn for_many_hosts(kind: ConsensusKind, without_login: bool) -> Result<Self, StartError> {
-        let (mut zookeeper, mut etcd) = (ZooKeeper::default().for_many_hosts(), Etcd::default());
-        if without_login {
-            (zookeeper, etcd) = (zookeeper.without_login(), etcd.without_login());
-        }
+    pub fn for_many_hosts(kind: ConsensusKind) -> Result<Self, StartError> {
         Ok(match kind {
-            ConsensusKind::ZooKeeper => Self::ZooKeeper(Ensemble::start(1, &zookeeper)?),
-            ConsensusKind::Etcd => Self::Etcd(Members::start(1, &etcd)?),
+            ConsensusKind::ZooKeeper => {
+                Self::ZooKeeper(Ensemble::start(1, &ZooKeeper::default().for_many_hosts())?)
+            }
+            ConsensusKind::Etcd => Self::Etcd(Members::start(1, &Etcd::default())?),
         })
     }
 

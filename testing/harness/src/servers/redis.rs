@@ -33,24 +33,11 @@ pub struct Redis {
     pub certificates: Option<PathBuf>,
     /// The host of a test network to run on, instead of this machine.
     pub host: Option<Host>,
-    /// A wrapper command, such as a profiler with its flags.
-    pub wrapper: Vec<String>,
-    /// Another `redis-server` than the default one.
-    pub program: Option<PathBuf>,
 }
 
 impl Default for Redis {
     fn default() -> Self {
-        Self {
-            lines: Vec::new(),
-            password: true,
-            clock: None,
-            tls: false,
-            certificates: None,
-            host: None,
-            wrapper: Vec::new(),
-            program: None,
-        }
+        Self { lines: Vec::new(), password: true, clock: None, tls: false, certificates: None, host: None }
     }
 }
 
@@ -246,10 +233,8 @@ impl Recipe for Redis {
         lines.extend(self.lines.iter().cloned());
         let file = folder.join("redis.conf");
         std::fs::write(&file, lines.join("\n") + "\n")?;
-        let program = self.program.as_deref().unwrap_or(program);
-        let args: Vec<&Path> = self.wrapper.iter().map(Path::new).chain([program]).collect();
-        let mut command = Host::command_on(self.host.as_ref(), args[0]);
-        command.args(&args[1..]).arg(file).current_dir(folder);
+        let mut command = Host::command_on(self.host.as_ref(), program);
+        command.arg(file).current_dir(folder);
         if let Some(library) = &self.clock {
             clock::install(&mut command, library, folder)?;
         }

@@ -62,9 +62,7 @@ impl Standalone {
             }
             Kind::Redis => Redis::default().start().map(Self::Redis),
             Kind::Etcd => Consensus::start(ConsensusKind::Etcd, 1).map(Self::Consensus),
-            Kind::Zookeeper => {
-                Consensus::for_many_hosts(ConsensusKind::ZooKeeper, false).map(Self::Consensus)
-            }
+            Kind::Zookeeper => Consensus::for_many_hosts(ConsensusKind::ZooKeeper).map(Self::Consensus),
             Kind::Postgres => database(Database::Postgres),
             Kind::Mariadb => database(Database::MariaDb),
             Kind::Mysql => database(Database::MySql),

@@ -33,6 +33,8 @@ pub struct ZooKeeper {
     pub lines: Vec<String>,
     /// Java system properties, such as `jute.maxbuffer=4096`.
     pub properties: Vec<String>,
+    /// Options of the JVM, which override those of the tests.
+    java_options: Vec<String>,
     /// The host of a test network to run on, instead of this machine.
     pub host: Option<Host>,
     /// A second client port, for TLS.
@@ -87,6 +89,13 @@ impl ZooKeeper {
     #[must_use]
     pub fn sasl_user(mut self, user: &str, password: &str) -> Self {
         self.sasl_users.push((user.to_owned(), password.to_owned()));
+        self
+    }
+
+    /// Adds an option of the JVM, such as `-Xmx1g`.
+    #[must_use]
+    pub fn java_option(mut self, option: impl Into<String>) -> Self {
+        self.java_options.push(option.into());
         self
     }
 
@@ -204,7 +213,17 @@ impl Recipe for ZooKeeper {
     }
 
     fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
-        let Self { lines, properties, host, secure_port, is_open, sasl_users, member, peer_ports: _ } = self;
+        let Self {
+            lines,
+            properties,
+            java_options,
+            host,
+            secure_port,
+            is_open,
+            sasl_users,
+            member,
+            peer_ports: _,
+        } = self;
         let data = folder.join("data");
         std::fs::create_dir_all(&data)?;
         if let Some(member) = member {
@@ -251,7 +270,7 @@ impl Recipe for ZooKeeper {
         std::fs::write(&file, all.join("\n") + "\n")?;
         let mut command = Host::command_on(host.as_ref(), program);
         // Many servers run at once.
-        command.arg("-Xmx192m");
+        command.arg("-Xmx192m").args(java_options);
         command.args(properties.iter().map(|property| format!("-D{property}")));
         command.arg(MAIN).arg(file).current_dir(folder);
         Ok(command)

@@ -80,7 +80,7 @@ async fn on_sql(database: Database) {
 }
 
 async fn on_consensus(kind: ConsensusKind) {
-    let Some(server) = or_skip(Consensus::for_many_hosts(kind, false)) else { return };
+    let Some(server) = or_skip(Consensus::for_many_hosts(kind)) else { return };
     // The minimum lease on these servers.
     let ttl = Duration::from_secs(2);
     contend(Some(server.url()), 32, Duration::from_millis(20), ttl, ttl * 3).await;

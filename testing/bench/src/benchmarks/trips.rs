@@ -1,0 +1,82 @@
+//! Counts the sequential round trips of `leasehold run --once daily`, on servers that demand a login.
+
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use leasehold_harness::BoxError;
+use leasehold_harness::servers::database::Database;
+use leasehold_harness::servers::etcd::{self, Etcd};
+use leasehold_harness::servers::redis::{self, Redis};
+use leasehold_harness::servers::zookeeper::{self, ZooKeeper};
+use leasehold_harness::servers::{Server, mysql, postgres};
+
+use super::Rows;
+use crate::delay::DelayProxy;
+use crate::report::Row;
+use crate::runner::Budget;
+
+/// Long enough that the client sends all that it can before a reply arrives.
+const DELAY: Duration = Duration::from_millis(40);
+/// A count can vary by one with the order of concurrent requests, so it is the median of several jobs.
+const MAX_JOBS: usize = 3;
+
+pub(super) fn redis(budget: Budget) -> Rows {
+    measure("Redis", &Redis::default().start()?, redis::url, budget)
+}
+
+pub(super) fn postgres(budget: Budget) -> Rows {
+    measure("PostgreSQL", &Database::Postgres.start(&[], false)?, postgres::url, budget)
+}
+
+pub(super) fn mysql(budget: Budget) -> Rows {
+    let mut rows = measure("MySQL", &Database::MySql.start(&[], false)?, mysql::url, budget)?;
+    rows.extend(measure("MariaDB", &Database::MariaDb.start(&[], false)?, mysql::url, budget)?);
+    Ok(rows)
+}
+
+pub(super) fn etcd(budget: Budget) -> Rows {
+    measure("etcd", &Etcd::default().start()?, etcd::url, budget)
+}
+
+pub(super) fn zookeeper(budget: Budget) -> Rows {
+    measure("ZooKeeper", &ZooKeeper::default().line("tickTime=2000").start()?, zookeeper::url, budget)
+}
+
+fn measure(store: &str, server: &Server, url: fn(&Server) -> String, budget: Budget) -> Rows {
+    let url = url(server);
+    // Another job has created the tables and loaded the scripts.
+    run(&url, "earlier", "daily", true)?;
+    let count = |job: &str, key, is_due| -> Result<u32, BoxError> {
+        let proxy = DelayProxy::start(server.address(), DELAY)?;
+        run(&url.replace(&server.address().to_string(), &proxy.address().to_string()), job, key, is_due)?;
+        Ok(proxy.stop()?)
+    };
+    let [mut first, mut daily, mut done] = [const { Vec::new() }; 3];
+    for job in (0..budget.rounds.min(MAX_JOBS)).map(|number| format!("job-{number}")) {
+        first.push(count(&format!("new-{job}"), "daily", true)?);
+        // A literal key stands for the marker of the day before.
+        run(&url, &job, "yesterday", true)?;
+        daily.push(count(&job, "daily", true)?);
+        done.push(count(&job, "daily", false)?);
+    }
+    println!("{store}: daily {daily:?}, first {first:?}, already done {done:?}");
+    let median = |mut counts: Vec<u32>| {
+        counts.sort_unstable();
+        counts[counts.len() / 2]
+    };
+    Ok(vec![Row::trips(store, [daily, first, done].map(median))])
+}
+
+/// Runs a job, and checks that its command ran if and only if it was due.
+fn run(url: &str, job: &str, key: &str, is_due: bool) -> Result<(), BoxError> {
+    let mut command = Command::new(std::env::current_exe()?.with_file_name("leasehold"));
+    // The user's own settings must not apply.
+    command.env_clear().env("LEASEHOLD_STORE", url).stdin(Stdio::null());
+    let output = command.args(["run", job, "--once", key, "--", "/bin/sh", "-c", "echo ran"]).output()?;
+    if output.status.success() && (output.stdout == b"ran\n") == is_due {
+        return Ok(());
+    }
+    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    Err(format!("`run {job} --once {key}` ended with {} and printed {stdout:?}: {stderr}", output.status)
+        .into())
+}
