@@ -1,10 +1,12 @@
 //! Markers and run history. Markers and records are persistent nodes whose age depends only on the
 //! servers' clock.
 
+mod read;
 pub(crate) mod sweep;
 
 use std::time::Duration;
 
+use futures_util::future::{OptionFuture, join, join3};
 use leasehold_core::store_support::retention::{MAX_RECORDS, TRIM_EVERY, excess_with_headroom};
 use leasehold_core::{LockName, Marker, MarkerKind, MarkerOutcome, Record, RecordId, StoreErrorKind};
 
@@ -12,7 +14,8 @@ use crate::conn::Session;
 use crate::conn::client::{MAX_CHILDREN, check_children, check_data};
 use crate::conn::protocol::{CreateMode, Error, Permission, Stat};
 use crate::error::{Failure, Result};
-use crate::schema::paths::{lock_name, parent};
+use crate::ledger::read::{last, read_directory, survey_ahead};
+use crate::schema::paths::lock_name;
 use crate::state::Context;
 use crate::state::cooldown::server_time;
 
@@ -30,23 +33,29 @@ pub(crate) async fn create_marker(cx: &Context, marker: &Marker) -> Result<Marke
     let session = cx.sessions.any().await?;
     let path = cx.paths.marker(*kind, name, key);
     let data = marker.to_words();
+    let (directory, node) = path.rsplit_once('/').unwrap_or_default();
+    let may_be_missing = cx.surveys.with(directory, cx.clock.now(), |nodes| {
+        let was_empty = nodes.is_empty();
+        nodes.insert(node.to_owned());
+        was_empty
+    });
     for _ in 0..MAX_ATTEMPTS {
-        let directory = session.ensure_container(parent(&path), Permission::NONE);
-        match session.try_create(&path, &data, CreateMode::Persistent, directory).await? {
+        let new = (&*path, &*data, CreateMode::Persistent);
+        match session.create_in_container(new, Permission::NONE, may_be_missing == Some(true)).await? {
             Ok(_) => return Ok(MarkerOutcome::Made),
             Err(Error::NodeExists) => {}
-            // The parent directory was removed concurrently.
-            Err(Error::NoNode) => continue,
             Err(error) => return Err(error.into()),
         }
-        let Some((data, stat)) = session.read(&path).await? else { continue };
-        check_data(&path, &stat)?;
-        let now = server_time(cx, &session).await?;
+        let (now, found) = join(server_time(cx, &session), session.read(&path)).await;
+        let Some((data, stat)) = found? else { continue };
+        check_data(&path, &stat).inspect_err(|_| {
+            cx.surveys.with(directory, cx.clock.now(), |nodes| nodes.remove(node));
+        })?;
+        let now = now?;
         if let Some(existing) = parse_marker(*kind, name, &data, &stat, now)? {
             return Ok(MarkerOutcome::Already(Box::new(existing)));
         }
         // The marker has expired. Another client may delete it first.
-        let (directory, node) = path.rsplit_once('/').unwrap_or_default();
         let is_expired = |data: &[u8], stat: &Stat| is_expired_marker(*kind, name, data, stat, now);
         session.delete_if(directory, &[node.to_owned()], is_expired).await?;
     }
@@ -56,12 +65,12 @@ pub(crate) async fn create_marker(cx: &Context, marker: &Marker) -> Result<Marke
 pub(crate) async fn read_markers(cx: &Context, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
     let session = cx.sessions.any().await?;
     let all = cx.paths.markers(kind, name);
-    let nodes = list_or_remove(&session, &all).await?;
-    if nodes.is_empty() {
-        return Ok(Vec::new());
+    if kind == MarkerKind::Once {
+        survey_ahead(cx, &session, name);
     }
-    let now = server_time(cx, &session).await?;
-    let mut found = read_all(&session, &all, nodes).await?;
+    let Some((mut found, now)) = read_directory(cx, &session, &all, usize::MAX).await? else {
+        return Ok(Vec::new());
+    };
     // Newest first.
     found.sort_by_key(|(_, _, stat)| std::cmp::Reverse(stat.czxid));
     let (mut markers, mut expired) = (Vec::new(), Vec::new());
@@ -77,7 +86,14 @@ pub(crate) async fn read_markers(cx: &Context, kind: MarkerKind, name: &LockName
             None => expired.push(node),
         }
     }
-    session.delete_if(&all, &expired, |data, stat| is_expired_marker(kind, name, data, stat, now)).await?;
+    if !expired.is_empty() {
+        let name = name.clone();
+        // The result does not depend on this, and a later read or sweep removes what it leaves.
+        tokio::spawn(async move {
+            let is_expired = |data: &[u8], stat: &Stat| is_expired_marker(kind, &name, data, stat, now);
+            drop(session.delete_if(&all, &expired, is_expired).await);
+        });
+    }
     Ok(markers)
 }
 
@@ -89,11 +105,21 @@ pub(crate) async fn delete_marker(
 ) -> Result<bool> {
     let session = cx.sessions.any().await?;
     let path = cx.paths.marker(kind, name, key);
-    let Some((data, stat)) = session.read(&path).await? else { return Ok(false) };
-    let marker = parse_marker(kind, name, &data, &stat, server_time(cx, &session).await?);
+    let (directory, node) = path.rsplit_once('/').unwrap_or_default();
+    let mut is_small = cx.surveys.with(directory, cx.clock.now(), |nodes| nodes.remove(node)) == Some(true);
+    if !is_small {
+        let Some(stat) = session.stat_synced(&path).await? else { return Ok(false) };
+        is_small = check_data(&path, &stat).is_ok();
+    }
+    let read = OptionFuture::from(is_small.then(|| session.read_unchecked(&path)));
+    let (now, found, deleted) =
+        join3(server_time(cx, &session), read, session.delete_reusable(&path, None)).await;
     // A marker that cannot be read can still be removed by its key.
-    let was_active = !matches!(marker, Ok(None));
-    match session.delete_reusable(&path, None).await? {
+    let was_active = match (found, now) {
+        (Some(Ok(Some((data, stat)))), Ok(now)) => !is_expired_marker(kind, name, &data, &stat, now),
+        _ => true,
+    };
+    match deleted? {
         Ok(()) => Ok(was_active),
         Err(Error::NoNode) => Ok(false),
         Err(error) => Err(error.into()),
@@ -105,17 +131,12 @@ pub(crate) async fn append_record(cx: &Context, record: &Record) -> Result<Recor
     let directory = cx.paths.records(&record.name);
     let path = format!("{directory}/r-");
     let data = record.to_words();
-    let mut created = Err(Error::NoNode);
-    for _ in 0..MAX_ATTEMPTS {
-        // Under an open root, any client may lock a name and start its history.
-        let make = session.ensure_container(&directory, Permission::CREATE | Permission::READ);
-        created = session.try_create(&path, &data, CreateMode::PersistentSequential, make).await?;
-        // The directory may have been removed again because it was empty.
-        if !matches!(created, Err(Error::NoNode)) {
-            break;
-        }
-    }
-    let (stat, number) = created?;
+    let may_be_missing = cx.surveys.with(&directory, cx.clock.now(), |nodes| nodes.is_empty()) == Some(true);
+    // Under an open root, any client may lock a name and start its history.
+    let anyone = Permission::CREATE | Permission::READ;
+    let new = (&*path, &*data, CreateMode::PersistentSequential);
+    let (stat, number) = session.create_in_container(new, anyone, may_be_missing).await??;
+    cx.surveys.with(&directory, cx.clock.now(), |nodes| nodes.insert(format!("r-{number:010}")));
     if usize::try_from(number).is_ok_and(|number| number % TRIM_EVERY == TRIM_EVERY - 1) {
         trim_records(&session, &directory).await?;
     }
@@ -154,29 +175,12 @@ pub(crate) async fn read_records(
     max: usize,
 ) -> Result<Vec<(RecordId, Record)>> {
     let session = cx.sessions.any().await?;
-    let directories = match name {
-        Some(name) => vec![cx.paths.records(name)],
-        None => {
-            let all = cx.paths.all_records();
-            let nodes = session.directory(&all).await?;
-            nodes
-                .iter()
-                .filter(|node| lock_name(node).is_some())
-                .map(|node| format!("{all}/{node}"))
-                .collect()
-        }
+    let read = match name {
+        Some(name) => read_directory(cx, &session, &cx.paths.records(name), max).await?,
+        None => read_records_of_all_locks(cx, &session, max).await?,
     };
-    let mut found = Vec::new();
-    for batch in directories.chunks(MAX_CONCURRENT_LOCKS) {
-        let reads = batch.iter().map(|directory| read_newest(&session, directory, max));
-        found.extend(futures_util::future::try_join_all(reads).await?.into_iter().flatten());
-        found.sort_by_key(|(_, _, stat)| stat.czxid);
-        found.drain(..found.len().saturating_sub(max));
-    }
-    if found.is_empty() {
-        return Ok(Vec::new());
-    }
-    let now = server_time(cx, &session).await?;
+    let Some((mut found, now)) = read else { return Ok(Vec::new()) };
+    found.sort_by_key(|(_, _, stat)| stat.czxid);
     let mut records = Vec::new();
     for (_, data, stat) in &found {
         let id = record_id(stat)?;
@@ -187,6 +191,28 @@ pub(crate) async fn read_records(
         }
     }
     Ok(records)
+}
+
+/// Returns the newest `max` records and the server's time, or `None` if there are no records.
+async fn read_records_of_all_locks(
+    cx: &Context,
+    session: &Session,
+    max: usize,
+) -> Result<Option<(Vec<NodeData>, i64)>> {
+    let all = cx.paths.all_records();
+    let nodes = session.directory(&all).await?.into_iter().filter(|node| lock_name(node).is_some());
+    let directories: Vec<_> = nodes.map(|node| format!("{all}/{node}")).collect();
+    let mut found = Vec::new();
+    for batch in directories.chunks(MAX_CONCURRENT_LOCKS) {
+        let reads = batch.iter().map(|directory| read_newest(session, directory, max));
+        found.extend(futures_util::future::try_join_all(reads).await?.into_iter().flatten());
+        found.sort_by_key(|(_, _, stat)| stat.czxid);
+        found.drain(..found.len().saturating_sub(max));
+    }
+    if found.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some((found, server_time(cx, session).await?)))
 }
 
 /// Lists one lock's markers or records, and removes the directory if it is empty. Version 0.1.0 did not create
@@ -203,10 +229,7 @@ async fn list_or_remove(session: &Session, directory: &str) -> Result<Vec<String
 
 /// Reads the newest `max` records in a directory.
 async fn read_newest(session: &Session, directory: &str, max: usize) -> Result<Vec<NodeData>> {
-    let mut nodes = list_or_remove(session, directory).await?;
-    nodes.sort_unstable();
-    let nodes = nodes.split_off(nodes.len().saturating_sub(max));
-    read_all(session, directory, nodes).await
+    read_all(session, directory, last(list_or_remove(session, directory).await?, max)).await
 }
 
 /// Reads the given children of a directory, skipping any that have been deleted.

@@ -6,6 +6,7 @@ pub(crate) mod listing;
 pub(crate) mod queue;
 pub(crate) mod relocate;
 pub(crate) mod size;
+pub(crate) mod surveys;
 
 use std::collections::VecDeque;
 use std::sync::OnceLock;
@@ -23,6 +24,7 @@ use crate::schema::paths::Paths;
 use crate::state::claims::LocalClaims;
 use crate::state::listing::Candidates;
 use crate::state::size::CheckedSizes;
+use crate::state::surveys::Surveys;
 
 /// What the operations of one store share.
 pub(crate) struct Context {
@@ -35,6 +37,7 @@ pub(crate) struct Context {
     /// The nodes that unfinished sweeps have yet to examine.
     pub(crate) sweeps: Listings<VecDeque<String>>,
     pub(crate) checked: CheckedSizes,
+    pub(crate) surveys: Surveys,
     pub(crate) clock: Clock,
     /// The number of consecutive claims that had to wait.
     pub(crate) wait_streak: AtomicUsize,
@@ -57,6 +60,7 @@ impl Context {
             listings: Listings::default(),
             sweeps: Listings::default(),
             checked: CheckedSizes::default(),
+            surveys: Surveys::default(),
             clock,
             wait_streak: AtomicUsize::new(0),
             slow_link: AtomicBool::new(false),

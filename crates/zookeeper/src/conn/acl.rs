@@ -3,9 +3,12 @@
 use leasehold_core::StoreErrorKind;
 
 use crate::conn::Session;
-use crate::conn::protocol::{Acl, CreateMode, Error, Permission};
+use crate::conn::protocol::{Acl, CreateMode, Error, Permission, Stat};
 use crate::error::{Failure, Result};
 use crate::schema::paths::parent;
+
+/// How often a node is created again because its container was missing. The servers delete empty ones at any time.
+const MAX_ATTEMPTS: usize = 8;
 
 impl Session {
     /// Returns the ACL of this session's nodes.
@@ -49,6 +52,28 @@ impl Session {
             self.ensure_common(parent(path), anyone).await?;
         }
         self.call(self.client.mkdir(path, &container)).await
+    }
+
+    /// Creates a node in a [container](Self::ensure_container), and returns ZooKeeper's result. A container that
+    /// `may_be_missing` is created in the same round trip.
+    pub(crate) async fn create_in_container(
+        &self,
+        (path, data, mode): (&str, &[u8], CreateMode),
+        anyone: Permission,
+        mut may_be_missing: bool,
+    ) -> Result<Result<(Stat, i64), Error>> {
+        for _ in 0..MAX_ATTEMPTS {
+            if may_be_missing {
+                // The next request shows whether this has succeeded.
+                drop(self.client.create(parent(path), b"", &CreateMode::Container.with_acls(&self.acls)));
+            }
+            match self.try_call(self.client.create(path, data, &mode.with_acls(&self.acls))).await? {
+                Err(Error::NoNode) if may_be_missing => self.ensure_container(parent(path), anyone).await?,
+                Err(Error::NoNode) => may_be_missing = true,
+                created => return Ok(created),
+            }
+        }
+        Ok(Err(Error::NoNode))
     }
 
     /// Returns no entries if the root does not exist or its ACL may not be read.

@@ -1,7 +1,9 @@
 //! Requests for single nodes, with the usual handling of missing and existing nodes.
 
+use futures_util::future::join;
+
 use crate::conn::Session;
-use crate::conn::protocol::{CreateMode, Error, MultiWriteError, Stat};
+use crate::conn::protocol::{Error, MultiWriteError, Stat};
 use crate::error::{Failure, Result};
 
 /// The maximum size of the data that is read from a node.
@@ -33,6 +35,17 @@ impl Session {
         self.call(self.client.check_stat(path)).await
     }
 
+    /// Makes the server catch up with its leader before it executes this session's later requests.
+    pub(crate) async fn sync(&self, path: &str) -> Result<()> {
+        self.call(self.client.sync(path)).await
+    }
+
+    /// Like `stat`, after a [`sync`](Self::sync) in the same round trip.
+    pub(crate) async fn stat_synced(&self, path: &str) -> Result<Option<Stat>> {
+        let (synced, stat) = join(self.sync(path), self.stat(path)).await;
+        synced.and(stat)
+    }
+
     /// Returns a node's data and stat, or `None` if it does not exist. Data that fails [`check_data`] is not
     /// Leasehold's, and is returned as empty.
     pub(crate) async fn read(&self, path: &str) -> Result<Option<(Vec<u8>, Stat)>> {
@@ -40,6 +53,11 @@ impl Session {
         if stat.data_length == 0 || check_data(path, &stat).is_err() {
             return Ok(Some((Vec::new(), stat)));
         }
+        self.read_unchecked(path).await
+    }
+
+    /// Like `read`, for a node whose size has been checked.
+    pub(crate) async fn read_unchecked(&self, path: &str) -> Result<Option<(Vec<u8>, Stat)>> {
         match self.try_call(self.client.get_data(path)).await? {
             Ok(found) => Ok(Some(found)),
             Err(Error::NoNode) => Ok(None),
@@ -75,24 +93,6 @@ impl Session {
                 MultiWriteError::OperationFailed { source, .. } | MultiWriteError::RequestFailed { source },
             ) => Err(source.into()),
         }
-    }
-
-    /// Creates a node, and returns ZooKeeper's result. If its directory is missing, awaits `make_directory` and
-    /// tries again.
-    pub(crate) async fn try_create(
-        &self,
-        path: &str,
-        data: &[u8],
-        mode: CreateMode,
-        make_directory: impl Future<Output = Result<()>>,
-    ) -> Result<Result<(Stat, i64), Error>> {
-        let options = mode.with_acls(self.acls());
-        let create = || self.try_call(self.client().create(path, data, &options));
-        match create().await? {
-            Err(Error::NoNode) => make_directory.await?,
-            created => return Ok(created),
-        }
-        create().await
     }
 
     /// Replaces a node's data. Returns `false` if the node does not exist.

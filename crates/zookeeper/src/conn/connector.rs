@@ -103,12 +103,11 @@ impl Connector {
     }
 
     async fn attempt(&self, dialer: Dialer, options: SessionOptions) -> Result<Client> {
-        let started = self.clock.now();
+        let (started, exchanges) = (self.clock.now(), dialer.exchanges());
         match Client::connect(dialer, options).await {
             Ok(client) => {
                 self.reached.store(true, Ordering::Relaxed);
-                // The handshake is followed by a login or a ping.
-                self.round_trip.record(self.clock.now().since(started) / 2);
+                self.round_trip.record(self.clock.now().since(started) / exchanges);
                 Ok(client)
             }
             Err(failure) if failure.kind() == StoreErrorKind::Unavailable => {

@@ -21,8 +21,9 @@ use crate::schema::paths::Paths;
 const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
 /// The interval between checks for idle sessions.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The TTL used for a session that is opened without a claim.
-const DEFAULT_TTL: Duration = Duration::from_secs(10);
+/// The TTL used for a session that is opened without a claim. It is the library's default, so that most claims can use
+/// that session too.
+const DEFAULT_TTL: Duration = Duration::from_secs(30);
 /// The margin for a late ping from the leader, which pings its followers every half tick.
 const PING_MARGIN: Duration = Duration::from_millis(50);
 /// After a failed connection attempt, no new attempt is made for this long.
@@ -103,8 +104,9 @@ impl SessionPool {
         if self.dedicated {
             return Purpose::Dedicated(id, ttl);
         }
-        // All TTLs above the servers' limit get the same timeout.
-        Purpose::Shared(lock(&self.max_lifetime).map_or(ttl, |max| ttl.min(max)))
+        // All TTLs above the servers' limit get the same timeout. The session that found the limit has it too.
+        let max = *lock(&self.max_lifetime);
+        Purpose::Shared(max.filter(|max| ttl > *max && !self.slots.has(Purpose::Shared(ttl))).unwrap_or(ttl))
     }
 
     /// Returns the waiter session, which expires soon after its process dies. It is not opened while the servers are

@@ -48,6 +48,10 @@ impl Slots {
         (purpose, slots.entry(purpose).or_default().clone())
     }
 
+    pub(super) fn has(&self, purpose: Purpose) -> bool {
+        self.lock().contains_key(&purpose)
+    }
+
     /// Returns a connected session whose purpose `fits`, and counts that as a use. It prefers one that is in use anyway,
     /// so that the others can close, and then one that is not the waiters'.
     pub(super) fn connected(&self, now: BootTime, fits: impl Fn(&Purpose) -> bool) -> Option<Arc<Session>> {

@@ -1,5 +1,6 @@
 //! Claims: create a node at the end of the queue, then apply the admission rule to the nodes ahead of it.
 
+mod new_lock;
 mod no_wait;
 
 use std::sync::Arc;
@@ -14,9 +15,12 @@ use leasehold_core::{
 };
 
 use crate::conn::Session;
-use crate::conn::protocol::{CreateMode, Error};
+use crate::conn::protocol::{CreateMode, Error, Stat};
 use crate::error::{Failure, Result};
-use crate::ops::acquire::no_wait::{MAX_SEQUENCE_RACES, create_with_number, read_queue_and_next_number};
+use crate::ops::acquire::new_lock::create_with_directory;
+use crate::ops::acquire::no_wait::{
+    MAX_SEQUENCE_RACES, create_with_number, next_number, read_queue_and_next_number,
+};
 use crate::ops::cooldown::write_deferred_cooldown;
 use crate::ops::expire::{delete_own_nodes, start_expiry_task};
 use crate::ops::release::delete_claim_nodes;
@@ -30,7 +34,7 @@ use crate::state::queue::{
     token_from_zxid, token_of,
 };
 use crate::state::relocate::{move_claim, move_to_waiter_session};
-use crate::state::size::check_size;
+use crate::state::size::{Outline, check_size};
 
 /// How many times a claim is retried after its directory or its queue entry disappeared.
 const MAX_ATTEMPTS: usize = MAX_SEQUENCE_RACES + 8;
@@ -43,6 +47,23 @@ enum Step {
     Rejected(Rejection),
     /// The claim must be evaluated again, usually because its queue entry is gone.
     Retry,
+}
+
+/// Where a claim's node is to be created.
+#[derive(Clone, Copy)]
+enum Placement {
+    /// In a new directory.
+    First,
+    /// With this sequence number or not at all, for a non-waiting claim.
+    Numbered(u32),
+    Last,
+}
+
+/// A claim's new node, and what was read after its creation.
+struct Created {
+    stat: Stat,
+    view: QueueView,
+    has_tombstone: bool,
 }
 
 /// Submits or resubmits a claim and returns its status.
@@ -113,24 +134,30 @@ fn mark_spent(cx: &Context, claim: &Claim) {
 /// Submits a claim that has no known node.
 async fn submit_new(cx: &Context, claim: &Claim, attempt: usize, started: BootTime) -> Result<Step> {
     let session = initial_session(cx, claim).await?;
-    check_size(cx, &session, &claim.name).await?;
-    let mut number = None;
-    if claim.turn == QueuePolicy::Now {
-        // Check first, so that a non-waiting claim that cannot succeed never appears in the queue.
-        let (view, next) = read_queue_and_next_number(cx, &session, &claim.name).await?;
-        number =
-            Some(next).filter(|_| attempt < MAX_SEQUENCE_RACES && !fault!("zookeeper_try_stands_in_line"));
-        let ahead = view.entries.len();
-        if view.position_of(claim.id).is_none()
-            && let Some(next) = blocked_by(cx, &session, claim, &view, ahead).await?
-        {
-            cx.claims.insert(
-                claim.id,
-                LocalClaim::new(session, cx.paths.queue(&claim.name), claim.share, started),
-            );
-            return Ok(next);
+    let is_try = claim.turn == QueuePolicy::Now;
+    // A non-waiting claim checks first, so that it never appears in the queue if it cannot succeed.
+    let guesses = attempt == 0 && !is_try && cx.checked.is_likely_new(&claim.name, started);
+    let outline = if guesses { Outline::New } else { check_size(cx, &session, &claim.name).await? };
+    let numbered = |number| {
+        let insists = attempt < MAX_SEQUENCE_RACES && !fault!("zookeeper_try_stands_in_line");
+        if insists { Placement::Numbered(number) } else { Placement::Last }
+    };
+    let placement = match outline {
+        Outline::New if attempt == 0 => Placement::First,
+        Outline::Free(queue) if is_try => numbered(next_number(&queue)),
+        Outline::New | Outline::Unknown if is_try => {
+            let (view, number) = read_queue_and_next_number(cx, &session, &claim.name).await?;
+            if view.position_of(claim.id).is_none()
+                && let Some(next) = blocked_by(cx, &session, claim, &view, view.entries.len()).await?
+            {
+                let local = LocalClaim::new(session, cx.paths.queue(&claim.name), claim.share, started);
+                cx.claims.insert(claim.id, local);
+                return Ok(next);
+            }
+            numbered(number)
         }
-    }
+        Outline::New | Outline::Free(_) | Outline::Unknown => Placement::Last,
+    };
     // Record the node before creating it, so that cleanup looks for it even if the caller is cancelled.
     let queue = cx.paths.queue(&claim.name);
     let value = Some(session.claim_value(claim));
@@ -138,22 +165,20 @@ async fn submit_new(cx: &Context, claim: &Claim, attempt: usize, started: BootTi
         LocalClaim { sent: true, value, ..LocalClaim::new(session.clone(), queue, claim.share, started) };
     let _position_guard = local.position_guard.clone();
     cx.claims.insert(claim.id, local);
-    enqueue(cx, claim, &session, number, started).await
+    enqueue(cx, claim, &session, placement, started).await
 }
 
 /// Creates the claim's node and reads the queue in one round trip. A non-waiting claim passes the
-/// sequence `number` that the node must get.
-async fn enqueue(
+/// sequence `number` that the node must get. Returns `None` if there is no node.
+async fn create_in_queue(
     cx: &Context,
+    session: &Session,
     claim: &Claim,
-    session: &Arc<Session>,
     number: Option<u32>,
-    started: BootTime,
-) -> Result<Step> {
+) -> Result<Option<Created>> {
     let queue = cx.paths.queue(&claim.name);
     let path = format!("{queue}/{}", node_prefix(claim.id, claim.share));
     let create_mode = CreateMode::EphemeralSequential.with_acls(session.acls());
-    let sent = cx.clock.now();
     let client = session.client();
     let data = session.claim_value(claim).to_bytes();
     // A release of an unknown id writes a tombstone and then reads the queue. A claim does the opposite,
@@ -164,18 +189,33 @@ async fn enqueue(
     };
     let read = read_queue_and_tombstone(cx, session, &claim.name, Some(claim.id));
     let (created, read) = join(session.try_call(created), read).await;
-    let stat = match created? {
-        Ok(Some(stat)) => stat,
-        Ok(None) => return start_over(cx, claim),
+    match created? {
+        Ok(Some(stat)) => read.map(|(view, has_tombstone)| Some(Created { stat, view, has_tombstone })),
+        Ok(None) => Ok(None),
         Err(Error::NoNode) => {
             let container = CreateMode::Container.with_acls(session.acls());
-            session.call(client.mkdir(&queue, &container)).await?;
-            return start_over(cx, claim);
+            session.call(client.mkdir(&queue, &container)).await.map(|()| None)
         }
-        Err(error) => return Err(error.into()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Creates the claim's node, and evaluates the claim at that position.
+async fn enqueue(
+    cx: &Context,
+    claim: &Claim,
+    session: &Arc<Session>,
+    placement: Placement,
+    started: BootTime,
+) -> Result<Step> {
+    let (queue, sent) = (cx.paths.queue(&claim.name), cx.clock.now());
+    let created = match placement {
+        Placement::First => create_with_directory(cx, session, claim).await?,
+        Placement::Numbered(number) => create_in_queue(cx, session, claim, Some(number)).await?,
+        Placement::Last => create_in_queue(cx, session, claim, None).await?,
     };
+    let Some(Created { stat, view, has_tombstone }) = created else { return start_over(cx, claim) };
     session.record_write(sent);
-    let (view, has_tombstone) = read?;
     // If an earlier attempt with a lost response created a node, that node comes first and is the claim's
     // position.
     let Some(ahead) = view.position_of(claim.id) else {

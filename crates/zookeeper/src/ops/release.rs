@@ -217,9 +217,14 @@ pub(crate) async fn end_cooldowns(cx: &Context, name: &LockName, by: &Owner) -> 
 
 /// Writes a tombstone for `id`.
 async fn write_tombstone(cx: &Context, session: &Session, id: ClaimId) -> Result<()> {
-    let all = cx.paths.tombstones();
-    let directory = session.ensure_common(&all, Permission::NONE);
-    match session.try_create(&cx.paths.tombstone(id), b"", CreateMode::Persistent, directory).await? {
+    let (path, persistent) = (cx.paths.tombstone(id), CreateMode::Persistent.with_acls(session.acls()));
+    let create = || session.try_call(session.client().create(&path, b"", &persistent));
+    let mut created = create().await?;
+    if created == Err(Error::NoNode) {
+        session.ensure_common(&cx.paths.tombstones(), Permission::NONE).await?;
+        created = create().await?;
+    }
+    match created {
         Ok(_) | Err(Error::NodeExists) => Ok(()),
         Err(error) => Err(error.into()),
     }

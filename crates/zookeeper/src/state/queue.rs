@@ -182,14 +182,14 @@ impl Reads {
     }
 }
 
-fn data_of(result: Option<MultiReadResult>) -> Result<(Vec<u8>, Stat), Error> {
+pub(crate) fn data_of(result: Option<MultiReadResult>) -> Result<(Vec<u8>, Stat), Error> {
     match result {
         Some(MultiReadResult::Data { data, stat }) => Ok((data, stat)),
         other => Err(error_of(other)),
     }
 }
 
-fn children_of(result: Option<MultiReadResult>) -> Result<Vec<String>, Error> {
+pub(crate) fn children_of(result: Option<MultiReadResult>) -> Result<Vec<String>, Error> {
     match result {
         Some(MultiReadResult::Children { children }) => Ok(children),
         other => Err(error_of(other)),
@@ -206,8 +206,7 @@ fn error_of(result: Option<MultiReadResult>) -> Error {
 /// Like `read_queue`, but calls `sync` first so that the server catches up with its leader.
 pub(crate) async fn read_queue_synced(cx: &Context, session: &Session, name: &LockName) -> Result<QueueView> {
     let queue = cx.paths.queue(name);
-    let sync = session.client().sync(&queue);
-    let (sync, view) = futures_util::future::join(session.call(sync), read_queue(cx, session, name)).await;
+    let (sync, view) = futures_util::future::join(session.sync(&queue), read_queue(cx, session, name)).await;
     sync?;
     view
 }

@@ -5,6 +5,7 @@ mod doctor;
 mod faults;
 mod limits;
 mod logins;
+mod pipelining;
 mod production;
 mod round_trips;
 mod support;

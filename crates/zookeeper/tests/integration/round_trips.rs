@@ -10,7 +10,7 @@ use leasehold_zookeeper::ZooKeeperStore;
 const WAITERS: usize = 32;
 
 /// Returns the number of requests that the server has received.
-fn received(server: &Server) -> usize {
+pub(crate) fn received(server: &Server) -> usize {
     let response = query(server, "srvr").unwrap();
     response.lines().find_map(|queue| queue.strip_prefix("Received: ")).unwrap().parse().unwrap()
 }

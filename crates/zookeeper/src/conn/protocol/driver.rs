@@ -108,7 +108,7 @@ impl Driver {
                 let started = clock.now();
                 let error = match self.dialer.open(server, &mut self.ticket, limit).await {
                     Ok(link) => {
-                        self.dialer.round_trip.record(clock.now().since(started) / 2);
+                        self.dialer.round_trip.record(clock.now().since(started) / self.dialer.exchanges());
                         return Ok(link);
                     }
                     Err(broken) => broken.error(),

@@ -148,6 +148,11 @@ impl Dialer {
         self.timeout + self.round_trip.extra_time()
     }
 
+    /// Returns the number of round trips that the handshake and the login take.
+    pub(crate) fn exchanges(&self) -> u32 {
+        if matches!(self.login, Some(Login::Sasl { .. })) { 2 } else { 1 }
+    }
+
     /// Creates a session on the first server that accepts one. Tries each server once, and gives it a head start on the
     /// next.
     pub(super) async fn create(&self, session_timeout: Duration) -> Result<(Link, Ticket), Failure> {
@@ -225,6 +230,12 @@ impl Dialer {
             Some(Login::Sasl { .. }) => output.extend(sasl_request("")),
             None => {}
         }
+        // A server that requires a login says so only in response to another request. It reads this one once the
+        // session exists.
+        let pings_ahead = self.exchanges() == 1;
+        if pings_ahead {
+            output.extend(ping_request());
+        }
         accept_session(&link.exchange(&output, limit).await?, ticket)?;
         // The server may have granted a longer session.
         let limit = if is_new { limit.max(ticket.max_silence()) } else { limit };
@@ -235,10 +246,7 @@ impl Dialer {
             Some(Login::Digest(_)) | None => false,
         };
         if !is_logged_in {
-            // A server that requires a login says so only in response to another request.
-            output.clear();
-            Writer::default().frame(&[xid::PING, op::PING], &mut output);
-            link.request(&output, limit).await?;
+            link.request(&if pings_ahead { Vec::new() } else { ping_request() }, limit).await?;
         }
         if let Some(Login::Digest(_)) = self.login {
             // That was the response to the login, and this is the ping's.
@@ -268,6 +276,12 @@ pub(super) fn accept_session(response: &[u8], ticket: &mut Ticket) -> Result<(),
     (ticket.id, ticket.password) = (id, password.to_vec());
     ticket.timeout = Duration::from_millis(millis.unsigned_abs().into());
     Ok(())
+}
+
+fn ping_request() -> Vec<u8> {
+    let mut output = Vec::new();
+    Writer::default().frame(&[xid::PING, op::PING], &mut output);
+    output
 }
 
 fn sasl_request(token: &str) -> Vec<u8> {

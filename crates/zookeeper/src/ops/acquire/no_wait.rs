@@ -39,7 +39,7 @@ pub(crate) async fn read_queue_and_next_number(
 
 /// Computes the next sequence number. `cversion` counts both creations and deletions, but only creations use
 /// a number.
-fn next_number(queue: &Stat) -> u32 {
+pub(crate) fn next_number(queue: &Stat) -> u32 {
     queue.cversion.wrapping_add(queue.num_children).cast_unsigned() / 2
 }
 
