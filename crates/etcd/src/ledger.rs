@@ -10,10 +10,12 @@ use leasehold_core::store_support::retention::{MAX_RECORDS, TRIM_EVERY, excess_w
 use leasehold_core::{LockName, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, Record, RecordId};
 
 use crate::conn::proto::range_request::SortOrder;
-use crate::conn::proto::{RangeRequest, TxnRequest};
+use crate::conn::proto::{Compare, RangeRequest, TxnRequest};
 use crate::conn::txn::{absent, delete, get, key_range, modified_at, single_key};
 use crate::error::{Category, Failure, Result};
-use crate::ledger::age::{AgedKey, put_with_timestamp, read_with_age};
+use crate::ledger::age::{
+    AgedKey, find_leases_ahead, put_with_timestamp, read_prefix_with_age, read_with_age,
+};
 use crate::schema::keys::{self, prefix_end};
 use crate::state::Context;
 
@@ -28,16 +30,20 @@ pub(crate) async fn create_marker(cx: &Context, marker: &Marker) -> Result<Marke
     let marker = Marker { lasting: marker.lasting.min(MAX_DURATION), ..marker.clone() };
     let Marker { kind, name, key, lasting, .. } = &marker;
     let stored_key = keys::marker_key(&cx.settings.prefix, *kind, name, Some(key));
+    let all = keys::marker_key(&cx.settings.prefix, *kind, name, None);
     loop {
-        let found = read_with_age(cx, single_key(&stored_key)).await?;
-        // An expired pause may still have its key.
-        let unchanged = found
-            .first()
-            .map_or_else(|| absent(&stored_key), |old| modified_at(&stored_key, old.kv.mod_revision));
-        if let Some(existing) = parse_markers(*kind, name, found)?.pop() {
-            return Ok(MarkerOutcome::Already(Box::new(existing)));
+        // Most markers are new, so the lease does not wait for the read.
+        let (vacancy, lease) =
+            tokio::join!(find_vacancy(cx, &marker, &stored_key), cx.conn.grant(0, *lasting));
+        if let (Ok(Err(_)) | Err(_), Ok(unused)) = (&vacancy, &lease) {
+            drop(cx.conn.revoke(unused.id).await);
         }
-        let lease = cx.conn.grant(0, *lasting).await?;
+        let unchanged = match vacancy? {
+            Ok(unchanged) => unchanged,
+            Err(existing) => return Ok(MarkerOutcome::Already(existing)),
+        };
+        let lease = lease?;
+        cx.ledger_leases.add(&all, [lease.id]);
         let success = put_with_timestamp(cx, &stored_key, marker.to_words(), lease);
         let txn =
             TxnRequest { compare: vec![unchanged], success, failure: vec![get(single_key(&stored_key))] };
@@ -51,9 +57,20 @@ pub(crate) async fn create_marker(cx: &Context, marker: &Marker) -> Result<Marke
     }
 }
 
+/// Returns the condition on which a marker may be written, or else the one that exists.
+async fn find_vacancy(cx: &Context, marker: &Marker, key: &[u8]) -> Result<Result<Compare, Box<Marker>>> {
+    let found = read_with_age(cx, single_key(key)).await?;
+    // An expired pause may still have its key.
+    let unchanged = found.first().map_or_else(|| absent(key), |old| modified_at(key, old.kv.mod_revision));
+    Ok(parse_markers(marker.kind, &marker.name, found)?.pop().map(Box::new).map_or(Ok(unchanged), Err))
+}
+
 pub(crate) async fn read_markers(cx: &Context, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
     let all = keys::marker_key(&cx.settings.prefix, kind, name, None);
-    parse_markers(kind, name, read_with_age(cx, key_range(&all, &prefix_end(&all))).await?)
+    if kind == MarkerKind::Once {
+        find_leases_ahead(cx, name);
+    }
+    parse_markers(kind, name, read_prefix_with_age(cx, key_range(&all, &prefix_end(&all))).await?)
 }
 
 pub(crate) async fn delete_marker(
@@ -82,6 +99,7 @@ pub(crate) async fn delete_marker(
 pub(crate) async fn append_record(cx: &Context, record: &Record) -> Result<RecordId> {
     let prefix = keys::records_prefix(&cx.settings.prefix, Some(&record.name));
     let lease = cx.conn.grant(0, RECORD_TTL).await?;
+    cx.ledger_leases.add(&prefix, [lease.id]);
     let stored_key = [&prefix[..], format!("{:x}", lease.id).as_bytes()].concat();
     let count = RangeRequest { count_only: true, ..key_range(&prefix, &prefix_end(&prefix)) };
     let mut success = vec![get(count)];
@@ -132,7 +150,7 @@ pub(crate) async fn read_records(
         min_create_revision: i64::try_from(after.0).unwrap_or(i64::MAX).saturating_add(1),
         ..key_range(&all, &prefix_end(&all))
     };
-    Ok(read_with_age(cx, newest).await?.iter().rev().filter_map(parse_record).collect())
+    Ok(read_prefix_with_age(cx, newest).await?.iter().rev().filter_map(parse_record).collect())
 }
 
 /// Returns the unexpired markers, newest first.

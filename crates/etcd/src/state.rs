@@ -3,15 +3,18 @@
 pub(crate) mod claims;
 mod hints;
 pub(crate) mod leases;
+pub(crate) mod ledger_leases;
 pub(crate) mod queue;
 mod tries;
 pub(crate) mod waiters;
 
 use std::collections::btree_set;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use leasehold_core::store_support::Listings;
 use leasehold_core::{Clock, Error, LockName, Op, Result as StoreResult};
+use tokio::sync::watch;
 
 use crate::config::Settings;
 use crate::conn::Connection;
@@ -20,6 +23,7 @@ use crate::schema::keys::LockKeys;
 use crate::state::claims::LocalClaims;
 use crate::state::hints::{BatchLimit, Contention, LongQueue};
 use crate::state::leases::SharedLeases;
+use crate::state::ledger_leases::LedgerLeases;
 use crate::state::tries::Tries;
 use crate::state::waiters::Waiters;
 
@@ -30,6 +34,11 @@ pub(crate) struct Context {
     pub(crate) waiters: Arc<Waiters>,
     pub(crate) claims: LocalClaims,
     pub(crate) leases: SharedLeases,
+    pub(crate) ledger_leases: LedgerLeases,
+    /// Each task that revokes a released claim's leases has a receiver.
+    revocations: watch::Sender<()>,
+    /// Whether an anchored claim has been submitted.
+    pub(crate) has_claimed: AtomicBool,
     pub(crate) contention: Contention,
     pub(crate) tries: Tries,
     pub(crate) long_queue: LongQueue,
@@ -45,6 +54,9 @@ impl Context {
             waiters: Arc::new(Waiters::new(&settings.prefix)),
             claims: LocalClaims::default(),
             leases: SharedLeases::new(conn.clone(), clock.clone()),
+            ledger_leases: LedgerLeases::default(),
+            revocations: watch::Sender::new(()),
+            has_claimed: AtomicBool::new(false),
             contention: Contention::default(),
             tries: Tries::default(),
             long_queue: LongQueue::default(),
@@ -58,6 +70,25 @@ impl Context {
 
     pub(crate) fn keys(&self, name: &LockName) -> LockKeys {
         LockKeys::new(&self.settings.prefix, name)
+    }
+
+    /// Revokes leases that have no keys, in the background. They expire if that fails.
+    pub(crate) fn revoke_later(&self, leases: Vec<i64>) {
+        for lease in leases {
+            let (conn, mut closing) = (self.conn.clone(), self.revocations.subscribe());
+            tokio::spawn(async move {
+                tokio::select! {
+                    _ = conn.revoke(lease) => {}
+                    Ok(()) = closing.changed() => {}
+                }
+            });
+        }
+    }
+
+    /// Gives the revocations in the background one timeout to finish, and ends the rest.
+    pub(crate) async fn finish_revocations(&self) {
+        let _ = tokio::time::timeout(self.conn.timeout(), self.revocations.closed()).await;
+        self.revocations.send_replace(());
     }
 
     /// Returns a function that converts an internal failure to the public error for this operation.

@@ -156,6 +156,7 @@ impl Store for EtcdStore {
 
     async fn close(&self) -> Result<()> {
         self.0.waiters.close();
+        self.0.finish_revocations().await;
         self.0.conn.close();
         Ok(())
     }

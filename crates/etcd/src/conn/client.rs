@@ -101,7 +101,7 @@ impl Connection {
     }
 
     /// Grants a lease. Returns `None` and changes nothing if the id already exists.
-    async fn grant_new(&self, id: i64, ttl: Duration) -> Result<Option<EtcdLease>> {
+    pub(crate) async fn grant_new(&self, id: i64, ttl: Duration) -> Result<Option<EtcdLease>> {
         let message = LeaseGrantRequest { ttl: whole_seconds(ttl).max(1), id };
         let call = self.call(message, |channel, request| {
             Box::pin(async move { LeaseClient::new(channel).lease_grant(request).await })

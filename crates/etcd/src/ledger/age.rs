@@ -7,14 +7,16 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use leasehold_core::encoding;
+use leasehold_core::{LockName, MarkerKind, encoding};
 
 use crate::conn::client::{EtcdLease, LeaseTtl, lease_ttls};
+use crate::conn::proto::range_request::SortOrder;
 use crate::conn::proto::{KeyValue, RangeRequest, RequestOp, TxnRequest};
-use crate::conn::txn::{get, put};
+use crate::conn::txn::{get, key_range, put};
 use crate::error::Result;
-use crate::schema::keys;
+use crate::schema::keys::{self, prefix_end};
 use crate::state::Context;
+use crate::state::ledger_leases::MAX_LEASES;
 
 /// A key with its age.
 #[derive(Debug)]
@@ -56,8 +58,48 @@ pub(crate) fn put_with_timestamp(
     vec![put(key, value, lease.id), put(&keys::timestamp_key(&cx.settings.prefix, key), now, lease.id)]
 }
 
+/// Starts to find the leases of a job's entry and history. A run reads them soon after its run-once markers.
+pub(crate) fn find_leases_ahead(cx: &Context, name: &LockName) {
+    let entry = keys::marker_key(&cx.settings.prefix, MarkerKind::Job, name, None);
+    for prefix in [entry, keys::records_prefix(&cx.settings.prefix, Some(name))] {
+        if cx.ledger_leases.is_known(&prefix) {
+            continue;
+        }
+        cx.ledger_leases.add(&prefix, []);
+        let newest = RangeRequest {
+            sort_order: SortOrder::Descend.into(),
+            limit: i64::try_from(MAX_LEASES).unwrap_or(i64::MAX),
+            keys_only: true,
+            ..key_range(&prefix, &prefix_end(&prefix))
+        };
+        let (conn, known) = (cx.conn.clone(), cx.ledger_leases.clone());
+        tokio::spawn(async move {
+            if let Ok(found) = conn.range(newest).await {
+                known.add(&prefix, found.kvs.iter().map(|kv| kv.lease));
+            }
+        });
+    }
+}
+
+/// Like `read_with_age`, for the markers or records under one prefix. It takes one round trip if their leases are known.
+pub(crate) async fn read_prefix_with_age(cx: &Context, range: RangeRequest) -> Result<Vec<AgedKey>> {
+    let prefix = range.key.clone();
+    let max = usize::try_from(range.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+    let expected: Vec<_> =
+        cx.ledger_leases.with(&prefix, |leases| leases.iter().take(max).copied().collect());
+    let found = read_expecting(cx, range, expected.clone()).await?;
+    cx.ledger_leases.with(&prefix, |leases| leases.retain(|lease| !expected.contains(lease)));
+    cx.ledger_leases.add(&prefix, found.iter().map(|aged| aged.kv.lease));
+    Ok(found)
+}
+
 /// Reads a range of markers or records with their ages.
 pub(crate) async fn read_with_age(cx: &Context, range: RangeRequest) -> Result<Vec<AgedKey>> {
+    read_expecting(cx, range, Vec::new()).await
+}
+
+/// Asks for the TTLs of the `expected` leases beside the keys, and for any others afterwards.
+async fn read_expecting(cx: &Context, range: RangeRequest, expected: Vec<i64>) -> Result<Vec<AgedKey>> {
     let mirrored = |key: &[u8]| match key {
         [] => Vec::new(),
         key => keys::timestamp_key(&cx.settings.prefix, key),
@@ -65,11 +107,14 @@ pub(crate) async fn read_with_age(cx: &Context, range: RangeRequest) -> Result<V
     let timestamps =
         RangeRequest { key: mirrored(&range.key), range_end: mirrored(&range.range_end), ..range.clone() };
     let txn = TxnRequest { success: vec![get(range), get(timestamps)], ..TxnRequest::default() };
-    let mut result = cx.conn.txn(txn).await?;
+    let (result, ttls) = tokio::join!(cx.conn.txn(txn), lease_ttls(&cx.conn, expected));
+    let (mut result, mut ttls) = (result?, ttls.unwrap_or_default());
     let (found, timestamps) = (result.read()?, result.read()?);
     let written: HashMap<i64, Timestamp> =
         timestamps.iter().filter_map(|kv| Some((kv.lease, Timestamp::parse(&kv.value)?))).collect();
-    let ttls = lease_ttls(&cx.conn, found.iter().map(|kv| kv.lease).collect()).await?;
+    // Only a response after the read proves that a key's lease has ended: a member that lags may not know a new one.
+    let missing = found.iter().map(|kv| kv.lease).filter(|lease| !ttls.contains_key(lease)).collect();
+    ttls.extend(lease_ttls(&cx.conn, missing).await?);
     let now = cx.clock.wall_micros();
     let aged = found.into_iter().map(|kv| {
         let left = ttls.get(&kv.lease).copied();

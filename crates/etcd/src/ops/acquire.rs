@@ -2,8 +2,10 @@
 //! true.
 
 pub(crate) mod batch;
+mod cold;
 pub(crate) mod fresh;
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use leasehold_core::store_support::{claim_status, mode_conflict};
@@ -83,6 +85,9 @@ pub(crate) async fn submit_claim(cx: &Context, request: &ClaimRequest<'_>) -> Re
     let mut refreshed_lease = None;
     let step = match waiting.and_then(|local| local.position) {
         Some(position) => resume_at(cx, request, position, joined, &mut refreshed_lease).await?,
+        None if claim.anchored && !cx.has_claimed.swap(true, Ordering::Relaxed) && known.is_none() => {
+            Box::pin(cold::read_and_acquire(cx, request)).await?
+        }
         None => Step::Retry(None),
     };
     let view = match step {
@@ -246,7 +251,7 @@ async fn evaluate(
                 acquire_queued(cx, request, &view, vec![absent(&own.tombstone)], position).await?
             }
             None if admitted && (is_try || !has_lost_race) => {
-                let step = acquire_free(cx, request, &view).await?;
+                let step = acquire_free(cx, request, &view, None).await?;
                 // Concurrent readers would keep failing each other's condition. Joining the queue has none.
                 has_lost_race = matches!(step, Step::Retry(Some(_)));
                 step
@@ -329,15 +334,22 @@ fn enqueue_txn(request: &ClaimRequest<'_>, created: Option<i64>, lease: i64) -> 
 }
 
 /// Acquires a free lock, on the condition that no key has been added since `view` was read. Removed keys
-/// do not matter, because they cannot make the lock unavailable.
-async fn acquire_free(cx: &Context, request: &ClaimRequest<'_>, view: &QueueView) -> Result<Step> {
+/// do not matter, because they cannot make the lock unavailable. `granted` is the claim's lease, if this request has
+/// just created it.
+async fn acquire_free(
+    cx: &Context,
+    request: &ClaimRequest<'_>,
+    view: &QueueView,
+    granted: Option<EtcdLease>,
+) -> Result<Step> {
     let ClaimRequest { claim, keys, own, .. } = request;
     let Context { conn, claims, leases, .. } = cx;
     claims.update(claim.id, |local| local.has_lease = true);
     // The tombstone lease is cached for later claims. A client's first claim requests both leases
     // concurrently.
-    let (etcd_lease, tombstone_lease) =
-        tokio::join!(conn.grant(own.lease, claim.ttl), leases.for_tombstone(tombstone_ttl(claim.ttl)));
+    let grant =
+        async { if let Some(lease) = granted { Ok(lease) } else { conn.grant(own.lease, claim.ttl).await } };
+    let (etcd_lease, tombstone_lease) = tokio::join!(grant, leases.for_tombstone(tombstone_ttl(claim.ttl)));
     let (EtcdLease { id: lease, mut ttl, term, .. }, tombstone_lease) = (etcd_lease?, tombstone_lease?);
     let deferred = prepare_deferred_cooldowns(cx, claim, keys, own, lease, ttl).await?;
     let value = ClaimValue::waiting(claim).granted();

@@ -43,7 +43,8 @@ pub(crate) async fn release_claim(
         Some(outcome) => outcome,
         None => release_without_cooldown(cx, &keys, &own, id).await?,
     };
-    revoke_claim_leases(cx, &own, id).await;
+    // The key is gone and the id is spent, so nothing uses these leases again.
+    cx.revoke_later(take_claim_leases(cx, &own, id));
     Ok(outcome)
 }
 
@@ -254,17 +255,17 @@ fn outcome_of(deleted: &Option<KeyValue>, id: ClaimId) -> Release {
     }
 }
 
+/// Forgets a claim, and returns the holding and waiting leases that it may have created.
+fn take_claim_leases(cx: &Context, own: &ClaimKeys, id: ClaimId) -> Vec<i64> {
+    let (lease, waiter_lease) =
+        cx.claims.get(id).map_or((true, true), |local| (local.has_lease, local.has_waiter_lease));
+    cx.claims.forget(id);
+    let leases = lease.then_some(own.lease).into_iter().chain(waiter_lease.then_some(own.waiter_lease));
+    leases.filter(|_| !fault!("etcd_lease_stays")).collect()
+}
+
 /// Revokes the holding and waiting leases that a claim may have created.
 pub(crate) async fn revoke_claim_leases(cx: &Context, own: &ClaimKeys, id: ClaimId) {
-    let Context { conn, claims, .. } = cx;
-    let (lease, waiter_lease) =
-        claims.get(id).map_or((true, true), |local| (local.has_lease, local.has_waiter_lease));
-    claims.forget(id);
-    if fault!("etcd_lease_stays") {
-        return;
-    }
-    let lease = async { if lease { conn.revoke(own.lease).await } else { Ok(()) } };
-    let waiter_lease = async { if waiter_lease { conn.revoke(own.waiter_lease).await } else { Ok(()) } };
     // Errors can be ignored: the leases have no keys that could block a waiter, and they expire anyway.
-    let _ = tokio::join!(lease, waiter_lease);
+    join_all(take_claim_leases(cx, own, id).into_iter().map(|lease| cx.conn.revoke(lease))).await;
 }

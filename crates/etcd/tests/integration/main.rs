@@ -5,6 +5,7 @@ mod cooldowns;
 mod faults;
 mod fresh;
 mod handoff;
+mod job_requests;
 mod limits;
 mod mock;
 mod production;

@@ -76,10 +76,13 @@ async fn queued_grant_is_one_request_unless_the_position_is_old() {
     let store = EtcdStore::open_with(&url(&server).parse().unwrap(), clock.clone()).unwrap();
     let requests_for_grant_after = async |waited| {
         let (held, waiter) = (claim("job"), claim("job"));
-        granted(&store, &held).await;
+        let holder = EtcdStore::open(&url(&server).parse().unwrap()).unwrap();
+        granted(&holder, &held).await;
         let cursor = waits(&store, &waiter).await;
         clock.advance(waited);
-        end(&store, &held).await;
+        end(&holder, &held).await;
+        // This waits for the revocation of its lease, which must not be counted.
+        holder.close().await.unwrap();
         soon("the waiter is woken", store.changed(&waiter.name, &cursor)).await.unwrap();
         let before = requests(&server).unwrap();
         granted(&store, &waiter).await;
