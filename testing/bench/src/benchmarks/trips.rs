@@ -45,19 +45,21 @@ pub(super) fn zookeeper(budget: Budget) -> Rows {
 fn measure(store: &str, server: &Server, url: fn(&Server) -> String, budget: Budget) -> Rows {
     let url = url(server);
     // Another job has created the tables and loaded the scripts.
-    run(&url, "earlier", "daily", true)?;
-    let count = |job: &str, key, is_due| -> Result<u32, BoxError> {
+    run(&url, "earlier", true)?;
+    let count = |job: &str, is_due| -> Result<u32, BoxError> {
         let proxy = DelayProxy::start(server.address(), DELAY)?;
-        run(&url.replace(&server.address().to_string(), &proxy.address().to_string()), job, key, is_due)?;
+        run(&url.replace(&server.address().to_string(), &proxy.address().to_string()), job, is_due)?;
         Ok(proxy.stop()?)
     };
     let [mut first, mut daily, mut done] = [const { Vec::new() }; 3];
     for job in (0..budget.rounds.min(MAX_JOBS)).map(|number| format!("job-{number}")) {
-        first.push(count(&format!("new-{job}"), "daily", true)?);
-        // A literal key stands for the marker of the day before.
-        run(&url, &job, "yesterday", true)?;
-        daily.push(count(&job, "daily", true)?);
-        done.push(count(&job, "daily", false)?);
+        first.push(count(&format!("new-{job}"), true)?);
+        for _day in 0..2 {
+            run(&url, &job, true)?;
+            leasehold(&url, &["forget", &job, "--once", "daily"])?;
+        }
+        daily.push(count(&job, true)?);
+        done.push(count(&job, false)?);
     }
     println!("{store}: daily {daily:?}, first {first:?}, already done {done:?}");
     let median = |mut counts: Vec<u32>| {
@@ -68,15 +70,23 @@ fn measure(store: &str, server: &Server, url: fn(&Server) -> String, budget: Bud
 }
 
 /// Runs a job, and checks that its command ran if and only if it was due.
-fn run(url: &str, job: &str, key: &str, is_due: bool) -> Result<(), BoxError> {
+fn run(url: &str, job: &str, is_due: bool) -> Result<(), BoxError> {
+    let printed = leasehold(url, &["run", job, "--once", "daily", "--", "/bin/sh", "-c", "echo ran"])?;
+    if (printed == "ran\n") == is_due {
+        Ok(())
+    } else {
+        Err(format!("`run {job}` printed {printed:?}").into())
+    }
+}
+
+/// Returns the output of a successful command.
+fn leasehold(url: &str, args: &[&str]) -> Result<String, BoxError> {
     let mut command = Command::new(std::env::current_exe()?.with_file_name("leasehold"));
     // The user's own settings must not apply.
-    command.env_clear().env("LEASEHOLD_STORE", url).stdin(Stdio::null());
-    let output = command.args(["run", job, "--once", key, "--", "/bin/sh", "-c", "echo ran"]).output()?;
-    if output.status.success() && (output.stdout == b"ran\n") == is_due {
-        return Ok(());
+    let output = command.env_clear().env("LEASEHOLD_STORE", url).stdin(Stdio::null()).args(args).output()?;
+    if !output.status.success() {
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        return Err(format!("`{}` ended with {}: {stderr}", args.join(" "), output.status).into());
     }
-    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
-    Err(format!("`run {job} --once {key}` ended with {} and printed {stdout:?}: {stderr}", output.status)
-        .into())
+    Ok(String::from_utf8(output.stdout)?)
 }

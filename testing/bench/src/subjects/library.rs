@@ -34,7 +34,11 @@ impl LockClient for Library {
 
     fn lock(&self, name: &str) -> Lock {
         let lock = self.client.lock(name);
-        if self.style == Style::Fair { lock.fair() } else { lock }
+        match self.style {
+            Style::Default => lock,
+            Style::Fair => lock.fair(),
+            Style::NotAwaiting => lock.release_in_background(),
+        }
     }
 
     async fn acquire(&self, lock: &Lock) -> Result<Lease, BoxError> {
@@ -42,10 +46,6 @@ impl LockClient for Library {
     }
 
     async fn release(&self, _lock: &Lock, held: Lease) -> Result<(), BoxError> {
-        if self.style == Style::NotAwaiting {
-            drop(held);
-            return Ok(());
-        }
         Ok(held.release().await?)
     }
 }

@@ -13,8 +13,9 @@ use super::connection::Connection;
 use crate::error::{Failure, Result};
 use crate::schema::keys::{KeyRule, hex};
 
-/// The number of keys in a probe. Their hash tags, `0` to `7`, are spread over all quarters of a cluster's slots.
-const PROBE_KEYS: usize = 8;
+/// The number of keys in a probe. Their hash tags, from `0`, are spread over all quarters of a cluster's slots. With more
+/// than ten arguments in all, a server that wants a password would hang up instead of saying so.
+const PROBE_KEYS: usize = 7;
 
 const READ_KEYS: &str = "for _, key in ipairs(KEYS) do redis.call('EXISTS', key) end return 1";
 const READ_UNDECLARED_KEY: &str = "return redis.call('EXISTS', KEYS[1] .. ':undeclared')";
