@@ -3,6 +3,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use futures_util::future::{join_all, try_join_all};
 use leasehold::{Check, Clock, Code, Error, Health, LeaseState, Leasehold, Token};
 use leasehold_harness::programs;
 use leasehold_harness::servers::nodes::{Nodes, url};
@@ -44,6 +45,37 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
         assert!(clock.now() < end, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+}
+
+#[tokio::test]
+async fn simultaneous_claims_share_scripts_and_are_decided_alone() {
+    let Some(mut nodes) = nodes(3) else { return };
+    let url = nodes.url("?restart_delay=0s&node_timeout=10s");
+    let client = Leasehold::builder().timeout(WAIT_TIMEOUT).connect(&url).await.unwrap();
+    token(&client, "warm").await;
+    // Another client has one lock on a majority, and one on a single node.
+    for (node, key) in [(0, "lock:job:0"), (1, "lock:job:0"), (2, "lock:job:1")] {
+        query(&nodes.servers[node], &["SET", key, "theirs", "PX", "600000"]).unwrap();
+    }
+    let locks: Vec<_> = (0..200).map(|at| client.lock(format!("job:{at}").as_str()).ttl(50 * TTL)).collect();
+    let cycle = async |from: usize| {
+        let leases = join_all(locks[from..].iter().map(|lock| lock.acquire_within(WAIT_TIMEOUT))).await;
+        let tokens: Vec<Token> = leases.iter().map(|lease| lease.as_ref().unwrap().token()).collect();
+        try_join_all(leases.into_iter().map(|lease| lease.unwrap().release())).await.unwrap();
+        tokens
+    };
+    // No claim is answered before all have been made.
+    let signal = |signal| nodes.servers.iter().for_each(|server| server.signal(signal).unwrap());
+    signal(Signal::STOP);
+    let (busy, before, ()) = tokio::join!(locks[0].try_acquire(), cycle(1), async { signal(Signal::CONT) });
+    assert!(busy.unwrap().is_none());
+    let stats = query(&nodes.servers[0], &["INFO", "commandstats"]).unwrap();
+    let scripts = stats.split_once("cmdstat_evalsha:calls=").unwrap().1.split_once(',').unwrap().0;
+    assert!(scripts.parse::<u32>().unwrap() < 300, "{scripts} scripts for 400 requests");
+
+    nodes.servers[0].kill();
+    let after = cycle(2).await;
+    assert!(before[1..].iter().zip(after).all(|(before, after)| after > *before));
 }
 
 #[tokio::test]
