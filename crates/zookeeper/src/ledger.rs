@@ -14,7 +14,7 @@ use crate::conn::Session;
 use crate::conn::client::{MAX_CHILDREN, check_children, check_data};
 use crate::conn::protocol::{CreateMode, Error, Permission, Stat};
 use crate::error::{Failure, Result};
-use crate::ledger::read::{last, read_directory, survey_ahead};
+use crate::ledger::read::{Barrier, last, read_directory, survey_ahead};
 use crate::schema::paths::lock_name;
 use crate::state::Context;
 use crate::state::cooldown::server_time;
@@ -65,10 +65,13 @@ pub(crate) async fn create_marker(cx: &Context, marker: &Marker) -> Result<Marke
 pub(crate) async fn read_markers(cx: &Context, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
     let session = cx.sessions.any().await?;
     let all = cx.paths.markers(kind, name);
-    if kind == MarkerKind::Once {
+    let barrier = if kind == MarkerKind::Once {
         survey_ahead(cx, &session, name);
-    }
-    let Some((mut found, now)) = read_directory(cx, &session, &all, usize::MAX).await? else {
+        Barrier::Quorum
+    } else {
+        Barrier::Sync
+    };
+    let Some((mut found, now)) = read_directory(cx, &session, &all, usize::MAX, barrier).await? else {
         return Ok(Vec::new());
     };
     // Newest first.
@@ -176,7 +179,7 @@ pub(crate) async fn read_records(
 ) -> Result<Vec<(RecordId, Record)>> {
     let session = cx.sessions.any().await?;
     let read = match name {
-        Some(name) => read_directory(cx, &session, &cx.paths.records(name), max).await?,
+        Some(name) => read_directory(cx, &session, &cx.paths.records(name), max, Barrier::Sync).await?,
         None => read_records_of_all_locks(cx, &session, max).await?,
     };
     let Some((mut found, now)) = read else { return Ok(Vec::new()) };

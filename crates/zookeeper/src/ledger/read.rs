@@ -17,18 +17,35 @@ use crate::state::Context;
 use crate::state::cooldown::server_time;
 use crate::state::surveys::{MAX_SURVEYED, SmallNodes};
 
+/// How a server catches up before a read, so that the result has what was written through other servers.
+#[derive(Clone, Copy)]
+pub(super) enum Barrier {
+    /// With its leader, which may have been deposed.
+    Sync,
+    /// By a write that passes through a quorum. The grant before the read may have come through another server.
+    Quorum,
+}
+
+impl Barrier {
+    async fn pass(self, session: &Session, directory: &str) -> Result<()> {
+        match self {
+            Self::Sync => session.sync(directory).await,
+            Self::Quorum => session.quorum_exists(directory).await.map(drop),
+        }
+    }
+}
+
 /// Returns the last `max` nodes of a directory by name, and the server's time. Returns `None` if there are none.
-///
-/// The server first catches up with its leader, so the result has what was written through other servers.
 pub(super) async fn read_directory(
     cx: &Context,
     session: &Session,
     directory: &str,
     max: usize,
+    barrier: Barrier,
 ) -> Result<Option<(Vec<NodeData>, i64)>> {
     let (cell, mut is_empty) = (cx.surveys.of(directory, cx.clock.now()), false);
     let check = async {
-        let small = survey(session, directory, max).await?;
+        let small = survey(session, directory, max, barrier).await?;
         is_empty = small.is_none();
         Result::<_>::Ok(small.unwrap_or_default())
     };
@@ -40,7 +57,7 @@ pub(super) async fn read_directory(
     let paths: Vec<_> = expected.iter().map(|node| format!("{directory}/{node}")).collect();
     let (now, synced, listed, read) = join4(
         OptionFuture::from((!expected.is_empty()).then(|| server_time(cx, session))),
-        session.sync(directory),
+        barrier.pass(session, directory),
         session.children(directory),
         join_all(paths.iter().map(|path| session.read_unchecked(path))),
     )
@@ -72,8 +89,11 @@ pub(super) fn survey_ahead(cx: &Context, session: &Arc<Session>, name: &LockName
         let (cell, session) = (cx.surveys.of(&directory, cx.clock.now()), session.clone());
         if !cell.initialized() {
             tokio::spawn(async move {
-                let check =
-                    async { survey(&session, &directory, MAX_SURVEYED).await.map(Option::unwrap_or_default) };
+                let check = async {
+                    survey(&session, &directory, MAX_SURVEYED, Barrier::Sync)
+                        .await
+                        .map(Option::unwrap_or_default)
+                };
                 // After a failure, the reader makes its own survey.
                 drop(cell.get_or_try_init(|| check).await);
             });
@@ -82,8 +102,14 @@ pub(super) fn survey_ahead(cx: &Context, session: &Arc<Session>, name: &LockName
 }
 
 /// Checks the sizes of a directory and of its last `max` nodes. Returns `None` if it has no nodes.
-async fn survey(session: &Session, directory: &str, max: usize) -> Result<Option<SmallNodes>> {
-    let Some(stat) = session.stat_synced(directory).await? else { return Ok(None) };
+async fn survey(
+    session: &Session,
+    directory: &str,
+    max: usize,
+    barrier: Barrier,
+) -> Result<Option<SmallNodes>> {
+    let (passed, stat) = join(barrier.pass(session, directory), session.stat(directory)).await;
+    let Some(stat) = passed.and(stat)? else { return Ok(None) };
     check_children(directory, &stat, MAX_CHILDREN)?;
     if stat.num_children == 0 {
         // As in `list_or_remove`, but nothing depends on the response.

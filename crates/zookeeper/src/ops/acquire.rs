@@ -224,9 +224,7 @@ async fn enqueue(
     };
     let path = format!("{queue}/{}", view.entries[ahead].node);
     if has_tombstone && !fault!("zookeeper_no_tombstone") {
-        delete_claim_nodes(cx, session, &claim.name, &view, claim.id).await?;
-        mark_spent(cx, claim);
-        return Ok(Step::Done(claim_status(claim.id, State::Spent)));
+        return withdraw_spent(cx, claim, session, &view).await;
     }
     if view.positions_of(claim.id).count() > 1 {
         return adopt(cx, claim, session, None, &view).await;
@@ -254,6 +252,13 @@ async fn enqueue(
     record_grant(cx, claim, session, node, sent, started).await
 }
 
+/// Deletes the nodes of a claim that was released before they were created.
+async fn withdraw_spent(cx: &Context, claim: &Claim, session: &Session, view: &QueueView) -> Result<Step> {
+    delete_claim_nodes(cx, session, &claim.name, view, claim.id).await?;
+    mark_spent(cx, claim);
+    Ok(Step::Done(claim_status(claim.id, State::Spent)))
+}
+
 /// Forgets the claim's local state, so that the next attempt starts afresh.
 fn start_over(cx: &Context, claim: &Claim) -> Result<Step> {
     cx.claims.forget(claim.id);
@@ -279,10 +284,14 @@ async fn resubmit(cx: &Context, claim: &Claim, local: &LocalClaim, started: Boot
     let Some(node) = &local.node else {
         // The response was lost, or this was a non-waiting claim.
         let view = read_queue_after_write(cx, session, &claim.name).await?;
-        if view.position_of(claim.id).is_some() {
-            return adopt(cx, claim, session, local.from.as_ref(), &view).await;
+        if view.position_of(claim.id).is_none() {
+            return start_over(cx, claim);
         }
-        return start_over(cx, claim);
+        // The read of the tombstone was lost with the response.
+        if session.stat(&cx.paths.tombstone(claim.id)).await?.is_some() && !fault!("zookeeper_no_tombstone") {
+            return withdraw_spent(cx, claim, session, &view).await;
+        }
+        return adopt(cx, claim, session, local.from.as_ref(), &view).await;
     };
     if local.mode != claim.share {
         return Ok(Step::Rejected(Rejection::OtherShare { stands: local.mode }));

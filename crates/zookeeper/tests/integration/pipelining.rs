@@ -132,3 +132,15 @@ async fn run_takes_one_round_trip_for_each_call_in_one_session() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn read_of_once_markers_passes_through_a_quorum_even_if_there_are_none() {
+    let Some(server) = start() else { return };
+    let (_proxy, store) = behind_proxy(&server);
+    assert_eq!(store.marks(MarkerKind::Pause, &name("job")).await.unwrap(), []);
+    let before = writes(&server);
+    for _ in 0..2 {
+        assert_eq!(store.marks(MarkerKind::Once, &name("job")).await.unwrap(), []);
+    }
+    assert_eq!(writes(&server) - before, 2);
+}

@@ -187,3 +187,30 @@ async fn expected_waiter_starts_in_the_waiter_session_and_still_gets_its_full_tt
     };
     assert!(grant.ttl > 10 * WAITER_TTL, "{grant:?}");
 }
+
+#[tokio::test]
+async fn claim_whose_response_was_lost_still_finds_its_tombstone() {
+    let Some(server) = or_skip(server_config().start()) else { return };
+    let proxy = Proxy::start(server.address(), 1).unwrap();
+    // The frozen clock stops the heartbeats, whose replies could be lost instead.
+    let through_proxy = zookeeper::url_at(&server, proxy.address()).parse().unwrap();
+    let proxied =
+        leasehold_zookeeper::ZooKeeperStore::open_with(&through_proxy, leasehold_core::Clock::frozen())
+            .unwrap();
+    let (store, earlier, late) = (open(&url(&server)), claim("job"), claim("job"));
+    granted(&proxied, &earlier).await;
+    end(&proxied, &earlier).await;
+    end(&store, &late).await;
+    proxy.drop_next_replies(1);
+    assert!(proxied.claim(&late).await.unwrap_err().outcome_unknown());
+    let repeat = async {
+        loop {
+            match proxied.claim(&late).await {
+                Ok(status) => break status.state,
+                Err(error) => assert!(error.is_retryable(), "{error}"),
+            }
+        }
+    };
+    assert_eq!(soon("the claim is answered", repeat).await, State::Spent);
+    assert_eq!(nodes(&zookeeper::client(&server).await.unwrap(), "job").await.len(), 0);
+}
