@@ -40,6 +40,7 @@ mod requirement;
 mod retry;
 mod runner;
 mod seed;
+pub mod stages;
 
 use std::process::ExitCode;
 

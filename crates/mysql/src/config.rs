@@ -68,7 +68,7 @@ impl Settings {
         let common = common
             .username(&user)
             .database(path)
-            // Turn off the driver's session setup. `MySqlLink::open` configures the session in one batch.
+            // Turn off the driver's session setup. `MySqlLink` configures the session in one batch.
             .pipes_as_concat(false)
             .no_engine_substitution(false)
             .timezone(None)

@@ -37,6 +37,8 @@ const PROBES: [&str; 3] = [IDENTIFY, "SELECT DATABASE()", "SELECT @@read_only"];
 #[derive(Debug)]
 pub struct MySqlLink {
     conn: MySqlConnection,
+    /// The statements that are still to set up the session, ahead of the first batch.
+    set_up: Vec<Statement>,
     server: String,
     /// The database name as the server spells it, which may differ from the URL in case.
     database: String,
@@ -46,11 +48,7 @@ pub struct MySqlLink {
 pub(crate) async fn connect(settings: &Settings, hosts: &Hosts) -> Result<MySqlLink> {
     let Settings { servers, timeout, connect_timeout, .. } = settings;
     if let [server] = &servers[..] {
-        let opened = tokio::time::timeout(*connect_timeout, MySqlLink::open(server, *timeout)).await;
-        return opened.map_err(|_| {
-            Failure::disconnected(format!("no response from {} within {connect_timeout:?}", server.name))
-                .help("check the server and the network")
-        })?;
+        return in_time(settings, server, MySqlLink::open(server, *timeout)).await;
     }
     let mut attempts = Vec::with_capacity(servers.len());
     for server in servers {
@@ -61,8 +59,34 @@ pub(crate) async fn connect(settings: &Settings, hosts: &Hosts) -> Result<MySqlL
     Ok(hosts.connect(attempts, head_start, *connect_timeout * 19 / 20).await?.1)
 }
 
+/// Like [`connect`]. If there is no server to choose, the first batch sets up the session and checks the server.
+pub(crate) async fn log_in(settings: &Settings, hosts: &Hosts) -> Result<MySqlLink> {
+    match &settings.servers[..] {
+        [server] => in_time(settings, server, MySqlLink::log_in(server, settings.timeout)).await,
+        _ => connect(settings, hosts).await,
+    }
+}
+
+async fn in_time(
+    settings: &Settings,
+    server: &Server,
+    opening: impl Future<Output = Result<MySqlLink>>,
+) -> Result<MySqlLink> {
+    let limit = settings.connect_timeout;
+    tokio::time::timeout(limit, opening).await.map_err(|_| {
+        Failure::disconnected(format!("no response from {} within {limit:?}", server.name))
+            .help("check the server and the network")
+    })?
+}
+
 impl MySqlLink {
     async fn open(server: &Server, timeout: Duration) -> Result<Self> {
+        let mut link = Self::log_in(server, timeout).await?;
+        link.run(&[]).await?;
+        Ok(link)
+    }
+
+    async fn log_in(server: &Server, timeout: Duration) -> Result<Self> {
         let attempt = |password: Option<Secret>| async move {
             let mut options = server.options.current();
             if let Some(password) = password {
@@ -71,30 +95,49 @@ impl MySqlLink {
             options.connect().await.map_err(classify)
         };
         let conn = Failure::log_in(server.password.as_ref(), timeout, attempt).await?;
-        let mut open = Self { conn, server: String::new(), database: String::new() };
-        let mut batch = vec![
+        let mut set_up = vec![
             SET_SQL_MODE.into(),
             SET_DEFAULTS.into(),
             lock_wait_timeout(timeout + Duration::from_secs(1)),
             SET_ISOLATION.into(),
         ];
-        let first_probe = batch.len();
-        batch.extend(PROBES.map(Statement::from));
+        set_up.extend(PROBES.map(Statement::from));
+        let database = server.options.current().get_database().unwrap_or_default().to_owned();
+        Ok(Self { conn, set_up, server: server.name.clone(), database })
+    }
+
+    /// Sets up the session, checks the server and runs `batch`, in one round trip.
+    async fn run_first(&mut self, batch: &[Statement]) -> Result<Vec<Vec<Row>>> {
+        let mut all = std::mem::take(&mut self.set_up);
+        let probes = all.len() - PROBES.len()..all.len();
+        all.extend_from_slice(batch);
         // An outage is no refusal: a missing identity would look like a failover.
-        let is_refused = |index, number| index >= first_probe && !is_outage(number);
-        let results = open.run_tolerating(&batch, is_refused).await?;
-        let mut answers = results.into_iter().skip(first_probe).map(|mut rows| rows.pop());
+        let is_refused = |index, number| probes.contains(&index) && !is_outage(number);
+        let mut results = Vec::with_capacity(all.len());
+        let outcome = self.run_tolerating(&all, is_refused, &mut results).await;
+        let rows = results.split_off(probes.end.min(results.len()));
+        let mut answers = results.into_iter().skip(probes.start).map(|mut rows| rows.pop());
         let mut text = || answers.next().flatten().and_then(|mut row| row.text().ok());
-        open.server = text().unwrap_or_else(|| server.name.clone());
-        open.database =
-            text().or_else(|| server.options.current().get_database().map(str::to_owned)).unwrap_or_default();
+        let (identity, database) = (text(), text());
         // If the server does not say, its first refused write does.
         if answers.next().flatten().is_some_and(is_on) {
-            return Err(Failure::new(StoreErrorKind::Unavailable, format!("{} is read-only", server.name))
+            return Err(Failure::new(StoreErrorKind::Unavailable, format!("{} is read-only", self.server))
                 .help("put the primary in the URL, or list several servers: mysql://host1,host2/database"));
         }
-        Ok(open)
+        outcome.map_err(|error| classify_in(batch, error))?;
+        self.server = identity.unwrap_or_else(|| self.server.clone());
+        self.database = database.unwrap_or_else(|| self.database.clone());
+        Ok(rows)
     }
+}
+
+/// Classifies the error of a batch.
+fn classify_in(batch: &[Statement], error: Error) -> Failure {
+    // Row and table locks give the same error, but a wait for a row outlasts the request unless it is shortened.
+    if number(&error) == Some(LOCK_WAIT_TIMEOUT) && batch.iter().all(|it| &*it.text != SET_LOCK_TIMEOUTS) {
+        return table_lock().because(error);
+    }
+    classify(error)
 }
 
 /// Returns a statement that limits how long later statements wait for a row lock, in whole seconds.
@@ -141,35 +184,35 @@ impl MySqlLink {
         &mut self,
         batch: &[Statement],
         may_fail: impl Fn(usize, u16) -> bool,
-    ) -> Result<Vec<Vec<Row>>> {
-        let mut results = Vec::with_capacity(batch.len());
+        results: &mut Vec<Vec<Row>>,
+    ) -> Result<(), Error> {
         while let Some(rest) = batch.get(results.len()..).filter(|rest| !rest.is_empty()) {
-            match self.execute(rest, &mut results).await {
+            match self.execute(rest, results).await {
                 Ok(()) => {}
                 Err(error) if number(&error).is_some_and(|number| may_fail(results.len(), number)) => {
                     results.push(Vec::new());
                 }
-                // Row and table locks give the same error, but a wait for a row outlasts the request unless it is shortened.
-                Err(error)
-                    if number(&error) == Some(LOCK_WAIT_TIMEOUT)
-                        && batch.iter().all(|it| &*it.text != SET_LOCK_TIMEOUTS) =>
-                {
-                    return Err(table_lock().because(error));
-                }
-                Err(error) => return Err(classify(error)),
+                Err(error) => return Err(error),
             }
         }
-        Ok(results)
+        Ok(())
     }
 }
 
 #[async_trait]
 impl Connection for MySqlLink {
     async fn run(&mut self, batch: &[Statement]) -> Result<Vec<Vec<Row>>> {
+        if !self.set_up.is_empty() {
+            return Box::pin(self.run_first(batch)).await;
+        }
         // The connection to kill may be gone or belong to another user. The earlier statements are committed by then.
         let is_wake_up =
             |index: usize, _| batch.get(index).is_some_and(|it| it.text.starts_with(WAKE_PREFIX));
-        self.run_tolerating(batch, is_wake_up).await
+        let mut results = Vec::with_capacity(batch.len());
+        self.run_tolerating(batch, is_wake_up, &mut results)
+            .await
+            .map_err(|error| classify_in(batch, error))?;
+        Ok(results)
     }
 
     fn server(&self) -> &str {

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{Check, StoreUrl, UrlError};
-use leasehold_sql::{Database, Dialect, Hosts, ListenCallback, Result, Statement};
+use leasehold_sql::{Database, Dialect, Hosts, ListenCallback, Result, SingleShortcuts, Statement};
 
 use crate::config::Settings;
 use crate::conn::{self, MySqlLink, lock_wait_timeout};
-use crate::dialect::{DIALECT, TABLES};
+use crate::dialect::{DIALECT, SHORTCUTS, TABLES};
 use crate::{doctor, watch};
 
 /// Well below the 60 s after which common load balancers drop idle connections. sqlx cannot enable TCP keepalive.
@@ -27,6 +27,7 @@ impl Database for MySql {
     type Connection = MySqlLink;
 
     const DIALECT: Dialect = DIALECT;
+    const SINGLE_SHORTCUTS: Option<SingleShortcuts> = Some(SHORTCUTS);
     const SLOW_LINK: &'static [&'static str] = &["SET SESSION wait_timeout = 3"];
 
     const LIST_SHEDLOCK: Option<&'static str> = Some(
@@ -73,6 +74,10 @@ impl Database for MySql {
 
     async fn connect(&self) -> Result<MySqlLink> {
         conn::connect(&self.settings, &self.hosts).await
+    }
+
+    async fn log_in(&self) -> Result<MySqlLink> {
+        conn::log_in(&self.settings, &self.hosts).await
     }
 
     async fn hear(&self, listener_id: &str, callback: ListenCallback<'_>) -> Result<()> {

@@ -1,6 +1,6 @@
 //! The SQL dialect of MySQL and MariaDB.
 
-use leasehold_sql::{Dialect, Migration, ShedlockSql};
+use leasehold_sql::{Dialect, Migration, ShedlockSql, SingleShortcuts};
 
 /// The prefix of Leasehold's table names.
 pub(crate) const TABLES: &str = "leasehold_";
@@ -9,6 +9,34 @@ pub(crate) const TABLES: &str = "leasehold_";
 pub(crate) const WAKE_PREFIX: &str = "KILL ";
 /// Wakes a listener by killing the idle connection that holds its named lock.
 pub(crate) const WAKE_LISTENER: &str = "KILL CONNECTION IS_USED_LOCK(CONCAT('lh:', ?))";
+
+/// `ROW_COUNT()` tells each statement whether the previous one has changed a row.
+pub(crate) const SHORTCUTS: SingleShortcuts = SingleShortcuts {
+    insert_lease:
+        "INSERT INTO {t}claim (name, place, id, ear, host, login, pid, program, tag, take, whole, reshape, turn, ttl, delay,
+                               at_least, note, since, until_at, renewed, token, first_token, run, held_since, renewals, tenure)
+         SELECT w.name, 1, id, ear, host, login, pid, program, tag, take, whole, reshape, turn, ttl, delay,
+                at_least, note, began, began + ttl, began, began, began, run, began, 0, 1
+         FROM (SELECT ? AS ear, ? AS name, ? AS id, ? AS host, ? AS login, ? AS pid, ? AS program, ? AS tag, ? AS take,
+                      ? AS whole, ? AS reshape, ? AS turn, ? AS ttl, ? AS delay, ? AS at_least, ? AS note, ? AS run,
+                      ? AS seen, ? AS not_after, {now} AS began) w
+              JOIN {t}name n ON n.name = w.name
+         WHERE n.shut_until IS NULL AND n.last_token < began AND seen < began AND began <= not_after
+           AND NOT EXISTS (SELECT 1 FROM {t}claim c WHERE c.name = w.name)
+           AND NOT EXISTS (SELECT 1 FROM {t}ended e WHERE e.id = w.id AND e.name = w.name)",
+    note_grant: "UPDATE {t}name n JOIN {t}claim c ON c.name = n.name AND c.place = 1
+                 SET n.version = n.version + 1, n.last_token = c.token + c.run - 1, n.used = c.since
+                 WHERE n.name = ? AND c.id = ? AND ROW_COUNT() > 0",
+    granted: "SELECT name, token FROM {t}claim WHERE name = ? AND place = 1 AND id = ? AND ROW_COUNT() > 0",
+    note_release: "UPDATE {t}name SET version = version + 1, used = {now}
+                   WHERE name = ? AND used <= {now}
+                     AND (SELECT COUNT(*) = 1 AND MAX(c.id = ? AND c.ear = ? AND c.token IS NOT NULL AND c.until_at > {now})
+                          FROM {t}claim c WHERE c.name = ?)",
+    delete_lease: "DELETE FROM {t}claim WHERE name = ? AND id = ? AND ROW_COUNT() > 0",
+    insert_tombstone: "INSERT INTO {t}ended (name, id, until_at)
+                       SELECT ?, ?, {now} + {tombstone_ttl} FROM DUAL WHERE ROW_COUNT() > 0 {later}",
+    released: "SELECT ? FROM DUAL WHERE ROW_COUNT() > 0",
+};
 
 pub(crate) const DIALECT: Dialect = Dialect {
     // UTC_TIMESTAMP ignores time zones and daylight saving, and is evaluated anew for each statement in a

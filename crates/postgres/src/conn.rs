@@ -7,14 +7,16 @@ mod tls;
 
 use std::error::Error as StdError;
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::future::{FutureExt, poll_immediate};
+use futures_util::future::{FutureExt, join, poll_immediate};
 use leasehold_core::store_support::TlsClient;
 use leasehold_core::{Secret, UrlError};
 use leasehold_sql::{Cell, Connection, Failure, Hosts, Recovery, Result, Row, Statement, Value};
+use tokio::sync::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinHandle;
 use tokio_postgres::config::SslMode;
@@ -36,13 +38,15 @@ const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// A connection and the task that drives it.
 #[derive(Debug)]
 pub struct PostgresLink {
-    client: Client,
-    /// Drives the connection's I/O, and ends when it closes.
-    task: JoinHandle<()>,
+    client: Arc<Client>,
+    /// Drives the connection's I/O, and ends when it closes. `None` in a shared handle.
+    task: Option<JoinHandle<()>>,
+    /// The probes that are still to travel with the first batch.
+    unchecked: Option<Arc<Probes>>,
     server: String,
     /// The prepared statement cache. `None` behind a pooler, which may send the next statement to another
     /// backend.
-    prepared: Option<Prepared>,
+    prepared: Option<Arc<Mutex<Prepared>>>,
     /// The payloads of notifications, until a listener takes them.
     payloads: Option<UnboundedReceiver<String>>,
 }
@@ -50,14 +54,75 @@ pub struct PostgresLink {
 impl PostgresLink {
     /// Waits until the connection closes. Must not be called again after it has returned.
     pub(crate) async fn closed(&mut self) {
-        let _ = (&mut self.task).await;
+        if let Some(task) = &mut self.task {
+            let _ = task.await;
+        }
+    }
+
+    /// Fails unless the server can hold locks.
+    fn accept(&mut self, info: ServerInfo, is_only_host: bool) -> Result<()> {
+        let ServerInfo { identity, is_standby, is_read_only, encoding, process } = info;
+        if is_standby {
+            return Err(server_error("25006", "the server is a read-only standby"));
+        }
+        // A demoted primary is often made read-only. If it is the only host, it can still be inspected.
+        if is_read_only && !is_only_host {
+            return Err(server_error("25006", "the server is read-only"));
+        }
+        if let Some(encoding) = encoding.filter(|encoding| encoding != "UTF8") {
+            let help = "CREATE DATABASE .. ENCODING 'UTF8' TEMPLATE template0, and use it in the URL";
+            let message = format!("invalid database encoding {encoding}: expected UTF8");
+            return Err(server_error("22021", &message).help(help));
+        }
+        self.server = identity;
+        let direct = process.is_some_and(|process| is_served_by(&self.client, process))
+            || leasehold_core::fault!("postgres_prepares_anywhere");
+        self.prepared = direct.then(Arc::default);
+        Ok(())
+    }
+
+    async fn send(&self, batch: &[Statement]) -> Result<Vec<Vec<Row>>> {
+        if self.client.is_closed() {
+            // The server disconnects a client that froze in a transaction. This batch was not sent, so a
+            // retry is safe.
+            return Err(Failure::disconnected("the connection has ended").with_recovery(Recovery::Again));
+        }
+        let prepared = match &self.prepared {
+            Some(prepared) => prepared
+                .lock()
+                .await
+                .of(&self.client, batch)
+                .await
+                .map_err(|error| classify(&error, "the database"))?,
+            None => vec![None; batch.len()],
+        };
+        let statements = batch.iter().zip(prepared);
+        let mut pending: Vec<_> = statements
+            .map(|(statement, prepared)| execute(&self.client, statement, prepared).boxed())
+            .collect();
+        let mut ready = Vec::with_capacity(pending.len());
+        // The first poll sends each statement, so the whole batch is in flight before the first response.
+        // Nothing here yields, so no statement of a shared handle comes in between.
+        for result in &mut pending {
+            ready.push(poll_immediate(result.as_mut()).await);
+        }
+        let mut rows = Vec::with_capacity(pending.len());
+        for (result, ready) in pending.into_iter().zip(ready) {
+            let result = match ready {
+                Some(result) => result,
+                None => result.await,
+            };
+            let result = result.map_err(|error| classify(&error, "the database"))?;
+            rows.push(result.iter().map(decode_row).collect::<Result<_>>()?);
+        }
+        Ok(rows)
     }
 }
 
 impl Drop for PostgresLink {
     fn drop(&mut self) {
         // Abort instead of closing gracefully, because the server may be unresponsive.
-        self.task.abort();
+        self.task.iter().for_each(JoinHandle::abort);
     }
 }
 
@@ -65,7 +130,7 @@ impl Drop for PostgresLink {
 #[derive(Debug)]
 pub(crate) struct Connector {
     tls: TlsClient,
-    probes: Probes,
+    probes: Arc<Probes>,
     hosts: Hosts,
     /// The index of the host that was the primary last time. It is tried first.
     primary: AtomicUsize,
@@ -75,7 +140,7 @@ impl Connector {
     pub(crate) fn new(settings: &Settings) -> Result<Self, UrlError> {
         Ok(Self {
             tls: TlsClient::new(settings.tls.options.clone())?,
-            probes: Probes::default(),
+            probes: Arc::default(),
             hosts: Hosts::default(),
             primary: AtomicUsize::new(0),
         })
@@ -104,8 +169,30 @@ impl Connector {
         Ok(conn)
     }
 
+    /// Connects to the primary. If there is no host to choose, the first batch checks the server.
+    pub(crate) async fn log_in(&self, settings: &Settings) -> Result<PostgresLink> {
+        if settings.hosts.len() > 1 {
+            return self.connect(settings, None).await;
+        }
+        let mut conn = self.open(settings, 0, None).await?;
+        conn.unchecked = Some(self.probes.clone());
+        Ok(conn)
+    }
+
     /// Connects to one host. Fails unless it can hold locks.
     async fn connect_to(
+        &self,
+        settings: &Settings,
+        index: usize,
+        notifications: Option<UnboundedSender<String>>,
+    ) -> Result<PostgresLink> {
+        let mut conn = self.open(settings, index, notifications).await?;
+        let info = self.probes.run(&conn.client).await?;
+        conn.accept(info, settings.hosts.len() == 1)?;
+        Ok(conn)
+    }
+
+    async fn open(
         &self,
         settings: &Settings,
         index: usize,
@@ -121,27 +208,14 @@ impl Connector {
             Box::pin(Failure::log_in(password.as_ref(), settings.timeout, attempt)).await?;
         let (sender, payloads) = unbounded_channel();
         let task = tokio::spawn(drive(connection, notifications.unwrap_or(sender)));
-        let mut conn =
-            PostgresLink { client, task, server: String::new(), prepared: None, payloads: Some(payloads) };
-        let ServerInfo { identity, is_standby, is_read_only, encoding, process } =
-            self.probes.run(&conn.client).await?;
-        if is_standby {
-            return Err(server_error("25006", "the server is a read-only standby"));
-        }
-        // A demoted primary is often made read-only. If it is the only host, it can still be inspected.
-        if is_read_only && settings.hosts.len() > 1 {
-            return Err(server_error("25006", "the server is read-only"));
-        }
-        if let Some(encoding) = encoding.filter(|encoding| encoding != "UTF8") {
-            let help = "CREATE DATABASE .. ENCODING 'UTF8' TEMPLATE template0, and use it in the URL";
-            let message = format!("invalid database encoding {encoding}: expected UTF8");
-            return Err(server_error("22021", &message).help(help));
-        }
-        conn.server = identity;
-        let direct = process.is_some_and(|process| is_served_by(&conn.client, process))
-            || leasehold_core::fault!("postgres_prepares_anywhere");
-        conn.prepared = direct.then(Prepared::default);
-        Ok(conn)
+        Ok(PostgresLink {
+            client: Arc::new(client),
+            task: Some(task),
+            unchecked: None,
+            server: String::new(),
+            prepared: None,
+            payloads: Some(payloads),
+        })
     }
 }
 
@@ -189,36 +263,21 @@ fn driver_config(settings: &Settings, host: &str, port: u16, password: Option<Se
 #[async_trait]
 impl Connection for PostgresLink {
     async fn run(&mut self, batch: &[Statement]) -> Result<Vec<Vec<Row>>> {
-        if self.client.is_closed() {
-            // The server disconnects a client that froze in a transaction. This batch was not sent, so a
-            // retry is safe.
-            return Err(Failure::disconnected("the connection has ended").with_recovery(Recovery::Again));
-        }
-        let prepared = match &mut self.prepared {
-            Some(prepared) => {
-                prepared.of(&self.client, batch).await.map_err(|error| classify(&error, "the database"))?
-            }
-            None => vec![None; batch.len()],
-        };
-        let statements = batch.iter().zip(prepared);
-        let mut pending: Vec<_> = statements
-            .map(|(statement, prepared)| execute(&self.client, statement, prepared).boxed())
-            .collect();
-        let mut ready = Vec::with_capacity(pending.len());
-        // The first poll sends each statement, so the whole batch is in flight before the first response.
-        for result in &mut pending {
-            ready.push(poll_immediate(result.as_mut()).await);
-        }
-        let mut rows = Vec::with_capacity(pending.len());
-        for (result, ready) in pending.into_iter().zip(ready) {
-            let result = match ready {
-                Some(result) => result,
-                None => result.await,
-            };
-            let result = result.map_err(|error| classify(&error, "the database"))?;
-            rows.push(result.iter().map(decode_row).collect::<Result<_>>()?);
-        }
-        Ok(rows)
+        let Some(probes) = self.unchecked.take() else { return self.send(batch).await };
+        let (info, rows) = Box::pin(join(probes.run(&self.client), self.send(batch))).await;
+        self.accept(info?, true)?;
+        rows
+    }
+
+    fn share(&self) -> Option<Self> {
+        Some(Self {
+            client: self.client.clone(),
+            task: None,
+            unchecked: None,
+            server: self.server.clone(),
+            prepared: self.prepared.clone(),
+            payloads: None,
+        })
     }
 
     async fn listen(&mut self, listener_id: &str) -> Result<Option<UnboundedReceiver<String>>> {

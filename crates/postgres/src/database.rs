@@ -76,6 +76,10 @@ impl Database for Postgres {
         self.connector.connect(&self.settings, None).await
     }
 
+    async fn log_in(&self) -> Result<PostgresLink> {
+        self.connector.log_in(&self.settings).await
+    }
+
     async fn hear(&self, listener_id: &str, callback: ListenCallback<'_>) -> Result<()> {
         watch::listen(&self.settings, &self.connector, &format!("{CHANNEL}{listener_id}"), callback).await
     }

@@ -3,8 +3,8 @@
 pub(crate) mod database;
 pub(crate) mod hosts;
 mod migrate;
+pub(crate) mod pipeline;
 pub(crate) mod pool;
-mod read;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +13,9 @@ use leasehold_core::{BootTime, Clock, LockName};
 use tokio::sync::OnceCell;
 
 use self::database::Database;
+use self::migrate::FirstReads;
+use self::pipeline::Pipelines;
 use self::pool::{Pool, PooledConnection, Priority};
-use self::read::PendingReads;
 use crate::error::{Failure, Recovery, Result};
 use crate::schema::queries::Queries;
 use crate::schema::shedlock::Shedlock;
@@ -23,11 +24,13 @@ use crate::schema::sweep::SweepQueries;
 
 /// The delay before retrying after a conflict.
 const RETRY_DELAY: Duration = Duration::from_millis(5);
+/// A connection that has been idle for this long may have been closed unnoticed.
+const TEST_AFTER: Duration = Duration::from_secs(1);
 
 /// A connection pool, and the SQL to run on it.
 #[derive(Debug)]
 pub(crate) struct Client<D: Database> {
-    pub(crate) pool: Pool<D>,
+    pub(crate) pool: Arc<Pool<D>>,
     pub(crate) queries: Queries,
     pub(crate) sweeps: SweepQueries,
     /// The statements for ShedLock's table, if it is shared.
@@ -35,7 +38,8 @@ pub(crate) struct Client<D: Database> {
     pub(crate) clock: Clock,
     /// Set once the tables are known to exist.
     migrated: OnceCell<()>,
-    pending_reads: PendingReads,
+    first_reads: FirstReads,
+    pipelines: Pipelines,
 }
 
 impl<D: Database> Client<D> {
@@ -46,10 +50,11 @@ impl<D: Database> Client<D> {
             shedlock: database
                 .shedlock()
                 .map(|table| Shedlock::new(&D::DIALECT.shedlock, D::LIST_SHEDLOCK, &table)),
-            pool: Pool::new(Arc::new(database), clock.clone()),
+            pool: Arc::new(Pool::new(Arc::new(database), clock.clone())),
             clock,
             migrated: OnceCell::new(),
-            pending_reads: PendingReads::default(),
+            first_reads: FirstReads::default(),
+            pipelines: Pipelines::default(),
         }
     }
 
@@ -69,7 +74,18 @@ impl<D: Database> Client<D> {
     where
         F: Future<Output = Result<T>>,
     {
-        let mut deadline = self.retry_deadline().await?;
+        self.retry_within(self.retry_deadline().await?, attempt).await
+    }
+
+    /// Like [`retry`](Self::retry), for a request that has already used some of its time.
+    pub(crate) async fn retry_within<T, F>(
+        &self,
+        deadline: RetryDeadline,
+        attempt: impl Fn() -> F,
+    ) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
         loop {
             let failure = match attempt().await {
                 Ok(value) => return Ok(value),
@@ -80,9 +96,17 @@ impl<D: Database> Client<D> {
     }
 
     /// Returns the server's time in microseconds since 1970.
-    pub(crate) async fn server_time<T: TryFrom<i64>>(&self) -> Result<T> {
+    pub(crate) async fn server_time<T: TryFrom<i64>>(self: &Arc<Self>) -> Result<T> {
         let rows = self.read(Statement::new(&self.queries.now, Vec::new())).await?;
         rows.into_iter().next().ok_or_else(|| Failure::invalid_data("the server time is missing"))?.count()
+    }
+
+    /// Tests a connection that has been idle for a while, before it gets a batch that cannot be repeated.
+    pub(crate) async fn test_if_idle(&self, conn: &mut PooledConnection<'_, D>) -> Result<()> {
+        if conn.idle_time().is_some_and(|time| time >= TEST_AFTER) {
+            conn.run(&[Statement::new(&self.queries.now, Vec::new())]).await?;
+        }
+        Ok(())
     }
 
     /// Returns the statements that begin a transaction.
@@ -164,13 +188,14 @@ pub(crate) async fn run_commit<D: Database>(
 }
 
 /// The deadline for retrying after conflicts.
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct RetryDeadline {
     until: BootTime,
 }
 
 impl RetryDeadline {
     /// Sleeps before the next attempt. Returns `failure` if it is not retryable or the deadline has passed.
-    pub(crate) async fn sleep_or_fail(&mut self, failure: Failure) -> Result<()> {
+    pub(crate) async fn sleep_or_fail(self, failure: Failure) -> Result<()> {
         if failure.recovery() != Recovery::Again || Clock::system().now() >= self.until {
             return Err(failure);
         }

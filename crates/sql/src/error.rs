@@ -33,6 +33,11 @@ impl Failure {
         Self::new(StoreErrorKind::Unavailable, message).with_recovery(Recovery::Away)
     }
 
+    /// Creates an error for a request whose task was dropped.
+    pub(crate) fn shut_down() -> Self {
+        Self::disconnected("the store's runtime has shut down").unknown()
+    }
+
     /// Creates an error for table contents that cannot be decoded.
     #[must_use]
     pub fn invalid_data(detail: &str) -> Self {

@@ -1,86 +1,98 @@
 //! The ledger: markers and records, stored alongside claims.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::store_support::row_limits::{MAX_MARKER_BYTES, MAX_MARKERS, MAX_RECORD_BYTES};
-use leasehold_core::{LockName, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind};
+use leasehold_core::{Clock, LockName, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind};
 
 use crate::conn::Client;
 use crate::conn::database::Database;
-use crate::conn::pool::{PooledConnection, Priority};
+use crate::conn::pipeline::Kind;
 use crate::error::{Failure, Result};
 use crate::schema::rows::{micros, number};
 use crate::schema::statement::{Row, Statement, Value};
 use crate::schema::sweep::PAGE;
 
-/// Begins a transaction and reads a marker. Locks the row of the lock name, which serializes changes to
-/// its markers.
-async fn lock_marker<D: Database>(
-    client: &Client<D>,
-    conn: &mut PooledConnection<'_, D>,
-    kind: MarkerKind,
+/// Runs a transaction in one round trip, with retries. Returns the row of its last statement but one, and whether an
+/// earlier attempt may have committed.
+async fn write<D: Database>(
+    client: &Arc<Client<D>>,
+    kind: Kind,
     name: &LockName,
-    key: &str,
-) -> Result<Option<Marker>> {
-    let mut batch = client.begin();
-    batch.extend(client.lock_name_row(name));
-    let values = vec![kind.word().into(), name.as_str().into(), key.into()];
-    batch.push(Statement::new(&client.queries.get_marker, values));
-    let found = conn.run(&batch).await?.pop().unwrap_or_default().into_iter().next();
-    found.map(|row| decode_marker(row, kind, name)).transpose()
+    statements: Vec<Statement>,
+) -> Result<(Option<Row>, bool)> {
+    let (deadline, mut is_repeat) = (client.retry_deadline().await?, false);
+    loop {
+        match client.send(kind, Some(name), statements.clone()).await.flatten() {
+            Ok(results) => {
+                return Ok((results.into_iter().nth_back(1).and_then(|mut rows| rows.pop()), is_repeat));
+            }
+            Err(failure) => {
+                is_repeat |= failure.is_unknown();
+                deadline.sleep_or_fail(if is_repeat { failure.unknown() } else { failure }).await?;
+            }
+        }
+    }
 }
 
-pub(crate) async fn put_marker<D: Database>(client: &Client<D>, marker: &Marker) -> Result<MarkerOutcome> {
+/// The row of the lock name serializes changes to its markers.
+pub(crate) async fn put_marker<D: Database>(
+    client: &Arc<Client<D>>,
+    marker: &Marker,
+) -> Result<MarkerOutcome> {
     let Marker { kind, name, key, by, text, lasting, age: _ } = marker;
     Failure::check_limit(text.len(), MAX_MARKER_BYTES, "bytes in a marker")?;
-    let mut conn = client.pool.checkout(Priority::Normal).await?;
-    let existing = lock_marker(client, &mut conn, *kind, name, key).await?;
-    let values =
-        vec![kind.word().into(), name.as_str().into(), key.into(), by.into(), text.into(), micros(*lasting)];
-    let put = existing.is_none().then(|| Statement::new(&client.queries.put_marker, values));
-    client.commit(&mut conn, put.into_iter().collect()).await?;
-    conn.recycle();
-    Ok(existing.map_or(MarkerOutcome::Made, |marker| MarkerOutcome::Already(Box::new(marker))))
+    let (queries, started) = (&client.queries, Clock::system().now());
+    let id: Vec<Value> = vec![kind.word().into(), name.as_str().into(), key.into()];
+    let values = [&id[..], &[by.into(), text.into(), micros(*lasting)], &id[..]].concat();
+    let statements = client.lock_name_row(name).chain([
+        Statement::new(&queries.delete_expired_marker, id.clone()),
+        Statement::new(&queries.lock_marker, id),
+        Statement::new(&queries.put_marker, values),
+    ]);
+    let statements = statements.collect();
+    let (existing, is_repeat) = write(client, Kind::Write, name, statements).await?;
+    let Some(existing) = existing else { return Ok(MarkerOutcome::Made) };
+    let existing = decode_marker(existing, *kind, name)?;
+    let is_own = is_repeat
+        && (&existing.by, &existing.text) == (by, text)
+        && existing.age <= Clock::system().now().since(started);
+    Ok(if is_own { MarkerOutcome::Made } else { MarkerOutcome::Already(Box::new(existing)) })
 }
 
 pub(crate) async fn remove_marker<D: Database>(
-    client: &Client<D>,
+    client: &Arc<Client<D>>,
     kind: MarkerKind,
     name: &LockName,
     key: &str,
 ) -> Result<bool> {
-    let mut conn = client.pool.checkout(Priority::Normal).await?;
-    let existed = lock_marker(client, &mut conn, kind, name, key).await?.is_some();
-    let values = vec![kind.word().into(), name.as_str().into(), key.into()];
-    client.commit(&mut conn, vec![Statement::new(&client.queries.delete_marker, values)]).await?;
-    conn.recycle();
-    Ok(existed)
+    let id: Vec<Value> = vec![kind.word().into(), name.as_str().into(), key.into()];
+    let texts = [&client.queries.has_marker, &client.queries.delete_marker];
+    let statements =
+        client.lock_name_row(name).chain(texts.map(|text| Statement::new(text, id.clone()))).collect();
+    Ok(write(client, Kind::Write, name, statements).await?.0.is_some())
 }
 
-pub(crate) async fn append_record<D: Database>(client: &Client<D>, record: &Record) -> Result<RecordId> {
+pub(crate) async fn append_record<D: Database>(client: &Arc<Client<D>>, record: &Record) -> Result<RecordId> {
     let Record { kind, name, by, text, age: _ } = record;
     Failure::check_limit(text.len(), MAX_RECORD_BYTES, "bytes in a record")?;
-    let mut conn = client.pool.checkout(Priority::Normal).await?;
-    // The pool retries a first batch that fails on a reused connection, which must not happen to one that inserts.
-    if conn.is_reused() {
-        conn.run(&[Statement::new(&client.queries.now, Vec::new())]).await?;
-    }
-    let mut batch = client.begin();
-    batch.push(Statement::new(&client.queries.lock_records, Vec::new()));
-    let name: Value = name.as_str().into();
-    let values = vec![kind.word().into(), name.clone(), by.into(), text.into()];
-    batch.push(Statement::new(&client.queries.put_record, values));
-    batch.push(Statement::new(&client.queries.last_record_id, Vec::new()));
-    batch.push(Statement::new(&client.queries.trim_records, vec![name.clone(), name]));
-    let id_index = batch.len() - 2;
-    let mut results = client.commit(&mut conn, batch).await?;
-    conn.recycle();
-    let row = results.get_mut(id_index).and_then(Vec::pop);
+    let queries = &client.queries;
+    let statements = vec![
+        Statement::new(&queries.lock_records, Vec::new()),
+        Statement::new(
+            &queries.put_record,
+            vec![kind.word().into(), name.as_str().into(), by.into(), text.into()],
+        ),
+        Statement::new(&queries.last_record_id, Vec::new()),
+        Statement::new(&queries.trim_records, vec![name.as_str().into(); 2]),
+    ];
+    let (row, _) = write(client, Kind::Append, name, statements).await?;
     Ok(RecordId(row.ok_or_else(|| Failure::invalid_data("a record has no id"))?.count()?))
 }
 
 pub(crate) async fn markers<D: Database>(
-    client: &Client<D>,
+    client: &Arc<Client<D>>,
     kind: MarkerKind,
     name: &LockName,
 ) -> Result<Vec<Marker>> {
@@ -91,7 +103,7 @@ pub(crate) async fn markers<D: Database>(
 }
 
 pub(crate) async fn records<D: Database>(
-    client: &Client<D>,
+    client: &Arc<Client<D>>,
     name: Option<&LockName>,
     after: RecordId,
     limit: usize,
@@ -108,7 +120,7 @@ pub(crate) async fn records<D: Database>(
 
 /// A position is the id of a record. The pass ends with a page of young records.
 pub(crate) async fn old_records<D: Database>(
-    client: &Client<D>,
+    client: &Arc<Client<D>>,
     age: Duration,
     from: &str,
 ) -> Result<(Vec<LockName>, Option<String>)> {
@@ -124,7 +136,7 @@ pub(crate) async fn old_records<D: Database>(
 }
 
 pub(crate) async fn remove_records<D: Database>(
-    client: &Client<D>,
+    client: &Arc<Client<D>>,
     locks: &[(LockName, Duration)],
     dry_run: bool,
 ) -> Result<u64> {

@@ -7,7 +7,7 @@
 //!
 //! - **One state machine.** A transaction locks and reads a lock's rows, the client applies
 //!   [`Queue`](leasehold_core::Queue) to them, and the changes are written back. This takes two round trips.
-//!   On PostgreSQL, the simplest cases have statements of their own, which take one.
+//!   The simplest cases have statements of their own, which take one.
 //! - **A release grants the lock** to the first waiter, and sends the grant in the notification.
 //! - **Only the server's clock decides expiry.** It is read after the row lock is acquired. If it steps back,
 //!   leases are capped at their TTL. If it steps forward, they end early and only the fencing token protects
@@ -46,7 +46,7 @@ pub use error::{Failure, Recovery, Result};
 pub use schema::Setup;
 pub use schema::dialect::{Dialect, Migration, ShedlockSql};
 #[doc(hidden)]
-pub use schema::shortcuts::Shortcuts;
+pub use schema::shortcuts::{Shortcuts, SingleShortcuts};
 pub use schema::statement::{Cell, Row, Statement, Value};
 pub use store::SqlStore;
 pub use watch::listener::PROBE;

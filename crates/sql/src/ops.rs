@@ -21,7 +21,6 @@ use self::shortcuts::ShortcutState;
 use crate::conn::Client;
 use crate::conn::database::Database;
 use crate::conn::pool::MAX_RENEWAL_CONNECTIONS;
-use crate::schema::shortcuts::ShortcutQueries;
 use crate::state::known_locks::KnownLocks;
 use crate::watch::Watcher;
 
@@ -40,10 +39,8 @@ pub(crate) struct Context<D: Database> {
 impl<D: Database> Context<D> {
     pub(crate) fn new(client: Client<D>, listener_id: Arc<str>) -> Self {
         let client = Arc::new(client);
-        let shortcuts = D::SHORTCUTS.filter(|_| client.shedlock.is_none()).map(|sql| {
-            let tables = client.pool.database.tables();
-            ShortcutState::new(ShortcutQueries::new(&sql, &D::DIALECT, tables, &listener_id))
-        });
+        let shortcuts = ShortcutState::new::<D>(client.pool.database.tables(), &listener_id);
+        let shortcuts = shortcuts.filter(|_| client.shedlock.is_none());
         Self {
             shortcuts,
             watcher: Arc::new(Watcher::new(client.clone(), listener_id)),

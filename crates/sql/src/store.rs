@@ -96,7 +96,7 @@ impl<D: Database> SqlStore<D> {
         &self.0.context
     }
 
-    fn client(&self) -> &Client<D> {
+    fn client(&self) -> &Arc<Client<D>> {
         &self.0.context.client
     }
 
@@ -223,8 +223,7 @@ impl<D: Database> Store for SqlStore<D> {
 #[async_trait]
 impl<D: Database> Ledger for SqlStore<D> {
     async fn mark(&self, marker: &Marker) -> Result<MarkerOutcome> {
-        let result = self.client().retry(|| ledger::put_marker(self.client(), marker));
-        result.await.map_err(self.failed(Op::Ledger, Some(&marker.name)))
+        ledger::put_marker(self.client(), marker).await.map_err(self.failed(Op::Ledger, Some(&marker.name)))
     }
 
     async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
@@ -232,13 +231,15 @@ impl<D: Database> Ledger for SqlStore<D> {
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
-        let result = self.client().retry(|| ledger::remove_marker(self.client(), kind, name, key));
-        result.await.map_err(self.failed(Op::Ledger, Some(name)))
+        ledger::remove_marker(self.client(), kind, name, key)
+            .await
+            .map_err(self.failed(Op::Ledger, Some(name)))
     }
 
     async fn record(&self, record: &Record) -> Result<RecordId> {
-        let result = self.client().retry(|| ledger::append_record(self.client(), record));
-        result.await.map_err(self.failed(Op::Ledger, Some(&record.name)))
+        ledger::append_record(self.client(), record)
+            .await
+            .map_err(self.failed(Op::Ledger, Some(&record.name)))
     }
 
     async fn records(

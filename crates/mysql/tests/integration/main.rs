@@ -21,6 +21,7 @@ mod deployments;
 mod faults;
 mod handoff;
 mod latency;
+mod pipeline;
 mod probes;
 mod shedlock;
 mod tls;

@@ -7,6 +7,7 @@ mod faults;
 mod handoff;
 mod history;
 mod migration;
+mod pipeline;
 mod pool;
 mod round_trips;
 mod shedlock;

@@ -9,7 +9,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::error::{Failure, Result};
 use crate::schema::dialect::Dialect;
-use crate::schema::shortcuts::Shortcuts;
+use crate::schema::shortcuts::{Shortcuts, SingleShortcuts};
 use crate::schema::statement::{Row, Statement};
 
 /// A SQL back end, with the settings to reach its server.
@@ -35,6 +35,10 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     /// Statements for the most common requests. Not a stable interface.
     #[doc(hidden)]
     const SHORTCUTS: Option<Shortcuts> = None;
+
+    /// The same for one lock at a time, if the database has no [`SHORTCUTS`](Self::SHORTCUTS). Not a stable interface.
+    #[doc(hidden)]
+    const SINGLE_SHORTCUTS: Option<SingleShortcuts> = None;
 
     /// Parses a store URL and reads the files that it names. Does not connect.
     ///
@@ -83,6 +87,13 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     ///
     /// Returns an error if no writable server is reachable, or if it rejects the login.
     async fn connect(&self) -> Result<Self::Connection>;
+
+    /// Like [`connect`](Self::connect), but may leave the session's set-up and the checks of the server to the first
+    /// [batch](Connection::run), which only reads. Not a stable interface.
+    #[doc(hidden)]
+    async fn log_in(&self) -> Result<Self::Connection> {
+        self.connect().await
+    }
 
     /// Listens for notifications to the listener id `listener_id` on a dedicated connection, until that connection
     /// ends. Calls `callback` with `None` once it is listening, and then with each payload.
@@ -145,6 +156,17 @@ pub trait Connection: fmt::Debug + Send + 'static {
     async fn listen(&mut self, listener_id: &str) -> Result<Option<UnboundedReceiver<String>>> {
         let _ = listener_id;
         Ok(None)
+    }
+
+    /// Returns another handle to this connection, if it can send a batch while others are in flight. One task uses
+    /// all handles, and none outlives this one. A back end with [`Database::SHORTCUTS`] must have them. Not a stable
+    /// interface.
+    #[doc(hidden)]
+    fn share(&self) -> Option<Self>
+    where
+        Self: Sized,
+    {
+        None
     }
 
     /// Returns the server's identity, which is used to detect a failover.

@@ -1,10 +1,13 @@
 //! Creates and migrates the tables on first use, and rejects an incompatible newer schema.
 
+use std::sync::Mutex;
+
 use leasehold_core::{Code, StoreErrorKind};
+use tokio::sync::oneshot;
 
 use crate::conn::Client;
 use crate::conn::database::{Connection as _, Database};
-use crate::conn::pool::{PooledConnection, Priority};
+use crate::conn::pool::{PooledConnection, Priority, lock};
 use crate::error::{Failure, Recovery, Result};
 use crate::schema::dialect::Dialect;
 use crate::schema::statement::{Row, Statement};
@@ -14,6 +17,13 @@ use crate::schema::{split_statements, version_insert};
 const TIMEOUT_FACTOR: u32 = 10;
 const ADMINISTRATOR_HELP: &str =
     "have an administrator run the output of `leasehold init --print schema.sql` for this store";
+
+/// The queries of one caller, and the channel for their rows.
+type Read = (Vec<Statement>, oneshot::Sender<Vec<Vec<Row>>>);
+
+/// The reads that wait for the first connection. They travel with the check of the schema.
+#[derive(Debug, Default)]
+pub(super) struct FirstReads(Mutex<Vec<Read>>);
 
 impl<D: Database> Client<D> {
     /// Ensures that the tables exist. Does nothing after the first success.
@@ -32,19 +42,63 @@ impl<D: Database> Client<D> {
         Ok(())
     }
 
-    /// Returns whether the tables have been found. No request is sent before that.
+    /// Returns whether the tables have been found. No request has an effect before that.
     pub(crate) fn has_connected(&self) -> bool {
         self.migrated.initialized()
     }
 
+    /// Ensures that the tables exist. Returns the rows of each query if it could be sent with that check.
+    pub(super) async fn read_with_schema_check(
+        &self,
+        queries: &[Statement],
+    ) -> Result<Option<Vec<Vec<Row>>>> {
+        if self.has_connected() {
+            return Ok(None);
+        }
+        let (reply, mut response) = oneshot::channel();
+        {
+            let mut reads = lock(&self.first_reads.0);
+            reads.retain(|(_, reply)| !reply.is_closed());
+            reads.push((queries.to_vec(), reply));
+        }
+        self.ensure_schema().await?;
+        Ok(response.try_recv().ok())
+    }
+
     async fn prepare(&self) -> Result<()> {
-        let mut conn = self.pool.checkout(Priority::Urgent).await?;
-        match self.schema_version(&mut conn).await {
+        let mut conn = self.pool.checkout_first().await?;
+        let reads = std::mem::take(&mut *lock(&self.first_reads.0));
+        let mut batch = vec![Statement::new(&self.queries.schema_version, Vec::new())];
+        batch.extend(reads.iter().flat_map(|(queries, _)| queries.iter().cloned()));
+        let (mut results, version) = match conn.run(&batch).await {
+            Ok(results) => {
+                let mut results = results.into_iter();
+                let version = Self::decode_version(results.next().unwrap_or_default());
+                (Some(results), version)
+            }
+            Err(failure)
+                if reads.is_empty() || matches!(failure.recovery(), Recovery::Away | Recovery::Missing) =>
+            {
+                (None, Err(failure))
+            }
+            // One of the reads may be the cause.
+            Err(_) => {
+                drop(conn);
+                conn = self.pool.checkout_first().await?;
+                (None, self.schema_version(&mut conn).await)
+            }
+        };
+        match version {
             Ok(Some(version)) if version >= D::DIALECT.schema.len() => conn.recycle(),
             Err(failure) if failure.recovery() != Recovery::Missing => return Err(failure),
             _ => {
                 drop(conn);
-                self.migrate().await?;
+                return self.migrate().await;
+            }
+        }
+        if let Some(results) = &mut results {
+            for (queries, reply) in reads {
+                drop(reply.send(results.take(queries.len()).collect()));
             }
         }
         Ok(())
@@ -52,8 +106,12 @@ impl<D: Database> Client<D> {
 
     /// Returns the schema version, or `None` if the tables are still being created.
     async fn schema_version(&self, conn: &mut PooledConnection<'_, D>) -> Result<Option<usize>> {
-        let rows = conn.run(&[Statement::new(&self.queries.schema_version, Vec::new())]).await?;
-        let Some(mut row) = rows.into_iter().flatten().next() else { return Ok(None) };
+        let mut rows = conn.run(&[Statement::new(&self.queries.schema_version, Vec::new())]).await?;
+        Self::decode_version(rows.pop().unwrap_or_default())
+    }
+
+    fn decode_version(rows: Vec<Row>) -> Result<Option<usize>> {
+        let Some(mut row) = rows.into_iter().next() else { return Ok(None) };
         let read = |row: &mut Row| Ok::<_, Failure>((row.count::<usize>()?, row.count::<usize>()?));
         let (version, compatible) = read(&mut row)?;
         let supported = D::DIALECT.schema.len();

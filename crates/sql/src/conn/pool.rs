@@ -1,7 +1,7 @@
 //! A small connection pool. Each connection runs one transaction at a time.
 //!
-//! Transactions are not pipelined on one connection, because the database would sync each commit separately.
-//! Commits on separate connections can share a sync.
+//! The transactions of different locks are not pipelined on one connection, because the database would sync each commit
+//! separately. Commits on separate connections can share a sync.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -25,7 +25,11 @@ const MAX_CONNECTIONS: usize = 6;
 const MAX_URGENT_CONNECTIONS: usize = 2;
 /// Extra connections for renewals, which must not wait behind anything else.
 pub(crate) const MAX_RENEWAL_CONNECTIONS: usize = 3;
+/// Maximum idle connections.
+const MAX_KEPT: usize = MAX_CONNECTIONS + MAX_URGENT_CONNECTIONS + MAX_RENEWAL_CONNECTIONS;
 
+/// How long a request waits for a spare login before it starts its own, besides the round trips of one.
+const SPARE_LOGIN_WAIT: Duration = Duration::from_millis(50);
 /// A cancelled request counts as unanswered after this part of the timeout, besides a few round trips.
 const UNANSWERED_DIVISOR: u32 = 16;
 /// How long after a full server's refusal requests share the open connections without asking for another.
@@ -41,6 +45,16 @@ pub(crate) enum Priority {
     /// A delay could cost a lease.
     Renewal,
 }
+
+/// When a new connection's session is set up and its server checked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum SetUp {
+    AtOnce,
+    WithFirstBatch,
+}
+
+/// A connection, with the time of its last use if it came from the pool.
+type Found<C> = (C, Option<BootTime>);
 
 #[derive(Debug)]
 struct Idle<C> {
@@ -68,6 +82,8 @@ pub(crate) struct Pool<D: Database> {
     normal: Semaphore,
     urgent: Semaphore,
     renewal: Semaphore,
+    /// Limits the logins that go on after their request has found another connection.
+    spare_logins: Arc<Semaphore>,
     /// The identity of the server that the last connection reached.
     server: Mutex<Option<String>>,
     /// Whether the last connection attempt failed.
@@ -87,12 +103,13 @@ impl<D: Database> Pool<D> {
             in_use: AtomicUsize::new(0),
             freed: Notify::new(),
             full: Mutex::default(),
-            max_kept: AtomicUsize::new(usize::MAX),
+            max_kept: AtomicUsize::new(MAX_KEPT),
             few_connections: AtomicBool::new(false),
             clock,
             normal: Semaphore::new(MAX_CONNECTIONS),
             urgent: Semaphore::new(MAX_URGENT_CONNECTIONS),
             renewal: Semaphore::new(MAX_RENEWAL_CONNECTIONS),
+            spare_logins: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
             server: Mutex::default(),
             unreachable: AtomicBool::new(false),
             connect_lock: tokio::sync::Mutex::default(),
@@ -123,7 +140,7 @@ impl<D: Database> Pool<D> {
     }
 
     /// Returns whether the server refuses a connection besides the pool's own because it has too many.
-    pub(crate) async fn is_server_full(&self) -> bool {
+    pub(crate) async fn is_server_full(self: &Arc<Self>) -> bool {
         let spare = async {
             self.checkout(Priority::Normal).await?.recycle();
             within(self.database.connect_timeout(), "no response", self.database.connect()).await?
@@ -136,8 +153,27 @@ impl<D: Database> Pool<D> {
         self.round_trip.get() >= SLOW_ROUND_TRIP
     }
 
+    pub(crate) fn has_idle(&self) -> bool {
+        !lock(&self.idle).is_empty()
+    }
+
     /// Checks out an idle connection, or opens a new one. If the server is full, waits for one that is in use.
-    pub(crate) async fn checkout(&self, priority: Priority) -> Result<PooledConnection<'_, D>> {
+    pub(crate) async fn checkout(self: &Arc<Self>, priority: Priority) -> Result<PooledConnection<'_, D>> {
+        self.checkout_with(priority, SetUp::AtOnce).await
+    }
+
+    /// Checks out a connection for a batch that only reads, and that may travel with the connection's set-up.
+    pub(crate) async fn checkout_first(self: &Arc<Self>) -> Result<PooledConnection<'_, D>> {
+        let mut conn = self.checkout_with(Priority::Urgent, SetUp::WithFirstBatch).await?;
+        conn.timeout = self.database.connect_timeout();
+        Ok(conn)
+    }
+
+    async fn checkout_with(
+        self: &Arc<Self>,
+        priority: Priority,
+        set_up: SetUp,
+    ) -> Result<PooledConnection<'_, D>> {
         let permit = match priority {
             Priority::Normal => &self.normal,
             Priority::Urgent => &self.urgent,
@@ -150,19 +186,19 @@ impl<D: Database> Pool<D> {
             // This client may hold a lease, and must not have to compete for a connection.
             self.keep_connection(true);
         }
-        let (connection, reused) = self.find_connection().await?;
+        let (connection, idle_since) = self.find_connection(set_up).await?;
         self.in_use.fetch_add(1, Ordering::SeqCst);
-        Ok(PooledConnection { pool: self, connection: Some(connection), reused, timeout, _permit: permit })
+        let (connection, permit) = (Some(connection), Some(permit));
+        Ok(PooledConnection { pool: self, connection, idle_since, set_up, timeout, permit })
     }
 
-    /// Returns a connection, and whether it came from the pool.
-    async fn find_connection(&self) -> Result<(D::Connection, bool)> {
+    async fn find_connection(self: &Arc<Self>, set_up: SetUp) -> Result<Found<D::Connection>> {
         let (mut stale, mut refusal, mut has_asked) = (None, self.recent_refusal(), false);
         let mut deadline = pin!(tokio::time::sleep(self.database.timeout()));
         loop {
             let freed = self.freed.notified();
-            if let Some(connection) = self.take_idle(&mut stale) {
-                return Ok((connection, true));
+            if let Some(found) = self.take_idle(&mut stale) {
+                return Ok(found);
             }
             match refusal.take() {
                 Some(failure) if stale.is_none() && self.in_use.load(Ordering::SeqCst) > 0 => {
@@ -173,15 +209,65 @@ impl<D: Database> Pool<D> {
                     }
                 }
                 // A connection that may be dead is better than none.
-                Some(failure) if has_asked => return stale.map(|stale| (stale, true)).ok_or(failure),
-                Some(_) | None => match self.connect().await {
+                Some(failure) if has_asked => return stale.ok_or(failure),
+                Some(_) | None => match Box::pin(self.connect_or_take(set_up)).await {
                     Err(failure) if failure.is_server_full() => {
                         *lock(&self.full) = Some((failure.clone(), Clock::system().now()));
                         (refusal, has_asked) = (Some(failure), true);
                     }
-                    connection => return Ok((connection?, false)),
+                    found => return found,
                 },
             }
+        }
+    }
+
+    /// Opens a connection, but takes another if that becomes free first. The login then goes on for the pool.
+    async fn connect_or_take(self: &Arc<Self>, set_up: SetUp) -> Result<Found<D::Connection>> {
+        if set_up == SetUp::WithFirstBatch {
+            return Ok((self.connect(set_up).await?, None));
+        }
+        let has_spare_login = || self.spare_logins.available_permits() < MAX_CONNECTIONS;
+        let patience = SPARE_LOGIN_WAIT + CONNECT_ROUND_TRIPS * self.round_trip.get();
+        if let Ok(Some(found)) = tokio::time::timeout(patience, self.next_idle(has_spare_login)).await {
+            return Ok(found);
+        }
+        let (pool, started) = (self.clone(), self.clock.now());
+        let mut login = Box::pin(async move { pool.connect(set_up).await });
+        let found = tokio::select! {
+            biased;
+            connection = &mut login => return Ok((connection?, None)),
+            Some(found) = self.next_idle(|| true) => found,
+        };
+        if let Ok(permit) = self.spare_logins.clone().try_acquire_owned() {
+            let pool = self.clone();
+            tokio::spawn(async move {
+                if let Ok(connection) = login.await {
+                    pool.keep(connection, started);
+                }
+                drop(permit);
+                pool.freed.notify_waiters();
+            });
+        }
+        Ok(found)
+    }
+
+    /// Waits for an idle connection while one `is_expected`.
+    async fn next_idle(&self, is_expected: impl Fn() -> bool) -> Option<Found<D::Connection>> {
+        loop {
+            let freed = self.freed.notified();
+            let found = self.take_idle(&mut None);
+            if found.is_some() || !is_expected() {
+                return found;
+            }
+            freed.await;
+        }
+    }
+
+    /// Adds an idle connection, or closes it if there are enough.
+    fn keep(&self, connection: D::Connection, used: BootTime) {
+        let mut idle = lock(&self.idle);
+        if !self.normal.is_closed() && idle.len() < self.max_kept.load(Ordering::Relaxed) {
+            idle.push(Idle { connection, used, is_suspect: false });
         }
     }
 
@@ -192,21 +278,21 @@ impl<D: Database> Pool<D> {
     }
 
     /// Takes the last idle connection that can be trusted. Closes those that it skips, except for one in `stale`.
-    fn take_idle(&self, stale: &mut Option<D::Connection>) -> Option<D::Connection> {
+    fn take_idle(&self, stale: &mut Option<Found<D::Connection>>) -> Option<Found<D::Connection>> {
         loop {
             let Idle { connection, used, is_suspect } = lock(&self.idle).pop()?;
             let is_old = self.database.max_idle().is_some_and(|max| self.clock.now().since(used) >= max);
             if connection.is_closed() {
                 self.suspect_loss(SuspectedLoss::Cut);
             } else if is_old || is_suspect {
-                stale.get_or_insert(connection);
+                stale.get_or_insert((connection, Some(used)));
             } else {
-                return Some(connection);
+                return Some((connection, Some(used)));
             }
         }
     }
 
-    async fn connect(&self) -> Result<D::Connection> {
+    async fn connect(&self, set_up: SetUp) -> Result<D::Connection> {
         let timeout_message = format!("no response from {}", self.database.label());
         let connecting = async {
             // Connect one at a time to a struggling server. Abandoned attempts pile up until it recovers, and
@@ -217,7 +303,10 @@ impl<D: Database> Pool<D> {
                 None
             };
             let started = Clock::system().now();
-            let connection = self.database.connect().await?;
+            let connection = match set_up {
+                SetUp::AtOnce => self.database.connect().await?,
+                SetUp::WithFirstBatch => self.database.log_in().await?,
+            };
             self.round_trip.record(Clock::system().now().since(started) / CONNECT_ROUND_TRIPS);
             Ok(connection)
         };
@@ -225,12 +314,17 @@ impl<D: Database> Pool<D> {
             within(self.database.connect_timeout(), &timeout_message, connecting).await.flatten();
         self.unreachable.store(connection.is_err(), Ordering::Release);
         let connection = connection?;
-        let server = connection.server().to_owned();
-        let before = lock(&self.server).replace(server.clone());
+        if set_up == SetUp::AtOnce {
+            self.note_server(connection.server());
+        }
+        Ok(connection)
+    }
+
+    fn note_server(&self, server: &str) {
+        let before = lock(&self.server).replace(server.to_owned());
         if before.is_some_and(|before| before != server) {
             self.suspect_loss(SuspectedLoss::Replaced);
         }
-        Ok(connection)
     }
 
     pub(crate) fn suspect_loss(&self, loss: SuspectedLoss) {
@@ -265,14 +359,23 @@ impl<D: Database> Pool<D> {
 pub(crate) struct PooledConnection<'a, D: Database> {
     pool: &'a Pool<D>,
     connection: Option<D::Connection>,
-    /// Whether it came from the pool and has not responded since, so it may be stale.
-    reused: bool,
+    /// When it was last used, if it came from the pool and has not responded since. It may be stale.
+    idle_since: Option<BootTime>,
+    set_up: SetUp,
     /// The request timeout.
     timeout: Duration,
-    _permit: SemaphorePermit<'a>,
+    /// `None` in a [shared](Self::share) handle.
+    permit: Option<SemaphorePermit<'a>>,
 }
 
 impl<D: Database> PooledConnection<'_, D> {
+    /// Returns another handle to the connection, if it can pipeline batches.
+    pub(crate) fn share(&self) -> Option<Self> {
+        let Self { pool, idle_since, set_up, timeout, .. } = *self;
+        let connection = Some(self.connection.as_ref()?.share()?);
+        Some(Self { pool, connection, idle_since, set_up, timeout, permit: None })
+    }
+
     /// Runs a batch. The first on a connection must be safe to repeat, because it is retried if the connection has died.
     pub(crate) async fn run(&mut self, batch: &[Statement]) -> Result<Vec<Vec<Row>>> {
         self.send(batch, Recovery::Again).await
@@ -302,27 +405,31 @@ impl<D: Database> PooledConnection<'_, D> {
         match result {
             Ok(rows) => {
                 self.pool.round_trip.record(Clock::system().now().since(sent));
+                if self.set_up == SetUp::WithFirstBatch && self.idle_since.is_none() {
+                    self.pool.note_server(connection.server());
+                }
                 self.connection = Some(connection);
-                self.reused = false;
+                self.idle_since = None;
                 Ok(rows)
             }
             Err(failure) => {
                 if failure.recovery() == Recovery::Away {
                     self.pool.suspect_loss(SuspectedLoss::Cut);
                 }
-                if failure.recovery() == Recovery::Away && self.reused {
+                if failure.recovery() == Recovery::Away && self.idle_since.is_some() {
                     // The other idle ones are older, so they are probably dead too, and each would cost another attempt.
                     lock(&self.pool.idle).clear();
                 }
-                let died_idle = self.reused && failure.recovery() == Recovery::Away && !timed_out;
+                let died_idle =
+                    self.idle_since.is_some() && failure.recovery() == Recovery::Away && !timed_out;
                 Err(if died_idle { failure.with_recovery(if_died_idle) } else { failure })
             }
         }
     }
 
-    /// Returns whether the connection came from the pool and has not responded since.
-    pub(crate) fn is_reused(&self) -> bool {
-        self.reused
+    /// Returns how long ago the connection was last used, if it came from the pool and has not responded since.
+    pub(crate) fn idle_time(&self) -> Option<Duration> {
+        self.idle_since.map(|since| self.pool.clock.now().since(since))
     }
 
     pub(crate) fn connection(&mut self) -> Result<&mut D::Connection> {
@@ -334,21 +441,20 @@ impl<D: Database> PooledConnection<'_, D> {
         self.timeout *= factor;
     }
 
-    /// Returns the connection to the pool. It must have no open transaction.
+    /// Returns the connection to the pool, unless a batch has failed on it. It must have no open transaction.
     pub(crate) fn recycle(mut self) {
-        if let Some(connection) = self.connection.take().filter(|_| !self.pool.normal.is_closed()) {
-            let mut idle = lock(&self.pool.idle);
-            if idle.len() < self.pool.max_kept.load(Ordering::Relaxed) {
-                idle.push(Idle { connection, used: self.pool.clock.now(), is_suspect: false });
-            }
+        if let Some(connection) = self.connection.take() {
+            self.pool.keep(connection, self.pool.clock.now());
         }
     }
 }
 
 impl<D: Database> Drop for PooledConnection<'_, D> {
     fn drop(&mut self) {
-        self.pool.in_use.fetch_sub(1, Ordering::SeqCst);
-        self.pool.freed.notify_waiters();
+        if self.permit.is_some() {
+            self.pool.in_use.fetch_sub(1, Ordering::SeqCst);
+            self.pool.freed.notify_waiters();
+        }
     }
 }
 

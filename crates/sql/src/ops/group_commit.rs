@@ -15,6 +15,7 @@ use leasehold_core::{Counter, Moment, Queue};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
+use crate::conn::RetryDeadline;
 use crate::conn::database::Database;
 use crate::conn::pool::{Priority, lock};
 use crate::error::{Failure, Recovery, Result};
@@ -129,9 +130,7 @@ impl<D: Database> Context<D> {
         if was_idle {
             tokio::spawn(self.serve(priority));
         }
-        response
-            .await
-            .unwrap_or_else(|_| Err(Failure::disconnected("the store's runtime has shut down").unknown()))
+        response.await.unwrap_or_else(|_| Err(Failure::shut_down()))
     }
 
     async fn serve(self: Arc<Self>, priority: Priority) {
@@ -149,24 +148,28 @@ impl<D: Database> Context<D> {
     }
 
     async fn run_batch(self: Arc<Self>, priority: Priority, mut batch: Vec<Job>) {
-        let prepared = match &self.shortcuts {
-            Some(shortcuts) => self.prepare_shortcuts(shortcuts, priority).await,
-            None => self.client.ensure_schema().await,
+        let prepared = async {
+            if let Some(shortcuts) = &self.shortcuts {
+                self.prepare_shortcuts(shortcuts, priority).await?;
+            }
+            self.client.retry_deadline().await
         };
-        if let Err(failure) = prepared {
-            return batch.into_iter().for_each(|job| job.respond(Err(failure.clone())));
-        }
+        // A shortcut that waits in vain counts toward the deadline.
+        let deadline = match prepared.await {
+            Ok(deadline) => deadline,
+            Err(failure) => return batch.into_iter().for_each(|job| job.respond(Err(failure.clone()))),
+        };
         // A caller that gave up during the first connection was told that nothing had been sent.
         batch.retain(|job| !job.reply.is_closed());
         let Some(shortcuts) = self.usable_shortcuts() else {
-            return self.run_transactions(priority, batch).await;
+            return self.run_transactions(priority, deadline, batch).await;
         };
         let (uncontended, others) = batch.into_iter().partition(|job| shortcuts.is_uncontended(&job.request));
         let uncontended = async {
             let declined = self.run_statement(shortcuts, uncontended).await;
-            self.run_transactions(priority, declined).await;
+            self.run_transactions(priority, deadline, declined).await;
         };
-        tokio::join!(uncontended, self.run_transactions(priority, others));
+        tokio::join!(uncontended, self.run_transactions(priority, deadline, others));
     }
 
     /// Runs a batch in one statement. Returns the jobs that it declined.
@@ -188,7 +191,12 @@ impl<D: Database> Context<D> {
         declined
     }
 
-    async fn run_transactions(self: &Arc<Self>, priority: Priority, batch: Vec<Job>) {
+    async fn run_transactions(
+        self: &Arc<Self>,
+        priority: Priority,
+        deadline: RetryDeadline,
+        batch: Vec<Job>,
+    ) {
         let alone = if batch.len() <= 1 || self.client.shedlock.is_some() {
             batch
         } else {
@@ -196,17 +204,17 @@ impl<D: Database> Context<D> {
         };
         let mut tasks: JoinSet<()> = JoinSet::new();
         for job in alone {
-            tasks.spawn(self.clone().run_alone(priority, job));
+            tasks.spawn(self.clone().run_alone(priority, deadline, job));
         }
         tasks.join_all().await;
     }
 
-    async fn run_alone(self: Arc<Self>, priority: Priority, job: Job) {
+    async fn run_alone(self: Arc<Self>, priority: Priority, deadline: RetryDeadline, job: Job) {
         if let Some(done) = self.run_contended(&job.request).await.transpose() {
             return job.respond(done);
         }
         let targets = [job.target()];
-        let done = self.transact(priority, &targets, |queues, at, counter| {
+        let apply = |queues: &mut [Queue], at: Moment, counter: &mut Counter| {
             let [queue] = queues else { return Err(Failure::invalid_data("the queue is missing")) };
             if job.is_abandoned_claim() {
                 return Err(Failure::disconnected("the caller cancelled the request"));
@@ -215,7 +223,8 @@ impl<D: Database> Context<D> {
                 check_clock(queue, at.boot)?;
             }
             Ok(self.apply(&job.request, queue, at, counter))
-        });
+        };
+        let done = self.client.retry_within(deadline, || self.try_transact(priority, &targets, &apply));
         let done = done.await.flatten();
         job.respond(done);
     }

@@ -1,5 +1,7 @@
 //! Lists and inspects locks.
 
+use std::sync::Arc;
+
 use leasehold_core::store_support::PAGE_SIZE;
 use leasehold_core::{LockName, Snapshot};
 
@@ -12,7 +14,7 @@ use crate::state::read::read_queue;
 
 /// Returns a page of the names in use that start with `prefix` and sort after `after`, in byte order.
 pub(crate) async fn list<D: Database>(
-    client: &Client<D>,
+    client: &Arc<Client<D>>,
     prefix: &str,
     after: Option<&LockName>,
 ) -> Result<Vec<LockName>> {
@@ -35,7 +37,7 @@ pub(crate) async fn list<D: Database>(
     Ok(names.into_iter().take_while(|name| name.as_str().starts_with(prefix)).collect())
 }
 
-pub(crate) async fn inspect<D: Database>(client: &Client<D>, name: &LockName) -> Result<Snapshot> {
+pub(crate) async fn inspect<D: Database>(client: &Arc<Client<D>>, name: &LockName) -> Result<Snapshot> {
     let (Loaded { queue, at, .. }, _) = read_queue(client, name).await?;
     Ok(queue.snapshot(at, name))
 }

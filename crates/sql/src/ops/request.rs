@@ -60,6 +60,11 @@ impl Request {
         }
     }
 
+    /// Returns whether this is a release that needs no tombstone.
+    pub(crate) fn is_settled(&self) -> bool {
+        matches!(self, Self::Release { is_settled: true, .. })
+    }
+
     pub(crate) fn as_claim(&self) -> Option<&Claim> {
         match self {
             Self::Claim { claim, .. } => Some(claim),
@@ -82,10 +87,15 @@ impl Request {
                     TimedStatus::new(queue, claim.id, state, at, counter.last)
                 })))
             }
-            Self::Release { name, id, mode, .. } => {
+            Self::Release { name, id, mode, is_settled, .. } => {
+                let tombstones = is_settled.then(|| queue.tombstones.clone());
                 let released = queue.release(at.boot, *id, mode.clone());
                 if released == Release::Released {
                     grant_to_first(name, queue, at, counter);
+                    // As in the shortcut, a settled lease that was alone in its queue leaves nothing.
+                    if let Some(tombstones) = tombstones.filter(|_| queue.members.is_empty()) {
+                        queue.tombstones = tombstones;
+                    }
                 }
                 Response::Released(released)
             }

@@ -2,7 +2,7 @@
 //!
 //! A request that its statement declines has had no effect, and goes on to a full transaction.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -14,49 +14,86 @@ use leasehold_core::{
 use tokio::sync::OnceCell;
 
 use crate::conn::database::{Connection as _, Database};
+use crate::conn::pipeline::Kind;
 use crate::conn::pool::{Priority, lock};
 use crate::error::{Recovery, Result};
 use crate::ops::Context;
 use crate::ops::request::{Request, Response};
 use crate::schema::contact::Offer;
 use crate::schema::rows::decode_token;
-use crate::schema::shortcuts::ShortcutQueries;
+use crate::schema::shortcuts::{ShortcutQueries, SingleQueries};
 use crate::schema::statement::{Row, Statement};
 use crate::state::contention::{ContendedLocks, Contention};
 use crate::state::status::{MAX_WAITER_POLL, TimedStatus};
 
 /// How long shortcuts are not tried after the server has refused one. Each refusal costs a connection.
 const PAUSE: Duration = Duration::from_secs(60);
+/// Maximum anchored leases remembered.
+const MAX_ANCHORED: usize = 10_000;
+
+#[derive(Debug)]
+enum Statements {
+    Batched(ShortcutQueries),
+    /// They wait for the lock's row, so they serve only a request that is alone.
+    Single(SingleQueries),
+}
 
 /// The statements, and what decides whether they are tried.
 #[derive(Debug)]
 pub(crate) struct ShortcutState {
-    queries: ShortcutQueries,
+    statements: Statements,
     pub(crate) contended: ContendedLocks,
+    /// The anchored leases that a statement has granted. Their releases are never settled, but worth a statement too.
+    anchored: Mutex<HashSet<ClaimId>>,
     paused_until: Mutex<BootTime>,
     /// Set once transactions are known to work.
     has_transactions: OnceCell<()>,
 }
 
 impl ShortcutState {
-    pub(crate) fn new(queries: ShortcutQueries) -> Self {
-        Self {
-            queries,
+    /// Returns `None` if the database has no shortcuts.
+    pub(crate) fn new<D: Database>(tables: &str, listener_id: &str) -> Option<Self> {
+        let statements = match D::SHORTCUTS {
+            Some(sql) => Statements::Batched(ShortcutQueries::new(&sql, &D::DIALECT, tables, listener_id)),
+            None => Statements::Single(SingleQueries::new(
+                &D::SINGLE_SHORTCUTS?,
+                &D::DIALECT,
+                tables,
+                listener_id,
+            )),
+        };
+        Some(Self {
+            statements,
             contended: ContendedLocks::default(),
+            anchored: Mutex::default(),
             paused_until: Mutex::default(),
             has_transactions: OnceCell::new(),
-        }
+        })
     }
 
     /// Returns whether a request is one for [`Context::run_uncontended`].
     pub(crate) fn is_uncontended(&self, request: &Request) -> bool {
         let suits = match request {
             Request::Claim { claim, is_fresh, .. } => {
-                *is_fresh && claim.succeeds.is_none() && claim.proposed.is_none()
+                // The first attempt of an anchored claim is never fresh. The statement declines any repeat.
+                let is_likely_new = *is_fresh || claim.anchored && claim.reshape == 0;
+                is_likely_new && claim.succeeds.is_none() && claim.proposed.is_none()
             }
-            Request::Release { is_settled, .. } => *is_settled,
+            Request::Release { id, mode, is_settled, .. } => {
+                *is_settled || *mode == ReleaseMode::Open && lock(&self.anchored).contains(id)
+            }
         };
         suits && self.contended.get(request.name()) == Contention::None
+    }
+
+    fn note_grant(&self, claim: &Claim) {
+        if claim.anchored {
+            let mut anchored = lock(&self.anchored);
+            if anchored.len() >= MAX_ANCHORED {
+                anchored.clear();
+            }
+            anchored.insert(claim.id);
+        }
     }
 }
 
@@ -94,7 +131,7 @@ impl<D: Database> Context<D> {
         shortcuts.has_transactions.get_or_try_init(|| Box::pin(client.retry(probe))).await.copied()
     }
 
-    /// Runs either claims or releases in one statement. The names must be distinct, and sorted to avoid deadlocks.
+    /// Runs either claims or releases in one round trip. The names must be distinct, and sorted to avoid deadlocks.
     /// Returns the response to each, or `None` if it was declined.
     pub(crate) async fn run_uncontended(
         &self,
@@ -103,31 +140,77 @@ impl<D: Database> Context<D> {
     ) -> Result<Vec<Option<Response>>> {
         let Some(first) = requests.first() else { return Ok(Vec::new()) };
         let each = requests.iter();
-        let statement = match first {
-            Request::Claim { .. } => shortcuts.queries.grant(each.filter_map(|it| it.as_claim())),
-            Request::Release { .. } => shortcuts.queries.release(each.map(|it| (it.name(), it.id()))),
+        for request in requests.iter().filter(|it| it.as_claim().is_none() && !it.is_settled()) {
+            lock(&shortcuts.anchored).remove(&request.id());
+        }
+        let rows = match (&shortcuts.statements, first) {
+            (Statements::Batched(queries), Request::Claim { .. }) => {
+                let statement = queries.grant(each.filter_map(|it| it.as_claim()));
+                self.send(shortcuts, first.priority(), &[statement], 0).await?
+            }
+            (Statements::Batched(queries), Request::Release { .. }) => {
+                let statement = queries.release(each.map(|it| (it.name(), it.id(), !it.is_settled())));
+                self.rows_of(shortcuts, self.client.send(Kind::Release, None, vec![statement]).await?, 0)?
+            }
+            (Statements::Single(queries), _) if requests.len() == 1 => {
+                self.send_single(shortcuts, queries, first).await?
+            }
+            (Statements::Single(_), _) => Vec::new(),
         };
         let mut done = HashMap::with_capacity(requests.len());
-        for mut row in self.send(shortcuts, first.priority(), &[statement], 0).await? {
+        for mut row in rows {
             done.insert(row.text()?, row);
         }
         let respond = |request: &&Request| {
             let Some(mut row) = done.remove(request.name().as_str()) else { return Ok(None) };
             Ok(Some(match request.as_claim() {
-                Some(claim) => granted(claim, decode_token(row.int()?)?),
+                Some(claim) => {
+                    shortcuts.note_grant(claim);
+                    granted(claim, decode_token(row.int()?)?)
+                }
                 None => self.released(request.id()),
             }))
         };
         requests.iter().map(respond).collect()
     }
 
+    async fn send_single(
+        &self,
+        shortcuts: &ShortcutState,
+        queries: &SingleQueries,
+        request: &Request,
+    ) -> Result<Vec<Row>> {
+        let client = &self.client;
+        let mut conn = client.pool.checkout(request.priority()).await?;
+        match client.test_if_idle(&mut conn).await {
+            Err(failure) if failure.recovery() == Recovery::Again => return Ok(Vec::new()),
+            tested => tested?,
+        }
+        let (mut batch, name) = (client.begin(), request.name());
+        batch.extend(client.queries.insert_locks.of_each([name.as_str().into()]));
+        batch.extend(match request.as_claim() {
+            Some(claim) => queries.grant(claim),
+            None => queries.release(name, request.id(), !request.is_settled()),
+        });
+        let last = batch.last().map(|statement| statement.text.clone());
+        let mut batch = client.with_commit(batch, Vec::new());
+        if request.as_claim().is_some() {
+            batch = client.pool.database.with_short_lock_waits(batch);
+        }
+        let wanted = batch.iter().position(|statement| Some(&statement.text) == last.as_ref());
+        let result = conn.run_once(&batch).await;
+        conn.recycle();
+        self.rows_of(shortcuts, result, wanted.unwrap_or(batch.len()))
+    }
+
     /// Runs a request for a lock that others want too. Returns `None` if it needs a full transaction.
     pub(crate) async fn run_contended(&self, request: &Request) -> Result<Option<Response>> {
         let Some(shortcuts) = self.usable_shortcuts() else { return Ok(None) };
+        let Statements::Batched(queries) = &shortcuts.statements else { return Ok(None) };
         let expected = shortcuts.contended.get(request.name());
         match request {
             Request::Claim { claim, offer: Some(offer), is_fresh: true, .. } => {
-                let joined = self.join(shortcuts, claim, *offer).await?;
+                let joined = self.join(shortcuts, queries, claim, *offer).await?;
                 if joined.is_some() || expected == Contention::None || !shortcuts.is_uncontended(request) {
                     return Ok(joined);
                 }
@@ -137,13 +220,19 @@ impl<D: Database> Context<D> {
             Request::Release { name, id, mode: ReleaseMode::Open, was_waiting: false, .. }
                 if expected == Contention::Handoffs =>
             {
-                self.hand_off(shortcuts, name, *id).await
+                self.hand_off(shortcuts, queries, name, *id).await
             }
             _ => Ok(None),
         }
     }
 
-    async fn join(&self, shortcuts: &ShortcutState, claim: &Claim, offer: Offer) -> Result<Option<Response>> {
+    async fn join(
+        &self,
+        shortcuts: &ShortcutState,
+        queries: &ShortcutQueries,
+        claim: &Claim,
+        offer: Offer,
+    ) -> Result<Option<Response>> {
         let decode = |row: Option<Row>| {
             let Some(mut row) = row else { return Ok(Outcome::Declined) };
             let (now, ahead): (u64, u32) = (row.count()?, row.count()?);
@@ -163,13 +252,14 @@ impl<D: Database> Context<D> {
             let (status, valid_for) = (status(claim, state, now), retry_after.min(MAX_WAITER_POLL));
             Ok(Outcome::Done(Response::Claimed(Box::new(Ok(TimedStatus { status, valid_for, last_token })))))
         };
-        let statement = || shortcuts.queries.join(claim, offer);
-        self.send_contended(shortcuts, Priority::Normal, &claim.name, statement, decode).await
+        let statement = || queries.join(claim, offer);
+        self.send_contended(shortcuts, queries, Priority::Normal, &claim.name, statement, decode).await
     }
 
     async fn hand_off(
         &self,
         shortcuts: &ShortcutState,
+        queries: &ShortcutQueries,
         name: &LockName,
         id: ClaimId,
     ) -> Result<Option<Response>> {
@@ -180,8 +270,8 @@ impl<D: Database> Context<D> {
             }
             Ok(Outcome::Done(self.released(id)))
         };
-        let statement = || shortcuts.queries.hand_off(name, id);
-        self.send_contended(shortcuts, Priority::Urgent, name, statement, decode).await
+        let statement = || queries.hand_off(name, id);
+        self.send_contended(shortcuts, queries, Priority::Urgent, name, statement, decode).await
     }
 
     /// Sends a statement alone, which costs the server much less than a transaction. If another client outdates its
@@ -189,6 +279,7 @@ impl<D: Database> Context<D> {
     async fn send_contended(
         &self,
         shortcuts: &ShortcutState,
+        queries: &ShortcutQueries,
         priority: Priority,
         name: &LockName,
         statement: impl Fn() -> Statement,
@@ -196,7 +287,7 @@ impl<D: Database> Context<D> {
     ) -> Result<Option<Response>> {
         let mut outcome = decode(self.send(shortcuts, priority, &[statement()], 0).await?.pop())?;
         if matches!(outcome, Outcome::Outdated) && self.usable_shortcuts().is_some() {
-            let batch = shortcuts.queries.under_row_lock(name, statement());
+            let batch = queries.under_row_lock(name, statement());
             outcome = decode(self.send(shortcuts, priority, &batch, 2).await?.pop())?;
         }
         Ok(match outcome {
@@ -220,11 +311,19 @@ impl<D: Database> Context<D> {
         wanted: usize,
     ) -> Result<Vec<Row>> {
         let mut conn = self.client.pool.checkout(priority).await?;
-        match conn.run_once(batch).await {
-            Ok(results) => {
-                conn.recycle();
-                Ok(results.into_iter().nth(wanted).unwrap_or_default())
-            }
+        let result = conn.run_once(batch).await;
+        conn.recycle();
+        self.rows_of(shortcuts, result, wanted)
+    }
+
+    fn rows_of(
+        &self,
+        shortcuts: &ShortcutState,
+        result: Result<Vec<Vec<Row>>>,
+        wanted: usize,
+    ) -> Result<Vec<Row>> {
+        match result {
+            Ok(results) => Ok(results.into_iter().nth(wanted).unwrap_or_default()),
             Err(failure) if failure.recovery() == Recovery::Away => Err(failure.unknown()),
             // Conflicts count too: they are frequent if the database's default isolation level is stricter.
             Err(failure) => {

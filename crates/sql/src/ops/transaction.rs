@@ -84,7 +84,8 @@ impl<D: Database> Context<D> {
         self.client.retry(|| self.try_transact(priority, targets, &apply)).await
     }
 
-    async fn try_transact<T>(
+    /// One attempt of [`transact`](Self::transact).
+    pub(super) async fn try_transact<T>(
         &self,
         priority: Priority,
         targets: &[Target],

@@ -48,9 +48,13 @@ pub(crate) struct Queries {
     pub(crate) notify: Arc<str>,
     pub(crate) wake: Option<Arc<str>>,
     pub(crate) list: Arc<str>,
-    pub(crate) get_marker: Arc<str>,
+    pub(crate) has_marker: Arc<str>,
+    /// Selects a marker even if it has expired, and keeps a sweep from deleting it.
+    pub(crate) lock_marker: Arc<str>,
     pub(crate) list_markers: Arc<str>,
+    /// Inserts a marker unless it has a row.
     pub(crate) put_marker: Arc<str>,
+    pub(crate) delete_expired_marker: Arc<str>,
     pub(crate) delete_marker: Arc<str>,
     pub(crate) lock_records: Arc<str>,
     pub(crate) put_record: Arc<str>,
@@ -76,8 +80,9 @@ impl Queries {
         let made_by = select_list("", "made_by", &texts);
         let marker = format!(
             "SELECT mark_key, {made_by}, CASE WHEN octet_length(body) <= {MAX_MARKER_BYTES} THEN body END,
-                    made, until_at, {{now}} FROM {{t}}mark WHERE kind = ? AND name = ? AND until_at > {{now}}"
+                    made, until_at, {{now}} FROM {{t}}mark WHERE kind = ? AND name = ?"
         );
+        let one_marker = "FROM {t}mark WHERE kind = ? AND name = ? AND mark_key = ?";
         let lock_rows = format!(
             "SELECT n.name, n.version, n.last_token, n.used, {cooldown} FROM {{t}}name n
              WHERE n.name IN ([[?|, ]]) ORDER BY n.name FOR UPDATE"
@@ -156,13 +161,19 @@ impl Queries {
                    UNION ALL SELECT name FROM {t}name WHERE name > ? AND name >= ? AND shut_until > ?
                  ) taken ORDER BY name LIMIT ?",
             ),
-            get_marker: expand(&format!("{marker} AND mark_key = ?")),
-            list_markers: expand(&format!("{marker} ORDER BY made DESC, mark_key LIMIT {}", MAX_MARKERS + 1)),
+            has_marker: expand(&format!("SELECT made {one_marker} AND until_at > {{now}}")),
+            lock_marker: expand(&format!("{marker} AND mark_key = ? FOR UPDATE")),
+            list_markers: expand(&format!(
+                "{marker} AND until_at > {{now}} ORDER BY made DESC, mark_key LIMIT {}",
+                MAX_MARKERS + 1
+            )),
             put_marker: expand(&format!(
-                "INSERT INTO {{t}}mark ({MARKER_COLUMNS}) VALUES (?, ?, ?, ?, ?, {{now}}, {{now}} + ?) {}",
+                "INSERT INTO {{t}}mark ({MARKER_COLUMNS}) SELECT ?, ?, ?, ?, ?, {{now}}, {{now}} + ?
+                 FROM (SELECT 1 AS one) o WHERE NOT EXISTS (SELECT 1 {one_marker}) {}",
                 dialect.anew
             )),
-            delete_marker: expand("DELETE FROM {t}mark WHERE kind = ? AND name = ? AND mark_key = ?"),
+            delete_expired_marker: expand(&format!("DELETE {one_marker} AND until_at <= {{now}}")),
+            delete_marker: expand(&format!("DELETE {one_marker}")),
             // Serialize record inserts. Concurrent ids can commit out of order, and a reader that resumes
             // from the highest id would miss one.
             lock_records: expand("SELECT version FROM {t}layout FOR UPDATE"),

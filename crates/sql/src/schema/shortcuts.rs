@@ -18,7 +18,7 @@ use crate::schema::statement::{Statement, Value};
 pub struct Shortcuts {
     /// Grants claims on empty queues.
     pub grant: &'static str,
-    /// Releases leases that nobody waits for, without tombstones.
+    /// Releases leases that nobody waits for, with a tombstone for each that asks for one.
     pub release: &'static str,
     /// Queues a claim behind a holder.
     pub join: &'static str,
@@ -32,7 +32,82 @@ pub struct Shortcuts {
     pub durable: &'static str,
 }
 
-/// The shortcuts, expanded for one client.
+/// The SQL of the shortcuts for a database that cannot chain writes in one statement. The statements run in one
+/// transaction, behind the lock's row lock. All but the first of each kind take effect only if the previous one has.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub struct SingleShortcuts {
+    /// Inserts a lease into an empty queue. Parameters: those of [`Shortcuts::grant`].
+    pub insert_lease: &'static str,
+    /// Updates the lock's row for that lease. Parameters: the name and the id.
+    pub note_grant: &'static str,
+    /// Selects the lease's name and token. Parameters: the name and the id.
+    pub granted: &'static str,
+    /// Updates the lock's row if the lease is alone in its queue. Parameters: the name, the id, the listener id and the name.
+    pub note_release: &'static str,
+    /// Parameters: the name and the id.
+    pub delete_lease: &'static str,
+    /// Parameters: the name and the id.
+    pub insert_tombstone: &'static str,
+    /// Selects the name. Parameter: the name.
+    pub released: &'static str,
+}
+
+/// The [`SingleShortcuts`], expanded for one client.
+#[derive(Debug)]
+pub(crate) struct SingleQueries {
+    grant: [Arc<str>; 3],
+    release: [Arc<str>; 4],
+    listener_id: Value,
+}
+
+impl SingleQueries {
+    pub(crate) fn new(sql: &SingleShortcuts, dialect: &Dialect, tables: &str, listener_id: &str) -> Self {
+        let expand = |text| expand(text, dialect, tables);
+        Self {
+            grant: [sql.insert_lease, sql.note_grant, sql.granted].map(expand),
+            release: [sql.note_release, sql.delete_lease, sql.insert_tombstone, sql.released].map(expand),
+            listener_id: listener_id.into(),
+        }
+    }
+
+    pub(crate) fn grant(&self, claim: &Claim) -> Vec<Statement> {
+        let ([insert, note, granted], lease) = (&self.grant, lease_values(&claim.name, claim.id));
+        vec![
+            Statement::new(
+                insert,
+                [self.listener_id.clone()].into_iter().chain(claim_values(claim)).collect(),
+            ),
+            Statement::new(note, lease.to_vec()),
+            Statement::new(granted, lease.to_vec()),
+        ]
+    }
+
+    pub(crate) fn release(&self, name: &LockName, id: ClaimId, needs_tombstone: bool) -> Vec<Statement> {
+        let ([note, delete, tombstone, released], lease) = (&self.release, lease_values(name, id));
+        let mut all = vec![
+            Statement::new(note, [&lease[..], &[self.listener_id.clone(), name.as_str().into()]].concat()),
+            Statement::new(delete, lease.to_vec()),
+        ];
+        all.extend(needs_tombstone.then(|| Statement::new(tombstone, lease.to_vec())));
+        all.push(Statement::new(released, vec![name.as_str().into()]));
+        all
+    }
+}
+
+fn expand(text: &str, dialect: &Dialect, tables: &str) -> Arc<str> {
+    let words = [
+        ("{later}", dialect.later.to_owned()),
+        ("{exclusive}", LockMode::EXCLUSIVE.take().to_string()),
+        ("{waiter_ttl}", WAITER_TTL.as_micros().to_string()),
+        ("{short_grant}", SHORT_GRANT.as_micros().to_string()),
+        ("{tombstone_ttl}", TOMBSTONE_TTL.as_micros().to_string()),
+    ];
+    let text = words.iter().fold(text.to_owned(), |text, (word, value)| text.replace(word, value));
+    dialect.expand(&text, tables).into()
+}
+
+/// The [`Shortcuts`], expanded for one client.
 #[derive(Debug)]
 pub(crate) struct ShortcutQueries {
     grant: Arc<str>,
@@ -47,18 +122,7 @@ pub(crate) struct ShortcutQueries {
 
 impl ShortcutQueries {
     pub(crate) fn new(sql: &Shortcuts, dialect: &Dialect, tables: &str, listener_id: &str) -> Self {
-        let words = [
-            ("{durable}", sql.durable.to_owned()),
-            ("{later}", dialect.later.to_owned()),
-            ("{exclusive}", LockMode::EXCLUSIVE.take().to_string()),
-            ("{waiter_ttl}", WAITER_TTL.as_micros().to_string()),
-            ("{short_grant}", SHORT_GRANT.as_micros().to_string()),
-            ("{tombstone_ttl}", TOMBSTONE_TTL.as_micros().to_string()),
-        ];
-        let expand = |text: &str| -> Arc<str> {
-            let text = words.iter().fold(text.to_owned(), |text, (word, value)| text.replace(word, value));
-            dialect.expand(&text, tables).into()
-        };
+        let expand = |text: &str| expand(&text.replace("{durable}", sql.durable), dialect, tables);
         Self {
             grant: expand(sql.grant),
             release: expand(sql.release),
@@ -75,8 +139,16 @@ impl ShortcutQueries {
         self.statement(&self.grant, arrays(claims.map(claim_values)))
     }
 
-    pub(crate) fn release<'a>(&self, leases: impl Iterator<Item = (&'a LockName, ClaimId)>) -> Statement {
-        self.statement(&self.release, arrays(leases.map(|(name, id)| lease_values(name, id))))
+    /// Each lease comes with whether it needs a tombstone.
+    pub(crate) fn release<'a>(
+        &self,
+        leases: impl Iterator<Item = (&'a LockName, ClaimId, bool)>,
+    ) -> Statement {
+        let values = |(name, id, needs_tombstone): (&LockName, _, bool)| {
+            let [name, id] = lease_values(name, id);
+            [name, id, i64::from(needs_tombstone).into()]
+        };
+        self.statement(&self.release, arrays(leases.map(values)))
     }
 
     pub(crate) fn join(&self, claim: &Claim, offer: Offer) -> Statement {

@@ -1,5 +1,7 @@
 //! Reads a queue without locking it.
 
+use std::sync::Arc;
+
 use leasehold_core::LockName;
 
 use crate::conn::Client;
@@ -10,7 +12,10 @@ use crate::schema::shedlock::ShedlockRow;
 
 /// Reads a queue without locking or changing it. Also returns whether it has a ShedLock holder, whose
 /// release sends no notification.
-pub(crate) async fn read_queue<D: Database>(client: &Client<D>, name: &LockName) -> Result<(Loaded, bool)> {
+pub(crate) async fn read_queue<D: Database>(
+    client: &Arc<Client<D>>,
+    name: &LockName,
+) -> Result<(Loaded, bool)> {
     // Outside the error mapping below, which assumes that Leasehold's own tables exist.
     client.ensure_schema().await?;
     let look = || client.shedlock.iter().map(|table| table.look(name));
