@@ -55,6 +55,7 @@ pub(crate) async fn put_marker<D: Database>(
     let (existing, is_repeat) = write(client, Kind::Write, name, statements).await?;
     let Some(existing) = existing else { return Ok(MarkerOutcome::Made) };
     let existing = decode_marker(existing, *kind, name)?;
+    // An equal marker that this owner made less than a round trip before the call passes for this one.
     let is_own = is_repeat
         && (&existing.by, &existing.text) == (by, text)
         && existing.age <= Clock::system().now().since(started);

@@ -57,6 +57,7 @@ async fn marker_whose_reply_is_lost_counts_as_made() {
     store.list("", None).await.unwrap();
     proxy.fail_at_request(0, Fault::LostReply);
     assert_eq!(store.mark(&done).await.unwrap(), MarkerOutcome::Made);
+    query(&server, "UPDATE leasehold_mark SET made = made - 3600000000").unwrap();
     proxy.fail_at_request(0, Fault::LostReply);
     assert!(matches!(store.mark(&done).await.unwrap(), MarkerOutcome::Already(_)));
 }
