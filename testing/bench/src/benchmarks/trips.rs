@@ -58,6 +58,8 @@ fn measure(store: &str, server: &Server, url: fn(&Server) -> String, budget: Bud
             run(&url, &job, true)?;
             leasehold(&url, &["forget", &job, "--once", "daily"])?;
         }
+        // A literal key stands for the marker of the day before, which is still stored.
+        leasehold(&url, &["run", &job, "--once", "yesterday", "--", "/bin/true"])?;
         daily.push(count(&job, true)?);
         done.push(count(&job, false)?);
     }
