@@ -32,7 +32,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", default_value_t = 1000)]
     millis: u32,
     /// The longest warm-up of a JVM, in seconds
-    #[arg(long, value_name = "N", default_value_t = 40)]
+    #[arg(long, value_name = "N", default_value_t = 120)]
     jvm_warm_up: u32,
 }
 

@@ -21,7 +21,7 @@ struct Arguments {
     #[arg(long, default_value_t = 1000)]
     millis: u64,
     /// The longest warm-up of a JVM, in seconds
-    #[arg(long, default_value_t = 40)]
+    #[arg(long, default_value_t = 120)]
     jvm_warm_up: u32,
     /// Measures only these parts
     #[arg(long, value_delimiter = ',')]

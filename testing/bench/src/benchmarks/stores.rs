@@ -65,8 +65,6 @@ fn for_a_jvm(budget: Budget) -> Budget {
 }
 
 fn uncontended(store: &str, url: String, peer: Subject, callers: usize, budget: Budget) -> Rows {
-    // These peers spend less of their time in Java code than Redisson does.
-    let budget = Budget { jvm_warm_up: budget.jvm_warm_up * 3 / 4, ..budget };
     let [ours, theirs] =
         Runner::new(url, budget).measure([LEASEHOLD, peer], &RoundRequest::new_names(callers))?;
     Ok(vec![Row::rate(&format!("{store}, {callers} callers"), &ours, &theirs)])
