@@ -48,6 +48,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(log::start_logging, module)?)?;
     module.add_function(wrap_pyfunction!(log::take_log_records, module)?)?;
     module.add_function(wrap_pyfunction!(process::epoch, module)?)?;
+    module.add_function(wrap_pyfunction!(process::flush_before_exit, module)?)?;
     module.add_function(wrap_pyfunction!(process::keep_leases, module)?)?;
     module.add("VERSION", env!("CARGO_PKG_VERSION"))?;
     module.add("STALE_TOKEN_CODE", leasehold::Code::STALE_TOKEN.to_string())?;

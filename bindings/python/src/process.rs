@@ -21,6 +21,14 @@ pub(crate) fn keep_leases() {
     KEEP_LEASES.store(true, Ordering::SeqCst);
 }
 
+/// Waits briefly for the releases that are under way.
+#[pyfunction]
+pub(crate) fn flush_before_exit(py: Python<'_>) {
+    // This forgets the clients whose descriptors have been closed.
+    Epoch::checked();
+    py.detach(leasehold::bindings::flush_before_exit);
+}
+
 /// Returns a number that changes with a fork, and once the closing of the process's descriptors has been noticed.
 #[pyfunction]
 pub(crate) fn epoch() -> u32 {

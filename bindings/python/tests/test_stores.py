@@ -134,11 +134,23 @@ def test_a_background_release_blocks_no_try_of_its_client_and_survives_an_exit(p
             pass
         for _ in range({ROUNDS}):
             lock.try_acquire().release()
-        print("done")
+
+        def work():
+            worker = leasehold.connect(URL)
+            worker.lock({name!r} + ":worker", ttl="1m", release_in_background=True).acquire().release()
+            globals()["kept"] = worker
+
+        import multiprocessing
+        process = multiprocessing.get_context("fork").Process(target=work)
+        process.start()
+        process.join()
+        lock.try_acquire().release()
+        print(process.exitcode)
     """
-    assert output(python(script, store)) == ["done"]
+    assert output(python(script, store)) == ["0"]
     with leasehold.connect(store) as client:
         assert not client.inspect(name).holders
+        assert not client.inspect(name + ":worker").holders
 
 
 @pytest.mark.parametrize(

@@ -28,6 +28,7 @@ pub use crate::engine::claim::is_unconfirmed;
 pub use crate::engine::shared::paths::Paths;
 use crate::engine::state::caller::poll_as_thread;
 pub use crate::engine::thread::descriptors::Epoch;
+pub use crate::engine::thread::exit::flush_before_exit;
 use crate::lease::Lease;
 pub use crate::lease::admin::{Broken, break_lease};
 use crate::primitives::election::Election;

@@ -25,9 +25,16 @@ def start_logging() -> None:
     descriptor, epoch = _native.start_logging(_level), _native.epoch()
     thread = threading.Thread(target=_forward, args=(descriptor, epoch), name="leasehold-log", daemon=True)
     if _threads.setdefault(epoch, thread) is thread:
+        _flush_when_worker_ends()
         # No thread can start once the interpreter is exiting. The exit hook then delivers the events.
         with contextlib.suppress(RuntimeError):
             thread.start()
+
+
+def _flush_when_worker_ends() -> None:
+    """A forked worker of `multiprocessing` ends with `os._exit`, which would abandon the releases under way."""
+    if (util := sys.modules.get("multiprocessing.util")) is not None and util.process.parent_process() is not None:
+        util.Finalize(None, _native.flush_before_exit, exitpriority=0)
 
 
 def check_logging() -> None:

@@ -237,7 +237,7 @@ impl<'a> Bookkeeper<'a> {
     /// Releases the lease after the command has exited with `code`. Starts a cooldown if `--at-least` has not
     /// elapsed.
     pub(crate) async fn release(&self, client: &Leasehold, lease: Leases, code: u8) -> Result<()> {
-        match self.attempt.release(client, self.release_or_cool_down(lease, code)).await {
+        match self.attempt.with_release(client, self.release_or_cool_down(lease, code)).await {
             // The lease expired after the command had ended, so the command did have exclusive access.
             Err(Error::Lost(lost)) if lost.reason == LostReason::Expired && self.kept_for_marker.get() => {
                 let store = self.plan.store.to_string();

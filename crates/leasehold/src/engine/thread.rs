@@ -2,7 +2,7 @@
 
 pub(super) mod command;
 pub(crate) mod descriptors;
-mod exit;
+pub(crate) mod exit;
 pub(crate) mod shutdown;
 
 use std::rc::Rc;

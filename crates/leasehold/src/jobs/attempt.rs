@@ -5,7 +5,7 @@
 //! | [`check`](Attempt::check) | before the acquire |
 //! | [`start`](Attempt::start) | under the lease, before the work |
 //! | [`mark_done`](Attempt::mark_done) or [`mark_failed`](Attempt::mark_failed) | after the work |
-//! | [`release`](Attempt::release) | around the release |
+//! | [`with_release`](Attempt::with_release) | around the release |
 //! | [`record`](Attempt::record) | after the release, and after a skip |
 
 mod marker;

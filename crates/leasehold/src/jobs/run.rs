@@ -260,7 +260,7 @@ impl JobRun {
             let settings = attempt.settings();
             let own = (!settings.at_least.is_zero()).then(|| settings.cooldown(took, succeeded));
             let note = if cooldown.is_some() { String::new() } else { settings.cooldown_note() };
-            Some(attempt.release(client, release(leases, cooldown.or(own), &note)).await)
+            Some(attempt.with_release(client, release(leases, cooldown.or(own), &note)).await)
         };
         let was_ended = |lost: &Lost| matches!(lost.reason, LostReason::StoreForgot | LostReason::Broken);
         let lost = match (&held, &released) {

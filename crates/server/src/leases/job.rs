@@ -93,7 +93,8 @@ impl Leases {
         let cooldown = settings.cooldown(entry.age, has_succeeded);
         let note = settings.cooldown_note();
         let release = self.release_claim(name, handle, Some((cooldown, &note)));
-        let released = if succeeded.is_some() { job.release(client, release).await } else { release.await };
+        let released =
+            if succeeded.is_some() { job.with_release(client, release).await } else { release.await };
         let outcome = match succeeded {
             _ if is_late => Some("at_most"),
             Some(true) => Some("ok"),

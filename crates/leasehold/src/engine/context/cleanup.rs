@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,6 +87,10 @@ impl Unacknowledged {
     }
 }
 
+fn claims_of(name: &LockName) -> RangeInclusive<(LockName, [u8; 16])> {
+    (name.clone(), [0; 16])..=(name.clone(), [u8::MAX; 16])
+}
+
 impl CleanupTracker {
     /// Makes closing wait.
     pub(crate) fn track(&self) -> Tracked {
@@ -122,10 +127,15 @@ impl CleanupTracker {
         self.until(|| self.progress.until_exit.get() == 0).await;
     }
 
+    /// Returns whether the store has yet to acknowledge a release of this lock.
+    pub(crate) fn is_releasing(&self, name: &LockName) -> bool {
+        self.unacknowledged.borrow().range(claims_of(name)).next().is_some()
+    }
+
     /// Waits until the store has acknowledged the releases of this lock that are in progress now.
     pub(crate) async fn released(&self, name: &LockName) {
-        let of_lock = (name.clone(), [0; 16])..=(name.clone(), [u8::MAX; 16]);
-        let ids: Vec<_> = self.unacknowledged.borrow().range(of_lock).map(|(key, _)| key.clone()).collect();
+        let ids: Vec<_> =
+            self.unacknowledged.borrow().range(claims_of(name)).map(|(key, _)| key.clone()).collect();
         self.until(|| !ids.iter().any(|id| self.unacknowledged.borrow().contains_key(id))).await;
     }
 

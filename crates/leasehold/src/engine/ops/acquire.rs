@@ -87,9 +87,12 @@ fn policy(engine: &Engine, waiter: &Waiter) -> Policy {
 }
 
 /// Returns whether this client's own release could refuse the waiter's only attempt. A mutex queues behind it instead.
-pub(super) fn may_follow_release(waiter: &Waiter) -> bool {
-    let is_brief = waiter.request.wait.is_some_and(|wait| wait < REFRESH);
-    waiter.stall_allowance.is_some() || is_brief && waiter.options().policy == QueuePolicy::Fifo
+pub(super) fn may_follow_release(engine: &Engine, waiter: &Waiter) -> bool {
+    let (options, is_brief) = (waiter.options(), waiter.request.wait.is_some_and(|wait| wait < REFRESH));
+    let may_fail = options.policy == QueuePolicy::Now || is_brief && !options.occupies_name();
+    waiter.stall_allowance.is_some()
+        || is_brief && options.policy == QueuePolicy::Fifo
+        || may_fail && waiter.request.locks.iter().any(|lock| engine.cleanup.is_releasing(&lock.name))
 }
 
 async fn serve(engine: Rc<Engine>, mut waiter: Admitted, mut driver: Box<Driver>) {
@@ -131,7 +134,7 @@ async fn drive(
     waiter: &Admitted,
     driver: &mut Driver,
 ) -> Option<Result<PerLock<Granted>, Refusal>> {
-    if may_follow_release(waiter) {
+    if may_follow_release(engine, waiter) {
         Box::pin(driver.wait_for_releases()).await;
     }
     let mut probe_at = engine.clock.now().after(REFRESH / 2);

@@ -21,7 +21,10 @@ use crate::engine::shared::waiter::Admitted;
 type Members = RefCell<Vec<Option<Admitted>>>;
 
 pub(crate) fn start(engine: &Rc<Engine>, waiter: Admitted) {
-    if !waiter.is_set() && waiter.options().allows_fresh_claim() && !acquire::may_follow_release(&waiter) {
+    if !waiter.is_set()
+        && waiter.options().allows_fresh_claim()
+        && !acquire::may_follow_release(engine, &waiter)
+    {
         engine.first_attempts.push(waiter);
     } else {
         acquire::start(engine, waiter, None);

@@ -107,14 +107,20 @@ fn engines() -> Option<MutexGuard<'static, Vec<Arc<Flush>>>> {
 }
 
 extern "C" fn at_exit() {
-    panics::contain(|| {
-        let mut flushes = engines().map(|engines| engines.clone()).unwrap_or_default();
-        flushes.retain(|flush| flush.process.is_this());
-        flushes.iter().for_each(Flush::request);
-        let clock = Clock::system();
-        let deadline = clock.now().after(MAX_DELAY);
-        for flush in flushes {
-            drop(flush.changed.wait_timeout_while(flush.done(), deadline.since(clock.now()), |done| !*done));
-        }
-    });
+    panics::contain(flush_before_exit);
+}
+
+/// Does what a normal exit does, for a process that is about to end without running its exit handlers.
+pub fn flush_before_exit() {
+    let mut flushes = engines().map(|engines| engines.clone()).unwrap_or_default();
+    flushes.retain(|flush| flush.process.is_this());
+    flushes.iter().for_each(Flush::request);
+    let clock = Clock::system();
+    let deadline = clock.now().after(MAX_DELAY);
+    for flush in flushes {
+        let waited =
+            flush.changed.wait_timeout_while(flush.done(), deadline.since(clock.now()), |done| !*done);
+        // The exit handlers may run after all.
+        *waited.unwrap_or_else(PoisonError::into_inner).0 = false;
+    }
 }

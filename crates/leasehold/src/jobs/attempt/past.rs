@@ -22,7 +22,7 @@ pub(super) struct Past {
 
 impl Past {
     /// Makes the ages count from `now`.
-    pub(super) fn as_of(mut self, now: BootTime) -> Self {
+    pub(super) fn aged_to(mut self, now: BootTime) -> Self {
         let ages = self.records.iter_mut().map(|(_, record)| &mut record.age);
         for age in ages.chain(self.entry.iter_mut().flatten().map(|marker| &mut marker.age)) {
             *age = age.saturating_add(now.since(self.read_at));

@@ -47,7 +47,7 @@ impl fmt::Display for Overdue {
 
 impl Attempt {
     /// Awaits the release of the run's lease, and meanwhile reads what its [record](Self::record) needs.
-    pub async fn release<T>(&self, client: &Leasehold, release: impl Future<Output = T>) -> T {
+    pub async fn with_release<T>(&self, client: &Leasehold, release: impl Future<Output = T>) -> T {
         let read_ahead = async {
             if let Ok(Some(read)) = self.past_read(client) {
                 self.state().past = Some(read.start(client.clone()));
@@ -158,7 +158,7 @@ impl WriteRecord {
     async fn past(&self, ledger: &dyn Ledger) -> Result<Past> {
         let ahead = self.ahead.lock().unwrap_or_else(PoisonError::into_inner).take();
         match OptionFuture::from(ahead).await {
-            Some(Ok(past)) => Ok(past.as_of(self.read.clock.now())),
+            Some(Ok(past)) => Ok(past.aged_to(self.read.clock.now())),
             Some(Err(_)) | None => self.read.clone().run(ledger).await,
         }
     }

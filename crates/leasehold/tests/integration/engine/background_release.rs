@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use leasehold::sim::Sim;
-use leasehold::{Error, LostReason};
+use leasehold::sim::{Mishap, Sim};
+use leasehold::{Error, LostReason, Op};
 
 use crate::engine::common::ms;
 
@@ -49,4 +49,28 @@ async fn still_reports_a_known_loss_and_starts_its_cooldown() {
     sim.advance(Duration::from_secs(1)).await;
     let snapshot = sim.client().inspect("a").await.unwrap();
     assert!(snapshot.holders.is_empty() && snapshot.closed.is_some(), "{snapshot:?}");
+}
+
+#[tokio::test]
+async fn try_of_any_kind_waits_for_its_own_clients_release() {
+    let sim = Sim::new();
+    let client = sim.client();
+    // The retry of each release is later than the next claim would be.
+    let refuse_release = || sim.wire(&client).next(Op::Release, Mishap::Refused, 1);
+    for lock in [client.lock("a"), client.semaphore("b", 1), client.rwlock("c").write()] {
+        let lock = lock.release_in_background();
+        let mut lease = lock.acquire().await.unwrap();
+        for is_try in [true, false] {
+            refuse_release();
+            lease.release().await.unwrap();
+            let next = async { if is_try { lock.attempt().await } else { lock.acquire_within(ms(1)).await } };
+            lease = sim.until(next).await.unwrap();
+        }
+        lease.keep();
+    }
+    let locks = client.lock_all(["d", "e"]).release_in_background();
+    let set = locks.acquire().await.unwrap();
+    refuse_release();
+    set.release().await.unwrap();
+    drop(sim.until(locks.attempt()).await.unwrap());
 }

@@ -16,8 +16,8 @@ use crate::servers::StartError;
 use crate::servers::consensus::{Consensus, ConsensusKind};
 use leasehold_witness::Worker;
 
-/// The time for the sessions of these clients to expire. The longest, for requests without a claim, lasts 12 s.
-const SESSION_EXPIRY: Duration = Duration::from_secs(16);
+/// The time for the sessions of these clients to expire. The longest, for requests without a claim, lasts 32 s.
+const SESSION_EXPIRY: Duration = Duration::from_secs(36);
 
 /// The environment of an etcd or ZooKeeper chaos test.
 #[derive(Debug)]
