@@ -15,7 +15,8 @@ use crate::test_env::{BINARY, Running, TestEnv, code, spawn_in_terminal, wait_un
 /// Patterns for values that vary, and their placeholders. Applied in order.
 static PLACEHOLDERS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     let rules = [
-        (r"\[HOST\]/[0-9]+(/[0-9a-z]+)?", "[HOST]/[PID]"),
+        // The random tag may contain a short host name.
+        (r"\[HOST\]/[0-9]+(/([0-9a-z]|\[HOST\])+)?", "[HOST]/[PID]"),
         (r"\([^ ,()]+, pid [0-9]+", "([USER], pid [PID]"),
         (r"· [^ ]+ · pid [0-9]+", "· [USER] · pid [PID]"),
         (r"\b(pid|kill) [0-9]+", "$1 [PID]"),

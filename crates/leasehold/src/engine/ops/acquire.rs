@@ -86,10 +86,10 @@ fn policy(engine: &Engine, waiter: &Waiter) -> Policy {
     Policy { kind, on_busy, deadline, outlasts, has_fallback, has_reached }
 }
 
-/// Returns whether this client's own release could refuse the waiter's only attempt. A mutex queues behind it instead.
+/// Returns whether this client's own release could refuse the waiter's only attempt.
 pub(super) fn may_follow_release(engine: &Engine, waiter: &Waiter) -> bool {
     let (options, is_brief) = (waiter.options(), waiter.request.wait.is_some_and(|wait| wait < REFRESH));
-    let may_fail = options.policy == QueuePolicy::Now || is_brief && !options.occupies_name();
+    let may_fail = options.policy == QueuePolicy::Now || is_brief;
     waiter.stall_allowance.is_some()
         || is_brief && options.policy == QueuePolicy::Fifo
         || may_fail && waiter.request.locks.iter().any(|lock| engine.cleanup.is_releasing(&lock.name))

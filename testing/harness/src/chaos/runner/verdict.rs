@@ -88,7 +88,7 @@ impl RoundResult {
         }
         // A server bug on resuming does not excuse overlaps from before the resume.
         let excused = if fault.revokes() { &resumes } else { &windows };
-        let unexplained = unexplained(&report.violations, &held, excused, notification_deadline(fault.ttl));
+        let unexplained = unexplained(&report.violations, &held, excused, fault.ttl);
         let lost = held.values().filter(|held| held.lost).count() as u64;
         let during_fault = during_fault(&history, &windows);
         Self {
@@ -259,15 +259,19 @@ fn unexplained(
     violations: &[Violation],
     held: &HashMap<ClaimKey, LeaseSpan>,
     windows: &[FaultWindow],
-    history: Duration,
+    ttl: Duration,
 ) -> Vec<String> {
     let over = |lease: &LeaseSpan| lease.ended.unwrap_or(lease.until).min(lease.until);
     let explains = |window: &FaultWindow, key: &ClaimKey, others: &[ClaimKey]| {
-        let history = window.to.after(history + SCHEDULING_SLACK);
+        let history = window.to.after(notification_deadline(ttl) + SCHEDULING_SLACK);
         let within = |lease: &LeaseSpan| (window.from..=history).contains(&lease.from);
         let Some(lease) = held.get(key).filter(|lease| within(lease)) else { return false };
         // The store forgot the lease with the lower token. A stalled caller may have received that one last.
-        let over = |other: &LeaseSpan| over(if lease.token < other.token { lease } else { other }) <= history;
+        // But if that lease was renewed after the failover, the other came from an old master that was still granting.
+        let over = |other: &LeaseSpan| {
+            let (lower, higher) = if lease.token < other.token { (lease, other) } else { (other, lease) };
+            over(if lower.until > window.to.after(ttl) { higher } else { lower }) <= history
+        };
         others.iter().all(|other| held.get(other).is_some_and(over))
     };
     let push = |key: &ClaimKey, others: &[ClaimKey]| {
@@ -408,6 +412,20 @@ mod tests {
         assert!(
             verify("failover_behind", &history).unwrap_err().to_string().contains("no failover explains")
         );
+    }
+
+    #[test]
+    fn the_deadline_applies_to_a_late_grant_of_the_old_master() {
+        let overlap = |old_until: u64| {
+            let mut history = History(Vec::new());
+            history.request(1000, 7, 1);
+            history.request(1000, 8, 1);
+            history.grant(1005, 8, 1, 1, 2500);
+            history.grant(1006, 7, 1, 2, old_until);
+            verify("failover_behind", &history)
+        };
+        overlap(1700).unwrap();
+        assert!(overlap(1900).unwrap_err().to_string().contains("no failover explains"));
     }
 
     #[test]
