@@ -28,6 +28,15 @@ impl Fixture {
         LockProcess::start(&self.url()).await.unwrap()
     }
 
+    /// Stops a process outside of a transaction, which would block all other writers.
+    async fn freeze(&self, process: &LockProcess) {
+        let writer = rusqlite::Connection::open(self.folder.path().join("locks.db")).unwrap();
+        writer.execute_batch("BEGIN IMMEDIATE").unwrap();
+        process.signal(Signal::STOP).unwrap();
+        // Its threads stop one after another.
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+
     /// Waits until the queue has `wanted` waiters.
     async fn wait_for_waiters(&self, wanted: usize) {
         let client = leasehold::Leasehold::connect(&self.url()).await.unwrap();
@@ -81,7 +90,7 @@ async fn killed_or_frozen_first_waiter_delays_the_queue_by_at_most_two_seconds()
         next.send(&acquire(" fair")).await.unwrap();
         fixture.wait_for_waiters(2).await;
         let head = if frozen {
-            head.signal(Signal::STOP).unwrap();
+            fixture.freeze(&head).await;
             Some(head)
         } else {
             head.kill().await.unwrap();
