@@ -60,6 +60,17 @@ impl SentinelEnv {
         Ok(())
     }
 
+    /// Sentinel promotes no replica whose link has been down for ten times `down_after`. If its first attempts take
+    /// that long, the replicas must reconnect.
+    fn fail_over_manually(&self, old: usize, replicas: &[usize]) -> Check {
+        let mut failover = self.deployment.fail_over(old);
+        if self.behind && failover.is_err() {
+            replicas.iter().try_for_each(|replica| self.deployment.resume_replication(*replica))?;
+            failover = self.deployment.fail_over(old);
+        }
+        Ok(failover.map(drop)?)
+    }
+
     /// Runs one failover, starting from a healthy deployment.
     fn fail_over_once(&mut self, clock: &Clock, injected: &mut FaultLog) -> Check {
         let from = clock.now();
@@ -87,7 +98,7 @@ impl SentinelEnv {
         match reason {
             Reason::Stopped => self.deployment.servers[old].signal(Signal::STOP)?,
             Reason::Killed => self.deployment.servers[old].kill(),
-            Reason::Manual => drop(self.deployment.fail_over(old)?),
+            Reason::Manual => self.fail_over_manually(old, &replicas)?,
         }
         self.deployment.master_after(old)?;
         self.epoch_and_master = self.deployment.epoch_and_master()?;
