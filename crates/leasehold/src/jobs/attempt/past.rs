@@ -13,8 +13,8 @@ pub(super) type Pending = Shared<BoxFuture<'static, Result<Past>>>;
 
 #[derive(Debug, Clone)]
 pub(super) struct Past {
-    /// The newest records.
-    pub(super) records: Vec<(RecordId, Record)>,
+    /// The newest records. A refusal to read them does not keep the list from being updated.
+    pub(super) records: Result<Vec<(RecordId, Record)>>,
     /// The markers of the entry. An older version's permissions may not allow reading them.
     pub(super) entry: Result<Vec<Marker>>,
     read_at: BootTime,
@@ -23,7 +23,7 @@ pub(super) struct Past {
 impl Past {
     /// Makes the ages count from `now`.
     pub(super) fn aged_to(mut self, now: BootTime) -> Self {
-        let ages = self.records.iter_mut().map(|(_, record)| &mut record.age);
+        let ages = self.records.iter_mut().flatten().map(|(_, record)| &mut record.age);
         for age in ages.chain(self.entry.iter_mut().flatten().map(|marker| &mut marker.age)) {
             *age = age.saturating_add(now.since(self.read_at));
         }
@@ -55,10 +55,11 @@ impl AsyncLedger<Past> for Read {
                 if self.is_listed { ledger.marks(MarkerKind::Job, &self.name).await } else { Ok(Vec::new()) }
             };
             let (records, entry) = join(ledger.records(Some(&self.name), RecordId(0), WINDOW), entry).await;
-            match entry {
-                Err(error) if error.is_retryable() || error.outcome_unknown() => Err(error),
-                entry => Ok(Past { records: records?, entry, read_at: self.clock.now() }),
+            let mut errors = records.as_ref().err().into_iter().chain(entry.as_ref().err());
+            if let Some(error) = errors.find(|error| error.is_retryable() || error.outcome_unknown()) {
+                return Err(error.clone());
             }
+            Ok(Past { records, entry, read_at: self.clock.now() })
         })
     }
 }

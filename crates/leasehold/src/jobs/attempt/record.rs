@@ -167,9 +167,10 @@ impl WriteRecord {
     async fn write_history(
         &self,
         ledger: &dyn Ledger,
-        mut records: Vec<(RecordId, Record)>,
+        records: Result<Vec<(RecordId, Record)>>,
     ) -> Result<Vec<(RecordId, Record)>> {
         let Self { kind, name, by, text, after, .. } = self;
+        let mut records = records?;
         if !self.settings.writes_history {
             return Ok(records);
         }
