@@ -4,6 +4,9 @@
 //! [`Builder::store`](crate::Builder::store). [`Queue`] is the admission logic without I/O, for a server that can
 //! update a lock's state in a transaction.
 //!
+//! A wrapper must forward [`Store::doubt`] although it has a default. Otherwise its holders learn of a failover only
+//! at their next renewal.
+//!
 //! ```
 //! use std::{fmt, os::fd::OwnedFd, sync::Arc};
 //!
@@ -31,6 +34,7 @@
 //!     async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
 //!         self.0.release(name, id, mode).await
 //!     }
+//!     async fn doubt(&self) -> SuspectedLoss { self.0.doubt().await }
 //!     async fn inspect(&self, name: &LockName) -> Result<Snapshot> { self.0.inspect(name).await }
 //!     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
 //!         self.0.list(prefix, after).await

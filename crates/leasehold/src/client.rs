@@ -364,8 +364,10 @@ impl Leasehold {
         Self::builder().connect(url).await
     }
 
-    /// Opens the store named by the environment and the configuration files, and applies their per-lock
-    /// rules, as the `leasehold` command does.
+    /// Opens the store named by the environment and the configuration files of the `leasehold` command.
+    ///
+    /// A lock takes `ttl`, `grace`, `fair` and `note` from their rules. A [job](Self::job) takes the keys of jobs
+    /// too. Keys that choose an exit code or supervise a process apply only to the command.
     ///
     /// The order of precedence is: environment variables (`LEASEHOLD_STORE`, `LEASEHOLD_NAMESPACE`,
     /// `LEASEHOLD_CONFIG` and so on), `$XDG_CONFIG_HOME/leasehold/config.toml`, `/etc/leasehold/config.toml`.
