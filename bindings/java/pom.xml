@@ -21,6 +21,10 @@
     <cargo.target>${project.basedir}/../../target</cargo.target>
     <!-- Set this to the directory of a library that is already built, and Cargo does not run. -->
     <native.directory>${cargo.target}/release</native.directory>
+    <!-- Or set native.libraries, for a jar with the libraries of several systems: see the profile `libraries`. -->
+    <native.source>${native.directory}</native.source>
+    <native.pattern/>
+    <native.folder>${os.name}-${os.arch}</native.folder>
     <out>${cargo.target}/java/build</out>
   </properties>
 
@@ -48,9 +52,13 @@
         <filtering>true</filtering>
       </resource>
       <resource>
-        <directory>${native.directory}</directory>
-        <includes><include>libleasehold_java.so</include></includes>
-        <targetPath>io/leasehold/native/${os.name}-${os.arch}</targetPath>
+        <directory>${native.source}</directory>
+        <includes>
+          <include>${native.pattern}libleasehold_java.so</include>
+          <include>${native.pattern}libleasehold_java.dylib</include>
+          <include>${native.pattern}leasehold_java.dll</include>
+        </includes>
+        <targetPath>io/leasehold/native/${native.folder}</targetPath>
       </resource>
       <resource>
         <directory>../..</directory>
@@ -128,6 +136,46 @@
                   <environmentVariables>
                     <CARGO_TARGET_DIR>${cargo.target}</CARGO_TARGET_DIR>
                   </environmentVariables>
+                </configuration>
+              </execution>
+            </executions>
+          </plugin>
+        </plugins>
+      </build>
+    </profile>
+
+    <!-- There, os.name includes the version. -->
+    <profile>
+      <id>windows</id>
+      <activation><os><family>windows</family></os></activation>
+      <properties><native.folder>Windows-${os.arch}</native.folder></properties>
+    </profile>
+
+    <!-- native.libraries is an absolute path with folders such as linux-x86_64, which Platform.java lists. Each has
+         one library, under the name that Cargo gave it. Cargo does not run. -->
+    <profile>
+      <id>libraries</id>
+      <activation><property><name>native.libraries</name></property></activation>
+      <properties>
+        <exec.skip>true</exec.skip>
+        <native.source>${native.libraries}</native.source>
+        <native.pattern>*/</native.pattern>
+        <native.folder/>
+        <!-- The usual directory may have the library of an earlier build, which would be loaded first. -->
+        <out>${cargo.target}/java/package</out>
+      </properties>
+      <build>
+        <plugins>
+          <plugin>
+            <artifactId>maven-enforcer-plugin</artifactId>
+            <version>3.5.0</version>
+            <executions>
+              <execution>
+                <goals><goal>enforce</goal></goals>
+                <configuration>
+                  <rules>
+                    <requireFilesExist><files><file>${native.libraries}</file></files></requireFilesExist>
+                  </rules>
                 </configuration>
               </execution>
             </executions>

@@ -1,5 +1,6 @@
 package io.leasehold;
 
+import java.io.File;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
@@ -11,18 +12,21 @@ import java.nio.file.InvalidPathException;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.List;
 
 /** Loads the native library from the jar, or from the file that a system property names. */
 final class NativeLibrary {
     private static final String FILE_PROPERTY = "leasehold.library";
     private static final String DIRECTORY_PROPERTY = "leasehold.tmpdir";
     private static final String PREFIX = "leasehold-jni-";
-    private static final String SUFFIX = ".so";
-    /** A copy exists only while it is being loaded, so one of this age belongs to a JVM that was killed then. */
+    private static final String RESOURCES = "native/";
+    /** A copy is needed only while it is being loaded, so no JVM needs one of this age. */
     private static final Duration ABANDONED_AFTER = Duration.ofMinutes(10);
     private static final String HINT = "set -D" + DIRECTORY_PROPERTY
             + "=DIRECTORY to one that is writable and not mounted noexec, or -D" + FILE_PROPERTY
             + "=FILE to a library built for this system";
+    private static final String BUILD_HINT = "use a JVM for Linux, macOS or Windows that the jar has a library for,"
+            + " or build the library on this system and set -D" + FILE_PROPERTY + "=FILE";
 
     private static boolean loaded;
 
@@ -45,9 +49,9 @@ final class NativeLibrary {
             }
             checkVersion();
         } catch (IOException error) {
-            throw failure("it cannot be written to " + directory + ": " + error, error);
+            throw failure("it cannot be written to " + directory + ": " + error, HINT, error);
         } catch (UnsatisfiedLinkError | InvalidPathException error) {
-            throw failure(explain(String.valueOf(error.getMessage())), error);
+            throw failure(explain(String.valueOf(error.getMessage())), HINT, error);
         }
         loaded = true;
     }
@@ -61,27 +65,47 @@ final class NativeLibrary {
     }
 
     private static void loadCopy(Path directory) throws IOException {
-        String platform = System.getProperty("os.name") + "-" + System.getProperty("os.arch");
-        try (InputStream library = Native.class.getResourceAsStream("native/" + platform + "/libleasehold_java.so")) {
-            if (library == null) {
-                throw new UnsatisfiedLinkError("this jar has none for " + platform);
-            }
-            Path copy = Files.createTempFile(directory, PREFIX, SUFFIX);
+        Platform platform = Platform.current();
+        try (InputStream library = open(platform)) {
+            Path copy = Files.createTempFile(directory, PREFIX, platform.suffix());
             try {
                 try (OutputStream output = Files.newOutputStream(copy)) {
                     library.transferTo(output);
                 }
                 System.load(copy.toString());
             } finally {
-                // A loaded library stays mapped without its file.
-                Files.deleteIfExists(copy);
+                discard(copy.toFile());
             }
         }
-        removeAbandonedCopies(directory);
+        removeAbandonedCopies(directory, platform);
     }
 
-    private static void removeAbandonedCopies(Path directory) {
-        try (DirectoryStream<Path> copies = Files.newDirectoryStream(directory, PREFIX + "*" + SUFFIX)) {
+    private static InputStream open(Platform platform) {
+        for (String resource : platform.resources()) {
+            InputStream library = Native.class.getResourceAsStream(RESOURCES + resource);
+            if (library != null) {
+                return library;
+            }
+        }
+        List<String> present = Platform.PACKAGED.stream()
+                .filter(other -> Native.class.getResource(RESOURCES + other.packagedResource()) != null)
+                .map(Platform::folder).toList();
+        String others = present.isEmpty() ? "" : ", only for " + String.join(", ", present);
+        throw failure("this jar has none for " + platform.folder() + others, BUILD_HINT, null);
+    }
+
+    /**
+     * A loaded library stays mapped without its file. Windows refuses to delete it until the JVM has ended, so there it
+     * is dated as abandoned, and the first load after that removes it.
+     */
+    private static void discard(File copy) {
+        if (!copy.delete() && !copy.setLastModified(0)) {
+            Logs.LOGGER.log(Level.DEBUG, "cannot remove {0}", copy);
+        }
+    }
+
+    private static void removeAbandonedCopies(Path directory, Platform platform) {
+        try (DirectoryStream<Path> copies = Files.newDirectoryStream(directory, PREFIX + "*" + platform.suffix())) {
             for (Path copy : copies) {
                 if (Instant.ofEpochMilli(copy.toFile().lastModified()).isBefore(Instant.now().minus(ABANDONED_AFTER))
                         && !copy.toFile().delete()) {
@@ -107,9 +131,9 @@ final class NativeLibrary {
         }
     }
 
-    private static ConfigException failure(String reason, Throwable cause) {
+    private static ConfigException failure(String reason, String hint, Throwable cause) {
         ConfigException failure =
-                new ConfigException(new Errors.Basics("LH0080", "cannot load the native library: " + reason, HINT));
+                new ConfigException(new Errors.Basics("LH0080", "cannot load the native library: " + reason, hint));
         failure.initCause(cause);
         return failure;
     }

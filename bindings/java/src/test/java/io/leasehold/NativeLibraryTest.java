@@ -67,6 +67,20 @@ class NativeLibraryTest {
         assertExplained(run(List.of(), "-Dleasehold.library=new.so"), "C library is too old");
     }
 
+    @Test
+    void aPackagedLibraryIsFoundAndAnUnsupportedSystemIsNamed() throws Exception {
+        Path resources = directory.resolve("more");
+        Platform other = new Platform("Linux", "x86-64", Platform.current().isMusl());
+        Path packaged = resources.resolve("io/leasehold/native/" + other.packagedResource());
+        Files.createDirectories(packaged.getParent());
+        Files.createSymbolicLink(packaged, Environment.executable().resolveSibling("libleasehold_java.so"));
+        String more = "-Xbootclasspath/a:" + resources;
+        assertThat(run(List.of(), more, "-Dos.arch=x86-64")).contains("2 connected");
+        assertThat(run(List.of(), more, "-Dos.arch=sparc")).contains("1 LH0080: ", "2 LH0080: ",
+                "-sparc, only for " + other.folder(), "-Dleasehold.library=").doesNotContain("tmpdir");
+        Files.delete(packaged);
+    }
+
     private static void assertExplained(String output, String cause) {
         for (String start : List.of("1 LH0080: ", "2 LH0080: ")) {
             assertThat(output.lines().filter(line -> line.startsWith(start)).findFirst()).as(output).get().asString()
