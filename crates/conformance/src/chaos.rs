@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::os::fd::OwnedFd;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -10,9 +9,9 @@ use async_trait::async_trait;
 use futures_util::FutureExt as _;
 use leasehold_core::{
     BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Error, Grant,
-    Ledger, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner, Record, RecordId, Release,
-    ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreError, StoreErrorKind,
-    SuspectedLoss, Unsupported,
+    Ledger, LivenessHandle, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner, Record,
+    RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreError,
+    StoreErrorKind, SuspectedLoss, Unsupported,
 };
 
 /// A fault injected into one call.
@@ -103,8 +102,15 @@ impl Chaos {
 
     /// Returns the number of faults injected so far.
     #[must_use]
-    pub fn befell(&self) -> u64 {
+    pub fn injected(&self) -> u64 {
         self.plan().injected
+    }
+
+    /// The released name of [`injected`](Self::injected).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn befell(&self) -> u64 {
+        self.injected()
     }
 
     fn plan(&self) -> std::sync::MutexGuard<'_, Plan> {
@@ -134,7 +140,7 @@ impl Chaos {
     }
 
     fn error(&self, op: Op, what: &str) -> StoreError {
-        StoreError::new(StoreErrorKind::Unavailable, op, &self.inner).saying(what)
+        StoreError::new(StoreErrorKind::Unavailable, op, &self.inner).with_message(what)
     }
 
     /// Runs one call with its injected fault, if any.
@@ -301,7 +307,7 @@ impl Store for Chaos {
         self.call(Op::List, self.inner.scan(prefix, from)).await
     }
 
-    async fn anchor(&self) -> Result<Option<OwnedFd>> {
+    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
         self.inner.anchor().await
     }
 
@@ -310,7 +316,7 @@ impl Store for Chaos {
     }
 
     async fn doubt(&self) -> SuspectedLoss {
-        self.inner.doubt().await
+        self.inner.suspected_loss().await
     }
 
     fn doctor(&self) -> Option<&dyn Doctor> {

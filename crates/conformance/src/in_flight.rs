@@ -1,14 +1,14 @@
 //! A store wrapper that tracks calls in flight, so that a hung case can report where it hangs.
 
 use std::fmt;
-use std::os::fd::OwnedFd;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Cursor, Direct, Doctor, Error, Ledger, LockName,
-    OnResult, Op, Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, SuspectedLoss,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Cursor, Direct, Doctor, Error, Ledger,
+    LivenessHandle, LockName, OnResult, Op, Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot,
+    Store, SuspectedLoss,
 };
 
 /// The calls in flight, oldest first.
@@ -142,7 +142,7 @@ impl Store for TrackedStore {
         self.inner.scan(prefix, from).await
     }
 
-    async fn anchor(&self) -> Result<Option<OwnedFd>> {
+    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
         self.inner.anchor().await
     }
 
@@ -151,7 +151,7 @@ impl Store for TrackedStore {
     }
 
     async fn doubt(&self) -> SuspectedLoss {
-        self.inner.doubt().await
+        self.inner.suspected_loss().await
     }
 
     fn doctor(&self) -> Option<&dyn Doctor> {

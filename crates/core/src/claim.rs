@@ -26,7 +26,7 @@ impl ClaimId {
         getrandom::fill(&mut bytes).map_err(|error| {
             Error::from(
                 StoreError::new(StoreErrorKind::Unexpected, Op::Claim, "getrandom")
-                    .saying(format!("cannot generate a random claim id: {error}")),
+                    .with_message(format!("cannot generate a random claim id: {error}")),
             )
         })?;
         Ok(Self(u128::from_be_bytes(bytes)))
@@ -93,6 +93,7 @@ pub struct Claim {
     /// The client that submits the claim.
     pub owner: Arc<Owner>,
     /// The lock mode: how much of the lock the claim takes.
+    #[doc(alias = "lock_mode")]
     pub share: LockMode,
     /// The sequence number of the share: 0 for the first request, incremented whenever the owner changes the
     /// share, including back to an earlier one.
@@ -101,6 +102,7 @@ pub struct Claim {
     /// delayed request therefore cannot downgrade a writer or revive a cancelled upgrade.
     pub reshape: u32,
     /// The queue policy.
+    #[doc(alias = "queue_policy")]
     pub turn: QueuePolicy,
     /// How long the store keeps the lease without a renewal.
     pub ttl: Duration,
@@ -111,6 +113,7 @@ pub struct Claim {
     /// it.
     pub anchored: bool,
     /// The lock delay that applies if the lease ends without being released.
+    #[doc(alias = "lock_delay")]
     pub aftermath: LockDelay,
     /// The claim whose lease this one takes over without the lock becoming free. Knowing its id proves that
     /// the holder agreed. This claim must have the same share as the held one.

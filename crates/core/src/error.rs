@@ -244,7 +244,7 @@ impl StoreError {
 
     /// Sets the message.
     #[must_use]
-    pub fn saying(mut self, message: impl Into<String>) -> Self {
+    pub fn with_message(mut self, message: impl Into<String>) -> Self {
         self.message = message.into();
         self
     }
@@ -441,7 +441,7 @@ mod tests {
         let name = LockName::parse("report:daily").unwrap();
         let error = StoreError::new(StoreErrorKind::Unavailable, Op::Renew, "sqlite:/x.db")
             .about(&name)
-            .saying("the disk does not respond")
+            .with_message("the disk does not respond")
             .unknown();
         let error = Error::from(error);
         assert!(error.outcome_unknown() && error.is_retryable());
@@ -451,7 +451,7 @@ mod tests {
              have been executed)"
         );
         let error = StoreError::new(StoreErrorKind::Unavailable, Op::Inspect, "sqlite:/x.db").about(&name);
-        let error = Error::from(error.saying("the disk does not respond").unknown());
+        let error = Error::from(error.with_message("the disk does not respond").unknown());
         assert_eq!(
             error.to_string(),
             "cannot inspect report:daily in sqlite:/x.db: the disk does not respond"

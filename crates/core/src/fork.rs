@@ -1,8 +1,9 @@
 //! Detects forks. A fork copies every client and lease, and the copies must not be used.
-#![expect(unsafe_code, reason = "neither std nor rustix has a safe way to detect a fork")]
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
+
+use crate::sys;
 
 /// The number of forks between the process that registered the handler and this one.
 static FORKS: AtomicU32 = AtomicU32::new(0);
@@ -37,9 +38,7 @@ impl Process {
         extern "C" fn count() {
             FORKS.fetch_add(1, Ordering::SeqCst);
         }
-        // SAFETY: the handler lives as long as the program and is async-signal-safe.
-        let register = || unsafe { libc::pthread_atfork(None, None, Some(count)) == 0 };
-        Self(if *HANDLER_REGISTERED.get_or_init(register) {
+        Self(if *HANDLER_REGISTERED.get_or_init(|| sys::on_fork(count)) {
             Identity::Forks(FORKS.load(Ordering::SeqCst))
         } else {
             Identity::Pid(std::process::id())

@@ -20,6 +20,7 @@
 mod admission;
 mod claim;
 mod code;
+mod compat;
 mod cooldown;
 mod counter;
 pub mod encoding;
@@ -41,6 +42,7 @@ mod status;
 mod store;
 #[doc(hidden)]
 pub mod store_support;
+mod sys;
 mod time;
 mod token;
 mod url;
@@ -73,6 +75,7 @@ pub use store::{
     MAX_DURATION, Marker, MarkerKind, MarkerOutcome, OnResult, Queueing, Reach, Record, RecordId, RecordKind,
     Store, SuspectedLoss, Sweeper, Swept, TokenSource, Wake,
 };
+pub use sys::LivenessHandle;
 pub use time::{Backoff, BootTime, Clock, RoundTrip, ServerTime, StopDeadlines, margin, valid_until};
 pub use token::{Cursor, Token};
 pub use url::{Endpoint, Scheme, Secret, StoreUrl, UrlError, redact};

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::ops::Bound;
-use std::os::fd::OwnedFd;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -13,9 +12,9 @@ use tokio::sync::Notify;
 use crate::store_support::{batch_result, check_distinct_names, queue_claim_status, retention};
 use crate::{
     BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Counters, Cursor, Expiry,
-    Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Moment, Queue, QueueEntry,
-    Queueing, Reach, Readiness, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime,
-    Snapshot, Store, Sweeper, TokenSource, Tombstones, Wake, Watch,
+    Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Moment,
+    Queue, QueueEntry, Queueing, Reach, Readiness, Record, RecordId, Release, ReleaseMode, Renew, Renewal,
+    Result, ServerTime, Snapshot, Store, Sweeper, TokenSource, Tombstones, Wake, Watch,
 };
 
 /// All queues are swept after this many operations, so that unused names do not accumulate.
@@ -248,7 +247,7 @@ impl Store for MemoryStore {
             // Register before checking, so that a change between the check and the wait is not missed.
             notified.as_mut().enable();
             let readiness = match self.lock().queues.get(name) {
-                Some(slot) => slot.queue.rule(self.0.clock.now(), watch),
+                Some(slot) => slot.queue.readiness(self.0.clock.now(), watch),
                 None => Readiness::Ready,
             };
             match readiness {
@@ -299,7 +298,7 @@ impl Store for MemoryStore {
         Ok(listed.map(|(name, _)| name.clone()).take(1000).collect())
     }
 
-    async fn anchor(&self) -> Result<Option<OwnedFd>> {
+    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
         Ok(None)
     }
 

@@ -63,7 +63,7 @@ impl WaiterRegistry {
     }
 
     /// Notifies one waiter.
-    pub fn tell(&self, tag: WaiterTag, notification: Notification) {
+    pub fn notify(&self, tag: WaiterTag, notification: Notification) {
         if let Some(sender) = self.lock().get(&tag) {
             sender.send_modify(|counts| match notification {
                 Notification::Go => counts.go += 1,
@@ -73,7 +73,7 @@ impl WaiterRegistry {
     }
 
     /// Tells every waiter to check its queue again, because notifications may have been missed.
-    pub fn tell_all(&self) {
+    pub fn notify_all(&self) {
         for sender in self.lock().values() {
             sender.send_modify(|counts| counts.look += 1);
         }
@@ -140,10 +140,10 @@ mod tests {
         let tag = WaiterTag::of(ClaimId::from_bytes([7; 16]));
         let mut subscription = registry.begin(tag);
         let mark = subscription.mark();
-        registry.tell(tag, Notification::Go);
+        registry.notify(tag, Notification::Go);
         assert!(subscription.heard(mark).await);
         let mark = subscription.mark();
-        registry.tell_all();
+        registry.notify_all();
         assert!(!subscription.heard(mark).await);
         drop(subscription);
         assert!(registry.is_empty(), "a finished wait must be removed");

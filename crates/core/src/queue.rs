@@ -57,16 +57,19 @@ pub struct QueueEntry {
     /// The claim's owner.
     pub owner: Owner,
     /// The claim's lock mode.
+    #[doc(alias = "lock_mode")]
     pub share: LockMode,
     /// The share that a holder is waiting to upgrade to.
     pub wanted: Option<LockMode>,
     /// The sequence number of the last share change.
     pub reshape: u32,
     /// The queue policy.
+    #[doc(alias = "queue_policy")]
     pub turn: QueuePolicy,
     /// The requested TTL.
     pub ttl: Duration,
     /// The lock delay that applies if the lease ends uncleanly.
+    #[doc(alias = "lock_delay")]
     pub aftermath: LockDelay,
     /// The owner's note.
     pub note: Note,
@@ -138,6 +141,7 @@ pub struct Queue {
     /// The holders and waiters, ordered by position.
     pub members: Vec<QueueEntry>,
     /// The cooldown, if one is in effect.
+    #[doc(alias = "cooldown")]
     pub shut: Option<StoredCooldown>,
     /// The ids of claims that have ended.
     pub tombstones: Tombstones,
@@ -154,7 +158,7 @@ impl Queue {
 
     fn add_tombstone(&mut self, id: ClaimId, until: BootTime) {
         if !crate::fault!("claim_twice_granted") {
-            self.tombstones.bury(id, until);
+            self.tombstones.insert(id, until);
         }
     }
 }

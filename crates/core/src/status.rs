@@ -167,6 +167,7 @@ pub struct Entry {
     /// The claim's owner.
     pub owner: Owner,
     /// The claim's lock mode.
+    #[doc(alias = "lock_mode")]
     pub share: LockMode,
     /// The share that a holder is waiting to upgrade to.
     pub wanted: Option<LockMode>,

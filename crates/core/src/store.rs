@@ -8,15 +8,14 @@ mod ledger;
 mod sweeper;
 
 use std::fmt;
-use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use async_trait::async_trait;
 
 use crate::store_support::{claim_each, cursor_at, name_at, release_each};
 use crate::{
-    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Error, LockName, Op, Owner, Release, ReleaseMode,
-    Renew, Renewal, Result, Snapshot, Unsupported,
+    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Error, LivenessHandle, LockName, Op, Owner, Release,
+    ReleaseMode, Renew, Renewal, Result, Snapshot, Unsupported,
 };
 
 pub use capabilities::{Capabilities, Expiry, Fencing, LockModeSupport, Queueing, Reach, TokenSource, Wake};
@@ -290,12 +289,12 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// alive. Returns `None` if the store has none.
     ///
     /// While any copy of it is open, in any process, leases claimed as [`anchored`](Claim::anchored) outlast
-    /// their TTL. The descriptor is close-on-exec unless the caller changes that.
+    /// their TTL. A child process does not inherit it unless the caller changes that. On Windows it is a handle.
     ///
     /// # Errors
     ///
     /// Fails if the descriptor cannot be duplicated.
-    async fn anchor(&self) -> Result<Option<OwnedFd>>;
+    async fn anchor(&self) -> Result<Option<LivenessHandle>>;
 
     /// How much longer than the client's timeout a call may take because the link is slow; see
     /// [`RoundTrip`](crate::RoundTrip). The engine asks when the timeout has passed. The default is zero.
@@ -324,6 +323,12 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// A suspicion that arises between calls is reported to the next call.
     async fn doubt(&self) -> SuspectedLoss {
         std::future::pending().await
+    }
+
+    /// Calls [`doubt`](Self::doubt). A store implements that method and not this one, because existing wrappers forward
+    /// only that.
+    async fn suspected_loss(&self) -> SuspectedLoss {
+        self.doubt().await
     }
 
     /// Returns the store's diagnostics. The default is `None`: locking does not need them.

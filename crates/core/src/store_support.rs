@@ -17,7 +17,8 @@ mod unbatched;
 
 pub use crate::define_failure;
 pub use crate::error::ServerFull;
-pub use crate::url::files::{RotatedFile, read_file};
+pub use crate::url::check_unix_socket;
+pub use crate::url::files::{MemoryFile, RotatedFile, read_file};
 pub use crate::url::secret::{Login, MAX_SECRET_BYTES, fetched_secret, load_secret, read_secret};
 pub use claims::{
     batch_result, check_distinct_names, claim_status, encode_cooldown, mode_conflict, queue_claim_status,

@@ -7,6 +7,7 @@ mod scheme;
 pub(crate) mod secret;
 mod settings;
 mod suggest;
+mod windows_path;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -16,6 +17,8 @@ pub use redact::redact;
 pub use scheme::Scheme;
 use scheme::Syntax;
 pub use secret::Secret;
+
+use crate::sys;
 
 /// One server in a URL.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -109,7 +112,11 @@ impl std::str::FromStr for StoreUrl {
     type Err = UrlError;
 
     fn from_str(text: &str) -> Result<Self, UrlError> {
-        let (scheme, rest) = normalize::normalize(text)?;
+        let (scheme, mut rest) = normalize::normalize(text)?;
+        let is_windows_path = sys::HAS_DRIVES && scheme == Scheme::Sqlite;
+        if is_windows_path {
+            rest = windows_path::escape_verbatim_prefix(&rest);
+        }
         let name = scheme.as_str();
         let (rest, query) = rest.split_once('?').unwrap_or((&rest, ""));
         let mut url = Self {
@@ -136,6 +143,9 @@ impl std::str::FromStr for StoreUrl {
             Syntax::Path => url.path = decode(scheme, rest.strip_prefix("//").unwrap_or(rest))?,
             Syntax::Hosts => url.parse_hosts(rest)?,
         }
+        if is_windows_path {
+            url.path = windows_path::strip_slashes_before_drive(&url.path).to_owned();
+        }
         if (scheme.is_redis() || scheme.is_sql()) && url.has_misplaced_password() {
             return invalid(
                 format!("password= is inside another part of the {name} URL"),
@@ -160,6 +170,18 @@ fn split_socket_login(text: &str) -> Result<(&str, &str), UrlError> {
         }
         None => Ok(("", rest)),
     }
+}
+
+/// Checks that this system can connect to a Unix socket. `example` is a URL of the store that uses TCP.
+///
+/// # Errors
+///
+/// Fails on Windows.
+pub fn check_unix_socket(example: &str) -> Result<(), UrlError> {
+    if sys::HAS_UNIX_SOCKETS {
+        return Ok(());
+    }
+    invalid("Unix sockets are not supported on Windows", format!("connect over TCP, as in {example}"))
 }
 
 impl StoreUrl {
@@ -346,6 +368,24 @@ mod tests {
             assert_eq!(parse(text).unwrap().path, path, "{text}");
         }
         assert_eq!(parse("sqlite:x.db?group=locks").unwrap().options["group"], "locks");
+    }
+
+    #[test]
+    fn parses_windows_paths() {
+        for (text, path) in [
+            (r"sqlite:C:\Users\a b\x.db", r"C:\Users\a b\x.db"),
+            ("sqlite://C:/x.db", "C:/x.db"),
+            (r"sqlite:\\host\share\x.db", r"\\host\share\x.db"),
+            // Elsewhere, this names a directory under the root.
+            ("sqlite:///C:/x.db", if cfg!(windows) { "C:/x.db" } else { "/C:/x.db" }),
+            #[cfg(windows)]
+            (r"sqlite:\\?\C:\x.db", r"\\?\C:\x.db"),
+        ] {
+            let url = parse(text).unwrap();
+            assert_eq!(url.path, path, "{text}");
+            assert_eq!(parse(&url.to_string()).unwrap(), url, "{text}");
+        }
+        assert_eq!(parse(r"C:\x.db").unwrap_err().help(), "for a file, write sqlite: before its path");
     }
 
     #[test]

@@ -91,7 +91,7 @@ async fn check_members(cx: &Context, statuses: &Statuses) -> Check {
     const NAME: &str = "members";
     let members = match cx.conn.members().await {
         Ok(members) => members,
-        Err(failure) => return Check::untold(NAME, &cx.error_for(Op::Check, None)(failure)),
+        Err(failure) => return Check::inconclusive(NAME, &cx.error_for(Op::Check, None)(failure)),
     };
     let unresponsive: Vec<_> =
         statuses.iter().filter(|(_, status)| status.is_err()).map(|(address, _)| address).collect();

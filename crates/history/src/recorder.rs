@@ -26,7 +26,7 @@ impl Recorder {
     }
 
     /// Records an event of a claim and returns its timestamp.
-    pub fn tell(&self, process: u32, claim: u64, what: EventKind) -> BootTime {
+    pub fn record(&self, process: u32, claim: u64, what: EventKind) -> BootTime {
         let mut records = self.lock();
         let last = records.last().map_or(0, |record| record.at.as_nanos());
         let at = BootTime::from_nanos(self.clock.now().as_nanos().max(last + 1));
@@ -34,16 +34,22 @@ impl Recorder {
         at
     }
 
+    /// The released name of [`record`](Self::record).
+    #[doc(hidden)]
+    pub fn tell(&self, process: u32, claim: u64, what: EventKind) -> BootTime {
+        self.record(process, claim, what)
+    }
+
     /// Records an attempt to acquire `claim`.
     pub fn asked(&self, process: u32, number: u64, attempt: u32, claim: &Claim) {
         let Claim { name, share, turn, .. } = claim;
         let (name, turn, share) = (name.clone(), *turn, *share);
-        self.tell(process, number, EventKind::Asked { name, attempt, turn, share });
+        self.record(process, number, EventKind::Asked { name, attempt, turn, share });
     }
 
     /// Records an injected fault.
     pub fn fault(&self, process: u32, what: &str) {
-        self.tell(process, 0, EventKind::Fault(FaultKind::Other(what.to_owned())));
+        self.record(process, 0, EventKind::Fault(FaultKind::Other(what.to_owned())));
     }
 
     /// Returns the records so far, oldest first.

@@ -8,7 +8,7 @@
 //! at their next renewal.
 //!
 //! ```
-//! use std::{fmt, os::fd::OwnedFd, sync::Arc};
+//! use std::{fmt, sync::Arc};
 //!
 //! use leasehold::backend::*;
 //! use leasehold::{Leasehold, MemoryStore, Result};
@@ -39,8 +39,9 @@
 //!     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
 //!         self.0.list(prefix, after).await
 //!     }
-//!     async fn anchor(&self) -> Result<Option<OwnedFd>> { self.0.anchor().await }
+//!     async fn anchor(&self) -> Result<Option<LivenessHandle>> { self.0.anchor().await }
 //!     fn ledger(&self) -> Option<&dyn Ledger> { self.0.ledger() }
+//!     async fn doubt(&self) -> SuspectedLoss { self.0.doubt().await }
 //!     async fn close(&self) -> Result<()> { self.0.close().await }
 //! }
 //!
@@ -54,8 +55,8 @@
 pub use async_trait::async_trait;
 pub use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Cooldown, Cursor, Direct, DirectReply,
-    Doctor, Entry, Expiry, Fencing, Grant, Ledger, LockDelay, LockMode, LockModeSupport, LockName, Moment,
-    OnResult, Owner, Queue, QueuePolicy, Queueing, Reach, Release, ReleaseMode, Renew, Renewal, SHORT_GRANT,
-    ServerTime, Snapshot, State, Store, SuspectedLoss, Sweeper, Swept, TOMBSTONE_TTL, Tenure, Token,
-    TokenSource, Verdict, WAITER_TTL, Wake, admit,
+    Doctor, Entry, Expiry, Fencing, Grant, Ledger, LivenessHandle, LockDelay, LockMode, LockModeSupport,
+    LockName, Moment, OnResult, Owner, Queue, QueuePolicy, Queueing, Reach, Release, ReleaseMode, Renew,
+    Renewal, SHORT_GRANT, ServerTime, Snapshot, State, Store, SuspectedLoss, Sweeper, Swept, TOMBSTONE_TTL,
+    Tenure, Token, TokenSource, Verdict, WAITER_TTL, Wake, admit,
 };

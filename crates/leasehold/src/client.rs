@@ -11,7 +11,6 @@ pub(crate) mod prune;
 pub(crate) mod shared_read;
 
 use std::fmt;
-use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -20,8 +19,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use leasehold_core::{
-    Capabilities, ClaimId, Clock, Code, ConfigError, LockName, Op, Owner, Process, Reach, ReleaseMode,
-    Result, Store,
+    Capabilities, ClaimId, Clock, Code, ConfigError, LivenessHandle, LockName, Op, Owner, Process, Reach,
+    ReleaseMode, Result, Store,
 };
 use tokio::sync::oneshot;
 
@@ -487,7 +486,7 @@ impl Leasehold {
     /// # Cancel safety
     ///
     /// Dropping the future has no effect.
-    pub async fn liveness_fd(&self) -> Result<Option<OwnedFd>> {
+    pub async fn liveness_fd(&self) -> Result<Option<LivenessHandle>> {
         self.client.request(Op::Open, None, |store| async move { store.anchor().await }.boxed()).await
     }
 

@@ -1,9 +1,11 @@
 //! Released names of renamed methods. They are not deprecated, because users build with `-D warnings`.
 
-use std::os::fd::OwnedFd;
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::sim::{OnHost, Sim, Wire};
+use leasehold_core::{LivenessHandle, Op, SuspectedLoss};
+
+use crate::sim::{FaultStore, OnHost, Sim};
 use crate::{Baseline, Builder, FailOpenLock, Lease, Leasehold, Lock, Result};
 
 impl Builder {
@@ -25,7 +27,7 @@ impl Leasehold {
     }
 
     #[doc(hidden)]
-    pub async fn life(&self) -> Result<Option<OwnedFd>> {
+    pub async fn life(&self) -> Result<Option<LivenessHandle>> {
         self.liveness_fd().await
     }
 }
@@ -49,11 +51,28 @@ impl Sim {
     pub async fn mend(&self, host: &impl OnHost) {
         self.heal(host).await;
     }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wire(&self, host: &impl OnHost) -> Arc<FaultStore> {
+        self.faults(host)
+    }
 }
 
-impl Wire {
+impl FaultStore {
     #[doc(hidden)]
     pub fn mend(&self) {
         self.heal();
+    }
+
+    #[doc(hidden)]
+    pub fn doubts(&self, loss: SuspectedLoss) {
+        self.suspect_loss(loss);
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn asked(&self, op: Op) -> usize {
+        self.requests(op)
     }
 }

@@ -8,6 +8,8 @@
 //! 4. `$XDG_CONFIG_HOME/leasehold/config.toml`, where `$XDG_CONFIG_HOME` defaults to `~/.config`.
 //! 5. `/etc/leasehold/config.toml`.
 //!
+//! On Windows, 4 defaults to `%APPDATA%\leasehold\config.toml`, and 5 is `%ProgramData%\leasehold\config.toml`.
+//!
 //! The working directory is never searched, because cron, sudo and CI run in directories that other users can
 //! write to.
 //!
@@ -54,11 +56,10 @@ pub use paths::default_database;
 pub use pattern::Pattern;
 pub use store::{DEFAULT_TIMEOUT, StoreChoice};
 
+use crate::sys::Lookup;
+
 /// An example configuration file that uses every section.
 pub const EXAMPLE: &str = include_str!("config/example.toml");
-
-/// Looks up an environment variable.
-type Lookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 
 /// Settings that override the environment and the files, typically command-line flags.
 #[derive(Clone, Default)]
@@ -127,9 +128,7 @@ impl Config {
             };
             files.push(file);
         }
-        for path in paths::files(lookup) {
-            files.extend(File::read(&path)?);
-        }
+        files.extend(paths::read_files(lookup)?);
         let mut variables = ["LEASEHOLD_STORE", "LEASEHOLD_CONFIG"].into_iter();
         let empty_variable = variables.find(|name| lookup(name).is_some_and(|value| value.is_empty()));
         Ok(Self { flags, env, empty_variable, files, database: paths::database(lookup) })

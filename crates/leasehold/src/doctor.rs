@@ -88,7 +88,7 @@ impl Leasehold {
                 let trips = RoundTrips::of(&samples);
                 checks.extend([trips.check(), trips.check_ttl(ttl), check_clock(&samples, self.reach())]);
             }
-            Err(error) => checks.push(Check::untold("round_trip", &error)),
+            Err(error) => checks.push(Check::inconclusive("round_trip", &error)),
         }
         Ok(checks)
     }
@@ -308,7 +308,7 @@ fn check_case(names: Result<Vec<LockName>>) -> Check {
     const NAME: &str = "names";
     let names = match names {
         Ok(names) => names,
-        Err(error) => return Check::untold(NAME, &error),
+        Err(error) => return Check::inconclusive(NAME, &error),
     };
     let mut folded: BTreeMap<String, &LockName> = BTreeMap::new();
     for name in &names {

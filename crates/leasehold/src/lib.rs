@@ -120,6 +120,8 @@ pub mod history;
 
 pub mod config;
 
+mod sys;
+
 pub use client::Leasehold;
 pub use client::builder::Builder;
 pub use client::ledger::AsyncLedger;

@@ -40,7 +40,7 @@
 //! # Limits
 //!
 //! A host is a client with its own clock and connection, not a process: memory is shared and nothing is
-//! killed. To inject faults in front of a real store, wrap it in a [`Wire`].
+//! killed. To inject faults in front of a real store, wrap it in a [`FaultStore`].
 //!
 //! This module needs no Cargo feature and adds no dependencies.
 
@@ -60,7 +60,10 @@ use crate::client::Leasehold;
 use crate::client::builder::Builder;
 use crate::engine::shared::idle::IdleCounter;
 use crate::lease::Lease;
-pub use fault_store::{Mishap, Wire};
+pub use fault_store::{FaultStore, InjectedFault};
+// Released names.
+#[doc(hidden)]
+pub use self::{FaultStore as Wire, InjectedFault as Mishap};
 
 /// The name of the host behind [`Sim::client`].
 const DEFAULT_HOST: &str = "a";
@@ -91,7 +94,7 @@ struct Host {
     name: String,
     client: Leasehold,
     clock: Clock,
-    wire: Arc<Wire>,
+    wire: Arc<FaultStore>,
     idle: IdleCounter,
     frozen: bool,
 }
@@ -165,7 +168,7 @@ impl Sim {
         clock.advance(Duration::from_nanos(u64::try_from(self.0.clock.ahead_nanos()).unwrap_or(0)));
         // The wire uses the host's clock, which advances after the store's, so a delayed response cannot
         // arrive before the delay has passed on the host.
-        let wire = Wire::new(Arc::new(self.0.store.clone()), clock.clone(), self.0.activity.clone());
+        let wire = FaultStore::new(Arc::new(self.0.store.clone()), clock.clone(), self.0.activity.clone());
         wire.delay(*self.0.delay.lock().unwrap_or_else(PoisonError::into_inner));
         let (wire, idle) = (Arc::new(wire), IdleCounter::default());
         let number = u32::try_from(hosts.len()).unwrap_or(0);
@@ -223,7 +226,7 @@ impl Sim {
 
     /// Returns the connection between this host and the store, for injecting other faults.
     #[must_use]
-    pub fn wire(&self, host: &impl OnHost) -> Arc<Wire> {
+    pub fn faults(&self, host: &impl OnHost) -> Arc<FaultStore> {
         self.find(host).wire
     }
 

@@ -5,6 +5,7 @@ mod tls;
 use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold_core::store_support::check_unix_socket;
 use leasehold_core::{Check, Endpoint, Scheme, Secret, StoreUrl, UrlError};
 use leasehold_sql::{Result, aliased, connect_timeout, shares_shedlock};
 use sqlx::ConnectOptions;
@@ -88,7 +89,10 @@ impl Settings {
             Some(_) if hosts.len() > 1 => {
                 return Err(UrlError::new("cannot use socket= with several hosts in the URL", EXAMPLE));
             }
-            Some((_, socket)) => vec![server(socket.to_owned(), common.clone().socket(socket))],
+            Some((_, socket)) => {
+                check_unix_socket("mysql://user@localhost/database")?;
+                vec![server(socket.to_owned(), common.clone().socket(socket))]
+            }
             None => hosts.iter().map(at).collect(),
         };
         let names: Vec<_> = servers.iter().map(|server| server.name.as_str()).collect();

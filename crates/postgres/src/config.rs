@@ -7,10 +7,12 @@ pub(crate) mod tls;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use leasehold_core::store_support::check_unix_socket;
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 use leasehold_sql::{Result, aliased, connect_timeout, shares_shedlock};
 
 use self::tls::TlsSettings;
+use crate::sys;
 
 /// The default schema for Leasehold's tables.
 const DEFAULT_SCHEMA: &str = "public";
@@ -82,7 +84,10 @@ impl Settings {
         let hosts = hosts(url)?;
         // The server offers no TLS on a Unix socket, and libpq does not ask for it there.
         let is_socket = hosts.iter().all(|(host, _)| host.starts_with('/'));
-        let is_about_tls = |name: &str| name.contains("SSL") || name == "HOME";
+        if is_socket {
+            check_unix_socket("postgres://user@localhost/database")?;
+        }
+        let is_about_tls = |name: &str| name.contains("SSL") || name == sys::HOME_VARIABLE;
         let mut tls =
             TlsSettings::parse(url, &|name| env(name).filter(|_| !(is_socket && is_about_tls(name))))?;
         require::check_peer(is_socket, env)?;
@@ -98,7 +103,8 @@ impl Settings {
             hosts,
             user,
             password: url.password_or_file()?.or_else(|| env("PGPASSWORD").map(Secret::new)),
-            passfile: passfile.or_else(|| env("HOME").map(|home| Path::new(&home).join(".pgpass"))),
+            passfile: passfile
+                .or_else(|| env(sys::HOME_VARIABLE).map(|home| Path::new(&home).join(sys::PASSFILE))),
             database,
             tables,
             create_schema: (schema != DEFAULT_SCHEMA).then(|| create_schema(schema)),

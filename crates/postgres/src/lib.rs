@@ -37,6 +37,7 @@ mod database;
 mod dialect;
 mod doctor;
 mod error;
+mod sys;
 mod watch;
 
 pub use database::Postgres;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use leasehold_core::store_support::{TlsClient, TlsOptions};
+use leasehold_core::store_support::{TlsClient, TlsOptions, check_unix_socket};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 
 /// The maximum TTL of a lease.
@@ -174,6 +174,7 @@ impl Settings {
                 ));
             }
             Scheme::RedisUnix => {
+                check_unix_socket("redis://localhost:6379")?;
                 let number = options.get("db").map_or("", String::as_str);
                 (Topology::Fixed(ServerAddr::Unix(path.into())), database(number, "db=1")?)
             }

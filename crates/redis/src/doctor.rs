@@ -93,7 +93,9 @@ impl Context {
                     }
                 }
             }
-            Err(failure) => checks.push(Check::untold("nodes", &self.error_for(Op::Check, None)(failure))),
+            Err(failure) => {
+                checks.push(Check::inconclusive("nodes", &self.error_for(Op::Check, None)(failure)))
+            }
         }
         checks.push(check_cleartext(&self.settings.topology, self.settings.password.is_some()));
         if self.is_redisson() {
@@ -221,7 +223,7 @@ impl Context {
                 NAME,
                 "not allowed: a release by a third-party client is detected up to 1s later (&__keyspace@*__:*)",
             ),
-            Err(failure) => Check::untold(NAME, &self.error_for(Op::Check, None)(failure)),
+            Err(failure) => Check::inconclusive(NAME, &self.error_for(Op::Check, None)(failure)),
         }
     }
 

@@ -64,10 +64,14 @@ mod redlock;
 mod schema;
 mod state;
 mod store;
+mod sys;
 mod watch;
 
 #[doc(hidden)]
 pub use config::implied_prefix;
-pub use conn::dial::{Dial, Wire};
+pub use conn::dial::{Dial, Transport};
+// The released name.
+#[doc(hidden)]
+pub use conn::dial::Transport as Wire;
 pub use redlock::RedisNodes;
 pub use store::RedisStore;

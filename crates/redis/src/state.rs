@@ -89,10 +89,11 @@ impl LockState {
         // The state machine accounts for entries that have expired but have not been removed yet.
         let snapshot = queue.snapshot(at, name);
         let cooldown_until = snapshot.closed.map(|cooldown| at.boot.after(cooldown.left));
-        let next_expiry = Watch::parse(&snapshot.cursor).and_then(|watch| match queue.rule(at.boot, watch) {
-            Readiness::NotBefore(until) => Some(until),
-            Readiness::Ready | Readiness::NotYet => None,
-        });
+        let next_expiry =
+            Watch::parse(&snapshot.cursor).and_then(|watch| match queue.readiness(at.boot, watch) {
+                Readiness::NotBefore(until) => Some(until),
+                Readiness::Ready | Readiness::NotYet => None,
+            });
         Ok(Self { at, queue, placeholder_lost, foreign, cooldown_until, next_expiry })
     }
 

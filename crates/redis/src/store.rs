@@ -1,7 +1,6 @@
 //! [`RedisStore`] and its trait implementations, which delegate to the layers below.
 
 use std::fmt;
-use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,9 +8,9 @@ use async_trait::async_trait;
 use leasehold_core::store_support::never_connected;
 use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Error,
-    Expiry, Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op,
-    Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime,
-    Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, TokenSource, Wake,
+    Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome,
+    OnResult, Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result,
+    ServerTime, Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, TokenSource, Wake,
 };
 
 use crate::config::Settings;
@@ -150,7 +149,7 @@ impl Store for RedisStore {
         self.0.scan(prefix, from).await.map_err(self.0.error_for(Op::List, None))
     }
 
-    async fn anchor(&self) -> Result<Option<OwnedFd>> {
+    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
         Ok(None)
     }
 

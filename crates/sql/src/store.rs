@@ -1,7 +1,6 @@
 //! The `Store` implementation: it delegates to the layers below and adds context to their errors.
 
 use std::fmt;
-use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,9 +9,9 @@ use futures_util::future::join_all;
 use leasehold_core::store_support::never_connected;
 use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
-    Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner,
-    Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot,
-    Store, StoreUrl, SuspectedLoss, Sweeper, Swept, TokenSource, Wake, Watch,
+    Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult,
+    Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime,
+    Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, Swept, TokenSource, Wake, Watch,
 };
 
 use crate::conn::Client;
@@ -189,7 +188,7 @@ impl<D: Database> Store for SqlStore<D> {
         list::list(self.client(), prefix, after).await.map_err(self.failed(Op::List, None))
     }
 
-    async fn anchor(&self) -> Result<Option<OwnedFd>> {
+    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
         Ok(None)
     }
 
@@ -288,7 +287,7 @@ impl<D: Database> Doctor for SqlStore<D> {
 
     async fn checkup(&self) -> Vec<Check> {
         let checks = doctor::checks(self.client()).await.map_err(self.failed(Op::Check, None));
-        checks.unwrap_or_else(|error| vec![Check::untold("settings", &error)])
+        checks.unwrap_or_else(|error| vec![Check::inconclusive("settings", &error)])
     }
 
     fn warnings(&self) -> Vec<Check> {

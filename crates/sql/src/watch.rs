@@ -81,11 +81,11 @@ impl<D: Database> Watcher<D> {
     /// Passes a notification to its waiter.
     pub(crate) fn deliver(&self, notice: Notice) {
         match notice {
-            Notice::Tell(tag, kind) => self.registry.tell(tag, kind),
+            Notice::Tell(tag, kind) => self.registry.notify(tag, kind),
             Notice::Grant(handoff) => match self.waiters.put_handoff(handoff) {
-                Some(id) => self.registry.tell(WaiterTag::of(id), Notification::Go),
+                Some(id) => self.registry.notify(WaiterTag::of(id), Notification::Go),
                 // The response that queued it was lost, so any wait may be the one.
-                None => self.registry.tell_all(),
+                None => self.registry.notify_all(),
             },
         }
     }

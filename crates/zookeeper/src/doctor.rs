@@ -145,7 +145,7 @@ async fn check_sessions(cx: &Context) -> Check {
                  minSessionTimeout and maxSessionTimeout, probed with {SHORT:.1?} and {LONG:.0?})"
             ),
         ),
-        Err(failure) => Check::untold(NAME, &cx.error_for(Op::Check, None)(failure)),
+        Err(failure) => Check::inconclusive(NAME, &cx.error_for(Op::Check, None)(failure)),
     }
 }
 
@@ -172,7 +172,7 @@ async fn check_history(cx: &Context) -> Check {
             "set history_keep or no_history, or run leasehold prune --older-than 30d",
         ),
         Ok(names) => Check::ok(NAME, format!("lock names with a history: {names}")),
-        Err(failure) => Check::untold(NAME, &cx.error_for(Op::Check, None)(failure)),
+        Err(failure) => Check::inconclusive(NAME, &cx.error_for(Op::Check, None)(failure)),
     }
 }
 

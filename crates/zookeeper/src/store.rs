@@ -1,7 +1,6 @@
 //! The public store type. It implements `Store`, `Ledger` and `Doctor` by delegating to the other modules.
 
 use std::fmt;
-use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,9 +8,9 @@ use async_trait::async_trait;
 use leasehold_core::store_support::never_connected;
 use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
-    Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Op, Owner, Queueing,
-    Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot, Store,
-    StoreUrl, SuspectedLoss, Sweeper, Swept, TokenSource, Unsupported, Wake, Watch,
+    Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Op, Owner,
+    Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot,
+    Store, StoreUrl, SuspectedLoss, Sweeper, Swept, TokenSource, Unsupported, Wake, Watch,
 };
 
 use crate::config::Settings;
@@ -123,7 +122,7 @@ impl Store for ZooKeeperStore {
         scan_names(&self.0, prefix, from).await.map_err(self.0.error_for(Op::List, None))
     }
 
-    async fn anchor(&self) -> Result<Option<OwnedFd>> {
+    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
         Ok(None)
     }
 

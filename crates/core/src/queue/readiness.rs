@@ -84,7 +84,7 @@ impl Queue {
 
     /// Decides whether a wait is over. The queue need not have been swept.
     #[must_use]
-    pub fn rule(&self, now: BootTime, watch: Watch) -> Readiness {
+    pub fn readiness(&self, now: BootTime, watch: Watch) -> Readiness {
         let wakes = !crate::fault!("wake_nobody");
         match watch {
             Watch::Any(version) if self.version_at(now) != version && wakes => Readiness::Ready,

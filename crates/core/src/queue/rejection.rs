@@ -40,7 +40,8 @@ impl Rejection {
     #[must_use]
     pub fn into_error(self, store: &str, claim: &Claim) -> Error {
         let Claim { name, share: mine, .. } = claim;
-        let error = |kind, message: &str| StoreError::new(kind, Op::Claim, store).about(name).saying(message);
+        let error =
+            |kind, message: &str| StoreError::new(kind, Op::Claim, store).about(name).with_message(message);
         let config_error = |message: String, help: &str| Error::from(ConfigError::new(message).help(help));
         match self {
             Self::Late => {

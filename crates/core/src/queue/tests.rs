@@ -211,7 +211,7 @@ impl Scenario {
         // A waiter is woken if and only if it is its turn.
         let woken: Vec<ClaimId> = queue.ready().map(|entry| entry.id).collect();
         for entry in queue.members.iter().filter(|entry| entry.held.is_none() || entry.wanted.is_some()) {
-            let ready = queue.rule(self.now, Watch::Turn(entry.id)) == Readiness::Ready;
+            let ready = queue.readiness(self.now, Watch::Turn(entry.id)) == Readiness::Ready;
             assert_eq!(ready, woken.contains(&entry.id), "{entry:?} of {queue:?}: {trace:?}");
         }
         // Either a waiter can proceed, or it is blocked by something that will expire.

@@ -41,7 +41,7 @@ impl Tombstones {
     }
 
     /// Adds a tombstone for this id that lasts at least until `until`.
-    pub fn bury(&mut self, id: ClaimId, until: BootTime) {
+    pub fn insert(&mut self, id: ClaimId, until: BootTime) {
         let old = self.until.get(&id).copied();
         if old.is_some_and(|old| old >= until) {
             return;
@@ -59,7 +59,7 @@ impl Tombstones {
             self.ends.remove(&(now, id));
         }
         if let Some(until) = until {
-            self.bury(id, until);
+            self.insert(id, until);
         }
     }
 
@@ -85,9 +85,9 @@ mod tests {
     fn latest_expiry_wins() {
         let (id, at) = (ClaimId::random().unwrap(), BootTime::from_nanos);
         let mut tombstones = Tombstones::default();
-        tombstones.bury(id, at(10));
-        tombstones.bury(id, at(20));
-        tombstones.bury(id, at(15));
+        tombstones.insert(id, at(10));
+        tombstones.insert(id, at(20));
+        tombstones.insert(id, at(15));
         assert_eq!(tombstones.iter().collect::<Vec<_>>(), [(id, at(20))]);
         tombstones.sweep(at(19));
         assert!(tombstones.contains(id));

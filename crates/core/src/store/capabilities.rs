@@ -88,6 +88,7 @@ pub struct Capabilities {
     /// The source of the tokens.
     pub minting: TokenSource,
     /// The supported lock modes.
+    #[doc(alias = "lock_modes")]
     pub shares: LockModeSupport,
     /// Whether waiters are queued.
     pub queueing: Queueing,
@@ -96,14 +97,17 @@ pub struct Capabilities {
     /// How waiters are woken.
     pub wake: Wake,
     /// Whether a release can start a cooldown.
+    #[doc(alias = "cooldown")]
     pub closing: bool,
     /// Whether several locks can be claimed atomically ([`Store::claim_all`](crate::Store::claim_all)).
     pub together: bool,
     /// Whether a held claim can be upgraded or downgraded without releasing the lock ([`Claim::reshape`]).
+    #[doc(alias = "conversion")]
     pub reshaping: bool,
     /// Whether a lease can pass to another owner without the lock becoming free ([`Claim::succeeds`]).
     pub succession: bool,
     /// Whether a lease that ends uncleanly can start a cooldown ([`LockDelay`]).
+    #[doc(alias = "lock_delay")]
     pub aftermath: bool,
     /// The scope of the locks.
     pub reach: Reach,

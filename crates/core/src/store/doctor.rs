@@ -107,7 +107,7 @@ impl Check {
 
     /// Creates an unknown result from an error that prevented the check.
     #[must_use]
-    pub fn untold(name: &'static str, error: &Error) -> Self {
+    pub fn inconclusive(name: &'static str, error: &Error) -> Self {
         let fix = error.help().unwrap_or_else(|| format!("leasehold explain {}", error.code()));
         Self { code: Some(error.code()), ..Self::unknown(name, format!("cannot check: {error}"), fix) }
     }

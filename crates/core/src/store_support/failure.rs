@@ -7,7 +7,7 @@ use crate::{Error, LockName, Op, StoreError, StoreErrorKind};
 #[must_use]
 pub fn never_connected(op: Op, name: Option<&LockName>, store: &str) -> Error {
     let mut error = StoreError::new(StoreErrorKind::Unavailable, op, store)
-        .saying("no response while connecting")
+        .with_message("no response while connecting")
         .help("check host and port in the URL, the server, and the network to it");
     error.name = name.cloned();
     error.into()
@@ -143,7 +143,7 @@ macro_rules! define_failure {
             /// Converts to the public error type, adding the caller's context.
             #[must_use]
             $vis fn into_error(self, op: $crate::Op, name: Option<&$crate::LockName>, store: &str) -> $crate::Error {
-                let mut error = $crate::StoreError::new(self.kind, op, store).saying(self.message);
+                let mut error = $crate::StoreError::new(self.kind, op, store).with_message(self.message);
                 error.code = self.code.unwrap_or(error.code);
                 error.name = name.cloned();
                 error.effect = self.effect;

@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use crate::sys::boot_nanos;
+
 /// An instant on the boot clock: nanoseconds since this machine started, including time suspended.
 ///
 /// It never leaves the machine: requests carry durations, not instants.
@@ -83,9 +85,9 @@ impl ServerTime {
 
 /// The clock of a client, a store or a test.
 ///
-/// - [`Clock::system`] reads `CLOCK_BOOTTIME` on Linux. `std::time::Instant` uses `CLOCK_MONOTONIC`, which
-///   stops during suspend while the store's clock runs on: a laptop would resume and trust leases that
-///   expired an hour ago.
+/// - [`Clock::system`] reads `CLOCK_BOOTTIME` on Linux, `CLOCK_MONOTONIC_RAW` on macOS and the performance counter on
+///   Windows. `std::time::Instant` may stop during suspend while the store's clock runs on: a laptop would resume
+///   and trust leases that expired an hour ago.
 /// - [`Clock::frozen`] stands still until a test advances it.
 /// - [`Clock::kept`] reads the time from a function, for example in a simulation.
 ///
@@ -225,7 +227,7 @@ impl Clock {
 
     /// Returns whether this is the machine's clock, which operating system timers follow.
     #[must_use]
-    pub fn is_the_machines(&self) -> bool {
+    pub fn is_system(&self) -> bool {
         matches!(self.0.source, Source::System)
     }
 
@@ -309,18 +311,6 @@ impl Default for Clock {
     }
 }
 
-fn boot_nanos() -> u64 {
-    use rustix::time::{ClockId, clock_gettime};
-    #[cfg(target_os = "linux")]
-    let id = if crate::fault!("clock_monotonic") { ClockId::Monotonic } else { ClockId::Boottime };
-    // On macOS, CLOCK_MONOTONIC includes time suspended.
-    #[cfg(not(target_os = "linux"))]
-    let id = ClockId::Monotonic;
-    let time = clock_gettime(id);
-    let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
-    seconds * 1_000_000_000 + u64::try_from(time.tv_nsec).unwrap_or(0)
-}
-
 #[expect(
     clippy::disallowed_methods,
     reason = "the only wall-clock read; it uses libc so that tests can step the clock of a release build"
@@ -365,7 +355,7 @@ mod tests {
         let slow = Clock::kept(move || start.elapsed() / 2);
         slow.sleep_until(slow.now().after(Duration::from_millis(5))).await;
         assert!(start.elapsed() >= Duration::from_millis(10));
-        assert!(slow.runs() && !slow.is_the_machines());
+        assert!(slow.runs() && !slow.is_system());
     }
 
     #[tokio::test]

@@ -1,14 +1,58 @@
 //! Reads the password, key and certificate files that options name.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::UrlError;
 
 /// The maximum size of any file, in MiB. A system's whole CA bundle takes about a quarter of one.
 const MAX_FILE_MIB: usize = 4;
+
+/// Starts the path of a [`MemoryFile`].
+const IN_MEMORY: &str = "in-memory:";
+
+/// Contents that [`RotatedFile::open`] reads like a file, until this is dropped. Unlike a temporary file, it needs no writable
+/// directory, and nobody can replace it.
+#[derive(Debug)]
+pub struct MemoryFile(String);
+
+fn memory_files() -> MutexGuard<'static, BTreeMap<String, Vec<u8>>> {
+    static FILES: Mutex<BTreeMap<String, Vec<u8>>> = Mutex::new(BTreeMap::new());
+    FILES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl MemoryFile {
+    /// Creates a file with these contents.
+    #[must_use]
+    pub fn new(contents: Vec<u8>) -> Self {
+        static COUNT: AtomicU64 = AtomicU64::new(0);
+        let path = format!("{IN_MEMORY}{}", COUNT.fetch_add(1, Ordering::Relaxed));
+        memory_files().insert(path.clone(), contents);
+        Self(path)
+    }
+
+    /// Returns the value for the option.
+    #[must_use]
+    pub fn path(&self) -> &str {
+        &self.0
+    }
+
+    fn read(path: &Path) -> Option<Vec<u8>> {
+        // Other paths must not take the lock, which a fork may have left locked.
+        let path = path.to_str().filter(|path| path.starts_with(IN_MEMORY))?;
+        memory_files().get(path).cloned()
+    }
+}
+
+impl Drop for MemoryFile {
+    fn drop(&mut self) {
+        memory_files().remove(&self.0);
+    }
+}
 
 /// Reads the file that `option` names.
 ///
@@ -54,8 +98,12 @@ impl RotatedFile {
         // A descriptor's number may later belong to another file.
         let is_descriptor =
             |path: &Path| ["/dev/stdin", "/dev/fd", "/proc"].iter().any(|at| path.starts_with(at));
-        let absolute = std::path::absolute(path).ok().filter(|path| path.is_file() && !is_descriptor(path));
-        let last = Mutex::new(read_file(option, path)?);
+        let (absolute, last) = match MemoryFile::read(path) {
+            Some(contents) => (None, contents),
+            None => (std::path::absolute(path).ok(), read_file(option, path)?),
+        };
+        let (absolute, last) =
+            (absolute.filter(|path| path.is_file() && !is_descriptor(path)), Mutex::new(last));
         Ok(Self(Arc::new(Shared { option: option.to_owned(), path: path.to_owned(), absolute, last })))
     }
 
@@ -104,5 +152,21 @@ impl fmt::Display for RotatedFile {
 impl fmt::Debug for RotatedFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_file_is_read_once_and_is_gone_after_its_drop() {
+        let (file, _other) = (MemoryFile::new(b"ours".to_vec()), MemoryFile::new(b"other".to_vec()));
+        let path = PathBuf::from(file.path());
+        let opened = RotatedFile::open("ca", &path).unwrap();
+        drop(file);
+        opened.reload(|_| Ok(())).unwrap();
+        assert_eq!(opened.last(), b"ours");
+        assert!(RotatedFile::open("ca", &path).is_err());
     }
 }

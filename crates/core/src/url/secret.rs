@@ -295,6 +295,7 @@ mod tests {
         assert!(matches!(refused(&secret, LONG).await, (password, Some(_)) if password == "new"));
     }
 
+    #[cfg(unix)]
     #[tokio::test]
     async fn pipe_is_read_only_once() {
         use std::io::Write as _;

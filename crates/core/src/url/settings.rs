@@ -203,8 +203,12 @@ mod tests {
             assert_eq!(error.help(), "put the password in it, and nothing else");
         }
         assert_eq!(with(b" p w \n", &there).unwrap().unwrap().expose(), " p w ");
-        let endless = url("etcd://me@a?password_file=/dev/zero").password_or_file().unwrap_err();
-        assert_eq!(endless.to_string(), "password_file=/dev/zero is larger than 4 MiB");
+        let huge = with(&vec![b'x'; (4 << 20) + 1], &there).unwrap_err();
+        assert_eq!(huge.to_string(), format!("password_file={at} is larger than 4 MiB"));
+        if cfg!(unix) {
+            let endless = url("etcd://me@a?password_file=/dev/zero").password_or_file().unwrap_err();
+            assert_eq!(endless.to_string(), "password_file=/dev/zero is larger than 4 MiB");
+        }
         let both = with(b"hunter2", &format!("etcd://me:hunter3@a?password_file={at}")).unwrap_err();
         assert!(both.to_string().contains("both") && !format!("{both:?}").contains("hunter"));
         let gone = url(&there).password_or_file().unwrap_err();

@@ -36,7 +36,7 @@ pub(super) async fn check_compaction(cx: &Context) -> Check {
         Err(failure) if failure.category() == Category::Compacted => {
             return Check::ok(NAME, "old revisions have been compacted");
         }
-        Err(failure) => return Check::untold(NAME, &cx.error_for(Op::Check, None)(failure)),
+        Err(failure) => return Check::inconclusive(NAME, &cx.error_for(Op::Check, None)(failure)),
     };
     Check::warning(
         NAME,

@@ -1,9 +1,10 @@
 //! The blocking client.
 
-use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use leasehold_core::{Capabilities, Check, Clock, Holder, LockName, Owner, Result, Snapshot, Token};
+use leasehold_core::{
+    Capabilities, Check, Clock, Holder, LivenessHandle, LockName, Owner, Result, Snapshot, Token,
+};
 
 use super::builder::Builder;
 use super::election::Election;
@@ -81,7 +82,7 @@ impl Leasehold {
         wait break_lease_with_cooldown(name: impl AsRef<str>, token: Token, cooldown: Duration, note: &str) -> Result<Option<Holder>>;
         wait end_cooldown(name: impl AsRef<str>, by: &Owner) -> Result<bool>;
         end close_within(within: Duration) -> Result<()>;
-        wait liveness_fd() -> Result<Option<OwnedFd>>;
+        wait liveness_fd() -> Result<Option<LivenessHandle>>;
         look capabilities() -> &Capabilities;
         look store() -> &str;
         look owner() -> &Owner;

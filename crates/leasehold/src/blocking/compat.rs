@@ -1,7 +1,8 @@
 //! Released names of renamed methods. They are not deprecated, because users build with `-D warnings`.
 
-use std::os::fd::OwnedFd;
 use std::time::Duration;
+
+use leasehold_core::LivenessHandle;
 
 use super::{FailOpenLock, Lease, Leasehold, Lock};
 use crate::{Baseline, Result};
@@ -13,7 +14,7 @@ impl Leasehold {
     }
 
     #[doc(hidden)]
-    pub fn life(&self) -> Result<Option<OwnedFd>> {
+    pub fn life(&self) -> Result<Option<LivenessHandle>> {
         self.liveness_fd()
     }
 }

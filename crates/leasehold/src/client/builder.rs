@@ -9,7 +9,7 @@ use leasehold_core::store_support::{fetched_secret, load_secret};
 use leasehold_core::{Clock, ConfigError, MemoryStore, Owner, Result, Scheme, Store, StoreUrl, UrlError};
 
 use crate::client::identity;
-use crate::client::login::{CaFile, Login};
+use crate::client::login::Login;
 use crate::client::{Client, Leasehold};
 use crate::config::{Config, DEFAULT_TIMEOUT, MIN_PASSWORD_TIMEOUT};
 use crate::engine::errors;
@@ -259,7 +259,7 @@ impl Builder {
     /// Dropping the future closes the store.
     pub async fn open(mut self, mut url: StoreUrl) -> Result<Leasehold> {
         let ca_file = std::mem::take(&mut self.login).attach(&mut url)?;
-        let ca_path = ca_file.as_ref().map(CaFile::path);
+        let ca_path = ca_file.as_ref().map(|file| file.path().to_owned());
         if let Some(callback) = self.password.take() {
             callback.attach(&mut url, self.timeout.unwrap_or(DEFAULT_TIMEOUT))?;
         }

@@ -39,9 +39,8 @@ impl Client {
 
     fn direct_claim(&self, waiter: &Waiter) -> Option<Claim> {
         let (options, claims) = (waiter.options(), &self.shared.claims);
-        let can_block = waiter.caller.task.is_blocking()
-            && self.clock().is_the_machines()
-            && self.store.direct().is_some();
+        let can_block =
+            waiter.caller.task.is_blocking() && self.clock().is_system() && self.store.direct().is_some();
         let is_plain = options.ttl >= inbox::MIN_TTL
             && options.max_hold.is_none()
             && options.lock_delay == LockDelay::NONE;

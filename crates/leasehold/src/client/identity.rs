@@ -1,22 +1,21 @@
 //! Builds the default owner identity of a client.
 
 use std::path::Path;
-use std::sync::OnceLock;
 
 use leasehold_core::Owner;
+
+use crate::sys;
 
 /// Length of the random tag that distinguishes clients in one process.
 const TAG_LENGTH: usize = 4;
 
 /// Returns this process's identity with a new random tag.
 pub(crate) fn this_process() -> Owner {
-    let uname = rustix::system::uname();
-    let host = uname.nodename().to_string_lossy().into_owned();
     let program = std::env::args_os().next();
     let program = program.as_deref().and_then(|path| Path::new(path).file_name().map(|name| name.to_owned()));
     Owner {
-        host: sanitize(&host),
-        user: sanitize(&user()),
+        host: sanitize(&sys::host_name()),
+        user: sanitize(&sys::user_name()),
         pid: std::process::id(),
         program: sanitize(&program.map_or_else(String::new, |name| name.to_string_lossy().into_owned())),
         tag: std::iter::repeat_with(fastrand::alphanumeric)
@@ -24,20 +23,6 @@ pub(crate) fn this_process() -> Owner {
             .collect::<String>()
             .to_lowercase(),
     }
-}
-
-/// Returns the effective user's name from the user database, because under sudo and cron `$USER` may be wrong
-/// or unset.
-fn user() -> String {
-    // A lookup may reach a directory server, so it is repeated only if the process changes its user.
-    static FIRST: OnceLock<(u32, String)> = OnceLock::new();
-    let uid = uzers::get_effective_uid();
-    let look_up = || {
-        uzers::get_user_by_uid(uid)
-            .map_or_else(|| format!("uid {uid}"), |user| user.name().to_string_lossy().into_owned())
-    };
-    let (first_uid, name) = FIRST.get_or_init(|| (uid, look_up()));
-    if *first_uid == uid { name.clone() } else { look_up() }
 }
 
 /// Truncates the text and replaces control characters, because it is printed in other users' terminals.

@@ -1,11 +1,7 @@
 //! The credentials and trusted CAs that a program gives apart from its store's URL.
 
-use std::fs::File;
-use std::io::Write as _;
-use std::os::fd::AsRawFd as _;
-
+use leasehold_core::store_support::MemoryFile;
 use leasehold_core::{Code, ConfigError, Scheme, Secret, StoreUrl};
-use rustix::fs::{MemfdFlags, memfd_create};
 
 /// The options that name a file of CAs, and those that name a client certificate.
 const CA_OPTIONS: [&str; 5] = ["ca", "sslrootcert", "ssl-ca", "ssl_ca", "sslca"];
@@ -28,24 +24,9 @@ pub struct Login {
     pub no_cert_warning: Option<String>,
 }
 
-/// The trusted certificates as a file in memory. A store reads it once, as it opens.
-pub(super) struct CaFile(File);
-
-impl CaFile {
-    fn new(pem: &str) -> std::io::Result<Self> {
-        let mut file = File::from(memfd_create("leasehold-ca", MemfdFlags::CLOEXEC)?);
-        file.write_all(pem.as_bytes())?;
-        Ok(Self(file))
-    }
-
-    pub(super) fn path(&self) -> String {
-        format!("/proc/self/fd/{}", self.0.as_raw_fd())
-    }
-}
-
 impl Login {
     /// Adds the login to `url`. The result must live until the store has opened.
-    pub(super) fn attach(self, url: &mut StoreUrl) -> Result<Option<CaFile>, ConfigError> {
+    pub(super) fn attach(self, url: &mut StoreUrl) -> Result<Option<MemoryFile>, ConfigError> {
         let Self { user, password, trusted, default_ca_warning, no_cert_warning } = self;
         if matches!(url.scheme, Scheme::Sqlite | Scheme::Memory) && (user.is_some() || password.is_some()) {
             let message = format!("{}: takes no user or password", url.scheme.as_str());
@@ -72,10 +53,8 @@ impl Login {
             let message = format!("{}: has no TLS, so it takes no trust store", url.scheme.as_str());
             return Err(invalid(message, "remove it, or give the URL of a server"));
         }
-        let file = CaFile::new(&trusted).map_err(|error| {
-            invalid(format!("cannot pass on the trust store: {error}"), "use ca= in the URL")
-        })?;
-        url.options.insert("ca".to_owned(), file.path());
+        let file = MemoryFile::new(trusted.into_bytes());
+        url.options.insert("ca".to_owned(), file.path().to_owned());
         Ok(Some(file))
     }
 }

@@ -18,6 +18,7 @@ use super::error::with_source;
 use super::log_to::LogTo;
 use super::pattern::Pattern;
 use super::{Origin, Setting};
+use crate::sys::{self, Access};
 
 /// Maximum size of a configuration file.
 const MAX_BYTES: u64 = 1 << 20;
@@ -170,8 +171,7 @@ impl File {
         };
         // Check the open file instead of the path, so that it cannot be replaced between the check and the
         // read.
-        let stat = rustix::fs::fstat(&file).map_err(|error| unreadable(error.into()))?;
-        let is_trusted = is_trusted(stat.st_uid, stat.st_mode, rustix::process::geteuid().as_raw());
+        let Access { is_trusted, is_world_readable } = sys::access(&file).map_err(unreadable)?;
         let mut bytes = Vec::new();
         file.take(MAX_BYTES + 1).read_to_end(&mut bytes).map_err(unreadable)?;
         if bytes.len() as u64 > MAX_BYTES {
@@ -184,13 +184,9 @@ impl File {
             let help = error.help.as_deref().unwrap_or("leasehold explain config   lists all keys");
             ConfigError::new(format!("{shown}{place}: {}", error.message)).help(help)
         })?;
-        contents.check(path, stat.st_mode & 0o004 != 0)?;
+        contents.check(path, is_world_readable)?;
         Ok(Some(Self { path: path.to_owned(), contents, is_trusted }))
     }
-}
-
-fn is_trusted(owner: u32, mode: u32, user: u32) -> bool {
-    (owner == user || owner == 0) && mode & 0o022 == 0
 }
 
 /// A parse error in a configuration file.
@@ -209,6 +205,12 @@ pub(super) fn parse(text: &str) -> Result<Contents, ParseError> {
         let old_table = text.lines().any(|line| line.trim_start().starts_with("[store."));
         let help = old_table.then(|| {
             "define a store in a [stores.NAME] table, and select it with store = \"NAME\"".to_owned()
+        });
+        let failed = line.and_then(|line| text.lines().nth(line - 1)).unwrap_or_default();
+        let help = help.or_else(|| {
+            let has_backslash = failed.split_once('"').is_some_and(|(_, value)| value.contains('\\'));
+            let is_escape = ["escape", "unicode"].iter().any(|word| error.message().contains(word));
+            (has_backslash && is_escape).then(|| "put a path with backslashes in single quotes".to_owned())
         });
         ParseError { line, message: redact_credentials(&error.message().trim().replace('\n', "; ")), help }
     })
@@ -240,7 +242,7 @@ impl Contents {
             if url.has_secret() && world_readable {
                 return Err(invalid("the URL has a password, and all users may read the file".to_owned())
                     .code(Code::READABLE_SECRET)
-                    .help(format!("chmod o-r {shown}   or move the password to a password_file")));
+                    .help(format!("{}   or move the password to a password_file", sys::hide_command(path))));
             }
             let passwords = [
                 url.password.is_some(),
@@ -273,9 +275,10 @@ impl Contents {
             if url.has_secret() && world_readable {
                 let message =
                     format!("{shown} {key}: the URL has a password, and all users may read the file");
-                return Err(ConfigError::new(message)
-                    .code(Code::READABLE_SECRET)
-                    .help(format!("chmod o-r {shown}   or use a [stores.NAME] with a password_file")));
+                return Err(ConfigError::new(message).code(Code::READABLE_SECRET).help(format!(
+                    "{}   or use a [stores.NAME] with a password_file",
+                    sys::hide_command(path)
+                )));
             }
         }
         Ok(())
@@ -288,7 +291,7 @@ fn url_from(path: &Path, key: &str, text: &str) -> Result<StoreUrl, ConfigError>
     let url: StoreUrl = text
         .parse()
         .map_err(|error| with_source(&format_args!("{shown} {key}"), ConfigError::from(error)))?;
-    let relative = url.hosts.is_empty() && !url.path.is_empty() && !url.path.starts_with('/');
+    let relative = url.hosts.is_empty() && !url.path.is_empty() && !Path::new(&url.path).is_absolute();
     if relative {
         return Err(ConfigError::new(format!("{shown} {key}: the path {} is relative", url.path))
             .code(Code::URL)
@@ -299,8 +302,6 @@ fn url_from(path: &Path, key: &str, text: &str) -> Result<StoreUrl, ConfigError>
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt;
-
     use super::*;
 
     fn error_text(text: &str) -> String {
@@ -330,6 +331,9 @@ mod tests {
         assert!(message.contains("match"), "{message}");
         let message = error_text("[[lock]]\nmatch = 'a'\nat_lest = '3s'\n");
         assert!(message.contains("at_lest") && message.contains("`ttl`"), "{message}");
+        for text in [r#"store = "sqlite:C:\Users\x.db""#, r#"store = "sqlite:C:\data\x.db""#] {
+            assert!(error_text(text).ends_with("in single quotes"), "{}", error_text(text));
+        }
         let message = error_text("scope = 'world'");
         assert!(message.contains("write host or fleet"), "{message}");
         let message = error_text("store = 'main'\n[store.main]\nurl = 'memory:'\n");
@@ -340,15 +344,11 @@ mod tests {
         assert!(!message.contains("hunter2") && message.contains("***@h"), "{message}");
     }
 
-    #[test]
-    fn only_a_file_of_this_user_or_root_is_trusted() {
-        assert!(is_trusted(7, 0o644, 7) && is_trusted(0, 0o644, 7));
-        assert!(!is_trusted(8, 0o600, 7) && !is_trusted(7, 0o600, 0));
-        assert!(!is_trusted(7, 0o664, 7) && !is_trusted(0, 0o646, 7));
-    }
-
+    #[cfg(unix)]
     #[test]
     fn world_readable_password_is_rejected() {
+        use std::os::unix::fs::PermissionsExt;
+
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("config.toml");
         let write = |text: &str, mode: u32| {

@@ -1,7 +1,7 @@
 //! The log destination setting.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 use std::str::FromStr;
 
 use leasehold_core::ConfigError;
@@ -33,7 +33,7 @@ impl FromStr for LogTo {
             "journal" => Ok(Self::Journal),
             "syslog" => Ok(Self::Syslog),
             // Require `/` or `.` in a path, so that a typo such as `jornal` does not silently create a file.
-            _ if !text.contains(['/', '.']) => {
+            _ if !text.contains(['/', MAIN_SEPARATOR, '.']) => {
                 let help = format!(
                     "write stderr, journal, syslog or a file path; write a file in this directory as ./{text}"
                 );

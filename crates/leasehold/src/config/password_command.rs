@@ -1,20 +1,19 @@
 //! Runs a store's `password_command`.
 
-use std::io::{self, Read as _};
-use std::os::unix::process::CommandExt as _;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::io::{self, Read};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use leasehold_core::store_support::{MAX_SECRET_BYTES, fetched_secret};
 use leasehold_core::{Clock, Secret, UrlError};
-use rustix::process::{Pid, Signal, kill_process_group};
+
+use crate::sys;
 
 /// A command or callback may take this long, or the store's timeout if that is longer.
 pub(crate) const MIN_PASSWORD_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The longest secret, with room for line endings.
 const MAX_OUTPUT_BYTES: usize = MAX_SECRET_BYTES + 64;
-const HELP: &str = "run it in a shell, in the directory /, to see its messages, which are hidden because they may contain a secret";
 
 /// Returns the password that `command` prints. The command does not run until a client connects.
 pub(super) fn password_from(command: &str, timeout: Duration) -> Secret {
@@ -24,14 +23,17 @@ pub(super) fn password_from(command: &str, timeout: Duration) -> Secret {
 }
 
 fn run(command: &str, limit: Duration) -> Result<Vec<u8>, UrlError> {
-    let failed = |why: String| UrlError::new(format!("password_command {why}"), HELP);
-    let mut shell = Command::new("/bin/sh");
-    shell.arg("-c").arg(command).current_dir("/").process_group(0);
+    let help = format!(
+        "run it {}, to see its messages, which are hidden because they may contain a secret",
+        sys::SHELL_SETTING
+    );
+    let failed = |why: String| UrlError::new(format!("password_command {why}"), &help);
+    let mut shell = sys::shell(command);
     let spawned = shell.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
     let mut child = spawned.map_err(|error| failed(format!("cannot start: {error}")))?;
     let output = collect(&mut child, limit).map_err(failed);
     if matches!(child.try_wait(), Ok(None)) {
-        let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
+        sys::kill_shell(&mut child);
         drop(child.wait());
     }
     output
@@ -40,8 +42,7 @@ fn run(command: &str, limit: Duration) -> Result<Vec<u8>, UrlError> {
 /// Reads the output until the command exits. An agent that it has started may keep the pipe open after that.
 fn collect(child: &mut Child, limit: Duration) -> Result<Vec<u8>, String> {
     let unreadable = |error: io::Error| format!("cannot be read: {error}");
-    let mut stdout = child.stdout.take().ok_or("has no output")?;
-    rustix::io::ioctl_fionbio(&stdout, true).map_err(|error| unreadable(error.into()))?;
+    let mut stdout = sys::nonblocking(child.stdout.take().ok_or("has no output")?).map_err(unreadable)?;
     let (clock, mut output) = (Clock::system(), Vec::new());
     let deadline = clock.now().after(limit);
     loop {
@@ -58,7 +59,7 @@ fn collect(child: &mut Child, limit: Duration) -> Result<Vec<u8>, String> {
     }
 }
 
-fn read_available(stdout: &mut ChildStdout, output: &mut Vec<u8>) -> io::Result<()> {
+fn read_available(stdout: &mut impl Read, output: &mut Vec<u8>) -> io::Result<()> {
     let room = (MAX_OUTPUT_BYTES + 1).saturating_sub(output.len());
     match stdout.take(room as u64).read_to_end(output) {
         Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
@@ -72,6 +73,17 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(60);
 
+    #[cfg(windows)]
+    #[test]
+    fn cmd_gets_the_line_as_it_is_written() {
+        assert_eq!(run(r#"echo "a b"^&c"#, LONG).unwrap(), b"\"a b\"&c\r\n");
+        let error = |command, limit| run(command, limit).unwrap_err().to_string();
+        assert_eq!(error("echo hunter2& exit 3", LONG), "password_command failed (exit code: 3)");
+        let silent = error("for /l %i in (1,1,1000000000) do @cd .", Duration::from_millis(1));
+        assert_eq!(silent, "password_command did not finish within 1ms");
+    }
+
+    #[cfg(unix)]
     #[test]
     fn failures_do_not_quote_the_command_or_its_output() {
         for (command, limit, why) in [
@@ -83,6 +95,7 @@ mod tests {
         }
     }
 
+    #[cfg(unix)]
     #[test]
     fn agent_that_keeps_the_output_open_is_not_waited_for() {
         // The loop ends when it writes to the closed pipe.

@@ -1,6 +1,7 @@
 //! Glob patterns for lock names.
 
 use leasehold_core::{Code, ConfigError};
+use wildmatch::WildMatch;
 
 /// A glob pattern for lock names, such as `report:*`.
 ///
@@ -39,29 +40,7 @@ impl Pattern {
     /// Returns whether the whole name matches.
     #[must_use]
     pub fn matches(&self, name: &str) -> bool {
-        let pattern: Vec<char> = self.0.chars().collect();
-        let name: Vec<char> = name.chars().collect();
-        let (mut p, mut n) = (0, 0);
-        // The backtrack point. Backtracking to the last `*` is sufficient, and avoids exponential time.
-        let mut star = None;
-        while n < name.len() {
-            match pattern.get(p) {
-                Some('*') => {
-                    star = Some((p + 1, n));
-                    p += 1;
-                }
-                Some('?') => (p, n) = (p + 1, n + 1),
-                Some(c) if *c == name[n] => (p, n) = (p + 1, n + 1),
-                _ => match star {
-                    Some((after, taken)) => {
-                        star = Some((after, taken + 1));
-                        (p, n) = (after, taken + 1);
-                    }
-                    None => return false,
-                },
-            }
-        }
-        pattern[p..].iter().all(|c| *c == '*')
+        WildMatch::new(&self.0).matches(name)
     }
 }
 
@@ -77,6 +56,8 @@ mod tests {
             ("*:prod", vec!["deploy:prod", ":prod", "a:prod:prod"], vec!["deploy:prod2"]),
             ("a?c", vec!["abc", "aäc"], vec!["ac", "abbc"]),
             ("exact", vec!["exact"], vec!["exact2", "exac"]),
+            ("a*?", vec!["ab", "a*"], vec!["a"]),
+            ("*ab", vec!["aab", "*ab", "abab"], vec!["a", "aba", "ba"]),
             ("a*b*c", vec!["abc", "axxbxxbc"], vec!["acb"]),
         ] {
             let parsed = Pattern::parse(pattern).unwrap();

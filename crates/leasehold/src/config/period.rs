@@ -248,7 +248,8 @@ pub struct Zone {
 }
 
 impl Zone {
-    /// The host's zone, from `TZ` or `/etc/localtime`. Like libc, it is UTC if neither names a zone.
+    /// The host's zone, from `TZ`, or else `/etc/localtime` or the settings of Windows. Like libc, it is UTC if they
+    /// name no zone.
     #[must_use]
     pub fn local() -> Self {
         let Ok(rules) = TimeZone::try_system() else { return Self::default() };

@@ -107,7 +107,7 @@ impl Config {
             let path = self.database.clone()?;
             let Some(path) = path.to_str() else {
                 return Err(ConfigError::new(format!("the path {} is not UTF-8 text", path.display()))
-                    .help("set LEASEHOLD_STORE, for example sqlite:/var/lib/app/locks.db"));
+                    .help(super::paths::set_store_help()));
             };
             url.path = path.to_owned();
         }
@@ -185,8 +185,7 @@ fn password(file: &File, table: &StoreTable, timeout: Duration) -> Result<Option
     if let Some(command) = &table.password_command {
         if !file.is_trusted {
             let message = "password_command is not allowed in a file that another user may change";
-            return Err(ConfigError::new(message)
-                .help("make this user or root the file's owner, and run chmod go-w on it"));
+            return Err(ConfigError::new(message).help(crate::sys::TRUST_HELP));
         }
         return Ok(Some(password_from(command, timeout)));
     }

@@ -5,13 +5,13 @@ use std::collections::HashMap;
 use super::*;
 
 fn folder(files: &[(&str, &str)]) -> tempfile::TempDir {
-    use std::os::unix::fs::PermissionsExt;
     let folder = tempfile::tempdir().unwrap();
     for (name, text) in files {
         let path = folder.path().join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(&path, text).unwrap();
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
+        #[cfg(unix)]
+        std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
     }
     folder
 }
@@ -87,6 +87,23 @@ fn named_store_resolves_with_its_password() {
     assert!(error.help.unwrap().contains("known: main"));
 }
 
+#[cfg(windows)]
+#[test]
+fn windows_uses_its_known_folders() {
+    let folder = folder(&[
+        (r"user\leasehold\config.toml", r"store = 'sqlite:C:\a b\x.db'"),
+        (r"all\leasehold\config.toml", "namespace = 'all'"),
+    ]);
+    let [user, all] = ["user", "all"].map(|name| folder.path().join(name).display().to_string());
+    let config = load(Overrides::default(), &[("APPDATA", &user), ("ProgramData", &all)]).unwrap();
+    assert_eq!(config.store(None).unwrap().url.path, r"C:\a b\x.db");
+    assert_eq!(config.namespace().value, "all");
+    let env = [("LOCALAPPDATA", r"D:\a b"), ("LEASEHOLD_STORE", "sqlite:")];
+    let choice = load(Overrides::default(), &env).unwrap().store(None).unwrap();
+    assert_eq!(choice.to_string(), r"sqlite:D:\a b\leasehold\leasehold.db");
+}
+
+#[cfg(unix)]
 #[test]
 fn sqlite_url_without_a_path_uses_the_default_file() {
     let env = [("HOME", "/home/a b"), ("LEASEHOLD_STORE", "sqlite:?group=locks")];

@@ -134,7 +134,7 @@ async fn request<T, F: Future<Output = Result<T>>>(
 fn not_kept(engine: &Engine, name: &LockName, what: &str) -> Error {
     StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, &engine.store_name)
         .about(name)
-        .saying(format!("the store accepted a {what} but did not return it"))
+        .with_message(format!("the store accepted a {what} but did not return it"))
         .help("check whether reads go to a replica, and whether the server evicts data")
         .into()
 }

@@ -9,14 +9,15 @@ pub(crate) fn client_closed() -> Error {
 
 /// Returns the error for a call to the store that panicked.
 pub(crate) fn call_panicked(op: Op, name: Option<&LockName>, store: &str) -> Error {
-    let error = StoreError::new(StoreErrorKind::Unexpected, op, store).saying("the call panicked").unknown();
+    let error =
+        StoreError::new(StoreErrorKind::Unexpected, op, store).with_message("the call panicked").unknown();
     name.map_or(error.clone(), |name| error.about(name)).into()
 }
 
 /// Returns the error for a client that has stopped after a panic.
 pub(crate) fn stopped(store: &str) -> Error {
     StoreError::new(StoreErrorKind::Unexpected, Op::Claim, store)
-        .saying("the client has stopped, because one of its tasks panicked")
+        .with_message("the client has stopped, because one of its tasks panicked")
         .help("connect again; the panic message names the cause")
         .into()
 }

@@ -10,6 +10,7 @@ use leasehold_core::{Code, ConfigError, Entry, Error, LockMode, LockName, Op, Re
 use crate::client::{Client, Leasehold};
 use crate::lease::Lease;
 use crate::lease::ticket::LeaseTicket;
+use crate::sys;
 
 /// The variable that lists the enclosing runs, as `v1;TOKEN@SOCKET;..`.
 pub const CHAIN_VARIABLE: &str = "LEASE_CHAIN";
@@ -39,18 +40,10 @@ pub(crate) struct OuterLease {
     is_verified: bool,
 }
 
-/// Returns the pid and name of each ancestor, or nothing on a system without `/proc`.
+/// Returns the pid and name of each ancestor, as far as the system tells.
 fn ancestors() -> impl Iterator<Item = (u32, String)> {
-    let read = |pid: &str| {
-        let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
-        let stat = String::from_utf8_lossy(&stat);
-        // The name may contain any character.
-        let ((pid, name), rest) =
-            stat.rsplit_once(") ").and_then(|(start, rest)| start.split_once(" (").zip(Some(rest)))?;
-        Some((pid.parse().ok()?, name.to_owned(), rest.split(' ').nth(1)?.to_owned()))
-    };
-    let all = std::iter::successors(read("self"), move |(_, _, parent): &(u32, String, String)| read(parent));
-    all.skip(1).take(MAX_GENERATIONS).map(|(pid, name, _)| (pid, name))
+    let all = std::iter::successors(sys::process_info(None), |child| sys::process_info(Some(child.parent)));
+    all.skip(1).take(MAX_GENERATIONS).map(|process| (process.pid, process.name))
 }
 
 fn slots() -> BTreeMap<u64, String> {

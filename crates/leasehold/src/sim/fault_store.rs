@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::fmt;
-use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -11,8 +10,8 @@ use async_trait::async_trait;
 use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::{
     BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Error, Holder,
-    Ledger, LockName, OnResult, Op, Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store,
-    StoreError, StoreErrorKind, SuspectedLoss, Token,
+    Ledger, LivenessHandle, LockName, OnResult, Op, Owner, Release, ReleaseMode, Renew, Renewal, Result,
+    Snapshot, Store, StoreError, StoreErrorKind, SuspectedLoss, Token,
 };
 use tokio::sync::watch;
 
@@ -21,7 +20,7 @@ use crate::engine::ops::breaks;
 /// A fault to inject into a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Mishap {
+pub enum InjectedFault {
     /// The request fails without being executed.
     Refused,
     /// The request is executed but its response is lost, so the outcome is unknown.
@@ -40,18 +39,18 @@ pub enum Mishap {
 /// ```
 /// # leasehold::doc_test(async {
 /// use std::sync::Arc;
-/// use leasehold::sim::{Mishap, Wire};
+/// use leasehold::sim::{InjectedFault, FaultStore};
 /// use leasehold::{Leasehold, MemoryStore, Op};
 ///
-/// let wire = Arc::new(Wire::around(Arc::new(MemoryStore::new())));
-/// let client = Leasehold::builder().store(wire.clone());
-/// wire.next(Op::Claim, Mishap::ReplyLost, 2);
+/// let store = Arc::new(FaultStore::around(Arc::new(MemoryStore::new())));
+/// let client = Leasehold::builder().store(store.clone());
+/// store.next(Op::Claim, InjectedFault::ReplyLost, 2);
 /// let lease = client.lock("x").acquire().await?; // retried with the same ID, granted once
-/// assert_eq!(wire.asked(Op::Claim), 3);
+/// assert_eq!(store.requests(Op::Claim), 3);
 /// lease.release().await
 /// # });
 /// ```
-pub struct Wire {
+pub struct FaultStore {
     inner: Arc<dyn Store>,
     clock: Clock,
     state: Mutex<State>,
@@ -63,7 +62,7 @@ pub struct Wire {
 
 #[derive(Debug, Default)]
 struct State {
-    faults: Vec<(Op, Mishap, u32)>,
+    faults: Vec<(Op, InjectedFault, u32)>,
     replies_to_lose: u32,
     cut: bool,
     frozen: bool,
@@ -80,7 +79,7 @@ impl State {
         !(self.cut || self.frozen || (self.no_renewals && op == Op::Renew))
     }
 
-    fn next_fault(&mut self, op: Op) -> Option<Mishap> {
+    fn next_fault(&mut self, op: Op) -> Option<InjectedFault> {
         if let Some((_, fault, times)) =
             self.faults.iter_mut().find(|(other, _, times)| *other == op && *times > 0)
         {
@@ -90,13 +89,13 @@ impl State {
         // Skip waits: they are repeated anyway, so a lost response would have no effect.
         if self.replies_to_lose > 0 && op != Op::Wait {
             self.replies_to_lose -= 1;
-            return Some(Mishap::ReplyLost);
+            return Some(InjectedFault::ReplyLost);
         }
         None
     }
 }
 
-impl Wire {
+impl FaultStore {
     /// Wraps `store`, using the system clock.
     #[must_use]
     pub fn around(store: Arc<dyn Store>) -> Self {
@@ -108,7 +107,7 @@ impl Wire {
     }
 
     /// Injects `fault` into the next `times` requests of type `op`. Replaces any fault already set for `op`.
-    pub fn next(&self, op: Op, fault: Mishap, times: u32) {
+    pub fn next(&self, op: Op, fault: InjectedFault, times: u32) {
         self.change(|state| {
             state.faults.retain(|(other, ..)| *other != op);
             state.faults.push((op, fault, times));
@@ -116,7 +115,7 @@ impl Wire {
     }
 
     /// Injects `fault` into every request of type `op`, until [`heal`](Self::heal) is called.
-    pub fn always(&self, op: Op, fault: Mishap) {
+    pub fn always(&self, op: Op, fault: InjectedFault) {
         self.next(op, fault, u32::MAX);
     }
 
@@ -145,13 +144,13 @@ impl Wire {
     }
 
     /// Signals to the client that the store may have lost its leases.
-    pub fn doubts(&self, doubt: SuspectedLoss) {
-        self.change(|state| state.suspicions.push_back(doubt));
+    pub fn suspect_loss(&self, loss: SuspectedLoss) {
+        self.change(|state| state.suspicions.push_back(loss));
     }
 
     /// Returns the number of requests of type `op` so far.
     #[must_use]
-    pub fn asked(&self, op: Op) -> usize {
+    pub fn requests(&self, op: Op) -> usize {
         self.state().requests.get(&op).copied().unwrap_or(0)
     }
 
@@ -211,7 +210,8 @@ impl Wire {
     }
 
     async fn forward<T>(&self, op: Op, call: impl Future<Output = Result<T>>) -> Result<T> {
-        let error = || StoreError::new(StoreErrorKind::Unavailable, op, self).saying("simulated failure");
+        let error =
+            || StoreError::new(StoreErrorKind::Unavailable, op, self).with_message("simulated failure");
         let fault = {
             let mut state = self.state();
             *state.requests.entry(op).or_default() += 1;
@@ -220,12 +220,12 @@ impl Wire {
         self.activity.fetch_add(1, Ordering::SeqCst);
         self.wait_until_open(op).await;
         match fault {
-            Some(Mishap::Refused) => return Err(error().into()),
-            Some(Mishap::Silent) => std::future::pending().await,
-            Some(Mishap::ReplyLost | Mishap::Late(_)) | None => {}
+            Some(InjectedFault::Refused) => return Err(error().into()),
+            Some(InjectedFault::Silent) => std::future::pending().await,
+            Some(InjectedFault::ReplyLost | InjectedFault::Late(_)) | None => {}
         }
         let response = call.await;
-        let late = if let Some(Mishap::Late(by)) = fault { by } else { Duration::ZERO };
+        let late = if let Some(InjectedFault::Late(by)) = fault { by } else { Duration::ZERO };
         let late = late + self.state().delay;
         if !late.is_zero() {
             self.clock.sleep_until(self.clock.now().after(late)).await;
@@ -233,7 +233,7 @@ impl Wire {
         // A cut also holds the response.
         self.wait_until_open(op).await;
         self.activity.fetch_add(1, Ordering::SeqCst);
-        if fault == Some(Mishap::ReplyLost) {
+        if fault == Some(InjectedFault::ReplyLost) {
             response?;
             return Err(error().unknown().into());
         }
@@ -241,21 +241,21 @@ impl Wire {
     }
 }
 
-impl fmt::Display for Wire {
+impl fmt::Display for FaultStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.inner.fmt(f)
     }
 }
 
-impl fmt::Debug for Wire {
+impl fmt::Debug for FaultStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Wire").field("store", &self.inner).finish_non_exhaustive()
+        f.debug_struct("FaultStore").field("store", &self.inner).finish_non_exhaustive()
     }
 }
 
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
-impl Store for Wire {
+impl Store for FaultStore {
     fn capabilities(&self) -> Capabilities {
         self.inner.capabilities()
     }
@@ -295,7 +295,8 @@ impl Store for Wire {
         let passes = |renew: &&Renew| !unrenewed.contains(&renew.claim.name);
         let requests: Vec<Renew> = batch.iter().filter(passes).cloned().collect();
         let responses = self.forward(Op::Renew, async { Ok(self.inner.renew(&requests).await) }).await;
-        let error = StoreError::new(StoreErrorKind::Unavailable, Op::Renew, self).saying("simulated failure");
+        let error =
+            StoreError::new(StoreErrorKind::Unavailable, Op::Renew, self).with_message("simulated failure");
         let mut responses = responses.map(Vec::into_iter);
         let mut response = |renew: &Renew| match &mut responses {
             Err(error) => Err(error.clone()),
@@ -335,7 +336,7 @@ impl Store for Wire {
         self.forward(Op::List, self.inner.scan(prefix, from)).await
     }
 
-    async fn anchor(&self) -> Result<Option<OwnedFd>> {
+    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
         self.inner.anchor().await
     }
 
@@ -364,7 +365,7 @@ impl Store for Wire {
         };
         tokio::select! {
             doubt = injected => doubt,
-            doubt = self.inner.doubt() => doubt,
+            doubt = self.inner.suspected_loss() => doubt,
         }
     }
 

@@ -18,7 +18,7 @@ pub(crate) fn may_remain(store: &str, locks: &BTreeMap<LockName, Duration>) -> E
         parts.push(format!("so may {} more", locks.len() - MAX_NAMED));
     }
     StoreError::new(StoreErrorKind::Unavailable, Op::Close, store)
-        .saying(format!("a release was not acknowledged: {}", parts.join("; ")))
+        .with_message(format!("a release was not acknowledged: {}", parts.join("; ")))
         .help("the lock expires by itself; once the store responds, `leasehold break NAME` frees it sooner")
         .detail(ErrorDetail::Unreleased)
         .into()

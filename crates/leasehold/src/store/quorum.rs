@@ -20,7 +20,6 @@ mod unreleased;
 
 use std::collections::HashMap;
 use std::fmt;
-use std::os::fd::OwnedFd;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -29,9 +28,9 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use leasehold_core::quorum::majority;
 use leasehold_core::{
     BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, ConfigError, Cursor, Direct,
-    Doctor, Error, Expiry, Fencing, Ledger, LockModeSupport, LockName, OnResult, Op, Owner, Queueing, Reach,
-    Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, SuspectedLoss, TokenSource, Unsupported,
-    Wake,
+    Doctor, Error, Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, OnResult, Op, Owner,
+    Queueing, Reach, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, SuspectedLoss,
+    TokenSource, Unsupported, Wake,
 };
 use tokio::sync::watch;
 
@@ -367,7 +366,7 @@ impl Store for Quorum {
         self.scan_step(prefix, from).await
     }
 
-    async fn anchor(&self) -> Result<Option<OwnedFd>> {
+    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
         Ok(None)
     }
 
@@ -386,7 +385,7 @@ impl Store for Quorum {
 
     async fn doubt(&self) -> SuspectedLoss {
         let mut suspicions: FuturesUnordered<_> =
-            self.0.nodes.iter().map(|node| node.store.doubt()).collect();
+            self.0.nodes.iter().map(|node| node.store.suspected_loss()).collect();
         // One replaced node does not endanger a lease: the next renewal restores the lease on it.
         match suspicions.next().await {
             Some(SuspectedLoss::Cut | SuspectedLoss::Replaced) => SuspectedLoss::Cut,

@@ -28,6 +28,7 @@ pub enum Event {
         remaining: Duration,
     },
     /// A lease was upgraded or downgraded.
+    #[doc(alias = "converted")]
     Reshaped {
         /// The lock.
         name: LockName,
@@ -149,6 +150,7 @@ pub enum Event {
         options: Vec<&'static str>,
     },
     /// A store request completed.
+    #[doc(alias = "request")]
     Asked {
         /// The operation.
         op: Op,

@@ -34,7 +34,7 @@ pub(crate) fn trace(event: &Event) {
             tracing::debug!(target: TARGET, %name, %token, waited_ms = ms(waited), "acquired");
         }
         Event::Reshaped { name, token, share } => {
-            tracing::debug!(target: TARGET, %name, %token, %share, "reshaped")
+            tracing::debug!(target: TARGET, %name, %token, %share, "lock mode changed")
         }
         Event::NotAcquired { name, waited, error } => {
             tracing::debug!(target: TARGET, %name, %error, waited_ms = ms(waited), "not acquired");
@@ -52,7 +52,7 @@ pub(crate) fn trace(event: &Event) {
             );
         }
         Event::Endangered { name, token, remaining } => {
-            tracing::warn!(target: TARGET, %name, %token, remaining_ms = ms(remaining), "endangered");
+            tracing::warn!(target: TARGET, %name, %token, remaining_ms = ms(remaining), "renewal not confirmed, the lease may be lost");
         }
         Event::Lost { name, token, reason } => {
             tracing::error!(target: TARGET, %name, %token, %reason, "lost")
@@ -94,7 +94,7 @@ pub(crate) fn trace(event: &Event) {
         ),
         Event::Asked { op, name, took, error } => {
             let (name, error) = (name.as_ref().map(LockName::as_str), error.as_ref().map(Error::to_string));
-            tracing::trace!(target: TARGET, %op, name, took_us = micros(took), error, "asked");
+            tracing::trace!(target: TARGET, %op, name, took_us = micros(took), error, "store request");
         }
     }
 }

@@ -1,9 +1,10 @@
 //! Looks up a password in libpq's password file. See <https://www.postgresql.org/docs/current/libpq-pgpass.html>.
 
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use leasehold_core::Secret;
+
+use crate::sys;
 
 /// A longer file is probably the wrong one.
 const MAX_BYTES: u64 = 1 << 20;
@@ -12,7 +13,7 @@ const MAX_BYTES: u64 = 1 << 20;
 /// that other users can access.
 pub(super) fn lookup(path: &Path, wanted: [&str; 4]) -> Option<Secret> {
     let metadata = std::fs::metadata(path).ok()?;
-    if !metadata.is_file() || metadata.len() > MAX_BYTES || metadata.permissions().mode() & 0o077 != 0 {
+    if !metadata.is_file() || metadata.len() > MAX_BYTES || !sys::is_private(&metadata) {
         tracing::warn!(
             target: "leasehold_postgres::link",
             path = %path.display(),

@@ -42,11 +42,10 @@ impl Socket {
         if conn.run_id.is_none() || conn.safe_key_rule().is_sharded() {
             return None;
         }
-        let Detached { socket, mut tls, run_id } = conn.connector().open_detached().await.ok()?;
+        let Detached { stream, mut tls, run_id } = conn.connector().open_detached().await.ok()?;
         if run_id != conn.run_id {
             return None;
         }
-        let stream = TcpStream::from(socket);
         stream.set_nonblocking(false).ok()?;
         // Each request is encrypted whole.
         tls.iter_mut().for_each(|tls| tls.set_buffer_limit(None));

@@ -6,7 +6,7 @@ use std::{io, mem};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::conn::dial::Wire;
+use crate::conn::dial::Transport;
 use crate::error::Oversized;
 
 /// The limit on a request connection. Scripts refuse half as much themselves, which leaves the connection open.
@@ -18,14 +18,14 @@ const ELEMENT_BYTES: u64 = 32;
 
 /// A stream that fails as soon as a reply announces or reaches a size above the limit.
 pub(crate) struct Bounded {
-    wire: Box<dyn Wire>,
+    wire: Box<dyn Transport>,
     meter: Meter,
     /// Whether the next read fails. The replies before an oversized one are delivered first.
     exceeded: bool,
 }
 
 impl Bounded {
-    pub(crate) fn new(wire: Box<dyn Wire>, limit: u64) -> Self {
+    pub(crate) fn new(wire: Box<dyn Transport>, limit: u64) -> Self {
         Self { wire, meter: Meter { limit, ..Meter::default() }, exceeded: false }
     }
 }

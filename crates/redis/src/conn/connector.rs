@@ -15,7 +15,6 @@ use redis::{AsyncConnectionConfig, Cmd, ProtocolVersion, PushInfo, RedisConnecti
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use tokio::io::AsyncReadExt as _;
-use tokio::net::UnixStream;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
@@ -24,9 +23,10 @@ use tokio_rustls::client::TlsStream;
 
 use crate::config::ServerAddr;
 use crate::conn::bounded::{Bounded, MAX_MESSAGE_BYTES, MAX_REPLY_BYTES};
-use crate::conn::dial::{Dialer, Wire};
+use crate::conn::dial::{Dialer, Transport};
 use crate::conn::proxy::detect_command_filter;
 use crate::error::{Failure, Result};
+use crate::sys;
 
 /// The capacity of the outgoing request buffer. The library's default of 50 is less than the client's thread
 /// can produce in one scheduler turn, and each request beyond it would cost an extra wake-up.
@@ -184,7 +184,7 @@ impl Connector {
     async fn log_in<T, F: Future<Output = redis::RedisResult<T>>>(
         &self,
         dialer: &Dialer,
-        start: impl FnOnce(RedisConnectionInfo, Box<dyn Wire>) -> F,
+        start: impl FnOnce(RedisConnectionInfo, Box<dyn Transport>) -> F,
     ) -> Result<T> {
         let attempt = |password: Option<Secret>| async move {
             let info = self.login.with_password(password);
@@ -196,9 +196,9 @@ impl Connector {
     }
 
     /// Opens the byte stream for a connection.
-    async fn open_stream(&self, dialer: &Dialer) -> Result<Box<dyn Wire>> {
+    async fn open_stream(&self, dialer: &Dialer) -> Result<Box<dyn Transport>> {
         match &self.addr {
-            ServerAddr::Unix(path) => Ok(Box::new(UnixStream::connect(path).await?)),
+            ServerAddr::Unix(path) => Ok(Box::new(sys::connect_unix(path).await?)),
             ServerAddr::Tcp { host, port, tls: None } => Ok(dialer.dial(host, *port).await?),
             ServerAddr::Tcp { host, port, tls: Some(tls) } => {
                 Ok(Box::new(tls_handshake(tls, host, dialer.dial(host, *port)).await?))
@@ -253,7 +253,7 @@ impl Connector {
 }
 
 /// Opens a stream with `dial`, and verifies the server on it.
-async fn tls_handshake<S: Wire>(
+async fn tls_handshake<S: Transport>(
     tls: &TlsClient,
     host: &str,
     dial: impl Future<Output = io::Result<S>>,
@@ -269,7 +269,7 @@ async fn tls_handshake<S: Wire>(
 /// Logs in on `wire`. Returns the connection, and the future that performs its I/O.
 async fn multiplex(
     login: RedisConnectionInfo,
-    wire: Box<dyn Wire>,
+    wire: Box<dyn Transport>,
     config: AsyncConnectionConfig,
 ) -> redis::RedisResult<(MultiplexedConnection, BoxFuture<'static, ()>)> {
     let wire = Bounded::new(wire, MAX_REPLY_BYTES);

@@ -11,9 +11,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 /// The byte stream of one connection.
-pub trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
 
 /// Opens connections to servers. Implement it to connect through a tunnel or to a simulation.
 ///
@@ -26,7 +26,7 @@ pub trait Dial: Send + Sync {
     /// # Errors
     ///
     /// Returns the network error. No request has been sent at that point.
-    async fn dial(&self, host: &str, port: u16) -> std::io::Result<Box<dyn Wire>>;
+    async fn dial(&self, host: &str, port: u16) -> std::io::Result<Box<dyn Transport>>;
 }
 
 /// The dialer of a store. The default opens a TCP connection directly.
@@ -34,7 +34,7 @@ pub trait Dial: Send + Sync {
 pub(crate) struct Dialer(pub(crate) Option<Arc<dyn Dial>>);
 
 impl Dialer {
-    pub(crate) async fn dial(&self, host: &str, port: u16) -> io::Result<Box<dyn Wire>> {
+    pub(crate) async fn dial(&self, host: &str, port: u16) -> io::Result<Box<dyn Transport>> {
         match &self.0 {
             Some(custom) => custom.dial(host, port).await,
             None => Ok(Box::new(connect_tcp(host, port).await?)),

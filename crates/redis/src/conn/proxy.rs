@@ -5,7 +5,7 @@ use std::io;
 use leasehold_core::StoreErrorKind;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 
-use crate::conn::dial::Wire;
+use crate::conn::dial::Transport;
 use crate::error::Failure;
 
 /// How many connections must show the behaviour, so that a network that cuts connections is not taken for it.
@@ -14,7 +14,7 @@ const WITNESSES: usize = 3;
 /// Returns the error for a peer that answers `PING` but hangs up on `TIME`. The probe carries no credentials.
 pub(crate) async fn detect_command_filter<F>(open: impl Fn() -> F) -> Option<Failure>
 where
-    F: Future<Output = Option<Box<dyn Wire>>>,
+    F: Future<Output = Option<Box<dyn Transport>>>,
 {
     for _ in 0..WITNESSES {
         let mut wire = BufReader::new(open().await?);
@@ -31,7 +31,7 @@ where
 }
 
 /// Sends a command and returns the start of its reply, which is empty if the peer has closed the connection.
-async fn request(wire: &mut BufReader<Box<dyn Wire>>, command: &str) -> io::Result<String> {
+async fn request(wire: &mut BufReader<Box<dyn Transport>>, command: &str) -> io::Result<String> {
     wire.write_all(format!("*1\r\n${}\r\n{command}\r\n", command.len()).as_bytes()).await?;
     wire.flush().await?;
     let mut line = Vec::new();

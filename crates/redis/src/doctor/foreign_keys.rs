@@ -44,7 +44,7 @@ impl Context {
     pub(crate) async fn check_foreign_keys(&self) -> Check {
         let report = match self.scan_foreign_keys().await {
             Ok(report) => report,
-            Err(failure) => return Check::untold(NAME, &self.error_for(Op::Check, None)(failure)),
+            Err(failure) => return Check::inconclusive(NAME, &self.error_for(Op::Check, None)(failure)),
         };
         let prefix = self.prefix();
         let Report { foreign, without_ttl, shown, seen, complete } = &report;

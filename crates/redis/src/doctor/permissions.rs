@@ -123,7 +123,7 @@ impl Context {
     pub(crate) async fn check_permissions(&self) -> Check {
         let missing = match self.missing_permissions().await {
             Ok(missing) => missing,
-            Err(failure) => return Check::untold(NAME, &self.error_for(Op::Check, None)(failure)),
+            Err(failure) => return Check::inconclusive(NAME, &self.error_for(Op::Check, None)(failure)),
         };
         let is_required = |command: &&str| !OPTIONAL.contains(command);
         if !missing.patterns.is_empty() || missing.denied.iter().any(is_required) {

@@ -14,7 +14,7 @@ impl Context {
                 let prefix = self.prefix();
                 Check::ok(NAME, format!("{redissons} of {all} locks under {prefix}* are Redisson's{caveat}"))
             }
-            Err(failure) => Check::untold(NAME, &self.error_for(Op::Check, None)(failure)),
+            Err(failure) => Check::inconclusive(NAME, &self.error_for(Op::Check, None)(failure)),
         }
     }
 

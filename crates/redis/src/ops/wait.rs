@@ -38,7 +38,7 @@ impl Context {
             Some(Watch::Hold(id)) => {
                 let is_lost = |lock_state: &LockState| {
                     lock_state.placeholder_lost
-                        || lock_state.queue.rule(lock_state.at.boot, Watch::Hold(id)) == Readiness::Ready
+                        || lock_state.queue.readiness(lock_state.at.boot, Watch::Hold(id)) == Readiness::Ready
                 };
                 self.await_change(name, &keys, is_lost, Some(id)).await
             }
@@ -83,7 +83,7 @@ impl Context {
                 if lock_state.placeholder_lost {
                     until = Some(self.deadline_after(lock_state.next_expiry().unwrap_or(POLL_INTERVAL)));
                 } else {
-                    match lock_state.queue.rule(lock_state.at.boot, Watch::Turn(id)) {
+                    match lock_state.queue.readiness(lock_state.at.boot, Watch::Turn(id)) {
                         Readiness::Ready if lock_state.foreign.is_none() || !is_queued(&lock_state, id) => {
                             return Ok(());
                         }

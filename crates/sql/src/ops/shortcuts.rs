@@ -298,7 +298,7 @@ impl<D: Database> Context<D> {
 
     /// Ends a wait on a lease that a statement has released. Its listener is this client's.
     fn released(&self, id: ClaimId) -> Response {
-        self.watcher.registry.tell(WaiterTag::of(id), Notification::Go);
+        self.watcher.registry.notify(WaiterTag::of(id), Notification::Go);
         Response::Released(Release::Released)
     }
 

@@ -108,7 +108,7 @@ pub(crate) fn load_locked(
     }
     for mut row in tombstones {
         if let Some(loaded) = place(&mut row)?.and_then(|index| queues[index].as_mut()) {
-            loaded.queue.tombstones.bury(ClaimId::from_bytes(row.id()?), decode_time(&mut row)?);
+            loaded.queue.tombstones.insert(ClaimId::from_bytes(row.id()?), decode_time(&mut row)?);
         }
     }
     for loaded in queues.iter_mut().flatten() {

@@ -32,7 +32,7 @@ impl TimedStatus {
 /// now.
 pub(crate) fn valid_for(queue: &Queue, watch: Watch, at: Moment) -> Option<Duration> {
     let max = if matches!(watch, Watch::Turn(_)) { MAX_WAITER_POLL } else { FALLBACK_POLL };
-    match queue.rule(at.boot, watch) {
+    match queue.readiness(at.boot, watch) {
         Readiness::Ready => None,
         Readiness::NotBefore(until) => Some(until.since(at.boot).min(max)),
         Readiness::NotYet => Some(max),

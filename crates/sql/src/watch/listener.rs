@@ -34,7 +34,7 @@ pub(crate) async fn listen<D: Database>(watcher: Arc<Watcher<D>>) {
             Some(PROBE) => {
                 if !watcher.delivering.send_replace(true) {
                     // Earlier notifications were missed, so make all waiters poll.
-                    watcher.registry.tell_all();
+                    watcher.registry.notify_all();
                 }
             }
             Some(payload) => Notice::parse(payload).into_iter().for_each(|notice| watcher.deliver(notice)),
@@ -55,7 +55,7 @@ pub(crate) async fn listen<D: Database>(watcher: Arc<Watcher<D>>) {
             watcher.client.pool.suspect_loss(leasehold_core::SuspectedLoss::Cut);
             backoff.reset();
         }
-        watcher.registry.tell_all();
+        watcher.registry.notify_all();
         tokio::time::sleep(backoff.next_delay()).await;
     }
 }

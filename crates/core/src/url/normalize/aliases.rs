@@ -55,6 +55,9 @@ pub(super) fn unknown(name: &str, rest: &str, is_jdbc: bool) -> UrlError {
         "file" | "sqlite3" | "sqlite+pysqlite" | "sqlite+aiosqlite" => {
             "write sqlite:/path/to/file".to_owned()
         }
+        _ if name.len() == 1 && rest.starts_with(['\\', '/']) && !rest.starts_with("//") => {
+            "for a file, write sqlite: before its path".to_owned()
+        }
         _ => known(),
     };
     // Without the slashes, the name may be part of a login.

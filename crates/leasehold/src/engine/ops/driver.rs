@@ -296,7 +296,7 @@ impl Driver {
 
     fn error(&self, message: &str) -> StoreError {
         let error = StoreError::new(StoreErrorKind::Unavailable, Op::Claim, &self.engine.store_name);
-        error.about(&self.busy.name).saying(message)
+        error.about(&self.busy.name).with_message(message)
     }
 }
 

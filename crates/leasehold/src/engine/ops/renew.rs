@@ -168,7 +168,9 @@ pub(crate) async fn poll_inbox(engine: Rc<Engine>) {
 /// Renews all leases at once whenever the store suspects data loss, and warns their holders if the server was replaced.
 pub(crate) async fn watch_data_loss(engine: Rc<Engine>) {
     // If the store panics here, stop calling it. Regular renewals still detect lost leases.
-    while let Ok(suspicion) = engine.guarded(Op::Wait, None, async { Ok(engine.store.doubt().await) }).await {
+    while let Ok(suspicion) =
+        engine.guarded(Op::Wait, None, async { Ok(engine.store.suspected_loss().await) }).await
+    {
         if fault!("doubts_nothing") {
             continue;
         }

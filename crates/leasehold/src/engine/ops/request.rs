@@ -80,7 +80,7 @@ impl Engine {
             return error;
         }
         let error = StoreError::new(StoreErrorKind::Unavailable, op, &self.store_name)
-            .saying(format!("no response in {deadline:.1?}"))
+            .with_message(format!("no response in {deadline:.1?}"))
             .unknown();
         name.map_or(error.clone(), |name| error.about(name)).into()
     }

@@ -131,6 +131,6 @@ impl<'a> Trial<'a> {
     fn error(&self, op: Op, message: &str) -> Error {
         let error = StoreError::new(StoreErrorKind::Unavailable, op, &self.engine.store_name);
         let help = "check for a proxy between this host and the store, and for the server's eviction policy";
-        error.about(&self.options.name).saying(message).help(help).into()
+        error.about(&self.options.name).with_message(message).help(help).into()
     }
 }

@@ -36,7 +36,7 @@ impl ExpiryTimer {
 
     /// Marks this lease as lost when it expires.
     pub(crate) fn watch(self: &Arc<Self>, lease: &Arc<LeaseInner>) {
-        if lease.is_forked() || !lease.clock().is_the_machines() || !lease.first_listener() {
+        if lease.is_forked() || !lease.clock().is_system() || !lease.first_listener() {
             return;
         }
         let mut state = self.state();

@@ -1,7 +1,6 @@
 //! Notices that the program has closed the library's file descriptors, as a Python daemon does when it closes all of
 //! them. Their numbers then belong to the program's own files, so nothing may use or close them.
 
-use std::os::fd::OwnedFd;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -9,6 +8,7 @@ use leasehold_core::Process;
 
 use super::exit;
 use crate::store::open::ForkPause;
+use crate::sys::Witness;
 
 static FIRST: OnceLock<Box<Epoch>> = OnceLock::new();
 
@@ -18,21 +18,10 @@ static FIRST: OnceLock<Box<Epoch>> = OnceLock::new();
 pub struct Epoch {
     number: u32,
     process: Process,
-    /// A descriptor that nothing uses, and the device and inode behind it.
-    witness: Option<(OwnedFd, (u64, u64))>,
+    witness: Option<Witness>,
     is_closed: AtomicBool,
     /// A list needs no mutex, which a fork could leave locked.
     next: OnceLock<Box<Epoch>>,
-}
-
-fn identity(descriptor: &OwnedFd) -> Option<(u64, u64)> {
-    rustix::fs::fstat(descriptor).ok().map(|found| (found.st_dev, found.st_ino))
-}
-
-/// Each pipe has its own inode. The number is above the standard streams, which programs replace.
-fn witness() -> Option<(OwnedFd, (u64, u64))> {
-    let descriptor = rustix::io::fcntl_dupfd_cloexec(std::io::pipe().ok()?.0, 3).ok()?;
-    identity(&descriptor).map(|identity| (descriptor, identity))
 }
 
 impl Epoch {
@@ -52,7 +41,7 @@ impl Epoch {
     }
 
     fn begin(number: u32) -> Box<Self> {
-        let (process, witness) = (Process::this(), witness());
+        let (process, witness) = (Process::this(), Witness::new());
         Box::new(Self { number, process, witness, is_closed: false.into(), next: OnceLock::new() })
     }
 
@@ -79,7 +68,7 @@ impl Epoch {
 
     /// Returns whether the descriptors of this epoch are still open. This is a system call.
     pub fn has_descriptors(&self) -> bool {
-        if self.witness.as_ref().is_some_and(|(descriptor, own)| identity(descriptor) != Some(*own)) {
+        if self.witness.as_ref().is_some_and(|witness| !witness.is_open()) {
             self.is_closed.store(true, Ordering::Relaxed);
         }
         !self.is_closed.load(Ordering::Relaxed)

@@ -1,7 +1,6 @@
 //! Briefly delays process exit until the releases that were already requested are acknowledged.
 //!
 //! Leases that are still held are left alone: another thread may be using them until the process ends.
-#![expect(unsafe_code, reason = "std has no safe way to run code at exit")]
 
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,6 +15,7 @@ use crate::engine::context::Engine;
 use crate::engine::ops::sweep;
 use crate::engine::panics;
 use crate::engine::thread::command::{Command, Handle};
+use crate::sys;
 
 /// The longest delay of an exit, for all clients together.
 const MAX_DELAY: Duration = Duration::from_secs(2);
@@ -79,9 +79,7 @@ impl Drop for Registration {
 pub(super) fn register(handle: &Handle) -> Option<Registration> {
     static HOOKED: AtomicBool = AtomicBool::new(false);
     if !HOOKED.swap(true, Ordering::SeqCst) {
-        // SAFETY: the handler does not unwind, and the C library runs it before it unloads this code. If it cannot be
-        // registered, releases are not flushed.
-        unsafe { libc::atexit(at_exit) };
+        sys::at_exit(at_exit);
     }
     let (process, commands) = (Process::this(), handle.downgrade());
     let flush = Arc::new(Flush { process, commands, done: Mutex::new(false), changed: Condvar::new() });
@@ -110,7 +108,8 @@ extern "C" fn at_exit() {
     panics::contain(flush_before_exit);
 }
 
-/// Does what a normal exit does, for a process that is about to end without running its exit handlers.
+/// Does what a normal exit does, for a process that is about to end without running its exit handlers. On Windows,
+/// a binding must always call this, because a DLL has no usable exit handler.
 pub fn flush_before_exit() {
     let mut flushes = engines().map(|engines| engines.clone()).unwrap_or_default();
     flushes.retain(|flush| flush.process.is_this());

@@ -182,7 +182,7 @@ impl Quorum {
                 None => (StoreErrorKind::Unavailable, Code::QUORUM),
             },
         };
-        let error = StoreError::new(kind, op, self).saying(message).code(code);
+        let error = StoreError::new(kind, op, self).with_message(message).code(code);
         let help = match helps.as_slice() {
             [help, rest @ ..] if rest.iter().all(|other| other == help) => help,
             _ => "run leasehold doctor to see what is wrong with each node",
@@ -210,7 +210,8 @@ impl Quorum {
         );
         let help = "restart_delay=0s in the URL skips this wait, which is safe only if every node syncs each write \
                     to disk (appendfsync always), or for a first trial on a quorum that has never granted a lock";
-        let error = StoreError::new(StoreErrorKind::Unavailable, op, self).saying(message).code(Code::QUORUM);
+        let error =
+            StoreError::new(StoreErrorKind::Unavailable, op, self).with_message(message).code(Code::QUORUM);
         let error = error.help(help).detail(ErrorDetail::RestartDelay { left });
         Some(if report.unknown { error.unknown() } else { error })
     }

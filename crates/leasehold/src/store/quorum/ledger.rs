@@ -73,7 +73,7 @@ impl Ledger for Quorum {
         let message = format!("the {what} could not be removed from {}", missed.join(" and "));
         Err(StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, self)
             .about(name)
-            .saying(message)
+            .with_message(message)
             .code(Code::QUORUM)
             .help(format!("the {what} applies again when that node is back, so repeat this then"))
             .detail(ErrorDetail::MissedNodes)

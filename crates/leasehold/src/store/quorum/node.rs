@@ -72,7 +72,7 @@ impl Node {
         let mut call = pin!(call);
         let timed_out = || {
             let error = StoreError::new(StoreErrorKind::Unavailable, op, &self.name)
-                .saying(format!("no response in {timeout:.1?}"))
+                .with_message(format!("no response in {timeout:.1?}"))
                 .unknown();
             Error::from(name.map_or(error.clone(), |name| error.about(name)))
         };

@@ -72,7 +72,7 @@ impl Quorum {
             return Ok((Vec::new(), Some(cursor(self.0.pending_pages.keep(page), after))));
         };
         let names = names.map_err(|error| {
-            StoreError::new(StoreErrorKind::Unexpected, Op::List, self).saying(error.to_string())
+            StoreError::new(StoreErrorKind::Unexpected, Op::List, self).with_message(error.to_string())
         })??;
         let next = names.last().map(|last| cursor(NOT_STARTED, cursor_at(last).as_bytes()));
         Ok((names, next))

@@ -50,7 +50,7 @@ impl Quorum {
         }
         Err(StoreError::new(StoreErrorKind::Unavailable, Op::Claim, self)
             .about(&claim.name)
-            .saying("the vote is split: no client holds a majority of the nodes, and too few are free")
+            .with_message("the vote is split: no client holds a majority of the nodes, and too few are free")
             .code(Code::QUORUM)
             .help("try again: abandoned claims expire with their TTL")
             .into())

@@ -7,6 +7,7 @@ use leasehold_core::{Check, Code, StoreUrl};
 
 use super::{SYSTEM_ROOTS, TlsMode};
 use crate::config::Environment;
+use crate::sys;
 
 /// The CAs that the vendor's client trusts if the URL names none.
 #[derive(Debug)]
@@ -27,7 +28,7 @@ pub(super) fn vendor_roots(url: &StoreUrl, env: Environment<'_>) -> Option<Roots
 }
 
 fn default_file(name: &str, env: Environment<'_>) -> Option<PathBuf> {
-    Some(Path::new(&env("HOME")?).join(".postgresql").join(name)).filter(|path| path.exists())
+    Some(Path::new(&env(sys::HOME_VARIABLE)?).join(sys::DIRECTORY).join(name)).filter(|path| path.exists())
 }
 
 /// Returns the warnings for `mode`. `unused` are the vendor's CAs, unless Leasehold was told whom to trust.

@@ -1,25 +1,26 @@
 //! Opens a connection and logs in like any other, and then detaches it from the runtime for a blocking caller.
 
-use std::os::fd::OwnedFd;
+use std::net::TcpStream;
 
 use leasehold_core::Secret;
 use redis::AsyncConnectionConfig;
 use rustls::ClientConnection;
-use tokio::net::UnixStream;
 use tokio::time::timeout;
 
 use super::{Connector, multiplex, tls_handshake};
 use crate::config::ServerAddr;
-use crate::conn::dial::{Wire, connect_tcp};
+use crate::conn::dial::{Transport, connect_tcp};
 use crate::error::{Failure, Result};
 use crate::schema::reply::{info_field, text};
+use crate::sys;
 
 /// The size of the buffer between the login and the stream.
 const RELAY_BYTES: usize = 4096;
 
 /// A connection that has logged in and has no request in flight.
 pub(crate) struct Detached {
-    pub(crate) socket: OwnedFd,
+    /// It may be a Unix socket.
+    pub(crate) stream: TcpStream,
     pub(crate) tls: Option<ClientConnection>,
     /// The id of the server process, if it tells.
     pub(crate) run_id: Option<String>,
@@ -30,20 +31,20 @@ impl Connector {
         let attempt = |password: Option<Secret>| async move {
             match &self.addr {
                 ServerAddr::Unix(path) => {
-                    let mut stream = UnixStream::connect(path).await?;
+                    let mut stream = sys::connect_unix(path).await?;
                     let run_id = self.identify(&mut stream, password).await?;
-                    Ok(Detached { socket: stream.into_std()?.into(), tls: None, run_id })
+                    Ok(Detached { stream: sys::detach_unix(stream)?, tls: None, run_id })
                 }
                 ServerAddr::Tcp { host, port, tls: None } => {
                     let mut stream = connect_tcp(host, *port).await?;
                     let run_id = self.identify(&mut stream, password).await?;
-                    Ok(Detached { socket: stream.into_std()?.into(), tls: None, run_id })
+                    Ok(Detached { stream: stream.into_std()?, tls: None, run_id })
                 }
                 ServerAddr::Tcp { host, port, tls: Some(tls) } => {
                     let mut stream = tls_handshake(tls, host, connect_tcp(host, *port)).await?;
                     let run_id = self.identify(&mut stream, password).await?;
                     let (stream, tls) = stream.into_inner();
-                    Ok(Detached { socket: stream.into_std()?.into(), tls: Some(tls), run_id })
+                    Ok(Detached { stream: stream.into_std()?, tls: Some(tls), run_id })
                 }
             }
         };
@@ -52,7 +53,11 @@ impl Connector {
     }
 
     /// Logs in and returns the server's `run_id`. The library would keep the stream, so it gets a relay to it instead.
-    async fn identify(&self, stream: &mut impl Wire, password: Option<Secret>) -> Result<Option<String>> {
+    async fn identify(
+        &self,
+        stream: &mut impl Transport,
+        password: Option<Secret>,
+    ) -> Result<Option<String>> {
         let (mut relay, wire) = tokio::io::duplex(RELAY_BYTES);
         let info = async {
             let config = AsyncConnectionConfig::new().set_response_timeout(None);
