@@ -14,13 +14,13 @@ macro_rules! caught {
 pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
     "clock_monotonic": "leasehold-core", "boot_clock", "clock_counts_time_in_suspend",
         "the clock stood still while the machine slept";
-    "rule_ignores_line": "leasehold-core", "conformance", "c03_no_newcomer_passes_a_line_in_strict_order",
+    "rule_ignores_line": "leasehold-core", "conformance", "c03_no_new_claim_overtakes_a_fair_queue",
         "c3 should have to wait: Granted";
     "claim_twice_granted": "leasehold-core", "conformance", "c01_a_released_id_is_spent",
         "has ended and must be spent: Granted";
-    "repeat_prolongs": "leasehold-core", "conformance", "c01_a_repeat_prolongs_nothing",
+    "repeat_prolongs": "leasehold-core", "conformance", "c01_a_retry_does_not_extend_the_lease",
         "a repeat extended the lease";
-    "try_leaves_place": "leasehold-core", "conformance", "c02_a_failed_try_leaves_no_place",
+    "try_leaves_place": "leasehold-core", "conformance", "c02_a_failed_try_leaves_no_queue_entry",
         "a try left a queue entry behind";
     "token_per_tenure": "leasehold-core", "conformance", "c04_tokens_rise_across_releases",
         "tokens must rise";
@@ -29,23 +29,23 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
         "tokens must rise";
     "renew_creates": "leasehold-core", "conformance", "c08_a_renewal_never_creates",
         "renewing a claim that is not held must report a loss: Kept";
-    "renew_without_asking": "leasehold-core", "conformance", "c08_a_renewal_of_what_was_released_is_lost",
+    "renew_without_asking": "leasehold-core", "conformance", "c08_renewing_a_released_lease_reports_a_loss",
         "renewing a claim that is not held must report a loss: Kept";
-    "release_ignores_id": "leasehold-core", "conformance", "c12_nobody_else_releases_a_lease",
+    "release_ignores_id": "leasehold-core", "conformance", "c12_another_id_cannot_release_a_lease",
         "a release with another id should find nothing: Released";
     "release_without_tombstone": "leasehold-core", "conformance",
         "c11_a_claim_overtaken_by_its_own_release_is_never_granted",
         "has ended and must be spent: Granted";
-    "readers_upgrade": "leasehold-core", "conformance", "c17_a_plain_reader_cannot_grow",
+    "readers_upgrade": "leasehold-core", "conformance", "c17_a_plain_reader_cannot_upgrade",
         "should be refused as exclusive";
-    "old_statement_counts": "leasehold-core", "conformance", "c17_an_old_statement_makes_no_writer_a_reader",
+    "old_statement_counts": "leasehold-core", "conformance", "c17_a_stale_request_does_not_downgrade",
         "a stale request must be rejected";
     "half_of_all_stays": "leasehold-core", "conformance",
-        "c16_one_that_is_taken_leaves_nothing_of_the_others",
+        "c16_one_busy_lock_leaves_no_claim_on_the_others",
         "was left behind";
     "old_owner_stays": "leasehold-core", "conformance", "c18_the_old_owner_holds_no_longer",
         "the old owner must not hold the lease: Kept";
-    "no_aftermath": "leasehold-core", "conformance", "c19_a_lease_that_ran_out_leaves_the_name_shut",
+    "no_aftermath": "leasehold-core", "conformance", "c19_an_expired_lease_starts_the_lock_delay",
         "a claim should find the lock in cooldown: Granted";
     "place_never_lapses": "leasehold-core", "conformance", "c09_a_dead_waiter_costs_two_seconds",
         "the turn of the first waiter that is alive did not happen in time";
@@ -54,7 +54,7 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
         "the turn of the first waiter that is alive did not happen in time";
     "wake_nobody": "leasehold-core", "conformance", "c05_a_release_during_the_wait_ends_it",
         "the end of a wait did not happen";
-    "expiry_wakes_nobody": "leasehold-core", "conformance", "c06_a_wait_ends_when_the_lease_ahead_runs_out",
+    "expiry_wakes_nobody": "leasehold-core", "conformance", "c06_a_wait_ends_when_the_lease_ahead_expires",
         "the end of a wait behind a dead holder did not happen";
     "validity_from_reply": "leasehold", "integration",
         "engine::faults::validity_counts_from_before_the_request_was_sent",

@@ -92,17 +92,17 @@ impl Suite {
         self
     }
 
-    /// Skips a case and prints the reason.
+    /// Skips a case and prints the reason. The name that a case had in an earlier release also works.
     #[must_use]
     pub fn known_broken(mut self, case: &'static str, why: &'static str) -> Self {
-        self.broken.push((case, why));
+        self.broken.push((cases::present_name(case), why));
         self
     }
 
     /// Runs only this case and prints the reason. Use it when another suite runs all cases on the same store.
     #[must_use]
     pub fn only(mut self, case: &'static str, why: &'static str) -> Self {
-        self.only = Some((case, why));
+        self.only = Some((cases::present_name(case), why));
         self
     }
 
@@ -387,7 +387,7 @@ mod tests {
             let arguments = Arguments { filter: Some(filter.to_owned()), exact, ..Arguments::default() };
             suite(prefix).has_selected_case(&arguments)
         };
-        let case = "c15_looking_leaves_no_trace";
+        let case = "c15_inspecting_changes_nothing";
         assert!(suite("tls").has_selected_case(&Arguments::default()));
         assert!(selected("", case, true) && !selected("tls", case, true) && selected("tls", case, false));
         assert!(
@@ -417,9 +417,9 @@ mod tests {
         let features = probe(&suite.factory).unwrap();
         let table = table(&suite.name, &suite.skips(&features));
         for reported in [
-            "  c13_a_shut_name_lets_nobody_in: the store has no cooldowns",
-            "  c15_looking_leaves_no_trace: it writes when it is read",
-            "  close_gives_nothing_back: the fixture has no second client",
+            "  c13_a_cooldown_admits_no_claim: the store has no cooldowns",
+            "  c15_inspecting_changes_nothing: it writes when it is read",
+            "  close_releases_no_lease: the fixture has no second client",
             "  clause 13 of the contract is not tested",
         ] {
             assert!(table.lines().any(|line| line == reported), "{reported:?} is not in\n{table}");

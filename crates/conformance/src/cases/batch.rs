@@ -10,24 +10,24 @@ use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {
     c16_all_are_granted_in_one_step [Batch],
-    c16_one_that_is_taken_leaves_nothing_of_the_others [Batch],
-    c16_whoever_waits_keeps_no_place_in_the_other_lines [Batch, Queue],
-    c16_a_place_that_stood_before_is_left_alone [Batch, Queue],
-    c16_nobody_who_waits_is_passed [Batch, Queue],
-    c16_a_shut_name_is_in_the_way [Batch, Cooldown],
-    c16_a_spent_id_is_in_the_way [Batch],
-    c16_asked_again_it_repeats_the_grants [Batch],
+    c16_one_busy_lock_leaves_no_claim_on_the_others [Batch],
+    c16_a_waiting_batch_joins_no_other_queue [Batch, Queue],
+    c16_an_existing_queue_entry_is_kept [Batch, Queue],
+    c16_a_batch_overtakes_no_waiter [Batch, Queue],
+    c16_a_cooldown_blocks_the_batch [Batch, Cooldown],
+    c16_a_spent_id_blocks_the_batch [Batch],
+    c16_a_retry_repeats_the_grants [Batch],
     c16_two_claims_of_one_name_are_refused [Batch],
-    c16_a_late_one_ends_the_step [Batch],
-    c16_another_number_of_permits_ends_the_step [Batch, LockModes],
-    c16_the_wait_for_what_was_in_the_way_ends [Batch],
-    c16_who_waits_for_one_of_them_is_woken [Batch, Queue],
+    c16_a_late_claim_fails_the_batch [Batch],
+    c16_a_different_limit_fails_the_batch [Batch, LockModes],
+    c16_the_wait_for_the_blocking_lock_ends [Batch],
+    c16_a_waiter_for_one_lock_is_woken [Batch, Queue],
     c16_readers_of_several_names_hold_together [Batch, LockModes],
-    c16_two_in_opposite_order_never_hold_half_of_it [Batch],
+    c16_opposite_orders_never_get_a_partial_grant [Batch],
     c16_sixty_four_names_are_one_step [Batch],
-    c16_no_claim_at_all_is_granted [Batch],
+    c16_an_empty_batch_is_granted [Batch],
     c16_dropped_at_any_poll_it_is_released_by_its_ids [Batch],
-    c16_a_lost_reply_is_cured_by_asking_again [Batch],
+    c16_a_lost_reply_can_be_retried [Batch],
 }
 
 /// Returns a non-waiting claim for each name.
@@ -83,7 +83,7 @@ async fn expect_blocked_at(ctx: &Context, claims: &[Claim], at: usize) -> Check<
     Ok(status)
 }
 
-async fn c16_one_that_is_taken_leaves_nothing_of_the_others(ctx: &Context) -> Check {
+async fn c16_one_busy_lock_leaves_no_claim_on_the_others(ctx: &Context) -> Check {
     for taken in 0..3 {
         let names = ["a", "b", "c"].map(|text| format!("{text}:{taken}"));
         let claims = batch(ctx, &names.each_ref().map(String::as_str))?;
@@ -101,7 +101,7 @@ async fn c16_one_that_is_taken_leaves_nothing_of_the_others(ctx: &Context) -> Ch
 }
 
 /// Keeping an entry in one queue while waiting for another lock would leave part of the batch behind.
-async fn c16_whoever_waits_keeps_no_place_in_the_other_lines(ctx: &Context) -> Check {
+async fn c16_a_waiting_batch_joins_no_other_queue(ctx: &Context) -> Check {
     let names = [name("a")?, name("b")?];
     let claims = [ctx.fifo(&names[0]), ctx.claim(&names[1])];
     let holder = ctx.attempt(&names[1]);
@@ -111,7 +111,7 @@ async fn c16_whoever_waits_keeps_no_place_in_the_other_lines(ctx: &Context) -> C
     Ok(())
 }
 
-async fn c16_a_place_that_stood_before_is_left_alone(ctx: &Context) -> Check {
+async fn c16_an_existing_queue_entry_is_kept(ctx: &Context) -> Check {
     let claims = [ctx.fifo(&name("a")?), ctx.fifo(&name("b")?)];
     let holder = ctx.attempt(&claims[1].name);
     ctx.two.granted(&holder).await?;
@@ -128,7 +128,7 @@ async fn c16_a_place_that_stood_before_is_left_alone(ctx: &Context) -> Check {
     ctx.one.all(&claims).await.map(drop)
 }
 
-async fn c16_nobody_who_waits_is_passed(ctx: &Context) -> Check {
+async fn c16_a_batch_overtakes_no_waiter(ctx: &Context) -> Check {
     let claims = batch(ctx, &["a", "b"])?;
     let (holder, waiter) = (ctx.claim(&claims[1].name), ctx.fifo(&claims[1].name));
     ctx.one.granted(&holder).await?;
@@ -140,7 +140,7 @@ async fn c16_nobody_who_waits_is_passed(ctx: &Context) -> Check {
     ctx.one.all(&claims).await.map(drop)
 }
 
-async fn c16_a_shut_name_is_in_the_way(ctx: &Context) -> Check {
+async fn c16_a_cooldown_blocks_the_batch(ctx: &Context) -> Check {
     let claims = batch(ctx, &["a", "b"])?;
     let closes = ctx.claim(&claims[1].name);
     ctx.two.granted(&closes).await?;
@@ -150,7 +150,7 @@ async fn c16_a_shut_name_is_in_the_way(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c16_a_spent_id_is_in_the_way(ctx: &Context) -> Check {
+async fn c16_a_spent_id_blocks_the_batch(ctx: &Context) -> Check {
     let claims = batch(ctx, &["a", "b"])?;
     ctx.two.end(&claims[1]).await?;
     let status = expect_blocked_at(ctx, &claims, 1).await?;
@@ -167,7 +167,7 @@ async fn c16_a_spent_id_is_in_the_way(ctx: &Context) -> Check {
     ctx.one.release_held(&claims[1]).await
 }
 
-async fn c16_asked_again_it_repeats_the_grants(ctx: &Context) -> Check {
+async fn c16_a_retry_repeats_the_grants(ctx: &Context) -> Check {
     let claims = batch(ctx, &["a", "b"])?;
     let first = ctx.one.all(&claims).await?;
     ctx.advance(std::time::Duration::from_millis(20)).await;
@@ -207,7 +207,7 @@ async fn c16_two_claims_of_one_name_are_refused(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c16_a_late_one_ends_the_step(ctx: &Context) -> Check {
+async fn c16_a_late_claim_fails_the_batch(ctx: &Context) -> Check {
     let mut claims = batch(ctx, &["a", "b", "c"])?;
     claims[1].not_after = ctx.one.inspect(&claims[0].name).await?.server_time;
     if claims[1].not_after.is_none() {
@@ -222,7 +222,7 @@ async fn c16_a_late_one_ends_the_step(ctx: &Context) -> Check {
     expect_all_free(ctx, &claims).await
 }
 
-async fn c16_another_number_of_permits_ends_the_step(ctx: &Context) -> Check {
+async fn c16_a_different_limit_fails_the_batch(ctx: &Context) -> Check {
     let mut claims = batch(ctx, &["a", "b"])?;
     claims[1].share = LockMode::permits(1, 5)?;
     let three = Claim { share: LockMode::permits(1, 3)?, ..ctx.attempt(&claims[1].name) };
@@ -234,7 +234,7 @@ async fn c16_another_number_of_permits_ends_the_step(ctx: &Context) -> Check {
     ctx.two.is_free(&claims[0].name).await.map(drop)
 }
 
-async fn c16_the_wait_for_what_was_in_the_way_ends(ctx: &Context) -> Check {
+async fn c16_the_wait_for_the_blocking_lock_ends(ctx: &Context) -> Check {
     let claims = batch(ctx, &["a", "b"])?;
     let holder = ctx.attempt(&claims[1].name);
     ctx.one.granted(&holder).await?;
@@ -253,7 +253,7 @@ async fn c16_the_wait_for_what_was_in_the_way_ends(ctx: &Context) -> Check {
     ctx.one.all(&more).await.map(drop)
 }
 
-async fn c16_who_waits_for_one_of_them_is_woken(ctx: &Context) -> Check {
+async fn c16_a_waiter_for_one_lock_is_woken(ctx: &Context) -> Check {
     let claims = batch(ctx, &["a", "b"])?;
     ctx.one.all(&claims).await?;
     for claim in &claims {
@@ -280,7 +280,7 @@ async fn c16_readers_of_several_names_hold_together(ctx: &Context) -> Check {
 }
 
 /// If locks were taken one at a time, each batch would sometimes get one, and both would have to back out.
-async fn c16_two_in_opposite_order_never_hold_half_of_it(ctx: &Context) -> Check {
+async fn c16_opposite_orders_never_get_a_partial_grant(ctx: &Context) -> Check {
     for round in 0..50 * crate::seed::scale() {
         let (first, second) = (batch(ctx, &["a", "m", "b"])?, batch(ctx, &["b", "m", "a"])?);
         let (one, two) = tokio::join!(ctx.one.claim_all(&first), ctx.two.claim_all(&second));
@@ -319,7 +319,7 @@ async fn c16_sixty_four_names_are_one_step(ctx: &Context) -> Check {
     release_all(ctx, &claims).await
 }
 
-async fn c16_no_claim_at_all_is_granted(ctx: &Context) -> Check {
+async fn c16_an_empty_batch_is_granted(ctx: &Context) -> Check {
     let grants = ctx.one.all(&[]).await?;
     ensure!(grants.is_empty(), "{grants:?}");
     Ok(())
@@ -339,7 +339,7 @@ async fn c16_dropped_at_any_poll_it_is_released_by_its_ids(ctx: &Context) -> Che
     .await
 }
 
-async fn c16_a_lost_reply_is_cured_by_asking_again(ctx: &Context) -> Check {
+async fn c16_a_lost_reply_can_be_retried(ctx: &Context) -> Check {
     let (chaos, client) = chaos(ctx);
     for fault in [InjectedFault::LosesReply, InjectedFault::LosesRequest] {
         let claims = batch(ctx, &["a", "b"])?;

@@ -15,13 +15,13 @@ use crate::{Check, Failure, drop_after, ensure};
 super::cases! {
     c11_a_claim_dropped_at_any_poll_leaves_nothing [],
     c11_a_waiter_dropped_at_any_poll_leaves_nothing [Queue],
-    c11_a_wait_dropped_at_any_poll_leaves_the_place_alone [Queue],
+    c11_a_wait_dropped_at_any_poll_keeps_its_position [Queue],
     c11_a_renewal_dropped_at_any_poll_loses_nothing [],
     c11_a_release_dropped_at_any_poll_can_be_repeated [],
-    c11_a_closing_release_dropped_at_any_poll_can_be_repeated [Cooldown],
-    c11_a_lost_reply_to_a_claim_is_cured_by_asking_again [],
-    c11_a_lost_reply_to_a_renewal_is_cured_by_asking_again [],
-    c11_a_lost_reply_to_a_release_is_cured_by_asking_again [],
+    c11_a_release_with_cooldown_dropped_at_any_poll_can_be_repeated [Cooldown],
+    c11_a_claim_with_a_lost_reply_can_be_retried [],
+    c11_a_renewal_with_a_lost_reply_can_be_retried [],
+    c11_a_release_with_a_lost_reply_can_be_retried [],
     c11_a_claim_overtaken_by_its_own_release_is_never_granted [],
     c11_a_late_claim_is_not_executed [],
     c11_a_claim_in_time_is_executed [],
@@ -83,7 +83,7 @@ async fn c11_a_waiter_dropped_at_any_poll_leaves_nothing(ctx: &Context) -> Check
     Ok(())
 }
 
-async fn c11_a_wait_dropped_at_any_poll_leaves_the_place_alone(ctx: &Context) -> Check {
+async fn c11_a_wait_dropped_at_any_poll_keeps_its_position(ctx: &Context) -> Check {
     let name = name("drop")?;
     let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
     ctx.two.granted(&holder).await?;
@@ -127,7 +127,7 @@ async fn c11_a_release_dropped_at_any_poll_can_be_repeated(ctx: &Context) -> Che
     .await
 }
 
-async fn c11_a_closing_release_dropped_at_any_poll_can_be_repeated(ctx: &Context) -> Check {
+async fn c11_a_release_with_cooldown_dropped_at_any_poll_can_be_repeated(ctx: &Context) -> Check {
     let mut round = 0;
     at_every_poll(async |polls| {
         round += 1;
@@ -157,7 +157,7 @@ pub(super) fn unknown<T: std::fmt::Debug>(response: Result<T, Error>) -> Check {
     }
 }
 
-async fn c11_a_lost_reply_to_a_claim_is_cured_by_asking_again(ctx: &Context) -> Check {
+async fn c11_a_claim_with_a_lost_reply_can_be_retried(ctx: &Context) -> Check {
     let (chaos, client) = chaos(ctx);
     for fault in [InjectedFault::LosesReply, InjectedFault::LosesRequest] {
         let claim = ctx.claim(&name(&format!("lost:{fault:?}"))?);
@@ -177,7 +177,7 @@ async fn c11_a_lost_reply_to_a_claim_is_cured_by_asking_again(ctx: &Context) -> 
     Ok(())
 }
 
-async fn c11_a_lost_reply_to_a_renewal_is_cured_by_asking_again(ctx: &Context) -> Check {
+async fn c11_a_renewal_with_a_lost_reply_can_be_retried(ctx: &Context) -> Check {
     let (chaos, client) = chaos(ctx);
     let claim = ctx.claim(&name("lost")?);
     let token = client.granted(&claim).await?.token;
@@ -197,7 +197,7 @@ async fn c11_a_lost_reply_to_a_renewal_is_cured_by_asking_again(ctx: &Context) -
     client.release_held(&claim).await
 }
 
-async fn c11_a_lost_reply_to_a_release_is_cured_by_asking_again(ctx: &Context) -> Check {
+async fn c11_a_release_with_a_lost_reply_can_be_retried(ctx: &Context) -> Check {
     let (chaos, client) = chaos(ctx);
     let name = name("lost")?;
     for (fault, then) in

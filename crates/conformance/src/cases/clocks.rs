@@ -7,9 +7,9 @@ use crate::{Check, ensure};
 
 super::cases! {
     c10_a_step_of_the_wall_clock_ends_no_lease [Stepping, Expiry],
-    c10_a_step_of_the_wall_clock_prolongs_no_lease [Stepping, Expiry],
+    c10_a_step_of_the_wall_clock_extends_no_lease [Stepping, Expiry],
     c10_two_clients_see_the_same_time_left [PerClaim],
-    c10_the_clock_of_the_store_goes_on [],
+    c10_the_store_clock_advances [],
 }
 
 const YEAR_MICROS: i64 = 366 * 24 * 3600 * 1_000_000;
@@ -25,7 +25,7 @@ async fn c10_a_step_of_the_wall_clock_ends_no_lease(ctx: &Context) -> Check {
     ctx.one.release_held(&claim).await
 }
 
-async fn c10_a_step_of_the_wall_clock_prolongs_no_lease(ctx: &Context) -> Check {
+async fn c10_a_step_of_the_wall_clock_extends_no_lease(ctx: &Context) -> Check {
     let claim = ctx.claim(&name("wall")?);
     ctx.one.granted(&claim).await?;
     ctx.clock().step_wall(-YEAR_MICROS);
@@ -60,7 +60,7 @@ async fn c10_two_clients_see_the_same_time_left(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c10_the_clock_of_the_store_goes_on(ctx: &Context) -> Check {
+async fn c10_the_store_clock_advances(ctx: &Context) -> Check {
     let name = name("clock")?;
     let mut last = None;
     for round in 0..6 {

@@ -11,18 +11,18 @@ use crate::context::{Context, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {
-    c17_less_is_granted_at_once_under_the_same_token [Conversion, LockModes],
-    c17_a_step_down_lets_readers_in_and_no_writer [Conversion, LockModes, Queue],
-    c17_a_step_down_asked_again_is_one_step [Conversion, LockModes],
+    c17_a_downgrade_is_immediate_and_keeps_the_token [Conversion, LockModes],
+    c17_a_downgrade_admits_readers_and_no_writer [Conversion, LockModes, Queue],
+    c17_a_retried_downgrade_applies_once [Conversion, LockModes],
     c17_upgradeable_readers_exclude_each_other_and_no_plain_one [Conversion, LockModes],
-    c17_a_plain_reader_cannot_grow [Conversion, LockModes],
-    c17_only_permits_that_exclude_their_kind_grow [Conversion, LockModes],
-    c17_a_share_stays_a_part_of_the_same_whole [Conversion, LockModes],
-    c17_who_waits_keeps_its_share [Conversion, LockModes, Queue],
-    c17_an_old_statement_makes_no_writer_a_reader [Conversion, LockModes],
-    c17_an_old_statement_brings_no_wish_back [Conversion, LockModes],
-    c17_a_lost_reply_to_a_change_is_cured_by_asking_again [Conversion, LockModes],
-    c17_a_change_dropped_at_any_poll_can_be_taken_back [Conversion, LockModes],
+    c17_a_plain_reader_cannot_upgrade [Conversion, LockModes],
+    c17_only_a_self_excluding_mode_can_upgrade [Conversion, LockModes],
+    c17_a_conversion_keeps_the_limit [Conversion, LockModes],
+    c17_a_waiter_keeps_its_mode [Conversion, LockModes, Queue],
+    c17_a_stale_request_does_not_downgrade [Conversion, LockModes],
+    c17_a_stale_request_does_not_restore_an_upgrade [Conversion, LockModes],
+    c17_a_conversion_with_a_lost_reply_can_be_retried [Conversion, LockModes],
+    c17_a_conversion_dropped_at_any_poll_can_be_withdrawn [Conversion, LockModes],
 }
 
 /// Returns the claim's next conversion request, to `share`.
@@ -41,7 +41,7 @@ pub(super) fn reader(ctx: &Context, text: &str) -> Check<Claim> {
     Ok(Claim { share: LockMode::SHARED, ..ctx.attempt(&name(text)?) })
 }
 
-async fn c17_less_is_granted_at_once_under_the_same_token(ctx: &Context) -> Check {
+async fn c17_a_downgrade_is_immediate_and_keeps_the_token(ctx: &Context) -> Check {
     let writer = ctx.claim(&name("rw")?);
     let grant = ctx.one.granted(&writer).await?;
     ctx.two.waits(&reader(ctx, "rw")?).await?;
@@ -61,7 +61,7 @@ async fn c17_less_is_granted_at_once_under_the_same_token(ctx: &Context) -> Chec
     ctx.one.release_held(&writer).await
 }
 
-async fn c17_a_step_down_lets_readers_in_and_no_writer(ctx: &Context) -> Check {
+async fn c17_a_downgrade_admits_readers_and_no_writer(ctx: &Context) -> Check {
     let writer = acquire(&ctx.one, ctx, "rw", LockMode::EXCLUSIVE).await?;
     let waiter = Claim { share: LockMode::SHARED, ..ctx.fifo(&writer.name) };
     let cursor = ctx.two.waits(&waiter).await?;
@@ -80,7 +80,7 @@ async fn c17_a_step_down_lets_readers_in_and_no_writer(ctx: &Context) -> Check {
     ctx.two.granted(&waiter).await.map(drop)
 }
 
-async fn c17_a_step_down_asked_again_is_one_step(ctx: &Context) -> Check {
+async fn c17_a_retried_downgrade_applies_once(ctx: &Context) -> Check {
     let writer = acquire(&ctx.one, ctx, "rw", LockMode::EXCLUSIVE).await?;
     let less = converted(&writer, LockMode::UPGRADEABLE);
     let first = ctx.one.granted(&less).await?;
@@ -105,7 +105,7 @@ async fn c17_upgradeable_readers_exclude_each_other_and_no_plain_one(ctx: &Conte
     ctx.two.granted(&second).await.map(drop)
 }
 
-async fn c17_a_plain_reader_cannot_grow(ctx: &Context) -> Check {
+async fn c17_a_plain_reader_cannot_upgrade(ctx: &Context) -> Check {
     let plain = acquire(&ctx.one, ctx, "rw", LockMode::SHARED).await?;
     // Rejected even for a sole reader, or code that was tested without contention would rely on it.
     for more in [LockMode::EXCLUSIVE, LockMode::UPGRADEABLE] {
@@ -119,7 +119,7 @@ async fn c17_a_plain_reader_cannot_grow(ctx: &Context) -> Check {
     ctx.one.release_held(&plain).await
 }
 
-async fn c17_only_permits_that_exclude_their_kind_grow(ctx: &Context) -> Check {
+async fn c17_only_a_self_excluding_mode_can_upgrade(ctx: &Context) -> Check {
     let permits = |take| LockMode::permits(take, 3);
     let one = acquire(&ctx.one, ctx, "permits", permits(1)?).await?;
     ctx.one.refused(&converted(&one, permits(2)?)).await?;
@@ -133,7 +133,7 @@ async fn c17_only_permits_that_exclude_their_kind_grow(ctx: &Context) -> Check {
     ctx.one.granted(&Claim { share: permits(2)?, ..ctx.attempt(&two.name) }).await.map(drop)
 }
 
-async fn c17_a_share_stays_a_part_of_the_same_whole(ctx: &Context) -> Check {
+async fn c17_a_conversion_keeps_the_limit(ctx: &Context) -> Check {
     let upgradeable = acquire(&ctx.one, ctx, "rw", LockMode::UPGRADEABLE).await?;
     for _ in 0..5 {
         ctx.two.granted(&reader(ctx, "rw")?).await?;
@@ -146,7 +146,7 @@ async fn c17_a_share_stays_a_part_of_the_same_whole(ctx: &Context) -> Check {
     ctx.one.refused(&converted(&three, LockMode::SHARED)).await.map(drop)
 }
 
-async fn c17_who_waits_keeps_its_share(ctx: &Context) -> Check {
+async fn c17_a_waiter_keeps_its_mode(ctx: &Context) -> Check {
     let holder = acquire(&ctx.one, ctx, "rw", LockMode::SHARED).await?;
     let waiter = ctx.fifo(&holder.name);
     ctx.two.waits(&waiter).await?;
@@ -168,7 +168,7 @@ async fn outdated(client: &Client, claim: &Claim) -> Check {
 }
 
 /// A retry of the first request, sent because its response was late, arrives after the conversion.
-async fn c17_an_old_statement_makes_no_writer_a_reader(ctx: &Context) -> Check {
+async fn c17_a_stale_request_does_not_downgrade(ctx: &Context) -> Check {
     let upgradeable = acquire(&ctx.one, ctx, "rw", LockMode::UPGRADEABLE).await?;
     let writer = converted(&upgradeable, LockMode::EXCLUSIVE);
     let token = ctx.one.granted(&writer).await?.token;
@@ -182,7 +182,7 @@ async fn c17_an_old_statement_makes_no_writer_a_reader(ctx: &Context) -> Check {
     ctx.one.release_held(&less).await
 }
 
-async fn c17_an_old_statement_brings_no_wish_back(ctx: &Context) -> Check {
+async fn c17_a_stale_request_does_not_restore_an_upgrade(ctx: &Context) -> Check {
     let upgradeable = acquire(&ctx.one, ctx, "rw", LockMode::UPGRADEABLE).await?;
     let other = reader(ctx, "rw")?;
     ctx.two.granted(&other).await?;
@@ -196,7 +196,7 @@ async fn c17_an_old_statement_brings_no_wish_back(ctx: &Context) -> Check {
     ctx.two.granted(&reader(ctx, "rw")?).await.map(drop)
 }
 
-async fn c17_a_lost_reply_to_a_change_is_cured_by_asking_again(ctx: &Context) -> Check {
+async fn c17_a_conversion_with_a_lost_reply_can_be_retried(ctx: &Context) -> Check {
     let (chaos, client) = chaos(ctx);
     for fault in [InjectedFault::LosesReply, InjectedFault::LosesRequest] {
         let mut claim = acquire(&client, ctx, &format!("lost:{fault:?}"), LockMode::UPGRADEABLE).await?;
@@ -219,7 +219,7 @@ async fn c17_a_lost_reply_to_a_change_is_cured_by_asking_again(ctx: &Context) ->
     Ok(())
 }
 
-async fn c17_a_change_dropped_at_any_poll_can_be_taken_back(ctx: &Context) -> Check {
+async fn c17_a_conversion_dropped_at_any_poll_can_be_withdrawn(ctx: &Context) -> Check {
     for alone in [true, false] {
         let text = format!("drop:{alone}");
         let mut claim = acquire(&ctx.one, ctx, &text, LockMode::UPGRADEABLE).await?;

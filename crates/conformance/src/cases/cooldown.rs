@@ -10,18 +10,18 @@ use crate::retry::RetryingClaim;
 use crate::{Check, Failure, ensure};
 
 super::cases! {
-    c13_a_shut_name_lets_nobody_in [Cooldown],
-    c13_a_shut_name_opens_by_itself [Cooldown],
-    c13_who_waits_hears_that_it_opens [Cooldown, Queue],
-    c13_who_came_first_goes_first_when_it_opens [Cooldown, Queue],
-    c13_a_try_on_a_shut_name_leaves_nothing [Cooldown],
-    c13_a_closure_is_shown [Cooldown],
-    c13_only_a_holder_shuts [Cooldown],
-    c13_a_closure_for_no_time_is_none [Cooldown],
-    c13_a_shorter_closure_opens_nothing_early [Cooldown, LockModes],
-    c14_another_number_of_permits_is_refused [LockModes],
-    c14_another_number_is_refused_while_somebody_waits [LockModes, Queue],
-    c14_another_number_is_fine_once_all_have_left [LockModes],
+    c13_a_cooldown_admits_no_claim [Cooldown],
+    c13_a_cooldown_expires [Cooldown],
+    c13_a_waiter_is_woken_when_a_cooldown_ends [Cooldown, Queue],
+    c13_a_cooldown_keeps_the_queue_order [Cooldown, Queue],
+    c13_a_try_during_a_cooldown_leaves_nothing [Cooldown],
+    c13_a_cooldown_is_shown [Cooldown],
+    c13_only_a_holder_starts_a_cooldown [Cooldown],
+    c13_a_zero_cooldown_has_no_effect [Cooldown],
+    c13_a_shorter_cooldown_does_not_end_a_longer_one [Cooldown, LockModes],
+    c14_a_different_limit_is_refused [LockModes],
+    c14_a_different_limit_is_refused_while_a_claim_waits [LockModes, Queue],
+    c14_a_different_limit_is_accepted_on_an_empty_queue [LockModes],
 }
 
 async fn start_cooldown(ctx: &Context, text: &str, lasting: Duration) -> Check<Claim> {
@@ -31,7 +31,7 @@ async fn start_cooldown(ctx: &Context, text: &str, lasting: Duration) -> Check<C
     Ok(claim)
 }
 
-async fn c13_a_shut_name_lets_nobody_in(ctx: &Context) -> Check {
+async fn c13_a_cooldown_admits_no_claim(ctx: &Context) -> Check {
     let released = start_cooldown(ctx, "shut", ctx.long()).await?;
     let mut claims = vec![ctx.attempt(&released.name), ctx.claim(&released.name)];
     let capabilities = &ctx.features.capabilities;
@@ -60,7 +60,7 @@ async fn await_cooldown_end(ctx: &Context, claim: &Claim) -> Check {
     ctx.eventually("the end of the cooldown", ctx.cooldown(), || retrying.granted()).await.map(drop)
 }
 
-async fn c13_a_shut_name_opens_by_itself(ctx: &Context) -> Check {
+async fn c13_a_cooldown_expires(ctx: &Context) -> Check {
     let closed = ctx.clock().now();
     let released = start_cooldown(ctx, "shut", ctx.cooldown()).await?;
     await_cooldown_end(ctx, &ctx.attempt(&released.name)).await?;
@@ -73,7 +73,7 @@ async fn c13_a_shut_name_opens_by_itself(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c13_who_waits_hears_that_it_opens(ctx: &Context) -> Check {
+async fn c13_a_waiter_is_woken_when_a_cooldown_ends(ctx: &Context) -> Check {
     let released = start_cooldown(ctx, "shut", ctx.cooldown()).await?;
     let waiter = ctx.fifo(&released.name);
     let status = ctx.two.claim(&waiter).await?;
@@ -83,7 +83,7 @@ async fn c13_who_waits_hears_that_it_opens(ctx: &Context) -> Check {
     await_cooldown_end(ctx, &waiter).await
 }
 
-async fn c13_who_came_first_goes_first_when_it_opens(ctx: &Context) -> Check {
+async fn c13_a_cooldown_keeps_the_queue_order(ctx: &Context) -> Check {
     let released = start_cooldown(ctx, "shut", ctx.cooldown()).await?;
     let (first, second) = (ctx.fifo(&released.name), ctx.fifo(&released.name));
     ctx.one.in_cooldown(&first).await?;
@@ -98,14 +98,14 @@ async fn c13_who_came_first_goes_first_when_it_opens(ctx: &Context) -> Check {
     ctx.eventually("the end of the cooldown", ctx.cooldown(), await_cooldown_end).await
 }
 
-async fn c13_a_try_on_a_shut_name_leaves_nothing(ctx: &Context) -> Check {
+async fn c13_a_try_during_a_cooldown_leaves_nothing(ctx: &Context) -> Check {
     let released = start_cooldown(ctx, "shut", ctx.long()).await?;
     ctx.one.in_cooldown(&ctx.attempt(&released.name)).await?;
     ctx.one.is_free(&released.name).await?;
     Ok(())
 }
 
-async fn c13_a_closure_is_shown(ctx: &Context) -> Check {
+async fn c13_a_cooldown_is_shown(ctx: &Context) -> Check {
     let released = start_cooldown(ctx, "shut", ctx.cooldown()).await?;
     let Some(cooldown) = ctx.two.is_free(&released.name).await?.closed else {
         return Err(Failure::new("the snapshot omits the cooldown"));
@@ -122,7 +122,7 @@ async fn c13_a_closure_is_shown(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c13_only_a_holder_shuts(ctx: &Context) -> Check {
+async fn c13_only_a_holder_starts_a_cooldown(ctx: &Context) -> Check {
     let name = name("shut")?;
     let mode = || ReleaseMode::Closed { lasting: ctx.long(), note: Note::NONE };
     let never = ctx.claim(&name);
@@ -136,13 +136,13 @@ async fn c13_only_a_holder_shuts(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c13_a_closure_for_no_time_is_none(ctx: &Context) -> Check {
+async fn c13_a_zero_cooldown_has_no_effect(ctx: &Context) -> Check {
     let released = start_cooldown(ctx, "shut", Duration::ZERO).await?;
     ctx.two.granted(&ctx.attempt(&released.name)).await?;
     Ok(())
 }
 
-async fn c13_a_shorter_closure_opens_nothing_early(ctx: &Context) -> Check {
+async fn c13_a_shorter_cooldown_does_not_end_a_longer_one(ctx: &Context) -> Check {
     let name = name("shut")?;
     let reader = || Claim { share: LockMode::SHARED, ..ctx.attempt(&name) };
     let (long, short) = (reader(), reader());
@@ -171,7 +171,7 @@ async fn refused(ctx: &Context, claim: &Claim) -> Check {
     Ok(())
 }
 
-async fn c14_another_number_of_permits_is_refused(ctx: &Context) -> Check {
+async fn c14_a_different_limit_is_refused(ctx: &Context) -> Check {
     let (three, five) = (permits(ctx, "size", 1, 3)?, permits(ctx, "size", 1, 5)?);
     ctx.one.granted(&three).await?;
     refused(ctx, &five).await?;
@@ -181,14 +181,14 @@ async fn c14_another_number_of_permits_is_refused(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c14_another_number_is_refused_while_somebody_waits(ctx: &Context) -> Check {
+async fn c14_a_different_limit_is_refused_while_a_claim_waits(ctx: &Context) -> Check {
     let holder = ctx.claim(&name("size")?);
     ctx.one.granted(&holder).await?;
     ctx.one.waits(&permits(ctx, "size", 1, 3)?).await?;
     refused(ctx, &permits(ctx, "size", 1, 5)?).await
 }
 
-async fn c14_another_number_is_fine_once_all_have_left(ctx: &Context) -> Check {
+async fn c14_a_different_limit_is_accepted_on_an_empty_queue(ctx: &Context) -> Check {
     let three = permits(ctx, "size", 1, 3)?;
     ctx.one.granted(&three).await?;
     ctx.one.release_held(&three).await?;

@@ -13,10 +13,10 @@ super::cases! {
     c03_permits_up_to_their_number [LockModes],
     c03_permits_and_readers_exclude_a_writer [LockModes],
     c03_no_reader_passes_a_waiting_writer [LockModes, Queue],
-    c03_nobody_passes_who_needs_many_permits [LockModes, Queue],
-    c03_the_line_is_served_in_order_of_arrival [Queue],
-    c03_no_newcomer_passes_a_line_in_strict_order [Queue],
-    c03_no_newcomer_passes_who_has_waited_long [Queue],
+    c03_a_waiter_for_many_permits_is_not_overtaken [LockModes, Queue],
+    c03_the_queue_is_served_in_arrival_order [Queue],
+    c03_no_new_claim_overtakes_a_fair_queue [Queue],
+    c03_no_new_claim_overtakes_a_long_waiter [Queue],
     c03_a_reader_behind_a_writer_goes_when_the_writer_withdraws [LockModes, Queue],
 }
 
@@ -116,7 +116,7 @@ async fn c03_no_reader_passes_a_waiting_writer(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c03_nobody_passes_who_needs_many_permits(ctx: &Context) -> Check {
+async fn c03_a_waiter_for_many_permits_is_not_overtaken(ctx: &Context) -> Check {
     let name = name("permits")?;
     let take =
         |take| Ok::<_, crate::Failure>(Claim { share: LockMode::permits(take, 3)?, ..ctx.fifo(&name) });
@@ -131,7 +131,7 @@ async fn c03_nobody_passes_who_needs_many_permits(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c03_the_line_is_served_in_order_of_arrival(ctx: &Context) -> Check {
+async fn c03_the_queue_is_served_in_arrival_order(ctx: &Context) -> Check {
     let name = name("line")?;
     let holder = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
@@ -155,7 +155,7 @@ async fn c03_the_line_is_served_in_order_of_arrival(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c03_no_newcomer_passes_a_line_in_strict_order(ctx: &Context) -> Check {
+async fn c03_no_new_claim_overtakes_a_fair_queue(ctx: &Context) -> Check {
     let name = name("line")?;
     let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
     ctx.one.granted(&holder).await?;
@@ -169,7 +169,7 @@ async fn c03_no_newcomer_passes_a_line_in_strict_order(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c03_no_newcomer_passes_who_has_waited_long(ctx: &Context) -> Check {
+async fn c03_no_new_claim_overtakes_a_long_waiter(ctx: &Context) -> Check {
     let name = name("line")?;
     let (holder, waiter) = (ctx.claim(&name), ctx.claim(&name));
     ctx.one.granted(&holder).await?;

@@ -6,19 +6,19 @@ use crate::context::{Context, name};
 use crate::{Check, ensure};
 
 super::cases! {
-    c01_a_claim_asked_again_repeats_its_grant [],
-    c01_a_claim_asked_again_by_another_client_is_the_same_claim [],
-    c01_a_repeat_prolongs_nothing [Expiry],
-    c01_a_repeated_run_is_the_same_run [],
-    c01_a_waiter_asked_again_keeps_its_place [Queue],
-    c01_a_waiter_whose_place_is_gone_takes_a_new_one_at_the_end [Queue, Expiry],
+    c01_a_retried_claim_repeats_its_grant [],
+    c01_a_retry_by_another_client_is_the_same_claim [],
+    c01_a_retry_does_not_extend_the_lease [Expiry],
+    c01_a_retry_repeats_its_token_range [],
+    c01_a_retried_waiter_keeps_its_position [Queue],
+    c01_an_expired_waiter_rejoins_at_the_end [Queue, Expiry],
     c01_a_released_id_is_spent [],
     c01_a_withdrawn_id_is_spent [Queue],
     c01_an_expired_id_is_spent [Expiry],
-    c01_an_id_whose_short_grant_ran_out_is_spent [Queue, PerClaim],
+    c01_an_id_whose_short_grant_expired_is_spent [Queue, PerClaim],
 }
 
-async fn c01_a_claim_asked_again_repeats_its_grant(ctx: &Context) -> Check {
+async fn c01_a_retried_claim_repeats_its_grant(ctx: &Context) -> Check {
     let claim = ctx.claim(&name("again")?);
     let first = ctx.one.granted(&claim).await?;
     for _ in 0..3 {
@@ -31,7 +31,7 @@ async fn c01_a_claim_asked_again_repeats_its_grant(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c01_a_claim_asked_again_by_another_client_is_the_same_claim(ctx: &Context) -> Check {
+async fn c01_a_retry_by_another_client_is_the_same_claim(ctx: &Context) -> Check {
     let claim = ctx.claim(&name("again")?);
     let first = ctx.one.granted(&claim).await?;
     let again = ctx.two.granted(&claim).await?;
@@ -45,7 +45,7 @@ async fn c01_a_claim_asked_again_by_another_client_is_the_same_claim(ctx: &Conte
     ctx.two.release_held(&claim).await
 }
 
-async fn c01_a_repeat_prolongs_nothing(ctx: &Context) -> Check {
+async fn c01_a_retry_does_not_extend_the_lease(ctx: &Context) -> Check {
     let ttl = ctx.short();
     let claim = Claim { ttl, ..ctx.claim(&name("repeat")?) };
     let asked = ctx.clock().now();
@@ -72,7 +72,7 @@ async fn c01_a_repeat_prolongs_nothing(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c01_a_repeated_run_is_the_same_run(ctx: &Context) -> Check {
+async fn c01_a_retry_repeats_its_token_range(ctx: &Context) -> Check {
     let claim = Claim { tokens: 5, ..ctx.claim(&name("run")?) };
     let first = ctx.one.granted(&claim).await?;
     let again = ctx.one.granted(&claim).await?;
@@ -83,7 +83,7 @@ async fn c01_a_repeated_run_is_the_same_run(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c01_a_waiter_asked_again_keeps_its_place(ctx: &Context) -> Check {
+async fn c01_a_retried_waiter_keeps_its_position(ctx: &Context) -> Check {
     let name = name("line")?;
     let (holder, early, late) = (ctx.claim(&name), ctx.fifo(&name), ctx.fifo(&name));
     ctx.one.granted(&holder).await?;
@@ -101,7 +101,7 @@ async fn c01_a_waiter_asked_again_keeps_its_place(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c01_a_waiter_whose_place_is_gone_takes_a_new_one_at_the_end(ctx: &Context) -> Check {
+async fn c01_an_expired_waiter_rejoins_at_the_end(ctx: &Context) -> Check {
     let name = name("line")?;
     let (holder, early, late) = (ctx.claim(&name), ctx.fifo(&name), ctx.fifo(&name));
     ctx.one.granted(&holder).await?;
@@ -163,7 +163,7 @@ async fn c01_an_expired_id_is_spent(ctx: &Context) -> Check {
     ctx.one.spent(&claim).await
 }
 
-async fn c01_an_id_whose_short_grant_ran_out_is_spent(ctx: &Context) -> Check {
+async fn c01_an_id_whose_short_grant_expired_is_spent(ctx: &Context) -> Check {
     let name = name("spent")?;
     let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
     ctx.one.granted(&holder).await?;

@@ -8,16 +8,16 @@ use crate::context::{Context, name};
 use crate::{Check, Failure, ensure};
 
 super::cases! {
-    c15_looking_leaves_no_trace [],
-    c15_looking_refreshes_no_place [Queue, Expiry],
+    c15_inspecting_changes_nothing [],
+    c15_inspecting_refreshes_no_waiter [Queue, Expiry],
     c15_holders_and_waiters_are_shown_as_they_are [Queue],
     c15_a_renewal_may_change_tenure_and_note [],
-    c15_what_has_run_out_is_not_shown [Expiry],
+    c15_expired_entries_are_not_shown [Expiry],
     c15_names_are_listed_in_order_by_prefix_and_by_page [],
-    close_gives_nothing_back [Second],
+    close_releases_no_lease [Second],
 }
 
-async fn c15_looking_leaves_no_trace(ctx: &Context) -> Check {
+async fn c15_inspecting_changes_nothing(ctx: &Context) -> Check {
     let name = name("nobody")?;
     for client in [&ctx.one, &ctx.two] {
         client.is_free(&name).await?;
@@ -38,7 +38,7 @@ async fn c15_looking_leaves_no_trace(ctx: &Context) -> Check {
     ctx.one.release_held(&claim).await
 }
 
-async fn c15_looking_refreshes_no_place(ctx: &Context) -> Check {
+async fn c15_inspecting_refreshes_no_waiter(ctx: &Context) -> Check {
     let name = name("places")?;
     let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
     ctx.one.granted(&holder).await?;
@@ -92,7 +92,7 @@ async fn c15_a_renewal_may_change_tenure_and_note(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c15_what_has_run_out_is_not_shown(ctx: &Context) -> Check {
+async fn c15_expired_entries_are_not_shown(ctx: &Context) -> Check {
     let claim = Claim { ttl: ctx.short(), ..ctx.claim(&name("expired")?) };
     ctx.one.granted(&claim).await?;
     ensure!(ctx.two.list("", None).await? == [claim.name.clone()], "a held lock must be listed");
@@ -126,7 +126,7 @@ async fn c15_names_are_listed_in_order_by_prefix_and_by_page(ctx: &Context) -> C
     Ok(())
 }
 
-async fn close_gives_nothing_back(ctx: &Context) -> Check {
+async fn close_releases_no_lease(ctx: &Context) -> Check {
     let claim = ctx.claim(&name("closed")?);
     ctx.two.granted(&claim).await?;
     ctx.soon("closing a store", ctx.two.close()).await??;

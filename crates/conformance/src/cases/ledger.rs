@@ -8,13 +8,13 @@ use crate::context::{Context, name};
 use crate::{Check, Failure, ensure};
 
 super::cases! {
-    ledger_a_mark_is_made_once [Ledger],
-    ledger_marks_differ_by_kind_name_and_key [Ledger],
-    ledger_a_mark_ends_by_itself [Ledger],
-    ledger_a_mark_can_be_taken_away [Ledger],
-    ledger_no_mark_is_taken_away_unheard [Ledger, OneCopy],
-    ledger_marks_are_read_newest_first [Ledger],
-    ledger_marks_are_no_locks [Ledger],
+    ledger_a_marker_is_written_once [Ledger],
+    ledger_markers_differ_by_kind_name_and_key [Ledger],
+    ledger_a_marker_expires [Ledger],
+    ledger_a_marker_can_be_removed [Ledger],
+    ledger_a_removed_marker_is_reported [Ledger, OneCopy],
+    ledger_markers_are_read_newest_first [Ledger],
+    ledger_markers_are_not_locks [Ledger],
     ledger_records_are_read_in_their_order [Ledger],
     ledger_the_newest_records_of_a_page [Ledger],
     ledger_the_last_thousand_records_are_kept [Ledger],
@@ -43,7 +43,7 @@ fn mark(ctx: &Context, name: &LockName, key: &str) -> Marker {
     }
 }
 
-async fn ledger_a_mark_is_made_once(ctx: &Context) -> Check {
+async fn ledger_a_marker_is_written_once(ctx: &Context) -> Check {
     let (one, two) = ledger(ctx)?;
     let first = mark(ctx, &name("report")?, "2025-06-03");
     ensure!(one.mark(&first).await? == MarkerOutcome::Made, "the first marker must be created");
@@ -61,7 +61,7 @@ async fn ledger_a_mark_is_made_once(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn ledger_marks_differ_by_kind_name_and_key(ctx: &Context) -> Check {
+async fn ledger_markers_differ_by_kind_name_and_key(ctx: &Context) -> Check {
     let (one, two) = ledger(ctx)?;
     let first = mark(ctx, &name("report")?, "k");
     let others = [
@@ -80,7 +80,7 @@ async fn ledger_marks_differ_by_kind_name_and_key(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn ledger_a_mark_ends_by_itself(ctx: &Context) -> Check {
+async fn ledger_a_marker_expires(ctx: &Context) -> Check {
     let (one, two) = ledger(ctx)?;
     let short = Marker { lasting: Duration::from_secs(1), ..mark(ctx, &name("report")?, "k") };
     one.mark(&short).await?;
@@ -88,7 +88,7 @@ async fn ledger_a_mark_ends_by_itself(ctx: &Context) -> Check {
     ctx.eventually("the expiry of a marker", short.lasting, again).await
 }
 
-async fn ledger_a_mark_can_be_taken_away(ctx: &Context) -> Check {
+async fn ledger_a_marker_can_be_removed(ctx: &Context) -> Check {
     let (one, two) = ledger(ctx)?;
     let mark = mark(ctx, &name("report")?, "k");
     one.mark(&mark).await?;
@@ -101,7 +101,7 @@ async fn ledger_a_mark_can_be_taken_away(ctx: &Context) -> Check {
 
 /// Races `unmark` against `mark`. A non-atomic read and delete would remove a marker created in between, and
 /// report that there was none.
-async fn ledger_no_mark_is_taken_away_unheard(ctx: &Context) -> Check {
+async fn ledger_a_removed_marker_is_reported(ctx: &Context) -> Check {
     let (one, two) = ledger(ctx)?;
     let wanted = mark(ctx, &name("report")?, "k");
     let makes = async {
@@ -125,7 +125,7 @@ async fn ledger_no_mark_is_taken_away_unheard(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn ledger_marks_are_read_newest_first(ctx: &Context) -> Check {
+async fn ledger_markers_are_read_newest_first(ctx: &Context) -> Check {
     let (one, two) = ledger(ctx)?;
     let name = name("report")?;
     for key in ["b", "a", "c"] {
@@ -139,7 +139,7 @@ async fn ledger_marks_are_read_newest_first(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn ledger_marks_are_no_locks(ctx: &Context) -> Check {
+async fn ledger_markers_are_not_locks(ctx: &Context) -> Check {
     let (one, _) = ledger(ctx)?;
     let name = name("report")?;
     one.mark(&mark(ctx, &name, "k")).await?;

@@ -12,23 +12,23 @@ use crate::retry::RetryingClaim;
 use crate::{Check, Failure, ensure};
 
 super::cases! {
-    c19_a_lease_that_ran_out_leaves_the_name_shut [LockDelay, Expiry],
-    c19_a_lease_that_was_given_back_leaves_it_open [LockDelay],
-    c19_a_lease_that_somebody_else_ended_leaves_it_open [LockDelay],
-    c19_the_least_counts_from_the_grant [LockDelay, Expiry],
+    c19_an_expired_lease_starts_the_lock_delay [LockDelay, Expiry],
+    c19_a_released_lease_starts_no_lock_delay [LockDelay],
+    c19_a_broken_lease_starts_no_lock_delay [LockDelay],
+    c19_the_minimum_hold_counts_from_the_grant [LockDelay, Expiry],
     c19_the_delay_counts_from_the_end [LockDelay, Expiry],
     c19_the_longer_of_both_counts [LockDelay, Expiry],
-    c19_without_one_the_name_is_free_at_once [LockDelay, Expiry],
-    c19_it_is_shown_before_anybody_has_asked_for_the_name [LockDelay, Expiry],
-    c19_who_waits_goes_when_it_opens [LockDelay, Expiry, Queue],
-    c19_who_looks_hears_that_it_opens [LockDelay, Expiry],
-    c19_a_waiter_that_died_with_its_grant_leaves_it_shut [LockDelay, PerClaim, Queue],
-    c19_a_place_that_lapses_leaves_nothing [LockDelay, Expiry, Queue],
-    c19_readers_who_live_go_on [LockDelay, Expiry, LockModes],
-    c19_a_shorter_one_opens_nothing_early [LockDelay, Expiry, Cooldown, LockModes],
-    c19_a_lease_that_went_to_another_owner_leaves_nothing [LockDelay, Expiry, Transfer],
-    c19_the_name_is_shut_for_several_at_once_too [LockDelay, Expiry, Batch],
-    c19_more_waits_for_it [LockDelay, Expiry, LockModes, Conversion],
+    c19_without_a_lock_delay_the_lock_is_free_at_once [LockDelay, Expiry],
+    c19_a_lock_delay_is_shown_before_any_new_claim [LockDelay, Expiry],
+    c19_a_waiter_is_granted_when_the_delay_ends [LockDelay, Expiry, Queue],
+    c19_a_watcher_is_woken_when_the_delay_ends [LockDelay, Expiry],
+    c19_an_expired_short_grant_starts_the_lock_delay [LockDelay, PerClaim, Queue],
+    c19_an_expired_waiter_starts_no_lock_delay [LockDelay, Expiry, Queue],
+    c19_live_readers_keep_their_leases [LockDelay, Expiry, LockModes],
+    c19_a_shorter_delay_does_not_end_a_cooldown [LockDelay, Expiry, Cooldown, LockModes],
+    c19_a_transferred_lease_starts_no_lock_delay [LockDelay, Expiry, Transfer],
+    c19_a_lock_delay_blocks_a_batch [LockDelay, Expiry, Batch],
+    c19_an_upgrade_waits_for_the_lock_delay [LockDelay, Expiry, LockModes, Conversion],
 }
 
 fn delayed(delay: Duration) -> LockDelay {
@@ -87,7 +87,7 @@ async fn expect_cooldown(ctx: &Context, claim: &Claim) -> Check<Cooldown> {
     Ok(cooldown)
 }
 
-async fn c19_a_lease_that_ran_out_leaves_the_name_shut(ctx: &Context) -> Check {
+async fn c19_an_expired_lease_starts_the_lock_delay(ctx: &Context) -> Check {
     let (claim, asked) = abandoned_lease(ctx, "shut", delayed(ctx.cooldown())).await?;
     await_cooldown(ctx, &claim).await?;
     let cooldown = expect_cooldown(ctx, &claim).await?;
@@ -101,21 +101,21 @@ async fn c19_a_lease_that_ran_out_leaves_the_name_shut(ctx: &Context) -> Check {
     ctx.one.spent(&claim).await
 }
 
-async fn c19_a_lease_that_was_given_back_leaves_it_open(ctx: &Context) -> Check {
+async fn c19_a_released_lease_starts_no_lock_delay(ctx: &Context) -> Check {
     let aftermath = LockDelay { delay: ctx.long(), at_least: ctx.long() };
     let (claim, _) = abandoned_lease(ctx, "clean", aftermath).await?;
     ctx.one.release_held(&claim).await?;
     ctx.two.granted(&ctx.attempt(&claim.name)).await.map(drop)
 }
 
-async fn c19_a_lease_that_somebody_else_ended_leaves_it_open(ctx: &Context) -> Check {
+async fn c19_a_broken_lease_starts_no_lock_delay(ctx: &Context) -> Check {
     let (claim, _) = abandoned_lease(ctx, "broken", delayed(ctx.long())).await?;
     let ended = ctx.two.end(&claim).await?;
     ensure!(ended == Release::Released, "any client may release by id: {ended:?}");
     ctx.two.granted(&ctx.attempt(&claim.name)).await.map(drop)
 }
 
-async fn c19_the_least_counts_from_the_grant(ctx: &Context) -> Check {
+async fn c19_the_minimum_hold_counts_from_the_grant(ctx: &Context) -> Check {
     let at_least = ctx.short() + ctx.cooldown();
     let aftermath = LockDelay { delay: Duration::ZERO, at_least };
     let (claim, asked) = abandoned_lease(ctx, "least", aftermath).await?;
@@ -178,7 +178,7 @@ async fn c19_the_longer_of_both_counts(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c19_without_one_the_name_is_free_at_once(ctx: &Context) -> Check {
+async fn c19_without_a_lock_delay_the_lock_is_free_at_once(ctx: &Context) -> Check {
     let (claim, _) = abandoned_lease(ctx, "free", LockDelay::NONE).await?;
     await_expiry(ctx, &claim).await?;
     let seen = ctx.two.is_free(&claim.name).await?;
@@ -186,7 +186,7 @@ async fn c19_without_one_the_name_is_free_at_once(ctx: &Context) -> Check {
     ctx.two.granted(&ctx.attempt(&claim.name)).await.map(drop)
 }
 
-async fn c19_it_is_shown_before_anybody_has_asked_for_the_name(ctx: &Context) -> Check {
+async fn c19_a_lock_delay_is_shown_before_any_new_claim(ctx: &Context) -> Check {
     let (claim, _) = abandoned_lease(ctx, "shown", delayed(ctx.cooldown())).await?;
     await_cooldown(ctx, &claim).await?;
     // The end of a session is not recorded, so until a claim does, the delay counts from the latest possible end.
@@ -209,7 +209,7 @@ async fn c19_it_is_shown_before_anybody_has_asked_for_the_name(ctx: &Context) ->
     ctx.two.granted(&ctx.attempt(&claim.name)).await.map(drop)
 }
 
-async fn c19_who_waits_goes_when_it_opens(ctx: &Context) -> Check {
+async fn c19_a_waiter_is_granted_when_the_delay_ends(ctx: &Context) -> Check {
     let (claim, asked) = abandoned_lease(ctx, "line", delayed(ctx.cooldown())).await?;
     let (first, second) = (ctx.fifo(&claim.name), ctx.fifo(&claim.name));
     ctx.two.waits(&first).await?;
@@ -252,7 +252,7 @@ async fn c19_who_waits_goes_when_it_opens(ctx: &Context) -> Check {
 
 /// No operation sweeps the queue, so the cooldown is never stored. An observer must still be woken at its
 /// start and at its end.
-async fn c19_who_looks_hears_that_it_opens(ctx: &Context) -> Check {
+async fn c19_a_watcher_is_woken_when_the_delay_ends(ctx: &Context) -> Check {
     // Longer than the steps by which a frozen clock is advanced to the end of the lease.
     let delay = ctx.cooldown().max(ctx.short() / 4);
     let (claim, _) = abandoned_lease(ctx, "look", delayed(delay)).await?;
@@ -278,7 +278,7 @@ async fn c19_who_looks_hears_that_it_opens(ctx: &Context) -> Check {
 }
 
 /// The store cannot know whether the waiter ever saw its grant.
-async fn c19_a_waiter_that_died_with_its_grant_leaves_it_shut(ctx: &Context) -> Check {
+async fn c19_an_expired_short_grant_starts_the_lock_delay(ctx: &Context) -> Check {
     let name = name("waiter")?;
     let holder = ctx.claim(&name);
     let waiter = Claim { aftermath: delayed(ctx.cooldown()), ..ctx.fifo(&name) };
@@ -295,7 +295,7 @@ async fn c19_a_waiter_that_died_with_its_grant_leaves_it_shut(ctx: &Context) -> 
     Ok(())
 }
 
-async fn c19_a_place_that_lapses_leaves_nothing(ctx: &Context) -> Check {
+async fn c19_an_expired_waiter_starts_no_lock_delay(ctx: &Context) -> Check {
     let name = name("place")?;
     let holder = ctx.claim(&name);
     ctx.one.granted(&holder).await?;
@@ -306,7 +306,7 @@ async fn c19_a_place_that_lapses_leaves_nothing(ctx: &Context) -> Check {
     ctx.two.granted(&ctx.attempt(&name)).await.map(drop)
 }
 
-async fn c19_readers_who_live_go_on(ctx: &Context) -> Check {
+async fn c19_live_readers_keep_their_leases(ctx: &Context) -> Check {
     let name = name("readers")?;
     let lives = Claim { share: LockMode::SHARED, ttl: 2 * ctx.short(), ..ctx.claim(&name) };
     let abandoned_lease =
@@ -323,7 +323,7 @@ async fn c19_readers_who_live_go_on(ctx: &Context) -> Check {
     ctx.one.release_held(&lives).await
 }
 
-async fn c19_a_shorter_one_opens_nothing_early(ctx: &Context) -> Check {
+async fn c19_a_shorter_delay_does_not_end_a_cooldown(ctx: &Context) -> Check {
     let name = name("longer")?;
     let share = LockMode::SHARED;
     let abandoned_lease =
@@ -338,7 +338,7 @@ async fn c19_a_shorter_one_opens_nothing_early(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c19_a_lease_that_went_to_another_owner_leaves_nothing(ctx: &Context) -> Check {
+async fn c19_a_transferred_lease_starts_no_lock_delay(ctx: &Context) -> Check {
     let (old, _) = abandoned_lease(ctx, "heir", delayed(ctx.long())).await?;
     let successor = Claim { succeeds: Some(old.id), ..ctx.attempt(&old.name) };
     ctx.two.granted(&successor).await?;
@@ -356,7 +356,7 @@ async fn c19_a_lease_that_went_to_another_owner_leaves_nothing(ctx: &Context) ->
     Ok(())
 }
 
-async fn c19_the_name_is_shut_for_several_at_once_too(ctx: &Context) -> Check {
+async fn c19_a_lock_delay_blocks_a_batch(ctx: &Context) -> Check {
     let (claim, _) = abandoned_lease(ctx, "several", delayed(ctx.long())).await?;
     await_expiry(ctx, &claim).await?;
     let step = [ctx.attempt(&name("free")?), ctx.attempt(&claim.name)];
@@ -366,7 +366,7 @@ async fn c19_the_name_is_shut_for_several_at_once_too(ctx: &Context) -> Check {
 }
 
 /// The dead reader's work may still be running, which is the reason for the lock delay.
-async fn c19_more_waits_for_it(ctx: &Context) -> Check {
+async fn c19_an_upgrade_waits_for_the_lock_delay(ctx: &Context) -> Check {
     let name = name("more")?;
     let abandoned_lease = Claim {
         share: LockMode::SHARED,

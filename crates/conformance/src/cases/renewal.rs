@@ -8,21 +8,21 @@ use crate::retry::RetryingClaim;
 use crate::{Check, Failure, ensure};
 
 super::cases! {
-    c07_a_grant_holds_from_when_it_was_asked_for [Expiry],
-    c07_a_renewed_lease_holds_from_when_the_renewal_was_asked_for [Expiry],
-    c07_a_repeat_says_what_is_left [Expiry],
+    c07_a_grant_counts_from_its_request [Expiry],
+    c07_a_renewal_counts_from_its_request [Expiry],
+    c07_a_retry_reports_the_remaining_ttl [Expiry],
     c08_a_renewal_keeps_a_lease [Expiry],
-    c08_a_renewal_of_what_was_released_is_lost [],
-    c08_a_renewal_of_what_expired_is_lost [Expiry],
-    c08_a_renewal_of_what_somebody_else_has_now_is_lost [Expiry],
-    c08_a_renewal_of_a_waiter_is_lost_and_keeps_its_place [Queue],
+    c08_renewing_a_released_lease_reports_a_loss [],
+    c08_renewing_an_expired_lease_reports_a_loss [Expiry],
+    c08_renewing_a_replaced_lease_reports_a_loss [Expiry],
+    c08_renewing_a_waiter_reports_a_loss_and_keeps_its_position [Queue],
     c08_a_renewal_never_creates [],
-    c08_a_renewal_of_one_claim_prolongs_no_other [Expiry],
+    c08_a_renewal_extends_no_other_lease [Expiry],
     c08_a_batch_is_answered_in_its_order [],
     c08_an_empty_batch_has_no_answers [],
-    c12_nobody_else_releases_a_lease [],
-    c12_nobody_else_renews_a_lease [],
-    c12_a_release_of_what_ran_out_does_not_end_the_next_lease [Expiry],
+    c12_another_id_cannot_release_a_lease [],
+    c12_another_id_cannot_renew_a_lease [],
+    c12_releasing_an_expired_lease_does_not_end_the_next [Expiry],
     c12_a_release_names_its_own_lock_only [],
 }
 
@@ -40,7 +40,7 @@ async fn holds(
     ctx.two.release_held(&attempt.claim()).await
 }
 
-async fn c07_a_grant_holds_from_when_it_was_asked_for(ctx: &Context) -> Check {
+async fn c07_a_grant_counts_from_its_request(ctx: &Context) -> Check {
     let claim = Claim { ttl: ctx.short(), ..ctx.claim(&name("ttl")?) };
     let asked = ctx.clock().now();
     let grant = ctx.one.granted(&claim).await?;
@@ -48,7 +48,7 @@ async fn c07_a_grant_holds_from_when_it_was_asked_for(ctx: &Context) -> Check {
     holds(ctx, &claim, asked, grant.ttl).await
 }
 
-async fn c07_a_renewed_lease_holds_from_when_the_renewal_was_asked_for(ctx: &Context) -> Check {
+async fn c07_a_renewal_counts_from_its_request(ctx: &Context) -> Check {
     let claim = Claim { ttl: ctx.short(), ..ctx.claim(&name("ttl")?) };
     let token = ctx.one.granted(&claim).await?.token;
     ctx.advance(claim.ttl / 3).await;
@@ -57,7 +57,7 @@ async fn c07_a_renewed_lease_holds_from_when_the_renewal_was_asked_for(ctx: &Con
     holds(ctx, &claim, asked, ttl).await
 }
 
-async fn c07_a_repeat_says_what_is_left(ctx: &Context) -> Check {
+async fn c07_a_retry_reports_the_remaining_ttl(ctx: &Context) -> Check {
     let claim = Claim { ttl: ctx.short(), ..ctx.claim(&name("ttl")?) };
     ctx.one.granted(&claim).await?;
     ctx.advance(claim.ttl / 3).await;
@@ -97,7 +97,7 @@ async fn is_lost(ctx: &Context, claim: &Claim, token: Token) -> Check {
     Ok(())
 }
 
-async fn c08_a_renewal_of_what_was_released_is_lost(ctx: &Context) -> Check {
+async fn c08_renewing_a_released_lease_reports_a_loss(ctx: &Context) -> Check {
     let claim = ctx.claim(&name("released")?);
     let token = ctx.one.granted(&claim).await?.token;
     ctx.two.release_held(&claim).await?;
@@ -111,7 +111,7 @@ async fn expires(ctx: &Context, claim: &Claim) -> Check {
     ctx.eventually("the expiry of an unrenewed lease", claim.ttl, gone).await
 }
 
-async fn c08_a_renewal_of_what_expired_is_lost(ctx: &Context) -> Check {
+async fn c08_renewing_an_expired_lease_reports_a_loss(ctx: &Context) -> Check {
     let claim = Claim { ttl: ctx.short(), ..ctx.claim(&name("expired")?) };
     let token = ctx.one.granted(&claim).await?.token;
     expires(ctx, &claim).await?;
@@ -121,7 +121,7 @@ async fn c08_a_renewal_of_what_expired_is_lost(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c08_a_renewal_of_what_somebody_else_has_now_is_lost(ctx: &Context) -> Check {
+async fn c08_renewing_a_replaced_lease_reports_a_loss(ctx: &Context) -> Check {
     let claim = Claim { ttl: ctx.short(), ..ctx.claim(&name("superseded")?) };
     let token = ctx.one.granted(&claim).await?.token;
     expires(ctx, &claim).await?;
@@ -134,7 +134,7 @@ async fn c08_a_renewal_of_what_somebody_else_has_now_is_lost(ctx: &Context) -> C
     Ok(())
 }
 
-async fn c08_a_renewal_of_a_waiter_is_lost_and_keeps_its_place(ctx: &Context) -> Check {
+async fn c08_renewing_a_waiter_reports_a_loss_and_keeps_its_position(ctx: &Context) -> Check {
     let name = name("waiter")?;
     let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
     let token = ctx.one.granted(&holder).await?.token;
@@ -157,7 +157,7 @@ async fn c08_a_renewal_never_creates(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c08_a_renewal_of_one_claim_prolongs_no_other(ctx: &Context) -> Check {
+async fn c08_a_renewal_extends_no_other_lease(ctx: &Context) -> Check {
     // Same owner and same client, so a store that only renewed the session would keep both.
     let ttl = ctx.short();
     let renewed = Claim { ttl, ..ctx.claim(&name("one")?) };
@@ -204,7 +204,7 @@ async fn c08_an_empty_batch_has_no_answers(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c12_nobody_else_releases_a_lease(ctx: &Context) -> Check {
+async fn c12_another_id_cannot_release_a_lease(ctx: &Context) -> Check {
     let holder = ctx.claim(&name("mine")?);
     let token = ctx.one.granted(&holder).await?.token;
     // Use the same owner, because only the id may count.
@@ -218,7 +218,7 @@ async fn c12_nobody_else_releases_a_lease(ctx: &Context) -> Check {
     ctx.one.release_held(&holder).await
 }
 
-async fn c12_nobody_else_renews_a_lease(ctx: &Context) -> Check {
+async fn c12_another_id_cannot_renew_a_lease(ctx: &Context) -> Check {
     let holder = ctx.claim(&name("mine")?);
     let token = ctx.one.granted(&holder).await?.token;
     let other_claim = Claim { owner: holder.owner.clone(), ..ctx.claim(&holder.name) };
@@ -229,7 +229,7 @@ async fn c12_nobody_else_renews_a_lease(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c12_a_release_of_what_ran_out_does_not_end_the_next_lease(ctx: &Context) -> Check {
+async fn c12_releasing_an_expired_lease_does_not_end_the_next(ctx: &Context) -> Check {
     let first = Claim { ttl: ctx.short(), ..ctx.claim(&name("late")?) };
     ctx.one.granted(&first).await?;
     expires(ctx, &first).await?;

@@ -9,12 +9,12 @@ use crate::{Check, Failure, ensure};
 super::cases! {
     c04_tokens_rise_across_releases [],
     c04_tokens_rise_across_expiry [Expiry],
-    c04_tokens_rise_across_an_emptied_line [Queue],
-    c04_tokens_rise_among_holders_together [LockModes],
+    c04_tokens_rise_across_an_emptied_queue [Queue],
+    c04_tokens_rise_among_concurrent_holders [LockModes],
     c04_tokens_rise_although_the_wall_clock_steps_back [Counter, Stepping],
     c04_tokens_are_above_what_the_client_has_seen [Counter],
-    c04_a_client_gone_mad_does_not_use_up_the_scale [Counter],
-    c04_the_token_after_a_run_is_above_all_of_it [],
+    c04_a_faulty_client_cannot_exhaust_the_tokens [Counter],
+    c04_the_next_token_is_above_a_granted_range [],
     c04_a_proposal_is_granted_only_above_the_counter [Counter],
     c04_a_holder_may_raise_its_proposal [Counter],
     c04_a_proposal_far_ahead_of_the_clock_is_refused [Counter],
@@ -50,7 +50,7 @@ async fn c04_tokens_rise_across_expiry(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c04_tokens_rise_across_an_emptied_line(ctx: &Context) -> Check {
+async fn c04_tokens_rise_across_an_emptied_queue(ctx: &Context) -> Check {
     let name = name("tokens")?;
     let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
     let first = ctx.one.granted(&holder).await?.token;
@@ -67,7 +67,7 @@ async fn c04_tokens_rise_across_an_emptied_line(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c04_tokens_rise_among_holders_together(ctx: &Context) -> Check {
+async fn c04_tokens_rise_among_concurrent_holders(ctx: &Context) -> Check {
     let name = name("tokens")?;
     let mut last = None;
     for round in 0..5 {
@@ -109,7 +109,7 @@ async fn c04_tokens_are_above_what_the_client_has_seen(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c04_a_client_gone_mad_does_not_use_up_the_scale(ctx: &Context) -> Check {
+async fn c04_a_faulty_client_cannot_exhaust_the_tokens(ctx: &Context) -> Check {
     let name = name("tokens")?;
     let bogus = Token::new((1 << 53) - 2);
     let claim = Claim { seen: bogus, ..ctx.attempt(&name) };
@@ -120,7 +120,7 @@ async fn c04_a_client_gone_mad_does_not_use_up_the_scale(ctx: &Context) -> Check
     Ok(())
 }
 
-async fn c04_the_token_after_a_run_is_above_all_of_it(ctx: &Context) -> Check {
+async fn c04_the_next_token_is_above_a_granted_range(ctx: &Context) -> Check {
     let name = name("tokens")?;
     let mut last: Option<Token> = None;
     for _ in 0..4 {

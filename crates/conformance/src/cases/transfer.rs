@@ -10,19 +10,19 @@ use crate::context::{Context, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {
-    c18_the_heir_holds_with_a_new_token_and_the_full_ttl [Transfer],
+    c18_the_successor_gets_a_new_token_and_the_full_ttl [Transfer],
     c18_the_name_is_never_free_in_between [Transfer, Queue],
     c18_the_old_owner_holds_no_longer [Transfer],
-    c18_the_old_owner_hears_of_it [Transfer],
-    c18_asked_again_it_is_the_same_claim [Transfer],
-    c18_of_what_holds_nothing_there_is_nothing_to_take_over [Transfer],
-    c18_what_was_spent_takes_nothing_over_later [Transfer, Queue],
-    c18_an_heir_that_waited_leaves_its_place [Transfer, Queue],
-    c18_an_heir_has_heirs [Transfer],
-    c18_a_late_heir_takes_nothing_over [Transfer],
-    c18_the_share_goes_over_as_it_is [Transfer, LockModes],
-    c18_a_wish_does_not_go_over [Transfer, LockModes, Conversion],
-    c18_a_lost_reply_is_cured_by_asking_again [Transfer],
+    c18_the_old_owner_is_woken [Transfer],
+    c18_a_retry_is_the_same_claim [Transfer],
+    c18_only_a_held_lease_can_be_transferred [Transfer],
+    c18_a_spent_id_cannot_take_over_later [Transfer, Queue],
+    c18_a_waiting_successor_leaves_the_queue [Transfer, Queue],
+    c18_a_successor_can_transfer_again [Transfer],
+    c18_a_late_transfer_is_not_executed [Transfer],
+    c18_a_transfer_keeps_the_lock_mode [Transfer, LockModes],
+    c18_a_pending_upgrade_is_not_transferred [Transfer, LockModes, Conversion],
+    c18_a_lost_reply_can_be_retried [Transfer],
     c18_dropped_at_any_poll_one_of_the_two_holds [Transfer],
 }
 
@@ -32,7 +32,7 @@ fn successor(ctx: &Context, old: &Claim) -> Claim {
     Claim { succeeds: Some(old.id), share: old.share, owner, ..ctx.attempt(&old.name) }
 }
 
-async fn c18_the_heir_holds_with_a_new_token_and_the_full_ttl(ctx: &Context) -> Check {
+async fn c18_the_successor_gets_a_new_token_and_the_full_ttl(ctx: &Context) -> Check {
     let old = Claim { tokens: 5, ..ctx.claim(&name("heir")?) };
     let before = ctx.one.granted(&old).await?;
     ctx.advance(ctx.long() / 50).await;
@@ -80,7 +80,7 @@ async fn c18_the_old_owner_holds_no_longer(ctx: &Context) -> Check {
     ctx.two.release_held(&new).await
 }
 
-async fn c18_the_old_owner_hears_of_it(ctx: &Context) -> Check {
+async fn c18_the_old_owner_is_woken(ctx: &Context) -> Check {
     let old = ctx.claim(&name("heir")?);
     let cursor = ctx.two.claim(&old).await?.cursor;
     let new = successor(ctx, &old);
@@ -88,7 +88,7 @@ async fn c18_the_old_owner_hears_of_it(ctx: &Context) -> Check {
     ctx.two.spent(&old).await
 }
 
-async fn c18_asked_again_it_is_the_same_claim(ctx: &Context) -> Check {
+async fn c18_a_retry_is_the_same_claim(ctx: &Context) -> Check {
     let old = ctx.claim(&name("heir")?);
     ctx.one.granted(&old).await?;
     let new = successor(ctx, &old);
@@ -102,7 +102,7 @@ async fn c18_asked_again_it_is_the_same_claim(ctx: &Context) -> Check {
     ctx.two.spent(&new).await
 }
 
-async fn c18_of_what_holds_nothing_there_is_nothing_to_take_over(ctx: &Context) -> Check {
+async fn c18_only_a_held_lease_can_be_transferred(ctx: &Context) -> Check {
     let old = ctx.claim(&name("heir")?);
     // Three predecessors that hold nothing: never claimed, released, and replaced by another holder.
     ctx.two.spent(&successor(ctx, &old)).await?;
@@ -124,7 +124,7 @@ async fn c18_of_what_holds_nothing_there_is_nothing_to_take_over(ctx: &Context) 
 }
 
 /// Otherwise a delayed duplicate of the request would take over a lease that no client renews.
-async fn c18_what_was_spent_takes_nothing_over_later(ctx: &Context) -> Check {
+async fn c18_a_spent_id_cannot_take_over_later(ctx: &Context) -> Check {
     let name = name("heir")?;
     let (holder, old) = (ctx.claim(&name), ctx.fifo(&name));
     ctx.one.granted(&holder).await?;
@@ -137,7 +137,7 @@ async fn c18_what_was_spent_takes_nothing_over_later(ctx: &Context) -> Check {
     ctx.one.release_held(&old).await
 }
 
-async fn c18_an_heir_that_waited_leaves_its_place(ctx: &Context) -> Check {
+async fn c18_a_waiting_successor_leaves_the_queue(ctx: &Context) -> Check {
     let name = name("heir")?;
     let (old, waiter, last) = (ctx.claim(&name), ctx.fifo(&name), ctx.fifo(&name));
     ctx.one.granted(&old).await?;
@@ -153,7 +153,7 @@ async fn c18_an_heir_that_waited_leaves_its_place(ctx: &Context) -> Check {
     ctx.one.granted(&last).await.map(drop)
 }
 
-async fn c18_an_heir_has_heirs(ctx: &Context) -> Check {
+async fn c18_a_successor_can_transfer_again(ctx: &Context) -> Check {
     let mut holder = ctx.claim(&name("heir")?);
     let mut token = ctx.one.granted(&holder).await?.token;
     for round in 0..5 {
@@ -167,7 +167,7 @@ async fn c18_an_heir_has_heirs(ctx: &Context) -> Check {
     ctx.one.is_free(&holder.name).await.map(drop)
 }
 
-async fn c18_a_late_heir_takes_nothing_over(ctx: &Context) -> Check {
+async fn c18_a_late_transfer_is_not_executed(ctx: &Context) -> Check {
     let old = ctx.claim(&name("heir")?);
     ctx.one.granted(&old).await?;
     let not_after = ctx.one.inspect(&old.name).await?.server_time;
@@ -181,7 +181,7 @@ async fn c18_a_late_heir_takes_nothing_over(ctx: &Context) -> Check {
     ctx.one.release_held(&old).await
 }
 
-async fn c18_the_share_goes_over_as_it_is(ctx: &Context) -> Check {
+async fn c18_a_transfer_keeps_the_lock_mode(ctx: &Context) -> Check {
     let old = acquire(&ctx.one, ctx, "heir", LockMode::SHARED).await?;
     let other = reader(ctx, "heir")?;
     ctx.one.granted(&other).await?;
@@ -197,7 +197,7 @@ async fn c18_the_share_goes_over_as_it_is(ctx: &Context) -> Check {
     ctx.one.release_held(&other).await
 }
 
-async fn c18_a_wish_does_not_go_over(ctx: &Context) -> Check {
+async fn c18_a_pending_upgrade_is_not_transferred(ctx: &Context) -> Check {
     let plain = acquire(&ctx.one, ctx, "heir", LockMode::SHARED).await?;
     let old = acquire(&ctx.one, ctx, "heir", LockMode::UPGRADEABLE).await?;
     let upgrade = converted(&old, LockMode::EXCLUSIVE);
@@ -215,7 +215,7 @@ async fn c18_a_wish_does_not_go_over(ctx: &Context) -> Check {
     ctx.one.granted(&converted(&new, LockMode::EXCLUSIVE)).await.map(drop)
 }
 
-async fn c18_a_lost_reply_is_cured_by_asking_again(ctx: &Context) -> Check {
+async fn c18_a_lost_reply_can_be_retried(ctx: &Context) -> Check {
     let (chaos, client) = chaos(ctx);
     for fault in [InjectedFault::LosesReply, InjectedFault::LosesRequest] {
         let old = ctx.claim(&name("heir")?);

@@ -8,8 +8,8 @@ use crate::{Check, ensure};
 
 super::cases! {
     c02_a_try_takes_a_free_name [],
-    c02_a_failed_try_leaves_no_place [],
-    c02_a_failed_try_stands_in_nobodys_way [Queue],
+    c02_a_failed_try_leaves_no_queue_entry [],
+    c02_a_failed_try_blocks_no_other_claim [Queue],
     c02_a_try_may_be_tried_again [],
 }
 
@@ -20,7 +20,7 @@ async fn c02_a_try_takes_a_free_name(ctx: &Context) -> Check {
     ctx.one.release_held(&attempt).await
 }
 
-async fn c02_a_failed_try_leaves_no_place(ctx: &Context) -> Check {
+async fn c02_a_failed_try_leaves_no_queue_entry(ctx: &Context) -> Check {
     let name = name("taken")?;
     let holder = ctx.claim(&name);
     ctx.one.granted(&holder).await?;
@@ -36,7 +36,7 @@ async fn c02_a_failed_try_leaves_no_place(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c02_a_failed_try_stands_in_nobodys_way(ctx: &Context) -> Check {
+async fn c02_a_failed_try_blocks_no_other_claim(ctx: &Context) -> Check {
     let name = name("taken")?;
     let (holder, attempt, next) = (ctx.claim(&name), ctx.attempt(&name), ctx.fifo(&name));
     ctx.one.granted(&holder).await?;

@@ -9,21 +9,21 @@ use crate::context::{Context, name};
 use crate::{Check, Failure, ensure};
 
 super::cases! {
-    c17_more_gets_a_new_token_and_no_more_time [Conversion, LockModes],
-    c17_a_renewal_under_way_knows_the_old_token_only [Conversion, LockModes],
-    c17_more_asked_again_repeats_its_grant [Conversion, LockModes],
-    c17_more_waits_for_the_other_holders [Conversion, LockModes],
-    c17_who_waits_for_more_holds_meanwhile [Conversion, LockModes],
-    c17_the_wait_for_more_ends_with_a_release [Conversion, LockModes],
-    c17_the_wait_for_more_ends_with_a_step_down [Conversion, LockModes],
-    c17_the_wait_for_more_ends_when_the_lease_in_the_way_runs_out [Conversion, LockModes, Expiry],
-    c17_a_newcomer_stands_back_for_a_wish [Conversion, LockModes],
-    c17_a_wish_goes_before_the_line [Conversion, LockModes, Queue],
-    c17_a_wish_given_up_lets_the_others_go [Conversion, LockModes, Queue],
-    c17_a_wish_ends_with_its_lease [Conversion, LockModes, Queue],
-    c17_a_wish_is_shown [Conversion, LockModes],
-    c17_a_try_for_more_leaves_no_wish [Conversion, LockModes],
-    c17_more_waits_until_a_shut_name_opens [Conversion, LockModes, Cooldown],
+    c17_an_upgrade_gets_a_new_token_and_keeps_its_expiry [Conversion, LockModes],
+    c17_a_renewal_with_the_old_token_succeeds [Conversion, LockModes],
+    c17_a_retried_upgrade_repeats_its_grant [Conversion, LockModes],
+    c17_an_upgrade_waits_for_the_other_holders [Conversion, LockModes],
+    c17_a_pending_upgrade_keeps_its_lease [Conversion, LockModes],
+    c17_the_wait_for_an_upgrade_ends_with_a_release [Conversion, LockModes],
+    c17_the_wait_for_an_upgrade_ends_with_a_downgrade [Conversion, LockModes],
+    c17_the_wait_for_an_upgrade_ends_with_an_expiry [Conversion, LockModes, Expiry],
+    c17_a_new_claim_yields_to_a_pending_upgrade [Conversion, LockModes],
+    c17_a_pending_upgrade_precedes_the_queue [Conversion, LockModes, Queue],
+    c17_a_withdrawn_upgrade_admits_the_waiters [Conversion, LockModes, Queue],
+    c17_a_pending_upgrade_ends_with_its_lease [Conversion, LockModes, Queue],
+    c17_a_pending_upgrade_is_shown [Conversion, LockModes],
+    c17_a_tried_upgrade_does_not_stay_pending [Conversion, LockModes],
+    c17_an_upgrade_waits_for_a_cooldown [Conversion, LockModes, Cooldown],
 }
 
 /// An upgradeable reader on the second client that wants to write, and a plain reader on the first that
@@ -41,7 +41,7 @@ async fn blocked_upgrade(ctx: &Context, text: &str) -> Check<BlockedUpgrade> {
     Ok(BlockedUpgrade { plain, upgradeable, writer })
 }
 
-async fn c17_more_gets_a_new_token_and_no_more_time(ctx: &Context) -> Check {
+async fn c17_an_upgrade_gets_a_new_token_and_keeps_its_expiry(ctx: &Context) -> Check {
     let upgradeable = Claim { share: LockMode::UPGRADEABLE, tokens: 3, ..ctx.claim(&name("rw")?) };
     let before = ctx.one.granted(&upgradeable).await?;
     ctx.advance(std::time::Duration::from_millis(20)).await;
@@ -61,7 +61,7 @@ async fn c17_more_gets_a_new_token_and_no_more_time(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c17_a_renewal_under_way_knows_the_old_token_only(ctx: &Context) -> Check {
+async fn c17_a_renewal_with_the_old_token_succeeds(ctx: &Context) -> Check {
     let upgradeable = acquire(&ctx.one, ctx, "rw", LockMode::UPGRADEABLE).await?;
     let old = ctx.one.granted(&upgradeable).await?.token;
     let writer = converted(&upgradeable, LockMode::EXCLUSIVE);
@@ -75,7 +75,7 @@ async fn c17_a_renewal_under_way_knows_the_old_token_only(ctx: &Context) -> Chec
     Ok(())
 }
 
-async fn c17_more_asked_again_repeats_its_grant(ctx: &Context) -> Check {
+async fn c17_a_retried_upgrade_repeats_its_grant(ctx: &Context) -> Check {
     let upgradeable = acquire(&ctx.one, ctx, "rw", LockMode::UPGRADEABLE).await?;
     let writer = converted(&upgradeable, LockMode::EXCLUSIVE);
     let first = ctx.one.granted(&writer).await?;
@@ -86,7 +86,7 @@ async fn c17_more_asked_again_repeats_its_grant(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c17_more_waits_for_the_other_holders(ctx: &Context) -> Check {
+async fn c17_an_upgrade_waits_for_the_other_holders(ctx: &Context) -> Check {
     let BlockedUpgrade { plain, writer, .. } = blocked_upgrade(ctx, "rw").await?;
     let second = reader(ctx, "rw")?;
     ctx.one.granted(&second).await?;
@@ -101,7 +101,7 @@ async fn c17_more_waits_for_the_other_holders(ctx: &Context) -> Check {
     ctx.two.granted(&writer).await.map(drop)
 }
 
-async fn c17_who_waits_for_more_holds_meanwhile(ctx: &Context) -> Check {
+async fn c17_a_pending_upgrade_keeps_its_lease(ctx: &Context) -> Check {
     let BlockedUpgrade { plain, upgradeable, writer } = blocked_upgrade(ctx, "rw").await?;
     let token = ctx.two.granted(&upgradeable).await?.token;
     ctx.two.waits(&writer).await?;
@@ -115,7 +115,7 @@ async fn c17_who_waits_for_more_holds_meanwhile(ctx: &Context) -> Check {
     ctx.two.granted(&writer).await.map(drop)
 }
 
-async fn c17_the_wait_for_more_ends_with_a_release(ctx: &Context) -> Check {
+async fn c17_the_wait_for_an_upgrade_ends_with_a_release(ctx: &Context) -> Check {
     let BlockedUpgrade { plain, writer, .. } = blocked_upgrade(ctx, "during").await?;
     let cursor = ctx.two.waits(&writer).await?;
     wakes(ctx, &writer, &cursor, async { ctx.one.release_held(&plain).await }).await?;
@@ -127,7 +127,7 @@ async fn c17_the_wait_for_more_ends_with_a_release(ctx: &Context) -> Check {
     ctx.two.granted(&writer).await.map(drop)
 }
 
-async fn c17_the_wait_for_more_ends_with_a_step_down(ctx: &Context) -> Check {
+async fn c17_the_wait_for_an_upgrade_ends_with_a_downgrade(ctx: &Context) -> Check {
     let permits = |take| LockMode::permits(take, 5);
     let other = acquire(&ctx.one, ctx, "permits", permits(2)?).await?;
     let mine = acquire(&ctx.two, ctx, "permits", permits(3)?).await?;
@@ -138,7 +138,7 @@ async fn c17_the_wait_for_more_ends_with_a_step_down(ctx: &Context) -> Check {
     ctx.two.granted(&four).await.map(drop)
 }
 
-async fn c17_the_wait_for_more_ends_when_the_lease_in_the_way_runs_out(ctx: &Context) -> Check {
+async fn c17_the_wait_for_an_upgrade_ends_with_an_expiry(ctx: &Context) -> Check {
     let ttl = ctx.short().min(WAITER_TTL * 3 / 4).max(*ctx.features.capabilities.ttl.start());
     let name = name("expiry")?;
     ctx.one.granted(&Claim { share: LockMode::SHARED, ttl, ..ctx.claim(&name) }).await?;
@@ -154,7 +154,7 @@ async fn c17_the_wait_for_more_ends_when_the_lease_in_the_way_runs_out(ctx: &Con
     ctx.eventually("the grant of the upgrade", ttl, granted).await
 }
 
-async fn c17_a_newcomer_stands_back_for_a_wish(ctx: &Context) -> Check {
+async fn c17_a_new_claim_yields_to_a_pending_upgrade(ctx: &Context) -> Check {
     let BlockedUpgrade { plain, writer, .. } = blocked_upgrade(ctx, "rw").await?;
     ctx.two.waits(&writer).await?;
     ctx.one.waits(&reader(ctx, "rw")?).await?;
@@ -165,7 +165,7 @@ async fn c17_a_newcomer_stands_back_for_a_wish(ctx: &Context) -> Check {
 }
 
 /// Queued waiters may be waiting for this very lease, so the upgrade must not wait for them.
-async fn c17_a_wish_goes_before_the_line(ctx: &Context) -> Check {
+async fn c17_a_pending_upgrade_precedes_the_queue(ctx: &Context) -> Check {
     let BlockedUpgrade { plain, writer, .. } = blocked_upgrade(ctx, "rw").await?;
     let (first, second) = (ctx.fifo(&plain.name), Claim { share: LockMode::SHARED, ..ctx.fifo(&plain.name) });
     ctx.one.waits(&first).await?;
@@ -180,7 +180,7 @@ async fn c17_a_wish_goes_before_the_line(ctx: &Context) -> Check {
     ctx.one.granted(&first).await.map(drop)
 }
 
-async fn c17_a_wish_given_up_lets_the_others_go(ctx: &Context) -> Check {
+async fn c17_a_withdrawn_upgrade_admits_the_waiters(ctx: &Context) -> Check {
     let BlockedUpgrade { plain, writer, .. } = blocked_upgrade(ctx, "rw").await?;
     ctx.one.waits(&writer).await?;
     let waiter = Claim { share: LockMode::SHARED, ..ctx.fifo(&plain.name) };
@@ -200,7 +200,7 @@ async fn c17_a_wish_given_up_lets_the_others_go(ctx: &Context) -> Check {
     ctx.two.waits(&reader(ctx, "rw")?).await.map(drop)
 }
 
-async fn c17_a_wish_ends_with_its_lease(ctx: &Context) -> Check {
+async fn c17_a_pending_upgrade_ends_with_its_lease(ctx: &Context) -> Check {
     let BlockedUpgrade { plain, writer, .. } = blocked_upgrade(ctx, "rw").await?;
     ctx.one.waits(&writer).await?;
     let waiter = Claim { share: LockMode::SHARED, ..ctx.fifo(&plain.name) };
@@ -210,7 +210,7 @@ async fn c17_a_wish_ends_with_its_lease(ctx: &Context) -> Check {
     ctx.one.spent(&writer).await
 }
 
-async fn c17_a_wish_is_shown(ctx: &Context) -> Check {
+async fn c17_a_pending_upgrade_is_shown(ctx: &Context) -> Check {
     let BlockedUpgrade { plain, upgradeable, writer } = blocked_upgrade(ctx, "rw").await?;
     let cursor = ctx.one.inspect(&plain.name).await?.cursor;
     let upgrades = async { ctx.two.waits(&writer).await.map(drop) };
@@ -231,7 +231,7 @@ async fn c17_a_wish_is_shown(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c17_a_try_for_more_leaves_no_wish(ctx: &Context) -> Check {
+async fn c17_a_tried_upgrade_does_not_stay_pending(ctx: &Context) -> Check {
     let BlockedUpgrade { plain, writer, .. } = blocked_upgrade(ctx, "rw").await?;
     let attempt = Claim { turn: QueuePolicy::Now, ..writer.clone() };
     let cursor = ctx.two.waits(&attempt).await?;
@@ -250,7 +250,7 @@ async fn c17_a_try_for_more_leaves_no_wish(ctx: &Context) -> Check {
 }
 
 /// A reader that left a cooldown, or died, may still be working. An upgrade starts new work, so it must wait.
-async fn c17_more_waits_until_a_shut_name_opens(ctx: &Context) -> Check {
+async fn c17_an_upgrade_waits_for_a_cooldown(ctx: &Context) -> Check {
     const COOLDOWN: std::time::Duration = std::time::Duration::from_secs(1);
     let BlockedUpgrade { plain, upgradeable, writer } = blocked_upgrade(ctx, "rw").await?;
     ctx.one.release_with_cooldown(&plain, COOLDOWN, "cooling down").await?;

@@ -8,19 +8,19 @@ use crate::context::{Context, name};
 use crate::{Check, ensure};
 
 super::cases! {
-    c09_an_unrefreshed_place_lapses [Queue, Expiry],
-    c09_a_refreshed_place_stays [Queue, Expiry],
+    c09_an_unrefreshed_waiter_expires [Queue, Expiry],
+    c09_a_refreshed_waiter_stays [Queue, Expiry],
     c09_a_dead_waiter_costs_two_seconds [Queue, Expiry],
     c09_many_dead_waiters_cost_no_more_than_one [Queue, Expiry],
-    c09_a_grant_to_who_waited_is_short [Queue, PerClaim],
+    c09_a_grant_after_a_wait_is_short [Queue, PerClaim],
     c09_a_waiter_that_died_with_its_grant_costs_its_short_ttl [Queue, PerClaim],
     c09_a_short_grant_is_long_once_it_is_renewed [Queue, PerClaim],
     c09_a_short_ttl_is_not_lengthened_by_a_wait [Queue, PerClaim],
-    c09_the_line_keeps_its_order_when_places_lapse [Queue, Expiry],
-    c09_a_grant_without_a_wait_is_whole [],
+    c09_the_queue_keeps_its_order_when_waiters_expire [Queue, Expiry],
+    c09_a_grant_without_a_wait_has_the_full_ttl [],
 }
 
-async fn c09_an_unrefreshed_place_lapses(ctx: &Context) -> Check {
+async fn c09_an_unrefreshed_waiter_expires(ctx: &Context) -> Check {
     let name = name("places")?;
     let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
     ctx.one.granted(&holder).await?;
@@ -35,7 +35,7 @@ async fn c09_an_unrefreshed_place_lapses(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c09_a_refreshed_place_stays(ctx: &Context) -> Check {
+async fn c09_a_refreshed_waiter_stays(ctx: &Context) -> Check {
     let name = name("places")?;
     let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
     ctx.one.granted(&holder).await?;
@@ -93,7 +93,7 @@ async fn served(ctx: &Context, ttl: Duration) -> Check<(Claim, leasehold_core::G
     Ok((waiter, grant))
 }
 
-async fn c09_a_grant_to_who_waited_is_short(ctx: &Context) -> Check {
+async fn c09_a_grant_after_a_wait_is_short(ctx: &Context) -> Check {
     let (waiter, grant) = served(ctx, ctx.long()).await?;
     ensure!(grant.ttl <= SHORT_GRANT, "a grant of {} after waiting must be short: {grant:?}", waiter.name);
     Ok(())
@@ -123,7 +123,7 @@ async fn c09_a_short_ttl_is_not_lengthened_by_a_wait(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c09_the_line_keeps_its_order_when_places_lapse(ctx: &Context) -> Check {
+async fn c09_the_queue_keeps_its_order_when_waiters_expire(ctx: &Context) -> Check {
     let name = name("places")?;
     let holder = ctx.claim(&name);
     ctx.one.granted(&holder).await?;
@@ -152,7 +152,7 @@ async fn c09_the_line_keeps_its_order_when_places_lapse(ctx: &Context) -> Check 
     Ok(())
 }
 
-async fn c09_a_grant_without_a_wait_is_whole(ctx: &Context) -> Check {
+async fn c09_a_grant_without_a_wait_has_the_full_ttl(ctx: &Context) -> Check {
     for claim in [ctx.attempt(&name("now")?), ctx.claim(&name("any")?)] {
         let grant = ctx.one.granted(&claim).await?;
         ensure!(grant.ttl > claim.ttl / 2, "a grant without waiting must not be short: {grant:?}");

@@ -12,21 +12,21 @@ super::cases! {
     c05_a_release_before_the_wait_ends_it [Queue],
     c05_a_release_during_the_wait_ends_it [Queue],
     c05_a_withdrawal_ahead_ends_the_wait [LockModes, Queue],
-    c05_each_departure_from_a_crowd_may_end_the_wait [LockModes, Queue],
+    c05_each_release_of_a_shared_lock_may_end_the_wait [LockModes, Queue],
     c05_a_try_may_wait_for_a_change [],
-    c05_a_holder_hears_that_its_claim_is_gone [],
-    c05_a_waiter_hears_that_its_claim_is_gone [Queue],
-    c05_who_looks_hears_of_a_change [],
-    c05_a_look_at_a_name_that_was_forgotten_is_out_of_date [Movable],
+    c05_a_holder_is_woken_when_its_claim_is_gone [],
+    c05_a_waiter_is_woken_when_its_claim_is_gone [Queue],
+    c05_a_watcher_is_woken_by_a_change [],
+    c05_the_cursor_of_a_forgotten_lock_is_stale [Movable],
     c05_a_dropped_wait_misses_nothing [Queue],
-    c05_a_line_moves_without_any_time_passing [Queue, Push],
-    c05_nobody_is_woken_for_nothing [Queue, Push],
-    c06_a_wait_ends_when_the_lease_ahead_runs_out [Queue, Expiry],
-    c06_a_try_hears_that_the_lease_ran_out [Expiry],
-    c06_a_wait_ends_when_the_place_ahead_lapses [LockModes, Queue, Expiry],
-    c06_a_holder_hears_that_its_lease_ran_out [Expiry],
-    c06_who_looks_hears_of_an_expiry [Expiry],
-    c06_a_wait_ends_when_the_own_place_lapses [Queue, PerClaim],
+    c05_a_queue_advances_without_polling [Queue, Push],
+    c05_no_waiter_is_woken_without_cause [Queue, Push],
+    c06_a_wait_ends_when_the_lease_ahead_expires [Queue, Expiry],
+    c06_a_try_is_woken_when_the_lease_expires [Expiry],
+    c06_a_wait_ends_when_the_waiter_ahead_expires [LockModes, Queue, Expiry],
+    c06_a_holder_is_woken_when_its_lease_expires [Expiry],
+    c06_a_watcher_is_woken_by_an_expiry [Expiry],
+    c06_a_wait_ends_when_its_own_entry_expires [Queue, PerClaim],
 }
 
 async fn c05_a_release_before_the_wait_ends_it(ctx: &Context) -> Check {
@@ -83,7 +83,7 @@ async fn c05_a_withdrawal_ahead_ends_the_wait(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c05_each_departure_from_a_crowd_may_end_the_wait(ctx: &Context) -> Check {
+async fn c05_each_release_of_a_shared_lock_may_end_the_wait(ctx: &Context) -> Check {
     for leaves in 0..3 {
         let name = name(&format!("crowd:{leaves}"))?;
         let take = |take| Ok::<_, Failure>(Claim { share: LockMode::permits(take, 3)?, ..ctx.fifo(&name) });
@@ -108,7 +108,7 @@ async fn c05_a_try_may_wait_for_a_change(ctx: &Context) -> Check {
     RetryingClaim::new(ctx, &ctx.two, attempt).expect_grant().await.map(drop)
 }
 
-async fn c05_a_holder_hears_that_its_claim_is_gone(ctx: &Context) -> Check {
+async fn c05_a_holder_is_woken_when_its_claim_is_gone(ctx: &Context) -> Check {
     let claim = ctx.claim(&name("hold")?);
     let cursor = ctx.two.claim(&claim).await?.cursor;
     wakes(ctx, &claim, &cursor, async { ctx.one.release_held(&claim).await }).await?;
@@ -117,7 +117,7 @@ async fn c05_a_holder_hears_that_its_claim_is_gone(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c05_a_waiter_hears_that_its_claim_is_gone(ctx: &Context) -> Check {
+async fn c05_a_waiter_is_woken_when_its_claim_is_gone(ctx: &Context) -> Check {
     let name = name("wait")?;
     let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
     ctx.one.granted(&holder).await?;
@@ -127,7 +127,7 @@ async fn c05_a_waiter_hears_that_its_claim_is_gone(ctx: &Context) -> Check {
     ctx.two.spent(&waiter).await
 }
 
-async fn c05_who_looks_hears_of_a_change(ctx: &Context) -> Check {
+async fn c05_a_watcher_is_woken_by_a_change(ctx: &Context) -> Check {
     let name = name("look")?;
     let claim = ctx.claim(&name);
     let empty = ctx.two.is_free(&name).await?.cursor;
@@ -148,7 +148,7 @@ async fn c05_who_looks_hears_of_a_change(ctx: &Context) -> Check {
 
 /// A queue that is dropped when empty and later recreated must not reuse a version, or a wait on an old
 /// cursor would never end.
-async fn c05_a_look_at_a_name_that_was_forgotten_is_out_of_date(ctx: &Context) -> Check {
+async fn c05_the_cursor_of_a_forgotten_lock_is_stale(ctx: &Context) -> Check {
     let name = name("forgotten")?;
     for steps in 0..6 {
         let claim = ctx.claim(&name);
@@ -195,7 +195,7 @@ async fn acquires(ctx: &Context, claim: &Claim) -> Check<u32> {
     Err(Failure::new("not granted after 1000 requests"))
 }
 
-async fn c05_a_line_moves_without_any_time_passing(ctx: &Context) -> Check {
+async fn c05_a_queue_advances_without_polling(ctx: &Context) -> Check {
     let name = name("line")?;
     let tenure = async |claim: Claim| {
         acquires(ctx, &claim).await?;
@@ -207,7 +207,7 @@ async fn c05_a_line_moves_without_any_time_passing(ctx: &Context) -> Check {
 
 /// A waiter must wake when it can be granted, not on every change. Otherwise each of n waiters is woken n
 /// times, a thundering herd whose cost grows with the queue.
-async fn c05_nobody_is_woken_for_nothing(ctx: &Context) -> Check {
+async fn c05_no_waiter_is_woken_without_cause(ctx: &Context) -> Check {
     const WAITERS: u32 = 16;
     let name = name("line")?;
     let holder = ctx.fifo(&name);
@@ -265,7 +265,7 @@ pub(super) async fn ends_within(
     Ok(())
 }
 
-async fn c06_a_wait_ends_when_the_lease_ahead_runs_out(ctx: &Context) -> Check {
+async fn c06_a_wait_ends_when_the_lease_ahead_expires(ctx: &Context) -> Check {
     let name = name("expiry")?;
     // Shorter than the waiter TTL, so that it is the lease's expiry that ends the wait.
     let ttl = ctx.short().min(WAITER_TTL * 3 / 4).max(*ctx.features.capabilities.ttl.start());
@@ -283,7 +283,7 @@ async fn acquires_within(ctx: &Context, waiter: &Claim, expected: Duration) -> C
     ctx.eventually("the grant", expected, || retrying.granted()).await.map(drop)
 }
 
-async fn c06_a_try_hears_that_the_lease_ran_out(ctx: &Context) -> Check {
+async fn c06_a_try_is_woken_when_the_lease_expires(ctx: &Context) -> Check {
     let name = name("expiry")?;
     let ttl = ctx.short();
     let attempt = ctx.attempt(&name);
@@ -293,7 +293,7 @@ async fn c06_a_try_hears_that_the_lease_ran_out(ctx: &Context) -> Check {
     acquires_within(ctx, &attempt, ttl).await
 }
 
-async fn c06_a_wait_ends_when_the_place_ahead_lapses(ctx: &Context) -> Check {
+async fn c06_a_wait_ends_when_the_waiter_ahead_expires(ctx: &Context) -> Check {
     let name = name("places")?;
     let reader = || Claim { share: LockMode::SHARED, ..ctx.fifo(&name) };
     let (first, writer, second) = (reader(), ctx.fifo(&name), reader());
@@ -306,7 +306,7 @@ async fn c06_a_wait_ends_when_the_place_ahead_lapses(ctx: &Context) -> Check {
     acquires_within(ctx, &second, WAITER_TTL).await
 }
 
-async fn c06_a_holder_hears_that_its_lease_ran_out(ctx: &Context) -> Check {
+async fn c06_a_holder_is_woken_when_its_lease_expires(ctx: &Context) -> Check {
     let ttl = ctx.short();
     let claim = Claim { ttl, ..ctx.claim(&name("expiry")?) };
     let cursor = ctx.two.claim(&claim).await?.cursor;
@@ -314,7 +314,7 @@ async fn c06_a_holder_hears_that_its_lease_ran_out(ctx: &Context) -> Check {
     ends_within(ctx, "the end of a holder's wait", ttl, wait).await
 }
 
-async fn c06_who_looks_hears_of_an_expiry(ctx: &Context) -> Check {
+async fn c06_a_watcher_is_woken_by_an_expiry(ctx: &Context) -> Check {
     let ttl = ctx.short();
     let claim = Claim { ttl, ..ctx.claim(&name("expiry")?) };
     ctx.one.granted(&claim).await?;
@@ -338,7 +338,7 @@ async fn c06_who_looks_hears_of_an_expiry(ctx: &Context) -> Check {
     Ok(())
 }
 
-async fn c06_a_wait_ends_when_the_own_place_lapses(ctx: &Context) -> Check {
+async fn c06_a_wait_ends_when_its_own_entry_expires(ctx: &Context) -> Check {
     let name = name("own")?;
     let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
     ctx.one.granted(&holder).await?;

@@ -15,7 +15,7 @@ use crate::context::{Context, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {
-    workload_under_mishaps_keeps_every_promise [Expiry],
+    workload_with_injected_faults_keeps_every_guarantee [Expiry],
 }
 
 const TASKS: u32 = 8;
@@ -25,7 +25,7 @@ const MAX_BATCHES: u64 = 5;
 /// Lock names and their permit counts. Zero means a read-write lock.
 const NAMES: [(&str, u32); 3] = [("mutex", 0), ("readers:writers", 0), ("three", 3)];
 
-async fn workload_under_mishaps_keeps_every_promise(ctx: &Context) -> Check {
+async fn workload_with_injected_faults_keeps_every_guarantee(ctx: &Context) -> Check {
     let rounds = crate::seed::rounds(1);
     for seed in crate::seed::first()..crate::seed::first() + rounds {
         let ctx = ctx.another().await?;
@@ -159,7 +159,7 @@ impl Task<'_> {
                 }
             }
         }
-        self.recorder.fault(self.number, &format!("{} faults in total", self.store.befell()));
+        self.recorder.fault(self.number, &format!("{} faults in total", self.store.injected()));
         Ok(())
     }
 
@@ -217,7 +217,7 @@ impl Task<'_> {
     }
 
     fn record(&self, number: u64, what: EventKind) {
-        self.recorder.tell(self.number, number, what);
+        self.recorder.record(self.number, number, what);
     }
 
     fn random_claim(&mut self) -> Check<Claim> {
