@@ -40,6 +40,10 @@ fn run_cargo(workspace: &Workspace, commit: &str, args: &str) -> Result<()> {
 
     let mut cargo = shell::cargo(&format!("build --locked --bin leasehold-{commit} {args}"));
     cargo.args(["--config", "profile.dev.debug=false", "--target-dir"]).arg(target);
+    // As in today's profile. With unoptimised SCRAM, a release's logins take long enough to cost it a short lease.
+    for package in ["postgres-protocol", "sha2"] {
+        cargo.args(["--config", &format!("profile.dev.package.{package}.opt-level=2")]);
+    }
     shell::run(
         cargo.current_dir(source).env("RUSTC_WORKSPACE_WRAPPER", wrapper).env("CARGO_INCREMENTAL", "0"),
     )
