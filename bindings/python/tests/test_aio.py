@@ -58,6 +58,7 @@ def test_every_kind_of_lock(aio):
     asyncio.run(main())
 
 
+@pytest.mark.full
 def test_renewal_continues_while_the_loop_is_blocked(aio, other):
     async def main():
         async with aio.lock("x", ttl="2s") as lease:
@@ -67,6 +68,7 @@ def test_renewal_continues_while_the_loop_is_blocked(aio, other):
     asyncio.run(main())
 
 
+@pytest.mark.full
 def test_racing_cancellations_leave_nothing(aio, other):
     """Cancellations arrive before, with and after the grant. A leaked lease would be renewed forever."""
     rng, outcomes = random.Random(1), {True: 0, False: 0}

@@ -78,6 +78,7 @@ def check_forked_after_connecting(parent, workers):
         assert f"\nPPid:\t{parent.pid}\n" in Path(f"/proc/{pid}/status").read_text()
 
 
+@pytest.mark.full
 def test_celery_prefork_workers_exclude_each_other(start, client, balance, monkeypatch):
     monkeypatch.setenv("CELERY_BROKER_URL", urlsplit(REDIS)._replace(path="/9", query="").geturl())
     with client.lock(LOCK), celery.Celery() as app:

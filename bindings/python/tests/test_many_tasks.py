@@ -10,6 +10,8 @@ from stores import on_stores
 
 from leasehold import aio
 
+pytestmark = pytest.mark.full
+
 TASKS = 300
 SLOTS = 5
 

@@ -45,6 +45,7 @@ def contend_in_rust(store, log):
 
 
 @pytest.mark.parametrize("store", URLS, ids=lambda url: url.partition(":")[0])
+@pytest.mark.full
 def test_threads_tasks_forks_rust_and_the_cli_never_overlap(python, store, tmp_path):
     log = tmp_path / "log"
     record = f"""
@@ -92,6 +93,7 @@ def test_threads_tasks_forks_rust_and_the_cli_never_overlap(python, store, tmp_p
     assert len(tokens) == 2 * 6 * ROUNDS
 
 
+@pytest.mark.full
 def test_parent_child_and_grandchild_have_their_own_zookeeper_sessions(python):
     """Each renews after its child has ended. The grandchild just exits, and the child closes the client first."""
     script = """

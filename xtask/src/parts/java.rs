@@ -70,9 +70,11 @@ fn test(session: &mut Session<'_>, project: &str, goals: &[&str]) -> Result<bool
     let (root, target) = (session.context.root(), session.context.target());
     let filter = session.context.filter.first().map(|filter| format!("-Dtest={filter}"));
     let may_be_empty = filter.is_some();
+    let is_short = session.context.tier != Tier::Full && filter.is_none();
     let test = maven(with_stores(session, "mvn"), project, target)
         .args(goals.iter().copied())
-        .args(["-Dsurefire.failIfNoSpecifiedTests=false"])
+        .args(["-Dsurefire.failIfNoSpecifiedTests=false", "-Dsurefire.runOrder=alphabetical"])
+        .args(is_short.then_some("-DexcludedGroups=full"))
         .args(filter)
         .env("LEASEHOLD_TEST_ROOT", text(root))
         .env("LEASEHOLD_TEST_EXECUTABLE", text(&target.join("debug/leasehold")))
@@ -83,9 +85,19 @@ fn test(session: &mut Session<'_>, project: &str, goals: &[&str]) -> Result<bool
     let is_clean = JNI_WARNINGS.iter().all(|warning| !outcome.output.contains(warning));
     let is_missing = tally.passed == 0 && !may_be_empty;
     if outcome.exit != Exit::Success || is_missing || tally.skipped > 0 || !is_clean {
-        session.fail(&test, if is_clean { "" } else { "the JVM printed a warning\n" }, &outcome.output);
+        session.fail(
+            &test,
+            if is_clean { "" } else { "the JVM printed a warning\n" },
+            &without_noise(&outcome.output),
+        );
     }
     Ok(tally.passed + tally.failed > 0)
+}
+
+/// Removes stack frames and Maven's closing advice, which would push the cause of a JVM's crash out of the excerpt.
+fn without_noise(output: &str) -> String {
+    let lines = output.lines().take_while(|line| *line != "[ERROR] -> [Help 1]");
+    lines.filter(|line| !line.starts_with("[ERROR] \tat ")).flat_map(|line| [line, "\n"]).collect()
 }
 
 /// Reads the counts in Surefire's summary.
@@ -102,6 +114,13 @@ fn tally(output: &str) -> Tally {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn output_of_a_crash_ends_with_its_cause() {
+        let output =
+            "[ERROR] Process Exit Code: 137\n[ERROR] \tat a.B.c(B.java:1)\n[ERROR] -> [Help 1]\nadvice\n";
+        assert_eq!(without_noise(output), "[ERROR] Process Exit Code: 137\n");
+    }
 
     #[test]
     fn reads_the_counts_of_surefire() {

@@ -15,10 +15,12 @@ import java.util.Map;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
 /** The binding and Go's redsync increment one counter under one lock. */
+@Tag("full")
 class RedsyncTest {
     private static final int HANDOFFS = 40;
     /** Longer than the 0.7 s after which Leasehold polls another client's lock again. */

@@ -16,10 +16,12 @@ import java.util.List;
 import java.util.Map;
 import java.util.Random;
 import java.util.stream.Stream;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
 /** Java, Python, the CLI and Redisson's {@code RFencedLock} increment one counter under one lock, and are killed. */
+@Tag("full")
 class SharedCounterTest {
     private static final String LOCK = "order:17";
     private static final String TTL_MS = "2000";

@@ -13,9 +13,11 @@ import java.nio.file.Path;
 import java.util.List;
 import java.util.Map;
 import java.util.stream.Stream;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 
 /** Packages the Spring Boot example outside the checkout, and runs its fat jar. */
+@Tag("full")
 class SpringBootTest extends WithClients {
     private static final String RAN = "Sending the report with token ";
     private static final String SKIPPED = "Not executing 'report'";

@@ -88,7 +88,8 @@ public final class Child implements AutoCloseable {
 
     @Override
     public void close() {
-        List<ProcessHandle> descendants = process.descendants().toList();
+        // The pid of a process that has ended may belong to another by now.
+        List<ProcessHandle> descendants = process.isAlive() ? process.descendants().toList() : List.of();
         process.destroyForcibly();
         descendants.forEach(ProcessHandle::destroyForcibly);
         process.onExit().join();
