@@ -266,13 +266,15 @@ fn run_group(factory: &Factory, cases: Vec<&'static Case>, threads: usize) -> Ve
     })
 }
 
-/// Returns a placeholder test for a suite whose server is missing.
+/// Returns a placeholder test for a suite whose server is missing. It is ignored unless the runner counts skips.
 fn skipped(name: &str, why: String) -> Trial {
-    Trial::test(name, move || {
+    let is_ignored = std::env::var_os("LEASEHOLD_TEST_COUNTS_SKIPS").is_none();
+    let trial = Trial::test(name, move || {
         // Start a new line, because the test harness may not have ended its own.
         eprintln!("\nskipped: {why}");
         Ok(())
-    })
+    });
+    trial.with_ignored_flag(is_ignored)
 }
 
 /// Finds out what the store supports, using a throwaway instance.

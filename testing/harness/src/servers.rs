@@ -92,7 +92,21 @@ pub enum StartError {
     Io(#[from] io::Error),
 }
 
-/// Unwraps a started server, or prints a skip notice and returns `None` if it is not installed.
+/// Reports that a test cannot run here. The caller then returns.
+///
+/// # Panics
+///
+/// Panics unless `cargo xtask test` runs the test, because any other runner would count it as passed.
+pub fn skip(reason: impl std::fmt::Display) {
+    assert!(
+        std::env::var_os("LEASEHOLD_TEST_COUNTS_SKIPS").is_some(),
+        "{reason}. `cargo xtask test` downloads servers, and counts the tests that cannot run."
+    );
+    // Not `eprintln!`, whose output is captured until the test returns. The runner lists lines with this prefix.
+    drop(io::Write::write_all(&mut io::stderr(), format!("\nskipped: {reason}\n").as_bytes()));
+}
+
+/// Unwraps a started server, or reports a [`skip`] and returns `None` if it is not installed.
 ///
 /// # Panics
 ///
@@ -101,8 +115,7 @@ pub fn or_skip<T>(started: Result<T, StartError>) -> Option<T> {
     match started {
         Ok(started) => Some(started),
         Err(missing @ StartError::Missing(_)) => {
-            // The test runner lists lines with this prefix.
-            eprintln!("skipped: {missing}");
+            skip(missing);
             None
         }
         Err(error) => panic!("{error}"),

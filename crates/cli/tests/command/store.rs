@@ -11,7 +11,6 @@ pub(crate) mod sqlite;
 mod zookeeper;
 
 use std::any::Any;
-use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
@@ -126,8 +125,7 @@ impl Capabilities {
         match (self.start)(directory) {
             Ok(driver) => driver,
             Err(missing @ StartError::Missing(_)) if std::env::args().any(|word| word == "--exact") => {
-                // Not `eprintln!`, whose output is captured until the test returns.
-                std::io::stderr().write_all(format!("\nskipped: {missing}\n").as_bytes()).unwrap();
+                leasehold_harness::servers::skip(missing);
                 std::process::exit(0)
             }
             Err(error) => panic!("{error}"),

@@ -132,7 +132,7 @@ fn released_routes_respond_and_keep_their_metrics() {
 }
 
 #[test]
-#[ignore = "adds to the pins; see README.md: cargo test -p leasehold-cli --test compat -- --ignored record"]
+#[ignore = "adds to the pins; see README.md: cargo test -p leasehold-cli --all-features --test compat -- --ignored record"]
 fn record() {
     facts::record("http.txt", &openapi());
     facts::record("metrics.txt", &metrics(|_| false));

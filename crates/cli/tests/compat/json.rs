@@ -68,7 +68,7 @@ fn released_keys_and_values_remain() {
 }
 
 #[test]
-#[ignore = "adds to the pins; see README.md: cargo test -p leasehold-cli --test compat -- --ignored record"]
+#[ignore = "adds to the pins; see README.md: cargo test -p leasehold-cli --all-features --test compat -- --ignored record"]
 fn record() {
     facts::record("json.txt", &facts());
 }

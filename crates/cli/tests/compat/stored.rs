@@ -228,7 +228,7 @@ macro_rules! store {
             })+
 
             #[test]
-            #[ignore = "overwrites the dump; see README.md: cargo test -p leasehold-cli --test compat -- --ignored record"]
+            #[ignore = "overwrites the dump; see README.md: cargo test -p leasehold-cli --all-features --test compat -- --ignored record"]
             fn record() {
                 super::record(super::Kind::$kind, $layout);
             }

@@ -20,8 +20,7 @@ fn block(text: &str) -> String {
 }
 
 fn assert_page(name: &str, title: &str, source: &str, body: &str) {
-    let notice =
-        "To update it, run `SNAPSHOTS=overwrite cargo test -p leasehold-cli --test snapshots reference`.";
+    let notice = "To update it, run `SNAPSHOTS=overwrite cargo test -p leasehold-cli --all-features --test snapshots reference`.";
     let page = format!("# {title}\n\nThis page is the output of `{source}`.\n<!-- {notice} -->\n\n{body}");
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../docs/reference/{name}.md"));
     snapbox::Assert::new()

@@ -12,7 +12,7 @@ use crate::support::server::{Server, skip_reason};
 /// Starts a TLS server with an optional extra config line, or prints why the test is skipped.
 fn server(line: Option<&str>) -> Option<Server> {
     if let Some(reason) = skip_reason() {
-        eprintln!("skipped: {reason}");
+        leasehold_harness::servers::skip(reason);
         return None;
     }
     let redis = Redis { tls: true, ..Redis::default() };
@@ -118,7 +118,7 @@ async fn each_kind_of_certificate_is_verified_as_far_as_asked() {
     use CertificateKind::{Expired, Issued, SelfSigned, Version1};
 
     if let Some(reason) = skip_reason() {
-        return eprintln!("skipped: {reason}");
+        return leasehold_harness::servers::skip(reason);
     }
     let queries = ["ca=CA&server_name=localhost", "ca=CA&ssl_check_hostname=false", "ssl_cert_reqs=none"];
     let never =

@@ -178,7 +178,7 @@ mod tests {
         for mode in WaitMode::ALL {
             match measure(mode, 3, Duration::ZERO).await {
                 Ok(measured) => assert_eq!(measured.delays.len(), 1, "{mode:?}"),
-                Err(error) if error.to_string().starts_with("missing ") => eprintln!("skipped: {error}"),
+                Err(error) if error.to_string().starts_with("missing ") => crate::servers::skip(error),
                 Err(error) => panic!("{mode:?}: {error}"),
             }
         }

@@ -299,7 +299,7 @@ mod tests {
     #[test]
     fn invalid_config_line_is_reported() {
         match Redis::default().line("no-such-thing 1").start() {
-            Err(missing @ StartError::Missing(_)) => eprintln!("skipped: {missing}"),
+            Err(missing @ StartError::Missing(_)) => crate::servers::skip(missing),
             Err(StartError::Broken { why, .. }) => assert!(!why.is_empty()),
             other => panic!("{other:?}"),
         }

@@ -10,7 +10,7 @@ const ROUND: Duration = Duration::from_secs(3);
 fn run(name: &str) {
     match run_chaos_test(Fault::named(name).unwrap(), ROUND, 1) {
         Ok(rounds) => rounds.iter().for_each(|round| println!("{round}")),
-        Err(ChaosError::Missing(tool)) => eprintln!("skipped: {}", StartError::Missing(tool)),
+        Err(ChaosError::Missing(tool)) => leasehold_harness::servers::skip(StartError::Missing(tool)),
         Err(ChaosError::Broken(failure)) => panic!("{failure}"),
     }
 }

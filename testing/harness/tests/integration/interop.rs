@@ -31,7 +31,7 @@ fn or_skip<T>(result: Result<T, ClientError>) -> Option<T> {
     match result {
         Ok(result) => Some(result),
         Err(missing @ ClientError::Missing(_)) => {
-            eprintln!("skipped: {missing}");
+            leasehold_harness::servers::skip(missing);
             None
         }
         Err(error) => panic!("{error}"),

@@ -238,7 +238,7 @@ async fn tls_uses_the_server_name_for_an_announced_address() {
 
 async fn waiter_is_notified_over_tls(lines: &[&str], more: &str) {
     if let Some(reason) = crate::support::server::skip_reason() {
-        return eprintln!("skipped: {reason}");
+        return leasehold_harness::servers::skip(reason);
     }
     // Use a single node, because test nodes have no common CA to trust each other by.
     let mut redis = Redis { tls: true, ..Redis::default() }.clustered().line("tls-cluster yes");

@@ -125,7 +125,7 @@ async fn another_server_at_the_same_address_is_not_used() {
 #[tokio::test]
 async fn works_over_tls_with_a_client_certificate() {
     if let Some(reason) = skip_reason() {
-        return eprintln!("skipped: {reason}");
+        return leasehold_harness::servers::skip(reason);
     }
     for protocol in ["TLSv1.2", "TLSv1.3"] {
         let redis = Redis { tls: true, ..Redis::default() }.line("tls-auth-clients yes");

@@ -18,7 +18,7 @@ fn open(url: &str) -> RedisStore {
 /// Starts servers whose clocks stand still, and a proxy in front of them.
 fn behind(rule: Rule, count: usize) -> Option<(Vec<Server>, RedisProxy)> {
     if let Some(reason) = skip_reason() {
-        eprintln!("skipped: {reason}");
+        leasehold_harness::servers::skip(reason);
         return None;
     }
     let servers: Vec<_> = (0..count).map(|_| Server::with_clock(&[]).unwrap()).collect();
@@ -107,7 +107,7 @@ async fn full_history_drops_skips_before_the_oldest_run() {
 #[tokio::test]
 async fn endpoint_and_cluster_clients_share_locks_and_tokens() {
     if let Some(reason) = skip_reason() {
-        return eprintln!("skipped: {reason}");
+        return leasehold_harness::servers::skip(reason);
     }
     let host = Setup::Endpoint.start().unwrap();
     host.set_time(Clock::system().wall_micros());
