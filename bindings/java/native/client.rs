@@ -80,6 +80,12 @@ pub(crate) fn stopped(client: Handle, _: Request<'_>) -> Result<Reply> {
     })
 }
 
+/// Waits briefly for the releases that are under way, in all clients.
+pub(crate) fn flush_before_exit(_: Handle, _: Request<'_>) -> Result<Reply> {
+    bindings::flush_before_exit();
+    Ok(Reply::done())
+}
+
 pub(crate) fn namespace(client: Handle, _: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().text(get(client)?.namespace()))
 }

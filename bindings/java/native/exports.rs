@@ -1,18 +1,19 @@
 //! The native methods of `io.leasehold.Native`. Each takes a handle and a request, and returns a reply.
 #![expect(unsafe_code, reason = "the JVM finds native methods by their unmangled names")]
 
+use std::ffi::c_void;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use jni::EnvUnowned;
 use jni::errors::ThrowRuntimeExAndDefault;
 use jni::objects::{JByteArray, JClass};
-use jni::sys::jlong;
+use jni::sys::{JNI_VERSION_1_8, JavaVM, jint, jlong};
 use leasehold::Result;
 
 use crate::convert::{error_reply, panic_reply};
 use crate::handles::Handle;
 use crate::message::{Reply, Request};
-use crate::{call, client, election, fence, job, lease, log, meter, password};
+use crate::{call, client, election, fence, job, lease, log, meter, password, sys};
 
 type Operation = fn(Handle, Request<'_>) -> Result<Reply>;
 
@@ -31,6 +32,13 @@ fn invoke<'local>(
         env.byte_array_from_slice(reply.bytes())
     })
     .resolve::<ThrowRuntimeExAndDefault>()
+}
+
+// SAFETY: the JVM looks this name up in each library by itself, and calls it with this signature.
+#[unsafe(no_mangle)]
+extern "system" fn JNI_OnLoad(_: *mut JavaVM, _: *mut c_void) -> jint {
+    sys::stay_loaded();
+    JNI_VERSION_1_8
 }
 
 macro_rules! export {
@@ -54,6 +62,7 @@ export! {
     Java_io_leasehold_Native_close => client::close,
     Java_io_leasehold_Native_forgetClient => client::forget,
     Java_io_leasehold_Native_clientStopped => client::stopped,
+    Java_io_leasehold_Native_flushBeforeExit => client::flush_before_exit,
     Java_io_leasehold_Native_newPasswordSource => password::new_source,
     Java_io_leasehold_Native_answerPassword => password::answer,
     Java_io_leasehold_Native_namespace => client::namespace,

@@ -25,3 +25,4 @@ mod convert;
 mod handles;
 mod message;
 mod queue;
+mod sys;

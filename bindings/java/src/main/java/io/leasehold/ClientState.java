@@ -21,9 +21,11 @@ final class ClientState extends Monitor.Watch {
         this.handle = handle;
         BooleanSupplier check = this::check;
         Monitor.repeat(check);
+        ExitHook.retain();
         // This call also keeps the binding's threads running.
         Call.async(() -> new Call(Native::clientStopped, handle)).whenComplete((nothing, error) -> {
             Monitor.cancel(check);
+            ExitHook.release();
             onStop.run();
             Logs.flush();
         });

@@ -1,6 +1,7 @@
 package io.leasehold;
 
 import io.leasehold.LeaseLock.Target;
+import java.io.File;
 import java.nio.file.Path;
 import java.security.KeyStore;
 import java.time.Duration;
@@ -439,7 +440,7 @@ public final class Leasehold implements AutoCloseable {
         /** Leaves out the program's arguments, which may contain secrets. */
         private static String mainName() {
             String main = System.getProperty("sun.java.command", "java").split(" ", 2)[0];
-            return main.substring(main.lastIndexOf('/') + 1);
+            return main.substring(Math.max(main.lastIndexOf('/'), main.lastIndexOf(File.separatorChar)) + 1);
         }
     }
 }

@@ -33,6 +33,8 @@ final class Native {
 
     static native byte[] clientStopped(long handle, byte[] request);
 
+    static native byte[] flushBeforeExit(long handle, byte[] request);
+
     static native byte[] newPasswordSource(long handle, byte[] request);
 
     static native byte[] answerPassword(long handle, byte[] request);

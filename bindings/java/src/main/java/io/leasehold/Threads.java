@@ -15,15 +15,19 @@ final class Threads {
     private Threads() {
     }
 
-    /** Starts a thread that keeps no class loader alive but the binding's. */
-    @SuppressWarnings("removal")
     static void start(String name, Runnable task) {
+        create(name, task).start();
+    }
+
+    /** Returns a thread that keeps no class loader alive but the binding's. */
+    @SuppressWarnings("removal")
+    static Thread create(String name, Runnable task) {
         PrivilegedAction<Thread> create = () -> new Thread(null, task, name, 0, false);
         Thread thread = Runtime.version().feature() < WITHOUT_ACCESS_CONTROL
                 ? java.security.AccessController.doPrivileged(create) : create.run();
         thread.setDaemon(true);
         thread.setContextClassLoader(Threads.class.getClassLoader());
-        thread.start();
+        return thread;
     }
 
     /** Runs a task on one of these threads, which must survive it. */
