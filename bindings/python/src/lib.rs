@@ -23,12 +23,14 @@ mod log;
 mod notifier;
 mod process;
 
+mod sys;
+
 use leasehold_fence::{mysql, postgres, sqlite};
 use pyo3::prelude::*;
 
 #[pymodule(name = "_native")]
 fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
-    process::register_fork_handlers()?;
+    sys::register_hooks()?;
     module.add_class::<call::Call>()?;
     module.add_class::<client::Client>()?;
     module.add_class::<client::Scope>()?;

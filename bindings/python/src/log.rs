@@ -32,7 +32,7 @@ fn slot() -> &'static OnceLock<Box<Records>> {
 
 /// Starts to queue events of at least `level`. Returns a descriptor that is readable while there are records.
 #[pyfunction]
-pub(crate) fn start_logging(level: i64) -> PyResult<i32> {
+pub(crate) fn start_logging(level: i64) -> PyResult<i64> {
     log::forward(u8::try_from(level.clamp(0, 30)).unwrap_or(30), |level, message| {
         if let Some(records) = slot().get() {
             records.queue.push((level, message), MAX_QUEUED);

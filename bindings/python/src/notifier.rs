@@ -1,28 +1,27 @@
 //! Wakes an event loop from any thread, through a file descriptor and without the GIL.
 
-use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Wake, Waker};
 
 use pyo3::prelude::*;
-use rustix::event::{EventfdFlags, eventfd};
+
+use crate::sys::Bell;
 
 /// A queue whose descriptor is readable while it has items.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
     items: Mutex<Vec<T>>,
-    descriptor: OwnedFd,
+    bell: Bell,
 }
 
 impl<T> Queue<T> {
     pub(crate) fn new() -> std::io::Result<Self> {
-        let descriptor = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-        Ok(Self { items: Mutex::default(), descriptor })
+        Ok(Self { items: Mutex::default(), bell: Bell::new()? })
     }
 
-    pub(crate) fn descriptor(&self) -> i32 {
-        self.descriptor.as_raw_fd()
+    pub(crate) fn descriptor(&self) -> i64 {
+        self.bell.descriptor()
     }
 
     /// Adds an item, unless the queue has `limit` already.
@@ -34,13 +33,12 @@ impl<T> Queue<T> {
         }
         drop(items);
         if was_empty {
-            // This fails only if the counter is full, and then it is readable.
-            _ = rustix::io::write(&self.descriptor, &1_u64.to_ne_bytes());
+            self.bell.ring();
         }
     }
 
     pub(crate) fn take(&self) -> Vec<T> {
-        _ = rustix::io::read(&self.descriptor, &mut [0; 8]);
+        self.bell.clear();
         std::mem::take(&mut self.items.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -57,7 +55,7 @@ impl Notifier {
         Ok(Self(Arc::new(Queue::new()?)))
     }
 
-    fn fileno(&self) -> i32 {
+    fn fileno(&self) -> i64 {
         self.0.descriptor()
     }
 

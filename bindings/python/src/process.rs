@@ -1,19 +1,13 @@
 //! Keeps the engine's objects safe across `fork`, the closing of all descriptors, and at the interpreter's exit.
-#![expect(unsafe_code, reason = "only `pthread_atfork` sees a fork that C code makes, as uWSGI's does")]
 
-use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use leasehold::bindings::{Epoch, ForkPause};
+use leasehold::bindings::Epoch;
 use leasehold::{Lost, LostReason};
 use pyo3::prelude::*;
 
 static KEEP_LEASES: AtomicBool = AtomicBool::new(false);
-
-thread_local! {
-    static PAUSE: RefCell<Option<ForkPause>> = const { RefCell::new(None) };
-}
 
 /// From now on, a lease that is garbage collected is left to its TTL. A thread may still be working under it.
 #[pyfunction]
@@ -33,25 +27,6 @@ pub(crate) fn flush_before_exit(py: Python<'_>) {
 #[pyfunction]
 pub(crate) fn epoch() -> u32 {
     Epoch::current().number()
-}
-
-pub(crate) fn register_fork_handlers() -> std::io::Result<()> {
-    extern "C" fn prepare() {
-        // This forgets the stores whose descriptors have been closed, which must not be paused.
-        Epoch::watched();
-        _ = PAUSE.try_with(|pause| _ = pause.borrow_mut().get_or_insert_with(ForkPause::begin));
-    }
-    extern "C" fn parent() {
-        _ = PAUSE.try_with(RefCell::take);
-    }
-    extern "C" fn child() {
-        _ = PAUSE.try_with(|pause| pause.take().map(ForkPause::end_in_child));
-    }
-    // SAFETY: the handlers do not unwind, and Python never unloads an extension module.
-    match unsafe { libc::pthread_atfork(Some(prepare), Some(parent), Some(child)) } {
-        0 => Ok(()),
-        error => Err(std::io::Error::from_raw_os_error(error)),
-    }
 }
 
 /// A value that is dropped only in its own epoch. In a forked child, its destructor could wait for a thread that is gone.

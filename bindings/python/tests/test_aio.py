@@ -2,8 +2,12 @@
 
 import asyncio
 import contextlib
+import functools
+import gc
 import random
+import socket
 import time
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -125,6 +129,31 @@ def test_a_wait_in_a_closed_loop_leaves_the_queue(aio, other):
     assert asyncio.run(aio.lock("x").acquire(TIMEOUT)).token
     assert not abandoned.done()
     until(lambda: is_free(other, "x"))
+
+
+def test_a_loop_without_add_reader_is_woken_without_a_task_and_dropped_when_closed():
+    """The default loop of Windows is such a loop."""
+
+    class Loop(asyncio.SelectorEventLoop):
+        def add_reader(self, *_):
+            raise NotImplementedError
+
+    async def main():
+        for _ in range(3):
+            woken.clear()
+            writer.send(b"x")
+            await woken.wait()
+        return len(asyncio.all_tasks())
+
+    loop, woken, (reader, writer) = Loop(), asyncio.Event(), socket.socketpair()
+    with reader, writer, contextlib.closing(loop):
+        writer.send(b"x")
+        callback = functools.partial(woken.set)
+        leasehold._sys.add_reader(loop, reader.fileno(), callback)
+        callback = weakref.ref(callback)
+        assert loop.run_until_complete(main()) == 1
+    gc.collect()
+    assert callback() is None
 
 
 def test_a_loss_can_cancel_the_block(leasehold_sim):

@@ -4,11 +4,10 @@ import atexit
 import contextlib
 import functools
 import logging
-import select
 import sys
 import threading
 
-from leasehold import _native
+from leasehold import _native, _sys
 
 logger = logging.getLogger("leasehold")
 
@@ -51,13 +50,7 @@ def warn_once(message: str) -> None:
 
 def _forward(descriptor: int, epoch: int) -> None:
     while _native.epoch() == epoch:
-        # gevent replaces both functions with versions that yield. eventlet replaces `select`, and removes `poll`.
-        if hasattr(select, "poll"):
-            poll = select.poll()
-            poll.register(descriptor, select.POLLIN)
-            poll.poll()
-        else:
-            select.select([descriptor], [], [])
+        _sys.wait_readable(descriptor)
         _deliver()
 
 

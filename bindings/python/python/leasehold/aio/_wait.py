@@ -6,7 +6,7 @@ import asyncio
 import weakref
 from typing import TypeVar
 
-from leasehold import _native
+from leasehold import _native, _sys
 from leasehold._process import check_logging
 
 _T = TypeVar("_T")
@@ -53,7 +53,7 @@ def _calls_of(loop: asyncio.AbstractEventLoop) -> _Calls:
     calls = _loops.get(id(loop))
     if calls is None:
         calls = _loops[id(loop)] = _Calls(loop)
-        loop.add_reader(calls.notifier.fileno(), _Reader(calls))
+        _sys.add_reader(loop, calls.notifier.fileno(), _Reader(calls))
     return calls
 
 

@@ -3,13 +3,14 @@
 python manage.py pay_bonus 17 42
 """
 
-import os
 from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 
 import leasehold
 import ledger
+
+EX_TEMPFAIL = 75  # `os` has it only on Unix.
 
 
 class Command(BaseCommand):
@@ -29,5 +30,5 @@ class Command(BaseCommand):
                     lease.check()  # Stops a long run if the lease was lost.
                     ledger.deposit(account, 10)
         except leasehold.Busy as error:
-            raise CommandError(error, returncode=os.EX_TEMPFAIL) from error
+            raise CommandError(error, returncode=EX_TEMPFAIL) from error
         self.stdout.write(self.style.SUCCESS("paid"))
