@@ -2,7 +2,9 @@
 //!
 //! A server keeps no lease state. Each lease is known only to the store, so any server can renew or release it.
 //!
-//! This crate is internal to the CLI, and may change in any release. Its routes and their JSON do not.
+//! This crate is internal to the CLI, and may change in any release. Its routes and their JSON do not. Like the CLI,
+//! it is not built for Windows.
+#![cfg(unix)]
 
 mod access;
 mod leases;
@@ -15,6 +17,7 @@ mod problem;
 mod routes;
 mod server;
 mod stats;
+mod sys;
 
 pub use options::{Action, Address, Log, NotifyUrl, Options};
 pub use server::Server;

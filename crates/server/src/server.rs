@@ -13,7 +13,6 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use leasehold::config::{Config, StoreChoice};
 use leasehold::{ConfigError, Leasehold};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustls::ServerConfig;
 use tokio::sync::{Notify, Semaphore};
 use tokio_rustls::TlsAcceptor;
@@ -28,6 +27,7 @@ use crate::options::{Log, Options};
 use crate::outage::Use;
 use crate::problem::StoreFailure;
 use crate::routes::{self, App};
+use crate::sys;
 
 /// The connections that are accepted beyond the limit, for renewals, releases and health checks.
 const EXTRA_CONNECTIONS: usize = 128;
@@ -140,13 +140,7 @@ impl Server {
 
 /// Raises the limit of open files, and lowers the server's limits to fit it and each other.
 fn fit_limits(options: &mut Options, log: &dyn Log) {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    // If this fails, the old limit applies.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-    let files = getrlimit(Resource::Nofile)
-        .current
-        .and_then(|files| usize::try_from(files).ok())
-        .unwrap_or(usize::MAX);
+    let files = sys::raise_file_limit().and_then(|files| usize::try_from(files).ok()).unwrap_or(usize::MAX);
     let room = files.saturating_sub(RESERVED_FILES + EXTRA_CONNECTIONS).max(1);
     if room < options.max_connections {
         if room < options.max_waiters {

@@ -138,7 +138,7 @@ impl ContenderArgs {
     /// # Panics
     ///
     /// Panics if a write to the history file fails.
-    pub async fn fight(
+    pub async fn contend(
         &self,
         open: impl AsyncFn(Arc<FileRecorder>) -> Result<Leasehold, BoxError>,
     ) -> Result<(), BoxError> {
@@ -174,6 +174,15 @@ impl ContenderArgs {
             Err(error) if !self.patient => Err(error.into()),
             _ => Ok(()),
         }
+    }
+
+    /// The released name of [`contend`](Self::contend).
+    #[doc(hidden)]
+    pub async fn fight(
+        &self,
+        open: impl AsyncFn(Arc<FileRecorder>) -> Result<Leasehold, BoxError>,
+    ) -> Result<(), BoxError> {
+        self.contend(open).await
     }
 
     fn open_recorder(&self, clock: &Clock) -> io::Result<FileRecorder> {

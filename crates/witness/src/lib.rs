@@ -3,6 +3,9 @@
 //! [`Worker`]s are clients within one process, for chaos tests and simulations. In a
 //! [contention test](contention::run), each contender is a separate process that can be killed or frozen. A
 //! [stall test](stalls::run) stalls callers between grant and delivery, on each path that an acquire can take.
+//!
+//! It stops and kills processes with POSIX signals, so it is not built for Windows.
+#![cfg(unix)]
 #![forbid(unsafe_code)]
 
 mod caller;

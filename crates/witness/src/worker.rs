@@ -155,7 +155,7 @@ impl Worker {
     /// # Errors
     ///
     /// Returns any error that a store fault does not explain.
-    pub async fn fight(&self, client: &Leasehold) -> Check {
+    pub async fn contend(&self, client: &Leasehold) -> Check {
         let Self { number, workload, seed, pen: recorder, .. } = self;
         let Workload { names, keepers, .. } = &**workload;
         let mut rng = fastrand::Rng::with_seed(*seed);
@@ -191,5 +191,11 @@ impl Worker {
             tokio::time::sleep(Duration::from_micros(rng.u64(..2000))).await;
         }
         Ok(())
+    }
+
+    /// The released name of [`contend`](Self::contend).
+    #[doc(hidden)]
+    pub async fn fight(&self, client: &Leasehold) -> Check {
+        self.contend(client).await
     }
 }

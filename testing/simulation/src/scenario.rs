@@ -214,7 +214,7 @@ impl Scenario {
                     builder = builder.observer(worker.pen.clone());
                 }
                 let client = builder.store(Arc::new(Buggified::new(store, points, ttl)));
-                let loops = tasks.iter().map(|worker| worker.fight(&client));
+                let loops = tasks.iter().map(|worker| worker.contend(&client));
                 let result = futures_util::future::try_join_all(loops).await;
                 taken.borrow_mut().extend(paths::counts(&client));
                 // Ignore failures to close: the server may be down.

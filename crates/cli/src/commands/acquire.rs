@@ -31,7 +31,7 @@ use crate::runner::args::RunArgs;
 use crate::runner::plan::Plan;
 use crate::runner::script_lease::exports::Exported;
 use crate::runner::{acquire, nested, store_timeout, wait};
-use crate::sys::procfs;
+use crate::sys::processes;
 use crate::sys::signals::{Role, Signals};
 
 pub(crate) const ACQUIRE_HELP: &str = "\
@@ -412,9 +412,9 @@ pub(crate) struct AcquireOutput<'a> {
 /// Returns the owner to record: the watched process or the calling script, because this process is about to
 /// exit.
 fn owner(watched: Option<WatchedProcess>) -> Option<Owner> {
-    let parent = || procfs::parent(std::process::id()).filter(|parent| *parent > 1);
+    let parent = || processes::parent(std::process::id()).filter(|parent| *parent > 1);
     let pid = watched.map(|watched| watched.pid).or_else(parent)?;
-    let program = format::sanitize(&procfs::name(pid)?);
+    let program = format::sanitize(&processes::name(pid)?);
     // The other fields are this process's own.
     Some(Owner { pid, program, ..Leasehold::memory().owner().clone() })
 }

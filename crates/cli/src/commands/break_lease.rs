@@ -21,7 +21,7 @@ use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::{Printer, print};
-use crate::sys::procfs;
+use crate::sys::processes;
 
 pub(crate) const BREAK_HELP: &str = "\
 A second job may start at once, while the first is still running. The first holder notices at its
@@ -242,7 +242,7 @@ impl Breaker<'_> {
         let Owner { host, user, pid, program, .. } = owner;
         let (ago, left) = (humanize(*renewed), humanize(*left));
         // Only a process of this host can be checked.
-        let exists = (*host == self.client.owner().host).then(|| procfs::stat(*pid).is_some());
+        let exists = (*host == self.client.owner().host).then(|| processes::find(*pid).is_some());
         let liveness = match exists {
             _ if *renewed > *ttl / 2 => {
                 format!("the lease has not been renewed for {ago}; unless it is, it expires in {left}")

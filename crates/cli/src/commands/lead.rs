@@ -56,7 +56,7 @@ pub(crate) async fn lead(
         plan.descendants = Descendants::Kill;
     }
     // A standby must not find this out only when it is elected.
-    run::prepare_system()?;
+    run::prepare_system(printer)?;
     let interactive = Terminal::open().is_some();
     if let Some(outer) = nested::find_outer_run(&plan, &config).await {
         return Err(outer.refuse("`lead` would wait for it forever"));

@@ -58,7 +58,7 @@ pub(crate) async fn run(
         return shown.map(|()| exit::OK).map_err(|error| connect::failure(&error, NOT_RUN, false));
     }
     // Spawn the guard first, so that its startup overlaps with the store request.
-    let guard = if plan.options.only_errors { None } else { Some(start_guard(&plan)?) };
+    let guard = if plan.options.only_errors { None } else { Some(start_guard(&plan, printer)?) };
     let run = Run::new(&plan, argv, global, &observer, printer, guard);
     let opened = {
         let program = plan::program(&plan);

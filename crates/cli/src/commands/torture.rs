@@ -27,7 +27,7 @@ use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::{Printer, print};
-use crate::sys::signals;
+use crate::sys::{os, signals};
 
 /// Contention needs two processes. More than 1024 would stress this machine rather than the store.
 const PROCESS_RANGE: std::ops::RangeInclusive<u32> = 2..=1024;
@@ -141,7 +141,7 @@ async fn run_test(
 ) -> Result<Verdict, BoxError> {
     let directory = tempfile::tempdir()?;
     let command = |args: &ContenderArgs| {
-        let mut command = Command::new("/proc/self/exe");
+        let mut command = Command::new(os::own_executable());
         command.arg0("leasehold").arg(FLAG).args(args.words());
         command.stdout(Stdio::null()).stderr(Stdio::null());
         // Use the environment, because the URL may contain a password and arguments are public.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use leasehold::{BootTime, Clock, Error};
 
 use crate::context::connect::is_down;
-use crate::sys::ffi;
+use crate::sys::os;
 
 /// A store that sends nothing for this long counts as silent. Twice the slowest supported round trip.
 pub(crate) const SILENT_AFTER: Duration = Duration::from_secs(2);
@@ -79,13 +79,7 @@ static RECEIVED: AtomicBool = AtomicBool::new(false);
 
 /// The time since any open TCP connection last received data.
 fn since_last_data() -> Option<Duration> {
-    let descriptors = std::fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
-    // Sockets only: no call here may touch the file of a store that hangs.
-    let is_socket = |link: std::path::PathBuf| link.as_os_str().as_encoded_bytes().starts_with(b"socket:");
-    let sockets = descriptors.filter(|entry| std::fs::read_link(entry.path()).is_ok_and(is_socket));
-    let numbers = sockets.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    // Standard input and output may be sockets, but not to the store.
-    let idle = numbers.filter(|number| *number > 2).filter_map(ffi::tcp_idle_time).min();
+    let idle = os::tcp_idle_time();
     RECEIVED.fetch_or(idle.is_some(), Ordering::Relaxed);
     idle
 }

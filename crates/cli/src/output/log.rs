@@ -21,7 +21,7 @@ use leasehold::{Clock, Code, Token};
 
 use crate::output::error::Failure;
 use crate::output::exit;
-use crate::sys::fd_passing;
+use crate::sys::{fd_passing, os};
 
 /// The sockets of journald and syslog.
 const JOURNAL: &str = "/run/systemd/journal/socket";
@@ -183,7 +183,7 @@ impl Destination {
                 let entry = encode::entry(message, fields);
                 match self.send(&entry, may_wait) {
                     Err(error) if is_too_long(&error) => {
-                        fd_passing::send(connect(&self.path)?, &[], Some(encode::sealed(&entry)?.as_fd()))
+                        fd_passing::send(connect(&self.path)?, &[], Some(os::sealed_file(&entry)?.as_fd()))
                     }
                     sent => sent,
                 }
@@ -228,6 +228,7 @@ impl Destination {
 
 fn connect(path: &Path) -> io::Result<UnixDatagram> {
     let socket = UnixDatagram::unbound()?;
+    socket.set_nonblocking(true)?;
     socket.connect(path)?;
     Ok(socket)
 }

@@ -2,6 +2,7 @@
 
 mod forward;
 mod suspend;
+mod unguarded;
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,7 +15,9 @@ use leasehold::{BootTime, Clock};
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::process::guard::{self, Deadline, Failsafes, Guard, GuardRequest, KillSwitch, Release, orphans};
+use crate::process::guard::{
+    self, Deadline, Failsafes, Guard, GuardRequest, KillSwitch, Release, orphans, tracking,
+};
 pub(crate) use crate::process::terminal::stdin_in_foreground as in_foreground;
 use crate::process::terminal::{Placement, Terminal};
 use crate::sys::ffi::{Ignored, KillTarget};
@@ -53,6 +56,8 @@ pub(crate) enum ChildEvent {
     AllExited,
     /// The guard was killed. Holds the reach of its replacement, or the reason why there is none.
     GuardReplaced(Result<KillScope, String>),
+    /// The guard was killed, and this process is no subreaper. It cannot learn how the command ends, so it kills it.
+    GuardLost,
 }
 
 /// What a replacement guard can kill if this process is killed too.
@@ -66,7 +71,7 @@ pub(crate) enum KillScope {
 pub(crate) struct Child {
     guard: Option<Guard>,
     pid: Pid,
-    /// The first guard is gone, so the command is now a child of this process.
+    /// The first guard is gone, so the command is now a child of this process, if that is a subreaper.
     adopted: bool,
     sigchld: tokio::signal::unix::Signal,
     terminal: Option<Terminal>,
@@ -135,6 +140,7 @@ impl Child {
                     Some(guard::GuardEvent::Ready { command }) => {
                         pid = Pid::from_raw(command);
                         if let Some(pid) = pid {
+                            tracking::follow(pid);
                             // A sandbox may refuse it; the guard still protects the command.
                             let _ = failsafes.switch.arm(kill_target(placement, pid));
                         }
@@ -195,6 +201,9 @@ impl Child {
     ///
     /// This method is cancel safe.
     pub(crate) async fn next_event(&mut self) -> ChildEvent {
+        if self.adopted && !tracking::is_subreaper() {
+            return self.kill_unguarded().await;
+        }
         loop {
             if self.adopted
                 && let Some(event) = self.poll_adopted()
@@ -243,7 +252,7 @@ impl Child {
                     | guard::GuardEvent::Failed(_)
                     | guard::GuardEvent::HasLease(_),
                 ) => {}
-                None => return ChildEvent::GuardReplaced(self.replace_guard()),
+                None => return self.on_guard_death(),
             }
         }
     }
@@ -254,12 +263,20 @@ impl Child {
         ChildEvent::Exited { status, by_guard, left, names }
     }
 
-    /// Starts a replacement for a dead guard. This process adopts the old guard's children.
-    fn replace_guard(&mut self) -> Result<KillScope, String> {
+    fn on_guard_death(&mut self) -> ChildEvent {
         if let Some(guard) = self.guard.take() {
             guard.kill_and_reap();
         }
         self.adopted = true;
+        if tracking::is_subreaper() {
+            ChildEvent::GuardReplaced(self.replace_guard())
+        } else {
+            ChildEvent::GuardLost
+        }
+    }
+
+    /// Starts a replacement for a dead guard. This process has adopted the old guard's children.
+    fn replace_guard(&mut self) -> Result<KillScope, String> {
         let request = GuardRequest::Attach {
             command: self.pid.as_raw_nonzero().get(),
             deadline: self.deadline,
@@ -333,6 +350,7 @@ impl Child {
 
     /// Kills the command and all its descendants, including those that left its group.
     pub(crate) fn kill(&mut self) {
+        self.report_processes();
         // Also kill the group directly. The guard may be stopped, and the group is most of the tree.
         self.signal_group(Signal::KILL);
         if self.guard.is_some() {
@@ -390,7 +408,7 @@ fn wake(guard: &Guard, placement: Placement) {
 fn kill_target(placement: Placement, command: Pid) -> KillTarget {
     match placement {
         Placement::Background | Placement::Foreground => KillTarget::Group(command),
-        Placement::Shared(group) if group == getpid() => KillTarget::Group(group),
+        Placement::Shared(group) if Pid::from_raw(group) == Some(getpid()) => KillTarget::Group(getpid()),
         Placement::Shared(_) => KillTarget::Process(command),
     }
 }

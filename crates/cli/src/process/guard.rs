@@ -14,13 +14,14 @@ pub(crate) mod orphans;
 mod protocol;
 mod spawn;
 mod takeover;
+pub(crate) mod tracking;
 mod tree;
 
 use std::ffi::OsString;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
 use std::os::unix::process::CommandExt as _;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -28,12 +29,12 @@ pub(crate) use event_loop::main;
 pub(crate) use kill_switch::KillSwitch;
 pub(crate) use killed_run::KilledRun;
 use leasehold::Clock;
-pub(crate) use protocol::{Deadline, GuardEvent, GuardRequest, LeaseTransfer, Release};
+pub(crate) use protocol::{Cooldown, Deadline, GuardEvent, GuardRequest, LeaseTransfer, Release};
 use rustix::process::{Pid, WaitOptions, getpid, waitpid};
 use tokio::net::UnixStream;
 pub(crate) use tree::is_stopped;
 
-use crate::sys::{ffi, procfs};
+use crate::sys::{ffi, os, processes};
 
 /// The first argument of a guard process. The parser and the help do not include it.
 pub(crate) const FLAG: &str = "--guard";
@@ -49,18 +50,19 @@ const PARENT_GONE: i32 = libc::EOWNERDEAD;
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_micros(500);
 
+/// Maximum number of processes in one [`GuardRequest::Track`], so that it fits in the socket.
+const MAX_TRACKED: usize = 1000;
+
 /// The guards that were told to exit. They are waited for later, so that the release of the lock is not delayed.
 static DISMISSED: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
 
 /// Makes this process a subreaper, to adopt a guard's children if it is killed. Returns what the system lacks if it
-/// cannot run a guard.
-pub(crate) fn prepare_system() -> Result<(), String> {
-    if !procfs::is_mounted() {
-        return Err("/proc is not mounted, or does not show this process".to_owned());
-    }
-    rustix::process::set_child_subreaper(Some(getpid())).map_err(|error| {
-        format!("this kernel, emulator or sandbox has no child subreapers (PR_SET_CHILD_SUBREAPER: {error})")
-    })
+/// cannot run a guard, and otherwise the error if it has refused the subreaper.
+pub(crate) fn prepare_system() -> Result<Option<io::Error>, &'static str> {
+    os::check_process_table()?;
+    // The first call notes which file this program is.
+    drop(os::check_own_executable());
+    Ok(tracking::try_subreaper().err())
 }
 
 /// Waits for the dismissed guards, and reaps them and their commands. Otherwise they would remain as zombies under a
@@ -130,12 +132,11 @@ impl Guard {
     }
 
     fn spawn(role: Role<'_>) -> io::Result<Self> {
-        let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
+        let (ours, theirs) = os::socket_pair()?;
         ours.set_nonblocking(true)?;
-        // This runs the same executable even if its file has been replaced.
-        let mut guard = Command::new("/proc/self/exe");
+        let mut guard = processes::own_program()?;
         // Use a separate process group, so that a SIGKILL sent to our group does not kill the guard too.
-        guard.arg0("leasehold").arg(FLAG).arg(theirs.as_raw_fd().to_string()).process_group(0);
+        guard.arg(FLAG).arg(theirs.as_raw_fd().to_string()).process_group(0);
         match role {
             Role::Start(command) => {
                 ffi::inherit_signals(&mut guard).arg("--").args(command);
@@ -227,7 +228,19 @@ pub(crate) fn signal_tree(guard: Option<Pid>, adopted: bool, signal: rustix::pro
     tree::Roots { below, command: None, except: guard }.signal(signal);
 }
 
-/// Kills the command's processes that this process has adopted, which no guard can reach.
-pub(crate) fn kill_adopted(guard: Option<Pid>) {
-    tree::Roots { except: guard, ..tree::Roots::own() }.kill();
+/// Without a subreaper, returns a request that names the processes which a signal for their parents could make the guard
+/// lose.
+pub(crate) fn tracking_request(guard: Option<Pid>) -> Option<GuardRequest> {
+    if tracking::is_subreaper() {
+        return None;
+    }
+    tree::Roots { below: guard, command: None, except: guard }.live_pids();
+    let mut found = tracking::outside_group();
+    found.truncate(MAX_TRACKED);
+    Some(GuardRequest::Track(found))
+}
+
+/// Kills the command's processes that this process has adopted, which no guard can reach. Returns their number.
+pub(crate) fn kill_adopted(guard: Option<Pid>) -> usize {
+    tree::Roots { except: guard, ..tree::Roots::own() }.kill()
 }

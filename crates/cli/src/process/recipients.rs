@@ -2,7 +2,7 @@
 
 use leasehold::config::SignalScope;
 
-use crate::sys::{procfs, signals};
+use crate::sys::{os, processes, signals};
 
 /// Shells do not pass a signal on, and run a trap only after their foreground child has ended.
 const SHELLS: [&str; 16] = [
@@ -26,7 +26,7 @@ impl Recipients {
         // The others ask a server to reload, to reopen its logs and the like, and would kill its workers.
         let is_for_all = matches!(signal, libc::SIGTERM | libc::SIGCONT | libc::SIGWINCH)
             || signals::KEYBOARD.contains(&signal);
-        let manages = |pid| procfs::handles(pid, signal) && !is_shell(pid);
+        let manages = |pid| processes::handles(pid, signal) && !is_shell(pid);
         match scope {
             Some(SignalScope::Main) => Self::Main,
             Some(_) => Self::Tree,
@@ -37,7 +37,8 @@ impl Recipients {
 }
 
 fn is_shell(pid: i32) -> bool {
-    procfs::program_names(pid).iter().any(|name| is_shell_name(name))
+    let mut paths = processes::executable(pid).into_iter().chain(os::first_argument(pid));
+    paths.any(|path| path.file_name().is_some_and(|name| is_shell_name(&name.to_string_lossy())))
 }
 
 /// Accepts names such as `-bash`, `ksh93`, `zsh-5.9` and `bash (deleted)`.

@@ -169,6 +169,10 @@ impl Supervisor<'_> {
                 }
                 Next::Child(ChildEvent::Stopped) => self.on_stopped(&mut child, &mut state).await,
                 Next::Child(ChildEvent::GuardReplaced(replacement)) => self.on_guard_replaced(replacement),
+                Next::Child(ChildEvent::GuardLost) => self.printer.warn(format_args!(
+                    "{}: the guard process was killed and cannot be replaced on this system; killing the command",
+                    self.name
+                )),
                 // The terminal has sent it to the command as well.
                 Next::Signal(signal)
                     if signal.is_from_keyboard() && child.shares_our_group() && state.ended.is_none() => {}

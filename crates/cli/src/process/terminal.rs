@@ -2,14 +2,17 @@
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-use rustix::fs::{FileType, Mode, OFlags};
+use rustix::fs::FileType;
 use rustix::io::Errno;
 use rustix::process::{Pid, getpgrp, test_kill_process_group};
 use rustix::stdio::{stderr, stdin, stdout};
 use rustix::termios::{tcgetpgrp, tcsetpgrp};
+use serde::{Deserialize, Serialize};
+
+use crate::sys::ffi;
 
 /// Where the command runs. A terminal has one foreground process group, and only that group can read from it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Placement {
     /// In its own process group: there is no terminal, or this job is in the background.
     Background,
@@ -17,7 +20,7 @@ pub(crate) enum Placement {
     Foreground,
     /// In the caller's foreground group, because other processes there may need the terminal too: the rest of a
     /// pipeline, or the siblings that `xargs -P` or a script's `&` started.
-    Shared(Pid),
+    Shared(i32),
 }
 
 /// The controlling terminal, whatever stdin is.
@@ -27,11 +30,7 @@ pub(crate) struct Terminal(OwnedFd);
 impl Terminal {
     /// Opens the controlling terminal, or returns `None` if there is none.
     pub(crate) fn open() -> Option<Self> {
-        let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        let opened = rustix::fs::open("/dev/tty", flags, Mode::empty());
-        // A chroot may lack /dev/tty.
-        let on_stdin = || tcgetpgrp(stdin()).and_then(|_| rustix::io::fcntl_dupfd_cloexec(stdin(), 3));
-        opened.or_else(|_| on_stdin()).ok().map(Self)
+        ffi::open_terminal().map(Self)
     }
 
     /// Whether this process is in the foreground group.
@@ -68,7 +67,7 @@ impl Placement {
         } else if stdin_in_foreground() && !is_pipe(stdout()) && !is_pipe(stderr()) {
             Self::Foreground
         } else {
-            Self::Shared(getpgrp())
+            Self::Shared(getpgrp().as_raw_nonzero().get())
         }
     }
 }
@@ -79,8 +78,8 @@ pub(crate) fn stdin_in_foreground() -> bool {
 }
 
 /// Whether a shell with job control can resume `group` after it stops. None is above a session leader's group.
-pub(crate) fn is_resumable(group: Pid) -> bool {
-    crate::sys::ffi::session() != Some(group)
+pub(crate) fn is_resumable(group: i32) -> bool {
+    ffi::session() != Pid::from_raw(group)
 }
 
 fn owns(terminal: BorrowedFd<'_>) -> bool {

@@ -4,7 +4,7 @@ mod buffer;
 
 use std::io::{self, PipeReader, PipeWriter, Read as _, Write};
 use std::os::unix::process::CommandExt as _;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::thread::JoinHandle;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -12,6 +12,7 @@ use rustix::fd::OwnedFd;
 use rustix::stdio::{dup2_stderr, dup2_stdout, stderr, stdout};
 
 use self::buffer::Buffer;
+use crate::sys::processes;
 
 /// The hidden first argument of a process that discards its stdin.
 pub(crate) const DISCARD_FLAG: &str = "--discard";
@@ -105,10 +106,11 @@ impl PipeCapture {
     fn finish(self) -> Buffer {
         drop(self.stop);
         let Ok((buffer, source)) = self.thread.join() else { return Buffer::default() };
-        if has_writers(&source) {
-            // What `--descendants release` leaves running would die of SIGPIPE once this process exits.
-            let mut discard = Command::new("/proc/self/exe");
-            discard.arg0("leasehold").arg(DISCARD_FLAG).process_group(0).current_dir("/");
+        // What `--descendants release` leaves running would die of SIGPIPE once this process exits.
+        if has_writers(&source)
+            && let Ok(mut discard) = processes::own_program()
+        {
+            discard.arg(DISCARD_FLAG).process_group(0).current_dir("/");
             drop(discard.stdin(source).stdout(Stdio::null()).stderr(Stdio::null()).spawn());
         }
         buffer
@@ -148,7 +150,7 @@ fn has_writers(source: &PipeReader) -> bool {
 
 /// The process behind [`DISCARD_FLAG`].
 pub(crate) fn discard() -> u8 {
-    let _ = rustix::thread::set_name(c"leasehold-null");
+    processes::set_own_name(c"leasehold-null");
     drop(io::copy(&mut io::stdin().lock(), &mut io::sink()));
     crate::output::exit::OK
 }

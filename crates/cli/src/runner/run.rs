@@ -11,7 +11,7 @@ mod with_lease;
 use std::cell::{Cell, RefCell};
 use std::ffi::OsString;
 use std::os::fd::OwnedFd;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use futures_util::future::join;
 use leasehold::config::{OnBusy, Origin, StoreDown, Wait};
@@ -55,13 +55,23 @@ pub(crate) fn catch_signals(is_leader: bool) -> Result<Signals, Failure> {
     Signals::catch(role).map_err(|error| bug(&format!("cannot catch signals: {error}")))
 }
 
-/// Fails if this system cannot run a guard.
-pub(crate) fn prepare_system() -> Result<(), Failure> {
-    guard::prepare_system().map_err(|cause| {
+/// Fails if this system cannot run a guard, and warns once if it gives the guard less reach than it should.
+pub(crate) fn prepare_system(printer: Printer) -> Result<(), Failure> {
+    static WARNED: Once = Once::new();
+    let refusal = guard::prepare_system().map_err(|cause| {
         Failure::new(Code::UNSUPPORTED, exit::CONFIG, format!("cannot supervise a command: {cause}"))
             .row("effect", NOT_RUN)
-            .hint("run and lead need Linux with /proc and subreapers; acquire and release do not")
-    })
+            .hint("run and lead need to see the command's processes; acquire and release do not")
+    })?;
+    if let Some(error) = refusal {
+        WARNED.call_once(|| {
+            printer.warn(format_args!(
+                "this kernel, emulator or sandbox has no child subreapers ({error}), so a process that the \
+                 command starts as a daemon can outlive the lock"
+            ));
+        });
+    }
+    Ok(())
 }
 
 /// One run of a command, from requesting the lock to releasing it.
@@ -89,8 +99,8 @@ pub(crate) struct Run<'a> {
 /// A running command, its stop deadlines and its output capture, if any.
 type Started = (Child, Option<StopDeadlines>, Option<OutputCapture>);
 
-pub(crate) fn start_guard(plan: &Plan) -> Result<Guard, Failure> {
-    prepare_system()?;
+pub(crate) fn start_guard(plan: &Plan, printer: Printer) -> Result<Guard, Failure> {
+    prepare_system(printer)?;
     Guard::start(&plan.command)
         .map_err(|error| bug(&format!("cannot start the guard process: {error}")).row("effect", NOT_RUN))
 }

@@ -8,6 +8,7 @@ use leasehold::{Leasehold, Snapshot};
 use leasehold_query::format::sanitize;
 
 use crate::runner::plan::Plan;
+use crate::sys::os;
 
 /// The sd_notify variables. They are removed from the command's environment, because this process is the
 /// service.
@@ -99,9 +100,6 @@ fn status(client: &Leasehold, snapshot: &Snapshot) -> String {
 fn address(text: &str) -> io::Result<SocketAddr> {
     match text.strip_prefix('@') {
         None => SocketAddr::from_pathname(text),
-        #[cfg(target_os = "linux")]
-        Some(name) => <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name),
-        #[cfg(not(target_os = "linux"))]
-        Some(_) => Err(io::ErrorKind::Unsupported.into()),
+        Some(name) => os::abstract_address(name),
     }
 }

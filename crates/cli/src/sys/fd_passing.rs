@@ -5,11 +5,12 @@ use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
-    SendFlags, recvmsg, sendmsg,
+    RecvAncillaryBuffer, RecvAncillaryMessage, SendAncillaryBuffer, SendAncillaryMessage, recvmsg, sendmsg,
 };
 
-/// Sends all bytes in one call, or fails. Never blocks.
+use super::os;
+
+/// Sends all bytes in one call, or fails. The socket must be non-blocking.
 pub(crate) fn send(to: impl AsFd, bytes: &[u8], descriptor: Option<BorrowedFd<'_>>) -> io::Result<()> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut ancillary = SendAncillaryBuffer::new(&mut space);
@@ -17,8 +18,7 @@ pub(crate) fn send(to: impl AsFd, bytes: &[u8], descriptor: Option<BorrowedFd<'_
     if !fds.is_empty() {
         ancillary.push(SendAncillaryMessage::ScmRights(fds));
     }
-    let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-    match sendmsg(to, &[io::IoSlice::new(bytes)], &mut ancillary, flags)? {
+    match sendmsg(to, &[io::IoSlice::new(bytes)], &mut ancillary, os::SEND_FLAGS)? {
         sent if sent == bytes.len() => Ok(()),
         _ => Err(io::ErrorKind::WouldBlock.into()),
     }
@@ -30,7 +30,7 @@ pub(crate) fn receive(from: impl AsFd, buffer: &mut [u8]) -> io::Result<(usize, 
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut ancillary = RecvAncillaryBuffer::new(&mut space);
         let mut slices = [io::IoSliceMut::new(&mut *buffer)];
-        let count = match recvmsg(&from, &mut slices, &mut ancillary, RecvFlags::CMSG_CLOEXEC) {
+        let count = match recvmsg(&from, &mut slices, &mut ancillary, os::RECEIVE_FLAGS) {
             Ok(message_info) => message_info.bytes,
             Err(rustix::io::Errno::INTR) => continue,
             Err(error) => return Err(error.into()),
@@ -39,7 +39,7 @@ pub(crate) fn receive(from: impl AsFd, buffer: &mut [u8]) -> io::Result<(usize, 
             RecvAncillaryMessage::ScmRights(fds) => fds.last(),
             _ => None,
         });
-        return Ok((count, attached.last()));
+        return Ok((count, attached.last().inspect(os::protect_received)));
     }
 }
 

@@ -1,4 +1,4 @@
-//! The CLI's only `unsafe` code: system calls that std, rustix and tokio do not wrap safely.
+//! POSIX calls that std, rustix and tokio do not wrap safely.
 #![expect(
     unsafe_code,
     reason = "sigaction, sigprocmask, pre_exec and AsyncFd have no safe form; each block says why it is sound"
@@ -7,7 +7,6 @@
 mod signals;
 
 use std::io;
-use std::mem::MaybeUninit;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
@@ -50,20 +49,17 @@ pub(crate) fn restrict_nss() {
     }
 }
 
-/// Returns the time since a TCP socket last received data. `None` for any other descriptor, and before the first byte.
-pub(crate) fn tcp_idle_time(descriptor: i32) -> Option<std::time::Duration> {
-    let mut info = MaybeUninit::<libc::tcp_info>::zeroed();
-    let mut size = libc::socklen_t::try_from(size_of::<libc::tcp_info>()).ok()?;
-    // SAFETY: the kernel writes at most `size` bytes to `info`, and only reads the descriptor; one that is closed or
-    // not a TCP socket gives an error. `tcp_info` consists of integers, so zeroes are valid where nothing is written.
-    let (status, info) = unsafe {
-        let buffer = info.as_mut_ptr().cast();
-        let status = libc::getsockopt(descriptor, libc::IPPROTO_TCP, libc::TCP_INFO, buffer, &raw mut size);
-        (status, info.assume_init())
+/// Reads a 64-bit counter at an offset in a TCP socket option. `None` for any other descriptor.
+#[cfg(not(all(target_os = "linux", not(leasehold_portable))))]
+pub(super) fn tcp_counter(descriptor: i32, (option, offset): (libc::c_int, usize)) -> Option<u64> {
+    let mut value = [0; 256];
+    let mut size = libc::socklen_t::try_from(value.len()).ok()?;
+    // SAFETY: the kernel writes at most `size` bytes to `value`, and only reads the descriptor; one that is closed or
+    // not a TCP socket gives an error.
+    let status = unsafe {
+        libc::getsockopt(descriptor, libc::IPPROTO_TCP, option, value.as_mut_ptr().cast(), &raw mut size)
     };
-    // The kernel sets the delayed-ACK timeout when the first data arrives.
-    (status == 0 && info.tcpi_ato != 0)
-        .then(|| std::time::Duration::from_millis(info.tcpi_last_data_recv.into()))
+    value.get(offset..)?.first_chunk().copied().map(u64::from_ne_bytes).filter(|_| status == 0)
 }
 
 /// Runs `check` in the child just before exec, and aborts the start if it fails. With `to_foreground`, the
@@ -111,35 +107,33 @@ pub(crate) fn session() -> Option<Pid> {
     Pid::from_raw(unsafe { libc::getsid(0) }.max(0))
 }
 
-/// The target of [`kill_on_event`].
+/// Returns the process group of a process, or -1. Unlike rustix, it accepts a group from outside our pid namespace.
+#[cfg(target_os = "linux")]
+pub(super) fn group_of(pid: i32) -> i32 {
+    // SAFETY: the call takes and returns integers only.
+    unsafe { libc::getpgid(pid) }
+}
+
+/// Opens the controlling terminal, or returns `None` if there is none.
+pub(crate) fn open_terminal() -> Option<std::os::fd::OwnedFd> {
+    use rustix::fs::{Mode, OFlags};
+    let opened =
+        rustix::fs::open("/dev/tty", OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty());
+    // A chroot may lack /dev/tty.
+    let stdin = rustix::stdio::stdin();
+    let on_stdin =
+        || rustix::termios::tcgetpgrp(stdin).and_then(|_| rustix::io::fcntl_dupfd_cloexec(stdin, 3));
+    opened.or_else(|_| on_stdin()).ok()
+}
+
+/// What the kill switch kills.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum KillTarget {
     Process(Pid),
     Group(Pid),
 }
 
-/// Has the kernel send SIGKILL on the next I/O event of a file.
-pub(crate) fn kill_on_event(file: std::os::fd::BorrowedFd<'_>, kill_target: KillTarget) -> io::Result<()> {
-    use std::os::fd::AsRawFd as _;
-    /// From Linux's `asm-generic/fcntl.h`; the libc crate lacks it.
-    const F_SETSIG: libc::c_int = 10;
-    let owner = match kill_target {
-        KillTarget::Process(pid) => pid.as_raw_nonzero().get(),
-        KillTarget::Group(group) => -group.as_raw_nonzero().get(),
-    };
-    for (operation, value) in
-        [(libc::F_SETOWN, owner), (F_SETSIG, libc::SIGKILL), (libc::F_SETFL, libc::O_ASYNC)]
-    {
-        // SAFETY: the descriptor is open, and each of these operations takes one integer.
-        if unsafe { libc::fcntl(file.as_raw_fd(), operation, value) } == -1 {
-            return Err(io::Error::last_os_error());
-        }
-    }
-    Ok(())
-}
-
 /// Registers a descriptor with tokio for readiness notifications.
-#[cfg(target_os = "linux")]
 pub(crate) fn readable(
     file: std::os::fd::OwnedFd,
 ) -> io::Result<tokio::io::unix::AsyncFd<std::os::fd::OwnedFd>> {
@@ -179,10 +173,10 @@ pub(crate) fn inherited_socket(number: i32) -> io::Result<std::os::unix::net::Un
     // opened.
     let socket = unsafe { OwnedFd::from_raw_fd(number) };
     rustix::io::fcntl_setfd(&socket, rustix::io::FdFlags::CLOEXEC)?;
-    if rustix::net::sockopt::socket_domain(&socket)? != rustix::net::AddressFamily::UNIX {
-        return Err(io::ErrorKind::InvalidInput.into());
-    }
-    Ok(socket.into())
+    let socket = std::os::unix::net::UnixStream::from(socket);
+    // This fails for anything but a Unix socket.
+    socket.local_addr()?;
+    Ok(socket)
 }
 
 /// Makes a descriptor inheritable by child processes, moving it to a number of at least `min`.

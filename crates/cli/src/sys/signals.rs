@@ -9,6 +9,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
 use crate::sys::ffi::{self, Sender};
+use crate::sys::os;
 
 /// Signals that interrupt a wait, and mark a command's run as interrupted.
 pub(crate) const TERMINATING: [i32; 4] = [libc::SIGTERM, libc::SIGINT, libc::SIGHUP, libc::SIGQUIT];
@@ -27,7 +28,7 @@ static TERMINATION: AtomicI32 = AtomicI32::new(0);
 /// The further signals that mean something only to the command. They interrupt a wait, because they end a process that
 /// does not handle them.
 pub(crate) fn uncommon() -> impl Iterator<Item = i32> {
-    [libc::SIGALRM, libc::SIGPWR].into_iter().chain(libc::SIGRTMIN()..=libc::SIGRTMAX())
+    std::iter::once(libc::SIGALRM).chain(os::further_signals())
 }
 
 /// A signal that arrived.
@@ -79,7 +80,7 @@ pub(crate) fn queue(
     ffi::catch(numbers, move |number, sender| {
         let signal = ReceivedSignal { number, sender };
         record(signal);
-        // The queue holds hundreds: more than a user or supervisor sends at once.
+        // The queue holds dozens or hundreds: more than a user or supervisor sends at once.
         let _ = writer.send(&signal.encode());
     })?;
     Ok(reader)

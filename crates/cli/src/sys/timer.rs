@@ -4,30 +4,20 @@ use std::time::Duration;
 
 use leasehold::{BootTime, Clock};
 
-/// A timer on the boot clock.
-///
-/// tokio's timers stop during suspend, so they would still be waiting long after the lease has expired. A
-/// timerfd on `CLOCK_BOOTTIME` fires as soon as the machine resumes.
+use super::os;
+
+/// How often to check for something that the system does not announce.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A timer on the boot clock. tokio's timers stop during suspend, so they would still be waiting long after the lease
+/// has expired.
 #[derive(Debug)]
-pub(crate) struct Timer {
-    #[cfg(target_os = "linux")]
-    timer: Option<tokio::io::unix::AsyncFd<std::os::fd::OwnedFd>>,
-}
+pub(crate) struct Timer(os::Sleeper);
 
 impl Timer {
-    /// Creates an unset timer. Falls back to tokio's timers if the kernel has no such timerfd.
-    #[cfg(target_os = "linux")]
-    pub(crate) fn new() -> Self {
-        use rustix::time::{TimerfdClockId, TimerfdFlags, timerfd_create};
-        let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
-        let timer = timerfd_create(TimerfdClockId::Boottime, flags).ok();
-        Self { timer: timer.and_then(|timer| crate::sys::ffi::readable(timer).ok()) }
-    }
-
     /// Creates an unset timer.
-    #[cfg(not(target_os = "linux"))]
     pub(crate) fn new() -> Self {
-        Self {}
+        Self(os::Sleeper::new())
     }
 
     /// Waits until `at`, or forever if it is `None`.
@@ -42,30 +32,8 @@ impl Timer {
             if left.is_zero() {
                 return;
             }
-            self.sleep(left).await;
+            self.0.sleep(left).await;
         }
-    }
-
-    #[cfg(target_os = "linux")]
-    async fn sleep(&self, left: Duration) {
-        use rustix::time::{Itimerspec, TimerfdTimerFlags, Timespec, timerfd_settime};
-        let zero = Timespec { tv_sec: 0, tv_nsec: 0 };
-        let time = Itimerspec { it_interval: zero, it_value: Timespec::try_from(left).unwrap_or(zero) };
-        if let Some(timer) = &self.timer
-            && timerfd_settime(timer, TimerfdTimerFlags::empty(), &time).is_ok()
-            && let Ok(mut ready) = timer.readable().await
-        {
-            let mut count = [0; 8];
-            let _ = rustix::io::read(timer, &mut count);
-            ready.clear_ready();
-        } else {
-            tokio::time::sleep(left).await;
-        }
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    async fn sleep(&self, left: Duration) {
-        tokio::time::sleep(left).await;
     }
 }
 

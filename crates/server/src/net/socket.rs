@@ -13,6 +13,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_util::either::Either;
 
+use crate::sys;
+
 /// A waiting client that has vanished is noticed after this time and three probes.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
@@ -36,7 +38,7 @@ pub(crate) struct Peer {
     pub(crate) local: Option<IpAddr>,
     /// Whether the connection is beyond the limit, and gets one request.
     pub(crate) is_extra: bool,
-    /// A new `TCP_USER_TIMEOUT` in milliseconds, or 0.
+    /// A new timeout for acknowledgements in milliseconds, or 0.
     ack_timeout: AtomicU32,
     has_failed: AtomicBool,
     phase: Mutex<Phase>,
@@ -120,7 +122,7 @@ impl AsyncWrite for Socket {
         let result = match &mut self.stream {
             Either::Left(stream) => {
                 if timeout > 0 {
-                    sockopt::set_tcp_user_timeout(&*stream, timeout)?;
+                    sys::set_ack_timeout(stream, timeout)?;
                 }
                 Pin::new(stream).poll_write_vectored(context, slices)
             }

@@ -224,7 +224,7 @@ fn spawn_client(
         runtime.block_on(async {
             let builder = Leasehold::builder().observer(worker.pen.clone()).timeout(ttl);
             let client = builder.connect(&url).await?;
-            let result = worker.fight(&client).await;
+            let result = worker.contend(&client).await;
             // Ignore errors on close: the server may be down.
             drop(client.close().await);
             result

@@ -20,7 +20,7 @@ pub(crate) struct Arguments {
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { store, part } = arguments;
-    part.fight(async |recorder| {
+    part.contend(async |recorder| {
         let builder = Leasehold::builder().observer(recorder).timeout(Duration::from_secs(20));
         Ok(builder.connect(&store).await?)
     })

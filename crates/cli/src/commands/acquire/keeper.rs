@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::{Code, Error, LeaseTicket, LockName};
+use rustix::process::Pid;
 
 use crate::context::global::Global;
 use crate::context::{connect, settings};
@@ -16,7 +17,8 @@ use crate::output::log::Log;
 use crate::output::printer::Printer;
 use crate::runner::plan::Plan;
 use crate::runner::script_lease;
-use crate::sys::procfs;
+use crate::sys::timer::POLL_INTERVAL;
+use crate::sys::{ffi, os, processes};
 
 /// The renewer's response once it has resumed the lease.
 const READY: &str = "ready";
@@ -31,7 +33,7 @@ pub(crate) struct KeeperArgs {
     /// The process to wait for
     #[arg(long)]
     pub(crate) pid: u32,
-    /// That process's start time, in clock ticks
+    /// That process's start time
     #[arg(long)]
     pub(crate) started: u64,
     /// The lock name as typed, which selects the store
@@ -48,10 +50,7 @@ pub(crate) struct WatchedProcess {
 impl WatchedProcess {
     pub(crate) fn find(pid: u32) -> Result<Self, Failure> {
         let failure = |text: &str| Failure::usage(Code::VALUE, format!("--while-pid {pid}: {text}"));
-        if cfg!(not(target_os = "linux")) {
-            return Err(failure("supported only on Linux").hint("leasehold renew   renews a lease"));
-        }
-        match procfs::start_time(pid) {
+        match processes::start_time(pid) {
             Some(started) => Ok(Self { pid, started }),
             None => Err(failure("there is no such process").hint("--while-pid $$   is the script itself")),
         }
@@ -73,7 +72,9 @@ impl Keeper {
             let message = format!("cannot start the background renewer: {text}");
             Failure::new(Code::BUG, exit::BUG, message)
         };
-        let mut child = command(plan, watched, global).spawn().map_err(|error| failed(&error.to_string()))?;
+        let mut child = command(plan, watched, global)
+            .and_then(|mut command| command.spawn())
+            .map_err(|error| failed(&error.to_string()))?;
         let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
         let keeper = Self(Some(child));
         let ticket = ticket.to_bytes();
@@ -114,12 +115,11 @@ impl Drop for Keeper {
     }
 }
 
-/// Builds the renewer's command. It runs the same executable even if its file has been replaced. The ticket
-/// goes through stdin and the flags through the environment, because any user can read arguments.
-fn command(plan: &Plan, watched: WatchedProcess, global: &Global) -> Command {
+/// Builds the renewer's command. The ticket goes through stdin and the flags through the environment, because any
+/// user can read arguments.
+fn command(plan: &Plan, watched: WatchedProcess, global: &Global) -> io::Result<Command> {
     let Global { store, namespace, scope, timeout, config, .. } = global;
-    let mut command = Command::new("/proc/self/exe");
-    std::os::unix::process::CommandExt::arg0(&mut command, "leasehold");
+    let mut command = processes::own_program()?;
     command.args(["keeper", "--pid", &watched.pid.to_string(), "--started", &watched.started.to_string()]);
     command.args(["--", plan.name.as_str()]);
     let exact = |duration: &Duration| leasehold::config::exact(*duration);
@@ -134,7 +134,7 @@ fn command(plan: &Plan, watched: WatchedProcess, global: &Global) -> Command {
     command.envs(Log::global().choice().map(|log| (settings::LOG, log)));
     command.envs(config.iter().map(|path| ("LEASEHOLD_CONFIG", path)));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
-    command
+    Ok(command)
 }
 
 /// Entry point of the renewer process.
@@ -165,12 +165,11 @@ async fn renew_until_exit(args: &KeeperArgs, global: &Global, printer: Printer) 
     let (client, timeout) = script_lease::open(&config, &config.store(Some(name.as_str()))?, printer).await?;
     let failed = |error: &Error| connect::failure(error, "the lease remains until it expires", false);
     let lease = client.resume(ticket).await.map_err(|error| failed(&error))?;
-    let process = Process::open(args).map_err(|error| bug("cannot watch the process", &error))?;
     notify_ready().map_err(|error| bug("cannot notify the parent process", &error))?;
     tokio::select! {
         biased;
         _ = lease.lost() => {}
-        () = process.exited() => {}
+        () = exit_of(args) => {}
     }
     // Usually the script has already released the lease, and this does nothing.
     let released = lease.release().await;
@@ -189,43 +188,15 @@ fn notify_ready() -> io::Result<()> {
     Ok(())
 }
 
-/// The process whose exit ends the lease.
-#[cfg(target_os = "linux")]
-struct Process(Option<tokio::io::unix::AsyncFd<std::os::fd::OwnedFd>>);
-
-#[cfg(target_os = "linux")]
-impl Process {
-    fn open(args: &KeeperArgs) -> io::Result<Self> {
-        use rustix::process::{Pid, PidfdFlags, pidfd_open};
-        let pid = i32::try_from(args.pid).ok().and_then(Pid::from_raw).ok_or(io::ErrorKind::InvalidInput)?;
-        let process = match pidfd_open(pid, PidfdFlags::empty()) {
-            Ok(process) => process,
-            Err(rustix::io::Errno::SRCH) => return Ok(Self(None)),
-            Err(error) => return Err(error.into()),
-        };
-        // The pidfd now pins one process. Its start time shows whether the pid was reused.
-        if procfs::start_time(args.pid) != Some(args.started) {
-            return Ok(Self(None));
-        }
-        Ok(Self(Some(crate::sys::ffi::readable(process)?)))
-    }
-
-    /// Waits for the process to exit.
-    async fn exited(&self) {
-        if let Some(process) = &self.0 {
-            drop(process.readable().await);
+/// Waits for the watched process to exit.
+async fn exit_of(args: &KeeperArgs) {
+    let pid = i32::try_from(args.pid).ok().and_then(Pid::from_raw);
+    // The descriptor pins one process, and the start time then shows whether the pid was reused. Without one, poll.
+    let process = pid.and_then(|pid| ffi::readable(os::open_process(pid).ok()?).ok());
+    while processes::is_still_alive(args.pid, args.started) {
+        match &process {
+            Some(process) if process.readable().await.is_ok() => return,
+            _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
-}
-
-#[cfg(not(target_os = "linux"))]
-struct Process;
-
-#[cfg(not(target_os = "linux"))]
-impl Process {
-    fn open(_: &KeeperArgs) -> io::Result<Self> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    async fn exited(&self) {}
 }

@@ -20,7 +20,8 @@ Start it on every host: one runs the command and the others stand by. If the lea
 renew its lease, its command is stopped and the next host in the queue takes over. lead exits when
 the command exits with 0. More: leasehold explain lead
 
-  TERM, INT   stop the command and exit
+  TERM        stop the command and exit; KILL follows after --stop-grace
+  INT         goes to the command; lead exits when the command has. A second TERM or INT kills it
   USR1        step down: stop the command and rejoin the back of the queue
   HUP, USR2   go to the command; a standby keeps waiting
 

@@ -15,7 +15,7 @@ use crate::context::settings;
 use crate::output::exit;
 use crate::output::log::Log;
 use crate::process::launch::Launch;
-use crate::sys::{ffi, signals};
+use crate::sys::{ffi, os, processes, signals};
 
 /// The first argument of a wrapper process. The parser and the help do not include it.
 pub(crate) const FLAG: &str = "--switch";
@@ -44,7 +44,7 @@ impl Hooks {
         let line = |line: &Option<OsString>| line.clone().unwrap_or_default();
         let log = Log::global().choice().unwrap_or_default();
         let prefix = [
-            "/proc/self/exe".into(),
+            os::own_executable().into(),
             FLAG.into(),
             log.into(),
             line(on_elected),
@@ -73,8 +73,7 @@ pub(crate) fn main(argv: &[OsString]) -> u8 {
     };
     // Log to the same destination as `lead`, or else to stderr.
     drop(settings::log(log.to_str().and_then(|log| log.parse().ok())));
-    // Otherwise `ps` would show the process as `exe`.
-    let _ = rustix::thread::set_name(c"leasehold-switch");
+    processes::set_own_name(c"leasehold-switch");
     let mut termination = match Termination::listen() {
         Ok(termination) => termination,
         Err(error) => {

@@ -9,6 +9,7 @@ use leasehold_witness::BoxError;
 use leasehold_witness::contender::ContenderArgs;
 
 use crate::output::exit;
+use crate::sys::processes;
 
 #[derive(Parser)]
 struct ContenderCli {
@@ -24,12 +25,11 @@ pub(crate) fn main(argv: &[OsString]) -> u8 {
         );
         return exit::USAGE;
     };
-    // Otherwise `ps` would show the process as `exe`.
-    let _ = rustix::thread::set_name(c"leasehold-fight");
+    processes::set_own_name(c"leasehold-test");
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
         return exit::BUG;
     };
-    let result = runtime.block_on(args.fight(async |recorder| {
+    let result = runtime.block_on(args.contend(async |recorder| {
         let config = Config::load(Overrides::default())?;
         let choice = config.store(None)?;
         let builder = Leasehold::builder().namespace(config.namespace().value).observer(recorder);

@@ -1,8 +1,6 @@
 //! Message formats for the journal, syslog and log files.
 
 use std::fmt::Write as _;
-use std::io;
-use std::os::fd::OwnedFd;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -46,23 +44,6 @@ fn field(entry: &mut Vec<u8>, key: &str, value: &str) {
     }
     entry.extend_from_slice(value.as_bytes());
     entry.push(b'\n');
-}
-
-/// Returns a sealed memfd with the entry, which journald requires for entries too large for a datagram.
-#[cfg(target_os = "linux")]
-pub(super) fn sealed(entry: &[u8]) -> io::Result<OwnedFd> {
-    use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
-    let file = memfd_create(c"leasehold-log", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?;
-    let mut file = std::fs::File::from(file);
-    io::Write::write_all(&mut file, entry)?;
-    io::Seek::rewind(&mut file)?;
-    fcntl_add_seals(&file, SealFlags::SHRINK | SealFlags::GROW | SealFlags::WRITE | SealFlags::SEAL)?;
-    Ok(file.into())
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(super) fn sealed(_: &[u8]) -> io::Result<OwnedFd> {
-    Err(io::ErrorKind::Unsupported.into())
 }
 
 /// Formats a message for syslog (RFC 3164), one datagram per line, because most daemons escape newlines.

@@ -8,7 +8,7 @@ use crate::process::guard::{self, Guard, GuardRequest};
 use crate::process::recipients::Recipients;
 use crate::process::terminal::Terminal;
 use crate::sys::signals::{self, ReceivedSignal};
-use crate::sys::{ffi, procfs};
+use crate::sys::{ffi, processes};
 
 impl Child {
     /// Passes on a signal that this process has received, and returns who got it.
@@ -20,8 +20,8 @@ impl Child {
         let (number, main) = (received.number, self.main_process());
         // The kernel discards a stop that no shell could end, but the guard's presence hides that case from it.
         if signals::STOPPING.contains(&number)
-            && !main.is_some_and(|pid| procfs::handles(pid, number))
-            && procfs::stat(std::process::id()).is_some_and(|own| own.pgrp == own.session)
+            && !main.is_some_and(|pid| processes::handles(pid, number))
+            && processes::find(std::process::id()).is_some_and(|own| own.group == own.session)
         {
             return None;
         }
@@ -40,9 +40,10 @@ impl Child {
     /// missing processes.
     pub(crate) fn signal(&mut self, number: i32, recipients: Recipients) -> Recipients {
         let Some(signal) = ffi::to_signal(number) else { return recipients };
+        self.report_processes();
         let guard = self.guard.as_ref().and_then(Guard::pid);
         // The guard may not have reported the exit yet.
-        if self.exited || procfs::is_zombie(self.pid.as_raw_nonzero().get()) {
+        if self.exited || processes::is_zombie(self.pid.as_raw_nonzero().get()) {
             if self.adopted {
                 guard::signal_tree(guard, true, signal);
             } else {
@@ -81,6 +82,6 @@ impl Child {
     /// Returns the command or, under the hook wrapper, the hook or command that runs now.
     fn main_process(&self) -> Option<i32> {
         let pid = self.pid.as_raw_nonzero().get();
-        if self.has_hooks { procfs::children(pid).first().copied() } else { Some(pid) }
+        if self.has_hooks { processes::children(pid).first().copied() } else { Some(pid) }
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::getpid;
 
 use super::tree::Roots;
-use crate::sys::procfs;
+use crate::sys::{os, processes};
 
 /// Number of attempts to move a process.
 const MOVE_ATTEMPTS: u32 = 20;
@@ -66,7 +66,7 @@ impl Cgroup {
     /// still looks alive.
     fn add_unless_exited(&self, pid: i32) -> bool {
         for _ in 0..MOVE_ATTEMPTS {
-            if self.add(pid) || !procfs::is_alive(pid) {
+            if self.add(pid) || !processes::is_alive(pid) {
                 return true;
             }
             std::thread::sleep(RETRY_DELAY);
@@ -118,7 +118,7 @@ fn create_below(parent: &Path) -> Option<PathBuf> {
 
 /// Returns the directory of this process's cgroup.
 fn own_cgroup() -> Option<PathBuf> {
-    let directory = procfs::cgroup_directory()?;
+    let directory = os::cgroup_directory()?;
     // In a container the path may not be relative to the mount, so check that the cgroup lists this process.
     let members = fs::read_to_string(directory.join("cgroup.procs")).ok()?;
     let own = getpid().as_raw_nonzero().to_string();

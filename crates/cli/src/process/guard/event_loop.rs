@@ -9,7 +9,7 @@ mod kill;
 
 use std::ffi::{OsStr, OsString};
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -17,20 +17,20 @@ use std::time::Duration;
 
 use leasehold::{BootTime, Clock, fault};
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::process::{Pid, Signal, getpid, setpgid};
+use rustix::process::{Pid, Signal, setpgid};
 
 use super::cgroup::Cgroup;
 use super::kill_switch::KillSwitch;
 use super::protocol::{Connection, Deadline, GuardEvent, GuardRequest, Release};
-use super::spawn;
 use super::takeover::Takeover;
 use super::tree::Roots;
+use super::{orphans, spawn, tracking};
 use crate::output::exit;
 use crate::process::deadlines::StopDeadlines;
 use crate::process::terminal::Placement;
-use crate::sys::ffi;
-use crate::sys::signals;
-use crate::sys::timerfd::TimerFd;
+use crate::sys::os::Poller;
+use crate::sys::timer::POLL_INTERVAL;
+use crate::sys::{ffi, processes, signals};
 
 /// A healthy `run` sends SIGTERM itself. The guard sends it only this long after the deadline.
 const TERM_DELAY: Duration = Duration::from_millis(100);
@@ -77,7 +77,7 @@ struct Guard {
     connection: Connection,
     command_line: Vec<OsString>,
     clock: Clock,
-    timer: TimerFd,
+    poller: Poller,
     /// Becomes readable on SIGCHLD, Ctrl-C or Ctrl-\.
     signal_pipe: UnixStream,
     /// The queue of SIGINT and SIGQUIT, with their senders.
@@ -112,12 +112,10 @@ enum Flow {
 
 impl Guard {
     fn new(connection: Connection, command_line: Vec<OsString>) -> io::Result<Self> {
-        // Do not use the parent pid. If `run` is already dead, the parent is a reaper with unrelated
-        // children.
         let run = connection.peer_pid();
-        rustix::process::set_child_subreaper(Some(getpid()))?;
-        // Otherwise `ps` would show the guard as `exe`.
-        let _ = rustix::thread::set_name(c"leasehold-guard");
+        // If the system refuses, it has refused `run` too, which has warned of that.
+        drop(tracking::try_subreaper());
+        processes::set_own_name(c"leasehold-guard");
         let keyboard = signals::queue(&signals::KEYBOARD, |_| {})?;
         let (signal_pipe, changed) = UnixStream::pair()?;
         signal_pipe.set_nonblocking(true)?;
@@ -138,7 +136,7 @@ impl Guard {
             connection,
             command_line,
             clock: Clock::system(),
-            timer: TimerFd::new()?,
+            poller: Poller::new()?,
             signal_pipe,
             keyboard,
             run,
@@ -159,11 +157,11 @@ impl Guard {
 
     fn run_loop(mut self) -> u8 {
         loop {
-            let (has_request, changed) = self.wait();
+            let [has_request, changed] = self.wait();
             if has_request && matches!(self.handle_requests(), Flow::Exit) {
                 break;
             }
-            if changed {
+            if changed || self.is_tracking() {
                 self.check_children();
             }
             if matches!(self.check_deadlines(), Flow::Exit) {
@@ -171,6 +169,10 @@ impl Guard {
             }
         }
         self.switch.disarm();
+        if !tracking::is_subreaper() {
+            // `run` will not inherit the command, so its CPU time reaches `run` only this way.
+            orphans::reap(&[]);
+        }
         if let Some(cgroup) = &self.cgroup {
             cgroup.remove();
         }
@@ -178,22 +180,19 @@ impl Guard {
     }
 
     /// Waits for a request, a child's state change or the next deadline.
-    fn wait(&self) -> (bool, bool) {
+    fn wait(&self) -> [bool; 2] {
         let due = self.deadline.filter(|_| !self.killed).map(|Deadline { term, kill }| {
             term.filter(|_| !self.term_sent).map_or(kill, |term| term.after(TERM_DELAY).min(kill))
         });
         let next_poll = self.adopted.as_ref().map(|_| self.clock.now().after(LEASE_POLL_INTERVAL));
-        let due = [due, next_poll, self.cgroup_at].into_iter().flatten().min();
-        self.timer.set(due);
-        let mut polled = [
-            PollFd::new(&self.connection, PollFlags::IN),
-            PollFd::new(&self.signal_pipe, PollFlags::IN),
-            PollFd::new(&self.timer, PollFlags::IN),
-        ];
-        // An interruption by a signal needs no handling.
-        let _ = poll(&mut polled, None);
-        let [connection, signal_pipe, _] = polled.map(|fd| !fd.revents().is_empty());
-        (connection, signal_pipe)
+        let next_walk = self.is_tracking().then(|| self.clock.now().after(POLL_INTERVAL));
+        let due = [due, next_poll, next_walk, self.cgroup_at].into_iter().flatten().min();
+        self.poller.wait([self.connection.as_fd(), self.signal_pipe.as_fd()], &self.clock, due)
+    }
+
+    /// Whether the command has processes that no SIGCHLD will report on.
+    fn is_tracking(&self) -> bool {
+        !tracking::is_subreaper() && self.guarded.is_some() && !self.all_exited
     }
 
     /// Processes all pending requests. This comes before the deadline check, so that a guard that was frozen
@@ -245,6 +244,7 @@ impl Guard {
                         self.roots().signal(signal);
                     }
                 }
+                GuardRequest::Track(found) => tracking::add(found),
                 GuardRequest::Kill => {
                     self.kill_tree();
                     // `kill_tree` consumed the SIGCHLD notifications, so report the changes here.
@@ -297,7 +297,9 @@ impl Guard {
                 self.guarded = Some(Guarded { pid, attached: false, exited: false });
                 // Readers of the command's pipes must see EOF as soon as the command exits.
                 ffi::detach_stdio();
-                self.cgroup_at = Some(self.clock.now().after(CGROUP_DELAY));
+                tracking::follow(pid);
+                // Only a subreaper can replace a killed guard, and with it remove its cgroup.
+                self.cgroup_at = tracking::is_subreaper().then(|| self.clock.now().after(CGROUP_DELAY));
                 GuardEvent::Started
             }
             Err(error) => GuardEvent::Failed(error.raw_os_error().unwrap_or(libc::EIO)),
@@ -326,7 +328,8 @@ impl Guard {
             self.kill_tree();
             self.check_children();
             self.unlock_liveness_fd();
-            return if self.all_exited { Flow::Exit } else { Flow::Continue };
+            // Only a subreaper inherits the command's zombie, which keeps its pid from being reused.
+            return if self.all_exited && tracking::is_subreaper() { Flow::Exit } else { Flow::Continue };
         }
         if term.is_some_and(|term| now >= term.after(TERM_DELAY)) && !self.term_sent {
             (self.term_sent, self.ever_sent_term) = (true, true);

@@ -1,20 +1,17 @@
 //! Fuzz properties of the frames between `run` and its guard.
 
-use super::frame::HEADER_LEN;
+use super::frame::{HEADER_LEN, encode};
 use super::protocol::{Decoded, GuardEvent, GuardRequest, decode_event};
-
-/// Input limit. Longer input could exceed a frame's text limit once invalid UTF-8 is replaced.
-const MAX_INPUT_LEN: usize = 4096;
 
 /// Checks that decoded messages round-trip, and that any input is consumed frame by frame up to an incomplete
 /// frame.
 pub fn frames(input: &[u8]) {
-    let input = &input[..input.len().min(MAX_INPUT_LEN)];
-    if let Some(request) = GuardRequest::decode(input) {
-        assert_eq!(GuardRequest::decode(&request.encode()[HEADER_LEN..]), Some(request));
+    if let Ok(request) = serde_json::from_slice::<GuardRequest>(input) {
+        let written = encode(&request).unwrap_or_default();
+        assert_eq!(serde_json::from_slice(&written[HEADER_LEN..]).ok(), Some(request));
     }
-    if let Some(event) = GuardEvent::decode(input) {
-        let mut written = event.encode();
+    if let Ok(event) = serde_json::from_slice::<GuardEvent>(input) {
+        let mut written = encode(&event).unwrap_or_default();
         assert!(matches!(decode_event(&mut written), Decoded::Event(decoded) if decoded == event));
         assert!(written.is_empty());
     }

@@ -8,19 +8,18 @@ use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 
 use rustix::fs::{OFlags, fcntl_setfl};
-use rustix::pipe::{PipeFlags, pipe_with};
 
-use crate::sys::ffi::{self, KillTarget};
+use crate::sys::ffi::KillTarget;
+use crate::sys::os;
 
-/// One process's descriptors of the switch.
+/// One process's descriptors of the switch. There are none on macOS.
 #[derive(Debug, Default)]
 pub(crate) struct KillSwitch(Vec<OwnedFd>);
 
 impl KillSwitch {
     /// Creates a disarmed switch.
     pub(crate) fn new() -> io::Result<Self> {
-        let (read, write) = pipe_with(PipeFlags::CLOEXEC)?;
-        Ok(Self(vec![read, write]))
+        os::kill_switch_ends().map(Self)
     }
 
     /// Returns the descriptors that a guard must hold.
@@ -35,7 +34,7 @@ impl KillSwitch {
 
     /// Arms the switch for every holder. The kernel tracks the target itself, so a reused pid is never hit.
     pub(crate) fn arm(&self, kill_target: KillTarget) -> io::Result<()> {
-        self.ends().try_for_each(|end| ffi::kill_on_event(end, kill_target))
+        self.ends().try_for_each(|end| os::kill_on_event(end, kill_target))
     }
 
     /// Disarms the switch for every holder.

@@ -4,14 +4,15 @@ use leasehold::fault;
 use rustix::process::{Pid, WaitId, WaitIdOptions, WaitOptions, getpid, waitid, waitpid};
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::tracking;
 use super::tree::{self, Roots};
-use crate::sys::procfs;
+use crate::sys::{os, processes};
 
 /// Reaps this process's children except those in `except`, and returns those still running. If there are none, nothing
 /// is left below the reaped ones either.
 pub(crate) fn reap(except: &[Pid]) -> Vec<Pid> {
     loop {
-        let children = procfs::children(getpid().as_raw_nonzero().get()).into_iter();
+        let children = processes::children(getpid().as_raw_nonzero().get()).into_iter();
         let mut children: Vec<Pid> =
             children.filter_map(Pid::from_raw).filter(|pid| !except.contains(pid)).collect();
         if children.is_empty() {
@@ -25,11 +26,21 @@ pub(crate) fn reap(except: &[Pid]) -> Vec<Pid> {
     }
 }
 
+/// Like [`reap`], but without a subreaper it also returns the processes that a subreaper would have adopted.
+pub(crate) fn remaining(except: &[Pid]) -> Vec<Pid> {
+    let mut left = reap(except);
+    if !tracking::is_subreaper() {
+        let live = Roots::own().live_pids().into_iter().filter_map(Pid::from_raw);
+        left.extend(live.filter(|pid| !except.contains(pid)));
+    }
+    left
+}
+
 /// As process 1, reaps the orphans that others have left in the pid namespace, such as those of `docker exec`. Call it
 /// on the main thread: the children of other threads are waited for there.
 pub(crate) fn reap_as_init(except: &[Pid]) {
     if getpid().is_init() {
-        let children = procfs::own_children().into_iter().filter_map(Pid::from_raw);
+        let children = os::own_children().into_iter().filter_map(Pid::from_raw);
         for pid in children.filter(|pid| !except.contains(pid)) {
             let _ = waitpid(Some(pid), WaitOptions::NOHANG);
         }
@@ -54,12 +65,12 @@ pub(crate) async fn reaping_as_init<T>(except: Option<Pid>, work: impl Future<Ou
     }
 }
 
-/// Returns the command's raw wait status if it has exited, and the result of [`reap`].
+/// Returns the command's raw wait status if it has exited, and the result of [`remaining`].
 ///
 /// The command itself is not reaped. While it is a zombie, its pid and process group id cannot be reused.
 pub(crate) fn poll(command: Pid, except: &[Pid]) -> (Option<i32>, Vec<Pid>) {
     let counted_before = fault!("left_is_counted_before_the_end").then(|| {
-        let left = reap(except);
+        let left = remaining(except);
         let _ = waitid(WaitId::Pid(command), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
         left
     });
@@ -67,7 +78,7 @@ pub(crate) fn poll(command: Pid, except: &[Pid]) -> (Option<i32>, Vec<Pid>) {
     // earlier could miss some and release the lock while they run.
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT | WaitIdOptions::NOHANG;
     let exited = waitid(WaitId::Pid(command), options).ok().flatten();
-    (exited.map(|exited| tree::status(&exited)), counted_before.unwrap_or_else(|| reap(except)))
+    (exited.map(|exited| tree::status(&exited)), counted_before.unwrap_or_else(|| remaining(except)))
 }
 
 /// Returns the signal that stopped a child since the last call, if any.

@@ -6,23 +6,25 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use leasehold::BootTime;
-use rustix::net::sockopt::socket_peercred;
 use rustix::process::Pid;
+use serde::{Deserialize, Serialize};
 
-use super::frame::HEADER_LEN;
+use super::frame::{self, HEADER_LEN};
 use crate::process::terminal::Placement;
-use crate::sys::fd_passing;
+use crate::sys::{fd_passing, os};
 
 /// When the command gets SIGTERM, and when it gets SIGKILL.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Deadline {
     /// `None` once `run` has sent SIGTERM itself.
+    #[serde(with = "frame::optional_time")]
     pub(crate) term: Option<BootTime>,
+    #[serde(with = "frame::time")]
     pub(crate) kill: BootTime,
 }
 
 /// What the guard needs to resume a lease.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LeaseTransfer {
     /// The `--store` flag. Together with `--config`, it selects the store.
     pub(crate) store: Option<String>,
@@ -42,23 +44,31 @@ impl std::fmt::Debug for LeaseTransfer {
 }
 
 /// How the guard records the run and releases the lease if `run` is killed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Release {
     pub(crate) lease: LeaseTransfer,
     /// The store's timeout.
     pub(crate) timeout: Duration,
-    /// `--at-least`: when the cooldown ends, and its note.
-    pub(crate) cooldown: Option<(BootTime, String)>,
+    pub(crate) cooldown: Cooldown,
     /// An encoded [`KilledRun`](super::KilledRun).
     pub(crate) run: String,
 }
 
+/// The cooldown of `--at-least`. Without that flag it has ended already.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Cooldown {
+    #[serde(with = "frame::time")]
+    pub(crate) until: BootTime,
+    pub(crate) note: String,
+}
+
 /// A message from `run` to its guard.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum GuardRequest {
     /// Start the command, unless `before` has passed. The attached descriptor is the liveness fd.
     Start {
         deadline: Option<Deadline>,
+        #[serde(with = "frame::optional_time")]
         before: Option<BootTime>,
         placement: Placement,
         /// Environment variables to set, or to remove if `None`.
@@ -72,6 +82,8 @@ pub(crate) enum GuardRequest {
     Heartbeat(Deadline),
     /// If the command has exited, send this signal to its leftover processes.
     Signal(i32),
+    /// These processes, given with their start times, belong to the command. Sent only without a subreaper.
+    Track(Vec<(i32, u64)>),
     /// Kill the process tree.
     Kill,
     /// `run` is about to be stopped by Ctrl-Z: renew the lease meanwhile.
@@ -87,7 +99,7 @@ pub(crate) enum GuardRequest {
 }
 
 /// A message from the guard to `run`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum GuardEvent {
     /// Sent by the child itself, just before exec.
     Ready {
@@ -129,10 +141,13 @@ pub(super) enum Decoded {
 
 /// Removes and decodes the first message in the buffer.
 pub(super) fn decode_event(bytes: &mut Vec<u8>) -> Decoded {
-    let Some(&[low, high]) = bytes.first_chunk::<HEADER_LEN>() else { return Decoded::Incomplete };
-    let end = HEADER_LEN + usize::from(u16::from_le_bytes([low, high]));
-    let Some(frame) = bytes.get(HEADER_LEN..end) else { return Decoded::Incomplete };
-    let event = GuardEvent::decode(frame);
+    let Some(header) = bytes.first_chunk() else { return Decoded::Incomplete };
+    let Some(end) = frame::length(*header).map(|length| HEADER_LEN + length) else {
+        bytes.clear();
+        return Decoded::Invalid;
+    };
+    let Some(json) = bytes.get(HEADER_LEN..end) else { return Decoded::Incomplete };
+    let event = serde_json::from_slice(json).ok();
     bytes.drain(..end);
     event.map_or(Decoded::Invalid, Decoded::Event)
 }
@@ -144,7 +159,7 @@ pub(super) fn send_request(
     request: &GuardRequest,
     descriptor: Option<BorrowedFd<'_>>,
 ) -> io::Result<()> {
-    fd_passing::send(to, &request.encode(), descriptor)
+    fd_passing::send(to, &frame::encode(request)?, descriptor)
 }
 
 /// The guard's end of the socket pair. Reads and writes block.
@@ -156,9 +171,9 @@ impl Connection {
         Self(stream)
     }
 
-    /// Returns the pid of the socket pair's creator. This is `run`, even after it has died.
+    /// Returns the pid of `run`.
     pub(super) fn peer_pid(&self) -> Option<Pid> {
-        socket_peercred(&self.0).ok().map(|credentials| credentials.pid)
+        os::creator(&self.0)
     }
 
     /// Duplicates the socket for the child that will exec the command.
@@ -167,7 +182,7 @@ impl Connection {
     }
 
     pub(super) fn send(&self, event: &GuardEvent) -> io::Result<()> {
-        (&self.0).write_all(&event.encode())
+        (&self.0).write_all(&frame::encode(event)?)
     }
 
     /// Returns the next request and its attached descriptor, or `None` once `run` is gone.
@@ -183,22 +198,23 @@ impl Connection {
             filled += count;
             descriptor = attached.or(descriptor);
         }
-        let mut bytes = vec![0; u16::from_le_bytes(header).into()];
+        let mut bytes = vec![0; frame::length(header).ok_or(io::ErrorKind::InvalidData)?];
         (&self.0).read_exact(&mut bytes)?;
-        let request = GuardRequest::decode(&bytes).ok_or(io::ErrorKind::InvalidData)?;
-        Ok(Some((request, descriptor)))
+        Ok(Some((serde_json::from_slice(&bytes)?, descriptor)))
     }
 
     /// Reports that the child is ready and waits for permission to exec. Runs between fork and exec, so it
     /// must not allocate.
     pub(super) fn wait_for_exec(&self) -> io::Result<bool> {
-        let [low, high, ..] = 5_u16.to_le_bytes();
-        let pid = rustix::process::getpid().as_raw_nonzero().get().to_le_bytes();
-        let frame = [low, high, b'r', pid[0], pid[1], pid[2], pid[3]];
-        (&self.0).write_all(&frame)?;
-        let mut response = [0; HEADER_LEN + 2];
-        (&self.0).read_exact(&mut response)?;
-        Ok(response[HEADER_LEN] == b'G' && response[HEADER_LEN + 1] != 0)
+        let (mut buffer, mut expected) = ([0; 64], [0; 64]);
+        let ready = GuardEvent::Ready { command: rustix::process::getpid().as_raw_nonzero().get() };
+        (&self.0).write_all(frame::encode_into(&mut buffer, &ready)?)?;
+        let mut header = [0; HEADER_LEN];
+        (&self.0).read_exact(&mut header)?;
+        let response = frame::length(header).and_then(|length| buffer.get_mut(..length));
+        let response = response.ok_or(io::ErrorKind::InvalidData)?;
+        (&self.0).read_exact(response)?;
+        Ok(*response == frame::encode_into(&mut expected, &GuardRequest::Exec(true))?[HEADER_LEN..])
     }
 }
 
@@ -227,14 +243,9 @@ mod tests {
             name: "n".to_owned(),
             ticket: "{}".to_owned(),
         };
-        let cooldown = Some((at(5), "at-least 1h".to_owned()));
+        let cooldown = Cooldown { until: at(5), note: "at-least 1h".to_owned() };
         let requests = [
-            GuardRequest::Start {
-                deadline: deadlines,
-                before,
-                placement: Placement::Shared(rustix::process::getpid()),
-                variables,
-            },
+            GuardRequest::Start { deadline: deadlines, before, placement: Placement::Shared(12), variables },
             GuardRequest::Start {
                 deadline: None,
                 before: None,
@@ -245,6 +256,7 @@ mod tests {
             GuardRequest::Attach { command: 7, deadline: deadlines, cgroup: Some("/x".to_owned()) },
             GuardRequest::Heartbeat(Deadline { term: None, kill: at(3) }),
             GuardRequest::Signal(15),
+            GuardRequest::Track(vec![(7, u64::MAX)]),
             GuardRequest::Kill,
             GuardRequest::TakeLease(lease.clone()),
             GuardRequest::HoldSwitch,
@@ -278,7 +290,7 @@ mod tests {
         ];
         let mut bytes = Vec::new();
         for one in &event {
-            bytes.extend(one.encode());
+            bytes.extend(frame::encode(one).unwrap());
         }
         for one in event {
             assert!(matches!(decode_event(&mut bytes), Decoded::Event(read) if read == one), "{one:?}");
@@ -286,11 +298,5 @@ mod tests {
         assert!(matches!(decode_event(&mut bytes), Decoded::Incomplete));
         drop(ours);
         assert!(connection.receive().unwrap().is_none());
-    }
-
-    #[test]
-    fn peer_pid_is_the_creator_of_the_socket_pair() {
-        let (_ours, theirs) = UnixStream::pair().unwrap();
-        assert_eq!(Connection::new(theirs).peer_pid(), Some(rustix::process::getpid()));
     }
 }

@@ -28,7 +28,7 @@ pub(super) fn spawn(
     let launch = Launch::new(program, arguments, variables, run);
     let mut command = launch.command();
     let group = match placement {
-        Placement::Shared(group) => group.as_raw_nonzero().get(),
+        Placement::Shared(group) => group,
         Placement::Background | Placement::Foreground => 0,
     };
     command.process_group(group);

@@ -9,7 +9,7 @@ use leasehold::{BootTime, Leasehold};
 use tokio::runtime::Runtime;
 
 use super::killed_run::{KilledRun, Progress};
-use super::protocol::LeaseTransfer;
+use super::protocol::{Cooldown, LeaseTransfer};
 use crate::context::leases::Leases;
 
 /// Timeout for closing the client.
@@ -69,9 +69,10 @@ impl Takeover {
     }
 
     /// Releases the lease with the rest of any cooldown. The store's timeout bounds this.
-    pub(super) fn release(mut self, cooldown: Option<(BootTime, String)>) {
+    pub(super) fn release(mut self, cooldown: Option<Cooldown>) {
         if let Some(lease) = self.lease.take() {
-            let cooldown = cooldown.map(|(until, note)| (until.since(self.client.clock().now()), note));
+            let cooldown =
+                cooldown.map(|Cooldown { until, note }| (until.since(self.client.clock().now()), note));
             // After a failure the lease expires by itself.
             let _ = self.runtime.block_on(async {
                 match cooldown.filter(|(left, _)| !left.is_zero()) {

@@ -1,15 +1,14 @@
-//! Finds the command's processes by walking `/proc` down from their subreaper, and signals or kills them.
+//! Finds the command's processes by walking down from the guard, and signals or kills them.
 
 use std::collections::{HashSet, VecDeque};
 use std::os::fd::OwnedFd;
 
 use rustix::io::Errno;
-use rustix::process::{
-    Pid, PidfdFlags, Signal, WaitIdStatus, getpid, kill_process, kill_process_group, pidfd_open,
-    pidfd_send_signal,
-};
+use rustix::process::{Pid, Signal, WaitIdStatus, getpid, kill_process, kill_process_group};
 
-use crate::sys::procfs::{self, all_pids, children};
+use super::tracking;
+use crate::sys::os;
+use crate::sys::processes::{self, State, children};
 
 /// Maximum number of walks. This is enough for a tree that forks continuously, because each walk stops what
 /// it finds.
@@ -42,12 +41,12 @@ pub(super) struct Roots {
 
 /// Whether a process is stopped by a signal.
 pub(crate) fn is_stopped(pid: Pid) -> bool {
-    procfs::stat(pid.as_raw_nonzero().get()).is_some_and(|stat| stat.state == 'T')
+    processes::find(pid.as_raw_nonzero().get()).is_some_and(|process| process.state == State::Stopped)
 }
 
 /// Whether two processes have the same name. Unlike its executable, a zombie's name can still be read.
 pub(super) fn have_same_name(one: Pid, other: Pid) -> bool {
-    let name = |pid: Pid| procfs::name(pid.as_raw_nonzero().get());
+    let name = |pid: Pid| processes::name(pid.as_raw_nonzero().get());
     name(one).is_some_and(|first| Some(first) == name(other))
 }
 
@@ -65,28 +64,34 @@ impl Roots {
         let mut queue = VecDeque::new();
         if let Some(command) = command {
             queue.push_back(command);
-            // Read it from `/proc`. In a container, a session from outside the pid namespace has id 0.
-            let session = procfs::stat(getpid().as_raw_nonzero().get()).map_or(0, |own| own.session);
+            // In a container, a session from outside the pid namespace has id 0.
+            let session_of = |pid: i32| processes::find(pid).map(|process| process.session);
+            let session = session_of(getpid().as_raw_nonzero().get()).unwrap_or(0);
             // A group never spans sessions, so the session rules out an unrelated group that reused the id.
-            queue.extend(all_pids().into_iter().filter(|pid| {
-                procfs::stat(*pid).is_some_and(|stat| stat.pgrp == command && stat.session == session)
-            }));
+            let members = processes::group_members(command).into_iter();
+            queue.extend(members.filter(|pid| session_of(*pid) == Some(session)));
         }
         let mut seen = HashSet::new();
         let mut live = Vec::new();
-        // The second pass finds the processes that were adopted during the first.
-        for _ in 0..2 {
-            queue.extend(below.into_iter().flat_map(children));
+        for pass in 0..MAX_WALKS {
+            let known = seen.len();
+            queue.extend(below.into_iter().flat_map(children).chain(tracking::roots()));
             while let Some(pid) = queue.pop_front() {
                 if Some(pid) == except || pid == getpid().as_raw_nonzero().get() || !seen.insert(pid) {
                     continue;
                 }
                 queue.extend(children(pid));
-                if procfs::is_alive(pid) {
+                if processes::is_alive(pid) {
                     live.push(pid);
                 }
             }
+            // The second pass finds the processes that were orphaned during the first. If all new ones have exited,
+            // they may have left children in turn.
+            if pass > 0 && (!live.is_empty() || seen.len() == known) {
+                break;
+            }
         }
+        tracking::remember(&live);
         live
     }
 
@@ -94,7 +99,7 @@ impl Roots {
     pub(super) fn describe(self, excluded: Option<i32>) -> (u32, String) {
         let mut live = self.live_pids();
         live.retain(|pid| Some(*pid) != excluded);
-        let names = live.iter().take(MAX_NAMES).map(|pid| match procfs::name(*pid) {
+        let names = live.iter().take(MAX_NAMES).map(|pid| match processes::name(*pid) {
             Some(name) => format!("{name} ({pid})"),
             None => format!("({pid})"),
         });
@@ -113,7 +118,7 @@ impl Roots {
     /// Sends a signal to the command's process group, sparing members that are not of its tree: the caller's processes in
     /// a shared group, and a guard, which survives everything but SIGKILL.
     pub(super) fn signal_group(self, command: Pid, signal: Signal) {
-        let group_of = |pid: i32| procfs::stat(pid).map(|stat| stat.pgrp);
+        let group_of = |pid: i32| processes::find(pid).map(|process| process.group);
         let leader = command.as_raw_nonzero().get();
         let group = group_of(leader).unwrap_or(leader);
         let has_guard =
@@ -170,16 +175,16 @@ struct Target {
 impl Target {
     /// Opens the processes that still exist, and leaves descriptors free for the next walk.
     fn open_all(pids: impl Iterator<Item = i32>) -> Vec<Self> {
-        let _spare = [(); WALK_DESCRIPTORS].map(|()| pidfd_open(getpid(), PidfdFlags::empty()));
+        let _spare = [(); WALK_DESCRIPTORS].map(|()| os::open_process(getpid()));
         pids.filter_map(Self::open).collect()
     }
 
     fn open(number: i32) -> Option<Self> {
         let pid = Pid::from_raw(number)?;
-        match pidfd_open(pid, PidfdFlags::empty()) {
+        match os::open_process(pid) {
             Ok(pidfd) => Some(Self { pid, pidfd: Some(pidfd) }),
             Err(Errno::SRCH) => None,
-            // An old kernel, a sandbox, or more processes than descriptors.
+            // macOS, an old kernel, a sandbox, or more processes than descriptors.
             Err(_) => Some(Self { pid, pidfd: None }),
         }
     }
@@ -191,7 +196,7 @@ impl Target {
     fn send(&self, signal: Signal) {
         // Ignore errors: the process has exited or belongs to another user.
         let _ = match &self.pidfd {
-            Some(pidfd) => pidfd_send_signal(pidfd, signal),
+            Some(pidfd) => os::signal_process(pidfd, signal),
             None => kill_process(self.pid, signal),
         };
     }

@@ -8,7 +8,7 @@ use super::{State, StopReason, Supervisor};
 use crate::process::child::Child;
 use crate::process::recipients::Recipients;
 use crate::sys::ffi::Sender;
-use crate::sys::procfs;
+use crate::sys::processes;
 use crate::sys::signals::ReceivedSignal;
 
 /// The longest time between two copies of one request to stop.
@@ -58,7 +58,7 @@ impl Supervisor<'_> {
 fn is_copy((first, at): (ReceivedSignal, BootTime), second: ReceivedSignal, now: BootTime) -> bool {
     let is_from_ancestor = |signal: ReceivedSignal| match signal.sender {
         Sender::Process(pid) => {
-            procfs::is_descendant(std::process::id(), pid.as_raw_nonzero().get().cast_unsigned())
+            processes::is_descendant(std::process::id(), pid.as_raw_nonzero().get().cast_unsigned())
         }
         Sender::Kernel | Sender::Unknown => false,
     };

@@ -29,12 +29,12 @@ use crate::context::leases::Leases;
 use crate::output::error::Failure;
 use crate::process::job_control::LeaseCell;
 use crate::runner::plan::Plan;
-use crate::sys::procfs;
+use crate::sys::{os, processes};
 
-/// Maximum length of a Unix socket path.
-const MAX_PATH_LEN: usize = 107;
 /// Maximum size of a request.
 const MAX_BYTES: usize = 16 << 10;
+/// Maximum number of headers in a request.
+const MAX_HEADERS: usize = 100;
 /// Timeout for reading a request and for writing a response.
 const IO_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent connections. Further ones wait.
@@ -77,7 +77,7 @@ impl ControlSocket {
         let names = (0..8)
             .map(|suffix| if suffix == 0 { format!("{pid}.sock") } else { format!("{pid}-{suffix}.sock") });
         for path in names.map(|name| directory.join(name)) {
-            if path.as_os_str().len() > MAX_PATH_LEN {
+            if path.as_os_str().len() > os::MAX_SOCKET_PATH {
                 return Err(io::Error::other(format!("the path {} is too long", path.display())));
             }
             match UnixListener::bind(&path) {
@@ -163,7 +163,7 @@ impl LeaseView<'_> {
                 let request = lease.iter().find(|lease| same && body["name"] == lease.name().as_str());
                 // Check ancestry last. The result holds only while the client's ancestors are alive.
                 let yes = lease.check().is_ok()
-                    && pid.is_some_and(|pid| procfs::is_descendant(pid, std::process::id()));
+                    && pid.is_some_and(|pid| processes::is_descendant(pid, std::process::id()));
                 let confirmed = request.filter(|_| yes).map(|lease| ConfirmedLease {
                     token: lease.token().into(),
                     holder: lease.owner_id().to_owned(),
@@ -281,34 +281,24 @@ async fn read(stream: &mut UnixStream) -> io::Result<Result<(String, Value), &'s
 
 /// Parses a request. Returns `None` if it is incomplete.
 pub(crate) fn parse(bytes: &[u8]) -> Option<Result<(String, Value), &'static str>> {
-    let end = bytes.windows(4).position(|four| four == b"\r\n\r\n")?;
-    let (head, body) = (&bytes[..end], &bytes[end + 4..]);
-    let Ok(head) = std::str::from_utf8(head) else { return Some(Err("the request is not UTF-8 text")) };
-    let mut lines = head.split("\r\n");
-    let Some((line, version)) = lines.next().unwrap_or("").rsplit_once(' ') else {
-        return Some(Err("the request is not HTTP"));
+    let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
+    let mut request = httparse::Request::new(&mut headers);
+    let body = match request.parse(bytes) {
+        Ok(httparse::Status::Complete(end)) => &bytes[end..],
+        Ok(httparse::Status::Partial) => return None,
+        Err(_) => return Some(Err("the request is not HTTP/1.1")),
     };
-    if !version.starts_with("HTTP/1.") {
-        return Some(Err("the request is not HTTP/1.1"));
-    }
-    let length = lines.find_map(|line| {
-        let (name, value) = line.split_once(':')?;
-        name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse::<usize>())
-    });
-    let length = match length {
-        None => 0,
-        Some(Ok(length)) if length <= MAX_BYTES => length,
-        Some(_) => return Some(Err("the request is too long")),
+    let header = request.headers.iter().find(|header| header.name.eq_ignore_ascii_case("content-length"));
+    let length = header.map_or(Some(0), |header| str::from_utf8(header.value).ok()?.parse().ok());
+    let Some(length) = length.filter(|length: &usize| *length <= MAX_BYTES) else {
+        return Some(Err("the request is too long"));
     };
-    let body = body.get(..length)?;
-    if body.is_empty() {
-        return Some(Ok((line.to_owned(), Value::Null)));
-    }
-    Some(
-        serde_json::from_slice(body)
-            .map(|body| (line.to_owned(), body))
-            .map_err(|_| "the request body is not JSON"),
-    )
+    let body = match body.get(..length)? {
+        [] => Ok(Value::Null),
+        body => serde_json::from_slice(body).map_err(|_| "the request body is not JSON"),
+    };
+    let line = format!("{} {}", request.method?, request.path?);
+    Some(body.map(|body| (line, body)))
 }
 
 /// Returns the socket directory, under the user's runtime directory if there is one, else under the state
@@ -383,13 +373,12 @@ mod tests {
         let request = line("POST /renew HTTP/1.1\r\ncontent-length: 2\r\n\r\n{}");
         assert_eq!(request, Some(Ok(("POST /renew".into(), json!({})))));
         for invalid in [
-            "\r\n\r\n",
             "GET /lease\r\n\r\n",
-            "a b HTTP/1.1\r\nContent-Length: -1\r\n\r\n",
-            "a HTTP/1.1\r\nContent-Length: 1\r\n\r\nx",
+            "a /b HTTP/1.1\r\nContent-Length: -1\r\n\r\n",
+            "a /b HTTP/1.1\r\nContent-Length: 1\r\n\r\nx",
         ] {
             assert!(matches!(line(invalid), Some(Err(_))), "{invalid:?}");
         }
-        assert!(matches!(parse(b"\xff HTTP/1.1\r\n\r\n"), Some(Err("the request is not UTF-8 text"))));
+        assert!(matches!(parse(b"\xff HTTP/1.1\r\n\r\n"), Some(Err("the request is not HTTP/1.1"))));
     }
 }

@@ -11,14 +11,14 @@ use tokio::sync::SetOnce;
 
 use super::environment::{open_socket, serve, variables};
 use super::errors::{bug, lost_failure, not_started};
-use super::{CommandResult, NOT_RUN, Run, Started, start_guard};
+use super::{CommandResult, NOT_RUN, Run, Started, prepare_system, start_guard};
 use crate::context::global::Global;
 use crate::context::leases::Leases;
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::process::child::{Child, NotStarted, StartOptions};
 use crate::process::deadlines::StopDeadlines;
-use crate::process::guard::{LeaseTransfer, Release};
+use crate::process::guard::{Cooldown, LeaseTransfer, Release};
 use crate::process::job_control::{LeaseCell, TransferContext};
 use crate::process::supervisor::{self, Supervisor};
 use crate::process::terminal::{Placement, Terminal};
@@ -130,7 +130,8 @@ impl Run<'_> {
     /// Returns how the guard records the run and releases the lease if this process is killed: as if the command had failed.
     fn release_on_death(&self, client: &Leasehold, lease: LeaseTransfer, started: BootTime) -> Release {
         let job = &self.plan.options.job;
-        let cooldown = Some((started.after(job.at_least_after_death()), job.cooldown_note()));
+        let cooldown =
+            Cooldown { until: started.after(job.at_least_after_death()), note: job.cooldown_note() };
         Release {
             lease,
             timeout: self.plan.store.timeout.value,
@@ -151,6 +152,9 @@ impl Run<'_> {
         let (plan, clock) = (self.plan, &self.clock);
         let variables = variables(plan, lease, self.bookkeeper.slot(), socket, clock);
         // Before the capture replaces stdout and stderr.
+        if plan.options.only_errors {
+            prepare_system(self.printer)?;
+        }
         let placement = Placement::choose(Terminal::open().as_ref());
         let capture_failed =
             |error: io::Error| bug(&format!("cannot capture the output for --only-errors: {error}"));
@@ -161,7 +165,7 @@ impl Run<'_> {
         loop {
             let early_guard = self.guard.take();
             let was_early = early_guard.is_some();
-            let guard = early_guard.map_or_else(|| start_guard(plan), Ok)?;
+            let guard = early_guard.map_or_else(|| start_guard(plan, self.printer), Ok)?;
             let now = clock.now();
             let deadlines = lease.map(|lease| StopDeadlines::new(now, lease.remaining(), plan.grace));
             let before: Option<BootTime> = lease.map(|lease| now.after(lease.remaining()));

@@ -11,7 +11,7 @@ mod worker;
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::process::CommandExt as _;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use leasehold::config::{Wait, exact};
@@ -29,7 +29,7 @@ use crate::process::child;
 use crate::runner::acquire::{self, request};
 use crate::runner::plan::Plan;
 use crate::sys::timer::Timer;
-use crate::sys::{fd_passing, ffi};
+use crate::sys::{fd_passing, ffi, os, processes};
 
 /// The first argument of a helper process. The parser and the help do not include it.
 pub(crate) const FLAG: &str = "--stand-in";
@@ -128,10 +128,10 @@ impl QueueHelper {
         global: &Global,
         printer: Printer,
     ) -> io::Result<Self> {
-        let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
+        let (ours, theirs) = os::socket_pair()?;
         ours.set_nonblocking(true)?;
-        let mut command = Command::new("/proc/self/exe");
-        command.arg0("leasehold").arg(FLAG).arg(theirs.as_raw_fd().to_string()).process_group(0);
+        let mut command = processes::own_program()?;
+        command.arg(FLAG).arg(theirs.as_raw_fd().to_string()).process_group(0);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         // Send the request before spawning, so that neither side has to wait.
         let message = request_json(client.owner(), lock_request, global).to_string();

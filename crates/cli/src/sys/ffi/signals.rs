@@ -8,6 +8,8 @@ use std::sync::OnceLock;
 
 use rustix::process::{Pid, Signal};
 
+use crate::sys::{kernel, os};
+
 /// Signals that this process must not ignore as its caller did. Rust's runtime ignores SIGPIPE in every program and
 /// resets it in every child, and a process that ignores SIGCHLD cannot wait for its children.
 const RESET: [i32; 2] = [libc::SIGPIPE, libc::SIGCHLD];
@@ -23,7 +25,8 @@ static INHERITED: OnceLock<Inherited> = OnceLock::new();
 
 // SAFETY: the C runtime calls each entry of this section once before `main`; this one needs nothing of Rust's runtime.
 #[used]
-#[unsafe(link_section = ".init_array")]
+#[cfg_attr(target_os = "linux", unsafe(link_section = ".init_array"))]
+#[cfg_attr(target_os = "macos", unsafe(link_section = "__DATA,__mod_init_func,mod_init_funcs"))]
 static RECORD_INHERITED: extern "C" fn() = {
     extern "C" fn record() {
         INHERITED.get_or_init(|| Inherited { ignored: RESET.map(is_ignored), mask: mask() });
@@ -83,7 +86,7 @@ pub(crate) fn reset_sigchld() {
 pub(crate) fn inherit_signals(command: &mut Command) -> &mut Command {
     let Some(Inherited { ignored, mask: inherited }) = INHERITED.get() else { return command };
     let current = mask();
-    let same_mask = (1..=libc::SIGRTMAX()).all(|signal| has(&current, signal) == has(inherited, signal));
+    let same_mask = (1..=os::last_signal()).all(|signal| has(&current, signal) == has(inherited, signal));
     // Without a closure, std can use the faster `posix_spawn`.
     if same_mask && !ignored.contains(&true) {
         return command;
@@ -136,7 +139,7 @@ pub(crate) fn set_blocked(signals: impl IntoIterator<Item = i32>, blocked: bool)
 
 /// Converts the number of a named or real-time signal.
 pub(crate) fn to_signal(number: i32) -> Option<Signal> {
-    let is_real_time = (libc::SIGRTMIN()..=libc::SIGRTMAX()).contains(&number);
+    let is_real_time = os::real_time_signals().contains(&number);
     // SAFETY: the number is valid, and the C library reserves only those below SIGRTMIN.
     Signal::from_named_raw(number)
         .or_else(|| is_real_time.then(|| unsafe { Signal::from_raw_unchecked(number) }))
@@ -161,28 +164,21 @@ pub(crate) fn catch(
     handler: impl Fn(i32, Sender) + Send + Sync + 'static,
 ) -> io::Result<()> {
     type Handler = Box<dyn Fn(i32, Sender) + Send + Sync>;
-    static HANDLER: OnceLock<Handler> = OnceLock::new();
+    static HANDLER: OnceLock<(Handler, os::Senders)> = OnceLock::new();
 
     extern "C" fn handle(signal: i32, info: *mut libc::siginfo_t, _: *mut libc::c_void) {
-        // SAFETY: with SA_SIGINFO the kernel passes a valid `siginfo_t`, whose pid is set under SI_USER. The location
+        // SAFETY: with SA_SIGINFO the kernel passes a valid `siginfo_t`, in which any bits are a valid pid. The location
         // of `errno` is valid in every thread.
         unsafe {
-            let sender = match (*info).si_code {
-                libc::SI_KERNEL => Sender::Kernel,
-                libc::SI_USER => {
-                    Pid::from_raw((*info).si_pid().max(0)).map_or(Sender::Unknown, Sender::Process)
-                }
-                _ => Sender::Unknown,
-            };
-            let errno = *libc::__errno_location();
-            if let Some(handler) = HANDLER.get() {
-                handler(signal, sender);
+            let errno = *kernel::errno_location();
+            if let Some((handler, senders)) = HANDLER.get() {
+                handler(signal, senders.of(signal, (*info).si_code, (*info).si_pid()));
             }
-            *libc::__errno_location() = errno;
+            *kernel::errno_location() = errno;
         }
     }
 
-    HANDLER.set(Box::new(handler)).map_err(|_| io::ErrorKind::AlreadyExists)?;
+    HANDLER.set((Box::new(handler), os::Senders::new())).map_err(|_| io::ErrorKind::AlreadyExists)?;
     for signal in signals.iter().copied().filter(|signal| !is_ignored(*signal)) {
         // SAFETY: all bits zero is a valid `sigaction`, and the handler is async-signal-safe. The call fails only for a
         // signal that an emulator reserves, which then keeps its action.

@@ -42,7 +42,7 @@ fn listed(pid: i32) -> PathBuf {
 }
 
 /// Returns the directory of the process that has this pid in our namespace.
-pub(super) fn directory(pid: i32) -> Option<PathBuf> {
+pub(in crate::sys) fn directory(pid: i32) -> Option<PathBuf> {
     if *DEPTH == 0 {
         return Some(listed(pid));
     }

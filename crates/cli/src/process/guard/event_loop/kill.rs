@@ -55,7 +55,7 @@ impl Guard {
             // A walk can miss a process whose parent exits meanwhile. But while any is left, so is a child of this one.
             let children = self.running_children();
             for child in &children {
-                // The pid of an unreaped child cannot be reused.
+                // The pid of an unreaped child cannot be reused. A tracked process was alive a moment ago.
                 let _ = kill_process(*child, Signal::KILL);
             }
             if found == 0 && children.is_empty() && self.cgroup.as_ref().is_none_or(Cgroup::is_empty) {
@@ -99,7 +99,7 @@ impl Guard {
             // Before the release, so that this failure cannot seem newer than the next holder's success.
             takeover.record(&run, progress, timeout);
             // A command that never started leaves no cooldown.
-            end(takeover, cooldown.filter(|_| self.guarded.is_some()));
+            end(takeover, self.guarded.map(|_| cooldown));
         }
     }
 

@@ -17,7 +17,8 @@ use crate::context::connect;
 use crate::context::leases::Leases;
 use crate::output::exit;
 use crate::runner::acquire::request;
-use crate::sys::{fd_passing, ffi, procfs};
+use crate::sys::processes::{self, State};
+use crate::sys::{fd_passing, ffi};
 
 /// How long to wait for a response before checking whether the parent is stopped.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -33,8 +34,7 @@ pub(crate) fn main(argv: &[OsString]) -> u8 {
         );
         return exit::USAGE;
     };
-    // Otherwise `ps` would show the process as `exe`.
-    let _ = rustix::thread::set_name(c"leasehold-queue");
+    processes::set_own_name(c"leasehold-queue");
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
         return exit::BUG;
     };
@@ -188,5 +188,5 @@ async fn hand_over(
 
 /// Returns whether a process is stopped, for example by Ctrl-Z.
 fn is_stopped(pid: u32) -> bool {
-    procfs::stat(pid).is_some_and(|stat| matches!(stat.state, 'T' | 't'))
+    processes::find(pid).is_some_and(|process| matches!(process.state, State::Stopped | State::Traced))
 }

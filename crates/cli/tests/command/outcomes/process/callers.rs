@@ -220,21 +220,19 @@ fn as_process_1_a_leader_and_a_standby_reap_the_orphans_of_others_on_sqlite() {
 }
 
 #[test]
-fn a_system_without_subreapers_is_named_on_sqlite() {
+#[cfg_attr(leasehold_portable, ignore = "Linux only: the warning about a refused subreaper")]
+fn without_subreapers_it_warns_once_and_guards_the_process_group_on_sqlite() {
     if !has("strace") {
         return;
     }
-    let fixture = fixture();
-    for wrapper in ["run", "lead"] {
-        let emulator = "strace -o /dev/null -e trace=prctl -e inject=prctl:error=EINVAL";
-        let Finished { code, stderr, .. } =
-            shell(&fixture, &format!("{emulator} $LH {wrapper} job -- touch ran"));
-        assert!(
-            code == Some(78) && stderr.contains("LH0111") && stderr.contains("no child subreapers"),
-            "{stderr}"
-        );
+    for wrapper in ["run", "run --only-errors", "lead"] {
+        let fixture = fixture();
+        let emulator = "strace -f -o /dev/null -e trace=prctl -e inject=prctl:error=EINVAL";
+        let job = "--descendants kill -c 'sleep 100 & echo $! > child'";
+        let Finished { code, stderr, .. } = shell(&fixture, &format!("{emulator} $LH {wrapper} job {job}"));
+        assert!(code == Some(0) && stderr.matches("no child subreapers").count() == 1, "{wrapper}: {stderr}");
+        assert!(!is_alive(pid_in(&fixture, "child")), "{wrapper}");
     }
-    assert!(!fixture.path("ran").exists());
 }
 
 #[test]
