@@ -34,7 +34,6 @@
 //!     async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
 //!         self.0.release(name, id, mode).await
 //!     }
-//!     async fn doubt(&self) -> SuspectedLoss { self.0.doubt().await }
 //!     async fn inspect(&self, name: &LockName) -> Result<Snapshot> { self.0.inspect(name).await }
 //!     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
 //!         self.0.list(prefix, after).await
