@@ -59,11 +59,13 @@ fn serve(
     at_exit: Option<exit::Registration>,
 ) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let epoch = descriptors::Epoch::watched();
+    let check = move || epoch.into_iter().for_each(descriptors::Epoch::halt_without_descriptors);
+    // Also before waiting and before the runtime closes its descriptors: a caller that this thread has just woken may
+    // have run first, and closed them.
+    runtime.on_thread_park(check).on_thread_unpark(check);
     if let Some(idle) = &shared.idle {
         runtime.on_thread_park(idle.park_hook());
-    }
-    if let Some(epoch) = descriptors::Epoch::watched() {
-        runtime.on_thread_unpark(|| epoch.halt_without_descriptors());
     }
     let runtime = match runtime.enable_all().build() {
         Ok(runtime) => runtime,
@@ -76,6 +78,7 @@ fn serve(
         }
     };
     tokio::task::LocalSet::new().block_on(&runtime, run(shared, store, commands, at_exit));
+    check();
 }
 
 /// Runs the engine, from the first command until the last lease ends.
