@@ -3,6 +3,7 @@
 mod http;
 mod library;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::backend::{Backend, Store};
@@ -50,12 +51,16 @@ fn cases(backend: &Backend) -> Vec<Case> {
     let mut cases = Vec::new();
     for release in Version::RELEASES.into_iter().filter(|release| *release >= oldest) {
         cases.push(Case::new(format!("contention, {}", release.name()), move |sandbox| {
-            contention(sandbox, release)
+            let _turn = contention_turn();
+            contention(sandbox, release);
         }));
         let queued: &[&str] = if store.has_queue() { &["fair", "semaphore"] } else { &[] };
         for primitive in [&["mutex", "blocking", "multi", "leader"], queued].concat() {
             let label = format!("library contention, {primitive}, {}", release.name());
-            cases.push(Case::new(label, move |sandbox| library::contention(sandbox, primitive, release)));
+            cases.push(Case::new(label, move |sandbox| {
+                let _turn = contention_turn();
+                library::contention(sandbox, primitive, release);
+            }));
         }
         cases.extend(in_turn(store, release, Version::Current));
         cases.extend(in_turn(store, Version::Current, release));
@@ -93,6 +98,13 @@ fn in_turn(store: Store, first: Version, second: Version) -> Vec<Case> {
         cases.push(Case::new(label, move |sandbox| once(sandbox, period, first, second)));
     }
     cases
+}
+
+/// Contention cases run one at a time. 0.1.0 starts its command on the short grant that follows a wait, and loses the
+/// lease if the processors are too busy to renew it.
+fn contention_turn() -> MutexGuard<'static, ()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn contention(sandbox: &Sandbox, release: Version) {
