@@ -3,24 +3,22 @@
 use std::ffi::OsString;
 use std::fmt;
 use std::fs::File;
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use shell_words::quote;
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
-use crate::Result;
 use crate::stopwatch::Stopwatch;
+use crate::{Result, sys};
 
 static INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
 /// Makes Ctrl-C stop the running commands, which have process groups of their own and do not receive it.
 pub(crate) fn catch_interrupts() -> Result<()> {
-    for signal in [SIGHUP, SIGINT, SIGTERM] {
+    for &signal in sys::INTERRUPTS {
         signal_hook::flag::register(signal, Arc::clone(&INTERRUPTED))?;
     }
     Ok(())
@@ -37,6 +35,7 @@ pub(crate) struct CommandLine {
     args: Vec<String>,
     envs: Vec<(String, String)>,
     hidden_envs: Vec<(String, String)>,
+    inherits_env: bool,
     timeout: Option<Duration>,
     path_prefix: Option<PathBuf>,
     dir: Option<PathBuf>,
@@ -67,6 +66,7 @@ impl CommandLine {
             args: Vec::new(),
             envs: Vec::new(),
             hidden_envs: Vec::new(),
+            inherits_env: true,
             timeout: None,
             path_prefix: None,
             dir: None,
@@ -92,6 +92,12 @@ impl CommandLine {
     /// Sets a variable that is not needed to run the command again by hand.
     pub(crate) fn hidden_env(mut self, name: &str, value: &str) -> Self {
         self.hidden_envs.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Gives the command only the variables that are set on it.
+    pub(crate) fn without_inherited_env(mut self) -> Self {
+        self.inherits_env = false;
         self
     }
 
@@ -129,6 +135,9 @@ impl CommandLine {
     /// Runs the command in `dir` and writes its output to `log`.
     pub(crate) fn run(&self, dir: &Path, log: &File) -> Result<Exit> {
         let mut command = Command::new(&self.program);
+        if !self.inherits_env {
+            command.env_clear();
+        }
         cargo_package_vars().for_each(|name| _ = command.env_remove(name));
         // The output is parsed, and a developer's own store settings must not reach a test.
         command.env("CARGO_TERM_COLOR", "never").env_remove("LEASEHOLD_STORE").env_remove("LEASEHOLD_SCOPE");
@@ -141,14 +150,15 @@ impl CommandLine {
         }
         // Use a new process group, so that the command's children can be killed with it.
         let mut child =
-            command.process_group(0).spawn().map_err(|error| format!("{}: {error}", self.program))?;
+            sys::in_new_group(&mut command).spawn().map_err(|error| format!("{}: {error}", self.program))?;
         let stopwatch = Stopwatch::start();
         loop {
             if let Some(status) = child.try_wait()? {
                 return Ok(Exit::from_status(status));
             }
             if interrupted() || self.timeout.is_some_and(|timeout| stopwatch.elapsed() >= timeout) {
-                kill_group(&mut child)?;
+                sys::kill_group(child.id())?;
+                child.wait()?;
                 return Ok(Exit::TimedOut);
             }
             // Most tests take a few milliseconds.
@@ -167,18 +177,6 @@ pub(crate) fn prepend_path(command: &mut Command, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-fn kill_group(child: &mut Child) -> Result<()> {
-    if let Some(group) = i32::try_from(child.id()).ok().and_then(rustix::process::Pid::from_raw) {
-        match rustix::process::kill_process_group(group, rustix::process::Signal::KILL) {
-            // It may have ended by itself meanwhile.
-            Ok(()) | Err(rustix::io::Errno::SRCH) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    child.wait()?;
-    Ok(())
-}
-
 impl Exit {
     fn from_status(status: ExitStatus) -> Self {
         if status.success() { Self::Success } else { Self::Failure }
@@ -190,6 +188,9 @@ impl fmt::Display for CommandLine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(dir) = &self.dir {
             write!(f, "cd {} && ", quote(&dir.to_string_lossy()))?;
+        }
+        if !self.inherits_env {
+            f.write_str("env -i ")?;
         }
         for (name, value) in &self.envs {
             write!(f, "{name}={} ", quote(value))?;

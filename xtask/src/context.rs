@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
-use crate::Result;
 use crate::command::{CommandLine, Exit};
 use crate::parts::runner::TestBinary;
 use crate::servers::Tools;
 use crate::tally::{self, Tally};
 use crate::workspace::Workspace;
+use crate::{Result, shell};
 
 /// Number of trailing output lines shown when a command fails.
 const TAIL_LINES: usize = 60;
@@ -33,6 +33,7 @@ pub(crate) struct Context {
     pub(crate) store: Option<String>,
     pub(crate) filter: Vec<String>,
     pub(crate) strict: bool,
+    pub(crate) portable: bool,
     pub(crate) threads: Option<usize>,
     /// Whether some parts run beside the others.
     pub(crate) has_background: bool,
@@ -48,6 +49,16 @@ impl Context {
 
     pub(crate) fn target(&self) -> &Path {
         &self.workspace.target_directory
+    }
+
+    /// Returns a `cargo` command that compiles the code under test. A wrapper spares the dependencies a rebuild.
+    pub(crate) fn cargo(&self, args: &str) -> Result<CommandLine> {
+        if !self.portable {
+            return Ok(CommandLine::cargo(args));
+        }
+        let wrapper = self.target().join("xtask/portable");
+        shell::write_rustc_wrapper(&wrapper, "exec \"$@\" --cfg leasehold_portable")?;
+        Ok(CommandLine::cargo(args).env("RUSTC_WORKSPACE_WRAPPER", wrapper.to_string_lossy()))
     }
 
     /// The servers and tools for this run, downloaded on first use.

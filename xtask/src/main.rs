@@ -16,13 +16,10 @@ mod releases;
 mod report;
 mod servers;
 mod shell;
-// Shared by path: xtask must build while the other crates do not.
-#[path = "../../testing/harness/src/signals.rs"]
-#[expect(unreachable_pub, reason = "it is public in the harness")]
-mod signals;
 mod sources;
 mod stopwatch;
 mod structure;
+mod sys;
 mod tally;
 mod test;
 mod torture;
@@ -62,12 +59,12 @@ enum Command {
     Bench(bench::Args),
     /// Checks that docs/proof.md and docs/bench have every result
     ReleaseCheck,
-    /// Builds an archive, a Debian package or a container image
+    /// Builds archives, wheels, the jar and other packages
     Package(package::Args),
 }
 
 fn main() -> ExitCode {
-    signals::reset_for_children();
+    sys::reset_signals();
     let result = match Cli::parse().command {
         Command::Test(args) => test::run(&args),
         Command::Extended(args) => extended::run(&args),

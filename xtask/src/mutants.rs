@@ -3,17 +3,16 @@
 //! The tables are read from source, because xtask depends on none of the crates that it tests.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
 use syn::parse::ParseStream;
 
-use crate::Result;
 use crate::command::{CommandLine, Exit};
 use crate::context::{Context, Outcome, Session, Tier};
 use crate::parts::runner::TestBinary;
 use crate::tally::{self, Tally};
+use crate::{Result, shell};
 
 /// Lists the faults that a build with `--cfg leasehold_faults` contains.
 const FAULTS_FILE: &str = "crates/core/src/fault.rs";
@@ -21,8 +20,6 @@ const FAULTS_FILE: &str = "crates/core/src/fault.rs";
 const TESTS_FILE: &str = "crates/conformance/src/faults.rs";
 /// Activates one fault. A normal build does not even contain this name.
 const FAULT_VAR: &str = "LEASEHOLD_FAULT";
-/// A rustc wrapper. Bash, because `sh` may drop variables such as `CARGO_BIN_EXE_leasehold-bench`.
-const WRAPPER: &str = "#!/usr/bin/env bash\nexec \"$@\" --cfg leasehold_faults\n";
 const BUILD_TIME_LIMIT: Duration = Duration::from_secs(3600);
 const TEST_TIME_LIMIT: Duration = Duration::from_secs(240);
 const PARALLEL_TESTS: usize = 4;
@@ -162,11 +159,7 @@ fn rows<const N: usize>(source: &str, name: &str) -> Result<Vec<[String; N]>> {
 /// excluded from the workspace instead of selected: `-p` would change the features of dependencies and rebuild them.
 fn build_command(context: &Context, tests: &BTreeSet<&Test>) -> Result<CommandLine> {
     let wrapper = context.target().join("xtask").join("with-faults");
-    // Cargo rebuilds whenever the wrapper's modification time changes.
-    if std::fs::read_to_string(&wrapper).ok().as_deref() != Some(WRAPPER) {
-        std::fs::write(&wrapper, WRAPPER)?;
-        std::fs::set_permissions(&wrapper, std::fs::Permissions::from_mode(0o755))?;
-    }
+    shell::write_rustc_wrapper(&wrapper, "exec \"$@\" --cfg leasehold_faults")?;
     let mut command = CommandLine::cargo("test --no-run --workspace --all-features");
     let targets: BTreeSet<&str> = tests.iter().map(|test| test.target.as_str()).collect();
     for &target in &targets {

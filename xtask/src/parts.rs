@@ -5,6 +5,7 @@ mod frameworks;
 mod http;
 mod java;
 mod lints;
+mod platforms;
 mod programs;
 mod python;
 pub(crate) mod runner;
@@ -18,8 +19,10 @@ use crate::{Result, mutants};
 pub(crate) struct Part {
     pub(crate) name: &'static str,
     pub(crate) about: &'static str,
-    /// The smallest tier that includes it.
-    pub(crate) tier: Tier,
+    /// The smallest tier that includes it. Without one, it runs only by name.
+    pub(crate) tier: Option<Tier>,
+    /// Whether it can test the code that `--portable` selects.
+    pub(crate) is_portable: bool,
     /// Whether it uses servers, and so runs with `--store`.
     pub(crate) per_store: bool,
     pub(crate) schedule: Schedule,
@@ -43,10 +46,26 @@ const fn part(
     run: fn(&mut Session<'_>) -> Result<()>,
     about: &'static str,
 ) -> Part {
-    Part { name, about, tier, per_store: false, schedule: Schedule::Alone, run }
+    Part {
+        name,
+        about,
+        tier: Some(tier),
+        is_portable: false,
+        per_store: false,
+        schedule: Schedule::Alone,
+        run,
+    }
+}
+
+const fn by_name(name: &'static str, run: fn(&mut Session<'_>) -> Result<()>, about: &'static str) -> Part {
+    Part { tier: None, ..part(name, Tier::Full, run, about) }
 }
 
 impl Part {
+    const fn portable(self) -> Self {
+        Self { is_portable: true, ..self }
+    }
+
     const fn per_store(self) -> Self {
         Self { per_store: true, ..self }
     }
@@ -64,19 +83,28 @@ pub(crate) const PARTS: &[Part] = &[
     part("fmt", Tier::Quick, lints::fmt, "Formatting"),
     part("structure", Tier::Quick, lints::structure, "Imports, file sizes, links and contract numbers"),
     part("deny", Tier::Quick, lints::deny, "Licences, banned crates and sources, by deny.toml"),
-    part("build", Tier::Quick, runner::build, "Compiles the tests").per_store(),
-    part("servers", Tier::Default, runner::servers, "Unpacks servers and tools under target/").per_store(),
+    part("build", Tier::Quick, runner::build, "Compiles the tests").per_store().portable(),
+    part("servers", Tier::Default, runner::servers, "Unpacks servers and tools under target/")
+        .per_store()
+        .portable(),
     part("doctests", Tier::Default, programs::doctests, "The examples in the API documentation"),
     part("mutants", Tier::Default, mutants::run, "Each mutant fails its test for the expected reason"),
-    part("clippy", Tier::Quick, lints::clippy, "Lints for all targets and features").background(),
+    part("clippy", Tier::Quick, lints::clippy, "Lints for all targets and features").background().portable(),
     part("docs", Tier::Full, lints::docs, "The API documentation builds without warnings").background(),
-    part("tests", Tier::Quick, runner::tests, "Unit, conformance, command and fault tests").per_store(),
+    part("tests", Tier::Quick, runner::tests, "Unit, conformance, command and fault tests")
+        .per_store()
+        .portable(),
     part("python", Tier::Default, python::package, "pytest, ruff, mypy and stubtest for the Python package")
-        .concurrent(),
+        .concurrent()
+        .portable(),
     part("http", Tier::Default, http::service, "`leasehold serve`, and eslint and tsc for its dashboard")
-        .concurrent(),
-    part("java", Tier::Default, java::binding, "JUnit and Checkstyle for the Java binding").concurrent(),
-    part("scenarios", Tier::Default, scenarios::run, "The CLI, Rust, Python, Java and HTTP behave alike"),
+        .concurrent()
+        .portable(),
+    part("java", Tier::Default, java::binding, "JUnit and Checkstyle for the Java binding")
+        .concurrent()
+        .portable(),
+    part("scenarios", Tier::Default, scenarios::run, "The CLI, Rust, Python, Java and HTTP behave alike")
+        .portable(),
     part("versions", Tier::Full, runner::versions, "The default tests on the other server versions")
         .per_store(),
     part("wheel", Tier::Full, python::wheel, "The Python tests after `pip install .` in a new environment"),
@@ -91,4 +119,16 @@ pub(crate) const PARTS: &[Part] = &[
     part("peers", Tier::Full, lints::peers, "Lints for the benchmark's Go and Java programs"),
     part("models", Tier::Full, programs::models, "Model checking of the protocols"),
     part("simulation", Tier::Full, programs::simulation, "500 simulated fault scenarios"),
+    by_name(
+        "libraries",
+        programs::libraries,
+        "The library's tests that need no server; also on macOS and Windows",
+    )
+    .portable(),
+    by_name("platforms", platforms::run, "Packages on an old glibc, Arm and Windows, under emulation"),
+    by_name(
+        "advisories",
+        lints::advisories,
+        "Dependencies with known vulnerabilities; downloads the RustSec database",
+    ),
 ];

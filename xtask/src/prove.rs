@@ -258,9 +258,9 @@ impl Job {
         self.build_with_profile("quick", packages, program)
     }
 
-    /// Builds a program with the release profile.
+    /// Builds a program as packages do, with the `dist` profile.
     fn build_release(&self, package: &str, program: &str) -> Result<PathBuf> {
-        self.build_with_profile("release", package, program)
+        self.build_with_profile("dist", package, program)
     }
 
     fn build_with_profile(&self, profile: &str, packages: &str, program: &str) -> Result<PathBuf> {

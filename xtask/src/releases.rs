@@ -3,10 +3,10 @@
 //! They share the workspace's target directory, and so its compiled dependencies. Their names end in the commit.
 
 use std::fs;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::sys::symlink;
 use crate::workspace::Workspace;
 use crate::{Result, shell};
 

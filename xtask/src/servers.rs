@@ -16,6 +16,7 @@ mod launcher;
 mod supervisor;
 mod system;
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -206,6 +207,28 @@ pub(crate) fn provide_version(name: &str, target: &Path) -> Result<PathBuf> {
     let (tested_as, program) = version.program;
     launcher::link(&directory.join(tested_as), &programs.join(program))?;
     Ok(directory)
+}
+
+/// Provides a conda-forge environment with these packages, for a conda platform or this machine's.
+pub(crate) fn provide_environment(
+    target: &Path,
+    platform: Option<&str>,
+    packages: &[&str],
+) -> Result<PathBuf> {
+    let (servers, _lock) = lock(target)?;
+    conda::environment(&servers, platform, packages)
+}
+
+impl Requirement {
+    /// Says what to install, once for each program that is not on `PATH`.
+    pub(crate) fn missing<'a>(requirements: impl Iterator<Item = &'a Self>) -> Vec<String> {
+        let describe = |Self { tool, package, purpose }: &Self| {
+            format!("{tool}, which {purpose}, is missing: on Debian, install {package}")
+        };
+        let missing: BTreeSet<_> =
+            requirements.filter(|needed| !on_path(needed.tool)).map(describe).collect();
+        missing.into_iter().collect()
+    }
 }
 
 /// Returns `target/servers`, and a lock that keeps other threads and processes from changing it.

@@ -1,9 +1,11 @@
 //! Runs external commands that must succeed.
 
+use std::fs;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::Result;
 use crate::command::cargo_package_vars;
+use crate::{Result, sys};
 
 /// Returns a `cargo` command with these space-separated arguments.
 pub(crate) fn cargo(args: &str) -> Command {
@@ -28,6 +30,18 @@ pub(crate) fn output(command: &mut Command) -> Result<String> {
 /// Runs a command with its output on the terminal.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
     output(command.stdout(Stdio::inherit()).stderr(Stdio::inherit())).map(drop)
+}
+
+/// Writes a script for `RUSTC_WORKSPACE_WRAPPER`, unless it is unchanged: Cargo rebuilds when its time changes.
+pub(crate) fn write_rustc_wrapper(file: &Path, script: &str) -> Result<()> {
+    // Bash, because `sh` may drop variables such as `CARGO_BIN_EXE_leasehold-bench`.
+    let text = format!("#!/usr/bin/env bash\n{script}\n");
+    if !fs::read_to_string(file).is_ok_and(|found| found == text) {
+        file.parent().map(fs::create_dir_all).transpose()?;
+        fs::write(file, text)?;
+        sys::set_mode(file, 0o755)?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

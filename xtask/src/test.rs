@@ -38,9 +38,12 @@ pub(crate) struct Args {
     /// Only the tests of this store
     #[arg(long, value_name = "NAME", value_parser = STORES)]
     store: Option<String>,
-    /// Only the tests whose id contains this text; may be repeated
+    /// Only the tests, or the checks of `platforms`, whose id contains this text; may be repeated
     #[arg(long, value_name = "TEXT")]
     filter: Vec<String>,
+    /// Tests the code that macOS runs, by compiling the workspace with `--cfg leasehold_portable`
+    #[arg(long)]
+    portable: bool,
     /// Fails if anything is skipped
     #[arg(long)]
     strict: bool,
@@ -71,7 +74,9 @@ impl Args {
         } else if !self.filter.is_empty() {
             matches!(part.name, "build" | "tests")
         } else {
-            part.tier <= self.tier() && (part.per_store || self.store.is_none())
+            part.tier.is_some_and(|tier| tier <= self.tier())
+                && (part.per_store || self.store.is_none())
+                && (part.is_portable || !self.portable)
         }
     }
 }
@@ -79,12 +84,16 @@ impl Args {
 pub(crate) fn run(args: &Args) -> Result<bool> {
     if args.list {
         for Part { name, tier, about, .. } in PARTS {
-            println!("{name:<11} {:<8} {about}", format!("{tier:?}").to_lowercase());
+            let tier = tier.map_or("by name".to_owned(), |tier| format!("{tier:?}").to_lowercase());
+            println!("{name:<11} {tier:<8} {about}");
         }
         return Ok(true);
     }
     catch_interrupts()?;
     let parts: Vec<&Part> = PARTS.iter().filter(|part| args.selects(part)).collect();
+    if let Some(part) = parts.iter().find(|part| args.portable && !part.is_portable) {
+        return Err(format!("the part {} does not take --portable", part.name).into());
+    }
     let is_whole_tier = args.parts.is_empty() && args.tier() != Tier::Quick;
     let context = Context {
         workspace: Workspace::load(false)?,
@@ -92,6 +101,7 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         store: args.store.clone(),
         filter: args.filter.clone(),
         strict: args.strict,
+        portable: args.portable,
         threads: args.test_threads,
         has_background: is_whole_tier
             && parts.iter().any(|part| part.schedule == Schedule::Background)

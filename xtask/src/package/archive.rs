@@ -1,28 +1,31 @@
 //! The `static` package: a statically linked binary for any Linux and for scratch images.
 
 use std::ffi::OsStr;
-use std::process::Command;
+use std::path::PathBuf;
 
+use super::target::Target;
 use super::tree::{Layout, Tree};
-use super::{Packager, sh};
+use super::{Packager, compile, sh};
 use crate::Result;
-use crate::shell::output;
 
-pub(super) fn build(packager: &Packager) -> Result<String> {
-    let host = output(Command::new("rustc").args(["--print", "host-tuple"]))?;
-    let program = packager.build(Some(&host))?;
-    let libraries = sh("ldd \"$1\" 2>&1 || true", packager.root(), &[program.as_ref()])?;
-    if !libraries.contains("statically linked") && !libraries.contains("not a dynamic executable") {
-        return Err(format!("{} is not static:\n{libraries}", program.display()).into());
+pub(super) fn build(packager: &Packager, target: Target) -> Result<PathBuf> {
+    let program = if target == packager.host {
+        compile::for_host(packager, true)?
+    } else {
+        compile::for_target(packager, target)?.join("leasehold")
+    };
+    let headers = sh("readelf --program-headers --dynamic \"$1\"", packager.root(), &[program.as_ref()])?;
+    if headers.contains("INTERP") || headers.contains("NEEDED") {
+        return Err(format!("{} is not static:\n{headers}", program.display()).into());
     }
-    let (dir, packages) = packager.prepare_dirs("static")?;
-    let name = format!("leasehold-{}-{host}", packager.version);
-    let tree = Tree::new(packager, &dir.join(&name), Layout::Local, &program)?;
+    let (dir, name) =
+        (packager.staging_dir("static")?, format!("leasehold-{}-{}", packager.version, target.triple));
+    let tree = Tree::new(packager, &dir.join(&name), Layout::Local, &program, target)?;
     tree.copy("LICENSE-APACHE", "share/doc/leasehold/LICENSE-APACHE")?;
     tree.copy("CHANGELOG.md", "share/doc/leasehold/CHANGELOG.md")?;
-    let package = packages.join(format!("{name}.tar.gz"));
+    let package = packager.out.join(format!("{name}.tar.gz"));
     let script = "tar --create --sort=name --mtime=\"@$3\" --owner=0 --group=0 --numeric-owner \"$2\" | gzip -9n > \"$1\"";
     let args: [&OsStr; 3] = [package.as_ref(), name.as_ref(), packager.date.as_ref()];
     sh(script, &dir, &args)?;
-    packager.describe(&package)
+    Ok(package)
 }

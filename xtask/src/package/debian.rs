@@ -3,10 +3,11 @@
 //! `dpkg-deb` packs the same file tree as the other packages. cargo-deb is not used: Debian packagers already
 //! have `dpkg-deb`, and man pages, completions and notices would have to be generated beforehand anyway.
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use super::tree::{Layout, Tree};
-use super::{Packager, sh};
+use super::{Packager, compile, sh};
 use crate::Result;
 use crate::shell::output;
 
@@ -29,10 +30,10 @@ const OVERRIDES: &str = "\
 leasehold: initial-upload-closes-no-bugs
 ";
 
-pub(super) fn build(packager: &Packager) -> Result<String> {
-    let program = packager.build(None)?;
-    let (dir, packages) = packager.prepare_dirs("debian")?;
-    let tree = Tree::new(packager, &dir.join("usr"), Layout::Vendor, &program)?;
+pub(super) fn build(packager: &Packager) -> Result<PathBuf> {
+    let program = compile::for_host(packager, false)?;
+    let dir = packager.staging_dir("debian")?;
+    let tree = Tree::new(packager, &dir.join("usr"), Layout::Vendor, &program, packager.host)?;
     let version = format!("{}-{REVISION}", packager.version);
     let identity = maintainer()?;
     let date = output(Command::new("date").args(["-uR", "-d", &format!("@{}", packager.date)]))?;
@@ -64,11 +65,11 @@ pub(super) fn build(packager: &Packager) -> Result<String> {
     std::fs::write(dir.join("DEBIAN/control"), control)?;
     sh("find usr -type f | sort | xargs md5sum > DEBIAN/md5sums; chmod -R u=rwX,go=rX .", &dir, &[])?;
 
-    let package = packages.join(format!("leasehold_{version}_{architecture}.deb"));
+    let package = packager.out.join(format!("leasehold_{version}_{architecture}.deb"));
     let mut dpkg_deb = Command::new("dpkg-deb");
     dpkg_deb.args(["--root-owner-group", "--build"]).args([&dir, &package]);
     output(dpkg_deb.env("SOURCE_DATE_EPOCH", &packager.date))?;
-    packager.describe(&package)
+    Ok(package)
 }
 
 /// Returns the maintainer from `DEBFULLNAME` and `DEBEMAIL`, or else the git committer.

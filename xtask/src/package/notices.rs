@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::{PACKAGE, Packager};
+use super::target::{System, Target};
+use super::{Packager, tools};
 use crate::Result;
 use crate::shell::{cargo, output};
 
@@ -18,18 +19,21 @@ Leasehold is licensed under the MIT licence or the Apache License, version 2.0, 
 const THIRD_PARTY_HEADER: &str = "\
 The program contains the packages below, each under the terms that follow its name; where Apache-2.0 is one of them
 it is the text named above. It also contains the standard library of Rust, Copyright (c) The Rust Project Contributors,
-under the same two licences; and, if it is static, the GNU C library, under the GNU Lesser General Public License 2.1 or
-later: `cargo xtask package static` builds it with another version of that.
+under the same two licences. A static program also contains a C library: on a `-gnu` target the GNU C library, under the
+GNU Lesser General Public License 2.1 or later (`cargo xtask package static` builds it with another version of that), and
+on a `-musl` target musl, whose notice is below.
 ";
 
-/// Returns all notices as one text.
-pub(super) fn all(packager: &Packager) -> Result<String> {
+/// Returns the notices of these packages on these targets as one text.
+pub(super) fn all(packager: &Packager, packages: &[&str], targets: &[Target]) -> Result<String> {
     let mut text = format!(
         "{OWN_NOTICE}\n{}\n{THIRD_PARTY_HEADER}\n",
         std::fs::read_to_string(packager.root().join("LICENSE-MIT"))?
     );
     let mut tree = cargo("tree --locked --edges normal --prefix none --format {p}");
-    let tree = output(tree.args(["--package", PACKAGE]).current_dir(packager.root()))?;
+    tree.args(packages.iter().flat_map(|package| ["--package", package]));
+    tree.args(targets.iter().flat_map(|target| ["--target", target.triple]));
+    let tree = output(tree.current_dir(packager.root()))?;
     // Each line starts with `name v1.2.3`.
     let linked: BTreeSet<Vec<&str>> = tree.lines().map(|line| line.split(' ').take(2).collect()).collect();
     let mut notices: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
@@ -42,6 +46,9 @@ pub(super) fn all(packager: &Packager) -> Result<String> {
                 notices.entry(notice).or_default().insert(label.clone());
             }
         }
+    }
+    if targets.iter().any(|target| target.system == System::Musl && *target != packager.host) {
+        notices.entry(tools::musl_notice(packager.target_dir())?).or_default().insert("musl".to_owned());
     }
     for (notice, packages) in notices {
         let packages: Vec<_> = packages.into_iter().collect();

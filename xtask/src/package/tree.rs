@@ -1,12 +1,12 @@
 //! The file tree that all packages share.
 
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{Packager, notices, sh};
-use crate::Result;
+use super::target::Target;
+use super::{CLI, Packager, notices, sh};
 use crate::shell::output;
+use crate::{Result, sys};
 
 /// The directory layout: `/usr` for distribution packages, `/usr/local` otherwise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,16 +23,29 @@ pub(super) struct Tree<'a> {
 
 impl<'a> Tree<'a> {
     /// Creates the tree with the binary and its documentation.
-    pub(super) fn new(packager: &'a Packager, root: &Path, layout: Layout, program: &Path) -> Result<Self> {
+    pub(super) fn new(
+        packager: &'a Packager,
+        root: &Path,
+        layout: Layout,
+        program: &Path,
+        target: Target,
+    ) -> Result<Self> {
         let tree = Self { packager, root: root.to_owned() };
         let binary = tree.prepare_path("bin/leasehold")?;
         std::fs::copy(program, &binary)?;
-        output(Command::new("strip").args(["--strip-unneeded", "--remove-section=.comment"]).arg(&binary))?;
-        std::fs::set_permissions(&binary, std::fs::Permissions::from_mode(0o755))?;
+        // The linker has stripped the binaries of other targets.
+        if target == packager.host {
+            output(
+                Command::new("strip").args(["--strip-unneeded", "--remove-section=.comment"]).arg(&binary),
+            )?;
+        }
+        sys::set_mode(&binary, 0o755)?;
+        let emulator = target.emulator(packager.host).map_or("env", |emulator| emulator.tool);
+        let run = |args: &[&str]| output(Command::new(emulator).arg(&binary).args(args));
 
         let manual = tree.prepare_path("share/man/man1/leasehold.1")?;
         let manual = manual.parent().ok_or("the man page has no parent directory")?;
-        output(Command::new(&binary).args(["man", "--quiet", "--dir"]).arg(manual))?;
+        run(&["man", "--quiet", "--dir", &manual.to_string_lossy()])?;
         sh("gzip -9n *.1", manual, &[])?;
         let zsh = match layout {
             Layout::Vendor => "share/zsh/vendor-completions/_leasehold",
@@ -43,13 +56,13 @@ impl<'a> Tree<'a> {
             ("zsh", zsh),
             ("fish", "share/fish/vendor_completions.d/leasehold.fish"),
         ] {
-            tree.write(path, &(output(Command::new(&binary).args(["completions", name]))? + "\n"))?;
+            tree.write(path, &(run(&["completions", name])? + "\n"))?;
         }
 
         tree.copy("README.md", "share/doc/leasehold/README.md")?;
         // Ship only an example: a file in /etc would select a store before the user chose one.
         tree.copy("crates/leasehold/src/config/example.toml", "share/doc/leasehold/examples/config.toml")?;
-        tree.write("share/doc/leasehold/copyright", &notices::all(packager)?)?;
+        tree.write("share/doc/leasehold/copyright", &notices::all(packager, &[CLI], &[target])?)?;
         Ok(tree)
     }
 
@@ -63,7 +76,7 @@ impl<'a> Tree<'a> {
     pub(super) fn write(&self, path: &str, text: &str) -> Result<()> {
         let path = self.prepare_path(path)?;
         std::fs::write(&path, text)?;
-        Ok(std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644))?)
+        Ok(sys::set_mode(&path, 0o644)?)
     }
 
     /// Copies a repository file into the tree.

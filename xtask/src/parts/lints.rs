@@ -2,7 +2,7 @@
 
 use crate::command::CommandLine;
 use crate::context::Session;
-use crate::servers::on_path;
+use crate::servers::{on_path, provide_environment};
 use crate::{Result, deny, structure};
 
 /// The benchmark's programs in other languages.
@@ -48,7 +48,14 @@ pub(super) fn deny(session: &mut Session<'_>) -> Result<()> {
 pub(super) fn clippy(session: &mut Session<'_>) -> Result<()> {
     let clippy =
         CommandLine::cargo("clippy --workspace --all-targets --all-features --keep-going -- -D warnings");
-    session.run_checked(&clippy).map(drop)
+    let portable = session.context.portable.then_some("--cfg=leasehold_portable");
+    session.run_checked(&clippy.args(portable)).map(drop)
+}
+
+pub(super) fn advisories(session: &mut Session<'_>) -> Result<()> {
+    let prefix = provide_environment(session.context.target(), None, &["cargo-deny=0.19.0"])?;
+    let deny = CommandLine::new(&prefix.join("bin/cargo-deny").to_string_lossy());
+    session.run_checked(&deny.args(["--workspace", "--all-features", "check", "advisories"])).map(drop)
 }
 
 pub(super) fn docs(session: &mut Session<'_>) -> Result<()> {

@@ -11,11 +11,15 @@ use crate::context::Session;
 pub(super) const TIME_LIMIT: Duration = Duration::from_secs(1800);
 
 fn run(session: &mut Session<'_>, cargo: &str) -> Result<()> {
-    session.run_checked(&CommandLine::cargo(cargo).timeout(TIME_LIMIT)).map(drop)
+    session.run_checked(&session.context.cargo(cargo)?.timeout(TIME_LIMIT)).map(drop)
 }
 
 pub(super) fn doctests(session: &mut Session<'_>) -> Result<()> {
     run(session, "test --workspace --all-features --no-fail-fast --doc")
+}
+
+pub(super) fn libraries(session: &mut Session<'_>) -> Result<()> {
+    run(session, "test --locked --no-fail-fast -p leasehold-core -p leasehold -p leasehold-sqlite")
 }
 
 pub(super) fn models(session: &mut Session<'_>) -> Result<()> {
@@ -29,7 +33,7 @@ pub(super) fn simulation(session: &mut Session<'_>) -> Result<()> {
 /// Builds the executables and native libraries, and returns whether that succeeded.
 pub(super) fn build_programs(session: &mut Session<'_>) -> Result<bool> {
     // The selection of the part `build`, whose dependencies are therefore not compiled again.
-    let build = CommandLine::cargo("build --workspace --all-features --lib --bins --tests");
+    let build = session.context.cargo("build --workspace --all-features --lib --bins --tests")?;
     let mut built = session.context.programs_built.lock().map_err(|_| "a part panicked")?;
     *built = *built || session.run_checked(&build.timeout(TIME_LIMIT))?;
     Ok(*built)

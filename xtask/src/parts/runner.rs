@@ -6,21 +6,17 @@ mod load;
 mod plan;
 mod pool;
 
-use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt as _;
-
 pub(crate) use binary::TestBinary;
 use cgroup::Cgroup;
 pub(crate) use plan::STORES;
 use plan::{Plan, Test};
-use rustix::fs::StatVfsMountFlags;
 use tempfile::TempDir;
 
 use super::programs::build_programs;
-use crate::Result;
 use crate::command::CommandLine;
 use crate::context::{Session, Tier};
 use crate::servers::{VERSIONS, provide_version};
+use crate::{Result, sys};
 
 /// Servers sync their data files, which is slow and uneven on a shared disk.
 const MEMORY_DISK: &str = "/dev/shm";
@@ -87,7 +83,7 @@ fn binaries<'a>(session: &mut Session<'a>) -> Result<&'a [TestBinary]> {
         return Ok(binaries);
     }
     // Always the whole workspace: another selection changes features and compiles dependencies again.
-    let mut cargo = CommandLine::cargo("test --workspace --all-features --no-run");
+    let mut cargo = session.context.cargo("test --workspace --all-features --no-run")?;
     if session.context.tier == Tier::Quick {
         cargo = cargo.args(["--lib", "--test", "command", "--test", "conformance"]);
     }
@@ -97,14 +93,17 @@ fn binaries<'a>(session: &mut Session<'a>) -> Result<&'a [TestBinary]> {
 fn list(session: &mut Session<'_>, plan: &Plan) -> Result<Vec<Test>> {
     let mut tests = Vec::new();
     for binary in binaries(session)? {
-        for (id, command) in binary.tests(session)? {
-            tests.extend(plan.expand(id, command));
+        for test in binary.tests(session)? {
+            tests.extend(plan.expand(test));
         }
     }
     Ok(tests)
 }
 
 fn run(session: &mut Session<'_>, plan: &Plan, tests: Vec<Test>) -> Result<()> {
+    let (tests, left_out): (Vec<_>, Vec<_>) = tests.into_iter().partition(|test| test.linux_only.is_none());
+    let describe = |test: Test| Some(format!("not run: {} (Linux only: {})", test.id, test.linux_only?));
+    session.notes.extend(left_out.into_iter().filter_map(describe));
     let scratch = scratch_directory()?;
     let path = scratch.path().to_string_lossy();
     // `leasehold run` would otherwise create its socket directory in the user's state directory.
@@ -117,13 +116,10 @@ fn run(session: &mut Session<'_>, plan: &Plan, tests: Vec<Test>) -> Result<()> {
 
 /// One temporary directory for all tests, in memory where there is room.
 fn scratch_directory() -> Result<TempDir> {
-    let usable = rustix::fs::statvfs(MEMORY_DISK).is_ok_and(|disk| {
-        disk.f_bavail.saturating_mul(disk.f_frsize) >= MEMORY_DISK_MIN_BYTES
-            && !disk.f_flag.intersects(StatVfsMountFlags::NOEXEC | StatVfsMountFlags::RDONLY)
-    });
+    let usable = sys::has_room(MEMORY_DISK, MEMORY_DISK_MIN_BYTES);
     let scratch = if usable { tempfile::tempdir_in(MEMORY_DISK)? } else { tempfile::tempdir()? };
     // Like /tmp: as root, some tests run servers and commands as another user.
-    let mode = if rustix::process::geteuid().is_root() { 0o1777 } else { 0o700 };
-    std::fs::set_permissions(scratch.path(), Permissions::from_mode(mode))?;
+    let mode = if sys::is_root() { 0o1777 } else { 0o700 };
+    sys::set_mode(scratch.path(), mode)?;
     Ok(scratch)
 }

@@ -5,11 +5,9 @@ use std::path::Path;
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
-
 use super::overhead::Bench;
 use super::{Job, machine};
-use crate::Result;
+use crate::{Result, sys};
 
 /// Maximum Pss of an idle run, including its guard, in KiB.
 const MAX_PSS_KIB: u64 = 8 * 1024;
@@ -53,10 +51,8 @@ impl IdleRun {
     }
 
     fn stop(&mut self) -> Result<()> {
-        if let Some(pid) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw)
-            && self.child.try_wait()?.is_none()
-        {
-            kill_process(pid, Signal::TERM)?;
+        if self.child.try_wait()?.is_none() {
+            sys::terminate(self.child.id())?;
         }
         self.child.wait()?;
         Ok(())

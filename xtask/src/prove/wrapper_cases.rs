@@ -1,15 +1,12 @@
 //! The cases of `prove wrappers`. Each is a shell script that runs under every wrapper and reports a verdict.
 
 use std::fs;
-use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
-
-use crate::Result;
 use crate::stopwatch::Stopwatch;
+use crate::{Result, sys};
 
 /// Timeout per case.
 const CASE_TIMEOUT: Duration = Duration::from_secs(6);
@@ -151,7 +148,7 @@ impl Case {
         let dir = fs::canonicalize(dir)?;
         let verdict = dir.join("verdict");
         let script = format!("exec 3>verdict\n{PRELUDE}\n{wrapper}\n{}\n", self.script);
-        shell.args(["-c", &script]).current_dir(&dir).process_group(0);
+        sys::in_new_group(shell.args(["-c", &script]).current_dir(&dir));
         shell.stdin(Stdio::null()).stdout(Stdio::null()).stderr(fs::File::create(dir.join("stderr"))?);
         let mut child = shell.spawn()?;
         let stopwatch = Stopwatch::start();
@@ -171,12 +168,12 @@ fn kill_all_in(dir: &Path) -> Result<()> {
         let mut found = false;
         for entry in fs::read_dir("/proc")? {
             let entry = entry?;
-            let pid = entry.file_name().to_str().and_then(|name| name.parse::<i32>().ok());
-            let Some(pid) = pid.and_then(Pid::from_raw) else { continue };
+            let pid = entry.file_name().to_str().and_then(|name| name.parse::<u32>().ok());
+            let Some(pid) = pid else { continue };
             if fs::read_link(entry.path().join("cwd")).is_ok_and(|cwd| cwd.starts_with(dir)) {
                 found = true;
                 // Ignore errors: the process may have exited already.
-                _ = kill_process(pid, Signal::KILL);
+                _ = sys::kill(pid);
             }
         }
         if !found {

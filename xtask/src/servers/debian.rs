@@ -1,12 +1,12 @@
 //! Downloads Debian packages with a private apt state, and unpacks them under `target/servers/debian`.
 
 use std::fs;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::system::{on_path, run};
 use crate::Result;
+use crate::sys::symlink;
 
 const STATUS: &str = "/var/lib/dpkg/status";
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";

@@ -1,10 +1,10 @@
 //! Shell scripts that start unpacked programs. Each ends in `exec`, because tests signal the process that they started.
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use crate::Result;
+use crate::sys::{set_mode, symlink};
 
 /// Where Debian's packages put programs. The wrappers of PostgreSQL and Chromium in `usr/bin` work only when installed.
 const DIRECTORIES: [&str; 6] =
@@ -62,7 +62,7 @@ pub(super) fn write(file: &Path, script: &str) -> Result<()> {
     }
     replace(file, |new| {
         fs::write(new, text)?;
-        fs::set_permissions(new, fs::Permissions::from_mode(0o755))
+        set_mode(new, 0o755)
     })
 }
 

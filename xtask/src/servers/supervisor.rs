@@ -6,10 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
-
-use crate::Result;
 use crate::stopwatch::Stopwatch;
+use crate::{Result, sys};
 
 /// Poll interval while a server starts or stops.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -86,9 +84,7 @@ impl Server {
             return Ok(());
         }
         // The pid cannot be reused until we have reaped the child.
-        if let Some(pid) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw) {
-            kill_process(pid, Signal::TERM)?;
-        }
+        sys::terminate(self.child.id())?;
         let stopwatch = Stopwatch::start();
         while stopwatch.elapsed() < timeout {
             if self.child.try_wait()?.is_some() {
@@ -116,8 +112,10 @@ fn free_port() -> Result<u16> {
     Ok(TcpListener::bind(("127.0.0.1", 0))?.local_addr()?.port())
 }
 
-#[cfg(test)]
+#[cfg(all(test, unix))]
 mod tests {
+    use rustix::process::Pid;
+
     use super::*;
 
     const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);

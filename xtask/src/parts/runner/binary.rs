@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cargo_metadata::{Message, Target};
 
+use super::plan::Test;
 use crate::Result;
 use crate::command::{CommandLine, Exit};
 use crate::context::{Session, run_captured};
@@ -50,11 +51,11 @@ impl TestBinary {
         command.hidden_env("CARGO_MANIFEST_DIR", &self.package().to_string_lossy())
     }
 
-    /// The id and command of each test that is not ignored. An example counts as one test.
-    pub(super) fn tests(&self, session: &mut Session<'_>) -> Result<Vec<(String, CommandLine)>> {
+    /// The tests that are not ignored, and those that `--portable` ignores. An example counts as one test.
+    pub(super) fn tests(&self, session: &mut Session<'_>) -> Result<Vec<Test>> {
         let package = self.package().file_name().unwrap_or_default().to_string_lossy();
         if self.target.is_example() {
-            return Ok(vec![(format!("{package}/example::{}", self.target.name), self.command())]);
+            return Ok(vec![Test::new(format!("{package}/example::{}", self.target.name), self.command())]);
         }
         // The variable tells the conformance suite that each test has its own process.
         let base = self.command().env("NEXTEST", "1").hidden_env("LEASEHOLD_TEST_COUNTS_SKIPS", "1");
@@ -71,8 +72,35 @@ impl TestBinary {
         let (all, ignored) = (names(&[])?, names(&["--ignored"])?);
         let target = if self.target.is_test() { self.target.name.as_str() } else { "lib" };
         let test = |name: &String| {
-            (format!("{package}/{target}::{name}"), base.clone().args([name, "--exact", "--show-output"]))
+            Test::new(
+                format!("{package}/{target}::{name}"),
+                base.clone().args([name, "--exact", "--show-output"]),
+            )
         };
-        Ok(all.difference(&ignored).map(test).collect())
+        let mut tests: Vec<_> = all.difference(&ignored).map(test).collect();
+        if session.context.portable && !ignored.is_empty() {
+            // A list has no reasons. A run prints them, and runs no ignored test.
+            let run = base.clone().args(&ignored).args(["--exact"]).timeout(LIST_TIME_LIMIT);
+            for (name, what) in linux_only(&run_captured(&run, session.context.root())?.output) {
+                tests.push(Test { linux_only: Some(what.to_owned()), ..test(&name.to_owned()) });
+            }
+        }
+        Ok(tests)
+    }
+}
+
+/// Finds the tests with `ignore = "Linux only: WHAT"` in libtest's output.
+fn linux_only(output: &str) -> impl Iterator<Item = (&str, &str)> {
+    output.lines().filter_map(|line| line.strip_prefix("test ")?.split_once(" ... ignored, Linux only: "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_linux_only_tests_are_named() {
+        let output = "test a::b ... ignored, Linux only: cgroups\ntest c ... ignored, a measurement\ntest d ... ignored\n";
+        assert_eq!(linux_only(output).collect::<Vec<_>>(), [("a::b", "cgroups")]);
     }
 }

@@ -21,9 +21,15 @@ pub(super) struct Test {
     /// The server version, if it is not the default.
     pub(super) version: Option<&'static str>,
     pub(super) command: CommandLine,
+    /// The guarantee that it tests, if the portable code lacks that.
+    pub(super) linux_only: Option<String>,
 }
 
 impl Test {
+    pub(super) fn new(id: String, command: CommandLine) -> Self {
+        Self { id, version: None, command, linux_only: None }
+    }
+
     pub(super) fn env(self, name: &str, value: &str) -> Self {
         Self { command: self.command.env(name, value), ..self }
     }
@@ -81,8 +87,7 @@ impl Plan {
     }
 
     /// The test itself, or one run for each store.
-    pub(super) fn expand(&self, id: String, command: CommandLine) -> Vec<Test> {
-        let test = Test { id, version: None, command };
+    pub(super) fn expand(&self, test: Test) -> Vec<Test> {
         if !self.per_store.contains(&test.id) {
             return vec![test];
         }
@@ -128,7 +133,9 @@ mod tests {
     fn all(plan: &Plan) -> Vec<Test> {
         let ids =
             ["cli/c::any::core", "cli/c::any::rare", "mysql/lib::a", "mysql/i::mariadb::b", "h/i::on_etcd"];
-        ids.into_iter().flat_map(|id| plan.expand(id.to_owned(), CommandLine::new("true"))).collect()
+        ids.into_iter()
+            .flat_map(|id| plan.expand(Test::new(id.to_owned(), CommandLine::new("true"))))
+            .collect()
     }
 
     #[test]
