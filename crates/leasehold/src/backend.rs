@@ -40,6 +40,7 @@
 //!     }
 //!     async fn anchor(&self) -> Result<Option<LivenessHandle>> { self.0.anchor().await }
 //!     fn ledger(&self) -> Option<&dyn Ledger> { self.0.ledger() }
+//!     async fn doubt(&self) -> SuspectedLoss { self.0.doubt().await }
 //!     async fn close(&self) -> Result<()> { self.0.close().await }
 //! }
 //!
