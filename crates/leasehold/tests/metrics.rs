@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use leasehold::sim::{Mishap, Sim};
+use leasehold::sim::{InjectedFault, Sim};
 use leasehold::{Metrics, Op, Scheme};
 use metrics::{
     Counter, CounterFn, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit,
@@ -94,14 +94,14 @@ async fn metrics_are_recorded_with_low_cardinality_labels() {
     assert!(client.lock("x").try_acquire().await.unwrap().is_none());
     assert!(sim.until(client.lock("x").acquire_within(Duration::from_secs(2))).await.is_err());
     sim.advance(Duration::from_secs(8)).await;
-    sim.wire(&client).next(Op::Renew, Mishap::Refused, 1);
+    sim.faults(&client).next(Op::Renew, InjectedFault::Refused, 1);
     sim.advance(Duration::from_secs(18)).await;
     held.release().await.unwrap();
-    sim.wire(&client).next(Op::Claim, Mishap::Refused, 1000);
+    sim.faults(&client).next(Op::Claim, InjectedFault::Refused, 1000);
     assert!(sim.until(client.lock("x").acquire()).await.is_err());
     sim.heal(&client).await;
     let lost = client.lock("x").ttl(Duration::from_secs(30)).acquire().await.unwrap();
-    sim.wire(&client).next(Op::Renew, Mishap::ReplyLost, 1000);
+    sim.faults(&client).next(Op::Renew, InjectedFault::ReplyLost, 1000);
     sim.advance(Duration::from_secs(31)).await;
     assert!(lost.check().is_err());
 

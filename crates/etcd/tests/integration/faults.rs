@@ -59,7 +59,7 @@ async fn externally_revoked_lease_is_suspected_at_once_and_lost() {
     let revoke = async { revoke(&server, "job", token) };
     let (changed, ()) = soon("the revocation is seen", async { tokio::join!(change, revoke) }).await;
     changed.unwrap();
-    assert_eq!(soon("a suspected loss", store.doubt()).await, SuspectedLoss::Cut);
+    assert_eq!(soon("a suspected loss", store.suspected_loss()).await, SuspectedLoss::Cut);
     assert_eq!(renewed(&store, &held, token).await.unwrap(), Renewal::Lost);
     end(&store, &waiting).await;
 }
@@ -241,7 +241,7 @@ async fn wait_survives_a_frozen_connection_and_compaction() {
     let response = query(&server, "/v3/kv/range", r#"{"key":"YQ=="}"#).unwrap();
     let revision = response.split("\"revision\":\"").nth(1).unwrap().split_once('"').unwrap().0.to_owned();
     query(&server, "/v3/kv/compaction", &format!(r#"{{"revision":"{revision}"}}"#)).unwrap();
-    assert_eq!(soon("a suspected loss", proxied.doubt()).await, SuspectedLoss::Cut);
+    assert_eq!(soon("a suspected loss", proxied.suspected_loss()).await, SuspectedLoss::Cut);
     proxy.set(Mode::Pass);
     let clock = Clock::system();
     let limit = clock.now().after(TIMEOUT);
@@ -295,7 +295,8 @@ async fn wiped_cluster_is_detected_and_grants_no_lower_token() {
     server.restart().unwrap();
     // A client that has seen no token yet gets the new cluster's low tokens.
     assert!(granted(&other, &claim("other")).await < token);
-    soon("a suspected loss", async { while store.doubt().await != SuspectedLoss::Replaced {} }).await;
+    soon("a suspected loss", async { while store.suspected_loss().await != SuspectedLoss::Replaced {} })
+        .await;
     let lost = async {
         loop {
             if let Ok(renewed) = renewed(&store, &held, token).await {
@@ -324,7 +325,7 @@ async fn wiped_cluster_is_detected_and_grants_no_lower_token() {
     let mut reports = 0;
     let again = async {
         loop {
-            reports += i32::from(store.doubt().await == SuspectedLoss::Replaced);
+            reports += i32::from(store.suspected_loss().await == SuspectedLoss::Replaced);
         }
     };
     tokio::time::timeout(Duration::from_millis(500), again).await.unwrap_err();

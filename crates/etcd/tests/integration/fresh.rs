@@ -121,7 +121,7 @@ async fn renewal_and_persist_move_a_key_to_the_lease_that_names_it() {
         assert_eq!(keys_from(&server, &queue).unwrap(), [format!("{queue}{:x}", lease_of(&server, name))]);
         assert_eq!(renewed(&store, claim, *token).await.unwrap(), kept);
     }
-    assert_eq!(soon("a suspected loss", store.doubt()).await, SuspectedLoss::Cut);
+    assert_eq!(soon("a suspected loss", store.suspected_loss()).await, SuspectedLoss::Cut);
     assert_eq!(renewed(&store, &claims[3], tokens[3]).await.unwrap(), Renewal::Lost);
     for released in settle(&store, &claims[..3]).await {
         assert_eq!(released.unwrap(), Release::Released);

@@ -39,7 +39,7 @@ async fn idle_watch_stays_open() {
     let store = EtcdStore::open(&format!("{}?timeout=2s", url(&proxy)).parse().unwrap()).unwrap();
     granted(&store, &claim("job")).await;
     // A watch that looks dead is reported after 2 s of silence and one timeout.
-    let suspected = tokio::time::timeout(Duration::from_millis(4500), store.doubt()).await;
+    let suspected = tokio::time::timeout(Duration::from_millis(4500), store.suspected_loss()).await;
     assert!(suspected.is_err(), "{suspected:?}");
 }
 

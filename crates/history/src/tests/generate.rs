@@ -84,7 +84,7 @@ fn act(
     recorder: &Recorder,
 ) -> bool {
     let claim = actor.claim.clone();
-    let record = |what| recorder.tell(actor.process, actor.number, what);
+    let record = |what| recorder.record(actor.process, actor.number, what);
     let slow = |rng: &mut fastrand::Rng| clock.advance(Duration::from_millis(rng.u64(..5)));
     let valid_until = |sent: BootTime, ttl: Duration| sent.after(ttl.mul_f64(0.99));
     let Some((token, until)) = actor.held else {

@@ -40,7 +40,8 @@ fn each_key_comes_from_the_first_source_that_sets_it() {
     assert_eq!(lock.ttl.unwrap().value, Duration::from_secs(60));
     let busy = lock.busy.unwrap();
     assert_eq!(busy.value, OnBusy::Fail);
-    assert!(busy.origin.to_string().ends_with("leasehold/config.toml [run] busy"), "{}", busy.origin);
+    let origin = busy.origin.to_string().replace(std::path::MAIN_SEPARATOR, "/");
+    assert!(origin.ends_with("leasehold/config.toml [run] busy"), "{origin}");
 
     let env =
         [("XDG_CONFIG_HOME", home), ("HOME", home), ("LEASEHOLD_NAMESPACE", "env"), ("LEASEHOLD_SCOPE", "")];

@@ -20,5 +20,6 @@ fn is_for_front_ends(path: &std::path::Path) -> bool {
         "jobs/replace",
         "jobs/settings",
     ];
-    modules.iter().any(|module| path.to_string_lossy().contains(&format!("/src/{module}")))
+    let path = path.to_string_lossy().replace(std::path::MAIN_SEPARATOR, "/");
+    modules.iter().any(|module| path.contains(&format!("/src/{module}")))
 }

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use leasehold::sim::{Mishap, Sim, Wire};
+use leasehold::sim::{FaultStore, InjectedFault, Sim};
 use leasehold::{
     Baseline, Builder, DeadlockedWaiter, Election, Event, FailOpenLock, FailOpenRun, FallbackLease,
     FallbackLock, HandOver, Held, LeaderWatch, Lease, LeasePair, LeaseSet, LeaseState, LeaseTicket,
@@ -83,10 +83,10 @@ fn types_are_send_and_sync() {
     thread_safe::<Zone>();
     thread_safe::<config::Config>();
     thread_safe::<Sim>();
-    thread_safe::<Wire>();
+    thread_safe::<FaultStore>();
     thread_safe::<Quorum>();
     thread_safe::<QuorumBuilder>();
-    thread_safe::<Mishap>();
+    thread_safe::<InjectedFault>();
     thread_safe::<leasehold::Error>();
     thread_safe::<leasehold::Busy>();
     thread_safe::<leasehold::Lost>();

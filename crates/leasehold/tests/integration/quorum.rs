@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::sim::{Mishap, Wire};
+use leasehold::sim::{FaultStore, InjectedFault};
 use leasehold::{Clock, Code, Error, LeaseState, Leasehold, LockName, MemoryStore, Op, Quorum, Store, Token};
 use leasehold_core::{Claim, ClaimId, LockDelay, LockMode, Note, QueuePolicy, State};
 
@@ -14,14 +14,14 @@ fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// Five nodes. Each client reaches each node through its own fault-injecting `Wire`.
+/// Five nodes. Each client reaches each node through its own fault-injecting `FaultStore`.
 struct Nodes(Vec<MemoryStore>);
 
 /// A quorum client and its connections to the five nodes.
 struct Host {
     client: Leasehold,
     quorum: Arc<Quorum>,
-    wires: Vec<Arc<Wire>>,
+    wires: Vec<Arc<FaultStore>>,
 }
 
 impl Nodes {
@@ -31,7 +31,7 @@ impl Nodes {
 
     fn host(&self) -> Host {
         let wires: Vec<_> =
-            self.0.iter().map(|node| Arc::new(Wire::around(Arc::new(node.clone())))).collect();
+            self.0.iter().map(|node| Arc::new(FaultStore::around(Arc::new(node.clone())))).collect();
         let nodes = wires.iter().map(|wire| wire.clone() as Arc<dyn Store>).collect();
         let quorum = Arc::new(Quorum::builder(nodes).node_timeout(NODE_TIMEOUT).build().unwrap());
         Host { client: Leasehold::builder().timeout(ms(2000)).store(quorum.clone()), quorum, wires }
@@ -169,7 +169,7 @@ async fn lost_replies_of_a_majority_leave_nothing_behind() {
     let nodes = Nodes::new();
     let host = nodes.host();
     for wire in &host.wires[..3] {
-        wire.next(Op::Claim, Mishap::ReplyLost, 1);
+        wire.next(Op::Claim, InjectedFault::ReplyLost, 1);
     }
     // The retry succeeds, with the same ID or a new one, and the first attempt does not block it.
     let token = host.token("x").await;
@@ -251,7 +251,8 @@ async fn contending_clients_get_rising_tokens() {
 #[tokio::test]
 async fn claim_being_rolled_back_is_not_reused() {
     let nodes = Nodes::new();
-    let wires: Vec<_> = nodes.0.iter().map(|node| Arc::new(Wire::around(Arc::new(node.clone())))).collect();
+    let wires: Vec<_> =
+        nodes.0.iter().map(|node| Arc::new(FaultStore::around(Arc::new(node.clone())))).collect();
     let stores = wires.iter().map(|wire| wire.clone() as Arc<dyn Store>).collect();
     let quorum = Quorum::builder(stores).node_timeout(TTL).build().unwrap();
     // Another client holds three nodes, and the other two grant our claim late.
@@ -259,7 +260,7 @@ async fn claim_being_rolled_back_is_not_reused() {
     other.cut(3..5);
     let lease = other.client.lock("x").ttl(TTL * 10).acquire().await.unwrap();
     for wire in &wires[3..] {
-        wire.next(Op::Claim, Mishap::Late(ms(60)), 1);
+        wire.next(Op::Claim, InjectedFault::Late(ms(60)), 1);
     }
     let claim = Claim {
         name: LockName::parse("x").unwrap(),
@@ -349,7 +350,7 @@ async fn a_split_vote_is_retried_and_not_reported_as_busy() {
             if zero_wait { lock.acquire_within(Duration::ZERO).await } else { lock.attempt().await }
         };
         let withdraw = async {
-            until("the vote is lost", async || host.wires[0].asked(Op::Inspect) > 0).await;
+            until("the vote is lost", async || host.wires[0].requests(Op::Inspect) > 0).await;
             drop(contenders);
         };
         let (lease, ()) = tokio::join!(acquire, withdraw);
@@ -372,8 +373,8 @@ async fn a_holder_whose_majority_includes_dead_nodes_is_busy() {
     holder.cut(3..5);
     let _lease = holder.client.lock("x").ttl(TTL * 100).acquire().await.unwrap();
     for wire in &other.wires[..2] {
-        wire.always(Op::Claim, Mishap::Refused);
-        wire.always(Op::Inspect, Mishap::Refused);
+        wire.always(Op::Claim, InjectedFault::Refused);
+        wire.always(Op::Inspect, InjectedFault::Refused);
     }
     assert!(other.client.lock("x").ttl(TTL).try_acquire().await.unwrap().is_none());
 }
@@ -384,7 +385,7 @@ async fn a_failed_renewal_counts_only_the_nodes_that_renewed() {
     let host = nodes.host();
     let lease = host.client.lock("x").ttl(TTL * 100).acquire().await.unwrap();
     until("all nodes have the lease", async || nodes.holder_count("x").await == 5).await;
-    host.wires[..3].iter().for_each(|wire| wire.always(Op::Renew, Mishap::Refused));
+    host.wires[..3].iter().for_each(|wire| wire.always(Op::Renew, InjectedFault::Refused));
     let error = lease.ensure(TTL * 100).await.unwrap_err().to_string();
     assert!(error.contains("2 of 5 nodes answered") && error.contains("simulated failure"), "{error}");
 }
@@ -395,7 +396,7 @@ async fn close_finishes_the_release_on_a_slow_node() {
     let host = nodes.host();
     let lease = host.client.lock("x").ttl(TTL * 100).acquire().await.unwrap();
     until("all nodes have the lease", async || nodes.holder_count("x").await == 5).await;
-    host.wires[0].next(Op::Release, Mishap::Silent, 1);
+    host.wires[0].next(Op::Release, InjectedFault::Silent, 1);
     lease.release().await.unwrap();
     host.client.close_within(Duration::from_secs(5)).await.unwrap();
     assert_eq!(nodes.holder_count("x").await, 0);
@@ -407,13 +408,13 @@ async fn close_names_a_claim_that_a_frozen_majority_may_still_grant() {
     let host = nodes.host();
     // As with a frozen server: the first request is sent, and later connections fail.
     for wire in &host.wires[..3] {
-        wire.next(Op::Claim, Mishap::Silent, 1);
-        wire.always(Op::Release, Mishap::Refused);
+        wire.next(Op::Claim, InjectedFault::Silent, 1);
+        wire.always(Op::Release, InjectedFault::Refused);
     }
     let refuse = async {
         for wire in &host.wires {
-            until("the claim is sent", async || wire.asked(Op::Claim) > 0).await;
-            wire.always(Op::Claim, Mishap::Refused);
+            until("the claim is sent", async || wire.requests(Op::Claim) > 0).await;
+            wire.always(Op::Claim, InjectedFault::Refused);
         }
     };
     let lock = host.client.lock("x").ttl(TTL * 20);
@@ -435,6 +436,6 @@ async fn close_reports_nothing_for_a_dead_minority() {
 async fn listing_may_take_longer_than_the_node_timeout() {
     let host = Nodes::new().host();
     let _lease = host.client.lock("x").acquire().await.unwrap();
-    host.wires.iter().for_each(|wire| wire.always(Op::List, Mishap::Late(NODE_TIMEOUT * 2)));
+    host.wires.iter().for_each(|wire| wire.always(Op::List, InjectedFault::Late(NODE_TIMEOUT * 2)));
     assert_eq!(host.quorum.list("", None).await.unwrap(), [LockName::parse("x").unwrap()]);
 }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use leasehold::sim::{Mishap, Sim};
+use leasehold::sim::{InjectedFault, Sim};
 use leasehold::{Error, Event, LeaseState, LostReason, Observer, Op};
 
 const TTL: Duration = Duration::from_secs(30);
@@ -146,7 +146,7 @@ async fn lost_and_slow_replies_only_cost_time() {
     sim.lose_replies(&client, 3);
     let started = sim.clock().now();
     let lease = sim.until(client.lock("x").ttl(TTL).acquire()).await.unwrap();
-    assert_eq!(sim.wire(&client).asked(Op::Claim), 4);
+    assert_eq!(sim.faults(&client).requests(Op::Claim), 4);
     let took = sim.clock().now().since(started);
     assert!(!took.is_zero() && took < secs(1), "as much time as it needed and no more: {took:?}");
     assert_eq!(client.inspect("x").await.unwrap().holders.len(), 1, "granted once");
@@ -170,7 +170,7 @@ async fn partition_drops_replies_in_flight() {
     sim.cut_off(&client);
     sim.advance(secs(2)).await;
     assert!(!asks.is_finished());
-    assert_eq!(sim.wire(&client).asked(Op::Claim), 1);
+    assert_eq!(sim.faults(&client).requests(Op::Claim), 1);
     sim.heal(&client).await;
     let lease = asks.await.unwrap().expect("the retry succeeds");
     sim.until(lease.release()).await.unwrap();
@@ -213,10 +213,10 @@ async fn waiter_keeps_its_position_while_time_advances() {
 async fn arbitrary_faults_can_be_injected() {
     let sim = Sim::new();
     let client = sim.client();
-    sim.wire(&client).next(Op::Claim, Mishap::Refused, 1);
+    sim.faults(&client).next(Op::Claim, InjectedFault::Refused, 1);
     let lease = sim.until(client.lock("x").try_acquire()).await.unwrap();
-    assert_eq!((lease.is_some(), sim.wire(&client).asked(Op::Claim)), (true, 2), "the claim is retried");
-    sim.wire(&client).always(Op::Claim, Mishap::Silent);
+    assert_eq!((lease.is_some(), sim.faults(&client).requests(Op::Claim)), (true, 2), "the claim is retried");
+    sim.faults(&client).always(Op::Claim, InjectedFault::Silent);
     assert!(matches!(sim.until(client.lock("y").acquire()).await, Err(Error::Store(_))));
     sim.heal(&client).await;
     client.lock("y").acquire().await.unwrap().release().await.unwrap();

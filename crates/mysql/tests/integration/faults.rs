@@ -141,7 +141,7 @@ async fn killed_connections_are_reported_and_replaced(flavor: Flavor) {
         futures_util::future::try_join_all((0..4).map(|_| other.inspect(&held.name))).await.unwrap();
         kill_connections(&server).unwrap();
         let _ = other.inspect(&held.name).await;
-        assert_eq!(soon("a suspected loss", other.doubt()).await, SuspectedLoss::Cut);
+        assert_eq!(soon("a suspected loss", other.suspected_loss()).await, SuspectedLoss::Cut);
         assert!(matches!(renewed(&store, &held, token).await, Ok(Renewal::Kept { .. })));
         assert_eq!(end(&store, &held).await, Release::Released);
     };

@@ -91,7 +91,7 @@ async fn failover_is_noticed_without_any_probe_function_but_the_start_time() {
     primary.kill();
     standby.promote().unwrap();
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
-    assert_eq!(soon("a suspected loss", store.doubt()).await, SuspectedLoss::Replaced);
+    assert_eq!(soon("a suspected loss", store.suspected_loss()).await, SuspectedLoss::Replaced);
 }
 
 #[tokio::test]

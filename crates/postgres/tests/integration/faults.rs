@@ -53,7 +53,7 @@ async fn lease_survives_a_terminated_session_and_a_restart() {
     let token = granted(&store, &held).await;
     assert!(terminate_backends(&server).unwrap() > 0);
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
-    assert_eq!(soon("a suspected loss", store.doubt()).await, SuspectedLoss::Cut);
+    assert_eq!(soon("a suspected loss", store.suspected_loss()).await, SuspectedLoss::Cut);
     restart(&mut server).unwrap();
     assert!(
         matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }),
@@ -164,7 +164,7 @@ async fn lease_lost_in_a_failover_is_reported() {
     primary.kill();
     standby.promote().unwrap();
     assert!(matches!(renewed(&store, &kept, kept_token).await.unwrap(), Renewal::Kept { .. }));
-    assert_eq!(soon("a suspected loss", store.doubt()).await, SuspectedLoss::Replaced);
+    assert_eq!(soon("a suspected loss", store.suspected_loss()).await, SuspectedLoss::Replaced);
     assert_eq!(renewed(&store, &lost, lost_token).await.unwrap(), Renewal::Lost);
     let next = granted(&store, &claim("lost")).await;
     assert!(next > lost_token, "{next} after {lost_token}: tokens must follow the clock");

@@ -108,7 +108,7 @@ async fn client_certificate_is_presented_and_rotated() {
     // A holder learns at once that its connection has closed, and a half-written rotation does no harm.
     std::fs::write(&own.key, "").unwrap();
     servers::query(server, &["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
-    tokio::time::timeout(Duration::from_secs(60), store.doubt()).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(60), store.suspected_loss()).await.unwrap();
     store.inspect(&name).await.unwrap();
     assert!(inspect(&url).await.unwrap_err().to_string().contains("no usable key"));
 }

@@ -171,7 +171,7 @@ async fn partitioned_session_warns_and_then_loses_all_its_leases() {
     proxy.set(Mode::Refuse);
     let disconnected_at = clock.now();
     let warned = async {
-        assert_eq!(soon("the disconnect is reported", store.doubt()).await, SuspectedLoss::Replaced);
+        assert_eq!(soon("the disconnect is reported", store.suspected_loss()).await, SuspectedLoss::Replaced);
         println!("reported after {:?}", clock.now().since(disconnected_at));
         assert!(ends.iter().all(|end| clock.now() < *end), "holders are warned in time");
     };
@@ -237,7 +237,7 @@ async fn reconnects_are_rate_limited() {
     // The proxy closes each connection on its first request.
     proxy.set(Mode::DropRequests);
     let before = proxy.counts().connections;
-    soon("the disconnect is reported", store.doubt()).await;
+    soon("the disconnect is reported", store.suspected_loss()).await;
     let until = Clock::system().now().after(Duration::from_secs(1));
     while Clock::system().now() < until {
         drop(store.claim(&claim("job")).await);

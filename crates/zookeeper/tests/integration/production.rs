@@ -107,7 +107,7 @@ async fn rebuilt_ensemble_is_named() {
     }
     let token = granted(&store, &held).await;
     proxy.redirect_to(new.address());
-    soon("the disconnect is reported", store.doubt()).await;
+    soon("the disconnect is reported", store.suspected_loss()).await;
     let error = renewed(&store, &held, token).await.unwrap_err();
     assert!(error.to_string().contains("rebuilt"), "{error}");
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Lost));

@@ -67,7 +67,7 @@ async fn session_with_sasl_survives_a_lost_connection() {
     let (held, waiter) = (claim("job"), claim("job"));
     let token = granted(&store, &held).await;
     proxy.set(Mode::Refuse);
-    soon("the disconnect is reported", store.doubt()).await;
+    soon("the disconnect is reported", store.suspected_loss()).await;
     proxy.set(Mode::Pass);
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
     let cursor = waits(&store, &waiter).await;

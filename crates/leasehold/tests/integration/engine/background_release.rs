@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use leasehold::sim::{Mishap, Sim};
+use leasehold::sim::{InjectedFault, Sim};
 use leasehold::{Error, LostReason, Op};
 
 use crate::engine::common::ms;
@@ -56,7 +56,7 @@ async fn try_of_any_kind_waits_for_its_own_clients_release() {
     let sim = Sim::new();
     let client = sim.client();
     // The retry of each release is later than the next claim would be.
-    let refuse_release = || sim.wire(&client).next(Op::Release, Mishap::Refused, 1);
+    let refuse_release = || sim.faults(&client).next(Op::Release, InjectedFault::Refused, 1);
     for lock in [client.lock("a"), client.semaphore("b", 1), client.rwlock("c").write()] {
         let lock = lock.release_in_background();
         let mut lease = lock.acquire().await.unwrap();

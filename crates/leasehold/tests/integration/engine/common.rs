@@ -1,7 +1,6 @@
 //! Shared engine test helpers: an event log, condition polling and a fault-injecting store.
 
 use std::fmt;
-use std::os::fd::OwnedFd;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -17,8 +16,8 @@ use leasehold::{
 use leasehold::{Marker, MarkerKind, MarkerOutcome, Record, RecordId};
 use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::{
-    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Direct, Doctor, Error, Grant, Ledger, OnResult,
-    QueuePolicy, Release, ReleaseMode, Renew, Renewal, ServerTime, State, SuspectedLoss,
+    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Direct, Doctor, Error, Grant, Ledger, LivenessHandle,
+    OnResult, QueuePolicy, Release, ReleaseMode, Renew, Renewal, ServerTime, State, SuspectedLoss,
 };
 
 pub(crate) const TTL: Duration = Duration::from_millis(600);
@@ -199,7 +198,8 @@ impl FaultyStore {
     }
 
     async fn call<T>(&self, op: Op, call: impl Future<Output = Result<T>>) -> Result<T> {
-        let error = || StoreError::new(StoreErrorKind::Unavailable, op, self).saying("injected failure");
+        let error =
+            || StoreError::new(StoreErrorKind::Unavailable, op, self).with_message("injected failure");
         match self.take_fault(op) {
             Fault::None => call.await,
             Fault::Refuse | Fault::RevokeGrant => Err(error().into()),
@@ -312,7 +312,7 @@ impl Store for FaultyStore {
         self.call(Op::List, self.inner.scan(prefix, from)).await
     }
 
-    async fn anchor(&self) -> Result<Option<OwnedFd>> {
+    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
         self.inner.anchor().await
     }
 
@@ -329,7 +329,7 @@ impl Store for FaultyStore {
     }
 
     async fn doubt(&self) -> SuspectedLoss {
-        self.inner.doubt().await
+        self.inner.suspected_loss().await
     }
 
     fn doctor(&self) -> Option<&dyn Doctor> {

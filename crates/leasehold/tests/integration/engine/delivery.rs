@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join;
-use leasehold::sim::{Mishap, Sim};
+use leasehold::sim::{InjectedFault, Sim};
 use leasehold::{Error, Event, Lease, Leasehold, LostReason, Op};
 
 use crate::engine::common::{Log, is_free, ms, queued, timed};
@@ -111,7 +111,7 @@ async fn an_offer_that_is_about_to_expire_is_not_delivered() {
     sim.delay(ms(1));
     let client = sim.client();
     let lock = client.lock("x").ttl(TTL);
-    sim.wire(&client).always(Op::Renew, Mishap::Refused);
+    sim.faults(&client).always(Op::Renew, InjectedFault::Refused);
     let mut attempt = pin!(lock.attempt());
     assert!(attempt.as_mut().now_or_never().is_none());
     sim.advance(TTL - ms(1000)).await;
@@ -148,7 +148,7 @@ async fn a_cancelled_resume_stops_renewing_and_does_not_release() {
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
     let ticket = lease.ticket().await.unwrap();
     lease.keep();
-    sim.wire(&other).delay(ms(1));
+    sim.faults(&other).delay(ms(1));
     assert!(other.resume(ticket).now_or_never().is_none());
     sim.advance(TTL / 2).await;
     assert!(!is_free(&client, "x").await);
@@ -173,7 +173,7 @@ async fn a_lease_is_invalid_while_the_reason_for_its_loss_is_looked_up() {
     let client = sim.client();
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
     sim.break_lease(&lease).await;
-    sim.wire(&client).always(Op::Ledger, Mishap::Late(ms(200)));
+    sim.faults(&client).always(Op::Ledger, InjectedFault::Late(ms(200)));
     sim.advance(TTL / 3 + ms(1)).await;
     assert!(lease.check().is_err() && lease.remaining().is_zero());
     assert_eq!(sim.until(lease.lost()).await.reason, LostReason::Broken);

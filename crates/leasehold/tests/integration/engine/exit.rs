@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::common::ms;
-use futures_util::FutureExt;
-use leasehold::sim::{Mishap, Wire};
-use leasehold::{Event, Leasehold, LostReason, MemoryStore, Observer, Op};
+use leasehold::sim::{FaultStore, InjectedFault};
+use leasehold::{Event, Leasehold, MemoryStore, Observer, Op};
 
 const CHILD: &str = "LEASEHOLD_TEST_CHILD";
 
@@ -15,6 +14,10 @@ const CHILD: &str = "LEASEHOLD_TEST_CHILD";
 fn in_child(test: &str, scenario: impl AsyncFnOnce()) -> String {
     if std::env::var_os(CHILD).is_some() {
         smol::block_on(scenario());
+        // On Windows, only a return from `main` runs the exit handlers.
+        if cfg!(windows) {
+            leasehold::bindings::flush_before_exit();
+        }
         std::process::exit(0);
     }
     let mut child = Command::new(std::env::current_exe().unwrap());
@@ -34,8 +37,8 @@ impl Observer for PrintReleases {
     }
 }
 
-fn client(release: Mishap) -> Leasehold {
-    let wire = Wire::around(Arc::new(MemoryStore::new()));
+fn client(release: InjectedFault) -> Leasehold {
+    let wire = FaultStore::around(Arc::new(MemoryStore::new()));
     wire.always(Op::Release, release);
     Leasehold::builder()
         .timeout(Duration::from_secs(3600))
@@ -46,7 +49,7 @@ fn client(release: Mishap) -> Leasehold {
 #[test]
 fn exit_waits_for_dropped_leases_and_leaves_held_ones() {
     let output = in_child("engine::exit::exit_waits_for_dropped_leases_and_leaves_held_ones", async || {
-        let (alive, dropped) = (client(Mishap::Late(ms(100))), client(Mishap::Late(ms(200))));
+        let (alive, dropped) = (client(InjectedFault::Late(ms(100))), client(InjectedFault::Late(ms(200))));
         std::mem::forget(alive.lock("held").acquire().await.unwrap());
         drop(alive.lock("one").acquire().await.unwrap());
         drop(dropped.lock("two").acquire().await.unwrap());
@@ -58,15 +61,19 @@ fn exit_waits_for_dropped_leases_and_leaves_held_ones() {
 #[test]
 fn exit_does_not_wait_out_a_silent_store() {
     let output = in_child("engine::exit::exit_does_not_wait_out_a_silent_store", async || {
-        drop(client(Mishap::Silent).lock("x").acquire().await.unwrap());
+        drop(client(InjectedFault::Silent).lock("x").acquire().await.unwrap());
         println!("exiting");
     });
     assert!(output.contains("exiting") && !output.contains("released"), "{output}");
 }
 
+#[cfg(unix)]
 #[test]
 #[expect(unsafe_code, reason = "std has no fork")]
 fn forked_child_sees_its_leases_as_lost() {
+    use futures_util::FutureExt;
+    use leasehold::LostReason;
+
     let output = in_child("engine::exit::forked_child_sees_its_leases_as_lost", async || {
         let client = Leasehold::memory();
         let lease = client.lock("lease").acquire().await.unwrap();

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::common::{Fault, FaultyStore, Log, TTL, ms, queued, timed, until, wait_until_free};
-use leasehold::sim::{Mishap, Sim, Wire};
+use leasehold::sim::{FaultStore, InjectedFault, Sim};
 use leasehold::{Clock, Error, Event, LeaseState, Leasehold, LostReason, MemoryStore, Op};
 use leasehold_core::{ReleaseMode, SHORT_GRANT, SuspectedLoss};
 
-fn client() -> (Arc<Wire>, Arc<Log>, Leasehold) {
-    let (store, log) = (Arc::new(Wire::around(Arc::new(MemoryStore::new()))), Arc::new(Log::default()));
+fn client() -> (Arc<FaultStore>, Arc<Log>, Leasehold) {
+    let (store, log) = (Arc::new(FaultStore::around(Arc::new(MemoryStore::new()))), Arc::new(Log::default()));
     let builder = Leasehold::builder().timeout(TTL).observer(log.clone());
     (store.clone(), log, builder.store(store))
 }
@@ -17,26 +17,26 @@ fn client() -> (Arc<Wire>, Arc<Log>, Leasehold) {
 #[tokio::test]
 async fn lost_reply_is_retried_with_the_same_id() {
     let (store, _, client) = client();
-    store.next(Op::Claim, Mishap::ReplyLost, 3);
+    store.next(Op::Claim, InjectedFault::ReplyLost, 3);
     let lease = client.lock("x").acquire_within(TTL * 20).await.expect("the retry must find its own claim");
     let snapshot = client.inspect("x").await.unwrap();
     assert_eq!(snapshot.holders.len(), 1);
     assert_eq!(snapshot.holders[0].token, Some(lease.token()), "the retry returns the first grant");
     assert!(snapshot.waiters.is_empty());
-    store.next(Op::Release, Mishap::ReplyLost, 2);
+    store.next(Op::Release, InjectedFault::ReplyLost, 2);
     lease.release().await.expect("the first try succeeded, though its reply was lost");
 }
 
 #[tokio::test]
 async fn persistent_failure_is_an_error_and_leaves_nothing() {
     let (store, _, client) = client();
-    for mishap in [Mishap::Refused, Mishap::ReplyLost, Mishap::Silent] {
+    for mishap in [InjectedFault::Refused, InjectedFault::ReplyLost, InjectedFault::Silent] {
         store.always(Op::Claim, mishap);
         let clock = Clock::system();
         let started = clock.now();
         let error = client.lock("x").acquire().await.unwrap_err();
         assert!(matches!(error, Error::Store(_)), "{mishap:?}: {error}");
-        assert_eq!(error.outcome_unknown(), mishap != Mishap::Refused, "{mishap:?}");
+        assert_eq!(error.outcome_unknown(), mishap != InjectedFault::Refused, "{mishap:?}");
         assert!(clock.now().since(started) >= TTL, "ended too early");
         until("the unacknowledged grant is released", async || {
             client.inspect("x").await.unwrap().holders.is_empty()
@@ -48,7 +48,7 @@ async fn persistent_failure_is_an_error_and_leaves_nothing() {
 #[tokio::test]
 async fn timeout_during_an_outage_is_a_store_error() {
     let (store, _, client) = client();
-    store.always(Op::Claim, Mishap::Refused);
+    store.always(Op::Claim, InjectedFault::Refused);
     let error = client.lock("x").acquire_within(TTL / 3).await.unwrap_err();
     assert!(matches!(error, Error::Store(_)), "{error}");
 }
@@ -57,7 +57,7 @@ async fn timeout_during_an_outage_is_a_store_error() {
 async fn timeout_holds_when_the_store_hangs() {
     let (store, _, client) = client();
     let _held = client.lock("x").acquire().await.unwrap();
-    store.always(Op::Inspect, Mishap::Silent);
+    store.always(Op::Inspect, InjectedFault::Silent);
     let clock = Clock::system();
     let started = clock.now();
     let error = client.lock("x").acquire_within(ms(100)).await.unwrap_err();
@@ -69,13 +69,13 @@ async fn timeout_holds_when_the_store_hangs() {
 async fn reads_are_retried() {
     let (store, _, client) = client();
     let lease = client.lock("x").acquire().await.unwrap();
-    store.next(Op::Inspect, Mishap::Refused, 3);
+    store.next(Op::Inspect, InjectedFault::Refused, 3);
     assert_eq!(client.inspect("x").await.unwrap().holders.len(), 1);
-    store.next(Op::List, Mishap::Refused, 3);
+    store.next(Op::List, InjectedFault::Refused, 3);
     assert_eq!(client.list("").await.unwrap().len(), 1);
     lease.release().await.unwrap();
     let clock = Clock::system();
-    for mishap in [Mishap::Refused, Mishap::Silent] {
+    for mishap in [InjectedFault::Refused, InjectedFault::Silent] {
         store.always(Op::Inspect, mishap);
         let started = clock.now();
         let error = client.inspect("x").await.unwrap_err();
@@ -89,7 +89,7 @@ async fn reads_are_retried() {
 async fn transient_renewal_failures_keep_the_lease() {
     let (store, log, client) = client();
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
-    for mishap in [Mishap::Refused, Mishap::ReplyLost, Mishap::Silent] {
+    for mishap in [InjectedFault::Refused, InjectedFault::ReplyLost, InjectedFault::Silent] {
         let before = log.count(|event| matches!(event, Event::RenewalFailed { .. }));
         store.next(Op::Renew, mishap, 1);
         until("a renewal fails", async || {
@@ -114,7 +114,7 @@ async fn short_grant_survives_an_unanswered_renewal() {
     let (client, first) = (sim.client(), sim.host("other").lock("x").acquire().await.unwrap());
     let lock = client.lock("x").ttl(Duration::from_secs(60));
     let waiting = queued(&sim, lock.acquire()).await;
-    sim.wire(&client).next(Op::Renew, Mishap::Silent, 1);
+    sim.faults(&client).next(Op::Renew, InjectedFault::Silent, 1);
     first.release().await.unwrap();
     let (lease, took) = timed(&sim, waiting).await;
     assert!(took < SHORT_GRANT, "one renewal was not answered, and there was time for another");
@@ -127,7 +127,7 @@ async fn persistent_renewal_failures_endanger_then_lose() {
     let clock = Clock::system();
     let asked = clock.now();
     let lease = client.lock("x").ttl(TTL * 4).grace(TTL * 2).acquire().await.unwrap();
-    store.always(Op::Renew, Mishap::Refused);
+    store.always(Op::Renew, InjectedFault::Refused);
     lease.endangered().await;
     assert_eq!(lease.state(), LeaseState::Endangered);
     lease.check().expect("the lease is still held");
@@ -151,8 +151,8 @@ async fn replaced_store_endangers_leases_until_renewed() {
     let ttl = Duration::from_secs(1800);
     let kept = client.lock("kept").ttl(ttl).acquire().await.unwrap();
     let gone = client.lock("gone").ttl(ttl).acquire().await.unwrap();
-    store.next(Op::Renew, Mishap::Late(ms(100)), 1);
-    store.doubts(SuspectedLoss::Replaced);
+    store.next(Op::Renew, InjectedFault::Late(ms(100)), 1);
+    store.suspect_loss(SuspectedLoss::Replaced);
     tokio::time::timeout(TTL * 20, kept.endangered())
         .await
         .expect("a replaced store must endanger the lease");
@@ -166,7 +166,7 @@ async fn replaced_store_endangers_leases_until_renewed() {
     // A broken connection triggers a renewal but no warning.
     let holder = client.inspect("gone").await.unwrap().holders.remove(0);
     store.store().release(gone.name(), holder.id, ReleaseMode::Open).await.unwrap();
-    store.doubts(SuspectedLoss::Cut);
+    store.suspect_loss(SuspectedLoss::Cut);
     assert_eq!(gone.lost().await.reason, LostReason::StoreForgot);
     assert_eq!(kept.state(), LeaseState::Held);
     assert_eq!(log.count(|event| matches!(event, Event::Endangered { .. })), 2);
@@ -178,7 +178,7 @@ async fn earlier_renewal_does_not_clear_a_suspected_loss() {
     let (store, _, client) = client();
     let ttl = Duration::from_secs(1800);
     let gone = client.lock("gone").ttl(ttl).acquire().await.unwrap();
-    store.next(Op::Renew, Mishap::Late(ms(200)), 1);
+    store.next(Op::Renew, InjectedFault::Late(ms(200)), 1);
     let asked = store.asked(Op::Renew);
     let ensuring = async {
         // The full TTL can never remain, so `ensure` renews first and then fails.
@@ -188,7 +188,7 @@ async fn earlier_renewal_does_not_clear_a_suspected_loss() {
         until("a renewal is in flight", async || store.asked(Op::Renew) > asked).await;
         let holder = client.inspect("gone").await.unwrap().holders.remove(0);
         store.store().release(gone.name(), holder.id, ReleaseMode::Open).await.unwrap();
-        store.doubts(SuspectedLoss::Replaced);
+        store.suspect_loss(SuspectedLoss::Replaced);
     };
     tokio::join!(ensuring, replacing);
     let lost =
@@ -200,14 +200,14 @@ async fn earlier_renewal_does_not_clear_a_suspected_loss() {
 async fn suspected_losses_do_not_bypass_backoff() {
     let (store, log, client) = client();
     let lease = client.lock("x").ttl(Duration::from_secs(1800)).acquire().await.unwrap();
-    store.always(Op::Renew, Mishap::Refused);
-    store.doubts(SuspectedLoss::Replaced);
+    store.always(Op::Renew, InjectedFault::Refused);
+    store.suspect_loss(SuspectedLoss::Replaced);
     until("a renewal fails", async || log.count(|event| matches!(event, Event::RenewalFailed { .. })) > 0)
         .await;
     assert_eq!(lease.state(), LeaseState::Endangered, "the new store has not confirmed the lease");
     let asked = store.asked(Op::Renew);
     for _ in 0..20 {
-        store.doubts(SuspectedLoss::Replaced);
+        store.suspect_loss(SuspectedLoss::Replaced);
         tokio::time::sleep(ms(2)).await;
     }
     assert!(store.asked(Op::Renew) <= asked + 1, "{} more", store.asked(Op::Renew) - asked);
@@ -219,10 +219,10 @@ async fn late_renewal_does_not_revive_a_lease() {
     let (sim, ttl, late) = (Sim::new(), Duration::from_secs(60), ms(200));
     let client = sim.client();
     let lease = sim.until(client.lock("x").ttl(ttl).acquire()).await.unwrap();
-    sim.wire(&client).always(Op::Renew, Mishap::Refused);
+    sim.faults(&client).always(Op::Renew, InjectedFault::Refused);
     sim.advance(lease.remaining() - late / 2).await;
     // The store renews the lease in time, but its response arrives after the expiry.
-    sim.wire(&client).next(Op::Renew, Mishap::Late(late), 1);
+    sim.faults(&client).next(Op::Renew, InjectedFault::Late(late), 1);
     assert!(sim.until(lease.ensure(ttl / 2)).await.is_err());
     sim.advance(ttl / 2).await;
     assert!(lease.check().is_err(), "a late renewal revived a lost lease");
@@ -234,14 +234,14 @@ async fn late_renewal_does_not_revive_a_lease() {
 async fn validity_counts_from_before_the_request_was_sent() {
     let (sim, ttl, late) = (Sim::new(), Duration::from_secs(20), ms(700));
     let (client, lock) = (sim.client(), sim.client().lock("x").ttl(ttl));
-    sim.wire(&client).next(Op::Claim, Mishap::Late(late), 1);
+    sim.faults(&client).next(Op::Claim, InjectedFault::Late(late), 1);
     let lease = sim.until(lock.acquire()).await.unwrap();
     assert_eq!(
         lease.remaining(),
         lease_end(ttl) - late,
         "validity must count from before the claim was sent"
     );
-    sim.wire(&client).next(Op::Renew, Mishap::Late(late), 1);
+    sim.faults(&client).next(Op::Renew, InjectedFault::Late(late), 1);
     sim.until(lease.ensure(ttl - ms(1000))).await.unwrap();
     assert_eq!(lease.remaining(), lease_end(ttl) - late, "after the renewal");
     lease.release().await.unwrap();
@@ -254,7 +254,7 @@ async fn late_grant_does_not_block_its_own_try() {
     // The grant arrives after it has expired for the client, but before it expires in the store.
     let late = ttl - ms(5);
     assert!(late > lease_end(ttl));
-    sim.wire(&client).next(Op::Claim, Mishap::Late(late), 1);
+    sim.faults(&client).next(Op::Claim, InjectedFault::Late(late), 1);
     let lease = sim.until(client.lock("x").ttl(ttl).try_acquire()).await.unwrap();
     assert!(lease.is_some(), "the lock was free");
 }
@@ -268,7 +268,7 @@ fn lease_end(ttl: Duration) -> Duration {
 async fn repeated_grant_is_renewed_before_delivery() {
     let (sim, ttl) = (Sim::new(), Duration::from_secs(2));
     let client = sim.client();
-    sim.wire(&client).next(Op::Claim, Mishap::ReplyLost, 4);
+    sim.faults(&client).next(Op::Claim, InjectedFault::ReplyLost, 4);
     let lease = sim.until(client.lock("x").ttl(ttl).acquire()).await.unwrap();
     assert_eq!(lease.remaining(), lease_end(ttl));
     assert_eq!(client.inspect("x").await.unwrap().holders[0].left, ttl);
@@ -297,7 +297,7 @@ async fn releasing_a_broken_lease_reports_the_loss() {
 async fn failed_release_continues_in_the_background() {
     let (store, log, client) = client();
     let lease = client.lock("x").ttl(Duration::from_secs(60)).acquire().await.unwrap();
-    store.always(Op::Release, Mishap::Refused);
+    store.always(Op::Release, InjectedFault::Refused);
     assert!(matches!(lease.release().await, Err(Error::Store(_))));
     assert_eq!(log.count(|event| matches!(event, Event::ReleaseFailed { .. })), 1, "reported once");
     store.heal();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
-use leasehold::sim::{Mishap, Sim};
+use leasehold::sim::{InjectedFault, Sim};
 use leasehold::{Error, Lease, Leasehold, Op};
 use tokio::task::LocalSet;
 
@@ -144,11 +144,11 @@ async fn anchored_leases_and_cooldowns_use_the_ordinary_methods() {
 async fn a_late_renewal_does_not_reach_the_next_lease_in_its_slot() {
     let (sim, short) = (Sim::new(), Duration::from_secs(6));
     let client = sim.client();
-    let wire = sim.wire(&client);
+    let wire = sim.faults(&client);
     let first = client.lock("a").ttl(Duration::from_secs(60)).acquire().await.unwrap();
-    wire.next(Op::Renew, Mishap::Late(ms(1000)), 1);
+    wire.next(Op::Renew, InjectedFault::Late(ms(1000)), 1);
     sim.advance(ms(20_100)).await;
-    assert_eq!(wire.asked(Op::Renew), 1);
+    assert_eq!(wire.requests(Op::Renew), 1);
     first.release().await.unwrap();
     let second = client.lock("b").ttl(short).acquire().await.unwrap();
     sim.advance(ms(1500)).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use leasehold::Op;
-use leasehold::sim::{Mishap, Sim};
+use leasehold::sim::{InjectedFault, Sim};
 
 use crate::engine::common::{ms, queued, timed};
 
@@ -36,9 +36,9 @@ async fn sets_do_not_ask_the_store_for_a_lock_that_the_client_is_waiting_for() {
     let (client, held) = (sim.client(), sim.host("other").lock("a").acquire().await.unwrap());
     let locks = client.lock_all(["a", "b"]);
     let tasks = queued(&sim, try_join_all((0..TASKS).map(|_| locks.run(async |_| ())))).await;
-    let before = sim.wire(&client).asked(Op::Claim);
+    let before = sim.faults(&client).requests(Op::Claim);
     let more = queued(&sim, try_join_all((0..TASKS).map(|_| locks.run(async |_| ())))).await;
-    assert_eq!(sim.wire(&client).asked(Op::Claim), before);
+    assert_eq!(sim.faults(&client).requests(Op::Claim), before);
     held.release().await.unwrap();
     sim.until(futures_util::future::try_join(tasks, more)).await.unwrap();
 }
@@ -75,11 +75,11 @@ async fn renewals_overtake_a_backlog_of_claims() {
     let sim = Sim::new();
     let client = sim.client();
     let lease = client.lock("held").ttl(ms(1000)).acquire().await.unwrap();
-    sim.wire(&client).always(Op::Claim, Mishap::Silent);
+    sim.faults(&client).always(Op::Claim, InjectedFault::Silent);
     let locks: Vec<_> = (0..3000).map(|number| client.lock(number.to_string())).collect();
     let _tasks = queued(&sim, join_all(locks.iter().map(|lock| lock.try_acquire()))).await;
     sim.advance(ms(3000)).await;
-    assert!(sim.wire(&client).asked(Op::Claim) <= 1 + 1024, "the store's backlog must be bounded");
+    assert!(sim.faults(&client).requests(Op::Claim) <= 1 + 1024, "the store's backlog must be bounded");
     lease.check().unwrap();
 }
 
@@ -87,7 +87,7 @@ async fn renewals_overtake_a_backlog_of_claims() {
 async fn stuck_claims_do_not_hold_up_those_that_the_store_would_answer() {
     let sim = Sim::new();
     let client = sim.client();
-    sim.wire(&client).next(Op::Claim, Mishap::Silent, 1024);
+    sim.faults(&client).next(Op::Claim, InjectedFault::Silent, 1024);
     let locks: Vec<_> = (0..1024).map(|number| client.lock(number.to_string())).collect();
     let _stuck = queued(&sim, join_all(locks.iter().map(|lock| lock.try_acquire()))).await;
     client.inspect("healthy").await.unwrap();
@@ -99,7 +99,7 @@ async fn stuck_claims_do_not_hold_up_those_that_the_store_would_answer() {
 async fn waits_outlast_a_backlog_that_is_longer_than_the_timeout() {
     let sim = Sim::new();
     let client = sim.client();
-    sim.wire(&client).always(Op::Claim, Mishap::Late(ms(2000)));
+    sim.faults(&client).always(Op::Claim, InjectedFault::Late(ms(2000)));
     let locks: Vec<_> = (0..2100).map(|number| client.lock(number.to_string())).collect();
     let (leases, took) = timed(&sim, try_join_all(locks.iter().map(|lock| lock.acquire()))).await;
     assert!(took > ms(5000) && leases.unwrap().iter().all(|lease| lease.check().is_ok()));

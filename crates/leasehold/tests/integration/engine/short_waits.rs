@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::common::{ms, wait_until_free};
-use leasehold::sim::{Mishap, Sim, Wire};
+use leasehold::sim::{FaultStore, InjectedFault, Sim};
 use leasehold::{Error, Leasehold, MemoryStore, OnceOutcome, Op};
 
 const ZERO: Duration = Duration::ZERO;
 
 /// A client whose store takes longer to answer than the waits in these tests.
 fn slow_client() -> Leasehold {
-    let wire = Wire::around(Arc::new(MemoryStore::new()));
+    let wire = FaultStore::around(Arc::new(MemoryStore::new()));
     wire.delay(ms(20));
     Leasehold::builder().store(Arc::new(wire))
 }
@@ -73,7 +73,7 @@ async fn the_holder_is_named_at_one_second_round_trip() {
     let sim = Sim::new();
     let (holder, other) = (sim.host("holder"), sim.host("other"));
     let lease = sim.until(holder.lock("x").acquire()).await.unwrap();
-    sim.wire(&other).delay(ms(1000));
+    sim.faults(&other).delay(ms(1000));
     let lock = other.lock("x");
     for error in [sim.until(lock.acquire_within(ZERO)).await, sim.until(lock.attempt()).await] {
         let Err(Error::TimedOut { busy, .. } | Error::Busy(busy)) = error else { panic!("{error:?}") };
@@ -86,7 +86,7 @@ async fn an_unanswered_attempt_is_a_store_error_and_not_busy() {
     let sim = Sim::new();
     let client = sim.client();
     let mut reader = sim.until(client.rwlock("y").upgradeable().acquire()).await.unwrap();
-    sim.wire(&client).always(Op::Claim, Mishap::Silent);
+    sim.faults(&client).always(Op::Claim, InjectedFault::Silent);
     let started = client.clock().now();
     let error = sim.until(client.lock("x").acquire_within(ZERO)).await.unwrap_err();
     assert!(matches!(error, Error::Store(_)), "{error}");

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::common::{ms, until};
-use leasehold::sim::{Mishap, Wire};
+use leasehold::sim::{FaultStore, InjectedFault};
 use leasehold::{Leasehold, MemoryStore, Op};
 
-fn client(timeout: Duration) -> (Arc<Wire>, Leasehold) {
-    let wire = Arc::new(Wire::around(Arc::new(MemoryStore::new())));
+fn client(timeout: Duration) -> (Arc<FaultStore>, Leasehold) {
+    let wire = Arc::new(FaultStore::around(Arc::new(MemoryStore::new())));
     (wire.clone(), Leasehold::builder().timeout(timeout).store(wire))
 }
 
@@ -27,8 +27,8 @@ async fn close_names_the_lock_whose_release_was_not_acknowledged() {
 #[tokio::test]
 async fn close_names_the_lock_whose_claim_has_an_unknown_outcome() {
     let (wire, client) = client(ms(200));
-    wire.always(Op::Claim, Mishap::ReplyLost);
-    wire.always(Op::Release, Mishap::Refused);
+    wire.always(Op::Claim, InjectedFault::ReplyLost);
+    wire.always(Op::Release, InjectedFault::Refused);
     client.lock("x").attempt().await.unwrap_err();
     let message = client.close_within(Duration::ZERO).await.unwrap_err().to_string();
     assert!(message.contains("x may remain locked"), "{message}");
@@ -39,7 +39,7 @@ async fn close_retries_a_release_for_longer_than_a_short_timeout() {
     let (wire, client) = client(ms(20));
     let lease = client.lock("x").acquire().await.unwrap();
     let name = lease.name().clone();
-    wire.next(Op::Release, Mishap::Refused, 3);
+    wire.next(Op::Release, InjectedFault::Refused, 3);
     drop(lease);
     client.close_within(Duration::from_secs(5)).await.unwrap();
     assert!(wire.store().inspect(&name).await.unwrap().holders.is_empty());
@@ -49,10 +49,10 @@ async fn close_retries_a_release_for_longer_than_a_short_timeout() {
 async fn close_answers_a_waiter_whose_holder_lookup_is_in_flight() {
     let (wire, client) = client(Duration::from_secs(5));
     let _held = client.lock("x").acquire().await.unwrap();
-    wire.always(Op::Inspect, Mishap::Silent);
+    wire.always(Op::Inspect, InjectedFault::Silent);
     let lock = client.lock("x");
     let waiter = tokio::spawn(async move { lock.acquire_within(ms(1)).await });
-    until("the holder is looked up", async || wire.asked(Op::Inspect) > 0).await;
+    until("the holder is looked up", async || wire.requests(Op::Inspect) > 0).await;
     client.close_within(Duration::from_secs(5)).await.unwrap();
     waiter.await.unwrap().unwrap_err();
 }
@@ -61,8 +61,8 @@ async fn close_answers_a_waiter_whose_holder_lookup_is_in_flight() {
 async fn plain_close_succeeds_although_a_release_is_not_acknowledged() {
     let (wire, client) = client(ms(200));
     let lease = client.lock("x").acquire().await.unwrap();
-    wire.always(Op::Release, Mishap::Refused);
+    wire.always(Op::Release, InjectedFault::Refused);
     drop(lease);
     client.close().await.unwrap();
-    assert!(wire.asked(Op::Release) > 0);
+    assert!(wire.requests(Op::Release) > 0);
 }

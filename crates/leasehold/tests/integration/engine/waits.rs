@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all};
-use leasehold::sim::{Mishap, Sim};
+use leasehold::sim::{InjectedFault, Sim};
 use leasehold::{Error, OnceOutcome, Op};
 
 use crate::engine::common::{ms, queued, timed};
@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::test]
 async fn only_a_timed_wait_without_a_timeout_or_a_fallback_outlasts_an_outage() {
-    for fault in [Mishap::Refused, Mishap::Silent] {
+    for fault in [InjectedFault::Refused, InjectedFault::Silent] {
         let sim = Sim::new();
         let (client, strict) = (sim.client(), sim.host_with("strict", |builder| builder.timeout(TIMEOUT)));
         let held = sim.host("other").lock("x").acquire().await.unwrap();
@@ -30,7 +30,7 @@ async fn only_a_timed_wait_without_a_timeout_or_a_fallback_outlasts_an_outage() 
             read.run_within(WAIT, async |_| true).boxed_local(),
         ]);
         let waits = queued(&sim, waits).await;
-        let wires = [sim.wire(&client), sim.wire(&strict)];
+        let wires = [sim.faults(&client), sim.faults(&strict)];
         wires.iter().for_each(|wire| wire.always(Op::Claim, fault));
         let recovery = async {
             sim.sleep(ms(12_000)).await;
@@ -52,7 +52,7 @@ async fn a_timed_wait_makes_a_last_attempt() {
     let sim = Sim::new();
     let (client, held) = (sim.client(), sim.host("other").lock("x").acquire().await.unwrap());
     // No notification arrives, as when another library deletes its key.
-    sim.wire(&client).always(Op::Wait, Mishap::Silent);
+    sim.faults(&client).always(Op::Wait, InjectedFault::Silent);
     let release = sim.sleep(ms(150)).then(|()| held.release());
     let (lease, released) = sim.until(join(client.lock("x").acquire_within(ms(500)), release)).await;
     released.and(lease).unwrap().check().unwrap();
@@ -60,13 +60,13 @@ async fn a_timed_wait_makes_a_last_attempt() {
 
 #[tokio::test]
 async fn each_call_to_a_store_that_is_down_takes_one_timeout() {
-    for fault in [Mishap::Refused, Mishap::Silent] {
+    for fault in [InjectedFault::Refused, InjectedFault::Silent] {
         let sim = Sim::new();
         let client = sim.client();
         let lease = client.lock("held").acquire().await.unwrap();
         let mut reader = client.rwlock("read").upgradeable().acquire().await.unwrap();
-        sim.wire(&client).always(Op::Claim, fault);
-        sim.wire(&client).always(Op::Release, fault);
+        sim.faults(&client).always(Op::Claim, fault);
+        sim.faults(&client).always(Op::Release, fault);
         let (lock, open, all) = (client.lock("x"), client.lock("y").fail_open(), client.lock_all(["a", "b"]));
         let calls = [
             lease.release().map(|result| result.is_err()).boxed_local(),
@@ -113,10 +113,10 @@ async fn a_caller_that_arrives_after_an_outage_does_not_fail_open() {
     let (client, held) = (sim.client(), sim.host("other").lock("x").acquire().await.unwrap());
     let lock = client.lock("x");
     let ahead = queued(&sim, lock.run_within(WAIT, async |_| ())).await;
-    sim.wire(&client).always(Op::Claim, Mishap::Refused);
+    sim.faults(&client).always(Op::Claim, InjectedFault::Refused);
     let newcomer = async {
         sim.sleep(TIMEOUT * 2).await;
-        sim.wire(&client).heal();
+        sim.faults(&client).heal();
         held.release().await?;
         lock.clone().fail_open().run(async |held| held.lease().is_some()).await
     };

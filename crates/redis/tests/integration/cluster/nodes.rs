@@ -121,7 +121,7 @@ async fn failover_reports_suspected_loss_and_keeps_the_lease() {
     let renew = Renew::first(&claim, token);
     let lost = async {
         loop {
-            if store.doubt().await == SuspectedLoss::Replaced {
+            if store.suspected_loss().await == SuspectedLoss::Replaced {
                 return;
             }
         }

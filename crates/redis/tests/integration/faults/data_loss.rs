@@ -10,13 +10,13 @@ use crate::faults::*;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 async fn next_loss(store: &RedisStore) -> SuspectedLoss {
-    tokio::time::timeout(TIMEOUT, store.doubt()).await.unwrap()
+    tokio::time::timeout(TIMEOUT, store.suspected_loss()).await.unwrap()
 }
 
 /// Asserts that no further data loss is reported within a short wait.
 async fn assert_no_loss(store: &RedisStore) {
     store.inspect(&name("sure")).await.unwrap();
-    let loss = tokio::time::timeout(Duration::from_millis(50), store.doubt()).await;
+    let loss = tokio::time::timeout(Duration::from_millis(50), store.suspected_loss()).await;
     assert!(loss.is_err(), "{loss:?}");
 }
 

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use leasehold_core::{Clock, State, Store};
 use leasehold_harness::faults::proxy::{Fault, Proxy};
 use leasehold_harness::servers::redis::LOGIN;
-use leasehold_redis::{Dial, Wire};
+use leasehold_redis::{Dial, Transport};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
@@ -22,7 +22,7 @@ struct Interceptor {
 
 #[async_trait]
 impl Dial for Interceptor {
-    async fn dial(&self, _: &str, _: u16) -> io::Result<Box<dyn Wire>> {
+    async fn dial(&self, _: &str, _: u16) -> io::Result<Box<dyn Transport>> {
         let (mut from_server, mut to_server) = UnixStream::connect(&self.socket).await?.into_split();
         let (wire, ours) = UnixStream::pair()?;
         let (mut from_client, mut to_client) = ours.into_split();

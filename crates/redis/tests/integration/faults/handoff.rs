@@ -55,7 +55,7 @@ async fn long_wait_resubmits_the_claim() {
 async fn reconnect_resubmits_the_claim() {
     let broken = async |server: &Server, store: &RedisStore| {
         let _: i64 = command(server, &["CLIENT", "KILL", "TYPE", "normal"]);
-        assert_eq!(store.doubt().await, SuspectedLoss::Cut);
+        assert_eq!(store.suspected_loss().await, SuspectedLoss::Cut);
     };
     let Some(left) = ttl_after(Duration::from_millis(50), broken).await else { return };
     assert_eq!(left, SHORT_TTL);

@@ -182,7 +182,7 @@ async fn server_without_multi_reads_disturbs_no_session() {
         setup.count(MULTI_READ) > 1
     })
     .await;
-    assert!(setup.store.doubt().now_or_never().is_none(), "no holder must be warned");
+    assert!(setup.store.suspected_loss().now_or_never().is_none(), "no holder must be warned");
 }
 
 #[tokio::test]

@@ -39,7 +39,7 @@ async fn waiter_sees_a_release_that_happened_without_a_connection() {
         // Responses come in order, so the waiter has received its own after this.
         proxied.inspect(&held.name).await.unwrap();
         proxy.set(Mode::Refuse);
-        soon("the disconnect is reported", proxied.doubt()).await;
+        soon("the disconnect is reported", proxied.suspected_loss()).await;
         end(&store, &held).await;
         proxy.set(Mode::Pass);
     };
