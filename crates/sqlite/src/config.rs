@@ -1,11 +1,11 @@
 //! Parses a `sqlite:` URL into settings.
 
-use std::path::{Path, PathBuf};
+use std::path::{PathBuf, is_separator};
 
 use leasehold_core::{Scheme, StoreUrl, UrlError};
-use rustix::fs::Gid;
 
 use crate::error::Result;
+use crate::sys;
 
 /// The location of the database file and who may use it.
 #[derive(Debug, Clone)]
@@ -22,7 +22,7 @@ pub(crate) struct Settings {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Group {
     pub(crate) name: String,
-    pub(crate) gid: Gid,
+    pub(crate) gid: u32,
 }
 
 impl Settings {
@@ -36,9 +36,9 @@ impl Settings {
             ));
         }
         let group = options.get("group").map(|name| find_group(name)).transpose()?;
+        let directory = path.ends_with(is_separator);
         let path = if path.is_empty() { default_path()? } else { PathBuf::from(path) };
         let is_default = default_path().is_ok_and(|default| default == path);
-        let directory = path.as_os_str().as_encoded_bytes().ends_with(b"/");
         if directory || path.file_name().is_none() {
             return Err(UrlError::new(format!("{url} is a directory, not a file"), "sqlite:/path/to/file"));
         }
@@ -52,47 +52,17 @@ impl Settings {
 
 /// Returns the database path to use when the URL has none.
 fn default_path() -> Result<PathBuf, UrlError> {
-    if rustix::process::geteuid().is_root() {
-        return Ok("/var/lib/leasehold/leasehold.db".into());
-    }
-    let set = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    let state = set("XDG_STATE_HOME").or_else(|| set("HOME").map(|home| home.join(".local/state")));
-    match state {
-        Some(state) => Ok(state.join("leasehold/leasehold.db")),
-        None => Err(UrlError::new(
-            "neither XDG_STATE_HOME nor HOME is set, so the default file has no location",
+    let state = sys::state_directory().map_err(|reason| {
+        UrlError::new(
+            format!("{reason}, so the default file has no location"),
             "specify a file: sqlite:/path/to/file",
-        )),
-    }
+        )
+    })?;
+    Ok(state.join("leasehold").join("leasehold.db"))
 }
 
 fn find_group(name: &str) -> Result<Group, UrlError> {
-    let table = std::fs::read_to_string("/etc/group").unwrap_or_default();
-    let gid = gid_in(&table, name);
-    let Some(gid) = gid else {
-        return Err(UrlError::new(
-            format!("there is no group {name:?} in /etc/group"),
-            "create it with `groupadd`, or give its number",
-        ));
-    };
-    Ok(Group { name: name.to_owned(), gid: Gid::from_raw(gid) })
-}
-
-/// Looks up a group id by name in `table` (`/etc/group` format), or else parses `name` as a number.
-fn gid_in(table: &str, name: &str) -> Option<u32> {
-    let by_name = table.lines().find_map(|line| {
-        let mut fields = line.split(':');
-        let found = fields.next()? == name;
-        found.then(|| fields.nth(1)?.parse().ok()).flatten()
-    });
-    by_name.or_else(|| name.parse().ok())
-}
-
-/// Returns `<path><suffix>`.
-pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(suffix);
-    name.into()
+    Ok(Group { name: name.to_owned(), gid: sys::find_group(name)? })
 }
 
 #[cfg(test)]
@@ -122,11 +92,21 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_found_by_name_or_number() {
-        let table = "root:x:0:\nlocks:x:990:me,you\n";
-        assert_eq!(gid_in(table, "locks"), Some(990));
-        assert_eq!(gid_in(table, "990"), Some(990));
-        assert_eq!(gid_in(table, "lock"), None);
+    fn an_unknown_group_is_rejected() {
         assert!(parse("sqlite:x.db?group=no-such-group-here").is_err());
+    }
+
+    #[cfg(windows)]
+    #[test]
+    fn windows_paths_work_as_they_are_typed() {
+        for start in ["", "/", "//", "///", "////"] {
+            for path in [r"C:\My Data\100%\x.db", "C:/My%20Data/100%/x.db", r"C:\My Data/100%\.\x.db"] {
+                let found = parse(&format!("sqlite:{start}{path}")).unwrap().path;
+                assert_eq!(found.as_os_str(), r"C:\My Data\100%\x.db", "{start}{path}");
+            }
+        }
+        for bad in [r"sqlite:C:\data\", "sqlite:C:", "sqlite:///C:/"] {
+            assert_eq!(parse(bad).unwrap_err().code(), Code::URL, "{bad}");
+        }
     }
 }

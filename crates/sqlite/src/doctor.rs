@@ -3,6 +3,7 @@
 use leasehold_core::{Check, Code, Op, Result};
 
 use crate::state::Client;
+use crate::sys;
 
 /// Warn below this much free space. The database needs little, but the disk is nearly full.
 const MIN_FREE_SPACE: u64 = 64 << 20;
@@ -21,17 +22,18 @@ pub(crate) async fn describe(client: &Client) -> Result<String> {
 pub(crate) fn check_free_space(path: &std::path::Path) -> Check {
     const NAME: &str = "room";
     let folder = path.parent().unwrap_or(path);
-    match rustix::fs::statvfs(folder) {
-        Ok(stats) => {
-            let free = stats.f_bavail.saturating_mul(stats.f_frsize);
+    match sys::free_space(folder) {
+        Ok(free) => {
             let message = format!("{} MB free on the database's file system", free >> 20);
             if free >= MIN_FREE_SPACE {
                 return Check::ok(NAME, message);
             }
             Check::warning(NAME, Code::FULL, message, "free some space: new locks fail when the disk is full")
         }
-        Err(error) => {
-            Check::unknown(NAME, format!("cannot check: {error}"), format!("run: df {}", folder.display()))
-        }
+        Err(error) => Check::unknown(
+            NAME,
+            format!("cannot check: {error}"),
+            format!("run: {} {}", sys::SHOW_FREE_SPACE, folder.display()),
+        ),
     }
 }

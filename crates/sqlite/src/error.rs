@@ -1,10 +1,12 @@
 //! Errors raised on the worker thread, before the caller's context is added.
 
-use std::fmt;
+use std::{fmt, io};
 
 use leasehold_core::store_support::{define_failure, row_limits};
 use leasehold_core::{Code, StoreErrorKind};
 use rusqlite::ffi;
+
+use crate::sys;
 
 define_failure! {
     /// An error without its operation, lock name and store, which the caller adds.
@@ -37,9 +39,10 @@ impl Failure {
 
     /// Creates the error for a file whose write lock another process keeps.
     pub(crate) fn write_locked() -> Self {
-        Self::new(StoreErrorKind::Unavailable, "another process keeps writing to the file").help(
-            "find the process with `fuser FILE`: an open transaction in an sqlite3 shell blocks all other writers",
-        )
+        Self::new(StoreErrorKind::Unavailable, "another process keeps writing to the file").help(format!(
+            "find the process with {}: an open transaction in an sqlite3 shell blocks all other writers",
+            sys::FIND_PROCESS
+        ))
     }
 
     /// Fails if `size` exceeds one of the [`row_limits`].
@@ -52,16 +55,8 @@ impl Failure {
             .help("stay within the limit; if another program wrote the rows, inspect and delete them")
     }
 
-    pub(crate) fn io(context: impl fmt::Display, error: rustix::io::Errno) -> Self {
-        use rustix::io::Errno;
-        let kind = match error {
-            Errno::ACCESS | Errno::PERM | Errno::ROFS => StoreErrorKind::Denied,
-            // The path itself is wrong, so no retry helps.
-            Errno::NOTDIR | Errno::LOOP | Errno::NAMETOOLONG => StoreErrorKind::Denied,
-            Errno::NOSPC | Errno::DQUOT | Errno::MFILE | Errno::NFILE => StoreErrorKind::Full,
-            _ => StoreErrorKind::Unavailable,
-        };
-        Self::new(kind, format!("{context}: {}", std::io::Error::from(error))).because(error)
+    pub(crate) fn io(context: impl fmt::Display, error: io::Error) -> Self {
+        Self::new(sys::error_kind(&error), format!("{context}: {error}")).because(error)
     }
 
     pub(crate) fn has(&self, code: Code) -> bool {

@@ -1,4 +1,5 @@
-//! Leasehold's SQLite store: locks for the processes of one host, with no server.
+//! Leasehold's SQLite store: locks for the processes of one host, with no server. It runs on Linux, macOS and
+//! Windows.
 //!
 //! ```no_run
 //! use leasehold_sqlite::SqliteStore;
@@ -11,15 +12,16 @@
 //!
 //! - **Mutual exclusion** holds among all processes on one kernel that use the same file, in any container or
 //!   time namespace. Expiry uses the boot clock, so wall-clock steps do not affect it.
-//! - **A dead holder's lease is freed immediately.** Each client keeps a FIFO next to the file open and
-//!   locked, and the kernel notifies waiters when it closes. A frozen holder keeps its lease until the TTL
-//!   expires.
+//! - **A dead holder's lease is freed immediately.** Each client keeps a file next to the database open and
+//!   locked. Linux notifies waiters when it closes; elsewhere they check every 25 ms. A frozen holder keeps
+//!   its lease until the TTL expires.
 //! - **Tokens always increase**, even across a power cut after which the clock went back. No token is issued
 //!   above a high-water mark that has been synced to disk.
 //! - **Markers and cooldowns** are synced to disk before the call returns, and survive a reboot. Leases do
 //!   not.
-//! - **Waiters are notified** through a socket rather than by polling.
-//! - **The program may open the files itself**, even with another copy of SQLite. On Linux the store uses open
+//! - **Waiters are notified** through a socket rather than by polling. On Windows, and on macOS with a path
+//!   of more than 77 bytes, they poll at least every 50 ms.
+//! - **The program may open the files itself**, even with another copy of SQLite. On Unix the store uses open
 //!   file description locks, which closing another descriptor does not drop.
 //! - **Two versions that use one file** are either compatible, or the older one refuses the file. Two schemas
 //!   never coexist.
@@ -47,10 +49,13 @@
 //! |---|---|---|
 //! | `FILE` | the database | 0600, with `?group=` 0660 |
 //! | `FILE-wal`, `FILE-shm` | SQLite's write-ahead log and shared memory | the same |
-//! | `FILE-run/` | a liveness FIFO and a socket per client; space reserved for a full disk | 0700, with `?group=` 0770 |
+//! | `FILE-run/` | a liveness file and a socket per client; space reserved for a full disk | 0700, with `?group=` 0770 |
 //!
 //! A client needs write access to these files and to the directory that contains them. Any user with that
 //! access can break any lock. A database file that is world-writable or is a symbolic link is refused.
+//!
+//! On Windows the files inherit the access list of their directory, which is not checked, and `?group=` is
+//! refused.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![deny(unsafe_code)]
 
@@ -63,6 +68,7 @@ mod ops;
 mod schema;
 mod state;
 mod store;
+mod sys;
 mod watch;
 
 pub use state::fork::ForkPause;

@@ -1,7 +1,6 @@
 //! The `Store` implementation: it opens the database and delegates to the layers below.
 
 use std::fmt;
-use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,9 +8,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
-    Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner,
-    Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot,
-    Store, StoreUrl, SuspectedLoss, Sweeper, Swept, TokenSource, WaiterRegistry, Wake, Watch,
+    Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult,
+    Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime,
+    Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, Swept, TokenSource, WaiterRegistry, Wake, Watch,
 };
 
 use crate::config::Settings;
@@ -168,7 +167,7 @@ impl Store for SqliteStore {
         list::list(self.client(), prefix, after).await
     }
 
-    async fn anchor(&self) -> Result<Option<OwnedFd>> {
+    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
         self.client().run(Op::Open, None, |db, _| db.liveness.anchor().map(Some)).await
     }
 

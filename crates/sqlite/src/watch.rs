@@ -19,6 +19,7 @@ use crate::conn::socket::receive;
 use crate::error::Failure;
 use crate::schema::time::HostTime;
 use crate::state::Client;
+use crate::sys::Socket;
 
 /// A client's waiters, and the listener that wakes them.
 pub(crate) struct Watcher {
@@ -42,7 +43,9 @@ impl Watcher {
         match watch {
             Watch::Turn(id) | Watch::Hold(id) => {
                 subscription = Some(self.registry.begin(WaiterTag::of(id)));
-                self.listen(client, Op::Wait, name).await?;
+                if !self.listen(client, Op::Wait, name).await? {
+                    commits = Some(CommitWatch::watch(&client.path));
+                }
             }
             Watch::Any(_) => commits = Some(CommitWatch::watch(&client.path)),
         }
@@ -77,7 +80,7 @@ impl Watcher {
                     }
                 } => if ready { return Ok(()) },
                 () = async {
-                    match &commits {
+                    match &mut commits {
                         Some(commits) => commits.next().await,
                         None => std::future::pending().await,
                     }
@@ -98,15 +101,16 @@ impl Watcher {
         self.files.changed(&client.worker, &self.time).await;
     }
 
-    /// Starts the notification listener on the current runtime, unless it is already running.
-    async fn listen(&self, client: &Client, op: Op, name: &LockName) -> Result<()> {
+    /// Starts the notification listener on the current runtime, unless it is already running. Returns `false` if
+    /// the client has no socket.
+    async fn listen(&self, client: &Client, op: Op, name: &LockName) -> Result<bool> {
         if self.is_listening() {
-            return Ok(());
+            return Ok(true);
         }
         let socket = client
             .run(op, Some(name), |db, _| {
                 db.liveness.register()?;
-                let socket = db.liveness.socket().map(|socket| socket.try_clone()).transpose();
+                let socket = db.liveness.socket().map(Socket::try_clone).transpose();
                 socket.map_err(|error| {
                     Failure::new(
                         StoreErrorKind::Full,
@@ -115,17 +119,17 @@ impl Watcher {
                 })
             })
             .await?;
-        let socket = socket.map(tokio::net::UnixDatagram::from_std).transpose().map_err(|error| {
+        let socket = socket.map(Socket::listen).transpose().map_err(|error| {
             let failure =
                 Failure::new(StoreErrorKind::Unexpected, format!("cannot listen for notifications: {error}"));
             failure.into_error(op, Some(name), &client.label)
         })?;
-        let Some(socket) = socket else { return Ok(()) };
+        let Some(socket) = socket else { return Ok(false) };
         let mut receiver = self.receiver.lock().unwrap_or_else(PoisonError::into_inner);
         if receiver.as_ref().is_none_or(JoinHandle::is_finished) {
             *receiver = Some(tokio::spawn(receive(self.registry.clone(), socket)));
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Returns whether the notification listener is running.

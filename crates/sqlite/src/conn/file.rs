@@ -1,7 +1,6 @@
 //! Opens and creates the database file, and checks its location, permissions and contents.
 
-use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -9,34 +8,24 @@ use leasehold_core::{Code, StoreErrorKind};
 use rusqlite::config::DbConfig;
 use rusqlite::limits::Limit;
 use rusqlite::{Connection, OpenFlags};
-use rustix::fs::{AtFlags, CWD, FileType, Gid, Mode, OFlags, Stat};
-use rustix::io::Errno;
 
-use crate::config::{Settings, with_suffix};
-use crate::conn::liveness::{RunDir, Sharing};
+use crate::config::Settings;
 use crate::conn::metadata::{Metadata, initialize};
-use crate::conn::vfs::LocationLock;
-use crate::conn::{retry, second_path, vfs};
+use crate::conn::run_dir::RunDir;
+use crate::conn::{retry, second_path};
 use crate::error::{Failure, Result};
 use crate::schema::time::{HostTime, boot_id};
 use crate::schema::{APPLICATION_ID, Schema, random_id};
+use crate::sys::vfs::{self, LocationLock};
+use crate::sys::{self, FileId, Sharing, Stat, with_suffix};
 
 /// Files below this size get an integrity check on every open, which takes 1 to 2 ms. Larger files are
 /// checked only after a reboot, a copy or a schema upgrade.
-const ALWAYS_CHECKED_SIZE: i64 = 512 << 10;
+const ALWAYS_CHECKED_SIZE: u64 = 512 << 10;
 
-/// The device and inode of a file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct FileId {
-    pub(crate) device: i64,
-    pub(crate) inode: i64,
-}
-
-impl FileId {
-    /// Returns the identity of the file at `path`, or `None` if there is none.
-    pub(crate) fn of(path: &Path) -> Result<Option<Self>> {
-        Ok(lstat(path)?.as_ref().map(Self::from))
-    }
+/// Returns the identity of the file at `path`, or `None` if there is none.
+pub(crate) fn id_of(path: &Path) -> Result<Option<FileId>> {
+    Ok(lstat(path)?.map(|stat| stat.id))
 }
 
 /// The identities of the database, its `-wal` and its `-shm`. Mutual exclusion holds only among clients that
@@ -47,15 +36,8 @@ pub(crate) struct Files([Option<FileId>; 3]);
 impl Files {
     /// Returns the identities of the files currently at `path`.
     pub(crate) fn at(path: &Path) -> Result<Self> {
-        let companion = |suffix| FileId::of(&with_suffix(path, suffix));
-        Ok(Self([FileId::of(path)?, companion("-wal")?, companion("-shm")?]))
-    }
-}
-
-impl From<&Stat> for FileId {
-    fn from(stat: &Stat) -> Self {
-        // The types differ between platforms. The values are only compared, so a bit cast is enough.
-        Self { device: stat.st_dev as i64, inode: stat.st_ino as i64 }
+        let companion = |suffix| id_of(&with_suffix(path, suffix));
+        Ok(Self([id_of(path)?, companion("-wal")?, companion("-shm")?]))
     }
 }
 
@@ -90,14 +72,14 @@ pub(crate) fn open(settings: &Settings, time: &HostTime, schema: Schema) -> Resu
             continue;
         };
         let sharing = check_permissions(&path, settings, &stat)?;
-        let file_id = FileId::from(&stat);
-        check_contents(&path, stat.st_size)?;
+        let file_id = stat.id;
+        check_contents(&path, stat.size)?;
         let location = second_path::exclude(&path)?;
         let run_dir = Arc::new(RunDir::open(&path, sharing)?);
         let connection = connect(&path)?;
         let boot = boot_id()?;
         let id = retry::while_busy(&|| false, || {
-            prepare(&connection, schema, time, file_id, &boot, &run_dir, stat.st_size)
+            prepare(&connection, schema, time, file_id, &boot, &run_dir, stat.size)
         })?;
         share_companions(&path, sharing)?;
         let files = Files::at(&path)?;
@@ -115,42 +97,41 @@ fn resolve(settings: &Settings) -> Result<PathBuf> {
     let Settings { path, is_default, group: _ } = settings;
     let parent = path.parent().unwrap_or(Path::new("/"));
     if *is_default {
-        let result = DirBuilder::new().recursive(true).mode(0o700).create(parent);
-        result.map_err(|error| io(format!("cannot create {}", parent.display()), &error))?;
+        sys::create_directories(parent).map_err(|error| cannot_create(parent, error))?;
     }
     let resolved = std::fs::canonicalize(parent).map_err(|error| {
-        let failure = io(format!("cannot use the directory {}", parent.display()), &error);
-        match error.kind() {
-            std::io::ErrorKind::NotFound => {
-                failure.help(format!("create it first: mkdir -p {}", parent.display()))
-            }
-            _ => failure,
+        let is_missing = error.kind() == ErrorKind::NotFound;
+        let failure = Failure::io(format_args!("cannot use the directory {}", parent.display()), error);
+        if is_missing {
+            return failure.help(format!("create it first: {} {}", sys::MAKE_DIRECTORY, parent.display()));
         }
+        failure
     })?;
     check_file_system(&resolved)?;
-    Ok(resolved.join(RunDir::file_name(path)))
+    Ok(resolved.join(path.file_name().unwrap_or_default()))
 }
 
-fn io(doing: String, error: &std::io::Error) -> Failure {
-    Failure::io(doing, Errno::from_io_error(error).unwrap_or(Errno::IO))
+fn cannot_create(path: &Path, error: std::io::Error) -> Failure {
+    Failure::io(format_args!("cannot create {}", path.display()), error)
 }
 
-/// Stats a file without opening it. Closing any descriptor for the file would drop the POSIX locks that
-/// this process holds on it.
-fn lstat(path: &Path) -> Result<Option<Stat>> {
-    match rustix::fs::lstat(path) {
-        Ok(stat) => Ok(Some(stat)),
-        Err(Errno::NOENT) => Ok(None),
-        Err(error) => Err(Failure::io(format_args!("cannot stat {}", path.display()), error)),
+/// Turns the error for a missing file into `None`.
+fn if_present<T>(result: std::io::Result<T>, verb: &str, path: &Path) -> Result<Option<T>> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(Failure::io(format_args!("cannot {verb} {}", path.display()), error)),
     }
 }
 
-#[cfg(target_os = "linux")]
+fn lstat(path: &Path) -> Result<Option<Stat>> {
+    if_present(sys::stat(path), "stat", path)
+}
+
 fn check_file_system(directory: &Path) -> Result<()> {
-    let found = rustix::fs::statfs(directory)
+    let shared = sys::shared_file_system(directory)
         .map_err(|error| Failure::io(format_args!("cannot stat {}", directory.display()), error))?;
-    let magic = found.f_type as u64 & 0xffff_ffff;
-    let Some(name) = shared_file_system(magic) else { return Ok(()) };
+    let Some(name) = shared else { return Ok(()) };
     Err(Failure::protocol(
         Code::NETWORK_FILE,
         format!("the file is on {name}; file locks are not reliable there"),
@@ -158,73 +139,35 @@ fn check_file_system(directory: &Path) -> Result<()> {
     .help("use a file on a local disk, or a store designed for multiple hosts, such as redis:"))
 }
 
-#[cfg(not(target_os = "linux"))]
-fn check_file_system(_directory: &Path) -> Result<()> {
-    Ok(())
-}
-
-/// Returns the name of the file system if other kernels may share it, or if its shared memory or file locks
-/// are unreliable.
-#[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "the magic numbers are Linux-specific"))]
-fn shared_file_system(magic: u64) -> Option<&'static str> {
-    Some(match magic {
-        0x6969 => "NFS",
-        0x517b => "SMB",
-        0xff53_4d42 | 0xfe53_4d42 => "CIFS",
-        0x0102_1997 => "9p",
-        // virtiofs also reports this value.
-        0x6573_5546 => "FUSE",
-        0x5346_414f | 0x6b41_4653 => "AFS",
-        0x7375_7245 => "Coda",
-        0x00c3_6400 => "Ceph",
-        0x0bd0_0bd0 => "Lustre",
-        0x0116_1970 => "GFS2",
-        0x7461_636f => "OCFS2",
-        0x4750_4653 => "GPFS",
-        0x1983_0326 => "BeeGFS",
-        0x2003_0528 => "OrangeFS",
-        0xaad7_aaea => "PanFS",
-        0x564c => "NCP",
-        0x786f_4256 => "a VirtualBox shared folder",
-        0xbacb_acbc => "a VMware shared folder",
-        0x7c7c_6673 => "a Parallels shared folder",
-        _ => return None,
-    })
-}
-
 /// Checks that the file's type and permissions are safe, and returns the group that shares it.
 fn check_permissions(path: &Path, settings: &Settings, stat: &Stat) -> Result<Sharing> {
     let denied = |text: String| Failure::new(StoreErrorKind::Denied, text);
-    match FileType::from_raw_mode(stat.st_mode) {
-        FileType::RegularFile => {}
-        FileType::Symlink => {
-            return Err(denied("the file is a symbolic link".to_owned()).help(
-                "use the file's real path: a link could be redirected to another file while locks are held",
-            ));
-        }
-        _ => return Err(Failure::foreign("this is not a regular file")),
+    if stat.is_symlink {
+        return Err(denied("the file is a symbolic link".to_owned()).help(
+            "use the file's real path: a link could be redirected to another file while locks are held",
+        ));
     }
-    let mode = Mode::from_raw_mode(stat.st_mode);
-    if mode.contains(Mode::WOTH) {
+    if !stat.is_file {
+        return Err(Failure::foreign("this is not a regular file"));
+    }
+    if stat.is_world_writable {
         return Err(denied("the file is world-writable, so any user could remove locks".to_owned())
             .help(format!("chmod o-w {}", path.display())));
     }
-    let shared = mode.contains(Mode::RGRP | Mode::WGRP);
-    let group = Gid::from_raw(stat.st_gid);
     match &settings.group {
-        Some(wanted) if !shared || wanted.gid != group => {
+        Some(wanted) if stat.sharing != Some(wanted.gid) => {
             Err(denied(format!("the file is not shared with the group {}", wanted.name)).help(format!(
                 "chgrp {0} {1}* && chmod g+rw {1}*, while no process is using the file",
                 wanted.name,
                 path.display()
             )))
         }
-        _ => Ok(shared.then_some(group)),
+        _ => Ok(stat.sharing),
     }
 }
 
 /// Checks that the file is a Leasehold database. Opens it as immutable, so a foreign file is not touched.
-fn check_contents(path: &Path, size: i64) -> Result<()> {
+fn check_contents(path: &Path, size: u64) -> Result<()> {
     if size == 0 {
         return Err(Failure::foreign("the file is empty, so it was not created by Leasehold"));
     }
@@ -265,6 +208,9 @@ fn connect(path: &Path) -> Result<Connection> {
     let _ = connection.set_limit(Limit::SQLITE_LIMIT_LENGTH, MAX_VALUE_BYTES);
     connection.set_prepared_statement_cache_capacity(64);
     connection.pragma_update(None, "wal_autocheckpoint", WAL_CHECKPOINT_PAGES)?;
+    if sys::NEEDS_FULL_FSYNC {
+        connection.pragma_update(None, "fullfsync", true)?;
+    }
     // Skip the checkpoint on close, which would cost every short `run` two fsyncs.
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
@@ -282,7 +228,7 @@ fn prepare(
     file_id: FileId,
     boot: &str,
     run_dir: &RunDir,
-    size: i64,
+    size: u64,
 ) -> Result<String> {
     let metadata = Metadata::read(connection)?;
     if connection.is_readonly(rusqlite::MAIN_DB)? {
@@ -339,16 +285,12 @@ fn create(path: &Path, settings: &Settings, time: &HostTime, schema: Schema) -> 
     }
     let temporary = with_suffix(path, &format!("-{}.new", random_id()?));
     let result = create_database(&temporary, sharing, time, schema).and_then(|()| {
-        let failure = |error| Failure::io(format_args!("cannot create {}", path.display()), error);
         // Create these first, so they never exist with the wrong group.
         create_empty(&with_suffix(path, "-wal"), sharing)?;
         create_empty(&with_suffix(path, "-shm"), sharing)?;
         run_dir.reserve_space();
-        rustix::fs::rename(&temporary, path).map_err(failure)?;
-        let parent = path.parent().unwrap_or(Path::new("/"));
-        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let parent = rustix::fs::open(parent, flags, Mode::empty()).map_err(failure)?;
-        rustix::fs::fsync(&parent).map_err(failure)
+        let renamed = std::fs::rename(&temporary, path).and_then(|()| sys::sync_name(path));
+        renamed.map_err(|error| cannot_create(path, error))
     });
     if result.is_err() {
         for suffix in ["", "-journal"] {
@@ -360,9 +302,7 @@ fn create(path: &Path, settings: &Settings, time: &HostTime, schema: Schema) -> 
 
 fn create_database(temporary: &Path, sharing: Sharing, time: &HostTime, schema: Schema) -> Result<()> {
     create_empty(temporary, sharing)?;
-    let Some(file_id) = FileId::of(temporary)? else {
-        return Err(Failure::io(format_args!("cannot create {}", temporary.display()), Errno::NOENT));
-    };
+    let file_id = sys::stat(temporary).map_err(|error| cannot_create(temporary, error))?.id;
     let connection = connect(temporary)?;
     connection.pragma_update(None, "synchronous", "FULL")?;
     let transaction =
@@ -376,23 +316,12 @@ fn create_database(temporary: &Path, sharing: Sharing, time: &HostTime, schema: 
     Ok(())
 }
 
-/// Creates an empty file with mode 0600, or 0660 if a group shares it.
 fn create_empty(path: &Path, sharing: Sharing) -> Result<()> {
-    let failure = |error| Failure::io(format_args!("cannot create {}", path.display()), error);
-    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let fd = rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR).map_err(failure)?;
-    if let Some(group) = sharing {
-        rustix::fs::fchown(&fd, None, Some(group)).map_err(failure)?;
-        rustix::fs::fchmod(&fd, Mode::RUSR | Mode::WUSR | Mode::RGRP | Mode::WGRP).map_err(failure)?;
-    }
-    Ok(())
+    sys::create_empty(path, sharing).map_err(|error| cannot_create(path, error))
 }
 
 fn remove(path: &Path) -> Result<()> {
-    match rustix::fs::unlink(path) {
-        Ok(()) | Err(Errno::NOENT) => Ok(()),
-        Err(error) => Err(Failure::io(format_args!("cannot remove {}", path.display()), error)),
-    }
+    if_present(std::fs::remove_file(path), "remove", path).map(drop)
 }
 
 /// Sets the group of the `-wal` and `-shm` files. SQLite creates them with the group of the current process,
@@ -401,13 +330,7 @@ fn share_companions(path: &Path, sharing: Sharing) -> Result<()> {
     let Some(group) = sharing else { return Ok(()) };
     for suffix in ["-wal", "-shm"] {
         let companion = with_suffix(path, suffix);
-        let Some(stat) = lstat(&companion)? else { continue };
-        let ours = stat.st_uid == rustix::process::geteuid().as_raw();
-        if ours && stat.st_gid != group.as_raw() {
-            rustix::fs::chownat(CWD, &companion, None, Some(group), AtFlags::SYMLINK_NOFOLLOW).map_err(
-                |error| Failure::io(format_args!("cannot set the group of {}", companion.display()), error),
-            )?;
-        }
+        if_present(sys::share(&companion, group), "set the group of", &companion)?;
     }
     Ok(())
 }
@@ -415,19 +338,6 @@ fn share_companions(path: &Path, sharing: Sharing) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn shared_file_systems_are_detected() {
-        for (magic, name) in
-            [(0x6969, "NFS"), (0xfe53_4d42, "CIFS"), (0x6573_5546, "FUSE"), (0x0102_1997, "9p")]
-        {
-            assert_eq!(shared_file_system(magic), Some(name));
-        }
-        // ext4, xfs, btrfs, tmpfs, overlayfs, zfs, f2fs
-        for magic in [0xef53, 0x5846_5342, 0x9123_683e, 0x0102_1994, 0x794c_7630, 0x2fc1_2fc1, 0xf2f5_2010] {
-            assert_eq!(shared_file_system(magic), None, "{magic:x}");
-        }
-    }
 
     #[test]
     fn paths_are_percent_encoded() {

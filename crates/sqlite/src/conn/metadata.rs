@@ -1,14 +1,14 @@
 //! The file's metadata row, which shows whether it needs a migration or a recovery.
 
-use leasehold_core::Code;
+use leasehold_core::{Code, StoreErrorKind};
 use rusqlite::{Connection, OptionalExtension, params};
 
-use crate::conn::file::FileId;
-use crate::conn::liveness::RunDir;
 use crate::conn::recovery::{after_copy, after_reboot};
+use crate::conn::run_dir::RunDir;
 use crate::error::{Failure, Result};
 use crate::schema::time::{HostTime, boot_id, machine_id, to_sql};
 use crate::schema::{APPLICATION_ID, HIGH_WATER_AHEAD, Schema, random_id};
+use crate::sys::{self, FileId};
 
 /// Initializes an empty database that no other process can see yet.
 pub(crate) fn initialize(
@@ -87,6 +87,12 @@ impl Metadata {
                 "a SQLite store works on one machine only: use a separate file for this machine; if the file was \
                  moved here permanently, remove it (this deletes its markers and history)",
             ));
+        }
+        // No handle survives a reboot. Where the boot id is only derived, it must not end a running client's leases.
+        if self.boot != boot && !sys::HAS_BOOT_ID && run_dir.has_live_client()? {
+            let message = "the boot time has changed, but a client from before that is still running";
+            return Err(Failure::new(StoreErrorKind::Unavailable, message)
+                .help("nothing was changed: restart the programs that use the file"));
         }
         if self.schema < schema.version() {
             schema.migrate(connection)?;

@@ -6,7 +6,8 @@ use std::time::Duration;
 use leasehold_core::{BootTime, LockName, Note, Queue, QueueEntry, StoredCooldown};
 use rusqlite::Connection;
 
-use crate::conn::liveness::{ANCHOR_EXTENSION, RunDir};
+use crate::conn::liveness::ANCHOR_EXTENSION;
+use crate::conn::run_dir::RunDir;
 use crate::error::Result;
 use crate::schema::rows::{self, has_no_rows, parse_name, unsigned};
 use crate::schema::time::{HostTime, to_sql};
@@ -85,7 +86,7 @@ fn micros(duration: Duration) -> u64 {
 }
 
 /// Cleans up a file that was copied or restored during this boot: keeps the entries of live clients and ends
-/// the rest. Only here does a missing liveness FIFO count as death. Elsewhere it may just have been deleted.
+/// the rest. Only here does a missing liveness file count as death. Elsewhere it may just have been deleted.
 pub(crate) fn after_copy(connection: &Connection, run_dir: &RunDir, time: &HostTime) -> Result<()> {
     let now = time.now();
     let mut query = connection.prepare("SELECT DISTINCT name, life FROM member")?;

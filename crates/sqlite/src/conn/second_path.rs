@@ -1,14 +1,14 @@
 //! Finds out whether the database has a second path, with a `-wal` and `-shm` of its own.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
 use leasehold_core::{Check, Code};
 
 use crate::conn::retry;
-use crate::conn::vfs::LocationLock;
 use crate::error::{Failure, Result};
+use crate::sys;
+use crate::sys::vfs::LocationLock;
 
 const HELP: &str = "share the file's directory instead of the file, and use one name for it";
 /// How long another program may take to open or close the database.
@@ -21,7 +21,7 @@ pub(crate) fn exclude(path: &Path) -> Result<LocationLock> {
 }
 
 fn refusal() -> Failure {
-    let message = "the file is open under another path, whose locks would not exclude this path's";
+    let message = format!("the file {}, whose locks would not exclude this path's", sys::SECOND_PATH);
     let mut failure = Failure::protocol(Code::SECOND_PATH, message).help(HELP);
     failure.busy = true;
     failure
@@ -29,9 +29,9 @@ fn refusal() -> Failure {
 
 /// Returns a warning if the database has a second path. A mount shows only on the side that has it.
 pub(crate) fn warning(path: &Path) -> Option<Check> {
-    let cause = if is_mount_point(path) {
+    let cause = if sys::is_mount_point(path) {
         "is mounted without its directory"
-    } else if path.symlink_metadata().ok()?.nlink() > 1 {
+    } else if sys::stat(path).ok()?.has_other_links {
         "has another hard link"
     } else {
         return None;
@@ -39,17 +39,4 @@ pub(crate) fn warning(path: &Path) -> Option<Check> {
     let message =
         format!("{} {cause}: using both paths loses locks and markers, and can damage it", path.display());
     Some(Check::warning("paths", Code::SECOND_PATH, message, HELP))
-}
-
-/// Linux tells this since version 5.8.
-#[cfg(target_os = "linux")]
-fn is_mount_point(path: &Path) -> bool {
-    use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
-    statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())
-        .is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn is_mount_point(_path: &Path) -> bool {
-    false
 }

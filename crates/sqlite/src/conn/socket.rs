@@ -1,9 +1,10 @@
 //! Notifications for waiters: in memory within a client, and over Unix datagram sockets between clients.
 
-use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
 
 use leasehold_core::{LockName, Notification, WaiterRegistry, WaiterTag};
+
+use crate::sys::Listener;
 
 /// A notification for a waiter.
 #[derive(Debug, Clone)]
@@ -43,7 +44,7 @@ fn parse(bytes: &[u8]) -> Option<(WaiterTag, Notification)> {
 }
 
 /// Forwards notifications from this client's socket to local waiters until the runtime shuts down.
-pub(crate) async fn receive(registry: Arc<WaiterRegistry>, socket: tokio::net::UnixDatagram) {
+pub(crate) async fn receive(registry: Arc<WaiterRegistry>, socket: Listener) {
     let mut bytes = [0; MESSAGE_LEN + 1];
     loop {
         match socket.recv(&mut bytes).await {
@@ -57,13 +58,6 @@ pub(crate) async fn receive(registry: Arc<WaiterRegistry>, socket: tokio::net::U
             Err(_) => tokio::task::yield_now().await,
         }
     }
-}
-
-/// Creates an unbound, non-blocking socket for sending notifications.
-pub(crate) fn sender() -> std::io::Result<UnixDatagram> {
-    let socket = UnixDatagram::unbound()?;
-    socket.set_nonblocking(true)?;
-    Ok(socket)
 }
 
 #[cfg(test)]

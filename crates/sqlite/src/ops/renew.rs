@@ -2,7 +2,7 @@
 
 use leasehold_core::{Error, LockName, Op, Renew, Renewal, Result};
 
-use crate::conn::file::FileId;
+use crate::conn::file;
 use crate::error;
 use crate::state::Client;
 use crate::state::db::WriteOptions;
@@ -33,7 +33,7 @@ pub(crate) async fn renew(client: &Client, batch: &[Renew]) -> Vec<Result<Renewa
         match done {
             Ok(done) => results.extend(done.into_iter().map(Ok)),
             // The file is gone, perhaps with its directory, and cannot be recreated. Its leases are lost.
-            Err(_) if matches!(FileId::of(&client.path), Ok(None)) => {
+            Err(_) if matches!(file::id_of(&client.path), Ok(None)) => {
                 results.extend(chunk.iter().map(|_| Ok(Renewal::Lost)));
             }
             Err(error) => results.extend(chunk.iter().map(|renew| Err(error_for(&error, &renew.claim.name)))),

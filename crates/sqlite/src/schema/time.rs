@@ -1,11 +1,12 @@
 //! The host-wide clock, the boot id and the machine id.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock, Code, Moment, ServerTime};
-use rustix::io::Errno;
 
 use crate::error::{Failure, Result};
+use crate::sys;
 
 /// The boot clock with the time namespace offset removed, so that all processes on this kernel agree.
 #[derive(Debug, Clone)]
@@ -17,7 +18,13 @@ pub(crate) struct HostTime {
 
 impl HostTime {
     pub(crate) fn new(clock: Clock) -> Result<Self> {
-        Ok(Self { clock, offset: namespace_offset()? })
+        let offset =
+            sys::clock_offset().map_err(|error| Failure::io("cannot read the boot clock's offset", error))?;
+        let offset = offset.ok_or_else(|| {
+            Failure::protocol(Code::FOREIGN, "this process is between two time namespaces")
+                .help("open the store after the fork that follows unshare(CLONE_NEWTIME)")
+        })?;
+        Ok(Self { clock, offset })
     }
 
     pub(crate) fn now(&self) -> BootTime {
@@ -61,80 +68,15 @@ pub(crate) fn duration(nanos: i64) -> Duration {
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(0))
 }
 
-/// Reads and trims a small system file. Returns `None` if it does not exist.
-fn read(path: &str) -> Result<Option<String>> {
-    match std::fs::read_to_string(path) {
-        Ok(text) => Ok(Some(text.trim().to_owned())),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => {
-            let errno = Errno::from_io_error(&error).unwrap_or(Errno::IO);
-            Err(Failure::io(format_args!("cannot read {path}"), errno))
-        }
-    }
-}
-
-/// Returns the boot-clock offset of this time namespace. Two containers that share a database may have boot
-/// clocks hours apart.
-#[cfg(target_os = "linux")]
-fn namespace_offset() -> Result<i64> {
-    // The kernel reports the offsets that a child would get. They are also this process's offsets, except
-    // between `unshare` and the following `fork` or `exec`.
-    let link = |name: &str| std::fs::read_link(format!("/proc/self/ns/{name}")).ok();
-    if link("time") != link("time_for_children") {
-        return Err(Failure::protocol(Code::FOREIGN, "this process is between two time namespaces")
-            .help("open the store after the fork that follows unshare(CLONE_NEWTIME)"));
-    }
-    let text = read("/proc/self/timens_offsets")?.unwrap_or_default();
-    Ok(parse_offset(&text).unwrap_or(0))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn namespace_offset() -> Result<i64> {
-    Ok(0)
-}
-
-#[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only Linux has time namespaces"))]
-fn parse_offset(text: &str) -> Option<i64> {
-    let line = text.lines().find_map(|line| line.strip_prefix("boottime"))?;
-    let mut numbers = line.split_whitespace();
-    let seconds: i64 = numbers.next()?.parse().ok()?;
-    let nanos: i64 = numbers.next()?.parse().ok()?;
-    seconds.checked_mul(1_000_000_000)?.checked_add(nanos)
-}
-
 /// Returns the id of the current boot.
-#[cfg(target_os = "linux")]
 pub(crate) fn boot_id() -> Result<String> {
-    let path = "/proc/sys/kernel/random/boot_id";
-    read(path)?.filter(|id| !id.is_empty()).ok_or_else(|| Failure::io(path, Errno::NOENT))
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(crate) fn boot_id() -> Result<String> {
-    let output = std::process::Command::new("/usr/sbin/sysctl").args(["-n", "kern.bootsessionuuid"]).output();
-    let id = output.ok().and_then(|output| String::from_utf8(output.stdout).ok()).unwrap_or_default();
-    let id = id.trim();
-    if id.is_empty() {
-        return Err(Failure::io("cannot read the boot id", Errno::NOENT));
-    }
-    Ok(id.to_owned())
+    let id =
+        sys::boot_id().and_then(|id| if id.is_empty() { Err(ErrorKind::NotFound.into()) } else { Ok(id) });
+    id.map_err(|error| Failure::io(format_args!("cannot read {}", sys::BOOT_ID_SOURCE), error))
 }
 
 /// Returns the machine id, or an empty string if there is none.
 pub(crate) fn machine_id() -> String {
     // Without a readable machine id, only the boot id identifies the machine.
-    read("/etc/machine-id").ok().flatten().unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn time_namespace_offset_is_parsed_with_its_sign() {
-        let text = "monotonic           0         0\nboottime       86400  250000000\n";
-        assert_eq!(parse_offset(text), Some(86_400_250_000_000));
-        assert_eq!(parse_offset("boottime -2 500000000"), Some(-1_500_000_000));
-        assert_eq!(parse_offset(""), None);
-    }
+    sys::machine_id().unwrap_or_default()
 }

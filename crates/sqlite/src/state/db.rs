@@ -1,6 +1,5 @@
 //! The worker thread's view of the database: transactions that load a queue, update it and write it back.
 
-use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
 
 use leasehold_core::{
@@ -12,14 +11,15 @@ use crate::config::Settings;
 use crate::conn::file::{self, Files, Opened};
 use crate::conn::liveness::Liveness;
 use crate::conn::retry::{Cancelled, while_busy};
-use crate::conn::socket::{Message, sender};
-use crate::conn::vfs::{self, LocationLock};
+use crate::conn::socket::Message;
 use crate::error::{Failure, Result, is_busy};
 use crate::schema::rows::{self, has_no_rows};
 use crate::schema::time::{HostTime, from_sql, to_sql};
 use crate::schema::{HIGH_WATER_AHEAD, Schema};
 use crate::state::progress::Progress;
 use crate::state::transaction::Transaction;
+use crate::sys::Sender;
+use crate::sys::vfs::{self, LocationLock};
 
 /// The open database and all state of the worker thread.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ pub(crate) struct Db {
     boot: String,
     pub(crate) liveness: Liveness,
     pub(crate) registry: Arc<WaiterRegistry>,
-    pub(crate) sender: UnixDatagram,
+    pub(crate) sender: Sender,
     /// Notifications to retry because the receiving socket was full, each with its retry count.
     pub(crate) pending: Vec<(Message, u32)>,
     /// Write transactions since the last cleanup.
@@ -91,12 +91,7 @@ impl Db {
     ) -> Result<(Self, bool)> {
         let Opened { connection, location, files, id, boot, run_dir, created } =
             file::open(&settings, &time, schema)?;
-        let sender = sender().map_err(|error| {
-            Failure::io(
-                "cannot create a socket",
-                rustix::io::Errno::from_io_error(&error).unwrap_or(rustix::io::Errno::IO),
-            )
-        })?;
+        let sender = Sender::new().map_err(|error| Failure::io("cannot create a socket", error))?;
         let (liveness, pending) = (Liveness::new(run_dir), Vec::new());
         let db = Self {
             settings,
@@ -354,7 +349,7 @@ impl Db {
         Ok((queue, starts_cooldown))
     }
 
-    /// Closes the database. The liveness FIFO stays locked if this client still holds a lease.
+    /// Closes the database. The liveness file stays locked if this client still holds a lease.
     pub(crate) fn close(mut self) -> Result<()> {
         let now = self.time.now();
         if let Some(life) = self.liveness.id() {

@@ -9,7 +9,8 @@ use std::sync::mpsc;
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 use std::thread::JoinHandle;
 
-use crate::conn::{liveness, vfs};
+use crate::conn::liveness;
+use crate::sys::vfs;
 
 static GENERATION: AtomicU32 = AtomicU32::new(0);
 /// Read-locked while a database is being opened, and write-locked during a fork.

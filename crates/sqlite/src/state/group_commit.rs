@@ -18,7 +18,7 @@ type Work<T> = Box<dyn FnMut(&mut Transaction<'_>) -> Result<T> + Send>;
 pub(crate) struct Operation<T> {
     pub(crate) name: LockName,
     pub(crate) options: WriteOptions,
-    /// Whether the operation needs this client's liveness FIFO, which is then created if missing.
+    /// Whether the operation needs this client's liveness file, which is then created if missing.
     pub(crate) needs_liveness: bool,
     pub(crate) work: Work<T>,
 }

@@ -29,7 +29,7 @@ impl Db {
                     self.pending.push((message, 0))
                 }
                 Err(_) if self.liveness.is_dead(&message.to) => dead.push(message.name),
-                // The waiter is unreachable. It finds out when it next refreshes its queue entry.
+                // The waiter is unreachable. It finds out when it next polls or refreshes its queue entry.
                 Err(_) => {}
             }
         }
@@ -45,7 +45,7 @@ impl Db {
     }
 
     /// Removes the clients that were found dead, and notifies the waiters that they blocked. Deletes a
-    /// client's rows before its FIFO, because a client with a missing FIFO is not treated as dead.
+    /// client's rows before its liveness file, because a client with a missing liveness file is not treated as dead.
     pub(crate) fn remove_dead_clients(&mut self) {
         if std::mem::replace(&mut self.removing_dead, true) {
             return;

@@ -157,8 +157,7 @@ fn run_worker(
     let mut active = clock.now();
     let directory = db.liveness.dir().clone();
     // A later store may have opened the same directory under the same number.
-    let inode = || rustix::fs::fstat(directory.as_fd()).ok().map(|found| (found.st_dev, found.st_ino));
-    let identity = || (fork::generation(), inode());
+    let identity = || (fork::generation(), directory.identity());
     let own = identity();
     loop {
         let idle_in = || active.after(IDLE).since(clock.now());

@@ -3,33 +3,37 @@
 
 use std::collections::HashMap;
 use std::future::poll_fn;
-use std::os::fd::OwnedFd;
 use std::path::Path;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Poll};
+use std::task::Poll;
 use std::time::Duration;
 
-use tokio::io::unix::AsyncFd;
-use tokio::io::{AsyncRead, Interest, ReadBuf};
-use tokio::net::unix::pipe::Receiver;
-
-use crate::config::with_suffix;
-use crate::conn::liveness::{RunDir, is_dead};
+use crate::conn::run_dir::{RunDir, status};
+use crate::sys::{HangUp, Probe, Status, Writes};
 
 /// The delays between an observer's polls after a WAL write. A commit becomes visible slightly later through
 /// shared memory, with no second event, so the first poll may miss it. The writer may even be stopped at that
 /// point, so the last delay repeats forever.
 const POLL_DELAYS: [Duration; 4] =
     [Duration::from_millis(1), Duration::from_millis(20), Duration::from_millis(200), Duration::from_secs(1)];
-/// An observer's poll interval when file change events are unavailable.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Where the system reports no writes, the delay between polls doubles from the first of these to the second.
+const FIRST_POLL: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How often a liveness file is checked where the system reports no deaths.
+const PROBE_INTERVAL: Duration = Duration::from_millis(25);
 
-/// The liveness FIFOs that a waiter watches. Each is open for reading, so the kernel reports when its owner
-/// exits.
+/// How a waiter learns of one client's death.
+#[derive(Debug)]
+enum Death {
+    Reported(HangUp),
+    Polled(Probe),
+    /// The waiter knows already. A dead waiter can stay in the queue for a while.
+    Known,
+}
+
+/// The clients that a waiter watches.
 #[derive(Debug, Default)]
-pub(crate) struct DeathWatch(HashMap<Arc<str>, Receiver>);
+pub(crate) struct DeathWatch(HashMap<Arc<str>, Death>);
 
 impl DeathWatch {
     /// Replaces the watched set with `clients`. Returns whether a newly watched client is already dead, which
@@ -45,85 +49,96 @@ impl DeathWatch {
                 continue;
             }
             // Fall back on the waiter's timer, which fires when the lease expires.
-            let Ok(fd) = dir.watch(life) else { continue };
-            any_dead |= is_dead(&fd);
-            if let Ok(fifo) = Receiver::from_owned_fd(fd) {
-                self.0.insert(life.clone(), fifo);
-            }
+            let Some(probe) = dir.probe(life) else { continue };
+            let death = if status(&probe) == Status::Dead {
+                any_dead = true;
+                Some(Death::Known)
+            } else {
+                HangUp::new(probe).map(Death::Reported).or_else(|| dir.probe(life).map(Death::Polled))
+            };
+            self.0.extend(death.map(|death| (life.clone(), death)));
         }
         any_dead
     }
 
     /// Waits until a watched client dies.
     pub(crate) async fn any(&mut self) {
-        poll_fn(|context| self.poll(context)).await;
-    }
-
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let mut bytes = [0; 64];
-        for fifo in self.0.values_mut() {
-            let mut read = ReadBuf::new(&mut bytes);
-            // Nothing writes to the FIFO, so it becomes readable only at EOF, when the last writer closes.
-            while let Poll::Ready(done) = Pin::new(&mut *fifo).poll_read(context, &mut read) {
-                if done.is_err() || read.filled().is_empty() {
-                    return Poll::Ready(());
-                }
-                read.clear();
+        loop {
+            let must_poll = self.0.values().any(|death| matches!(death, Death::Polled(_)));
+            let hang_up = poll_fn(|context| {
+                let any = self.forget(|death| match death {
+                    Death::Reported(hang_up) => hang_up.poll(context).is_ready(),
+                    Death::Polled(_) | Death::Known => false,
+                });
+                if any { Poll::Ready(()) } else { Poll::Pending }
+            });
+            if !must_poll {
+                return hang_up.await;
+            }
+            if tokio::time::timeout(PROBE_INTERVAL, hang_up).await.is_ok()
+                || self
+                    .forget(|death| matches!(death, Death::Polled(probe) if status(probe) != Status::Alive))
+            {
+                return;
             }
         }
-        Poll::Pending
+    }
+
+    /// Stops watching the clients that are gone, so that each wakes the waiter once. Returns whether there were any.
+    fn forget(&mut self, mut is_gone: impl FnMut(&mut Death) -> bool) -> bool {
+        self.0.extract_if(|_, death| is_gone(death)).count() > 0
     }
 }
 
-/// Reports commits to an observer, which gets no notifications because it is not in a queue.
+/// Reports commits to a waiter that gets no notifications: an observer, which is not in a queue, or a client without
+/// a socket.
 #[derive(Debug)]
 pub(crate) struct CommitWatch {
-    #[cfg(target_os = "linux")]
-    inotify: Option<AsyncFd<OwnedFd>>,
+    writes: Option<Writes>,
     /// The number of polls since the last event.
-    polls: AtomicUsize,
+    polls: u8,
 }
 
 impl CommitWatch {
-    #[cfg(target_os = "linux")]
-    #[expect(
-        deprecated,
-        reason = "the replacement is unsafe only because a type may misreport its descriptor; `OwnedFd` does not"
-    )]
     pub(crate) fn watch(file: &Path) -> Self {
-        use rustix::fs::inotify::{CreateFlags, WatchFlags, add_watch, init};
-        let watch = || {
-            let fd = init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC)?;
-            add_watch(&fd, with_suffix(file, "-wal"), WatchFlags::MODIFY | WatchFlags::DELETE_SELF)?;
-            // Also watch for replacement of the database, because the new one has a different WAL.
-            add_watch(&fd, file, WatchFlags::ATTRIB | WatchFlags::MOVE_SELF)?;
-            AsyncFd::with_interest(fd, Interest::READABLE)
-        };
-        Self { inotify: watch().ok(), polls: AtomicUsize::new(0) }
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    pub(crate) fn watch(file: &Path) -> Self {
-        let _ = with_suffix(file, "-wal");
-        Self { polls: AtomicUsize::new(0) }
+        Self { writes: Writes::watch(file), polls: 0 }
     }
 
     /// Waits for a commit or for the next poll time.
-    pub(crate) async fn next(&self) {
-        #[cfg(target_os = "linux")]
-        if let Some(inotify) = &self.inotify {
-            let polls = self.polls.load(Ordering::Relaxed).min(POLL_DELAYS.len() - 1);
-            tokio::select! {
-                ready = inotify.readable() => if let Ok(mut guard) = ready {
-                    let mut bytes = [0; 4096];
-                    while rustix::io::read(inotify.get_ref(), &mut bytes).is_ok_and(|read| read > 0) {}
-                    guard.clear_ready();
-                    self.polls.store(0, Ordering::Relaxed);
-                },
-                () = tokio::time::sleep(POLL_DELAYS[polls]) => self.polls.store(polls + 1, Ordering::Relaxed),
+    pub(crate) async fn next(&mut self) {
+        if let Some(writes) = &self.writes {
+            let delay = POLL_DELAYS[usize::from(self.polls).min(POLL_DELAYS.len() - 1)];
+            if tokio::time::timeout(delay, writes.next()).await.is_ok() {
+                self.polls = 0;
+                return;
             }
-            return;
+        } else {
+            let delay = FIRST_POLL.saturating_mul(2_u32.saturating_pow(self.polls.into()));
+            tokio::time::sleep(delay.min(POLL_INTERVAL)).await;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        self.polls = self.polls.saturating_add(1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_death_wakes_the_waiter_once() {
+        let home = tempfile::tempdir().unwrap();
+        let dir = RunDir::open(&home.path().join("db"), None).unwrap();
+        let (client, mut deaths) = (dir.register().unwrap(), DeathWatch::default());
+        let clients = [client.id.clone()];
+        assert!(!deaths.watch(&dir, &clients));
+        assert!(tokio::time::timeout(PROBE_INTERVAL * 2, deaths.any()).await.is_err(), "it is alive");
+        drop(client);
+        tokio::time::timeout(Duration::from_secs(20), deaths.any()).await.expect("it is dead");
+        assert!(deaths.watch(&dir, &clients));
+        assert!(!deaths.watch(&dir, &clients));
+        assert!(
+            tokio::time::timeout(PROBE_INTERVAL * 2, deaths.any()).await.is_err(),
+            "the waiter would spin"
+        );
     }
 }

@@ -8,7 +8,7 @@ use crate::conn::retry::Cancelled;
 use crate::error::Result;
 use crate::state::db::Db;
 
-/// Maximum number of liveness FIFOs that one waiter watches. A timer covers the rest.
+/// Maximum number of liveness files that one waiter watches. A timer covers the rest.
 const MAX_WATCHED: usize = 8;
 /// The result of one poll by a waiter.
 #[derive(Debug)]

@@ -111,7 +111,17 @@ async fn run_role() {
             send_to_parent(&format!("{} {}", store.created(), grant.token));
             recv_from_parent();
         }
+        // Holds a lock, passes its liveness handle to a child that waits for the end of the input, and exits.
+        "bequeath" => {
+            let store = open(path);
+            acquire(&store, &claim("a", QueuePolicy::Any)).await;
+            let mut heir = std::process::Command::new(std::env::current_exe().unwrap());
+            heir.args(std::env::args().skip(1)).env("LEASEHOLD_TEST_PART", "idle\n-");
+            drop(heir.stderr(store.anchor().await.unwrap().unwrap()).spawn().unwrap());
+        }
+        "idle" => drop(recv_from_parent()),
         // Forks with the store open. Both processes then wait for the end of their input.
+        #[cfg(unix)]
         "fork" => {
             let _store = open(path);
             #[expect(unsafe_code, reason = "std has no fork")]

@@ -6,8 +6,8 @@ use std::time::Duration;
 use leasehold_core::{Claim, Clock, LockDelay, LockMode, QueuePolicy, Release, ReleaseMode, State, Store};
 use leasehold_sqlite::SqliteStore;
 
-use crate::faults::{REBOOT, copy};
-use crate::support::{ChildProcess, LONG, acquire, claim, granted, name, open, sql, url};
+use crate::faults::copy;
+use crate::support::{ChildProcess, LONG, acquire, claim, granted, name, open, reboot, url};
 
 fn delayed(delay: Duration) -> LockDelay {
     LockDelay { delay, at_least: Duration::ZERO }
@@ -91,7 +91,7 @@ async fn reopen_after_reboot(path: &Path, claims: &[Claim], up: Duration, off: i
     }
     clock.advance(up);
     store.close().await.unwrap();
-    sql(path, REBOOT);
+    reboot(path);
     let clock = Clock::frozen();
     clock.step_wall(i64::try_from(up.as_micros()).unwrap() + off * 1_000_000);
     SqliteStore::open_with(&url(path), clock).unwrap()
@@ -146,10 +146,11 @@ async fn longer_cooldown_wins_after_a_reboot() {
     let mode = ReleaseMode::Closed { lasting: Duration::from_secs(3600), note: leasehold_core::Note::NONE };
     store.release(&cooldown.name, cooldown.id, mode).await.unwrap();
     store.close().await.unwrap();
-    sql(&path, REBOOT);
+    reboot(&path);
     assert!(is_about(left(&open(&path), "a").await, 3600));
 }
 
+#[cfg_attr(windows, ignore = "Windows does not let an open database be deleted")]
 #[tokio::test]
 async fn restored_copy_ends_only_the_leases_of_dead_holders() {
     let dir = tempfile::tempdir().unwrap();

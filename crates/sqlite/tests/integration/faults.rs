@@ -10,7 +10,7 @@ use leasehold_core::{
 use leasehold_sqlite::SqliteStore;
 
 use crate::opening::Mount;
-use crate::support::{ChildProcess, claim, granted, name, open, sql, url};
+use crate::support::{ChildProcess, claim, granted, liveness_files, name, open, reboot, sql, url};
 
 pub(crate) async fn renewed(
     store: &SqliteStore,
@@ -32,9 +32,6 @@ fn mark() -> Marker {
     }
 }
 
-/// Simulates a reboot by changing the stored boot ID.
-pub(crate) const REBOOT: &str = "UPDATE state SET boot = 'before'";
-
 #[tokio::test]
 async fn reboot_ends_claims_and_keeps_markers_and_cooldowns() {
     let dir = tempfile::tempdir().unwrap();
@@ -51,7 +48,7 @@ async fn reboot_ends_claims_and_keeps_markers_and_cooldowns() {
     assert_eq!(ledger.mark(&mark()).await.unwrap(), MarkerOutcome::Made);
     store.close().await.unwrap();
 
-    sql(&path, REBOOT);
+    reboot(&path);
     // The machine was off for half an hour, and its boot clock restarts.
     let clock = Clock::frozen();
     clock.step_wall(30 * 60 * 1_000_000);
@@ -75,7 +72,7 @@ async fn reboot_into_1970_extends_no_marker() {
     let store = SqliteStore::open_with(&url(&path), Clock::frozen()).unwrap();
     store.mark(&mark()).await.unwrap();
     store.close().await.unwrap();
-    sql(&path, REBOOT);
+    reboot(&path);
     let clock = Clock::frozen();
     clock.step_wall(-1_700_000_000_000_000);
     let store = SqliteStore::open_with(&url(&path), clock).unwrap();
@@ -94,7 +91,8 @@ async fn tokens_increase_across_a_power_cut_and_a_clock_reset() {
     let last = granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap()).token;
     store.close().await.unwrap();
     // Simulate a power cut that loses all non-durable commits and resets the wall clock.
-    sql(&path, &format!("{REBOOT}, last = 1"));
+    reboot(&path);
+    sql(&path, "UPDATE state SET last = 1");
     clock.step_wall(-1_700_000_000_000_000);
     let store = SqliteStore::open_with(&url(&path), clock).unwrap();
     let next = granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap()).token;
@@ -119,6 +117,7 @@ async fn use_by_another_kernel_fails_every_operation() {
     }
 }
 
+#[cfg_attr(windows, ignore = "Windows does not let an open database be deleted")]
 #[tokio::test]
 async fn replacing_the_file_loses_its_leases() {
     let dir = tempfile::tempdir().unwrap();
@@ -144,6 +143,7 @@ async fn replacing_the_file_loses_its_leases() {
     other.kill();
 }
 
+#[cfg_attr(windows, ignore = "Windows does not let an open database be deleted")]
 #[tokio::test]
 async fn removing_the_file_loses_its_leases() {
     let dir = tempfile::tempdir().unwrap();
@@ -189,7 +189,9 @@ async fn deleting_the_run_directory_frees_no_lease() {
     let path = dir.path().join("locks.db");
     let mut holder = ChildProcess::start("hold", &[path.to_str().unwrap()]);
     holder.recv();
-    std::fs::remove_dir_all(dir.path().join("locks.db-run")).unwrap();
+    liveness_files(&path).into_iter().try_for_each(std::fs::remove_file).unwrap();
+    // Older versions of Windows keep the name of a deleted file until it is closed.
+    assert!(std::fs::remove_dir_all(dir.path().join("locks.db-run")).is_ok() || cfg!(windows));
     let store = open(&path);
     let busy = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap();
     assert!(matches!(busy.state, State::Waiting { .. }), "the holder is still alive: {busy:?}");

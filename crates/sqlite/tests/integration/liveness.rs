@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold_core::{ClaimId, Clock, QueuePolicy, Release, ReleaseMode, State, Store};
+use leasehold_core::{Claim, ClaimId, Clock, QueuePolicy, Release, ReleaseMode, State, Store};
+use leasehold_sqlite::SqliteStore;
 
 use crate::support::{ChildProcess, claim, granted, name, open};
 
@@ -81,6 +82,7 @@ async fn detached_lease_outlives_its_process_and_is_released_by_id() {
     granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
 }
 
+#[cfg(unix)]
 #[tokio::test]
 async fn frozen_waiter_with_a_full_socket_blocks_nobody_and_is_woken() {
     let dir = tempfile::tempdir().unwrap();
@@ -112,4 +114,60 @@ async fn frozen_waiter_with_a_full_socket_blocks_nobody_and_is_woken() {
     other.signal(rustix::process::Signal::CONT);
     other.recv();
     other.kill();
+}
+
+/// Checks that `mine` has to wait, and that it is woken and granted after `end`.
+async fn waits_until(store: &SqliteStore, mine: &Claim, end: impl FnOnce()) {
+    let status = store.claim(mine).await.unwrap();
+    assert!(matches!(status.state, State::Waiting { .. }), "{status:?}");
+    let mut wait = std::pin::pin!(store.changed(&mine.name, &status.cursor));
+    assert!(
+        tokio::time::timeout(Duration::from_millis(100), &mut wait).await.is_err(),
+        "nothing has changed"
+    );
+    end();
+    tokio::time::timeout(Duration::from_secs(10), wait).await.expect("the waiter is woken").unwrap();
+    granted(&store.claim(mine).await.unwrap());
+}
+
+#[tokio::test]
+async fn a_child_with_the_liveness_handle_keeps_the_lease_of_its_dead_parent() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
+    let mut parent = ChildProcess::start("bequeath", &[path.to_str().unwrap()]);
+    assert!(parent.child.wait().unwrap().success());
+    // Dropping the parent closes the input of its child.
+    waits_until(&open(&path), &claim("a", QueuePolicy::Any), || drop(parent)).await;
+}
+
+#[tokio::test]
+async fn a_release_wakes_a_waiter_whose_path_is_too_long_for_a_socket() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("d".repeat(150)).join("f".repeat(150));
+    std::fs::create_dir(path.parent().unwrap()).unwrap();
+    let mut other = ChildProcess::start("read", &[path.to_str().unwrap()]);
+    other.recv();
+    waits_until(&open(&path), &claim("a", QueuePolicy::Any), || other.send("go")).await;
+    other.kill();
+}
+
+/// A native build locks a FIFO, and a portable build a plain file.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn both_kinds_of_liveness_file_are_understood() {
+    use rustix::fs::{CWD, FileType, Mode, mknodat};
+
+    for kind in [FileType::Fifo, FileType::RegularFile] {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("locks.db");
+        let mut holder = ChildProcess::start("hold", &[path.to_str().unwrap()]);
+        holder.recv();
+        holder.kill();
+        let file = crate::support::liveness_files(&path).remove(0);
+        std::fs::remove_file(&file).unwrap();
+        mknodat(CWD, &file, kind, Mode::RWXU, 0).unwrap();
+        let life = std::fs::File::options().read(true).write(true).open(file).unwrap();
+        life.lock().unwrap();
+        waits_until(&open(&path), &claim("a", QueuePolicy::Any), || drop(life)).await;
+    }
 }

@@ -5,10 +5,12 @@ mod batches;
 mod child;
 mod cooldowns;
 mod faults;
-#[cfg(target_os = "linux")]
+#[cfg(unix)]
 mod file_locks;
 mod history;
 mod liveness;
 mod opening;
 mod support;
 mod upgrades;
+#[cfg(windows)]
+mod windows;

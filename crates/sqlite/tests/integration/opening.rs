@@ -1,5 +1,6 @@
 //! Opening the database: which files are rejected, which are created, and by which process.
 
+#[cfg(unix)]
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
@@ -71,6 +72,7 @@ const BAD_FILES: &[BadFile] = &[
         code: Code::NEWER_SCHEMA,
         kind: StoreErrorKind::Protocol,
     },
+    #[cfg(unix)]
     BadFile {
         description: "a symbolic link",
         make: |path| {
@@ -80,6 +82,7 @@ const BAD_FILES: &[BadFile] = &[
         code: Code::DENIED,
         kind: StoreErrorKind::Denied,
     },
+    #[cfg(unix)]
     BadFile {
         description: "a world-writable file",
         make: |path| {
@@ -130,13 +133,13 @@ fn a_missing_directory_is_an_error_with_a_hint() {
     let dir = tempfile::tempdir().unwrap();
     let error = SqliteStore::open(&url(&dir.path().join("no/such/locks.db"))).unwrap_err();
     assert!(error.is_retryable(), "it may be mounted later: {error}");
-    assert!(error.help().unwrap().contains("mkdir -p"), "{error}");
+    assert!(error.help().unwrap().contains(if cfg!(windows) { "mkdir " } else { "mkdir -p" }), "{error}");
 }
 
 #[test]
 fn file_is_created_once_and_private() {
     let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("a b?c#d%20é.db");
+    let path = dir.path().join(if cfg!(windows) { "a b#d%20é.db" } else { "a b?c#d%20é.db" });
     let text = path.to_str().unwrap().replace('%', "%25").replace('?', "%3f");
     let url = format!("sqlite:{text}").parse().unwrap();
     let store = SqliteStore::open(&url).unwrap();
@@ -145,12 +148,14 @@ fn file_is_created_once_and_private() {
     assert!(!SqliteStore::open(&url).unwrap().created());
     for entry in std::fs::read_dir(dir.path()).unwrap() {
         let entry = entry.unwrap();
+        #[cfg(unix)]
         assert_eq!(entry.metadata().unwrap().mode() & 0o077, 0, "{entry:?}");
         assert!(!entry.file_name().to_str().unwrap().ends_with(".new"), "{entry:?} was left behind");
     }
     assert_eq!(store.to_string(), format!("sqlite:{}", path.display()));
 }
 
+#[cfg(unix)]
 #[tokio::test]
 async fn group_option_applies_to_all_files() {
     let gid = 54_321;
@@ -178,8 +183,8 @@ async fn group_option_applies_to_all_files() {
             }
         }
     }
-    // The database, -wal, -shm and the -run directory, which holds the reserve file and one client's FIFO and
-    // socket.
+    // The database, -wal, -shm and the -run directory, which holds the reserve file and one client's liveness file
+    // and socket.
     assert_eq!(seen, 7);
     // A client without the option can share the file. One that names a different group is denied.
     SqliteStore::open(&url(&path)).unwrap();
@@ -212,9 +217,11 @@ fn one_of_fifty_processes_creates_the_file() {
     tokens.dedup();
     assert_eq!(tokens.len(), 50, "each process must get its own token");
     racers.into_iter().for_each(ChildProcess::expect_success);
-    let left: Vec<_> = std::fs::read_dir(dir.path().join("locks.db-run")).unwrap().flatten().collect();
+    let permanent: &[&str] = if cfg!(windows) { &["lock", "reserve"] } else { &["reserve"] };
+    let mut left: Vec<_> = std::fs::read_dir(dir.path().join("locks.db-run")).unwrap().flatten().collect();
+    left.sort_by_key(std::fs::DirEntry::file_name);
     assert!(
-        left.len() == 1 && left[0].file_name() == "reserve",
+        left.iter().map(std::fs::DirEntry::file_name).eq(permanent.iter().copied()),
         "exited clients must leave no files: {left:?}"
     );
 }

@@ -1,7 +1,7 @@
 //! Shared test helpers: claims, and child processes that re-execute this test binary.
 
 use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
@@ -59,6 +59,22 @@ pub(crate) fn sql(path: &Path, text: &str) {
     let mut other = ChildProcess::start("sql", &[path.to_str().unwrap(), &text.replace('\n', "\t")]);
     assert_eq!(other.recv(), "done");
     other.expect_success();
+}
+
+/// Returns the liveness files of the database's clients.
+pub(crate) fn liveness_files(path: &Path) -> Vec<PathBuf> {
+    let files =
+        std::fs::read_dir(format!("{}-run", path.display())).unwrap().map(|entry| entry.unwrap().path());
+    files.filter(|file| file.extension().is_some_and(|extension| extension == "life")).collect()
+}
+
+/// Simulates a reboot by changing the stored boot ID. Windows also checks that no liveness file is held.
+pub(crate) fn reboot(path: &Path) {
+    sql(path, "UPDATE state SET boot = 'before'");
+    for file in liveness_files(path).into_iter().filter(|_| cfg!(windows)) {
+        std::fs::rename(&file, file.with_extension("old")).unwrap();
+        std::fs::write(file, "").unwrap();
+    }
 }
 
 /// Opens a plain SQLite connection, as another program would.
@@ -122,6 +138,7 @@ impl ChildProcess {
         writeln!(self.input, "{line}").unwrap();
     }
 
+    #[cfg(unix)]
     pub(crate) fn signal(&self, signal: rustix::process::Signal) {
         rustix::process::kill_process(rustix::process::Pid::from_child(&self.child), signal).unwrap();
     }

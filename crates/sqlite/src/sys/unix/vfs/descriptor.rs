@@ -18,7 +18,8 @@ use std::{io, ptr};
 
 use rusqlite::ffi;
 
-use crate::conn::vfs::Status;
+use crate::sys::unix::vfs::Status;
+use crate::sys::unix::{F_OFD_GETLK, F_OFD_SETLK, keep_from_children};
 
 /// A range of bytes to lock.
 #[derive(Clone, Copy)]
@@ -36,6 +37,17 @@ pub(super) enum Lock {
     None,
     Shared,
     Exclusive,
+}
+
+impl Lock {
+    /// The type of the constants differs between platforms.
+    fn code(self) -> c_short {
+        (match self {
+            Self::None => libc::F_UNLCK,
+            Self::Shared => libc::F_RDLCK,
+            Self::Exclusive => libc::F_WRLCK,
+        }) as c_short
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -101,30 +113,24 @@ pub(crate) fn close_in_forked_children() {
 
 /// Returns false if the kernel rejects OFD locks, as Linux before 3.15 and some emulators do.
 pub(super) fn has_ofd_locks() -> bool {
-    let probe = File::open("/").and_then(|root| fcntl(&root, libc::F_OFD_GETLK, Lock::Shared, Bytes::ALL));
-    !probe.is_err_and(|error| error.raw_os_error() == Some(libc::EINVAL))
+    let probe = File::open("/").and_then(|root| fcntl(&root, F_OFD_GETLK, Lock::Shared, Bytes::ALL));
+    !probe
+        .is_err_and(|error| matches!(error.raw_os_error(), Some(libc::EINVAL | libc::ENOTTY | libc::ENOTSUP)))
 }
 
 /// Runs a lock command, and returns the kind of lock that the kernel left in the request.
 fn fcntl(file: &File, command: c_int, lock: Lock, bytes: Bytes) -> io::Result<Lock> {
     // SAFETY: the structure holds only integers. Its fields differ between platforms.
     let mut request: libc::flock = unsafe { mem::zeroed() };
-    request.l_type = match lock {
-        Lock::None => libc::F_UNLCK,
-        Lock::Shared => libc::F_RDLCK,
-        Lock::Exclusive => libc::F_WRLCK,
-    } as c_short;
+    request.l_type = lock.code();
     request.l_whence = libc::SEEK_SET as c_short;
     (request.l_start, request.l_len) = (libc::off_t::from(bytes.start), libc::off_t::from(bytes.count));
     // SAFETY: the descriptor is open, and the lock commands take a pointer to a `flock`.
     if unsafe { libc::fcntl(file.as_raw_fd(), command, &raw mut request) } != 0 {
         return Err(io::Error::last_os_error());
     }
-    Ok(match c_int::from(request.l_type) {
-        libc::F_UNLCK => Lock::None,
-        libc::F_RDLCK => Lock::Shared,
-        _ => Lock::Exclusive,
-    })
+    let found = [Lock::None, Lock::Shared].into_iter().find(|lock| lock.code() == request.l_type);
+    Ok(found.unwrap_or(Lock::Exclusive))
 }
 
 /// An open file whose locks are its own. Dropping it releases them.
@@ -166,7 +172,7 @@ impl Descriptor {
 
     /// Changes the lock on `bytes` without waiting.
     pub(super) fn set(&self, lock: Lock, bytes: Bytes) -> Status {
-        match fcntl(&self.file, libc::F_OFD_SETLK, lock, bytes).map_err(|error| error.raw_os_error()) {
+        match fcntl(&self.file, F_OFD_SETLK, lock, bytes).map_err(|error| error.raw_os_error()) {
             Ok(_) => Ok(()),
             Err(Some(libc::EAGAIN | libc::EACCES | libc::EINTR | libc::ENOLCK)) => Err(ffi::SQLITE_BUSY),
             Err(_) => Err(ffi::SQLITE_IOERR_LOCK),
@@ -175,7 +181,7 @@ impl Descriptor {
 
     /// Returns the kind of a lock that anyone else has on `bytes`.
     pub(super) fn held_by_others(&self, bytes: Bytes) -> Status<Lock> {
-        fcntl(&self.file, libc::F_OFD_GETLK, Lock::Exclusive, bytes).or(Err(ffi::SQLITE_IOERR_LOCK))
+        fcntl(&self.file, F_OFD_GETLK, Lock::Exclusive, bytes).or(Err(ffi::SQLITE_IOERR_LOCK))
     }
 
     /// Maps a part of the file as shared memory.
@@ -189,7 +195,7 @@ impl Descriptor {
             return Err(io::Error::last_os_error());
         }
         // SAFETY: a child has no thread that uses the mapping. If this fails, the child merely inherits it.
-        unsafe { libc::madvise(address, length, libc::MADV_DONTFORK) };
+        unsafe { keep_from_children(address, length) };
         Ok(Mapping { address, length })
     }
 }
@@ -203,7 +209,7 @@ impl Drop for Descriptor {
         pool.used.retain(|fd| *fd != file.as_raw_fd());
         pool.unused.extend(unlocked.then_some((self.key, file)));
         pool.unused.retain(|(_, file)| {
-            let lock = fcntl(file, libc::F_OFD_GETLK, Lock::Exclusive, Bytes::ALL);
+            let lock = fcntl(file, F_OFD_GETLK, Lock::Exclusive, Bytes::ALL);
             lock.is_ok_and(|lock| lock != Lock::None) && file.metadata().is_ok_and(|found| found.nlink() > 0)
         });
     }

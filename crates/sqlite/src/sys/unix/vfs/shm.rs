@@ -8,8 +8,8 @@ use std::ptr;
 
 use rusqlite::ffi;
 
-use crate::conn::vfs::Status;
-use crate::conn::vfs::descriptor::{Access, Bytes, Descriptor, Lock, Mapping, page_size};
+use crate::sys::unix::vfs::Status;
+use crate::sys::unix::vfs::descriptor::{Access, Bytes, Descriptor, Lock, Mapping, page_size};
 
 /// The first of the eight lock bytes in SQLite's WAL-index format.
 const FIRST_LOCK: c_int = 120;

@@ -3,7 +3,10 @@
 use rusqlite::{Connection, OpenFlags};
 
 use super::*;
-use crate::error::is_busy;
+
+fn is_busy(error: &rusqlite::Error) -> bool {
+    error.sqlite_error_code() == Some(rusqlite::ErrorCode::DatabaseBusy)
+}
 
 /// Runs `test` with two connections to a new database, for each pairing with this VFS.
 fn with_pairs(journal_mode: &str, test: impl Fn(&Path, Connection, Connection)) {
@@ -46,7 +49,7 @@ fn lock_levels_conflict() {
 #[test]
 fn a_long_wal_is_shared_and_only_its_last_user_deletes_it() {
     with_pairs("WAL", |path, reader, writer| {
-        let size = |suffix| crate::config::with_suffix(path, suffix).metadata().map(|found| found.len()).ok();
+        let size = |suffix| crate::sys::with_suffix(path, suffix).metadata().map(|found| found.len()).ok();
         reader.execute_batch("BEGIN").unwrap();
         assert_eq!(count(&reader), Ok(0));
         writer.execute_batch("INSERT INTO t VALUES (zeroblob(18000000))").unwrap();

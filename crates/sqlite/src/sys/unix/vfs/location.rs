@@ -8,11 +8,11 @@ use std::ffi::c_int;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use crate::config::with_suffix;
-use crate::conn::vfs::Status;
-use crate::conn::vfs::database::SHARED;
-use crate::conn::vfs::descriptor::{Access, Bytes, Descriptor, Lock};
-use crate::conn::vfs::shm::IN_USE;
+use crate::sys::unix::vfs::Status;
+use crate::sys::unix::vfs::database::SHARED;
+use crate::sys::unix::vfs::descriptor::{Access, Bytes, Descriptor, Lock};
+use crate::sys::unix::vfs::shm::IN_USE;
+use crate::sys::with_suffix;
 
 /// One byte for each location, after the bytes that SQLite locks. Clients of all versions must agree on these.
 const LOCATIONS: Bytes = Bytes { start: 0x4000_1000, count: 0x3fff_0000 };

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 
 use rusqlite::ffi::{self, SQLITE_LOCK_NONE, SQLITE_LOCK_PENDING, SQLITE_LOCK_RESERVED, SQLITE_LOCK_SHARED};
 
-use crate::config::with_suffix;
-use crate::conn::vfs::Status;
-use crate::conn::vfs::descriptor::{Access, Bytes, Descriptor, Lock};
-use crate::conn::vfs::shm::Shm;
+use crate::sys::unix::vfs::Status;
+use crate::sys::unix::vfs::descriptor::{Access, Bytes, Descriptor, Lock};
+use crate::sys::unix::vfs::shm::Shm;
+use crate::sys::with_suffix;
 
 // The lock-byte page of SQLite's file format.
 const PENDING: Bytes = Bytes { start: 0x4000_0000, count: 1 };
