@@ -169,7 +169,7 @@ pub(crate) fn failure(error: &Error, effect: &str, during_run: bool) -> Failure 
         let reason = match &error.detail {
             Some(ErrorDetail::Connection { reason }) => reason,
             Some(ErrorDetail::NoMajority { summary, nodes }) => {
-                failure.message = StoreError::clone(error).saying(summary).to_string();
+                failure.message = StoreError::clone(error).with_message(summary).to_string();
                 failure = failure.row("nodes", format_node_errors(nodes));
                 summary
             }

@@ -30,7 +30,7 @@ pub(crate) fn scratch_copy(choice: &StoreChoice, path: &Path) -> Result<(StoreCh
             StoreErrorKind::Denied
         };
         StoreError::new(kind, Op::Open, choice)
-            .saying(format!("cannot create a file in {}: {}", parent.display(), error.kind()))
+            .with_message(format!("cannot create a file in {}: {}", parent.display(), error.kind()))
             .help("the directory must be writable by the user who takes the locks")
     })?;
     let mut choice = choice.clone();

@@ -288,6 +288,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(leasehold_portable, ignore = "Linux only: the journal")]
     fn journal_entry_has_lease_fields_and_uses_a_memfd_if_large() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("socket");

@@ -242,7 +242,7 @@ impl<'a> Bookkeeper<'a> {
             Err(Error::Lost(lost)) if lost.reason == LostReason::Expired && self.kept_for_marker.get() => {
                 let store = self.plan.store.to_string();
                 let error = StoreError::new(StoreErrorKind::Unavailable, Op::Release, &store);
-                Err(error.saying("it expired while the marker was being updated").into())
+                Err(error.with_message("it expired while the marker was being updated").into())
             }
             released => released,
         }

@@ -33,7 +33,7 @@ pub(crate) async fn within<T>(
         )
     };
     let error = StoreError::new(StoreErrorKind::Unavailable, Op::Claim, &plan.store).about(&plan.name);
-    Err(last_outage().unwrap_or_else(|| error.saying(message).help(help).into()))
+    Err(last_outage().unwrap_or_else(|| error.with_message(message).help(help).into()))
 }
 
 /// Runs `work`, and fails as an outage if the store is silent at the end of a wait that began at `start`.

@@ -46,13 +46,13 @@ fn kinfo(pid: i32) -> Option<KinfoProc> {
 
 pub(super) fn find(pid: i32) -> Option<Process> {
     let info = kinfo(pid)?;
-    let libc::timeval { tv_sec, tv_usec } = info.p_starttime;
+    let libc::timeval { tv_sec, tv_usec, .. } = info.p_starttime;
     Some(Process {
         parent: info.e_ppid,
         group: info.e_pgid,
         // SAFETY: the call takes and returns integers only.
         session: unsafe { libc::getsid(pid) }.max(0),
-        state: match info.p_stat.into() {
+        state: match u32::from(info.p_stat) {
             libc::SSTOP => State::Stopped,
             libc::SZOMB => State::Zombie,
             _ => State::Running,
@@ -81,7 +81,7 @@ fn list(call: unsafe extern "C" fn(i32, *mut c_void, c_int) -> c_int, id: i32) -
     // SAFETY: without a buffer, the call returns the number of all processes, with some to spare. With one, it writes
     // at most that many bytes, and returns the number of pids.
     unsafe {
-        let mut pids = vec![0; usize::try_from(call(id, null_mut(), 0)).unwrap_or(0)];
+        let mut pids = vec![0_i32; usize::try_from(call(id, null_mut(), 0)).unwrap_or(0)];
         let size = c_int::try_from(size_of_val(&pids[..])).unwrap_or(0);
         let count = call(id, pids.as_mut_ptr().cast(), size);
         pids.truncate(usize::try_from(count).unwrap_or(0));
@@ -92,10 +92,16 @@ fn list(call: unsafe extern "C" fn(i32, *mut c_void, c_int) -> c_int, id: i32) -
 /// Returns the file that a process executes.
 pub(crate) fn executable(pid: i32) -> Option<PathBuf> {
     const SIZE: u32 = libc::PROC_PIDPATHINFO_MAXSIZE.cast_unsigned();
-    let mut path = [0; SIZE as usize];
+    let mut path = [0_u8; SIZE as usize];
     // SAFETY: the call writes at most `SIZE` bytes, and returns the length of the path, or 0.
     let length = usize::try_from(unsafe { libc::proc_pidpath(pid, path.as_mut_ptr().cast(), SIZE) }).ok()?;
     (length > 0).then(|| OsStr::from_bytes(&path[..length]).into())
+}
+
+/// Returns this process's descriptors, except for the standard streams. Socket calls reject the other kinds without I/O.
+pub(super) fn sockets() -> impl Iterator<Item = i32> {
+    let descriptors = std::fs::read_dir("/dev/fd").into_iter().flatten().flatten();
+    descriptors.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).filter(|number| *number > 2)
 }
 
 /// Names the calling thread. `ps` shows the arguments, which tell the helper processes apart.

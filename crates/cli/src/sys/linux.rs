@@ -105,7 +105,7 @@ pub(crate) fn kill_on_event(file: BorrowedFd<'_>, kill_target: KillTarget) -> io
 
 /// Returns the time since any TCP connection of this process last received data; `None` before the first byte.
 pub(crate) fn tcp_idle_time() -> Option<Duration> {
-    proc_files::sockets().filter_map(idle_time).min()
+    super::procfs::sockets().filter_map(idle_time).min()
 }
 
 fn idle_time(descriptor: i32) -> Option<Duration> {

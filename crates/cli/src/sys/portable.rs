@@ -130,15 +130,12 @@ pub(crate) fn tcp_idle_time() -> Option<Duration> {
     /// The count of each descriptor, and when it was first seen.
     static SEEN: Mutex<BTreeMap<i32, (u64, BootTime)>> = Mutex::new(BTreeMap::new());
     let (mut seen, now) = (SEEN.lock().unwrap_or_else(PoisonError::into_inner), Clock::system().now());
-    let descriptors = std::fs::read_dir("/dev/fd").into_iter().flatten().flatten();
-    let numbers = descriptors.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     let look = |number: i32| {
         let count = ffi::tcp_counter(number, kernel::RECEIVED_BYTES).filter(|count| *count > 0)?;
         let unchanged = seen.get(&number).copied().filter(|(before, _)| *before == count);
         Some((number, unchanged.unwrap_or((count, now))))
     };
-    // Standard input and output may be sockets, but not to the store.
-    *seen = numbers.filter(|number| *number > 2).filter_map(look).collect();
+    *seen = kernel::sockets().filter_map(look).collect();
     seen.values().map(|(_, at)| now.since(*at)).min()
 }
 

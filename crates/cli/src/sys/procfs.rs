@@ -91,6 +91,15 @@ pub(crate) fn executable(pid: i32) -> Option<PathBuf> {
     fs::read_link(namespace::directory(pid)?.join("exe")).ok()
 }
 
+/// Returns this process's sockets, except for the standard streams.
+pub(super) fn sockets() -> impl Iterator<Item = i32> {
+    let descriptors = fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
+    // Sockets only: no call here may touch the file of a store that hangs.
+    let is_socket = |link: PathBuf| link.as_os_str().as_encoded_bytes().starts_with(b"socket:");
+    let sockets = descriptors.filter(move |entry| fs::read_link(entry.path()).is_ok_and(is_socket));
+    sockets.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).filter(|number| *number > 2)
+}
+
 /// Names this process. Otherwise `ps` would show a helper process as `exe`.
 pub(crate) fn set_own_name(name: &CStr) {
     let _ = rustix::thread::set_name(name);

@@ -1,4 +1,4 @@
-//! What `/proc` shows beyond the process table: threads, blocked signals, descriptors and cgroups.
+//! What `/proc` shows beyond the process table: threads, blocked signals and cgroups.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -29,15 +29,6 @@ pub(crate) fn awaits(pid: i32, signal: i32) -> bool {
 pub(crate) fn first_argument(pid: i32) -> Option<PathBuf> {
     let arguments = fs::read(namespace::directory(pid)?.join("cmdline")).ok()?;
     String::from_utf8_lossy(&arguments).split('\0').next().map(PathBuf::from)
-}
-
-/// Returns this process's sockets, except for the standard streams.
-pub(super) fn sockets() -> impl Iterator<Item = i32> {
-    let descriptors = fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
-    // Sockets only: no call here may touch the file of a store that hangs.
-    let is_socket = |link: PathBuf| link.as_os_str().as_encoded_bytes().starts_with(b"socket:");
-    let sockets = descriptors.filter(move |entry| fs::read_link(entry.path()).is_ok_and(is_socket));
-    sockets.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).filter(|number| *number > 2)
 }
 
 /// Returns the directory that this process's cgroup v2 has under the first cgroup v2 mount.
