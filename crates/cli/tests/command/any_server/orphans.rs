@@ -7,6 +7,7 @@ use crate::any_store::lease_socket::{body, send};
 use crate::test_env::{Running, TestEnv, code, signal, stdout, wait_until};
 
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: the kill switch")]
 fn check_08_killing_run_and_guard_keeps_the_lock_until_the_ttl() {
     let Some(env) = TestEnv::any_server() else { return };
     let _cleanup = KillOnDrop(&env);

@@ -5,11 +5,15 @@ use serde_json::{Value, json};
 use super::guard::{alive, guard_of};
 use super::schema::check;
 use crate::test_env::{MAX_DELAY, Running, TestEnv, code, signal, stderr, stdout, timed, wait_until};
-use crate::tools::unshare;
+use crate::tools::{daemon, unshare};
 
-/// Leaves a process running in its own session until `stop_descendant` is called.
-const LEAVES_DESCENDANT: &str = "mkfifo pipe; setsid sh -c 'echo $$ > left; read line < pipe' > /dev/null 2>&1 & \
-    until [ -s left ]; do sleep 0.01; done; exit 4";
+/// Leaves a process running until `stop_descendant` is called.
+const LEAVES_DESCENDANT: &str = concat!(
+    "mkfifo pipe; ",
+    daemon!(),
+    "sh -c 'echo $$ > left; read line < pipe' > /dev/null 2>&1 & \
+    until [ -s left ]; do sleep 0.01; done; exit 4"
+);
 
 fn stop_descendant(env: &TestEnv) {
     std::fs::write(env.path("pipe"), "end\n").unwrap();
@@ -124,12 +128,9 @@ fn signals_reach_descendants() {
         }
         let running = env.start(&["--ttl", "5m", "--grace", "60s"], LEAVES_DESCENDANT);
         let descendants = descendants(&env);
-        let command = guard_of(&running).unwrap();
-        let children = || {
-            std::fs::read_to_string(format!("/proc/{command}/task/{command}/children")).unwrap_or_default()
-        };
-        let pids = || children().split_whitespace().map(|pid| pid.parse().unwrap()).collect::<Vec<u32>>();
-        wait_until("the command itself has ended", || alive(&pids()) == descendants);
+        wait_until("the command itself has ended", || {
+            !env.status("demo")["holders"][0]["leftovers"].is_null()
+        });
         let (output, took) = timed(|| {
             for name in signals {
                 running.signal(name);
@@ -159,6 +160,7 @@ fn descendants_are_counted_after_the_command_exits() {
 }
 
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: replacing a killed guard")]
 fn descendants_stay_guarded_after_the_guard_is_killed() {
     let env = TestEnv::new();
     let running = env.start(&[], LEAVES_DESCENDANT);
@@ -187,6 +189,7 @@ fn descendants_are_killed_on_lease_loss() {
 
 /// As in a container: PID 1 adopts and reaps orphans, and forwards signals.
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: running as process 1")]
 fn pid_1_reaps_orphans_and_forwards_signals() {
     let env = TestEnv::new();
     let script = "trap 'echo term > received; exit 3' TERM; \

@@ -9,17 +9,22 @@ use leasehold::Clock;
 use crate::test_env::{
     MAX_DELAY, Running, TestEnv, code, signal, split_traps, stderr, stdout, timed, wait_until,
 };
+use crate::tools::daemon;
 
 /// A command with a child, a grandchild that left its session, and one orphaned by a double fork. Their pids
 /// are written to the file `tree`.
-pub(crate) const TREE: &str = "\
+pub(crate) const TREE: &str = concat!(
+    "\
     me() { echo $1 >> tree; }; \
     sleep 600 & me $!; \
     setsid sh -c 'echo $$ >> tree; sleep 600 & echo $! >> tree; wait' & \
-    (setsid sh -c 'echo $$ >> tree; exec sleep 600' &) ; \
+    (",
+    daemon!(),
+    "sh -c 'echo $$ >> tree; exec sleep 600' &) ; \
     me $$; \
     until [ $(wc -l < tree) -ge 5 ]; do sleep 0.01; done; \
-    echo up > tree-ready; ";
+    echo up > tree-ready; "
+);
 const TREE_SIZE: usize = 5;
 
 /// Exits with 9 if any process in `tree` is alive. Zombies count as dead.
@@ -130,6 +135,7 @@ fn check_09_guard_kills_the_tree_of_a_frozen_run() {
 }
 
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: replacing a killed guard")]
 fn check_10_killed_guard_is_replaced_with_one_warning() {
     let env = TestEnv::new();
     let (running, tree) = start_tree(&env, &[], "until [ -e done ]; do sleep 0.02; done; exit 6");
@@ -152,6 +158,7 @@ fn check_10_killed_guard_is_replaced_with_one_warning() {
 }
 
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: replacing a killed guard")]
 fn check_10_replacement_guard_kills_the_command() {
     assert_replacement_guard_kills();
 }
@@ -159,6 +166,7 @@ fn check_10_replacement_guard_kills_the_command() {
 /// The session id is 0 when a container is entered from outside, or when init never created a session. A
 /// replacement guard must not exit in that case.
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: replacing a killed guard")]
 fn check_10_replacement_guard_works_with_session_id_0() {
     super::kill_points::in_pid_namespace(assert_replacement_guard_kills);
 }
@@ -181,6 +189,22 @@ fn assert_replacement_guard_kills() {
         let took = time_until("the command is dead", || alive(&pids).is_empty());
         assert!(took < Duration::from_secs(ttl), "{signal_name}: {took:?}");
     }
+}
+
+#[test]
+#[cfg(leasehold_portable)]
+fn check_10_without_a_subreaper_the_tree_dies_with_its_guard() {
+    let env = TestEnv::new();
+    let (running, tree) = start_tree(&env, &LONG_TTL, "wait");
+    let script = format!("{FAIL_IF_TREE_ALIVE} exit 0");
+    let waiter = Running::spawn(env.leasehold(["run", "demo", "-w30s", "--", "sh", "-c", &script]));
+    wait_until("the waiter is queued", || env.waiters("demo") == 1);
+    signal(guard_of(&running).unwrap(), "KILL");
+    let output = running.output();
+    assert_eq!(code(output.status), 137, "{output:?}");
+    assert!(stderr(&output).contains("cannot be replaced on this system; killing the command"), "{output:?}");
+    assert!(alive(&tree).is_empty());
+    assert_eq!(code(waiter.output().status), 0, "the waiter started before the tree was dead");
 }
 
 #[test]
@@ -254,6 +278,7 @@ fn cgroup_of(pid: u32) -> Option<std::path::PathBuf> {
 }
 
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: cgroups")]
 fn cgroup_kills_the_tree_after_the_guard_is_replaced() {
     let env = TestEnv::new();
     let (running, tree) = start_tree(&env, &[], "wait");
@@ -281,6 +306,7 @@ fn cgroup_kills_the_tree_after_the_guard_is_replaced() {
 }
 
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: cgroups")]
 fn released_descendants_leave_no_cgroup() {
     let env = TestEnv::new();
     let running = env.start(

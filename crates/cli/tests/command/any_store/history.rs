@@ -78,6 +78,7 @@ fn killed_run_is_recorded_as_failed_in_its_namespace() {
 }
 
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: the kill switch")]
 fn run_killed_with_its_guard_is_inferred_from_skips() {
     let env = TestEnv::new();
     let holder = env.start(&["--ttl", "6s"], "sleep 60");

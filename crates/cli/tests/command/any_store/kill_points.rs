@@ -8,7 +8,7 @@ use leasehold::Clock;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::test_env::{Running, TestEnv, code, stderr, stdout, wait_until};
-use crate::tools::unshare;
+use crate::tools::{daemon, unshare};
 
 /// How many kill points run concurrently. Each spends most of its time waiting.
 const CONCURRENCY: usize = 3;
@@ -16,14 +16,20 @@ const CONCURRENCY: usize = 3;
 /// The first holder's command. It has a child that leaves its session and one orphaned by a double fork; they
 /// may exit before or after it. It records its progress, and writes `violations` if the next holder has already
 /// started.
-pub(crate) const FIRST_SCRIPT: &str = "\
+pub(crate) const FIRST_SCRIPT: &str = concat!(
+    "\
     echo > began; \
     [ ! -e in ] || echo late > violations; \
-    setsid sleep $DESCENDANT_SECS & \
-    (setsid sh -c 'sleep $DESCENDANT_SECS; [ ! -e in ] || echo late > violations' &); \
+    ",
+    daemon!(),
+    "sleep $DESCENDANT_SECS & \
+    (",
+    daemon!(),
+    "sh -c 'sleep $DESCENDANT_SECS; [ ! -e in ] || echo late > violations' &); \
     sleep $COMMAND_SECS; \
     echo > ended; \
-    [ ! -e in ] || echo late > violations";
+    [ ! -e in ] || echo late > violations"
+);
 
 /// The next holder's command. It fails if a process of the first command is alive when it starts, or shortly
 /// after. It identifies processes by the token in their environment, which is unreadable for zombies.

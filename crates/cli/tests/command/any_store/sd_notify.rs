@@ -52,10 +52,15 @@ fn reports_readiness_status_and_watchdog() {
     wait_until("the environment is written", || env.read("env").contains("LEASE_TOKEN="));
     assert!(!env.read("env").contains("NOTIFY_SOCKET") && !env.read("env").contains("WATCHDOG_"));
 
-    // A socket in the abstract namespace.
-    let name = format!("leasehold-test-{}", leader.pid());
-    let second = listen(UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap());
-    let other = lead(&env, &format!("@{name}"));
+    // A socket in the abstract namespace, which only Linux has.
+    let (name, address) = if cfg!(leasehold_portable) {
+        (env.path("second").display().to_string(), SocketAddr::from_pathname(env.path("second")))
+    } else {
+        let name = format!("leasehold-test-{}", leader.pid());
+        (format!("@{name}"), SocketAddr::from_abstract_name(&name))
+    };
+    let second = listen(UnixDatagram::bind_addr(&address.unwrap()).unwrap());
+    let other = lead(&env, &name);
     let host = env.status("demo")["holders"][0]["host"].as_str().unwrap().to_owned();
     receive_until(&second, &format!("STATUS=standby, leader is {host}"));
     leader.signal("TERM");

@@ -160,6 +160,7 @@ fn the_caller_is_charged_for_the_cpu_time_of_the_command_on_sqlite() {
 }
 
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: running in a pid namespace")]
 fn no_zombie_is_left_under_a_process_1_that_does_not_reap_on_sqlite() {
     let Some(namespace) = unshare(&["--pid", "--fork", "--mount-proc"]).filter(|_| has("perl")) else {
         return;
@@ -175,6 +176,7 @@ fn no_zombie_is_left_under_a_process_1_that_does_not_reap_on_sqlite() {
 
 /// Without `--mount-proc`, the pids in `/proc` are those of the outer namespace.
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: running in a pid namespace")]
 fn as_process_1_it_forwards_signals_and_waits_for_descendants_on_sqlite() {
     for flags in [&["--mount-proc"][..], &[]] {
         let Some(namespace) = unshare(&[&["--pid", "--fork", "--kill-child"], flags].concat()) else {
@@ -196,6 +198,7 @@ fn as_process_1_it_forwards_signals_and_waits_for_descendants_on_sqlite() {
 }
 
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: running in a pid namespace")]
 fn as_process_1_a_leader_and_a_standby_reap_the_orphans_of_others_on_sqlite() {
     let flags = ["--pid", "--fork", "--kill-child", "--mount-proc"];
     let Some(namespace) = unshare(&flags) else { return };
@@ -236,6 +239,7 @@ fn without_subreapers_it_warns_once_and_guards_the_process_group_on_sqlite() {
 }
 
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: the check for /proc")]
 fn a_system_without_proc_is_named_on_sqlite() {
     let Some(namespace) = unshare(&["--mount"]) else { return };
     let fixture = fixture();

@@ -7,6 +7,7 @@ use crate::fixture::{Fixture, Kind, wait_until};
 const JOB: &str = "sleep 100 & echo $! > child; echo $$ > command; wait";
 
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: the kill switch")]
 fn the_process_group_dies_with_the_wrapper_and_its_guard_on_redis() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
     let wrapper = spawn(&fixture, &["run", "job", "-c", JOB]);
@@ -16,6 +17,7 @@ fn the_process_group_dies_with_the_wrapper_and_its_guard_on_redis() {
 }
 
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: replacing a killed guard")]
 fn the_command_survives_its_guard_alone_and_dies_with_the_replacement_on_sqlite() {
     let fixture = Fixture::sqlite();
     let wrapper = spawn(&fixture, &["run", "job", "-c", JOB]);
@@ -45,7 +47,10 @@ fn guard_releases_all_locks_after_killing_the_tree(kind: Kind) {
     let job = "setsid sh -c 'echo $$ > escaped; exec sleep 100' & wait";
     let wrapper = spawn(&fixture, &["run", "a", "--also", "b", "--ttl", "5m", "-c", job]);
     pid_in(&fixture, "escaped");
-    let waiter = spawn(&fixture, &["run", "b", "--wait", "40s", "-c", "! kill -0 $(cat escaped)"]);
+    let waiter = spawn(
+        &fixture,
+        &["run", "b", "--wait", "40s", "-c", "! grep -qs ') [^ZX] ' /proc/$(cat escaped)/stat"],
+    );
     wait_for_waiter(&fixture, "b");
     wrapper.signal("KILL");
     let finished = waiter.wait();
@@ -96,6 +101,7 @@ fn the_guard_keeps_the_cooldown_unless_failures_release_on_redis() {
 
 /// The kernel cuts a process name after 15 bytes, here in the middle of a character.
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: finding a daemon")]
 fn a_descendant_with_an_invalid_utf8_name_is_killed_on_sqlite() {
     let fixture = Fixture::sqlite();
     let command = "mkfifo pipe; setsid sh -c 'printf ежедневный > /proc/$$/comm; echo $$ > pid; read line < pipe' \

@@ -21,7 +21,7 @@ fn leftovers_of_a_failed_leader_are_stopped_before_the_standby_starts_on_sqlite(
                until [ -e fail ]; do sleep 0.02; done; exit 1";
     let leader = spawn(&fixture, &["lead", "svc", "--grace", "2s", "--backoff", "10m", "-c", job]);
     pid_in(&fixture, "helper");
-    let standby = standby(&fixture, "kill -0 $(cat helper) && touch overlap; true");
+    let standby = standby(&fixture, "grep -qs ') [^ZX] ' /proc/$(cat helper)/stat && touch overlap; true");
     std::fs::write(fixture.path("fail"), "").unwrap();
     assert_eq!(standby.wait().code, Some(0));
     assert!(fixture.path("asked").exists() && !fixture.path("overlap").exists());

@@ -15,6 +15,7 @@ fn run_with_shim(fixture: &Fixture, setup: &str, job: &str) -> Option<Process> {
 }
 
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: finding a daemon")]
 fn a_process_orphaned_during_the_kill_is_gone_before_the_release_on_redis() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
     let job = "setsid sh -c 'echo $$ > escaped; exec sleep 100' & echo $$ > command; wait";

@@ -60,7 +60,9 @@ fn assert_forwards(wrapper: &str, signals: &[(&str, &[&str])]) {
 
 #[test]
 fn by_default_only_signals_that_stop_the_command_reach_its_workers_on_sqlite() {
-    let to_main = ["HUP", "USR2", "ALRM", "RTMIN", "TTIN", "TSTP"].map(|signal| (signal, MAIN));
+    let mut to_main = ["HUP", "USR2", "ALRM", "TTIN", "TSTP"].map(|signal| (signal, MAIN)).to_vec();
+    // Only Linux has real-time signals.
+    to_main.extend(cfg!(not(leasehold_portable)).then_some(("RTMIN", MAIN)));
     let signals = [&to_main[..], &["WINCH", "QUIT", "TERM"].map(|signal| (signal, GROUP))].concat();
     for wrapper in ["run job", "lead job", "lead job --on-elected true"] {
         assert_forwards(wrapper, &signals);
@@ -107,11 +109,12 @@ fn a_service_is_not_stopped_by_a_job_control_signal_that_it_does_not_handle_on_s
     let fixture = Fixture::sqlite();
     let Some(wrapper) = start(&fixture, "lead job -- perl server.pl TSTP") else { return };
     wrapper.signal("TSTP");
-    wrapper.signal("RTMIN");
-    wait_for_recipients(&fixture, "RTMIN", MAIN);
+    // A signal with a higher number is not delivered first.
+    wrapper.signal("TTIN");
+    wait_for_recipients(&fixture, "TTIN", MAIN);
     assert_ne!(state(pid_in(&fixture, "main")), Some('T'));
     assert_eq!(finish(&fixture, wrapper).code, Some(0));
-    assert_eq!(fixture.read("received"), "main RTMIN\n");
+    assert_eq!(fixture.read("received"), "main TTIN\n");
 }
 
 #[test]
@@ -208,6 +211,7 @@ fn an_outage_cuts_a_requested_stop_short_and_warns_the_workers_on_redis() {
 }
 
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: replacing a killed guard")]
 fn the_scope_holds_after_the_guard_is_replaced_on_sqlite() {
     for (scope, expected) in [("main", MAIN), ("tree", TREE)] {
         let fixture = Fixture::sqlite();

@@ -186,6 +186,7 @@ fn a_guard_that_is_stopped_during_startup_is_resumed_on_sqlite() {
 }
 
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: the kill switch")]
 fn killing_wrapper_and_guard_spares_the_calling_script_on_sqlite() {
     let fixture = Fixture::sqlite();
     let script = format!("true | $LH run a -c '{IDLE}'; until [ -e done ]; do sleep 0.02; done; touch next");
