@@ -160,7 +160,7 @@ impl Buggified {
 
     fn unknown(&self, op: Op) -> Error {
         let error = StoreError::new(StoreErrorKind::Unavailable, op, self.to_string());
-        error.saying("the response was discarded").unknown().into()
+        error.with_message("the response was discarded").unknown().into()
     }
 }
 

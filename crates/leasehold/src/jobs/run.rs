@@ -316,7 +316,7 @@ async fn release(mut leases: Vec<Lease>, cooldown: Option<Duration>, note: &str)
 fn ran_twice_error(client: &Leasehold, lease: &Lease, by: &str) -> Error {
     StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, client.store())
         .about(lease.name())
-        .saying(format!("the work is done, but {by} had already marked it as done, so it ran twice"))
+        .with_message(format!("the work is done, but {by} had already marked it as done, so it ran twice"))
         .code(Code::LOST)
         .help("check for duplicate effects; a resource that checks fencing tokens would have rejected one of the runs")
         .into()
@@ -343,7 +343,7 @@ pub(super) fn marker_error(
     let why = lost.as_ref().map_or_else(String::new, |lost| format!("{lost}: "));
     let error = StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, client.store())
         .about(&attempt.name().within(client.namespace()).unwrap_or_else(|_| attempt.name().clone()))
-        .saying(format!("{what}: {why}{failed}"))
+        .with_message(format!("{what}: {why}{failed}"))
         .code(if lost.is_some() { Code::LOST } else { failed.code() })
         .help(help);
     if failed.outcome_unknown() { error.unknown() } else { error }.because(failed).into()

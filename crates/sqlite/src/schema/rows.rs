@@ -53,7 +53,7 @@ pub(crate) fn load(connection: &Connection, name: &LockName, id: Option<ClaimId>
         let mut query = connection.prepare_cached("SELECT until FROM tombstone WHERE id = ? AND name = ?")?;
         let mut rows = query.query(params![id.to_bytes(), name.as_str()])?;
         if let Some(row) = rows.next()? {
-            queue.tombstones.bury(id, from_sql(row.get(0)?));
+            queue.tombstones.insert(id, from_sql(row.get(0)?));
         }
     }
     Ok(queue)

@@ -53,7 +53,7 @@ impl Transaction<'_> {
             let release = queue.release(at.boot, id, ReleaseMode::Open);
             let all = std::mem::take(&mut queue.tombstones);
             for (other, until) in all.iter().filter(|(other, _)| *other != id) {
-                queue.tombstones.bury(other, until);
+                queue.tombstones.insert(other, until);
             }
             release
         })

@@ -139,7 +139,7 @@ impl<'a> Retries<'a> {
     fn timed_out(&self, limit: Duration) -> Error {
         let reason = self.last_error.as_deref().unwrap_or("no response");
         let error = StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, self.client.store());
-        error.saying(format!("{reason}; gave up after {}", exact(limit))).unknown().into()
+        error.with_message(format!("{reason}; gave up after {}", exact(limit))).unknown().into()
     }
 }
 
