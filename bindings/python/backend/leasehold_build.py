@@ -1,6 +1,7 @@
 """The build backend: maturin, after putting the `leasehold` executable into the wheel's scripts directory.
 
 maturin builds either a module or an executable. An entry point would not do, because the CLI executes itself again.
+There is no executable on Windows.
 The setting `profile` names a Cargo profile for both: `pip install --config-settings profile=dev .`
 """
 
@@ -18,8 +19,10 @@ Settings = dict[str, Any] | None
 SCRIPTS = Path("target/wheel-data/scripts")
 """Inside `tool.maturin.data` of pyproject.toml."""
 
-if sys.platform != "linux":
-    sys.exit("leasehold supports only Linux for now: install it in WSL or in a Linux container")
+PLATFORM: str = sys.platform
+
+if PLATFORM not in ("linux", "darwin", "win32"):
+    sys.exit(f"leasehold supports Linux, macOS and Windows, but not {PLATFORM}")
 if shutil.which("cargo") is None:
     sys.exit("building leasehold needs Rust: install it from https://rustup.rs")
 
@@ -35,6 +38,13 @@ def build_wheel(wheel_directory: str, config_settings: Settings = None, metadata
     """Builds the executable, and then the wheel."""
     settings = dict(config_settings or {})
     profile = ["--profile", settings.pop("profile", "release")]
+    if PLATFORM != "win32":
+        _build_executable(profile)
+    settings["maturin.build-args"] = [*maturin.get_maturin_pep517_args(settings), *profile]
+    return str(maturin.build_wheel(wheel_directory, settings, metadata_directory))
+
+
+def _build_executable(profile: list[str]) -> None:
     command = ["cargo", "build", "--locked", "--package", "leasehold-cli", *profile]
     build = subprocess.run(
         [*command, "--message-format", "json-render-diagnostics"], stdout=subprocess.PIPE, check=True
@@ -42,5 +52,3 @@ def build_wheel(wheel_directory: str, config_settings: Settings = None, metadata
     artifacts = [json.loads(line) for line in build.stdout.splitlines()]
     [executable] = [artifact["executable"] for artifact in artifacts if artifact.get("executable")]
     shutil.copy(executable, SCRIPTS)
-    settings["maturin.build-args"] = [*maturin.get_maturin_pep517_args(settings), *profile]
-    return str(maturin.build_wheel(wheel_directory, settings, metadata_directory))

@@ -22,7 +22,7 @@ def run(script, directory, **variables):
 
 @pytest.mark.parametrize(
     ("platform", "advice"),
-    [("win32", "WSL or in a Linux container"), ("darwin", "WSL or in a Linux container"), ("linux", "needs Rust")],
+    [("freebsd14", "supports Linux, macOS and Windows"), ("darwin", "needs Rust"), ("linux", "needs Rust")],
 )
 def test_a_build_that_cannot_work_stops_with_one_message(platform, advice, tmp_path):
     # The standard library must load for the real platform.
