@@ -65,9 +65,13 @@ def test_closing_all_descriptors_stops_the_old_client_and_spares_the_programs_fi
 ):
     script = f"""
         import pathlib
+        def sockets():
+            return {{fd for fd in range(3, 99) if pathlib.Path(f"/proc/self/fd/{{fd}}").is_socket()}}
+        leasehold.Client(URL)
+        of_the_log = sockets()
         # In the workspace's build, but not in the wheel, the command's features give Tokio a global pair of sockets.
         leasehold.connect("memory:").close()
-        spared = [fd for fd in range(3, 99) if pathlib.Path(f"/proc/self/fd/{{fd}}").is_socket()][:2]
+        spared = sorted(sockets() - of_the_log)[:2]
         old, unused = leasehold.connect(URL), leasehold.Client(URL)
         for _ in range(70):  # These make the embedded store plan a cleanup.
             old.lock("{name}").acquire().release()
