@@ -319,6 +319,10 @@ impl Store for Chaos {
         self.inner.suspected_loss().await
     }
 
+    async fn suspected_loss(&self) -> SuspectedLoss {
+        self.doubt().await
+    }
+
     fn doctor(&self) -> Option<&dyn Doctor> {
         self.inner.doctor()
     }

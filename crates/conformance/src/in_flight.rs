@@ -154,6 +154,10 @@ impl Store for TrackedStore {
         self.inner.suspected_loss().await
     }
 
+    async fn suspected_loss(&self) -> SuspectedLoss {
+        self.doubt().await
+    }
+
     fn doctor(&self) -> Option<&dyn Doctor> {
         self.inner.doctor()
     }

@@ -288,6 +288,10 @@ impl Store for Buggified {
         self.store.doubt().await
     }
 
+    async fn suspected_loss(&self) -> SuspectedLoss {
+        self.doubt().await
+    }
+
     fn doctor(&self) -> Option<&dyn Doctor> {
         self.store.doctor()
     }

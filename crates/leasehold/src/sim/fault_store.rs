@@ -369,6 +369,10 @@ impl Store for FaultStore {
         }
     }
 
+    async fn suspected_loss(&self) -> SuspectedLoss {
+        self.doubt().await
+    }
+
     fn doctor(&self) -> Option<&dyn Doctor> {
         self.inner.doctor()
     }

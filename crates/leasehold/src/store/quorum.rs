@@ -393,6 +393,10 @@ impl Store for Quorum {
         }
     }
 
+    async fn suspected_loss(&self) -> SuspectedLoss {
+        self.doubt().await
+    }
+
     fn doctor(&self) -> Option<&dyn Doctor> {
         Some(self)
     }
