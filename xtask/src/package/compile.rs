@@ -81,8 +81,7 @@ fn link_flags(packager: &Packager, target: Target) -> Result<String> {
             )]
         }
         System::Mac => {
-            let stubs =
-                std::env::var_os("SDKROOT").is_none().then(|| frameworks::write(packager.target_dir()));
+            let stubs = std::env::var_os("SDKROOT").is_none().then(|| frameworks::write(&packager.workspace));
             let search =
                 stubs.transpose()?.map(|dir| format!("-L framework={}", quote(&dir.to_string_lossy())));
             vec![

@@ -107,7 +107,9 @@ fn build(session: &mut Session<'_>, job: &Job) -> Result<Vec<PathBuf>> {
     let command =
         CommandLine::new(&text(&std::env::current_exe()?)).args(["package", "--dev"]).args(job.args());
     let outcome = session.capture(&command)?;
-    let paths = outcome.output.lines().filter_map(|line| line.strip_prefix("built ")?.rsplit_once(" ("));
+    // Maven resets the colours even in batch mode, and ends without a newline.
+    let output = outcome.output.replace("\x1b[0m", "");
+    let paths = output.lines().filter_map(|line| line.strip_prefix("built ")?.rsplit_once(" ("));
     let packages: Vec<_> = paths.map(|(path, _size)| session.context.root().join(path)).collect();
     if outcome.exit != Exit::Success || packages.is_empty() {
         session.fail(&command, "", &outcome.output);

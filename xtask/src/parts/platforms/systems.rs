@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use super::sandbox::{Sandbox, locate};
-use crate::Result;
 use crate::command::CommandLine;
 use crate::package::target::{GLIBC, QEMU_ARM, QEMU_X86};
 use crate::parts::programs::text;
 use crate::servers::{Requirement, provide_environment};
+use crate::{Result, sys};
 
 pub(super) const WINE: Requirement =
     Requirement { tool: "wine", package: "wine and wine64", purpose: "runs Windows programs" };
@@ -41,6 +41,16 @@ pub(super) fn python_on_arm(sandbox: &mut Sandbox<'_, '_>) -> Result<CommandLine
 pub(super) fn under_wine(sandbox: &mut Sandbox<'_, '_>, program: &str) -> Result<CommandLine> {
     let (root, target) = (sandbox.session.context.root(), sandbox.session.context.target());
     let programs = provide_environment(target, Some("win-64"), &["python=3.12", "pip", "openjdk=17"])?;
+    // On Linux, conda puts portable packages where Python for Windows does not look.
+    let pip = programs.join("Lib/site-packages/pip");
+    if !pip.exists() {
+        sys::symlink(programs.join("lib/python3.12/site-packages/pip"), pip)?;
+    }
+    // Wine 8 aborts on the queries of this optional module, which pip would use.
+    let wmi = programs.join("DLLs/_wmi.pyd");
+    if wmi.exists() {
+        std::fs::remove_file(wmi)?;
+    }
     let prefix = target.join("wine");
     // Through a pipe: Python under Wine 8 cannot write to a file that it inherits.
     let shell = sandbox.command("bash").args(["-o", "pipefail", "-c", "\"$@\" 2>&1 | cat", "bash"]);
