@@ -1,6 +1,21 @@
 //! Tests that run on the store that `LEASEHOLD_TEST_STORE` names. Redlock has no queue or shared locks,
 //! so `.config/tests.toml` selects only some of them for it.
 
+/// The start of a shell command that becomes an orphan at once. Without a subreaper, it must stay in the command's
+/// process group to be guarded.
+#[cfg(not(leasehold_portable))]
+macro_rules! daemon {
+    () => {
+        "setsid "
+    };
+}
+#[cfg(leasehold_portable)]
+macro_rules! daemon {
+    () => {
+        ""
+    };
+}
+
 mod also;
 mod at_least;
 mod break_lease;

@@ -12,22 +12,6 @@ use leasehold_harness::servers::find;
 const PROGRAMS: [&str; 12] =
     ["sh", "sleep", "sed", "grep", "bash", "script", "setsid", "unshare", "mount", "ps", "strace", "curl"];
 
-/// The start of a shell command that becomes an orphan at once. Without a subreaper, it must stay in the command's
-/// process group to be guarded.
-#[cfg(not(leasehold_portable))]
-macro_rules! daemon {
-    () => {
-        "setsid "
-    };
-}
-#[cfg(leasehold_portable)]
-macro_rules! daemon {
-    () => {
-        ""
-    };
-}
-pub(crate) use daemon;
-
 /// A `PATH` that has only the directories of those programs.
 pub(crate) fn path() -> OsString {
     let mut directories = Vec::new();

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::guard::{alive, guard_of};
 use super::schema::check;
 use crate::test_env::{MAX_DELAY, Running, TestEnv, code, signal, stderr, stdout, timed, wait_until};
-use crate::tools::{daemon, unshare};
+use crate::tools::unshare;
 
 /// Leaves a process running until `stop_descendant` is called.
 const LEAVES_DESCENDANT: &str = concat!(

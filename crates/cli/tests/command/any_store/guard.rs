@@ -9,7 +9,6 @@ use leasehold::Clock;
 use crate::test_env::{
     MAX_DELAY, Running, TestEnv, code, signal, split_traps, stderr, stdout, timed, wait_until,
 };
-use crate::tools::daemon;
 
 /// A command with a child, a grandchild that left its session, and one orphaned by a double fork. Their pids
 /// are written to the file `tree`.

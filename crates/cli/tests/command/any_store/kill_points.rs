@@ -8,7 +8,7 @@ use leasehold::Clock;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::test_env::{Running, TestEnv, code, stderr, stdout, wait_until};
-use crate::tools::{daemon, unshare};
+use crate::tools::unshare;
 
 /// How many kill points run concurrently. Each spends most of its time waiting.
 const CONCURRENCY: usize = 3;
