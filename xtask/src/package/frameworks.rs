@@ -44,11 +44,13 @@ fn read_all(dir: &Path, source: &mut String) -> Result<()> {
     Ok(())
 }
 
-/// Returns the functions and statics that have one of these prefixes. Constants have a `k` before it.
+/// Returns the functions and statics that have one of these prefixes. Constants have a `k` before it, and count
+/// wherever they stand, because macros declare some of them.
 fn declared<'a>(source: &'a str, prefixes: &[&str]) -> BTreeSet<&'a str> {
     let words: Vec<_> =
         source.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty()).collect();
-    let names = words.windows(2).filter(|pair| matches!(pair[0], "fn" | "static")).map(|pair| pair[1]);
+    let is_symbol = |pair: &&[&str]| matches!(pair[0], "fn" | "static") || pair[1].starts_with('k');
+    let names = words.windows(2).filter(is_symbol).map(|pair| pair[1]);
     names
         .filter(|name| prefixes.iter().any(|prefix| name.trim_start_matches(['_', 'k']).starts_with(prefix)))
         .collect()
@@ -67,6 +69,12 @@ fn stub(name: &str, symbols: &BTreeSet<&str>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_constant_that_a_macro_declares_is_found() {
+        let found = declared("names! { Raw => kSecKeyAlgorithmRaw }", &["Sec"]);
+        assert_eq!(found, ["kSecKeyAlgorithmRaw"].into());
+    }
 
     #[test]
     fn a_stub_has_the_declared_symbols_and_the_path_on_a_mac() {
