@@ -4,6 +4,7 @@
 //! crates, and it may change in any release.
 
 mod claims;
+mod default_file;
 mod failure;
 mod foreign;
 mod listings;
@@ -23,6 +24,7 @@ pub use crate::url::secret::{Login, MAX_SECRET_BYTES, fetched_secret, load_secre
 pub use claims::{
     batch_result, check_distinct_names, claim_status, encode_cooldown, mode_conflict, queue_claim_status,
 };
+pub use default_file::{Lookup, absolute_variable, default_database};
 pub use failure::never_connected;
 pub use foreign::{foreign_entry, foreign_owner};
 pub use listings::Listings;

@@ -1,4 +1,4 @@
-//! What differs between operating systems: the boot clock, forks, handles and the form of paths.
+//! What differs between operating systems: the boot clock, forks, handles, and the form and place of paths.
 
 #[cfg(unix)]
 mod unix;
@@ -10,7 +10,7 @@ use unix as os;
 #[cfg(windows)]
 use windows as os;
 
-pub(crate) use os::{HAS_DRIVES, HAS_UNIX_SOCKETS, boot_nanos, on_fork};
+pub(crate) use os::{HAS_DRIVES, HAS_UNIX_SOCKETS, boot_nanos, on_fork, state_directory};
 
 /// What [`Store::anchor`](crate::Store::anchor) returns: an `OwnedFd` on Unix, and an `OwnedHandle` on Windows.
 pub type LivenessHandle = os::Handle;

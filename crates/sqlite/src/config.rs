@@ -52,13 +52,12 @@ impl Settings {
 
 /// Returns the database path to use when the URL has none.
 fn default_path() -> Result<PathBuf, UrlError> {
-    let state = sys::state_directory().map_err(|reason| {
+    leasehold_core::store_support::default_database(&|name| std::env::var_os(name)).map_err(|variable| {
         UrlError::new(
-            format!("{reason}, so the default file has no location"),
+            format!("{variable} is not set, so the default file has no location"),
             "specify a file: sqlite:/path/to/file",
         )
-    })?;
-    Ok(state.join("leasehold").join("leasehold.db"))
+    })
 }
 
 fn find_group(name: &str) -> Result<Group, UrlError> {

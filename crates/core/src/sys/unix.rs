@@ -2,9 +2,19 @@
 #![expect(unsafe_code, reason = "neither std nor rustix detects a fork, or reads the boot clock of macOS")]
 
 pub(super) use std::os::fd::OwnedFd as Handle;
+use std::path::PathBuf;
 
 pub(crate) const HAS_DRIVES: bool = false;
 pub(crate) const HAS_UNIX_SOCKETS: bool = true;
+
+/// Returns the directory for this user's state, or the variable that is missing. Root's is fixed, so that all its cron
+/// jobs share it regardless of `HOME`.
+pub(crate) fn state_directory(variable: impl Fn(&str) -> Option<PathBuf>) -> Result<PathBuf, &'static str> {
+    if rustix::process::geteuid().is_root() {
+        return Ok("/var/lib".into());
+    }
+    variable("XDG_STATE_HOME").or_else(|| Some(variable("HOME")?.join(".local/state"))).ok_or("HOME")
+}
 
 /// Makes each forked child call `handler`, which must be async-signal-safe. Returns whether it will.
 pub(crate) fn on_fork(handler: extern "C" fn()) -> bool {

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use leasehold_core::ConfigError;
+use leasehold_core::{ConfigError, store_support};
 
 use super::file::File;
 use crate::sys::{self, Lookup};
@@ -23,12 +23,10 @@ pub(super) fn read_files(lookup: Lookup<'_>) -> Result<Vec<File>, ConfigError> {
 
 /// Returns the default database path for this user and environment.
 pub(super) fn database(lookup: Lookup<'_>) -> Result<PathBuf, ConfigError> {
-    let folder = sys::state_directory(lookup).ok_or_else(|| {
-        let variable = sys::HOME_VARIABLE;
+    store_support::default_database(lookup).map_err(|variable| {
         ConfigError::new(format!("no store is configured, and the default store needs {variable} to be set"))
             .help(set_store_help())
-    })?;
-    Ok(folder.join("leasehold").join("leasehold.db"))
+    })
 }
 
 pub(super) fn set_store_help() -> String {

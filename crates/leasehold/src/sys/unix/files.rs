@@ -11,8 +11,6 @@ use crate::sys::{Access, Lookup, absolute};
 
 /// Whether any user could have created the system-wide configuration file.
 pub(crate) const ANYONE_MAY_CREATE_SYSTEM_CONFIG: bool = false;
-/// The variable that the default database needs.
-pub(crate) const HOME_VARIABLE: &str = "HOME";
 pub(crate) const EXAMPLE_STORE: &str = "sqlite:/var/lib/app/locks.db";
 /// How to make a file trusted.
 pub(crate) const TRUST_HELP: &str = "make this user or root the file's owner, and run chmod go-w on it";
@@ -40,15 +38,6 @@ fn is_another_users(file: &Path, base: &Path) -> bool {
     let owner = || base.ancestors().find_map(|directory| directory.metadata().ok()).map(|found| found.uid());
     file.metadata().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
         && owner().is_some_and(|owner| owner != geteuid().as_raw())
-}
-
-/// Returns the directory for this user's state. Root's is fixed, so that all its cron jobs share it regardless of `HOME`.
-pub(crate) fn state_directory(lookup: Lookup<'_>) -> Option<PathBuf> {
-    if geteuid().is_root() {
-        return Some("/var/lib".into());
-    }
-    absolute(lookup, "XDG_STATE_HOME")
-        .or_else(|| absolute(lookup, "HOME").map(|home| home.join(".local/state")))
 }
 
 pub(crate) fn access(file: &File) -> io::Result<Access> {

@@ -3,28 +3,18 @@
 use std::fs::{DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use leasehold_core::{StoreErrorKind, UrlError};
 use rustix::fs::{FileType, Mode, OFlags};
 use rustix::io::Errno;
 
-use crate::sys::{FileId, Sharing, Stat, absolute_from};
+use crate::sys::{FileId, Sharing, Stat};
 
 pub(super) const PRIVATE: Mode = Mode::RUSR.union(Mode::WUSR);
 pub(super) const SHARED: Mode = PRIVATE.union(Mode::RGRP).union(Mode::WGRP);
 pub(super) const CREATE_NEW: OFlags =
     OFlags::WRONLY.union(OFlags::CREATE).union(OFlags::EXCL).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
-
-/// Returns the directory in which this user's programs keep their state.
-pub(crate) fn state_directory() -> Result<PathBuf, &'static str> {
-    if rustix::process::geteuid().is_root() {
-        return Ok("/var/lib".into());
-    }
-    absolute_from("XDG_STATE_HOME")
-        .or_else(|| absolute_from("HOME").map(|home| home.join(".local/state")))
-        .ok_or("neither XDG_STATE_HOME nor HOME is set")
-}
 
 pub(crate) fn find_group(name: &str) -> Result<u32, UrlError> {
     gid_in(&std::fs::read_to_string("/etc/group").unwrap_or_default(), name).ok_or_else(|| {

@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind};
 use std::os::windows::ffi::OsStrExt;
 use std::os::windows::fs::OpenOptionsExt;
 use std::os::windows::io::AsRawHandle;
-use std::path::{Component, Path, PathBuf, Prefix};
+use std::path::{Component, Path, Prefix};
 use std::ptr;
 
 use leasehold_core::{StoreErrorKind, UrlError};
@@ -15,12 +15,7 @@ use windows_sys::Win32::Storage::FileSystem::{
     GetDiskFreeSpaceExW, GetFileInformationByHandle,
 };
 
-use crate::sys::{FileId, Sharing, Stat, absolute_from};
-
-/// Returns the directory in which this user's programs keep their state.
-pub(crate) fn state_directory() -> Result<PathBuf, &'static str> {
-    absolute_from("LOCALAPPDATA").ok_or("LOCALAPPDATA is not set")
-}
+use crate::sys::{FileId, Sharing, Stat};
 
 pub(crate) fn find_group(_name: &str) -> Result<u32, UrlError> {
     Err(UrlError::new(
