@@ -10,7 +10,7 @@ use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
     Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult,
     Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime,
-    Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, Swept, TokenSource, WaiterRegistry, Wake, Watch,
+    Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, Swept, TokenSource, WaiterRegistry, Watch,
 };
 
 use crate::config::Settings;
@@ -115,7 +115,7 @@ impl Store for SqliteStore {
             shares: LockModeSupport::Any,
             queueing: Queueing::OnRequest,
             expiry: Expiry::PerClaim,
-            wake: Wake::Push,
+            wake: crate::sys::WAKE,
             closing: true,
             together: true,
             reshaping: true,

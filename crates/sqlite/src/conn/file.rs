@@ -39,6 +39,12 @@ impl Files {
         let companion = |suffix| id_of(&with_suffix(path, suffix));
         Ok(Self([id_of(path)?, companion("-wal")?, companion("-shm")?]))
     }
+
+    /// Like [`at`](Self::at), for a connection that has the files `open`. Where those cannot move, this spares each
+    /// operation three opens, which slow down all processes that use the files.
+    pub(crate) fn current(path: &Path, open: Option<Self>) -> Result<Self> {
+        open.filter(|_| !sys::OPEN_FILES_MAY_MOVE).map_or_else(|| Self::at(path), Ok)
+    }
 }
 
 /// The WAL size, in pages, that triggers a checkpoint. Tombstones are in random order, so each checkpoint

@@ -116,7 +116,7 @@ impl Db {
     /// Reopens the database if its files were replaced. Leases that are not in the new file are lost.
     fn reopen_if_replaced(&mut self) -> Result<()> {
         if leasehold_core::fault!("sqlite_ignores_replaced_file")
-            || Some(Files::at(&self.settings.path)?) == self.files
+            || Some(Files::current(&self.settings.path, self.files)?) == self.files
         {
             return Ok(());
         }

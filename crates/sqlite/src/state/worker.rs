@@ -177,7 +177,9 @@ fn run_worker(
         renew(&mut db);
         match request {
             Ok(Request::Wake) => {}
-            Ok(Request::Files(reply)) => drop(reply.send(Ok(Files::at(&db.settings.path).ok()))),
+            Ok(Request::Files(reply)) => {
+                drop(reply.send(Ok(Files::current(&db.settings.path, db.files).ok())))
+            }
             Ok(Request::Run(job)) => job(&mut db),
             Ok(Request::Batch(mut items)) => {
                 while items.len() < MAX_BATCH && next.is_none() {

@@ -32,6 +32,10 @@ const IS_NATIVE_LINUX: bool = cfg!(all(target_os = "linux", not(leasehold_portab
 pub(crate) const NEEDS_FULL_FSYNC: bool = !IS_NATIVE_LINUX;
 /// Whether the kernel promises one [`boot_id`] for the whole boot.
 pub(crate) const HAS_BOOT_ID: bool = true;
+/// Whether a file can be deleted or replaced while SQLite has it open.
+pub(crate) const OPEN_FILES_MAY_MOVE: bool = true;
+/// How waiters in other processes learn of a release.
+pub(crate) const WAKE: leasehold_core::Wake = leasehold_core::Wake::Push;
 
 // Parts of messages.
 pub(crate) const FIND_PROCESS: &str = "`fuser FILE`";
