@@ -6,6 +6,7 @@
 //! rejoins at the back of the queue when this process continues. If the helper fails, this process waits by
 //! itself.
 
+mod message;
 mod worker;
 
 use std::io;
@@ -15,8 +16,7 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use leasehold::config::{Wait, exact};
-use leasehold::{BootTime, Clock, Error, Leasehold, LockName, Owner};
-use serde_json::{Value, json};
+use leasehold::{BootTime, Clock, Error, Leasehold, LockName};
 use tokio::io::Interest;
 use tokio::net::UnixStream;
 pub(crate) use worker::main;
@@ -134,7 +134,7 @@ impl QueueHelper {
         command.arg(FLAG).arg(theirs.as_raw_fd().to_string()).process_group(0);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         // Send the request before spawning, so that neither side has to wait.
-        let message = request_json(client.owner(), lock_request, global).to_string();
+        let message = serde_json::to_string(&message::Message::new(client.owner(), lock_request, global))?;
         let length = u16::try_from(message.len()).map_err(|_| io::ErrorKind::InvalidInput)?;
         fd_passing::send(&ours, &[&length.to_le_bytes()[..], message.as_bytes()].concat(), None)?;
         rustix::io::fcntl_setfd(&theirs, rustix::io::FdFlags::empty())?;
@@ -230,23 +230,4 @@ impl Drop for QueueHelper {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
-}
-
-/// Builds the request for the helper. It is not passed as arguments, because the store URL may contain a
-/// password.
-fn request_json(owner: &Owner, lock_request: &request::LockRequest<'_>, global: &Global) -> Value {
-    let Owner { host, user, pid, program, tag } = owner;
-    let request::LockRequest { name, also, mode, ttl, grace, fair, note, at_least, has_fallback: _ } =
-        lock_request;
-    let Global { store, namespace, timeout, config, .. } = global;
-    let nanos = |duration: &Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
-    json!({
-        "store": store, "namespace": namespace, "timeout": timeout.as_ref().map(nanos),
-        "config": config.as_ref().and_then(|path| path.to_str()),
-        // The queue entry should name this process, which is the one that users can signal.
-        "owner": {"host": host, "user": user, "pid": pid, "program": program, "tag": tag},
-        "name": name.as_str(), "also": also.iter().map(LockName::as_str).collect::<Vec<_>>(),
-        "share": [mode.take(), mode.of()], "ttl": nanos(ttl), "grace": nanos(grace), "fair": fair,
-        "note": note.text(), "at_least": nanos(at_least),
-    })
 }

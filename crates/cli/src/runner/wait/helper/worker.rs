@@ -7,11 +7,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use leasehold::config::{Config, Overrides, Wait};
-use leasehold::{Leasehold, LockMode, LockName, Note, Owner};
-use serde_json::Value;
+use leasehold::{Leasehold, LockMode, LockName, Note};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
+use super::message::Message;
 use super::{GRANTED, LEASE, MISSED, READY, RESUMED};
 use crate::context::connect;
 use crate::context::leases::Leases;
@@ -59,7 +59,7 @@ async fn run(socket: std::os::unix::net::UnixStream) -> io::Result<u8> {
     let length = socket.read_u16_le().await?;
     let mut message = vec![0; length.into()];
     socket.read_exact(&mut message).await?;
-    let message: Value = serde_json::from_slice(&message)?;
+    let message: Message = serde_json::from_slice(&message)?;
     let client = open(&message).await.ok_or(io::ErrorKind::InvalidInput)?;
     let ended = wait_and_hand_over(&client, &message, &mut socket).await;
     if matches!(ended, Ok(Handover::Done)) {
@@ -72,59 +72,40 @@ async fn run(socket: std::os::unix::net::UnixStream) -> io::Result<u8> {
     }
 }
 
-async fn open(message: &Value) -> Option<Leasehold> {
-    let text = |value: &Value| value.as_str().map(str::to_owned);
+async fn open(message: &Message) -> Option<Leasehold> {
     let overrides = Overrides {
-        store: text(&message["store"]),
-        namespace: text(&message["namespace"]),
-        timeout: message["timeout"].as_u64().map(Duration::from_nanos),
-        config: text(&message["config"]).map(PathBuf::from),
+        store: message.store.clone(),
+        namespace: message.namespace.clone(),
+        timeout: message.timeout,
+        config: message.config.clone().map(PathBuf::from),
         // The parent has already checked the scope.
         scope: None,
         log: None,
     };
     let config = Config::load(overrides).ok()?;
-    let choice = config.store(message["name"].as_str()).ok()?;
-    let owner = &message["owner"];
-    let owner = Owner {
-        host: text(&owner["host"])?,
-        user: text(&owner["user"])?,
-        pid: owner["pid"].as_u64()?.try_into().ok()?,
-        program: text(&owner["program"])?,
-        tag: text(&owner["tag"])?,
-    };
-    let builder = Leasehold::builder().namespace(config.namespace().value).owner(owner).few_connections();
-    builder.timeout(choice.timeout.value).open(choice.url).await.ok()
+    let choice = config.store(Some(&message.name)).ok()?;
+    let builder = Leasehold::builder().namespace(config.namespace().value).owner(message.owner.clone());
+    builder.few_connections().timeout(choice.timeout.value).open(choice.url).await.ok()
 }
 
 /// Rejoins the queue until a handover succeeds or the parent cancels.
 async fn wait_and_hand_over(
     client: &Leasehold,
-    message: &Value,
+    message: &Message,
     socket: &mut UnixStream,
 ) -> io::Result<Handover> {
-    let invalid = || io::Error::from(io::ErrorKind::InvalidData);
-    let name = LockName::parse(message["name"].as_str().ok_or_else(invalid)?).map_err(io::Error::other)?;
-    let also = message["also"].as_array().ok_or_else(invalid)?;
-    let also = also.iter().map(|name| LockName::parse(name.as_str().unwrap_or_default()));
-    let also: Vec<_> = also.collect::<Result<_, _>>().map_err(io::Error::other)?;
-    let note = Note::parse(message["note"].as_str().unwrap_or("")).map_err(io::Error::other)?;
-    let nanos = |key: &str| message[key].as_u64().map(Duration::from_nanos).ok_or_else(invalid);
-    let part = |index: usize| message["share"][index].as_u64().and_then(|part| part.try_into().ok());
-    let (take, of) = part(0).zip(part(1)).ok_or_else(invalid)?;
-    let mode = LockMode::from_parts(take, of).map_err(io::Error::other)?;
-    let (ttl, grace, fair) = (nanos("ttl")?, nanos("grace")?, message["fair"] == true);
-    let at_least = nanos("at_least")?;
-    // After an error, the parent continues the wait.
+    let Message { mode: (take, of), ttl, grace, fair, at_least, .. } = *message;
+    let also: Result<Vec<_>, _> = message.also.iter().map(|name| LockName::parse(name)).collect();
     let lock_request = request::LockRequest {
-        name: &name,
-        also: &also,
-        mode,
+        name: &LockName::parse(&message.name).map_err(io::Error::other)?,
+        also: &also.map_err(io::Error::other)?,
+        mode: LockMode::from_parts(take, of).map_err(io::Error::other)?,
         ttl,
         grace,
         fair,
-        note: &note,
+        note: &Note::parse(&message.note).map_err(io::Error::other)?,
         at_least,
+        // After an error, the parent continues the wait.
         has_fallback: true,
     };
     let locks = lock_request.prepare(client).map_err(io::Error::other)?;
