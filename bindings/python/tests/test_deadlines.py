@@ -41,6 +41,7 @@ def timeouts_taken(store: str, name: str, call: str) -> int:
 
 
 @on_stores(without=["sqlite"])
+@pytest.mark.full
 def test_each_call_takes_one_timeout(store: str, name: str) -> None:
     with ThreadPoolExecutor(len(CALLS)) as pool:
         runs = {call: pool.submit(timeouts_taken, store, f"{name}:{index}", call) for index, call in enumerate(CALLS)}

@@ -57,6 +57,7 @@ PRIMITIVES: dict[str, Callable[[aio.Client, str, Body], Awaitable[object]]] = {
 
 
 @on_stores()
+@pytest.mark.full
 def test_a_grant_to_a_blocked_loop_never_runs_beside_the_next_holder(store: str, name: str) -> None:
     async def holders_inside(primitive: str) -> list[str | None]:
         own, notes = f"{name}:{primitive}", []
@@ -145,6 +146,7 @@ def broken_while_waiting_for_the_gil(store: str, name: str) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("primitive", ["lock", "multi", "once"])
+@pytest.mark.full
 def test_a_lease_that_ends_while_its_thread_waits_for_the_gil_is_not_delivered(
     client: leasehold.Client, url: str, primitive: str
 ) -> None:

@@ -54,6 +54,7 @@ def test_fastapi(client):
     assert statuses() == [200, 200, 200]
 
 
+@pytest.mark.full
 def test_celery(python):
     script = """
         from celery.contrib.testing.worker import start_worker

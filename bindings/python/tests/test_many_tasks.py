@@ -44,12 +44,14 @@ async def contend(store: str, name: str, kind: str) -> list[BaseException | None
 
 
 @on_stores(default_tier=["sqlite", "redis", "etcd", "postgres"])
+@pytest.mark.full
 def test_a_semaphore_serves_every_task(store: str, name: str) -> None:
     assert asyncio.run(contend(store, name, "semaphore")) == [None] * TASKS
 
 
 @on_stores(default_tier=["redis"])
 @pytest.mark.parametrize("kind", ["readers", "fair", "multi"])
+@pytest.mark.full
 def test_other_locks_serve_every_task(store: str, name: str, kind: str) -> None:
     assert asyncio.run(contend(store, name, kind)) == [None] * TASKS
 

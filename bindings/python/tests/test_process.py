@@ -18,6 +18,7 @@ def redis_url():
     return next(url for url in os.environ["LEASEHOLD_TEST_URLS"].split() if url.startswith("redis"))
 
 
+@pytest.mark.full
 def test_renewal_continues_while_a_thread_holds_the_gil(client, other):
     with client.lock("x", ttl="2s") as lease:
         assert ctypes.PyDLL(None).sleep(6) == 0

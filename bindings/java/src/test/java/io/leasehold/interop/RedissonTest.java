@@ -28,6 +28,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
@@ -37,6 +38,7 @@ import org.redisson.client.codec.StringCodec;
 import org.redisson.config.ShardedSubscriptionMode;
 
 /** Shares locks with the real Redisson. */
+@Tag("full")
 class RedissonTest {
     /** Longer than any wait, so that a waiter of Redisson's that misses its message fails the test. */
     private static final Duration LONG = Duration.ofMinutes(10);

@@ -17,6 +17,7 @@ import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.Parameter;
 import org.junit.jupiter.params.ParameterizedClass;
@@ -25,6 +26,7 @@ import org.junit.jupiter.params.provider.MethodSource;
 /** A rolling move: an old node has ShedLock's JDBC provider, and a new one has ours with {@code layout=shedlock}. */
 @ParameterizedClass
 @MethodSource("io.leasehold.shedlock.JdbcDatabase#stores")
+@Tag("full")
 class JdbcContentionTest {
     private static final int RUNS = 25;
 
