@@ -1,8 +1,10 @@
 """A TCP relay on loopback between a client and its store, which a test can cut or stall."""
 
 import contextlib
+import json
 import socket
 import threading
+from pathlib import Path
 from urllib.parse import urlsplit
 
 
@@ -10,10 +12,17 @@ class Relay(contextlib.AbstractContextManager):
     """`url` reaches the store through the relay. It calls `before_request` before it forwards data to the store."""
 
     def __init__(self, store):
-        target = urlsplit(store)
+        # A Kubernetes URL names a kubeconfig file, which has the address.
+        kubeconfig = Path(store.partition("kubeconfig=")[2]) if store.startswith("kubernetes:") else None
+        text = kubeconfig.read_text() if kubeconfig else store
+        target = urlsplit(json.loads(text)["clusters"][0]["cluster"]["server"] if kubeconfig else store)
         self._target = (target.hostname, target.port)
         self._listener = socket.create_server(("127.0.0.1", 0))
-        self.url = store.replace(f":{target.port}", f":{self._listener.getsockname()[1]}", 1)
+        port = self._listener.getsockname()[1]
+        self.url = text.replace(f":{target.port}", f":{port}", 1)
+        if kubeconfig:
+            Path(f"{kubeconfig}-{port}").write_text(self.url)
+            self.url = f"{store}-{port}"
         self._sockets, self._is_cut, self._lock = set(), False, threading.Lock()
         self._stall_when, self._resumed = None, threading.Event()
         self.before_request = lambda: None

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from scene import Scene
+from scene import FEATURES, Feature, Scene
 
 SECOND, MINUTE = 1000, 60_000
 # A period that does not end during a test.
@@ -34,12 +34,15 @@ class Row:
 class Table:
     def __init__(self) -> None:
         self.rows: dict[str, Row] = {}
+        self.names: set[str] = set()
 
-    def row(self, outcome: object, *differences: Differs) -> Callable[[Scenario], None]:
-        """Returns a decorator that adds a scenario under its function's name."""
+    def row(self, outcome: object, *differences: Differs, needs: Feature | None = None) -> Callable[[Scenario], None]:
+        """Returns a decorator that adds a scenario under its function's name, if the store has what it `needs`."""
 
         def add(scenario: Scenario) -> None:
-            self.rows[scenario.__name__] = Row(scenario, outcome, differences)
+            self.names.add(scenario.__name__)
+            if needs is None or needs in FEATURES:
+                self.rows[scenario.__name__] = Row(scenario, outcome, differences)
 
         return add
 

@@ -3,11 +3,13 @@
 import contextlib
 import functools
 import json
+import os
 import signal
+import time
 import uuid
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import redis
 from front_ends import Call, CliCall, Ending, HttpCall, Kind, LibraryCall, Options, Request
@@ -19,7 +21,16 @@ from typing_extensions import Unpack
 
 import leasehold
 
-STORE: str = url_of("redis").partition("?")[0]
+# A wait queue, shared locks and permits, or Redis's own commands and options.
+Feature = Literal["queue", "modes", "redis"]
+STORES: dict[str, set[Feature]] = {
+    "redis": {"queue", "modes", "redis"},
+    "mongodb": {"queue", "modes"},
+    "kubernetes": set(),
+}
+SCHEME = os.environ.get("LEASEHOLD_TEST_STORE", "redis")
+FEATURES = STORES[SCHEME]
+STORE: str = url_of(SCHEME).partition("?")[0] if SCHEME == "redis" else url_of(SCHEME)
 
 
 class Scene:
@@ -34,13 +45,16 @@ class Scene:
         self.directory = directory
         self.name = f"scenario-{uuid.uuid4().hex[:12]}"
         self.other = cleanup.enter_context(leasehold.connect(STORE, timeout=TIMEOUT))
-        self.redis = cleanup.enter_context(redis.Redis.from_url(STORE, socket_timeout=TIMEOUT))
         self.relay = cleanup.enter_context(Relay(STORE))
         self._processes = cleanup.enter_context(Processes(directory))
         self._serve = functools.cache(functools.partial(self._processes.serve, store=""))
         self.environment: dict[str, str] = self._processes.environment
         self.environment["LEASEHOLD_CONFIG"] = str(directory / "config.toml")
         self.configure()
+
+    @functools.cached_property
+    def redis(self) -> redis.Redis:
+        return self._cleanup.enter_context(redis.Redis.from_url(STORE, socket_timeout=TIMEOUT))
 
     def configure(self, rule: str = "", *, top: str = "", store: str | None = None) -> None:
         """Writes the configuration: `rule` goes into this lock's `[[lock]]` table, and `top` before it."""
@@ -66,12 +80,24 @@ class Scene:
         return call
 
     def enqueue(self, **options: Unpack[Options]) -> Call:
-        """Returns a call that waits in the store's queue."""
+        """Returns a call that waits in the store's queue, or has found the lock busy if there is none."""
         call = self.start("lock", **options)
+        if "queue" not in FEATURES:
+            self.await_waiter()
+            return call
         [first] = until(lambda: self.state().waiters)
         # Only a renewal of its entry shows that the caller has received the store's response.
         until(lambda: any(now.age + now.left > first.age + first.left + 0.1 for now in self.state().waiters))
         return call
+
+    def await_waiter(self) -> None:
+        """Waits until the front end is in the queue. Without one, until it has kept sending requests for a while."""
+        if "queue" in FEATURES:
+            until(lambda: self.state().waiters)
+            return
+        times: list[float] = []
+        self.relay.before_request = lambda: times.append(time.monotonic())
+        until(lambda: len(times) > 12 and times[-1] - times[0] > 1.5)
 
     def enter(self, kind: Kind, **options: Unpack[Options]) -> Call:
         """Returns a call whose user code is running under the lock."""

@@ -99,7 +99,7 @@ def failing_open_on_a_silent_store_takes_one_timeout(scene: Scene) -> object:
 @row(("unreachable", 1), Differs(CLI, ("released", 1), "`run` warns, and exits with its command's code."))
 def a_release_on_a_silent_store_takes_one_timeout(scene: Scene) -> object:
     # A second request that ran its full time would end well after the deadline.
-    scene.configure(store=f"{scene.relay.url}?timeout=4s")
+    scene.configure(store=f"{scene.relay.url}{'&' if '?' in scene.relay.url else '?'}timeout=4s")
     call = scene.enter("lock")
     scene.relay.stall()
     return count_timeouts(call.end)
@@ -127,13 +127,13 @@ def a_wait_ends_without_a_held_lock(scene: Scene) -> object:
     return scene.run("lock", wait=0), scene.run("lock", wait=SECOND)
 
 
-@row(("held", "busy"))
+@row(("held", "busy"), needs="modes")
 def readers_share_a_lock_and_exclude_a_writer(scene: Scene) -> object:
     scene.hold(scene.other.rwlock(scene.name).read())
     return scene.run("lock", wait=0, shared=True), scene.run("lock", wait=0)
 
 
-@row(("busy", "conflict"))
+@row(("busy", "conflict"), needs="modes")
 def a_semaphore_has_one_size(scene: Scene) -> object:
     scene.hold(scene.other.semaphore(scene.name, 2))
     scene.enter("lock", slots=2)
@@ -166,7 +166,7 @@ def a_lease_has_its_full_ttl_after_a_wait(scene: Scene) -> object:
     return outcome, minutes, call.end()
 
 
-@row("held")
+@row("held", needs="redis")
 def a_timed_wait_finds_a_foreign_lock_freed_before_its_deadline(scene: Scene) -> object:
     key = f"lock:{scene.name}"
     scene.redis.set(key, "another library", ex=600)

@@ -25,22 +25,22 @@ def behind_dead_waiter(scene: Scene, call: Call) -> str:
     return call.outcome()
 
 
-@row("held", Differs(PLAIN, "skipped", "`try_run`, and an acquire without a job's fields, are plain tries."))
+@row("held", Differs(PLAIN, "skipped", "`try_run`, and an acquire without a job's fields, are plain tries."), needs="queue")
 def a_dead_waiter_does_not_skip_only_one(scene: Scene) -> object:
     return behind_dead_waiter(scene, scene.prepare("only_one"))
 
 
-@row("held")
+@row("held", needs="queue")
 def a_dead_waiter_does_not_skip_a_job(scene: Scene) -> object:
     return behind_dead_waiter(scene, scene.prepare("job"))
 
 
-@row("held")
+@row("held", needs="queue")
 def a_dead_waiter_does_not_skip_a_periodic_job(scene: Scene) -> object:
     return behind_dead_waiter(scene, scene.prepare("once", period=PERIOD))
 
 
-@row("busy", Differs(CLI, "held", "Scripts use `try` to skip work, so it follows the rule for jobs."))
+@row("busy", Differs(CLI, "held", "Scripts use `try` to skip work, so it follows the rule for jobs."), needs="queue")
 def a_plain_try_does_not_wait_for_a_dead_waiter(scene: Scene) -> object:
     return behind_dead_waiter(scene, scene.prepare("try"))
 
@@ -249,7 +249,7 @@ def a_replaced_job_is_told_to_stop(scene: Scene) -> object:
     return call.end("await_loss"), replacement.receive()
 
 
-@row((None, "lost broken", "started"), Differs(HTTP, (None, "lost", "waiting"), UNKNOWN_LEASE))
+@row((None, "lost broken", "started"), Differs(HTTP, (None, "lost", "waiting"), UNKNOWN_LEASE), needs="queue")
 def a_replacement_starts_when_the_job_has_stopped(scene: Scene) -> object:
     """With this TTL, only the job's report can end the cooldown in time."""
     call = scene.enter("job", ttl=10 * MINUTE)

@@ -5,7 +5,6 @@ import time
 from front_ends import HTTP, LIBRARIES, Ending, Kind
 from rows import MINUTE, PERIOD, Differs, row
 from scene import Scene
-from support import until
 
 import leasehold
 
@@ -54,7 +53,7 @@ def key_note(scene: Scene) -> object:
     return holder_with(scene, 'note = "a note"').note
 
 
-@row(("unsupported", "unsupported"), ignored_by_http(("unsupported", "held")))
+@row(("unsupported", "unsupported"), ignored_by_http(("unsupported", "held")), needs="redis")
 def key_fair(scene: Scene) -> object:
     """This layout has no queue, so its refusal shows that the key was applied."""
     scene.configure('fair = true\nwait = "1m"', store=f"{scene.relay.url}?layout=redisson")
@@ -143,7 +142,7 @@ def key_wait(scene: Scene) -> object:
     scene.configure('wait = "10m"')
     lease = scene.hold()
     call = scene.start("job")
-    until(lambda: scene.state().waiters)
+    scene.await_waiter()
     lease.release()
     return call.outcome()
 
@@ -208,12 +207,12 @@ def key_history_keep(scene: Scene) -> object:
     return scene.history()
 
 
-@row("shared")
+@row("shared", needs="modes")
 def key_shared(scene: Scene) -> object:
     return holder_with(scene, "shared = true").mode
 
 
-@row("permits")
+@row("permits", needs="modes")
 def key_slots(scene: Scene) -> object:
     return holder_with(scene, "slots = 2").mode
 

@@ -35,6 +35,8 @@ pub(crate) const PROVEN: &[Proven] = &[
     proven("torture etcd", 1200),
     proven("torture postgres", 1200),
     proven("torture mysql", 1200),
+    proven("torture kubernetes", 300),
+    proven("torture mongodb", 300),
 ];
 
 #[derive(Debug, Clone)]

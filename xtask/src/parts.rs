@@ -105,6 +105,13 @@ pub(crate) const PARTS: &[Part] = &[
         .portable(),
     part("scenarios", Tier::Default, scenarios::run, "The CLI, Rust, Python, Java and HTTP behave alike")
         .portable(),
+    part(
+        "adapters",
+        Tier::Full,
+        scenarios::on_adapters,
+        "The scenarios, and Python with forks, on Kubernetes and MongoDB",
+    )
+    .per_store(),
     part("versions", Tier::Full, runner::versions, "The default tests on the other server versions")
         .per_store(),
     part("wheel", Tier::Full, python::wheel, "The Python tests after `pip install .` in a new environment"),

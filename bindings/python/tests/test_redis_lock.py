@@ -239,11 +239,8 @@ def test_clients_of_one_server_and_login_share_an_engine(kind, r, script, timeou
 
 def test_a_new_lock_works_after_all_descriptors_were_closed(kind, script):
     assert script(
-        # Tokio's global pair of sockets exists only in the workspace's build, and must stay open.
-        "import pathlib; leasehold.connect('memory:').close()",
-        "spared = [fd for fd in range(3, 99) if pathlib.Path(f'/proc/self/fd/{fd}').is_socket()][:2]",
         f"with {kind.__name__}(r, 'before', 60) as before: pass",
-        "for first, last in zip([2, *spared], [*spared, 1024]): os.closerange(first + 1, last)",
+        "os.closerange(3, 1024)",
         f"with {kind.__name__}(r, 'after', 60) as lock: print(lock.owned())",
     ) == ["True"]
 

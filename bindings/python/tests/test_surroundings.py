@@ -64,21 +64,12 @@ def test_closing_all_descriptors_stops_the_old_client_and_spares_the_programs_fi
     python, url, tmp_path, name, store, is_noticed_late
 ):
     script = f"""
-        import pathlib
-        def sockets():
-            return {{fd for fd in range(3, 99) if pathlib.Path(f"/proc/self/fd/{{fd}}").is_socket()}}
-        leasehold.Client(URL)
-        of_the_log = sockets()
-        # In the workspace's build, but not in the wheel, the command's features give Tokio a global pair of sockets.
-        leasehold.connect("memory:").close()
-        spared = sorted(sockets() - of_the_log)[:2]
         old, unused = leasehold.connect(URL), leasehold.Client(URL)
         for _ in range(70):  # These make the embedded store plan a cleanup.
             old.lock("{name}").acquire().release()
         lease = old.lock("{name}:held", ttl="1s").acquire()
         time.sleep(0.1)
-        for first, last in zip([2, *spared], [*spared, 1024]):
-            os.closerange(first + 1, last)
+        os.closerange(3, 1024)
         files = [open(f"{tmp_path}/own-{{number}}", "w+b", buffering=0) for number in range(40)]
         time.sleep(1.3 if {is_noticed_late} else 0)  # The renewal and the cleanup are due.
         for use in [old.lock("{name}").acquire, lease.check]:
@@ -254,3 +245,20 @@ def test_close_ends_waits_and_a_later_release_works(url, client, other):
 
     asyncio.run(main())
     assert is_free(other, "x")
+
+
+def test_a_daemon_that_reuses_the_runtimes_socket_number_gets_a_clear_error(python, url):
+    script = """
+        import socket
+        leasehold.connect("memory:").close()
+        os.closerange(3, 1024)
+        pairs = [socket.socketpair() for _ in range(260)]
+        for pair in pairs:
+            pair[0].send(b"x"), pair[1].send(b"x")
+        try:
+            leasehold.connect("memory:").lock("a").acquire()
+        except leasehold.ConfigError as error:
+            print("reused its descriptor" in str(error))
+        print(all(end.recv(1, socket.MSG_DONTWAIT) == b"x" for pair in pairs for end in pair))
+    """
+    assert output(python(script, url)) == ["True", "True"]

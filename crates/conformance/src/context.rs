@@ -81,6 +81,7 @@ impl Context {
             direct_handoff,
             client_expiry,
             trims_skips_first,
+            observes_expiry,
             guard,
         } = fixture;
         let features = Features {
@@ -93,6 +94,7 @@ impl Context {
             direct_handoff,
             client_expiry,
             trims_skips_first,
+            observes_expiry,
         };
         let watch = |inner| Client(Arc::new(TrackedStore { inner, calls: calls.clone() }) as Arc<dyn Store>);
         let two = watch(second.unwrap_or_else(|| Arc::clone(&store)));

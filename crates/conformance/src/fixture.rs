@@ -18,6 +18,7 @@ pub struct Fixture {
     pub(crate) direct_handoff: bool,
     pub(crate) client_expiry: bool,
     pub(crate) trims_skips_first: bool,
+    pub(crate) observes_expiry: bool,
     pub(crate) guard: Box<dyn Any + Send + Sync>,
 }
 
@@ -34,6 +35,7 @@ impl Fixture {
             direct_handoff: false,
             client_expiry: false,
             trims_skips_first: false,
+            observes_expiry: false,
             guard: Box::new(()),
         }
     }
@@ -98,6 +100,14 @@ impl Fixture {
         self
     }
 
+    /// Declares a store without a clock, in which a lease ends for a client once that client has watched it for its TTL
+    /// (clause 10). Cases that expect a lease to end unwatched are skipped.
+    #[must_use]
+    pub fn observes_expiry(mut self) -> Self {
+        self.observes_expiry = true;
+        self
+    }
+
     /// Keeps a value alive for the duration of the case, such as a temporary directory.
     #[must_use]
     pub fn guard(mut self, guard: impl Any + Send + Sync) -> Self {
@@ -117,6 +127,7 @@ impl fmt::Debug for Fixture {
             direct_handoff,
             client_expiry,
             trims_skips_first,
+            observes_expiry,
             guard: _,
         } = self;
         let second = second.is_some();
@@ -129,6 +140,7 @@ impl fmt::Debug for Fixture {
             .field("direct_handoff", direct_handoff)
             .field("client_expiry", client_expiry)
             .field("trims_skips_first", trims_skips_first)
+            .field("observes_expiry", observes_expiry)
             .finish()
     }
 }

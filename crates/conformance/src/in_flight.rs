@@ -54,6 +54,15 @@ pub(crate) struct TrackedStore {
     pub(crate) calls: InFlightCalls,
 }
 
+/// For every clause but the tenth, a holder that seems to be dead is a holder.
+fn stale_as_waiting(status: ClaimStatus) -> ClaimStatus {
+    let leasehold_core::State::Stale { left } = status.state else { return status };
+    ClaimStatus {
+        state: leasehold_core::State::Waiting { ahead: Some(1), retry_after: Some(left) },
+        ..status
+    }
+}
+
 #[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl Store for TrackedStore {
@@ -67,17 +76,17 @@ impl Store for TrackedStore {
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         let _open = self.calls.enter(format!("claim({:?}, {:?})", claim.name, claim.turn));
-        self.inner.claim(claim).await
+        self.inner.claim(claim).await.map(stale_as_waiting)
     }
 
     async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
         let _open = self.calls.enter(format!("claim_with_allowance({:?})", claim.name));
-        self.inner.claim_with_allowance(claim, allowance).await
+        self.inner.claim_with_allowance(claim, allowance).await.map(stale_as_waiting)
     }
 
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
         let _open = self.calls.enter(format!("claim_fresh({} claims)", claims.len()));
-        self.inner.claim_fresh(claims, on_result).await;
+        self.inner.claim_fresh(claims, &|index, result| on_result(index, result.map(stale_as_waiting))).await;
     }
 
     async fn persist(&self, claim: &Claim) -> Result<()> {

@@ -25,6 +25,8 @@ pub(crate) enum Requirement {
     Expiry,
     /// A deadline for each claim in the store itself, which short grants and the remaining time depend on.
     PerClaim,
+    /// Leases that end although no client has watched them.
+    Unwatched,
     /// Notifications for waiters.
     Push,
     /// Markers and records.
@@ -55,6 +57,7 @@ pub(crate) struct Features {
     pub(crate) direct_handoff: bool,
     pub(crate) client_expiry: bool,
     pub(crate) trims_skips_first: bool,
+    pub(crate) observes_expiry: bool,
 }
 
 impl Requirement {
@@ -90,6 +93,9 @@ impl Requirement {
                 "the store's leases expire only with their session",
             ),
             Self::PerClaim => (*expiry == Expiry::PerClaim, "the store has no expiry per claim"),
+            Self::Unwatched => {
+                (!features.observes_expiry, "the store's leases end only when they are watched")
+            }
             Self::Push => (*wake == Wake::Push, "the store's waiters poll"),
             Self::Ledger => (features.ledger, "the store has no ledger"),
             Self::SkipsFirst => (features.trims_skips_first, "the ledger does not remove skips first"),

@@ -41,6 +41,12 @@ pub enum State {
         /// The node's counter. The next proposal must be higher.
         counter: Token,
     },
+    /// Like [`Waiting`](Self::Waiting), but the holder seems to be dead. A store without a clock ends its lease only once
+    /// this client has seen it unrenewed for a whole TTL.
+    Stale {
+        /// How much longer that takes.
+        left: Duration,
+    },
 }
 
 /// The result of a batch of claims that were submitted atomically.

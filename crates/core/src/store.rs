@@ -66,9 +66,15 @@ pub type OnResult<'a, T> = &'a (dyn Fn(usize, Result<T>) + Sync);
 ///    extend both times ([`claim_with_allowance`](Store::claim_with_allowance)). If it dies, it delays the
 ///    others by that allowance, or by its TTL on a store that has no other way to provide one.
 /// 10. **Requests and responses carry durations, never instants.** Only the store's clock decides expiry.
+///     In a store without a clock, a lease instead ends for each client once that client has seen it unrenewed for its
+///     whole TTL, on its boot clock. A client that has not watched a seemingly dead holder for that long gets
+///     [`State::Stale`](crate::State::Stale). A repeated claim renews the lease if its client cannot tell how much of it
+///     is left. Wall clocks may date cooldowns and markers, but never end a lease.
 /// 11. **Every future may be dropped at any await.** What it left in the store can be found and released by
 ///     id. Releasing an unknown id leaves a tombstone, so a claim that arrives after its own release is never
 ///     granted. A claim is not executed after its [`not_after`](Claim::not_after).
+///     A store that only makes conditional writes cannot enforce that time. There, every release changes the lock's
+///     version, so that a claim which is still in flight fails. It may then limit a lock's tombstones to the newest.
 /// 12. **Only the owner renews or releases.** Both affect the claim with the given id and no other, whatever
 ///     has happened to that claim.
 /// 13. **Cooldowns** ([`ReleaseMode::Closed`]) keep all claims out for their duration, and end automatically.

@@ -194,7 +194,9 @@ impl StoreUrl {
 
     fn parse_hosts(&mut self, rest: &str) -> Result<(), UrlError> {
         let scheme = self.scheme;
-        let example = || format!("for example {}://host1", scheme.as_str());
+        let (noun, sample) =
+            if scheme == Scheme::Kubernetes { ("namespace", "default") } else { ("host", "host1") };
+        let example = || format!("for example {}://{sample}", scheme.as_str());
         let Some(rest) = rest.strip_prefix("//") else {
             return invalid(format!("invalid store URL: expected // after {}:", scheme.as_str()), example());
         };
@@ -210,6 +212,9 @@ impl StoreUrl {
             );
         }
         self.path = decode(scheme, path)?;
+        if hosts.is_empty() {
+            return invalid(format!("a {noun} is missing in the {} URL", scheme.as_str()), example());
+        }
         for text in hosts.split(',') {
             self.hosts.push(parse_endpoint(scheme, text, &example())?);
         }
@@ -252,9 +257,7 @@ fn parse_options(scheme: Scheme, query: &str, source: &str) -> Result<BTreeMap<S
     let mut options = BTreeMap::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        if !scheme.options().contains(&name) {
-            return Err(unknown_option(scheme, name, query, source));
-        }
+        let name = scheme.option(name).ok_or_else(|| unknown_option(scheme, name, query, source))?;
         if options.insert(name.to_owned(), decode(scheme, value)?).is_some() {
             return invalid(format!("the option {name} appears twice in the URL"), "write it once");
         }

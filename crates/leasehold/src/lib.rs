@@ -1,4 +1,4 @@
-//! Distributed locks with leases and fencing tokens, on SQLite, Redis, etcd, ZooKeeper, PostgreSQL and MySQL.
+//! Distributed locks with leases and fencing tokens, on SQLite, Redis, etcd, ZooKeeper, SQL servers, Kubernetes and MongoDB.
 //!
 //! Acquiring a lock returns a lease. A lease has one owner and a TTL, and is renewed in the background. It
 //! notifies its holder when renewals are failing and when it is lost, and it carries a monotonic fencing
@@ -54,6 +54,8 @@
 //! | `zookeeper` | ZooKeeper | `zookeeper:` |
 //! | `postgres` | PostgreSQL | `postgres:` |
 //! | `mysql` | MySQL and MariaDB | `mysql:`, `mariadb:` |
+//! | `kubernetes` | Kubernetes Leases; `kubernetes-base` beside your own `k8s-openapi` | `kubernetes:` |
+//! | `mongodb` | MongoDB; `mongodb-base` beside your own `mongodb` crate | `mongodb:`, `mongodb+srv:` |
 //! | `metrics` | `Metrics`, an [`Observer`] that reports to the `metrics` crate | |
 //!
 //! `docs/stores/README.md` in the repository compares the stores, and links to the URL and TLS options of

@@ -1,4 +1,4 @@
-# Three pods: one runs the indexer, and two are on standby.
+# Three pods: one runs the indexer, and two are on standby. Apply role.yaml first.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -13,6 +13,7 @@ spec:
       labels:
         app: indexer
     spec:
+      serviceAccountName: leasehold
       # Longer than --stop-grace, which is the time between TERM and KILL.
       terminationGracePeriodSeconds: 75
       # Spread the pods, so that a standby survives a node failure.
@@ -33,11 +34,12 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: spec.nodeName
-            - name: LEASEHOLD_STORE
+            - name: NAMESPACE
               valueFrom:
-                secretKeyRef:
-                  name: locks
-                  key: store
+                fieldRef:
+                  fieldPath: metadata.namespace
+            - name: LEASEHOLD_STORE
+              value: kubernetes://$(NAMESPACE)
             # Fail if no shared store is set. Otherwise each pod would lock its own file.
             - name: LEASEHOLD_SCOPE
               value: fleet

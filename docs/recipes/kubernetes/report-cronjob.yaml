@@ -1,4 +1,4 @@
-# One successful run per day, across all clusters that have this CronJob and share the store.
+# One successful run per day. Apply role.yaml first.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -16,6 +16,7 @@ spec:
       activeDeadlineSeconds: 14400
       template:
         spec:
+          serviceAccountName: leasehold
           restartPolicy: Never
           # Longer than --grace, which is the time between TERM and KILL.
           terminationGracePeriodSeconds: 30
@@ -31,11 +32,12 @@ spec:
                   valueFrom:
                     fieldRef:
                       fieldPath: spec.nodeName
-                - name: LEASEHOLD_STORE
+                - name: NAMESPACE
                   valueFrom:
-                    secretKeyRef:
-                      name: locks
-                      key: store
+                    fieldRef:
+                      fieldPath: metadata.namespace
+                - name: LEASEHOLD_STORE
+                  value: kubernetes://$(NAMESPACE)
                 # Fail if no shared store is set. Otherwise each pod would lock its own file.
                 - name: LEASEHOLD_SCOPE
                   value: fleet

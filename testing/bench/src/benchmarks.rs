@@ -30,6 +30,8 @@ const PARTS: &[(&str, Measure)] = &[
     ("etcd", stores::etcd),
     ("zookeeper", stores::zookeeper),
     ("sqlite", stores::sqlite),
+    ("kubernetes", stores::kubernetes),
+    ("mongodb", stores::mongodb),
     ("contended-redis", redis::contended),
     ("contended-postgres", stores::contended_postgres),
     ("contended-mariadb", stores::contended_mariadb),

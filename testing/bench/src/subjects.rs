@@ -9,6 +9,7 @@ mod polling;
 mod semaphore;
 mod sqlite;
 mod third_party;
+mod two_writes;
 mod zookeeper;
 
 use std::io::{BufRead as _, Write as _};
@@ -111,6 +112,8 @@ pub(crate) const SHEDLOCK: Subject =
 pub(crate) const POLLING: Subject = one_thread("a polled row", "polling");
 /// An insert and a delete in SQLite.
 pub(crate) const SQLITE_STATEMENTS: Subject = one_thread("two statements", "sqlite");
+/// A create and a delete in Kubernetes or MongoDB.
+pub(crate) const TWO_WRITES: Subject = one_thread("two writes", "two-writes");
 /// etcd's built-in lock.
 pub(crate) const ETCD_LOCK: Subject = one_thread("etcd's Lock API", "etcd-lock");
 /// Curator's `InterProcessMutex`.
@@ -160,6 +163,7 @@ pub fn run_subject(what: &str, url: &str, one_thread: bool) -> Result<(), BoxErr
         "zookeeper-recipe" => run(&runtime, runtime.block_on(zookeeper::ZooKeeper::open(url))?),
         "polling" => run(&runtime, runtime.block_on(polling::Polling::open(url))?),
         "sqlite" => run(&runtime, sqlite::Statements::open(url)?),
+        "two-writes" => run(&runtime, two_writes::TwoWrites::open(url)?),
         "http" => run(&runtime, http::Http { address: url.to_owned() }),
         "rslock" => run(&runtime, third_party::Rslock::open(url)?),
         other => Err(format!("unknown subject {other}").into()),

@@ -6,6 +6,7 @@
 use std::process::ExitCode;
 
 use clap::{Parser, ValueEnum};
+use leasehold_models::adapter::{self, Adapter};
 use leasehold_models::cohort::{self, CohortModel};
 use leasehold_models::etcd::shared::{self, SharedLeases};
 use leasehold_models::etcd::{self, Etcd};
@@ -38,6 +39,7 @@ enum ModelName {
     ZooKeeper,
     Etcd,
     Table,
+    Adapter,
     Queue,
     Fresh,
     Cohort,
@@ -55,6 +57,7 @@ fn main() -> ExitCode {
                 ModelName::ZooKeeper => check_zookeeper(&budget),
                 ModelName::Etcd => check_etcd(&budget),
                 ModelName::Table => check_table(&budget),
+                ModelName::Adapter => check_adapter(&budget),
                 ModelName::Queue => check_queue(&budget),
                 ModelName::Fresh => check_fresh(&budget),
                 ModelName::Cohort => check_cohort(&budget),
@@ -134,6 +137,21 @@ fn check_table(budget: &Budget) -> bool {
     passed &= budget.walk("table", "joins and handoffs that race, at random", Table::contended(), &races);
     for mutant in table::Mutant::ALL {
         passed &= budget.detects(mutant, Table::for_mutant(mutant));
+    }
+    passed
+}
+
+fn check_adapter(budget: &Budget) -> bool {
+    let required = [adapter::TAKEN_OVER, adapter::FOUND_BY_REPEAT, adapter::GRANTED_AFTER_DELETION];
+    let mut passed = true;
+    for (has_clock, about) in [(true, "two clients and the store's clock"), (false, "two clients that watch")]
+    {
+        passed &= budget.search("adapter", about, Adapter { has_clock, mutant: None });
+        passed &=
+            budget.walk("adapter", "the same, at random", Adapter { has_clock, mutant: None }, &required);
+    }
+    for mutant in adapter::Mutant::ALL {
+        passed &= budget.detects(mutant, Adapter::for_mutant(mutant));
     }
     passed
 }

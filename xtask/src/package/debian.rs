@@ -21,7 +21,8 @@ Description: run a command on one of several hosts: locks, leases, leaders
  .
  A lock is a lease that is renewed while the command runs, and the command
  is stopped before it ends. Locks live in a file of this host, or in a Redis,
- etcd, ZooKeeper, PostgreSQL, MySQL or MariaDB that all hosts reach.
+ etcd, ZooKeeper, PostgreSQL, MySQL, MariaDB, Kubernetes or MongoDB that all
+ hosts reach.
 ";
 
 /// Lintian overrides.

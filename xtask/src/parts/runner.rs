@@ -8,7 +8,7 @@ mod pool;
 
 pub(crate) use binary::TestBinary;
 use cgroup::Cgroup;
-pub(crate) use plan::STORES;
+pub(crate) use plan::{ADAPTED_STORES, STORES};
 use plan::{Plan, Test};
 use tempfile::TempDir;
 

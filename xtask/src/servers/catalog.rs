@@ -50,6 +50,7 @@ pub(super) const PYTHON: &[&str] = &["redis", "redlock", "zookeeper", "etcd"];
 const POSTGRES_15: Source = Source::Debian(&["postgresql-15", "postgresql-client-15"]);
 const MARIADB: Source = Source::Debian(&["mariadb-server-core", "mariadb-client-core"]);
 const UTIL_LINUX: Source = Source::Debian(&["util-linux"]);
+const KUBERNETES: Source = Source::Conda(&["kubernetes-server=1.34.3"]);
 const NODE: Source = Source::Conda(&["nodejs=20.20.2"]);
 
 // Debian's manifests name other jars by absolute path, and Java searches those right after the jar that names them. Listing
@@ -106,7 +107,7 @@ pub(super) const PROGRAMS: &[Program] = &[
     server("nutcracker", Source::Debian(&["nutcracker"]), &["redis"]),
     server("zookeeper-java", ZOOKEEPER, &["zookeeper"]),
     server("curator-java", CURATOR, &["zookeeper"]),
-    server("etcd", Source::Debian(&["etcd-server"]), &["etcd"]),
+    server("etcd", Source::Debian(&["etcd-server"]), &["etcd", "kubernetes"]),
     server("etcdctl", Source::Debian(&["etcd-client"]), &["etcd"]),
     server("postgres", POSTGRES_15, &["postgres"]),
     server("initdb", POSTGRES_15, &["postgres"]),
@@ -117,6 +118,9 @@ pub(super) const PROGRAMS: &[Program] = &[
     server("mariadb", MARIADB, MYSQL),
     server("mariadb-install-db", MARIADB, MYSQL),
     server("mysqld", Source::Conda(&["mysql-server=9.6.0", "mysql-client=9.6.0"]), MYSQL),
+    server("kube-apiserver", KUBERNETES, &["kubernetes"]),
+    server("kube-scheduler", KUBERNETES, &["kubernetes"]),
+    server("mongod", Source::Conda(&["mongodb=8.3.7"]), &["mongodb"]),
 ];
 
 /// Another version of a store's server.

@@ -30,6 +30,9 @@ const REDIS_PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26379;
 const REDIS_PREFIX: &str = "lock:";
 /// Default port for MySQL and MariaDB.
+const MONGODB_PORT: u16 = 27017;
+/// The default database and collection.
+const MONGODB_NAME: &str = "leasehold";
 const MYSQL_PORT: u16 = 3306;
 /// Default port for etcd.
 const ETCD_PORT: u16 = 2379;
@@ -201,6 +204,15 @@ fn url_identity(url: &StoreUrl) -> Option<String> {
         }
         Scheme::Zookeeper | Scheme::Zookeepers => {
             return Some(members("zookeeper", ZOOKEEPER_PORT, ZOOKEEPER_ROOT));
+        }
+        Scheme::Mongodb | Scheme::MongodbSrv => {
+            let collection = options.get("collection").map_or(MONGODB_NAME, |name| name);
+            return Some(format!("{}/{collection}", members(scheme.as_str(), MONGODB_PORT, MONGODB_NAME)));
+        }
+        Scheme::Kubernetes => {
+            let [file, context] =
+                ["kubeconfig", "context"].map(|name| options.get(name).map_or("", |value| value));
+            return Some(format!("kubernetes:{}/{file}/{context}", hosts.first()?.host));
         }
         // With a socket, the host does not identify the server.
         Scheme::Mysql | Scheme::Mariadb if !options.contains_key("socket") => {

@@ -7,7 +7,7 @@ use crate::{Check, ensure};
 
 super::cases! {
     c10_a_step_of_the_wall_clock_ends_no_lease [Stepping, Expiry],
-    c10_a_step_of_the_wall_clock_extends_no_lease [Stepping, Expiry],
+    c10_a_step_of_the_wall_clock_extends_no_lease [Stepping, Expiry, Unwatched],
     c10_two_clients_see_the_same_time_left [PerClaim],
     c10_the_store_clock_advances [],
 }

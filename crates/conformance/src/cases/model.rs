@@ -19,7 +19,7 @@ use crate::context::{Context, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {
-    random_operations_agree_with_the_model [Frozen, PerClaim],
+    random_operations_agree_with_the_model [Frozen, PerClaim, Unwatched],
 }
 
 const ROUNDS: u64 = 30;

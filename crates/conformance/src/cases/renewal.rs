@@ -60,6 +60,8 @@ async fn c07_a_renewal_counts_from_its_request(ctx: &Context) -> Check {
 async fn c07_a_retry_reports_the_remaining_ttl(ctx: &Context) -> Check {
     let claim = Claim { ttl: ctx.short(), ..ctx.claim(&name("ttl")?) };
     ctx.one.granted(&claim).await?;
+    // In a store without a clock, the TTL counts from the other client's first look.
+    ctx.two.waits(&ctx.attempt(&claim.name)).await?;
     ctx.advance(claim.ttl / 3).await;
     let asked = ctx.clock().now();
     let grant = ctx.one.granted(&claim).await?;

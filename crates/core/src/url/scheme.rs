@@ -78,6 +78,19 @@ const MYSQL_OPTIONS: [&str; 37] = [
     "ssl_check_hostname", "unix_socket", "socketPath"
 ];
 
+#[rustfmt::skip]
+const MONGODB_OPTIONS: [&str; 34] = [
+    "collection", "timeout", "password_file", "replicaSet", "authSource", "authMechanism", "directConnection",
+    "loadBalanced", "tls", "tlsCAFile", "tlsCertificateKeyFile", "tlsAllowInvalidCertificates", "appName",
+    "srvServiceName", "srvMaxHosts", "heartbeatFrequencyMS",
+    // Other spellings.
+    "ssl", "ca", "tlsInsecure",
+    // An application's own settings, which locks ignore.
+    "w", "journal", "wTimeoutMS", "readPreference", "readConcernLevel", "retryWrites", "retryReads", "maxPoolSize",
+    "minPoolSize", "maxIdleTimeMS", "connectTimeoutMS", "socketTimeoutMS", "serverSelectionTimeoutMS",
+    "compressors", "uuidRepresentation"
+];
+
 schemes! {
     /// A SQLite file on this host.
     Sqlite "sqlite" Path ["group"];
@@ -130,6 +143,12 @@ schemes! {
     Mysql "mysql" Hosts MYSQL_OPTIONS;
     /// MariaDB.
     Mariadb "mariadb" Hosts MYSQL_OPTIONS;
+    /// The Leases of a Kubernetes namespace.
+    Kubernetes "kubernetes" Hosts ["kubeconfig", "context", "timeout"];
+    /// MongoDB.
+    Mongodb "mongodb" Hosts MONGODB_OPTIONS;
+    /// MongoDB, with its servers listed in DNS.
+    MongodbSrv "mongodb+srv" Hosts MONGODB_OPTIONS;
 }
 
 impl Scheme {
@@ -141,6 +160,15 @@ impl Scheme {
     /// Returns whether the store is a SQL server.
     pub(super) const fn is_sql(self) -> bool {
         matches!(self, Self::Postgres | Self::Mysql | Self::Mariadb)
+    }
+
+    /// Returns the scheme's own spelling of an option. MongoDB ignores the case of its options.
+    pub(super) fn option(self, name: &str) -> Option<&'static str> {
+        let ignores_case = matches!(self, Self::Mongodb | Self::MongodbSrv);
+        self.options()
+            .iter()
+            .copied()
+            .find(|known| *known == name || ignores_case && known.eq_ignore_ascii_case(name))
     }
 
     /// Looks up a scheme by its name or an alias.

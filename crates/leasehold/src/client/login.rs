@@ -60,7 +60,7 @@ impl Login {
 }
 
 fn asks_for_tls(url: &StoreUrl) -> bool {
-    let is_encrypted = |part| ["rediss", "valkeys", "tairs", "etcds", "zookeepers"].contains(&part);
+    let is_encrypted = |part| ["rediss", "valkeys", "tairs", "etcds", "zookeepers", "srv"].contains(&part);
     url.scheme.as_str().split('+').any(is_encrypted)
         || url.options.iter().any(|(name, value)| {
             let (name, value) = (name.to_ascii_lowercase(), value.to_ascii_lowercase());

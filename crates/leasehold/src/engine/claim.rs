@@ -28,6 +28,8 @@ const OVERSLEPT: Duration = Duration::from_millis(500);
 const HOLDERLESS_LIMIT: Duration = Duration::from_secs(5);
 /// The delay between those retries.
 const HOLDERLESS_DELAY: Duration = Duration::from_millis(100);
+/// How often a job checks on a holder that seems to be dead.
+const STALE_DELAY: Duration = Duration::from_secs(1);
 /// Stores may round a TTL down by this much.
 const TTL_PRECISION: Duration = Duration::from_millis(1);
 
@@ -95,6 +97,8 @@ pub(crate) enum Input {
     },
     /// Other claims or a cooldown block the claim.
     Busy,
+    /// A holder that seems to be dead blocks the claim, until the client has watched it for this much longer.
+    Stale(Duration),
     /// The claim's id will never be granted.
     Spent,
     Renewed {
@@ -192,6 +196,8 @@ pub(crate) struct Machine {
     spent_since: Option<BootTime>,
     /// Since when only waiters have blocked a job.
     holderless_since: Option<BootTime>,
+    /// Whether a job is outwaiting a holder that seems to be dead, although it would otherwise have given up.
+    is_outwaiting: bool,
     retries: u32,
     immediate_wakeups: u32,
     latency: ClaimLatency,
@@ -211,6 +217,7 @@ impl Machine {
             has_overslept: false,
             spent_since: None,
             holderless_since: None,
+            is_outwaiting: false,
             retries: 0,
             immediate_wakeups: 0,
             latency: ClaimLatency::default(),
@@ -243,6 +250,10 @@ impl Machine {
         self.id = IdState::UNSENT;
     }
 
+    pub(crate) fn is_outwaiting(&self) -> bool {
+        self.is_outwaiting
+    }
+
     /// Returns the failures since the last success.
     pub(crate) fn outage(&self) -> Option<&Outage> {
         self.outage.as_ref()
@@ -269,6 +280,7 @@ impl Machine {
             Input::WatchFailed => self.back_off(now, None),
             Input::Granted { ttl, is_full } => self.on_granted(ttl, is_full, now, timing),
             Input::Busy => self.on_busy(now, timing),
+            Input::Stale(left) => self.on_stale(left, now, timing),
             Input::Spent => self.start_over(Failure::Busy, now, timing),
             Input::Renewed { ttl } => self.on_renewed(ttl, now, timing),
             Input::Lost => self.start_over(Failure::TooSlow, now, timing),
@@ -294,7 +306,9 @@ impl Machine {
         match input {
             Input::Granted { .. } if id.record == Record::Fresh => id.is_listed = true,
             Input::Granted { .. } => (id.is_listed, id.record) = (true, Record::Kept),
-            Input::Busy => (id.is_listed, id.record) = (self.policy.on_busy == OnBusy::Wait, Record::Kept),
+            Input::Busy | Input::Stale(_) => {
+                (id.is_listed, id.record) = (self.policy.on_busy == OnBusy::Wait, Record::Kept)
+            }
             // The other claims of a set may have been granted before.
             Input::Spent if self.policy.kind == Kind::Set => {}
             Input::Spent => *id = IdState::UNSENT,
@@ -393,7 +407,7 @@ impl Machine {
 
     fn on_busy(&mut self, now: BootTime, timing: &Timing) -> Step {
         self.on_success();
-        (self.retries, self.spent_since) = (0, None);
+        (self.retries, self.spent_since, self.is_outwaiting) = (0, None, false);
         match self.policy.on_busy {
             OnBusy::FailIfHeld => Step::Inspect { timeout: timing.attempt },
             // The entry's lifetime may have started as soon as the claim was sent.
@@ -402,6 +416,14 @@ impl Machine {
             }
             OnBusy::Wait | OnBusy::Fail => Step::Fail(Failure::Busy),
         }
+    }
+
+    /// A job waits until the holder has renewed or its lease has ended. Otherwise no run after a crash would ever watch
+    /// for long enough.
+    fn on_stale(&mut self, left: Duration, now: BootTime, timing: &Timing) -> Step {
+        let step = self.on_busy(now, timing);
+        self.is_outwaiting = self.policy.is_job && !matches!(step, Step::Wait { .. });
+        if self.is_outwaiting { Step::BackOff { until: now.after(left.min(STALE_DELAY)) } } else { step }
     }
 
     fn on_changed(&mut self, now: BootTime, timing: &Timing) -> Step {
@@ -468,7 +490,8 @@ impl Machine {
         let error = self.outage.insert(outage).error.clone();
         self.renewals_fail |= self.id.unconfirmed.is_some();
         let ends = self.gives_up_at(now, timing);
-        let was_last = self.is_past_deadline(self.began) && self.id.unconfirmed.is_none();
+        let was_last =
+            self.is_past_deadline(self.began) && self.id.unconfirmed.is_none() && !self.is_outwaiting;
         if was_last || ends.is_some_and(|ends| now >= ends) {
             let is_silent = is_first && has_timed_out && self.is_past_deadline(now);
             return Step::Fail(if is_silent { Failure::Unanswered(error) } else { Failure::Store(error) });

@@ -67,7 +67,13 @@ fn serve(
     if let Some(idle) = &shared.idle {
         runtime.on_thread_park(idle.park_hook());
     }
-    let runtime = match runtime.enable_all().build() {
+    let built = match epoch.and_then(|epoch| epoch.taken_number) {
+        Some(number) => Err(std::io::Error::other(format!(
+            "the program has closed and reused its descriptor {number}; connect before opening that many files"
+        ))),
+        None => runtime.enable_all().build(),
+    };
+    let runtime = match built {
         Ok(runtime) => runtime,
         // For example, out of file descriptors. Dropping the commands fails each of them.
         Err(error) => {

@@ -35,7 +35,13 @@ impl ForkPause {
 }
 
 #[cfg(test)]
-#[cfg(all(feature = "etcd", feature = "mysql", feature = "postgres"))]
+#[cfg(all(
+    feature = "etcd",
+    feature = "kubernetes",
+    feature = "mongodb",
+    feature = "mysql",
+    feature = "postgres"
+))]
 #[cfg(all(feature = "redis", feature = "sqlite", feature = "zookeeper"))]
 mod feature_table;
 
@@ -108,6 +114,14 @@ pub(crate) fn open(url: &StoreUrl, clock: Clock, detached: bool, few_connections
             let store = leasehold_postgres::PostgresStore::open_with(url, clock)?;
             let store = if few_connections { store.few_connections() } else { store };
             Ok(Opened { store: Arc::new(store), created: None })
+        }
+        #[cfg(feature = "kubernetes-base")]
+        Scheme::Kubernetes => {
+            Ok(Opened { store: Arc::new(leasehold_kubernetes::open_with(url, clock)?), created: None })
+        }
+        #[cfg(feature = "mongodb-base")]
+        Scheme::Mongodb | Scheme::MongodbSrv => {
+            Ok(Opened { store: Arc::new(leasehold_mongodb::open_with(url, clock)?), created: None })
         }
         other => Err(ConfigError::new(format!("this build does not support {}: URLs", other.as_str()))
             .code(Code::URL)
@@ -192,6 +206,8 @@ pub(crate) fn built_in() -> Vec<&'static str> {
     let postgres = cfg!(feature = "postgres").then_some("postgres:");
     let mysql: &[&str] = if cfg!(feature = "mysql") { &["mysql:", "mariadb:"] } else { &[] };
     let all = sqlite.into_iter().chain(redis.iter().copied()).chain(etcd).chain(zookeeper).chain(postgres);
-    let all = all.chain(mysql.iter().copied());
+    let kubernetes = cfg!(feature = "kubernetes-base").then_some("kubernetes:");
+    let mongodb: &[&str] = if cfg!(feature = "mongodb-base") { &["mongodb:", "mongodb+srv:"] } else { &[] };
+    let all = all.chain(mysql.iter().copied()).chain(kubernetes).chain(mongodb.iter().copied());
     all.chain(["memory:"]).collect()
 }

@@ -1,5 +1,7 @@
 //! The stores that write to disk, each against the usual lock on that store.
 
+use leasehold_harness::servers::kubernetes::Kubernetes;
+use leasehold_harness::servers::mongodb::MongoDb;
 use leasehold_harness::servers::{etcd, mysql, postgres, zookeeper};
 
 use super::{CONTENDERS, Rows};
@@ -8,7 +10,7 @@ use crate::protocol::RoundRequest;
 use crate::report::Row;
 use crate::runner::{Budget, Runner};
 use crate::subjects::{
-    CURATOR, ETCD_LOCK, LEASEHOLD, LEASEHOLD_FAIR, POLLING, SHEDLOCK, SQLITE_STATEMENTS, Subject,
+    CURATOR, ETCD_LOCK, LEASEHOLD, LEASEHOLD_FAIR, POLLING, SHEDLOCK, SQLITE_STATEMENTS, Subject, TWO_WRITES,
     ZOOKEEPER_RECIPE,
 };
 
@@ -37,6 +39,18 @@ pub(super) fn sqlite(budget: Budget) -> Rows {
     let folder = tempfile::tempdir()?;
     let url = format!("sqlite:{}", folder.path().join("locks.db").display());
     uncontended("SQLite", url, SQLITE_STATEMENTS, 16, budget)
+}
+
+pub(super) fn kubernetes(budget: Budget) -> Rows {
+    durable::require_disk()?;
+    let cluster = Kubernetes::start()?;
+    uncontended("Kubernetes", cluster.url(), TWO_WRITES, 8, budget)
+}
+
+pub(super) fn mongodb(budget: Budget) -> Rows {
+    durable::require_disk()?;
+    let set = MongoDb::one_member()?;
+    uncontended("MongoDB", set.url(), TWO_WRITES, 8, budget)
 }
 
 pub(super) fn contended_postgres(budget: Budget) -> Rows {

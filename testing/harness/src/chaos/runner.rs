@@ -6,6 +6,7 @@
 //! every client must acquire a lock again afterwards. The seed fixes the clients' choices and the fault
 //! schedule but not thread scheduling, so a rerun is not an exact replay.
 
+mod adapters;
 mod catalog;
 mod cluster;
 mod consensus;
@@ -24,9 +25,11 @@ use leasehold_conformance::{Check, Failure};
 use leasehold_core::Clock;
 use leasehold_witness::{MemoryRecorder, Worker, Workload};
 
+use adapters::AdapterEnv;
 use catalog::Injection;
 pub use catalog::{
-    CLUSTER, ETCD, Fault, MARIADB, MYSQL, PARTITIONS, POSTGRES, QUORUM, REDIS, SENTINEL, ZOOKEEPER,
+    CLUSTER, ETCD, Fault, KUBERNETES, MARIADB, MONGODB, MYSQL, PARTITIONS, POSTGRES, QUORUM, REDIS, SENTINEL,
+    ZOOKEEPER,
 };
 use cluster::ClusterEnv;
 use consensus::ConsensusEnv;
@@ -111,6 +114,9 @@ pub fn run_chaos_test(
         Injection::Database(database, failure) => {
             run_rounds(fault, duration, seed, MANY_CLIENTS, || SqlEnv::open(fault, database, failure, seed))
         }
+        Injection::Adapter(kind, failure) => run_rounds(fault, duration, seed, DEFAULT_CLIENTS, || {
+            AdapterEnv::open(fault, kind, failure, seed)
+        }),
         _ => run_rounds(fault, duration, seed, DEFAULT_CLIENTS, || RedisEnv::open(fault, seed)),
     }
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use leasehold_conformance::{Check, ensure};
 use leasehold_harness::chaos::runner::{
-    CLUSTER, ETCD, Fault, MARIADB, MYSQL, PARTITIONS, POSTGRES, QUORUM, REDIS, SENTINEL, ZOOKEEPER,
+    CLUSTER, ETCD, Fault, KUBERNETES, MARIADB, MONGODB, MYSQL, PARTITIONS, POSTGRES, QUORUM, REDIS, SENTINEL,
+    ZOOKEEPER,
 };
 use leasehold_harness::chaos::torture::{TestCase, torture};
 use leasehold_harness::faults::host::HostFault;
@@ -41,6 +42,8 @@ enum Target {
     Postgres,
     Mariadb,
     Mysql,
+    Kubernetes,
+    Mongodb,
 }
 
 impl Target {
@@ -57,6 +60,8 @@ impl Target {
             Self::Postgres => (POSTGRES, None, Some(Kind::Postgres)),
             Self::Mariadb => (MARIADB, None, Some(Kind::Mariadb)),
             Self::Mysql => (MYSQL, None, Some(Kind::Mysql)),
+            Self::Kubernetes => (KUBERNETES, None, Some(Kind::Kubernetes)),
+            Self::Mongodb => (MONGODB, None, Some(Kind::Mongodb)),
         };
         let splits =
             PARTITIONS.iter().filter(|fault| network.is_some_and(|network| fault.name.starts_with(network)));

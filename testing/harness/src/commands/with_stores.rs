@@ -10,6 +10,7 @@ use leasehold_harness::servers::standalone::{Kind, Standalone};
 
 /// Runs a command with the stores' URLs in LEASEHOLD_TEST_URLS, separated by spaces, and the path of this
 /// program in LEASEHOLD_TEST_HARNESS. Redlock, which has only exclusive locks, is in LEASEHOLD_TEST_REDLOCK.
+/// Kubernetes and MongoDB are started only if LEASEHOLD_TEST_STORE names them.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     program: String,
@@ -18,7 +19,9 @@ pub(crate) struct Arguments {
 }
 
 pub(super) fn run(Arguments { program, arguments }: Arguments) -> Result<ExitCode, BoxError> {
-    let stores = Kind::value_variants().iter().map(|kind| Standalone::open(*kind, 16));
+    let named = std::env::var("LEASEHOLD_TEST_STORE").ok().and_then(|name| Kind::from_str(&name, false).ok());
+    let is_wanted = |kind: &&Kind| !matches!(kind, Kind::Kubernetes | Kind::Mongodb) || named == Some(**kind);
+    let stores = Kind::value_variants().iter().filter(is_wanted).map(|kind| Standalone::open(*kind, 16));
     let stores: Vec<_> = stores.collect::<Result<_, _>>()?;
     let urls: Vec<_> = stores.iter().map(Standalone::url).collect();
     let redlock = Nodes::start(3, &Redis::default())?;

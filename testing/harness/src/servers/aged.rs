@@ -112,7 +112,7 @@ fn write_bulk(store: &Standalone) -> Result<(), BoxError> {
                 reply.starts_with(":1").then_some(()).ok_or(reply)?;
             }
         }
-        Standalone::Consensus(_) => {}
+        Standalone::Consensus(_) | Standalone::Kubernetes(_) | Standalone::MongoDb(_) => {}
     }
     Ok(())
 }

@@ -62,7 +62,7 @@ pub(super) fn cache_directory() -> io::Result<PathBuf> {
 /// What to do about a missing program. Several words describe a missing permission or kernel feature instead.
 pub(super) fn remedy(missing: &str) -> String {
     let package = match missing {
-        "mysqld" => {
+        "mysqld" | "mongod" | "kube-apiserver" | "kube-scheduler" => {
             return "install micromamba, mamba or conda, and `cargo xtask test` downloads it".to_owned();
         }
         "cc" => return "install gcc or clang".to_owned(),

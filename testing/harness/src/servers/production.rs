@@ -3,6 +3,7 @@
 //! To add a store, implement [`Deployment`], and [`Redundant`] and [`Limited`] if they apply. Then list it in
 //! `tests/integration/hard_conditions.rs`.
 
+mod adapters;
 mod consensus;
 mod redis;
 mod sql;
@@ -10,9 +11,11 @@ mod sql;
 use std::any::Any;
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 
 use async_trait::async_trait;
 
+pub use self::adapters::{Kubernetes, MongoDb};
 pub use self::consensus::{Etcd, ZooKeeper};
 pub use self::redis::{Cluster, Redis, Redlock, Sentinel};
 pub use self::sql::{Sql, TwoRoutes};
@@ -30,6 +33,12 @@ pub trait Deployment {
     /// Returns the URL for the comma-separated `addresses`. It has the user, no password, and no option that the store
     /// works without.
     fn url(&self, addresses: &str) -> String;
+
+    /// Returns the URL for a client that reads its password from a file.
+    fn url_with_login(&self, addresses: &[SocketAddr], password_file: &Path) -> String {
+        let url = self.url(&addresses.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(","));
+        format!("{url}{}password_file={}", if url.contains('?') { '&' } else { '?' }, password_file.display())
+    }
 
     /// Sets the user's password and ends its logins, even if the password is the same.
     ///

@@ -7,6 +7,8 @@ use clap::ValueEnum;
 
 use crate::servers::consensus::{Consensus, ConsensusKind};
 use crate::servers::database::Database;
+use crate::servers::kubernetes::Kubernetes;
+use crate::servers::mongodb::{DATABASE, MongoDb, doc};
 use crate::servers::redis::{Redis, query, url};
 use crate::servers::{Server, StartError, mysql, postgres};
 
@@ -27,6 +29,10 @@ pub enum Kind {
     Mariadb,
     /// A MySQL.
     Mysql,
+    /// A Kubernetes API server, which has only exclusive locks.
+    Kubernetes,
+    /// A MongoDB replica set of one.
+    Mongodb,
 }
 
 /// A running store.
@@ -40,6 +46,10 @@ pub enum Standalone {
     Consensus(Consensus),
     /// A database.
     Database(Database, Server),
+    /// An API server.
+    Kubernetes(Box<Kubernetes>),
+    /// One MongoDB.
+    MongoDb(MongoDb),
 }
 
 impl Standalone {
@@ -66,6 +76,8 @@ impl Standalone {
             Kind::Postgres => database(Database::Postgres),
             Kind::Mariadb => database(Database::MariaDb),
             Kind::Mysql => database(Database::MySql),
+            Kind::Kubernetes => Kubernetes::start().map(Box::new).map(Self::Kubernetes),
+            Kind::Mongodb => MongoDb::one_member().map(Self::MongoDb),
         }
     }
 
@@ -77,6 +89,8 @@ impl Standalone {
             Self::Redis(server) => url(server),
             Self::Consensus(cluster) => cluster.url(),
             Self::Database(database, server) => database.url(server.address()),
+            Self::Kubernetes(cluster) => cluster.url(),
+            Self::MongoDb(set) => set.url(),
         }
     }
 
@@ -102,6 +116,13 @@ impl Standalone {
             Self::Consensus(Consensus::ZooKeeper(ensemble)) => {
                 let reply = ensemble.query(0, "mntr")?;
                 number(reply.lines().find_map(|line| line.strip_prefix("zk_znode_count")).unwrap_or(""))
+            }
+            Self::Kubernetes(cluster) => {
+                Ok(cluster.leases("GET", "", "")?["items"].as_array().map_or(0, Vec::len) as u64)
+            }
+            Self::MongoDb(set) => {
+                let counted = set.admin(DATABASE, doc! {"count": "leasehold"})?;
+                number(&counted.get("n").map(ToString::to_string).unwrap_or_default())
             }
             Self::Database(Database::Postgres, server) => number(&postgres::query(server, &rows())?),
             Self::Database(Database::MariaDb | Database::MySql, server) => {

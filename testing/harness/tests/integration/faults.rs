@@ -59,6 +59,10 @@ chaos_tests! {
     mariadb("mariadb_"):
         ended, hasty, restarted, stopped, killed, replies_eaten, frozen, clock_back, clock_forward,
         taken_over;
+    kubernetes("kubernetes_"):
+        restarted, stopped, etcd_stopped, replies_eaten, frozen;
+    mongodb("mongodb_"):
+        primary_killed, primary_stopped, stepped_down, replies_eaten, frozen;
     mysql("mysql_"):
         ended, hasty, restarted, stopped, killed, replies_eaten, frozen, clock_back, clock_forward,
         taken_over;

@@ -10,7 +10,7 @@ mod clients;
 use leasehold_harness::servers::database::Database::{MariaDb, MySql, Postgres};
 use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::production::{
-    Cluster, Etcd, Redis, Redlock, Sentinel, Sql, TwoRoutes, ZooKeeper,
+    Cluster, Etcd, Kubernetes, MongoDb, Redis, Redlock, Sentinel, Sql, TwoRoutes, ZooKeeper,
 };
 
 /// Defines a module of tests for one store: the cases of all stores on the first deployment, and further cases on the
@@ -66,4 +66,9 @@ store!(mariadb: Sql::start(MariaDb);
 store!(mysql: Sql::start(MySql);
     Sql::start(MySql) => connection_limit;
     TwoRoutes::start(MySql) => member_hung, member_refusing, member_without_quorum;
+);
+// Neither limits its connections by default. A client knows one address of the API servers.
+store!(kubernetes: Kubernetes::start());
+store!(mongodb: MongoDb::start(1);
+    MongoDb::start(3) => member_hung, member_refusing, leader_hung, leader_refusing;
 );

@@ -5,6 +5,7 @@
     reason = "a failed unwrap fails the test and names the line"
 )]
 
+mod adapters;
 mod bank;
 mod contention;
 mod every_store;

@@ -10,8 +10,20 @@ use crate::command::CommandLine;
 use crate::context::Tier;
 
 const FILE: &str = ".config/tests.toml";
-pub(crate) const STORES: [&str; 8] =
-    ["sqlite", "redis", "redlock", "zookeeper", "etcd", "postgres", "mariadb", "mysql"];
+pub(crate) const STORES: [&str; 10] = [
+    "sqlite",
+    "redis",
+    "redlock",
+    "zookeeper",
+    "etcd",
+    "postgres",
+    "mariadb",
+    "mysql",
+    "kubernetes",
+    "mongodb",
+];
+/// The stores on the record adapter. The command suite has no driver for them, and the scenarios run on them instead.
+pub(crate) const ADAPTED_STORES: [&str; 2] = ["kubernetes", "mongodb"];
 
 /// One run of one test.
 #[derive(Debug, Clone)]
@@ -94,7 +106,7 @@ impl Plan {
         let for_store = |store| {
             Test { id: format!("{}@{store}", test.id), ..test.clone() }.env("LEASEHOLD_TEST_STORE", store)
         };
-        STORES.map(for_store).into()
+        STORES.into_iter().filter(|store| !ADAPTED_STORES.contains(store)).map(for_store).collect()
     }
 
     pub(super) fn select(&self, mut tests: Vec<Test>, tier: Tier, store: Option<&str>) -> Vec<Test> {

@@ -28,6 +28,7 @@ pub(super) fn resolve(name: &str) -> Option<Scheme> {
     match name.as_str() {
         "postgis" | "pgsql" => Some(Scheme::Postgres),
         "mysql2" | "trilogy" => Some(Scheme::Mysql),
+        "k8s" => Some(Scheme::Kubernetes),
         "zk" => Some(Scheme::Zookeeper),
         "unix" | "redis-socket" | "redis+socket" => Some(Scheme::RedisUnix),
         "redis-sentinel" => Some(Scheme::RedisSentinel),

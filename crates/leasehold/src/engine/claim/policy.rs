@@ -64,6 +64,8 @@ pub(crate) struct Policy {
     pub(crate) outlasts: Outlasts,
     /// Whether the caller has something else to do if the store is down.
     pub(crate) has_fallback: bool,
+    /// Whether the caller is a job, which must not be skipped for a dead holder.
+    pub(crate) is_job: bool,
     /// Whether the store has responded during this wait.
     pub(crate) has_reached: bool,
 }
@@ -82,7 +84,15 @@ impl Policy {
     /// Creates a policy without a deadline, which fails after the client's timeout.
     pub(crate) fn new(kind: Kind, on_busy: OnBusy) -> Self {
         let outlasts = Outlasts::Nothing;
-        Self { kind, on_busy, deadline: None, outlasts, has_fallback: false, has_reached: false }
+        Self {
+            kind,
+            on_busy,
+            deadline: None,
+            outlasts,
+            has_fallback: false,
+            is_job: false,
+            has_reached: false,
+        }
     }
 
     /// Returns when an outage ends the acquire, or `None` if only its deadline does.

@@ -72,6 +72,7 @@ impl World {
                 .choice([None, Some(0), Some(500), Some(30_000)])
                 .unwrap()
                 .map(|wait| START.after(ms(wait))),
+            is_job: false,
             outlasts: rng.choice([Outlasts::Nothing, Outlasts::FullServer, Outlasts::Outage]).unwrap(),
             has_fallback: rng.bool(),
             has_reached: false,
@@ -297,4 +298,30 @@ fn a_try_makes_one_attempt_and_a_job_outlasts_waiters() {
             (_, Err(failure)) => panic!("seed {}: {failure:?}", world.seed),
         }
     }
+}
+
+#[test]
+fn only_a_job_outwaits_a_holder_that_seems_dead() {
+    for (on_busy, deadline) in [(OnBusy::FailIfHeld, None), (OnBusy::Wait, Some(START))] {
+        let mut machine =
+            Machine::new(Policy { is_job: true, deadline, ..Policy::new(Kind::Single, on_busy) });
+        let mut now = START;
+        for left in (1..=30).rev() {
+            assert!(matches!(machine.advance(Input::Time, now, &TIMING), Step::Send { .. }));
+            let Step::BackOff { until } = machine.advance(Input::Stale(ms(left * 1000)), now, &TIMING) else {
+                panic!()
+            };
+            now = until;
+        }
+        assert_eq!(now, START.after(ms(30_000)));
+        machine.advance(Input::Time, now, &TIMING);
+        // The holder has renewed after all.
+        assert!(matches!(
+            machine.advance(Input::Busy, now, &TIMING),
+            Step::Inspect { .. } | Step::Fail(Failure::Busy)
+        ));
+    }
+    let mut machine = Machine::new(Policy::new(Kind::Single, OnBusy::Fail));
+    machine.advance(Input::Time, START, &TIMING);
+    assert!(matches!(machine.advance(Input::Stale(ms(1)), START, &TIMING), Step::Fail(Failure::Busy)));
 }

@@ -83,7 +83,7 @@ fn policy(engine: &Engine, waiter: &Waiter) -> Policy {
     // A job reads its pauses or its marker just before it claims.
     let has_reached =
         waiter.has_reached.load(Ordering::Relaxed) || is_job && engine.latency.last_response().is_some();
-    Policy { kind, on_busy, deadline, outlasts, has_fallback, has_reached }
+    Policy { kind, on_busy, deadline, outlasts, has_fallback, is_job, has_reached }
 }
 
 /// Returns whether this client's own release could refuse the waiter's only attempt.

@@ -134,7 +134,14 @@ impl Driver {
     }
 
     fn advance(&mut self, input: Input) -> Step {
-        self.machine.advance(input, self.engine.clock.now(), &self.engine.timing())
+        let stale = if let Input::Stale(left) = input { Some(left) } else { None };
+        let was_outwaiting = self.machine.is_outwaiting();
+        let step = self.machine.advance(input, self.engine.clock.now(), &self.engine.timing());
+        if let Some(left) = stale.filter(|_| self.machine.is_outwaiting() && !was_outwaiting) {
+            let (name, seconds) = (&self.busy.name, left.as_secs_f64().ceil());
+            tracing::warn!(target: "leasehold::job", %name, "the holder seems to be dead; waiting {seconds}s for a renewal before taking over");
+        }
+        step
     }
 
     async fn send(&mut self, persist: bool, allowance: Option<Duration>, timeout: Duration) -> Input {
@@ -181,6 +188,7 @@ impl Driver {
         self.grants.clear();
         for (index, ClaimStatus { state, cursor, server_time }) in statuses {
             self.engine.shared.claims.record_server_time(server_time);
+            let input = if let State::Stale { left } = state { Input::Stale(left) } else { Input::Busy };
             let (ahead, closed) = match state {
                 State::Granted(grant) => {
                     self.engine.shared.claims.record_grant(grant);
@@ -188,13 +196,14 @@ impl Driver {
                     continue;
                 }
                 State::Waiting { ahead, .. } => (ahead, None),
+                State::Stale { .. } => (None, None),
                 State::Closed(cooldown) => (None, Some(cooldown)),
                 State::Spent => return Input::Spent,
                 _ => break,
             };
             *self.busy = Busy::unknown(self.claims[index.min(self.claims.len() - 1)].name.clone(), ahead);
             (self.busy.closed, self.cursor, self.is_inspected) = (closed, cursor, false);
-            return Input::Busy;
+            return input;
         }
         if self.grants.len() != self.claims.len() {
             return Input::Failed(

@@ -8,7 +8,7 @@ use leasehold_core::Process;
 
 use super::exit;
 use crate::store::open::ForkPause;
-use crate::sys::Witness;
+use crate::sys::{SignalSocket, Witness};
 
 static FIRST: OnceLock<Box<Epoch>> = OnceLock::new();
 
@@ -19,6 +19,9 @@ pub struct Epoch {
     number: u32,
     process: Process,
     witness: Option<Witness>,
+    signal_socket: Option<SignalSocket>,
+    /// The number that Tokio needs for that socket, if the program has taken it.
+    pub(super) taken_number: Option<i32>,
     is_closed: AtomicBool,
     /// A list needs no mutex, which a fork could leave locked.
     next: OnceLock<Box<Epoch>>,
@@ -27,22 +30,33 @@ pub struct Epoch {
 impl Epoch {
     /// Returns the current epoch, as far as [`has_descriptors`](Self::has_descriptors) has found out.
     pub fn current() -> &'static Self {
-        let mut epoch = FIRST.get_or_init(|| Self::begin(0));
+        let mut epoch = FIRST.get_or_init(|| Self::begin(0, SignalSocket::open()));
         while !epoch.is_this_process() || epoch.is_closed.load(Ordering::Relaxed) {
             epoch = epoch.next.get_or_init(|| {
                 if epoch.is_this_process() {
                     exit::forget_engines();
                     ForkPause::forget_stores();
                 }
-                Self::begin(epoch.number + 1)
+                Self::begin(epoch.number + 1, epoch.signal_socket)
             });
         }
         epoch
     }
 
-    fn begin(number: u32) -> Box<Self> {
+    fn begin(number: u32, signal_socket: Option<SignalSocket>) -> Box<Self> {
+        let restored = signal_socket.map(SignalSocket::restore);
+        let (signal_socket, taken_number) =
+            (restored.and_then(Result::ok).or(signal_socket), restored.and_then(Result::err));
         let (process, witness) = (Process::this(), Witness::new());
-        Box::new(Self { number, process, witness, is_closed: false.into(), next: OnceLock::new() })
+        Box::new(Self {
+            number,
+            process,
+            witness,
+            signal_socket,
+            taken_number,
+            is_closed: false.into(),
+            next: OnceLock::new(),
+        })
     }
 
     /// Returns the current epoch after a check of the descriptors.

@@ -67,6 +67,8 @@ fn table() -> String {
         ("ZooKeeper", format!("zookeeper://{a}")),
         ("PostgreSQL", format!("postgres://locks@{a}/locks")),
         ("MySQL, MariaDB", format!("mysql://locks@{a}/locks")),
+        ("Kubernetes", "kubernetes://default".to_owned()),
+        ("MongoDB", format!("mongodb://{a}")),
         ("memory", "memory:".to_owned()),
     ];
     let open = |url: &str| super::open(&url.parse().unwrap(), Clock::system(), false, false).unwrap().store;

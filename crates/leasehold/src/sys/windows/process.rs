@@ -52,3 +52,17 @@ impl Witness {
         match *self {}
     }
 }
+
+/// Tokio has no global socket here.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum SignalSocket {}
+
+impl SignalSocket {
+    pub(crate) fn open() -> Option<Self> {
+        None
+    }
+
+    pub(crate) fn restore(self) -> Result<Self, i32> {
+        match self {}
+    }
+}

@@ -1,16 +1,19 @@
 //! The fault catalog: each fault's duration and the guarantees that hold under it.
 
+mod adapters;
 mod consensus;
 mod sql;
 
 use std::time::Duration;
 
+pub use adapters::{KUBERNETES, MONGODB};
 pub use consensus::{ETCD, ZOOKEEPER};
 pub use sql::{MARIADB, MYSQL, POSTGRES};
 
 use super::{RECOVERY, TTL};
 use crate::servers::consensus::ConsensusKind;
 use crate::servers::database::Database;
+use crate::servers::standalone;
 
 /// One fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,6 +73,19 @@ pub(super) enum Injection {
     },
     Consensus(ConsensusKind, ConsensusFault),
     Database(Database, SqlFault),
+    Adapter(standalone::Kind, AdapterFault),
+}
+
+/// A fault of Kubernetes or MongoDB, or of the connections to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum AdapterFault {
+    Killed,
+    Stopped,
+    /// The API server's etcd is stopped.
+    StorageStopped,
+    SteppedDown,
+    DropReplies,
+    Freeze,
 }
 
 /// A fault of etcd or ZooKeeper, or of the connections to it.
@@ -346,16 +362,21 @@ pub const REDIS: &[Fault] = &[
 impl Fault {
     /// Returns all faults.
     pub fn all() -> impl Iterator<Item = &'static Self> {
-        [REDIS, QUORUM, PARTITIONS, CLUSTER, SENTINEL, ETCD, ZOOKEEPER, POSTGRES, MARIADB, MYSQL]
-            .into_iter()
-            .flatten()
+        [
+            REDIS, QUORUM, PARTITIONS, CLUSTER, SENTINEL, ETCD, ZOOKEEPER, POSTGRES, MARIADB, MYSQL,
+            KUBERNETES, MONGODB,
+        ]
+        .into_iter()
+        .flatten()
     }
 
-    /// Returns the recovery deadline in TTLs. Redlock has no queue, so an unlucky client can be overtaken
+    /// Returns the recovery deadline in TTLs. Redlock and Kubernetes have no queue, so an unlucky client can be overtaken
     /// many times; its longer deadline only detects clients that get nothing at all.
     pub(super) fn recovery(&self) -> u32 {
         match self.injection {
-            Injection::Nodes | Injection::Partition(Kind::Quorum) => RECOVERY * 3,
+            Injection::Nodes
+            | Injection::Partition(Kind::Quorum)
+            | Injection::Adapter(standalone::Kind::Kubernetes, _) => RECOVERY * 3,
             _ => RECOVERY,
         }
     }

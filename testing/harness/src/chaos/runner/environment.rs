@@ -150,7 +150,8 @@ impl RedisEnv {
             | Injection::ClusterEnv(_)
             | Injection::FailOver { .. }
             | Injection::Consensus(..)
-            | Injection::Database(..) => {}
+            | Injection::Database(..)
+            | Injection::Adapter(..) => {}
             Injection::ClockJitter => {
                 self.step(if self.clock_offset == 0 { 4_000_000 } else { -self.clock_offset })?
             }

@@ -35,11 +35,9 @@ impl Access {
     pub(super) fn through(deployment: &impl Deployment, addresses: &[SocketAddr]) -> Self {
         let password = NamedTempFile::new().unwrap();
         let url = |first| {
-            let mut addresses: Vec<_> = addresses.iter().map(SocketAddr::to_string).collect();
+            let mut addresses = addresses.to_vec();
             addresses.rotate_left(first);
-            let url = deployment.url(&addresses.join(","));
-            let separator = if url.contains('?') { '&' } else { '?' };
-            format!("{url}{separator}password_file={}", password.path().display())
+            deployment.url_with_login(&addresses, password.path())
         };
         let access = Self { urls: (0..addresses.len()).map(url).collect(), password };
         access.write_password(PASSWORD);

@@ -1,0 +1,216 @@
+//! The shared connection: connecting on demand, limits on concurrent requests, timeouts and replacement.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Shared};
+use leasehold_core::{BootTime, Clock, StoreErrorKind};
+use tokio::sync::Semaphore;
+
+use crate::backend::{Backend, Profile};
+use crate::error::{Failure, Result};
+
+/// The requests that may be in flight in each lane. Each may need a connection of its own.
+const MAX_REQUESTS: usize = 12;
+/// The least time for connecting and logging in.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A request may have to open a further connection, which takes this many round trips.
+const ROUND_TRIPS: u32 = 6;
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+
+type Connecting<C> = Shared<BoxFuture<'static, Result<Arc<C>>>>;
+
+/// Renewals and releases have their own limit, so that they never wait behind claims.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lane {
+    Ordinary,
+    Urgent,
+}
+
+/// A response, with the times of its request on the client's clock.
+#[derive(Debug)]
+pub(crate) struct Timed<T> {
+    pub(crate) value: T,
+    pub(crate) sent: BootTime,
+    pub(crate) received: BootTime,
+}
+
+pub(crate) struct Link<B: Backend> {
+    pub(crate) backend: B,
+    pub(crate) profile: Profile,
+    pub(crate) clock: Clock,
+    lanes: [Arc<Semaphore>; 2],
+    state: Mutex<State<B::Connection>>,
+    is_used: AtomicBool,
+}
+
+struct State<C> {
+    connection: Option<Connecting<C>>,
+    responses: u64,
+    round_trip: Duration,
+    /// The connections that have timed out since the last response.
+    timeouts: u32,
+}
+
+impl<B: Backend> Link<B> {
+    pub(crate) fn new(backend: B, clock: Clock) -> Arc<Self> {
+        let state = State { connection: None, responses: 0, round_trip: Duration::ZERO, timeouts: 0 };
+        let (profile, lanes) = (backend.profile(), [(); 2].map(|()| Arc::new(Semaphore::new(MAX_REQUESTS))));
+        Arc::new(Self { backend, profile, clock, lanes, state: Mutex::new(state), is_used: false.into() })
+    }
+
+    /// Returns whether the store has ever responded, or has been sent a write.
+    pub(crate) fn is_used(&self) -> bool {
+        self.is_used.load(Ordering::Relaxed)
+    }
+
+    /// Sends a request that changes nothing.
+    pub(crate) async fn read<T, F>(
+        self: &Arc<Self>,
+        lane: Lane,
+        request: impl Fn(Arc<B::Connection>) -> F,
+    ) -> Result<Timed<T>>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        self.request(lane, request).await.map_err(Failure::not_executed)
+    }
+
+    /// Sends a write.
+    pub(crate) async fn write<T, F>(
+        self: &Arc<Self>,
+        lane: Lane,
+        request: impl Fn(Arc<B::Connection>) -> F,
+    ) -> Result<Timed<T>>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        self.request(lane, move |connection| {
+            self.is_used.store(true, Ordering::Relaxed);
+            request(connection)
+        })
+        .await
+    }
+
+    async fn request<T, F>(
+        self: &Arc<Self>,
+        lane: Lane,
+        request: impl Fn(Arc<B::Connection>) -> F,
+    ) -> Result<Timed<T>>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        let mut may_retry = self.state().connection.is_some();
+        loop {
+            let permit = self.lanes[lane as usize].clone().acquire_owned().await;
+            let connecting = self.connect();
+            let connection = connecting.clone().await.inspect_err(|_| _ = self.discard(&connecting))?;
+            // The request outlives a caller that gives up. Dropping it would close a healthy connection, and
+            // would leave a silent one undetected.
+            let (link, response) = (self.clone(), request(connection));
+            let task = tokio::spawn(async move {
+                let _permit = permit;
+                link.timed(&connecting, response).await
+            });
+            match task.await.unwrap_or_else(|error| Err(aborted(error).unknown())) {
+                // A new connection has the current credentials.
+                Err(failure) if is_denied(&failure) && !failure.is_unknown() && may_retry => {
+                    may_retry = false
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn timed<T>(
+        &self,
+        connecting: &Connecting<B::Connection>,
+        response: impl Future<Output = Result<T>>,
+    ) -> Result<Timed<T>> {
+        let (responses, limit) = {
+            let state = self.state();
+            let limit =
+                self.profile.timeout.max(state.round_trip * ROUND_TRIPS) * (1 << state.timeouts.min(2));
+            (state.responses, limit.min(self.profile.timeout * 4))
+        };
+        let sent = self.clock.now();
+        match tokio::time::timeout(limit, response).await {
+            Ok(Ok(value)) => {
+                let (received, mut state) = (self.clock.now(), self.state());
+                (state.responses, state.timeouts) = (state.responses + 1, 0);
+                state.round_trip = (state.round_trip * 7 + received.since(sent)) / 8;
+                self.is_used.store(true, Ordering::Relaxed);
+                Ok(Timed { value, sent, received })
+            }
+            Ok(Err(failure)) => {
+                if is_denied(&failure) {
+                    self.discard(connecting);
+                }
+                Err(failure)
+            }
+            Err(_) => {
+                let is_silent = self.state().responses == responses;
+                if is_silent && self.discard(connecting) {
+                    self.state().timeouts += 1;
+                }
+                Err(silent(limit).unknown())
+            }
+        }
+    }
+
+    fn connect(self: &Arc<Self>) -> Connecting<B::Connection> {
+        let start = || {
+            let (link, limit) = (self.clone(), CONNECT_TIMEOUT.max(self.profile.timeout * 4));
+            let task = tokio::spawn(async move { tokio::time::timeout(limit, link.backend.connect()).await });
+            let connected = async move {
+                let connection = task.await.map_err(aborted)?.unwrap_or_else(|_| Err(silent(limit)));
+                connection.map(Arc::new).map_err(Failure::not_executed)
+            };
+            let connecting = connected.boxed().shared();
+            // A failure is forgotten even if its callers have gone, so that a later request does not get it.
+            let (link, watched) = (Arc::downgrade(self), connecting.clone());
+            tokio::spawn(async move {
+                if let (Err(_), Some(link)) = (watched.clone().await, link.upgrade()) {
+                    link.discard(&watched);
+                }
+            });
+            connecting
+        };
+        self.state().connection.get_or_insert_with(start).clone()
+    }
+
+    /// Makes the next request connect again, unless that has happened. Returns whether it had not.
+    fn discard(&self, connecting: &Connecting<B::Connection>) -> bool {
+        self.state().connection.take_if(|current| current.ptr_eq(connecting)).is_some()
+    }
+
+    pub(crate) async fn close(&self) {
+        use crate::backend::Connection as _;
+        let connecting = self.state().connection.take();
+        if let Some(Ok(connection)) = connecting.and_then(|connecting| connecting.now_or_never()) {
+            drop(tokio::time::timeout(CLOSE_TIMEOUT, connection.close()).await);
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State<B::Connection>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn is_denied(failure: &Failure) -> bool {
+    failure.kind() == StoreErrorKind::Denied
+}
+
+fn silent(limit: Duration) -> Failure {
+    Failure::new(StoreErrorKind::Unavailable, format!("no response within {limit:.1?}"))
+        .help("check the server, and the network to it")
+}
+
+fn aborted(error: tokio::task::JoinError) -> Failure {
+    Failure::new(StoreErrorKind::Unexpected, "the request's task has failed").because(error)
+}

@@ -1,0 +1,211 @@
+//! History records. Each write replaces a document, so a lock's newest records have a small one, and move to its archive
+//! in batches. A record is written there before it is removed here, and readers read in the opposite order.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use leasehold_core::store_support::{retention, row_limits};
+use leasehold_core::{BootTime, LockName, Record, RecordId, RecordKind, ServerTime};
+
+use crate::backend::{Backend, Key, Kind, Query, Write};
+use crate::conn::Lane;
+use crate::error::{Failure, Result};
+use crate::schema::ledger::{History, StoredRecord};
+use crate::schema::{self, micros};
+use crate::state::{Client, Loaded, Step};
+
+/// The newest records, which stay out of the archive. Each run of a job reads this many.
+const NEWEST: usize = 32;
+/// How many further records are moved to the archive at once.
+const BATCH: usize = 16;
+const MAX_ARCHIVE_BYTES: usize = 2 << 20;
+
+fn key(kind: Kind, name: &LockName) -> Key {
+    Key { kind, name: name.to_string() }
+}
+
+pub(super) fn load<V>(loaded: &Loaded<V>) -> Result<History> {
+    Ok(schema::decode(loaded.text())?.0)
+}
+
+/// Changes a document. `change` returns a result, and whether it has changed anything.
+async fn edit<B: Backend, T>(
+    client: &Client<B>,
+    key: Key,
+    mut change: impl FnMut(&mut History, BootTime) -> (T, bool),
+) -> Result<(T, Option<ServerTime>)> {
+    let updated = client.update(&key, Lane::Ordinary, |loaded| {
+        let mut history = load(loaded)?;
+        Ok(match change(&mut history, loaded.now) {
+            (result, false) => Step::Keep(result),
+            (result, true) if history.records.is_empty() && history.archived_from.is_none() => {
+                Step::Delete(result)
+            }
+            (result, true) => Step::Write(Write::of(schema::encode(&history, loaded.now)), result),
+        })
+    });
+    let (result, written) = updated.await?;
+    Ok((result, written.map(|written| written.value)))
+}
+
+pub(crate) async fn append<B: Backend>(client: &Client<B>, record: &Record) -> Result<RecordId> {
+    let max_bytes = client.link.profile.max_bytes;
+    let (size, limit) =
+        (StoredRecord::new(record, 0).size(), row_limits::MAX_RECORD_BYTES.min(max_bytes / 8));
+    if size > limit {
+        return Err(Failure::too_large("the history record", size, limit).help("write a shorter one"));
+    }
+    let ((id, records), written) = edit(client, key(Kind::History, &record.name), |history, now| {
+        let last =
+            history.records.last().map_or(0, |last| last.id).max(client.last_record.load(Ordering::Relaxed));
+        let id = micros(now).max(last + 1);
+        history.records.push(StoredRecord::new(record, id));
+        ((id, history.records.clone()), true)
+    })
+    .await?;
+    client.last_record.fetch_max(id, Ordering::Relaxed);
+    // The next record, of any client, must see a later time. Some clocks count milliseconds.
+    if written.is_some_and(|now| now.as_micros() <= id) {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    let mut bytes = 0;
+    let mut fits = |record: &&StoredRecord| {
+        bytes += record.size();
+        bytes <= max_bytes / 4
+    };
+    let fitting = records.iter().rev().take_while(&mut fits).count();
+    if fitting < records.len() || records.len() >= NEWEST + BATCH {
+        // The record is stored. After a failure, the next one tries again.
+        drop(archive(client, &record.name, records.split_at(records.len() - fitting.min(NEWEST))).await);
+    }
+    Ok(RecordId(id))
+}
+
+async fn archive<B: Backend>(
+    client: &Client<B>,
+    name: &LockName,
+    (moved, newer): (&[StoredRecord], &[StoredRecord]),
+) -> Result<()> {
+    let limit = MAX_ARCHIVE_BYTES.min(client.link.profile.max_bytes / 2);
+    let last = moved.last().map_or(0, |last| last.id);
+    let (oldest, _) = edit(client, key(Kind::Archive, name), |archive, _| {
+        let last = archive.records.last().map_or(last, |archived| archived.id.max(last));
+        let mut all = merge([std::mem::take(&mut archive.records), moved.to_vec(), newer.to_vec()].concat());
+        shrink(&mut all, last, limit);
+        archive.records = all.into_iter().filter(|record| record.id <= last).collect();
+        (archive.records.first().map(|oldest| oldest.id), true)
+    })
+    .await?;
+    edit(client, key(Kind::History, name), |history, _| {
+        history.records.retain(|record| record.id > last);
+        history.archived_from = oldest;
+        ((), true)
+    })
+    .await
+    .map(drop)
+}
+
+/// Sorts a lock's records, and removes duplicates and those that exceed the limit of every store.
+fn merge(mut records: Vec<StoredRecord>) -> Vec<StoredRecord> {
+    records.sort_by_key(|record| record.id);
+    records.dedup_by_key(|record| record.id);
+    let excess: BTreeSet<_> =
+        retention::excess(&records, StoredRecord::kind).into_iter().map(|it| it.id).collect();
+    records.retain(|record| !excess.contains(&record.id));
+    records
+}
+
+/// Removes records until those up to the id `last` fit in `limit` bytes: first the old skips, then the oldest.
+fn shrink(records: &mut Vec<StoredRecord>, last: u64, limit: usize) {
+    let archived = records.iter().filter(|record| record.id <= last);
+    let mut excess = archived.map(StoredRecord::size).sum::<usize>().saturating_sub(limit);
+    let newest = records.iter().rev().nth(retention::NEWEST_RECORDS - 1).map_or(0, |record| record.id);
+    for only_skips in [true, false] {
+        records.retain(|record| {
+            let is_old_skip = record.id < newest && record.kind() == Some(RecordKind::Skip);
+            let goes = excess > 0 && record.id <= last && (is_old_skip || !only_skips);
+            excess = if goes { excess.saturating_sub(record.size()) } else { excess };
+            !goes
+        });
+    }
+}
+
+pub(crate) async fn read<B: Backend>(
+    client: &Client<B>,
+    name: Option<&LockName>,
+    after: RecordId,
+    limit: usize,
+) -> Result<Vec<(RecordId, Record)>> {
+    let mut locks = Vec::new();
+    if let Some(name) = name {
+        let loaded = client.read(&key(Kind::History, name), Lane::Ordinary, false).await?;
+        locks.push((name.clone(), load(&loaded)?, loaded.now));
+    } else {
+        let written_since = Some(ServerTime::from_micros(after.0.saturating_sub(60_000_000)));
+        let mut query = Query { written_since, ..Query::of(Kind::History, None) };
+        loop {
+            let (documents, next) = client.list(&query).await?;
+            let parse = |(name, loaded): &(String, Loaded<_>)| {
+                Some((LockName::parse(name).ok()?, load(loaded).ok()?, loaded.now))
+            };
+            locks.extend(documents.iter().filter_map(parse));
+            if next.is_none() {
+                break;
+            }
+            query.from = next;
+        }
+    }
+    // No record up to this id can be among the results.
+    let mut ids: Vec<_> =
+        locks.iter().flat_map(|(_, history, _)| &history.records).map(|record| record.id).collect();
+    ids.sort_unstable_by(|one, other| other.cmp(one));
+    let floor = limit.checked_sub(1).and_then(|last| ids.get(last)).map_or(after.0, |id| after.0.max(id - 1));
+    let mut reads = Vec::new();
+    for (name, History { mut records, archived_from }, now) in locks {
+        reads.push(async move {
+            if archived_from.is_some() && records.first().is_none_or(|oldest| oldest.id - 1 > floor) {
+                records.extend(
+                    load(&client.read(&key(Kind::Archive, &name), Lane::Ordinary, false).await?)?.records,
+                );
+            }
+            let wanted = merge(records).into_iter().filter(|record| record.id > floor);
+            Ok::<Vec<_>, Failure>(wanted.filter_map(|record| record.into_record(&name, now)).collect())
+        });
+    }
+    let mut records = try_join_all(reads).await?.concat();
+    records.sort_by(|(id, one), (other_id, other)| (id, &one.name).cmp(&(other_id, &other.name)));
+    Ok(records.split_off(records.len().saturating_sub(limit)))
+}
+
+/// Removes a lock's records of at least this age, and returns their number.
+pub(crate) async fn prune<B: Backend>(
+    client: &Client<B>,
+    name: &LockName,
+    age: Duration,
+    dry_run: bool,
+) -> Result<u64> {
+    let remove = |history: &mut History, now: BootTime| {
+        let old = history.records.extract_if(.., |record| now.since(schema::time(record.id)) >= age);
+        old.map(|record| record.id).collect::<BTreeSet<_>>()
+    };
+    let ((mut removed, oldest), _) = edit(client, key(Kind::Archive, name), |archive, now| {
+        let removed = remove(archive, now);
+        let is_changed = !removed.is_empty() && !dry_run;
+        ((removed, archive.records.first().map(|oldest| oldest.id)), is_changed)
+    })
+    .await?;
+    let (newer, _) = edit(client, key(Kind::History, name), |history, now| {
+        let newer = remove(history, now);
+        // The archive may have got records since it was read, unless this document agrees on what it had.
+        let is_outdated =
+            history.archived_from.is_some_and(|from| removed.contains(&from) || oldest > Some(from));
+        history.archived_from = if is_outdated { oldest } else { history.archived_from };
+        let is_changed = (is_outdated || !newer.is_empty()) && !dry_run;
+        (newer, is_changed)
+    })
+    .await?;
+    removed.extend(newer);
+    Ok(removed.len() as u64)
+}

@@ -1,0 +1,240 @@
+//! The operations on locks. Each applies core's queue to one document.
+
+pub(crate) mod list;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use leasehold_core::store_support::queue_claim_status;
+use leasehold_core::{
+    Claim, ClaimId, ClaimStatus, LockName, Op, Owner, QueuePolicy, Release, ReleaseMode, Renew, Renewal,
+    Result, ServerTime, State,
+};
+
+use crate::backend::{Backend, Key, Kind, Timing, Write};
+use crate::conn::Lane;
+use crate::schema::lock::Lock;
+use crate::schema::{self, micros};
+use crate::state::observed::Evidence;
+use crate::state::view::View;
+use crate::state::{Client, Source, Step};
+
+pub(crate) fn key(name: &LockName) -> Key {
+    Key { kind: Kind::Lock, name: name.to_string() }
+}
+
+/// The circumstances of a change, which complete its results.
+#[derive(Debug, Clone, Copy)]
+struct Receipt {
+    server_time: Option<ServerTime>,
+    /// How much shorter new leases are, because the store's clock was ahead of the client's estimate.
+    shortfall: Duration,
+}
+
+/// Sweeps a lock's queue, runs `apply` on it and stores the result. `apply` also returns whether to write in any case.
+async fn change<B: Backend, T>(
+    client: &Client<B>,
+    name: &LockName,
+    op: Op,
+    mut apply: impl FnMut(&mut View) -> (T, bool),
+) -> Result<(T, Receipt)> {
+    let (key, is_observed) = (key(name), client.link.profile.timing == Timing::Observed);
+    let lane = if op == Op::Claim { Lane::Ordinary } else { Lane::Urgent };
+    let updated = client.update(&key, lane, |loaded| {
+        let mut view = View::load(client, &key.name, loaded)?;
+        let (version, renewal) = (view.queue.version, view.renewal());
+        view.queue.sweep(view.at.boot, |_| false);
+        // An estimate of the time must end nothing.
+        if loaded.source == Source::Guess && view.queue.version != version {
+            return Ok(Step::Read);
+        }
+        let (result, is_forced) = apply(&mut view);
+        let renewed = view.renewal().filter(|new| is_observed && Some(*new) != renewal);
+        let write = view.to_write(is_forced);
+        let result = (result, view, renewed, loaded.source, loaded.sent);
+        Ok(match write {
+            // A creation could arrive after any number of deletions, with a token that is too low.
+            Some(_) if renewed.is_some() && loaded.document.is_none() => {
+                Step::Prepare(Write::of(schema::encode(&Lock::default(), loaded.now)))
+            }
+            Some(write) => Step::Write(write, result),
+            None => Step::Keep(result),
+        })
+    });
+    let ((result, view, renewed, source, decided), written) =
+        updated.await.map_err(client.error(op, Some(name)))?;
+    let mut receipt = Receipt { server_time: view.server_time(), shortfall: Duration::ZERO };
+    let Some(written) = written else { return Ok((result, receipt)) };
+    if let Some(renewal) = renewed {
+        client.observations.see(&key.name, renewal, written.sent, written.received, Evidence::OwnWrite);
+    } else if view.queue.members.is_empty() {
+        client.observations.forget(&key.name, written.sent);
+    }
+    if !is_observed {
+        let ahead = Duration::from_micros(written.value.as_micros().saturating_sub(micros(view.at.boot)));
+        let has_stepped = source == Source::Guess && ahead > written.received.since(decided);
+        receipt = Receipt {
+            server_time: Some(written.value),
+            shortfall: if has_stepped { ahead } else { Duration::ZERO },
+        };
+    }
+    Ok((result, receipt))
+}
+
+/// Makes one change for all the requests that have the same lock, and reports each result with its index.
+async fn change_each<B: Backend, R: Sync, T: Send>(
+    client: &Client<B>,
+    op: Op,
+    requests: &[(&LockName, R)],
+    apply: impl Fn(&mut View, &R) -> (T, bool) + Sync,
+    on_result: impl Fn(usize, Result<(T, Receipt)>) + Sync,
+) {
+    let mut locks = BTreeMap::<&LockName, Vec<usize>>::new();
+    requests.iter().enumerate().for_each(|(index, (name, _))| locks.entry(name).or_default().push(index));
+    let (apply, on_result, mut changes) = (&apply, &on_result, Vec::new());
+    for (name, indexes) in locks {
+        changes.push(async move {
+            let apply_all = |view: &mut View| {
+                let (results, forced): (Vec<_>, Vec<_>) =
+                    indexes.iter().map(|index| apply(view, &requests[*index].1)).unzip();
+                (results, forced.contains(&true))
+            };
+            match change(client, name, op, apply_all).await {
+                Ok((results, receipt)) => {
+                    indexes
+                        .iter()
+                        .zip(results)
+                        .for_each(|(index, result)| on_result(*index, Ok((result, receipt))));
+                }
+                Err(error) => indexes.iter().for_each(|index| on_result(*index, Err(error.clone()))),
+            }
+        });
+    }
+    join_all(changes).await;
+}
+
+pub(crate) async fn claim<B: Backend>(
+    client: &Client<B>,
+    claim: &Claim,
+    allowance: Duration,
+) -> Result<ClaimStatus> {
+    let apply = |view: &mut View| apply_claim(client, view, claim, allowance);
+    finish_claim(change(client, &claim.name, Op::Claim, apply).await)
+}
+
+pub(crate) async fn claim_each<B: Backend>(
+    client: &Client<B>,
+    claims: &[Claim],
+    on_result: impl Fn(usize, Result<ClaimStatus>) + Sync,
+) {
+    let requests: Vec<_> = claims.iter().map(|claim| (&claim.name, claim)).collect();
+    let apply = |view: &mut View, claim: &&Claim| apply_claim(client, view, claim, Duration::ZERO);
+    change_each(client, Op::Claim, &requests, apply, |index, result| on_result(index, finish_claim(result)))
+        .await;
+}
+
+fn apply_claim<B: Backend>(
+    client: &Client<B>,
+    view: &mut View,
+    claim: &Claim,
+    allowance: Duration,
+) -> (Result<ClaimStatus>, bool) {
+    let is_held = view.queue.members.iter().any(|entry| entry.id == claim.id && entry.held.is_some());
+    let state = match client.link.profile.timing {
+        Timing::StoreClock => {
+            view.queue.claim_with_allowance(view.at, claim, allowance, &mut view.counter, None)
+        }
+        Timing::Observed => {
+            let attempt =
+                Claim { turn: QueuePolicy::Now, tokens: 1, seen: None, not_after: None, ..claim.clone() };
+            view.queue.claim(view.at, &attempt, &mut view.counter, None)
+        }
+    };
+    let mut state = match state {
+        Ok(state) => state,
+        Err(rejection) => return (Err(rejection.into_error(&client.label, claim)), false),
+    };
+    match (&mut state, view.stale_for) {
+        (State::Waiting { .. }, Some(left)) => state = State::Stale { left },
+        (State::Granted(grant), _) if view.server_time().is_some() => grant.ttl = grant.ttl.min(claim.ttl),
+        (State::Granted(grant), _) if is_held => {
+            grant.ttl = view.certain_for.unwrap_or_else(|| restart_watch(view))
+        }
+        (State::Granted(_), _) => (view.stale_for, view.certain_for) = (None, None),
+        _ => {}
+    }
+    // A write shows that a repeated grant is durable.
+    let is_repeat = is_held && matches!(state, State::Granted(_));
+    let status = queue_claim_status(&view.queue, claim.id, state, view.at);
+    (Ok(status), is_repeat)
+}
+
+/// Renews the holder's lease, because other clients may have watched it for an unknown time. Returns its TTL.
+fn restart_watch(view: &mut View) -> Duration {
+    let Some(holder) = view.queue.members.first_mut() else { return Duration::ZERO };
+    holder.held.iter_mut().for_each(|held| held.renewals = held.renewals.saturating_add(1));
+    holder.renewed = view.at.boot;
+    holder.ttl
+}
+
+fn finish_claim(result: Result<(Result<ClaimStatus>, Receipt)>) -> Result<ClaimStatus> {
+    let (status, Receipt { server_time, shortfall }) = result?;
+    let mut status = ClaimStatus { server_time, ..status? };
+    if let State::Granted(grant) = &mut status.state {
+        grant.ttl = grant.ttl.saturating_sub(shortfall);
+    }
+    Ok(status)
+}
+
+pub(crate) async fn renew<B: Backend>(client: &Client<B>, batch: &[Renew]) -> Vec<Result<Renewal>> {
+    let requests: Vec<_> = batch.iter().map(|renew| (&renew.claim.name, renew)).collect();
+    let results = std::sync::Mutex::new(BTreeMap::new());
+    let apply =
+        |view: &mut View, renew: &&Renew| (view.queue.renew(view.at, renew.claim.id, &renew.tenure), false);
+    let finish = |(renewal, Receipt { server_time, shortfall })| match renewal {
+        Renewal::Kept { ttl, .. } => Renewal::Kept { ttl: ttl.saturating_sub(shortfall), server_time },
+        Renewal::Lost => Renewal::Lost,
+    };
+    let on_result =
+        |index, result: Result<_>| drop(crate::state::locked(&results).insert(index, result.map(finish)));
+    change_each(client, Op::Renew, &requests, apply, on_result).await;
+    std::mem::take(&mut *crate::state::locked(&results)).into_values().collect()
+}
+
+pub(crate) async fn release<B: Backend>(
+    client: &Client<B>,
+    name: &LockName,
+    id: ClaimId,
+    mode: ReleaseMode,
+) -> Result<Release> {
+    // The write makes any claim fail that is still in flight.
+    let apply = |view: &mut View| (view.queue.release(view.at.boot, id, mode.clone()), true);
+    Ok(change(client, name, Op::Release, apply).await?.0)
+}
+
+/// Releases leases without tombstones.
+pub(crate) async fn release_settled<B: Backend>(
+    client: &Client<B>,
+    leases: &[(LockName, ClaimId)],
+    on_result: impl Fn(usize, Result<Release>) + Sync,
+) {
+    let requests: Vec<_> = leases.iter().map(|(name, id)| (name, *id)).collect();
+    let apply = |view: &mut View, id: &ClaimId| {
+        let tombstones = std::mem::take(&mut view.queue.tombstones);
+        let release = view.queue.release(view.at.boot, *id, ReleaseMode::Open);
+        view.queue.tombstones = tombstones;
+        (release, false)
+    };
+    let on_result =
+        |index, result: Result<(Release, Receipt)>| on_result(index, result.map(|(release, _)| release));
+    change_each(client, Op::Release, &requests, apply, on_result).await;
+}
+
+pub(crate) async fn end_cooldown<B: Backend>(
+    client: &Client<B>,
+    name: &LockName,
+    by: &Owner,
+) -> Result<bool> {
+    Ok(change(client, name, Op::Release, |view| (view.queue.end_cooldown(by), false)).await?.0)
+}

@@ -1,0 +1,71 @@
+//! The documents of markers and history.
+
+use leasehold_core::{BootTime, LockName, Marker, MarkerKind, Record, RecordId, RecordKind};
+use serde::{Deserialize, Serialize};
+
+use super::{micros, time};
+
+/// One marker. A document has a list of them, oldest first.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct StoredMarker {
+    pub(crate) key: String,
+    by: String,
+    text: String,
+    created: u64,
+    until: u64,
+}
+
+impl StoredMarker {
+    pub(crate) fn new(marker: &Marker, now: BootTime) -> Self {
+        let Marker { key, by, text, lasting, .. } = marker.clone();
+        Self { key, by, text, created: micros(now), until: micros(now.after(lasting)) }
+    }
+
+    pub(crate) fn is_live(&self, now: BootTime) -> bool {
+        time(self.until) > now
+    }
+
+    pub(crate) fn to_marker(&self, kind: MarkerKind, name: &LockName, now: BootTime) -> Marker {
+        let Self { key, by, text, created, until } = self.clone();
+        let (age, lasting) = (now.since(time(created)), time(until).since(now.max(time(created))));
+        Marker { kind, name: name.clone(), key, by, text, lasting, age }
+    }
+}
+
+/// A lock's newest records, or its older ones. Both are in the order of their ids.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct History {
+    pub(crate) records: Vec<StoredRecord>,
+    /// The id of the oldest record in the archive, if there is one.
+    pub(crate) archived_from: Option<u64>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct StoredRecord {
+    /// The time of the write, or just above the previous id.
+    pub(crate) id: u64,
+    kind: String,
+    by: String,
+    text: String,
+}
+
+impl StoredRecord {
+    pub(crate) fn new(record: &Record, id: u64) -> Self {
+        Self { id, kind: record.kind.word().to_owned(), by: record.by.clone(), text: record.text.clone() }
+    }
+
+    pub(crate) fn kind(&self) -> Option<RecordKind> {
+        RecordKind::of_word(&self.kind)
+    }
+
+    /// Returns the bytes that it takes in a document.
+    pub(crate) fn size(&self) -> usize {
+        serde_json::to_string(self).map_or(0, |json| json.len() + 1)
+    }
+
+    /// Returns `None` for a kind from a later version.
+    pub(crate) fn into_record(self, name: &LockName, now: BootTime) -> Option<(RecordId, Record)> {
+        let (kind, age) = (self.kind()?, now.since(time(self.id)));
+        Some((RecordId(self.id), Record { kind, name: name.clone(), by: self.by, text: self.text, age }))
+    }
+}

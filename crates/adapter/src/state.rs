@@ -1,0 +1,275 @@
+//! What a client knows of the store, and the loop that changes a document.
+
+pub(crate) mod observed;
+mod turns;
+pub(crate) mod view;
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use leasehold_core::{Backoff, BootTime, Clock, Error, LockName, Op, ServerTime};
+
+use self::observed::Observations;
+use self::turns::Turns;
+use crate::backend::{Backend, Connection, Document, Key, Kind, Query, Read, Write};
+use crate::conn::{Lane, Link, Timed};
+use crate::error::{Failure, Result};
+use crate::schema;
+
+/// The most locks whose last write is remembered. Changing another one takes a read.
+const MAX_COPIES: usize = 10_000;
+/// How long the store's time may be extrapolated. The drift in that time is within the margin of any lease.
+const MAX_SAMPLE_AGE: Duration = Duration::from_secs(15);
+const CONFLICT_BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(2), Duration::from_millis(100)).with_jitter(0.9);
+
+pub(crate) type Version<B> = <<B as Backend>::Connection as Connection>::Version;
+
+/// How far a loaded document can be trusted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// It was not read. The time is an estimate that is never early.
+    Guess,
+    /// A read that may be stale.
+    Stale,
+    Current,
+}
+
+#[derive(Debug)]
+pub(crate) struct Loaded<V> {
+    pub(crate) document: Option<Document<V>>,
+    pub(crate) source: Source,
+    /// The store's time.
+    pub(crate) now: BootTime,
+    /// The times of the request, on the client's clock.
+    pub(crate) sent: BootTime,
+    pub(crate) received: BootTime,
+}
+
+impl<V> Loaded<V> {
+    fn of(read: Read<V>, sent: BootTime, received: BootTime) -> Self {
+        let source = if read.may_be_stale { Source::Stale } else { Source::Current };
+        Self { document: read.document, source, now: schema::time(read.now.as_micros()), sent, received }
+    }
+
+    pub(crate) fn text(&self) -> &str {
+        self.document.as_ref().map_or("", |document| &document.text)
+    }
+}
+
+/// What to do with a loaded document. A result stands once a write has succeeded, or a current read has confirmed it.
+pub(crate) enum Step<T> {
+    Keep(T),
+    Write(Write, T),
+    Delete(T),
+    /// Write this, and decide again.
+    Prepare(Write),
+    /// A guess is not enough to decide.
+    Read,
+}
+
+/// The result of an update, and the store's time if it took a write.
+pub(crate) type Updated<T> = (T, Option<Timed<ServerTime>>);
+
+pub(crate) struct Client<B: Backend> {
+    pub(crate) link: Arc<Link<B>>,
+    pub(crate) label: String,
+    pub(crate) observations: Observations,
+    pub(crate) last_record: AtomicU64,
+    turns: Turns,
+    copies: Mutex<HashMap<Key, Document<Version<B>>>>,
+    /// The store's last time, and when the request for it was sent.
+    sample: Mutex<Option<(BootTime, BootTime)>>,
+    /// Whether the last lock that was read did not exist, as in a program with a name for each order.
+    expects_new_names: AtomicBool,
+}
+
+impl<B: Backend> Client<B> {
+    pub(crate) fn new(backend: B, clock: Clock) -> Self {
+        let (observations, last_record, turns, copies, sample, expects_new_names) = Default::default();
+        let (label, link) = (backend.to_string(), Link::new(backend, clock));
+        Self { link, label, observations, last_record, turns, copies, sample, expects_new_names }
+    }
+
+    /// Returns the function that completes a failure.
+    pub(crate) fn error<'a>(&'a self, op: Op, name: Option<&'a LockName>) -> impl Fn(Failure) -> Error + 'a {
+        move |failure| failure.into_error(op, name, &self.label)
+    }
+
+    pub(crate) async fn read(&self, key: &Key, lane: Lane, may_be_stale: bool) -> Result<Loaded<Version<B>>> {
+        let request = |connection: Arc<B::Connection>| {
+            let key = key.clone();
+            async move { connection.read(&key, may_be_stale).await }
+        };
+        let Timed { value, sent, received } = self.link.read(lane, request).await?;
+        let mut loaded = Loaded::of(value, sent, received);
+        *locked(&self.sample) = Some((loaded.now, sent));
+        if !may_be_stale {
+            loaded.source = Source::Current;
+        }
+        Ok(loaded)
+    }
+
+    /// Returns a page of documents with their names, and the position of the next.
+    pub(crate) async fn list(
+        &self,
+        query: &Query,
+    ) -> Result<(Vec<(String, Loaded<Version<B>>)>, Option<String>)> {
+        let request = |connection: Arc<B::Connection>| {
+            let query = query.clone();
+            async move { connection.list(&query).await }
+        };
+        let Timed { value: page, sent, received } = self.link.read(Lane::Ordinary, request).await?;
+        let load =
+            |(name, read)| (name, Loaded { source: Source::Stale, ..Loaded::of(read, sent, received) });
+        let documents = page.documents.into_iter().filter(|(name, _)| name.starts_with(&query.prefix));
+        Ok((documents.map(load).collect(), page.next))
+    }
+
+    pub(crate) async fn write(
+        &self,
+        key: &Key,
+        lane: Lane,
+        previous: Option<Version<B>>,
+        write: Write,
+    ) -> Result<Option<Loaded<Version<B>>>> {
+        let arguments = Arc::new((key.clone(), previous, write));
+        let request = |connection: Arc<B::Connection>| {
+            let arguments = arguments.clone();
+            async move { connection.write(&arguments.0, arguments.1.as_ref(), &arguments.2).await }
+        };
+        let Timed { value, sent, received } = self.link.write(lane, request).await?;
+        let Some(written) = value else { return Ok(None) };
+        let document = Document { text: arguments.2.text.clone(), version: written.version, foreign: None };
+        let loaded = Loaded::of(
+            Read { document: Some(document), now: written.now, may_be_stale: false },
+            sent,
+            received,
+        );
+        *locked(&self.sample) = Some((loaded.now, sent));
+        Ok(Some(loaded))
+    }
+
+    pub(crate) async fn delete(&self, key: &Key, version: &Version<B>) -> Result<bool> {
+        let request = |connection: Arc<B::Connection>| {
+            let (key, version) = (key.clone(), version.clone());
+            async move { connection.delete(&key, &version).await }
+        };
+        Ok(self.link.write(Lane::Ordinary, request).await?.value)
+    }
+
+    /// Changes a document as `step` decides, and starts over whenever another client has changed it first.
+    pub(crate) async fn update<T>(
+        &self,
+        key: &Key,
+        lane: Lane,
+        mut step: impl FnMut(&Loaded<Version<B>>) -> Result<Step<T>>,
+    ) -> Result<Updated<T>> {
+        let _turn = self.turns.take(key).await;
+        let (mut next, mut may_be_stale, mut conflicts) = (self.guess(key, lane), true, 0);
+        let mut is_quiet = true;
+        loop {
+            let loaded = match next.take() {
+                Some(loaded) => loaded,
+                None => {
+                    let loaded = self.read(key, lane, may_be_stale).await?;
+                    if key.kind == Kind::Lock && lane == Lane::Ordinary {
+                        self.expects_new_names.store(loaded.document.is_none(), Ordering::Relaxed);
+                    }
+                    loaded
+                }
+            };
+            let previous = loaded.document.as_ref().map(|document| document.version.clone());
+            let (write, result) = match (step(&loaded), &previous) {
+                (Ok(Step::Write(write, result)), _) => (Some(write), Some(result)),
+                (Ok(Step::Prepare(write)), _) => (Some(write), None),
+                (Ok(Step::Delete(result)), Some(version)) => match self.delete(key, version).await? {
+                    true => return Ok((result, None)),
+                    false => (None, None),
+                },
+                (Ok(Step::Keep(result) | Step::Delete(result)), _) if loaded.source == Source::Current => {
+                    return Ok((result, None));
+                }
+                (Err(failure), _) if loaded.source == Source::Current => return Err(failure),
+                _ => {
+                    may_be_stale = loaded.source == Source::Guess;
+                    continue;
+                }
+            };
+            if let Some(write) = write {
+                self.check_size(key, lane, &loaded, &write)?;
+                let is_remembered =
+                    key.kind == Kind::Lock && is_quiet && write.holder != crate::Holder::Foreign;
+                match (self.write(key, lane, previous, write).await?, result) {
+                    (Some(written), Some(result)) => {
+                        let Loaded { document, now, sent, received, .. } = written;
+                        document
+                            .filter(|_| is_remembered)
+                            .into_iter()
+                            .for_each(|copy| self.remember(key, copy));
+                        let value = ServerTime::from_micros(schema::micros(now));
+                        return Ok((result, Some(Timed { value, sent, received })));
+                    }
+                    (Some(written), None) => {
+                        next = Some(written);
+                        continue;
+                    }
+                    (None, _) => {}
+                }
+            }
+            // A copy of a lock that others change would only cost a failed write.
+            (is_quiet, may_be_stale) = (false, true);
+            if loaded.source != Source::Guess && lane == Lane::Ordinary {
+                tokio::time::sleep(CONFLICT_BACKOFF.delay(conflicts)).await;
+                conflicts += 1;
+            }
+        }
+    }
+
+    fn check_size(&self, key: &Key, lane: Lane, loaded: &Loaded<Version<B>>, write: &Write) -> Result<()> {
+        let (size, limit) = (write.text.len(), self.link.profile.max_bytes);
+        if size <= limit || size <= loaded.text().len() || lane == Lane::Urgent {
+            return Ok(());
+        }
+        let (what, help) = match key.kind {
+            Kind::Lock => ("the lock's holders and waiters", "use fewer of them, or shorter notes"),
+            Kind::Markers => {
+                ("the lock's markers", "keep them for a shorter time, or spread them over several locks")
+            }
+            Kind::History | Kind::Archive => ("the lock's history", "write shorter records"),
+        };
+        Err(Failure::too_large(what, size, limit).help(help))
+    }
+
+    /// Returns what a lock probably contains, so that it can be changed without a read.
+    fn guess(&self, key: &Key, lane: Lane) -> Option<Loaded<Version<B>>> {
+        let (document, local) = (locked(&self.copies).remove(key), self.link.clock.now());
+        let (time, sent) =
+            (*locked(&self.sample)).filter(|(_, sent)| local.since(*sent) <= MAX_SAMPLE_AGE)?;
+        let is_new = key.kind == Kind::Lock
+            && lane == Lane::Ordinary
+            && self.expects_new_names.load(Ordering::Relaxed);
+        let now = schema::time(schema::micros(time.after(local.since(sent))));
+        (document.is_some() || is_new).then_some(Loaded {
+            document,
+            source: Source::Guess,
+            now,
+            sent: local,
+            received: local,
+        })
+    }
+
+    fn remember(&self, key: &Key, copy: Document<Version<B>>) {
+        let mut copies = locked(&self.copies);
+        if copies.len() >= MAX_COPIES {
+            copies.clear();
+        }
+        copies.insert(key.clone(), copy);
+    }
+}
+
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,116 @@
+//! Parses a store URL, and finds the cluster and its credentials.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use kube::Config;
+use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
+use leasehold_adapter::{Failure, Result};
+use leasehold_core::{Code, Endpoint, Scheme, StoreErrorKind, StoreUrl, UrlError};
+
+const EXAMPLE: &str =
+    "write kubernetes://NAMESPACE; the cluster and the login come from the pod or a kubeconfig file";
+/// Kubernetes sets this in every pod.
+const IN_CLUSTER: &str = "KUBERNETES_SERVICE_HOST";
+
+#[derive(Debug, Clone)]
+pub(crate) struct Settings {
+    pub(crate) namespace: String,
+    kubeconfig: Option<PathBuf>,
+    pub(crate) context: Option<String>,
+    pub(crate) timeout: Duration,
+}
+
+impl Settings {
+    pub(crate) fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
+        // No `..`, so that a new URL field causes a compile error here.
+        let StoreUrl { scheme, user, password, hosts, path, options } = url;
+        let is_plain =
+            *scheme == Scheme::Kubernetes && user.is_none() && password.is_none() && path.is_empty();
+        let namespace = match &hosts[..] {
+            [Endpoint { host, port: None }] if is_plain && host.len() <= 63 && is_label(host) => host.clone(),
+            _ => {
+                let message =
+                    "expected only a namespace after kubernetes://, of lowercase letters, digits and hyphens";
+                return Err(UrlError::new(message, EXAMPLE));
+            }
+        };
+        let option = |name: &str| options.get(name).filter(|value| !value.is_empty()).cloned();
+        // Resolve the path now, because the working directory may change before a reconnect.
+        let kubeconfig =
+            option("kubeconfig").map(|path| std::path::absolute(&path).unwrap_or_else(|_| path.into()));
+        Ok(Self { namespace, kubeconfig, context: option("context"), timeout: url.timeout()? })
+    }
+
+    /// Reads the URL's kubeconfig file, or else those that kubectl would, or else the pod's service account.
+    pub(crate) async fn load(&self) -> Result<Config> {
+        let files = match &self.kubeconfig {
+            Some(path) => Kubeconfig::read_from(path),
+            None => Kubeconfig::read(),
+        };
+        let is_absent = |error: &KubeconfigError| match error {
+            KubeconfigError::ReadConfig(_, _) => {
+                std::env::var_os("KUBECONFIG").is_none_or(|paths| paths.is_empty())
+            }
+            other => matches!(other, KubeconfigError::FindPath),
+        };
+        let may_use_pod =
+            self.kubeconfig.is_none() && self.context.is_none() && std::env::var_os(IN_CLUSTER).is_some();
+        if may_use_pod && files.as_ref().is_err_and(is_absent) {
+            return Config::incluster().map_err(|error| {
+                unusable(format!("cannot use the pod's service account: {error}"))
+                    .help("set automountServiceAccountToken: true in the pod")
+            });
+        }
+        let options = KubeConfigOptions { context: self.context.clone(), ..KubeConfigOptions::default() };
+        let config = async { Config::from_custom_kubeconfig(files?, &options).await };
+        config.await.map_err(|error| {
+            // The parser's message quotes the file, which has credentials.
+            let reason = if matches!(error, KubeconfigError::Parse(_)) { "it is not valid YAML of a kubeconfig".to_owned() } else { error.to_string() };
+            unusable(format!("cannot use the kubeconfig: {reason}"))
+                .help("name a file with kubeconfig=PATH or KUBECONFIG, and check it with: kubectl config get-contexts")
+        })
+    }
+}
+
+fn unusable(message: String) -> Failure {
+    Failure::new(StoreErrorKind::Denied, message).code(Code::CONFIG)
+}
+
+/// Returns whether `text` is a part of an object's name, between two dots.
+pub(crate) fn is_label(text: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    !text.is_empty() && text.chars().all(is_allowed) && !text.starts_with('-') && !text.ends_with('-')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<Settings, UrlError> {
+        Settings::parse(&text.parse()?)
+    }
+
+    #[test]
+    fn the_url_has_only_a_namespace() {
+        for good in ["kubernetes://team-1", "k8s://team-1/", " 'kubernetes://team-1?context=' "] {
+            assert_eq!(parse(good).unwrap().namespace, "team-1");
+        }
+        for bad in ["", "a:6443", "a,b", "A", "a.b", "-a", "a/b", "me:hunter2@a", &"a".repeat(64)] {
+            let error = parse(&format!("kubernetes://{bad}")).unwrap_err();
+            assert!(
+                error.to_string().contains("namespace") && !format!("{error:?}").contains("hunter2"),
+                "{error}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_broken_kubeconfig_is_not_quoted() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "users:\n- user: {token: hunter2\n  name: [").unwrap();
+        let settings = parse(&format!("kubernetes://a?kubeconfig={}", file.path().display())).unwrap();
+        let failure = format!("{:?}", settings.load().await.unwrap_err());
+        assert!(failure.contains("not valid YAML") && !failure.contains("hunter2"), "{failure}");
+    }
+}

@@ -1,0 +1,180 @@
+//! Parses a store URL into settings.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
+use mongodb::options::ConnectionString;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
+/// The default database, and the default collection.
+const DEFAULT_NAME: &str = "leasehold";
+const DEFAULT_PORT: u16 = 27017;
+/// The options that go to the driver. It gets its own values for the others, because locks depend on them.
+const FORWARDED: [&str; 16] = [
+    "replicaSet",
+    "authSource",
+    "authMechanism",
+    "directConnection",
+    "loadBalanced",
+    "tls",
+    "ssl",
+    "ca",
+    "tlsCAFile",
+    "tlsCertificateKeyFile",
+    "tlsAllowInvalidCertificates",
+    "tlsInsecure",
+    "appName",
+    "srvServiceName",
+    "srvMaxHosts",
+    "heartbeatFrequencyMS",
+];
+const FILES: [&str; 3] = ["ca", "tlsCAFile", "tlsCertificateKeyFile"];
+
+#[derive(Debug, Clone)]
+pub(crate) struct Settings {
+    /// For the driver. It has a placeholder for the password.
+    pub(crate) connection: ConnectionString,
+    pub(crate) password: Option<Secret>,
+    pub(crate) database: String,
+    pub(crate) collection: String,
+    pub(crate) timeout: Duration,
+    /// The name of the store in error messages.
+    pub(crate) label: String,
+}
+
+impl Settings {
+    pub(crate) fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
+        // No `..`, so that a new URL field causes a compile error here.
+        let StoreUrl { scheme, user, password: _, hosts, path, options } = url;
+        let hosts = match scheme {
+            Scheme::Mongodb => url.each_once(DEFAULT_PORT, "server", "list each server once")?,
+            Scheme::MongodbSrv => hosts.clone(),
+            _ => return Err(UrlError::new(format!("{url} is not a MongoDB URL"), "mongodb://host/database")),
+        };
+        let base = hosts.iter().map(Endpoint::to_string).collect::<Vec<_>>().join(",");
+        let password = url.password_or_file()?;
+        let login = match (user, &password) {
+            (Some(user), Some(_)) => format!("{}:placeholder@", encode(user)),
+            (None, Some(_)) => {
+                return Err(UrlError::new(
+                    "the URL has a password but no user",
+                    "mongodb://user@host?password_file=/path",
+                ));
+            }
+            (Some(user), None) if options.get("authMechanism").is_some_and(|name| name == "MONGODB-X509") => {
+                format!("{}@", encode(user))
+            }
+            (Some(_), None) => {
+                return Err(UrlError::new("the URL has a user but no password", "add password_file=/path"));
+            }
+            (None, None) => String::new(),
+        };
+        let (path, collection) =
+            (path.trim_end_matches('/'), options.get("collection").map_or(DEFAULT_NAME, String::as_str));
+        let database = if path.is_empty() { DEFAULT_NAME } else { path };
+        check_names(database, collection)?;
+        let mut text = format!("{}://{login}{base}/{}", scheme.as_str(), encode(path));
+        let mut separator = '?';
+        for (name, value) in options.iter().filter(|(name, _)| FORWARDED.contains(&name.as_str())) {
+            let mut value = value.clone();
+            if FILES.contains(&name.as_str()) {
+                url.file(name)?;
+                if !std::path::Path::new(&value).is_file() {
+                    return Err(UrlError::new(
+                        "the MongoDB driver reads certificates only from files",
+                        "write tlsCAFile=/path",
+                    ));
+                }
+                // The driver reads it at each reconnect, when the working directory may have changed.
+                value = std::path::absolute(&value).map_or(value, |path| path.display().to_string());
+            }
+            let name = if name == "ca" { "tlsCAFile" } else { name };
+            _ = write!(text, "{}{name}={}", std::mem::replace(&mut separator, '&'), encode(&value));
+        }
+        let connection = ConnectionString::parse(&text).map_err(|error| {
+            UrlError::new(
+                format!("invalid MongoDB URL: {}", error.kind),
+                "mongodb://user@host1,host2/database?replicaSet=NAME",
+            )
+        })?;
+        let mut label = format!("{}://{base}/{database}", scheme.as_str());
+        label.extend((collection != DEFAULT_NAME).then(|| format!("?collection={collection}")));
+        let (database, collection) = (database.to_owned(), collection.to_owned());
+        Ok(Self { connection, password, database, collection, timeout: url.timeout()?, label })
+    }
+}
+
+fn check_names(database: &str, collection: &str) -> Result<(), UrlError> {
+    if database.len() > 63 || database.contains(|c: char| "/\\. \"$".contains(c) || c.is_control()) {
+        return Err(UrlError::new(
+            format!("invalid database name {database:?}"),
+            "use up to 63 letters, digits, - and _",
+        ));
+    }
+    // `local` is not replicated, and the others belong to the server.
+    if ["local", "config"].contains(&database) {
+        return Err(UrlError::new(
+            format!("the database {database} cannot hold locks"),
+            "name another: mongodb://host/leasehold",
+        ));
+    }
+    if !(1..=120).contains(&collection.len())
+        || collection.contains(|c: char| c == '$' || c.is_control())
+        || collection.starts_with("system.")
+    {
+        return Err(UrlError::new(
+            format!("invalid collection={collection:?}"),
+            "use up to 120 letters, digits, - and _",
+        ));
+    }
+    Ok(())
+}
+
+fn encode(text: &str) -> String {
+    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<Settings, UrlError> {
+        Settings::parse(&text.parse()?)
+    }
+
+    #[test]
+    fn an_applications_url_works_but_cannot_weaken_locks() {
+        let atlas = "mongodb+srv://me:hunter2@c0.example.test/?retryWrites=true&W=1&readPreference=secondary&appname=My%20App";
+        let settings = parse(atlas).unwrap();
+        assert_eq!(settings.label, "mongodb+srv://c0.example.test/leasehold");
+        let ConnectionString { app_name, write_concern, read_preference, .. } = &settings.connection;
+        assert!(
+            app_name.as_deref() == Some("My App") && write_concern.is_none() && read_preference.is_none()
+        );
+        assert!(!format!("{settings:?}").contains("hunter2"));
+        assert_eq!(
+            parse("mongodb://a,[::1]:1/app/?collection=c").unwrap().label,
+            "mongodb://a:27017,[::1]:1/app?collection=c"
+        );
+    }
+
+    #[test]
+    fn invalid_urls_are_rejected_with_help() {
+        for bad in [
+            "mongodb://a,A",
+            "mongodb://me@a",
+            "mongodb://:hunter2@a",
+            "mongodb://me:hunter2@a/local",
+            "mongodb://me:hunter2@a/a.b",
+            "mongodb://me:hunter2@a?collection=",
+            "mongodb://me:hunter2@a?tls=maybe",
+            "mongodb://me:hunter2@a?ca=/no/such/file",
+            "mongodb://me:hunter2@a?tls=true&TLS=true",
+            "mongodb+srv://me:hunter2@a.b.c,d.e.f",
+        ] {
+            let error = parse(bad).unwrap_err();
+            assert!(!error.help().is_empty() && !format!("{error:?}").contains("hunter2"), "{bad}: {error}");
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! The Leasehold store for MongoDB: a standalone server, a replica set or a sharded cluster.
+//!
+//! Each lock is one document, changed by conditional writes that a majority has journaled. The primary's clock decides
+//! expiry. `docs/stores/mongodb.md` has the URL, the permissions and the limits.
+//!
+//! # What this crate does not do
+//!
+//! It uses no transactions, and so claims no two locks atomically.
+#![forbid(unsafe_code)]
+
+mod config;
+mod conn;
+mod doctor;
+mod error;
+mod store;
+
+use leasehold_adapter::Adapter;
+use leasehold_core::{Clock, Result, Store, StoreUrl};
+
+/// Creates a store from a `mongodb:` or `mongodb+srv:` URL. It connects at the first request.
+///
+/// # Errors
+///
+/// Fails if the URL is invalid, or a file that it names cannot be read.
+pub fn open(url: &StoreUrl) -> Result<impl Store + use<>> {
+    open_with(url, Clock::system())
+}
+
+/// Like [`open`], with the clock that the client measures time on. Expiry still depends only on the server.
+///
+/// # Errors
+///
+/// As [`open`].
+pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<impl Store + use<>> {
+    Ok(Adapter::with_clock(store::MongoDb(config::Settings::parse(url)?), clock))
+}

@@ -1,0 +1,204 @@
+//! The adapter's requests, on one collection.
+//!
+//! A document is `{_id: "KIND:NAME", version, text, written, active, wakes}`. The version is random.
+
+use std::fmt;
+
+use async_trait::async_trait;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use leasehold_adapter::{
+    self as adapter, Backend, Changes, Connection, Failure, Key, Kind, Page, Profile, Query, Read, Result,
+    Timing, Write, Written,
+};
+use leasehold_core::{Check, ServerTime, StoreErrorKind, Wake};
+use mongodb::IndexModel;
+use mongodb::bson::{Bson, DateTime, Document, doc};
+use mongodb::options::{IndexOptions, ReadConcern, ReturnDocument};
+
+use crate::config::Settings;
+use crate::conn::Server;
+use crate::{doctor, error};
+
+/// A document may have 16 MiB, and so may the oplog entry of its change.
+const MAX_BYTES: usize = 15 << 20;
+const PAGE_SIZE: usize = 200;
+
+#[derive(Debug)]
+pub(crate) struct MongoDb(pub(crate) Settings);
+
+impl fmt::Display for MongoDb {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.label)
+    }
+}
+
+#[async_trait]
+impl Backend for MongoDb {
+    type Connection = Server;
+
+    fn profile(&self) -> Profile {
+        let mut profile = Profile::new(Timing::StoreClock);
+        (profile.wake, profile.max_bytes, profile.timeout) = (Wake::Push, MAX_BYTES, self.0.timeout);
+        profile
+    }
+
+    async fn connect(&self) -> Result<Server> {
+        Server::connect(&self.0).await
+    }
+}
+
+fn id(kind: Kind, name: &str) -> String {
+    format!("{}:{name}", kind.as_str())
+}
+
+fn time(document: &Document, field: &str) -> Result<ServerTime> {
+    let millis =
+        document.get_datetime(field).ok().and_then(|time| u64::try_from(time.timestamp_millis()).ok());
+    let missing = || Failure::new(StoreErrorKind::Protocol, "the server has not reported its time").unknown();
+    Ok(ServerTime::from_micros(millis.ok_or_else(missing)? * 1000))
+}
+
+fn parse(stored: &Document) -> Result<adapter::Document<i64>> {
+    match (stored.get_str("text"), stored.get_i64("version")) {
+        (Ok(text), Ok(version)) => Ok(adapter::Document { text: text.to_owned(), version, foreign: None }),
+        _ => Err(Failure::foreign("the collection has another program's document under this name")),
+    }
+}
+
+impl Server {
+    async fn aggregate(&self, pipeline: Vec<Document>, concern: ReadConcern) -> Result<Vec<Document>> {
+        let request = self.collection.aggregate(pipeline).read_concern(concern).max_time(self.time_limit);
+        let found = async { request.batch_size(PAGE_SIZE as u32 + 1).await?.try_collect().await };
+        found.await.map_err(|error| self.failure(&error))
+    }
+
+    /// Lets a listing skip the idle locks. It works without the index too, so a refusal is ignored.
+    async fn create_index(&self) {
+        let options = IndexOptions::builder().partial_filter_expression(doc! {"active": true}).build();
+        let index = IndexModel::builder().keys(doc! {"active": 1, "_id": 1}).options(options).build();
+        drop(self.collection.create_index(index).await);
+    }
+}
+
+#[async_trait]
+impl Connection for Server {
+    type Version = i64;
+
+    async fn read(&self, key: &Key, may_be_stale: bool) -> Result<Read<i64>> {
+        // A primary may have been replaced without knowing it. A linearizable read waits for a majority to confirm it.
+        let may_be_stale = may_be_stale && self.is_replicated();
+        let concern = if may_be_stale || !self.is_replicated() {
+            ReadConcern::local()
+        } else {
+            ReadConcern::linearizable()
+        };
+        // `$facet` has a result even if nothing matches.
+        let pipeline = vec![
+            doc! {"$match": {"_id": id(key.kind, &key.name)}},
+            doc! {"$facet": {"found": [{"$limit": 1}]}},
+            doc! {"$addFields": {"now": "$$NOW"}},
+        ];
+        let result = self.aggregate(pipeline, concern).await?.pop().unwrap_or_default();
+        let found =
+            result.get_array("found").ok().and_then(|found| found.first()).and_then(Bson::as_document);
+        Ok(Read { document: found.map(parse).transpose()?, now: time(&result, "now")?, may_be_stale })
+    }
+
+    async fn write(&self, key: &Key, previous: Option<&i64>, write: &Write) -> Result<Option<Written<i64>>> {
+        let version =
+            getrandom::u64().map_err(|error| Failure::new(StoreErrorKind::Unexpected, error.to_string()))?;
+        let version = version.cast_signed();
+        // No document has the second condition, so the upsert inserts, or fails as a duplicate.
+        let condition = previous.map_or_else(|| doc! {"$type": "minKey"}, |previous| doc! {"$eq": *previous});
+        let update = doc! {
+            "$set": {"version": version, "text": write.text.as_str(), "active": write.is_active},
+            "$currentDate": {"written": true},
+            "$inc": {"wakes": i64::from(write.wakes)},
+        };
+        let request = self
+            .collection
+            .find_one_and_update(doc! {"_id": id(key.kind, &key.name), "version": condition}, update);
+        let request = request
+            .upsert(previous.is_none())
+            .return_document(ReturnDocument::After)
+            .max_time(self.time_limit);
+        match request.projection(doc! {"_id": 0, "written": 1}).await {
+            Ok(written) => {
+                written.map(|written| Ok(Written { version, now: time(&written, "written")? })).transpose()
+            }
+            Err(error) if previous.is_none() && error::is_duplicate(&error) => Ok(None),
+            Err(error) => Err(self.failure(&error)),
+        }
+    }
+
+    async fn delete(&self, key: &Key, version: &i64) -> Result<bool> {
+        let deleted =
+            self.collection.delete_one(doc! {"_id": id(key.kind, &key.name), "version": *version}).await;
+        Ok(deleted.map_err(|error| self.failure(&error))?.deleted_count == 1)
+    }
+
+    async fn list(&self, query: &Query) -> Result<Page<i64>> {
+        let first = id(query.kind, &query.prefix);
+        let mut range = doc! {"$gte": first.as_str(), "$lt": format!("{first}{0}{0}", char::MAX)};
+        if let Some(from) = query.from.as_deref().filter(|from| from.starts_with(&first)) {
+            range.insert("$gt", from);
+        }
+        let mut filter = doc! {"_id": range};
+        if query.only_active {
+            self.index.get_or_init(|| self.create_index()).await;
+            filter.insert("active", true);
+        }
+        if let Some(since) = query.written_since {
+            filter.insert(
+                "written",
+                doc! {"$gte": DateTime::from_millis((since.as_micros() / 1000).cast_signed())},
+            );
+        }
+        let pipeline = vec![
+            doc! {"$match": filter},
+            doc! {"$sort": {"_id": 1}},
+            doc! {"$limit": PAGE_SIZE as i64},
+            doc! {"$addFields": {"now": "$$NOW"}},
+        ];
+        let found = self.aggregate(pipeline, ReadConcern::local()).await?;
+        let read = |stored: &Document| {
+            let name = stored.get_str("_id").ok()?.split_once(':')?.1.to_owned();
+            Some((
+                name,
+                Read {
+                    document: Some(parse(stored).ok()?),
+                    now: time(stored, "now").ok()?,
+                    may_be_stale: true,
+                },
+            ))
+        };
+        let last = found.get(PAGE_SIZE - 1).and_then(|last| last.get_str("_id").ok());
+        Ok(Page { documents: found.iter().filter_map(read).collect(), next: last.map(str::to_owned) })
+    }
+
+    async fn watch(&self, key: &Key) -> Result<Option<Changes>> {
+        if !self.is_replicated() {
+            return Ok(None);
+        }
+        let wakes = doc! {"updateDescription.updatedFields.wakes": {"$exists": true}};
+        let filter = doc! {"documentKey._id": id(key.kind, &key.name), "$or": [{"operationType": {"$ne": "update"}}, wakes]};
+        let request =
+            self.collection.watch().pipeline([doc! {"$match": filter}, doc! {"$project": {"_id": 1}}]);
+        // Without the permission, waiters poll.
+        let Ok(changes) = request.await else { return Ok(None) };
+        let changes = changes.with_type::<Document>().take_while(|change| std::future::ready(change.is_ok()));
+        Ok(Some(changes.map(drop).boxed()))
+    }
+
+    async fn describe(&self) -> Result<String> {
+        doctor::describe(self).await
+    }
+
+    async fn checkup(&self) -> Result<Vec<Check>> {
+        Ok(doctor::checkup(self))
+    }
+
+    async fn close(&self) {
+        self.client.clone().shutdown().immediate(true).await;
+    }
+}

@@ -1,0 +1,19 @@
+//! The model of the record adapter is sound, and detects each of its mutants.
+
+use leasehold_models::adapter::{Adapter, Mutant};
+use leasehold_models::search::Budget;
+
+#[derive(clap::Parser)]
+struct Args {
+    #[command(flatten)]
+    budget: Budget,
+}
+
+#[test]
+fn conditional_writes_need_each_guard() {
+    let budget = <Args as clap::Parser>::parse_from(["adapter", "--steps", "50000"]).budget;
+    for has_clock in [false, true] {
+        assert!(budget.walk("adapter", "at random", Adapter { has_clock, mutant: None }, &[]));
+    }
+    assert!(Mutant::ALL.into_iter().all(|mutant| budget.detects(mutant, Adapter::for_mutant(mutant))));
+}
