@@ -8,10 +8,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::FutureExt as _;
 use leasehold_core::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Error, Grant,
-    Ledger, LivenessHandle, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Owner, Record,
-    RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreError,
-    StoreErrorKind, SuspectedLoss, Unsupported,
+    Claim, ClaimId, ClaimStatus, Clock, Direct, Grant, Ledger, LockName, Marker, MarkerKind, MarkerOutcome,
+    OnResult, Op, Record, RecordId, Release, Result, ServerTime, Store, StoreError, StoreErrorKind,
+    Unsupported,
 };
 
 /// A fault injected into one call.
@@ -226,23 +225,19 @@ impl FaultRates {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 #[async_trait]
-impl Store for Chaos {
-    fn capabilities(&self) -> Capabilities {
-        self.inner.capabilities()
+impl leasehold_core::wrapper::Wrapper for Chaos {
+    fn inner(&self) -> &dyn Store {
+        &*self.inner
     }
 
-    fn limiting_option(&self) -> Option<&str> {
-        self.inner.limiting_option()
-    }
-
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.call(Op::Claim, self.inner.claim(claim)).await
-    }
-
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        self.call(Op::Claim, self.inner.claim_with_allowance(claim, allowance)).await
+    async fn around<T: Send>(
+        &self,
+        op: Op,
+        _: Option<&LockName>,
+        request: impl Future<Output = Result<T>> + Send,
+    ) -> Result<T> {
+        self.call(op, request).await
     }
 
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
@@ -256,23 +251,6 @@ impl Store for Chaos {
         self.inject(Op::Claim, fault, self.inner.persist(claim)).await
     }
 
-    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
-        self.call(Op::Claim, self.inner.claim_all(claims)).await
-    }
-
-    async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
-        self.call(Op::Wait, self.inner.changed(name, since)).await
-    }
-
-    async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
-        let responses = self.call(Op::Renew, async { Ok(self.inner.renew(batch).await) }).await;
-        responses.unwrap_or_else(|error| batch.iter().map(|_| Err(error.clone())).collect())
-    }
-
-    async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
-        self.call(Op::Release, self.inner.release(name, id, mode)).await
-    }
-
     async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
         let fault = self.next(Op::Release);
         let call = self.inner.release_settled(leases, unless_lost(fault, on_result));
@@ -283,52 +261,8 @@ impl Store for Chaos {
         self.inner.direct().map(|_| self as &dyn Direct)
     }
 
-    async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
-        self.call(Op::Release, self.inner.end_cooldown(name, by)).await
-    }
-
-    fn extra_time(&self) -> Duration {
-        self.inner.extra_time()
-    }
-
-    fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
-        self.inner.timeout_error(op, name)
-    }
-
-    async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
-        self.call(Op::Inspect, self.inner.inspect(name)).await
-    }
-
-    async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
-        self.call(Op::List, self.inner.list(prefix, after)).await
-    }
-
-    async fn scan(&self, prefix: &str, from: Option<&Cursor>) -> Result<(Vec<LockName>, Option<Cursor>)> {
-        self.call(Op::List, self.inner.scan(prefix, from)).await
-    }
-
-    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
-        self.inner.anchor().await
-    }
-
     fn ledger(&self) -> Option<&dyn Ledger> {
         self.inner.ledger().map(|_| self as &dyn Ledger)
-    }
-
-    async fn doubt(&self) -> SuspectedLoss {
-        self.inner.suspected_loss().await
-    }
-
-    async fn suspected_loss(&self) -> SuspectedLoss {
-        self.doubt().await
-    }
-
-    fn doctor(&self) -> Option<&dyn Doctor> {
-        self.inner.doctor()
-    }
-
-    async fn close(&self) -> Result<()> {
-        self.inner.close().await
     }
 }
 

@@ -5,11 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use leasehold_core::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Cursor, Direct, Doctor, Error, Ledger,
-    LivenessHandle, LockName, OnResult, Op, Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot,
-    Store, SuspectedLoss,
-};
+use leasehold_core::{Claim, ClaimStatus, Direct, LockName, OnResult, Op, Result, Store};
 
 /// The calls in flight, oldest first.
 #[derive(Debug, Clone, Default)]
@@ -63,15 +59,20 @@ fn stale_as_waiting(status: ClaimStatus) -> ClaimStatus {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 #[async_trait]
-impl Store for TrackedStore {
-    fn capabilities(&self) -> Capabilities {
-        self.inner.capabilities()
+impl leasehold_core::wrapper::Wrapper for TrackedStore {
+    fn inner(&self) -> &dyn Store {
+        &*self.inner
     }
 
-    fn limiting_option(&self) -> Option<&str> {
-        self.inner.limiting_option()
+    async fn around<T: Send>(
+        &self,
+        op: Op,
+        name: Option<&LockName>,
+        request: impl Future<Output = Result<T>> + Send,
+    ) -> Result<T> {
+        let _open = self.calls.enter(format!("{op:?}({:?})", name.map_or("", LockName::as_str)));
+        request.await
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
@@ -89,86 +90,8 @@ impl Store for TrackedStore {
         self.inner.claim_fresh(claims, &|index, result| on_result(index, result.map(stale_as_waiting))).await;
     }
 
-    async fn persist(&self, claim: &Claim) -> Result<()> {
-        let _open = self.calls.enter(format!("persist({:?})", claim.name));
-        self.inner.persist(claim).await
-    }
-
-    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
-        let _open = self.calls.enter(format!("claim_all({} claims)", claims.len()));
-        self.inner.claim_all(claims).await
-    }
-
-    async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
-        let _open = self.calls.enter(format!("changed({name:?})"));
-        self.inner.changed(name, since).await
-    }
-
-    async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
-        let _open = self.calls.enter(format!("renew({} claims)", batch.len()));
-        self.inner.renew(batch).await
-    }
-
-    async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
-        let _open = self.calls.enter(format!("release({name:?}, {mode:?})"));
-        self.inner.release(name, id, mode).await
-    }
-
-    async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
-        let _open = self.calls.enter(format!("release_settled({} leases)", leases.len()));
-        self.inner.release_settled(leases, on_result).await;
-    }
-
     fn direct(&self) -> Option<&dyn Direct> {
         self.inner.direct()
-    }
-
-    async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
-        let _open = self.calls.enter(format!("end_cooldown({name:?})"));
-        self.inner.end_cooldown(name, by).await
-    }
-
-    fn extra_time(&self) -> Duration {
-        self.inner.extra_time()
-    }
-
-    fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
-        self.inner.timeout_error(op, name)
-    }
-
-    async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
-        let _open = self.calls.enter(format!("inspect({name:?})"));
-        self.inner.inspect(name).await
-    }
-
-    async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
-        let _open = self.calls.enter(format!("list({prefix:?}, {after:?})"));
-        self.inner.list(prefix, after).await
-    }
-
-    async fn scan(&self, prefix: &str, from: Option<&Cursor>) -> Result<(Vec<LockName>, Option<Cursor>)> {
-        let _open = self.calls.enter(format!("scan({prefix:?}, {from:?})"));
-        self.inner.scan(prefix, from).await
-    }
-
-    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
-        self.inner.anchor().await
-    }
-
-    fn ledger(&self) -> Option<&dyn Ledger> {
-        self.inner.ledger()
-    }
-
-    async fn doubt(&self) -> SuspectedLoss {
-        self.inner.suspected_loss().await
-    }
-
-    async fn suspected_loss(&self) -> SuspectedLoss {
-        self.doubt().await
-    }
-
-    fn doctor(&self) -> Option<&dyn Doctor> {
-        self.inner.doctor()
     }
 
     async fn close(&self) -> Result<()> {

@@ -371,7 +371,7 @@ mod tests {
             })
         };
         let failure = on_own_thread("hangs", Duration::from_millis(200), hangs).unwrap_err();
-        assert_eq!(failure.to_string(), "hung for 200ms, in changed(\"nobody\")");
+        assert_eq!(failure.to_string(), "hung for 200ms, in Wait(\"nobody\")");
         let blocks = |_: InFlightCalls| loop {
             std::thread::park();
         };

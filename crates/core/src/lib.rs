@@ -46,6 +46,7 @@ mod sys;
 mod time;
 mod token;
 mod url;
+pub mod wrapper;
 
 pub use admission::{Verdict, admit};
 pub use claim::{Claim, ClaimId, LockDelay, QueuePolicy};

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::os::fd::OwnedFd;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
@@ -15,9 +14,8 @@ use async_trait::async_trait;
 use fastrand::Rng;
 use futures_util::future::{Either, join_all, select};
 use leasehold_core::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Cursor, Direct, Doctor, Error, Ledger, LockName,
-    OnResult, Op, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, State, Store, StoreError,
-    StoreErrorKind, SuspectedLoss,
+    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Error, LockName, OnResult, Op, Release, ReleaseMode,
+    Renew, Renewal, Result, Snapshot, State, Store, StoreError, StoreErrorKind, SuspectedLoss,
 };
 use leasehold_redis::RedisStore;
 use serde::{Deserialize, Serialize};
@@ -165,14 +163,9 @@ impl Buggified {
 }
 
 #[async_trait]
-#[deny(clippy::missing_trait_methods)]
-impl Store for Buggified {
-    fn capabilities(&self) -> Capabilities {
-        self.store.capabilities()
-    }
-
-    fn limiting_option(&self) -> Option<&str> {
-        self.store.limiting_option()
+impl leasehold_core::wrapper::Wrapper for Buggified {
+    fn inner(&self) -> &dyn Store {
+        &self.store
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
@@ -240,44 +233,11 @@ impl Store for Buggified {
         }
     }
 
-    /// A blocking socket would bypass the simulated network.
-    fn direct(&self) -> Option<&dyn Direct> {
-        None
-    }
-
-    async fn end_cooldown(&self, name: &LockName, by: &leasehold_core::Owner) -> Result<bool> {
-        self.store.end_cooldown(name, by).await
-    }
-
-    fn extra_time(&self) -> Duration {
-        self.store.extra_time()
-    }
-
-    fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
-        self.store.timeout_error(op, name)
-    }
-
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
         self.delayed(self.store.inspect(name)).await
     }
 
-    async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
-        self.store.list(prefix, after).await
-    }
-
-    async fn scan(&self, prefix: &str, from: Option<&Cursor>) -> Result<(Vec<LockName>, Option<Cursor>)> {
-        self.store.scan(prefix, from).await
-    }
-
-    async fn anchor(&self) -> Result<Option<OwnedFd>> {
-        self.store.anchor().await
-    }
-
-    fn ledger(&self) -> Option<&dyn Ledger> {
-        self.store.ledger()
-    }
-
-    async fn doubt(&self) -> SuspectedLoss {
+    async fn suspected_loss(&self) -> SuspectedLoss {
         while self.points.is_on(Point::FalseLossReport) {
             match tokio::time::timeout(self.ttl / 7, self.store.doubt()).await {
                 Ok(doubt) => return doubt,
@@ -286,18 +246,6 @@ impl Store for Buggified {
             }
         }
         self.store.doubt().await
-    }
-
-    async fn suspected_loss(&self) -> SuspectedLoss {
-        self.doubt().await
-    }
-
-    fn doctor(&self) -> Option<&dyn Doctor> {
-        self.store.doctor()
-    }
-
-    async fn close(&self) -> Result<()> {
-        self.store.close().await
     }
 }
 

@@ -9,9 +9,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Error, Holder,
-    Ledger, LivenessHandle, LockName, OnResult, Op, Owner, Release, ReleaseMode, Renew, Renewal, Result,
-    Snapshot, Store, StoreError, StoreErrorKind, SuspectedLoss, Token,
+    Claim, ClaimId, ClaimStatus, Clock, Holder, LockName, OnResult, Op, Release, ReleaseMode, Renew, Renewal,
+    Result, Store, StoreError, StoreErrorKind, SuspectedLoss, Token,
 };
 use tokio::sync::watch;
 
@@ -254,22 +253,18 @@ impl fmt::Debug for FaultStore {
 }
 
 #[async_trait]
-#[deny(clippy::missing_trait_methods)]
-impl Store for FaultStore {
-    fn capabilities(&self) -> Capabilities {
-        self.inner.capabilities()
+impl leasehold_core::wrapper::Wrapper for FaultStore {
+    fn inner(&self) -> &dyn Store {
+        &*self.inner
     }
 
-    fn limiting_option(&self) -> Option<&str> {
-        self.inner.limiting_option()
-    }
-
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.forward(Op::Claim, self.inner.claim(claim)).await
-    }
-
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        self.forward(Op::Claim, self.inner.claim_with_allowance(claim, allowance)).await
+    async fn around<T: Send>(
+        &self,
+        op: Op,
+        _: Option<&LockName>,
+        request: impl Future<Output = Result<T>> + Send,
+    ) -> Result<T> {
+        self.forward(op, request).await
     }
 
     /// Sends each claim as an ordinary request, so that faults and counts do not depend on how claims are batched.
@@ -280,14 +275,6 @@ impl Store for FaultStore {
     /// Takes no fault and is not counted: those apply to the claim that follows.
     async fn persist(&self, claim: &Claim) -> Result<()> {
         self.inner.persist(claim).await
-    }
-
-    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
-        self.forward(Op::Claim, self.inner.claim_all(claims)).await
-    }
-
-    async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
-        self.forward(Op::Wait, self.inner.changed(name, since)).await
     }
 
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
@@ -306,53 +293,12 @@ impl Store for FaultStore {
         batch.iter().map(&mut response).collect()
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
-        self.forward(Op::Release, self.inner.release(name, id, mode)).await
-    }
-
     /// Sends each release as an ordinary request.
     async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
         release_each(self, leases, on_result).await;
     }
 
-    /// Returns `None`, because direct requests would bypass the faults.
-    fn direct(&self) -> Option<&dyn Direct> {
-        None
-    }
-
-    async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
-        self.forward(Op::Release, self.inner.end_cooldown(name, by)).await
-    }
-
-    async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
-        self.forward(Op::Inspect, self.inner.inspect(name)).await
-    }
-
-    async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
-        self.forward(Op::List, self.inner.list(prefix, after)).await
-    }
-
-    async fn scan(&self, prefix: &str, from: Option<&Cursor>) -> Result<(Vec<LockName>, Option<Cursor>)> {
-        self.forward(Op::List, self.inner.scan(prefix, from)).await
-    }
-
-    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
-        self.inner.anchor().await
-    }
-
-    fn extra_time(&self) -> Duration {
-        self.inner.extra_time()
-    }
-
-    fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
-        self.inner.timeout_error(op, name)
-    }
-
-    fn ledger(&self) -> Option<&dyn Ledger> {
-        self.inner.ledger()
-    }
-
-    async fn doubt(&self) -> SuspectedLoss {
+    async fn suspected_loss(&self) -> SuspectedLoss {
         let mut changed = self.changed.subscribe();
         let injected = async {
             loop {
@@ -367,17 +313,5 @@ impl Store for FaultStore {
             doubt = injected => doubt,
             doubt = self.inner.suspected_loss() => doubt,
         }
-    }
-
-    async fn suspected_loss(&self) -> SuspectedLoss {
-        self.doubt().await
-    }
-
-    fn doctor(&self) -> Option<&dyn Doctor> {
-        self.inner.doctor()
-    }
-
-    async fn close(&self) -> Result<()> {
-        self.inner.close().await
     }
 }

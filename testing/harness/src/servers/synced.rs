@@ -1,16 +1,14 @@
 //! A store wrapper that sets the servers' fake clocks to the test clock before each request.
 
 use std::any::Any;
-use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Grant, Ledger, LockName,
-    Marker, MarkerKind, MarkerOutcome, OnResult, Record, RecordId, Release, ReleaseMode, Renew, Renewal,
-    Result, ServerTime, Snapshot, Store, SuspectedLoss, Sweeper, Swept, Unsupported,
+    Capabilities, Claim, ClaimId, Clock, Cursor, Direct, Grant, Ledger, LockName, Marker, MarkerKind,
+    MarkerOutcome, Op, Record, RecordId, Release, Result, ServerTime, Store, Sweeper, Swept, Unsupported,
 };
 
 use super::clock::FakeClock;
@@ -127,30 +125,24 @@ impl std::fmt::Debug for Synced {
 }
 
 #[async_trait]
-impl Store for Synced {
+impl leasehold_core::wrapper::Wrapper for Synced {
+    fn inner(&self) -> &dyn Store {
+        &*self.store
+    }
+
+    async fn around<T: Send>(
+        &self,
+        _: Op,
+        _: Option<&LockName>,
+        request: impl Future<Output = Result<T>> + Send,
+    ) -> Result<T> {
+        let _request = self.begin_request();
+        request.await
+    }
+
     fn capabilities(&self) -> Capabilities {
         let all = self.store.capabilities();
         Capabilities { together: all.together && !self.apart, ..all }
-    }
-
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        let _request = self.begin_request();
-        self.store.claim(claim).await
-    }
-
-    async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
-        let _request = self.begin_request();
-        self.store.claim_fresh(claims, on_result).await;
-    }
-
-    async fn persist(&self, claim: &Claim) -> Result<()> {
-        let _request = self.begin_request();
-        self.store.persist(claim).await
-    }
-
-    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
-        let _request = self.begin_request();
-        self.store.claim_all(claims).await
     }
 
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
@@ -167,49 +159,12 @@ impl Store for Synced {
         }
     }
 
-    async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
-        let _request = self.begin_request();
-        self.store.renew(batch).await
-    }
-
-    async fn release(&self, name: &LockName, id: ClaimId, release_mode: ReleaseMode) -> Result<Release> {
-        let _request = self.begin_request();
-        self.store.release(name, id, release_mode).await
-    }
-
-    async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
-        let _request = self.begin_request();
-        self.store.release_settled(leases, on_result).await;
-    }
-
     fn direct(&self) -> Option<&dyn Direct> {
         self.store.direct().map(|_| self as &dyn Direct)
     }
 
-    async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
-        let _request = self.begin_request();
-        self.store.inspect(name).await
-    }
-
-    async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
-        let _request = self.begin_request();
-        self.store.list(prefix, after).await
-    }
-
-    async fn anchor(&self) -> Result<Option<OwnedFd>> {
-        self.store.anchor().await
-    }
-
     fn ledger(&self) -> Option<&dyn Ledger> {
         self.store.ledger().map(|_| self as &dyn Ledger)
-    }
-
-    async fn doubt(&self) -> SuspectedLoss {
-        self.store.doubt().await
-    }
-
-    async fn close(&self) -> Result<()> {
-        self.store.close().await
     }
 }
 
@@ -306,80 +261,23 @@ impl std::fmt::Display for Settled {
 }
 
 #[async_trait]
-impl Store for Settled {
-    fn capabilities(&self) -> Capabilities {
-        self.store.capabilities()
+impl leasehold_core::wrapper::Wrapper for Settled {
+    fn inner(&self) -> &dyn Store {
+        &*self.store
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        let answer = self.store.claim(claim).await;
+    async fn around<T: Send>(
+        &self,
+        _: Op,
+        _: Option<&LockName>,
+        request: impl Future<Output = Result<T>> + Send,
+    ) -> Result<T> {
+        let response = request.await;
         self.in_flight.wait_until_idle().await;
-        answer
-    }
-
-    async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
-        self.store.claim_fresh(claims, on_result).await;
-        self.in_flight.wait_until_idle().await;
-    }
-
-    async fn persist(&self, claim: &Claim) -> Result<()> {
-        let answer = self.store.persist(claim).await;
-        self.in_flight.wait_until_idle().await;
-        answer
-    }
-
-    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
-        let answer = self.store.claim_all(claims).await;
-        self.in_flight.wait_until_idle().await;
-        answer
+        response
     }
 
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
         self.store.changed(name, since).await
-    }
-
-    async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
-        let answer = self.store.renew(batch).await;
-        self.in_flight.wait_until_idle().await;
-        answer
-    }
-
-    async fn release(&self, name: &LockName, id: ClaimId, release_mode: ReleaseMode) -> Result<Release> {
-        let answer = self.store.release(name, id, release_mode).await;
-        self.in_flight.wait_until_idle().await;
-        answer
-    }
-
-    async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
-        self.store.release_settled(leases, on_result).await;
-        self.in_flight.wait_until_idle().await;
-    }
-
-    async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
-        let answer = self.store.inspect(name).await;
-        self.in_flight.wait_until_idle().await;
-        answer
-    }
-
-    async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
-        let answer = self.store.list(prefix, after).await;
-        self.in_flight.wait_until_idle().await;
-        answer
-    }
-
-    async fn anchor(&self) -> Result<Option<OwnedFd>> {
-        self.store.anchor().await
-    }
-
-    fn ledger(&self) -> Option<&dyn Ledger> {
-        self.store.ledger()
-    }
-
-    async fn doubt(&self) -> SuspectedLoss {
-        self.store.doubt().await
-    }
-
-    async fn close(&self) -> Result<()> {
-        self.store.close().await
     }
 }

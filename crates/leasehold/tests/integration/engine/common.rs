@@ -10,14 +10,14 @@ use async_trait::async_trait;
 use futures_util::FutureExt as _;
 use leasehold::sim::Sim;
 use leasehold::{
-    Capabilities, Clock, Event, Expiry, Leasehold, LockName, MemoryStore, Observer, Op, Result, Snapshot,
-    Store, StoreError, StoreErrorKind, Unsupported,
+    Capabilities, Clock, Event, Expiry, Leasehold, LockName, MemoryStore, Observer, Op, Result, Store,
+    StoreError, StoreErrorKind, Unsupported,
 };
 use leasehold::{Marker, MarkerKind, MarkerOutcome, Record, RecordId};
 use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::{
-    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Direct, Doctor, Error, Grant, Ledger, LivenessHandle,
-    OnResult, QueuePolicy, Release, ReleaseMode, Renew, Renewal, ServerTime, State, SuspectedLoss,
+    BatchResult, Claim, ClaimId, ClaimStatus, Direct, Grant, Ledger, OnResult, QueuePolicy, Release,
+    ReleaseMode, ServerTime, State,
 };
 
 pub(crate) const TTL: Duration = Duration::from_millis(600);
@@ -220,15 +220,23 @@ impl fmt::Display for FaultyStore {
 }
 
 #[async_trait]
-#[deny(clippy::missing_trait_methods)]
-impl Store for FaultyStore {
+impl leasehold_core::wrapper::Wrapper for FaultyStore {
+    fn inner(&self) -> &dyn Store {
+        &self.inner
+    }
+
+    async fn around<T: Send>(
+        &self,
+        op: Op,
+        _: Option<&LockName>,
+        request: impl Future<Output = Result<T>> + Send,
+    ) -> Result<T> {
+        self.call(op, request).await
+    }
+
     fn capabilities(&self) -> Capabilities {
         let together = *self.batch_support.lock().unwrap() != BatchSupport::Unsupported;
         Capabilities { together, expiry: self.expiry, ..self.inner.capabilities() }
-    }
-
-    fn limiting_option(&self) -> Option<&str> {
-        self.inner.limiting_option()
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
@@ -281,67 +289,8 @@ impl Store for FaultyStore {
         self.call(Op::Claim, self.inner.claim_all(claims)).await
     }
 
-    async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
-        self.call(Op::Wait, self.inner.changed(name, since)).await
-    }
-
-    async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
-        match self.call(Op::Renew, async { Ok(self.inner.renew(batch).await) }).await {
-            Ok(results) => results,
-            Err(error) => batch.iter().map(|_| Err(error.clone())).collect(),
-        }
-    }
-
-    async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
-        self.call(Op::Release, self.inner.release(name, id, mode)).await
-    }
-
-    async fn end_cooldown(&self, name: &LockName, by: &leasehold::Owner) -> Result<bool> {
-        self.call(Op::Release, self.inner.end_cooldown(name, by)).await
-    }
-
-    async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
-        self.call(Op::Inspect, self.inner.inspect(name)).await
-    }
-
-    async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
-        self.call(Op::List, self.inner.list(prefix, after)).await
-    }
-
-    async fn scan(&self, prefix: &str, from: Option<&Cursor>) -> Result<(Vec<LockName>, Option<Cursor>)> {
-        self.call(Op::List, self.inner.scan(prefix, from)).await
-    }
-
-    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
-        self.inner.anchor().await
-    }
-
-    fn extra_time(&self) -> Duration {
-        self.inner.extra_time()
-    }
-
-    fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
-        self.inner.timeout_error(op, name)
-    }
-
     fn ledger(&self) -> Option<&dyn Ledger> {
         Some(self)
-    }
-
-    async fn doubt(&self) -> SuspectedLoss {
-        self.inner.suspected_loss().await
-    }
-
-    async fn suspected_loss(&self) -> SuspectedLoss {
-        self.doubt().await
-    }
-
-    fn doctor(&self) -> Option<&dyn Doctor> {
-        self.inner.doctor()
-    }
-
-    async fn close(&self) -> Result<()> {
-        self.inner.close().await
     }
 }
 
