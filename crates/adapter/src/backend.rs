@@ -31,7 +31,6 @@ pub trait Backend: fmt::Display + Send + Sync + 'static {
 ///
 /// Do not repeat a write whose outcome is unknown: report that, and the adapter finds out.
 #[async_trait]
-#[expect(clippy::missing_errors_doc, reason = "every request fails in the same ways")]
 pub trait Connection: Send + Sync + 'static {
     /// Identifies one state of a document. It must never recur, not even after a deletion.
     type Version: Clone + Send + Sync + 'static;

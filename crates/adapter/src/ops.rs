@@ -50,6 +50,10 @@ async fn change<B: Backend, T>(
             return Ok(Step::Read);
         }
         let (result, is_forced) = apply(&mut view);
+        // It errs late, which would lengthen a cooldown and understate the time left of a repeated grant.
+        if loaded.source == Source::Guess && (view.queue.shut.is_some() || op == Op::Claim && is_forced) {
+            return Ok(Step::Read);
+        }
         let renewed = view.renewal().filter(|new| is_observed && Some(*new) != renewal);
         let write = view.to_write(is_forced);
         let result = (result, view, renewed, loaded.source, loaded.sent);

@@ -66,7 +66,11 @@ impl Settings {
         let config = async { Config::from_custom_kubeconfig(files?, &options).await };
         config.await.map_err(|error| {
             // The parser's message quotes the file, which has credentials.
-            let reason = if matches!(error, KubeconfigError::Parse(_)) { "it is not valid YAML of a kubeconfig".to_owned() } else { error.to_string() };
+            let reason = match error {
+                KubeconfigError::Parse(_) => "it is not valid YAML of a kubeconfig".to_owned(),
+                KubeconfigError::ReadConfig(error, path) => format!("{}: {error}", path.display()),
+                other => other.to_string(),
+            };
             unusable(format!("cannot use the kubeconfig: {reason}"))
                 .help("name a file with kubeconfig=PATH or KUBECONFIG, and check it with: kubectl config get-contexts")
         })

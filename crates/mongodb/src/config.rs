@@ -29,6 +29,9 @@ const FORWARDED: [&str; 16] = [
     "srvMaxHosts",
     "heartbeatFrequencyMS",
 ];
+/// Default values that other drivers accept, and this one can refuse.
+const DEFAULTS: [(&str, &str); 3] =
+    [("authMechanism", "DEFAULT"), ("tlsAllowInvalidCertificates", "false"), ("tlsInsecure", "false")];
 const FILES: [&str; 3] = ["ca", "tlsCAFile", "tlsCertificateKeyFile"];
 
 #[derive(Debug, Clone)]
@@ -76,7 +79,7 @@ impl Settings {
         check_names(database, collection)?;
         let mut text = format!("{}://{login}{base}/{}", scheme.as_str(), encode(path));
         let mut separator = '?';
-        for (name, value) in options.iter().filter(|(name, _)| FORWARDED.contains(&name.as_str())) {
+        for (name, value) in options.iter().filter(|(name, value)| is_forwarded(name, value)) {
             let mut value = value.clone();
             if FILES.contains(&name.as_str()) {
                 url.file(name)?;
@@ -103,6 +106,12 @@ impl Settings {
         let (database, collection) = (database.to_owned(), collection.to_owned());
         Ok(Self { connection, password, database, collection, timeout: url.timeout()?, label })
     }
+}
+
+fn is_forwarded(name: &str, value: &str) -> bool {
+    let is_default =
+        |(option, default): &(&str, &str)| name == *option && value.eq_ignore_ascii_case(default);
+    FORWARDED.contains(&name) && !DEFAULTS.iter().any(is_default)
 }
 
 fn check_names(database: &str, collection: &str) -> Result<(), UrlError> {
@@ -153,6 +162,7 @@ mod tests {
             app_name.as_deref() == Some("My App") && write_concern.is_none() && read_preference.is_none()
         );
         assert!(!format!("{settings:?}").contains("hunter2"));
+        parse("mongodb://me:pw@a?authMechanism=DEFAULT&tls=false&tlsAllowInvalidCertificates=false").unwrap();
         assert_eq!(
             parse("mongodb://a,[::1]:1/app/?collection=c").unwrap().label,
             "mongodb://a:27017,[::1]:1/app?collection=c"

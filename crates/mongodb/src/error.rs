@@ -4,8 +4,12 @@ use leasehold_adapter::Failure;
 use leasehold_core::{Code, StoreErrorKind};
 use mongodb::error::{Error, ErrorKind, WriteFailure};
 
+/// Part of the message for a certificate that fails verification.
+pub(crate) const UNTRUSTED: &str = "invalid peer certificate";
 const UNAUTHORIZED: i32 = 13;
 const DUPLICATE_KEY: i32 = 11000;
+/// `InvalidNamespace`, `CommandNotSupportedOnView` and `DatabaseDifferCase`.
+const WRONG_NAME: [i32; 3] = [73, 166, 13297];
 /// `OutOfDiskSpace`, and Atlas's error for an exceeded quota.
 const FULL: [i32; 2] = [14031, 8000];
 
@@ -34,6 +38,13 @@ pub(crate) fn classify(error: &Error, database: &str) -> Failure {
         (_, Some((code, message))) if FULL.contains(&code) && message.contains("space") => {
             Failure::new(StoreErrorKind::Full, short(message)).help("free space on the server, or run: leasehold prune").unknown()
         }
+        (_, Some((code, message))) if WRONG_NAME.contains(&code) => {
+            Failure::new(StoreErrorKind::Denied, short(message)).code(Code::URL).help("correct the URL's database or collection=")
+        }
+        (_, Some((UNAUTHORIZED, message))) if message.contains("requires authentication") => {
+            Failure::new(StoreErrorKind::Denied, "the server requires authentication, and the URL has no user")
+                .help("log in: mongodb://USER@host/database?password_file=/path")
+        }
         (_, Some((code, message))) if code == UNAUTHORIZED || message.contains("not allowed to do action") => {
             Failure::new(StoreErrorKind::Denied, short(message)).code(Code::RIGHTS).help(format!(
                 r#"log in as a user with this role: db.grantRolesToUser("USER", [{{role: "readWrite", db: "{database}"}}])"#
@@ -50,19 +61,24 @@ pub(crate) fn classify(error: &Error, database: &str) -> Failure {
         (ErrorKind::IncompatibleServer { message, .. }, _) => {
             Failure::new(StoreErrorKind::Protocol, short(message)).help("use MongoDB 4.4 or later")
         }
-        (ErrorKind::ServerSelection { message, .. }, _) if message.contains("invalid peer certificate") => {
-            Failure::new(StoreErrorKind::Denied, format!("the server's certificate is not trusted: {}", short(&reasons(message))))
-                .help("name its CA with tlsCAFile=PATH, and use a host name that the certificate has")
-        }
-        (ErrorKind::ServerSelection { message, .. }, _) => {
-            unavailable(format!("no primary is reachable: {}", short(&reasons(message)))).help(
-                "check the servers, replicaSet= and tls=; a replica set must be reachable under the names in rs.conf()",
-            )
-        }
+        (ErrorKind::ServerSelection { message, .. }, _) => unreachable(&short(&reasons(message))),
         (ErrorKind::DnsResolve { message, .. }, _) => unavailable(short(message)).help("check the host name in the URL"),
         (_, Some((_, message))) => unavailable(short(message)).unknown(),
         (other, None) => unavailable(short(&other.to_string())).unknown(),
     }
+}
+
+/// Converts the reason why no server could be used.
+pub(crate) fn unreachable(reason: &str) -> Failure {
+    if reason.contains(UNTRUSTED) {
+        return Failure::new(
+            StoreErrorKind::Denied,
+            format!("the server's certificate is not trusted: {reason}"),
+        )
+        .help("name its CA with tlsCAFile=PATH, and use a host name that the certificate has");
+    }
+    Failure::new(StoreErrorKind::Unavailable, format!("no primary is reachable: {reason}"))
+        .help("check the servers, and that tls= matches them; a replica set must be reachable under the names in rs.conf()")
 }
 
 /// Returns whether a login has failed for another reason than its credentials, such as a lost connection or a shutdown.

@@ -86,9 +86,12 @@ impl Connection for Server {
 
     async fn read(&self, key: &Key, may_be_stale: bool) -> Result<Read<i64>> {
         // A primary may have been replaced without knowing it. A linearizable read waits for a majority to confirm it.
+        // With one member, that would take until the journal's next periodic flush.
         let may_be_stale = may_be_stale && self.is_replicated();
         let concern = if may_be_stale || !self.is_replicated() {
             ReadConcern::local()
+        } else if self.is_alone() {
+            ReadConcern::majority()
         } else {
             ReadConcern::linearizable()
         };

@@ -93,7 +93,7 @@ fn crontab_line_runs_once(url: String) {
     });
     assert_eq!(host.expect(&line, 0, &[]), "");
     assert_eq!(std::fs::read_to_string(host.path("runs")).unwrap().lines().count(), 1);
-    host.expect("leasehold --json history report:daily", 0, &[r#""outcome":"succeeded""#]);
+    host.expect("leasehold --json history report:daily", 0, &[r#""outcome":"ok""#]);
     host.expect("leasehold jobs", 0, &["report:daily"]);
     assert!(!host.expect("leasehold doctor", 0, &["a waiter got the lock"]).contains("fail "));
 }

@@ -45,7 +45,7 @@ async fn a_job_runs_after_a_crash_and_a_try_remembers() {
                 host.expect(
                     &format!("leasehold {line}"),
                     0,
-                    &[if line.contains("echo") { "ran" } else { "LEASE_TOKEN" }],
+                    &[if line.contains("echo") { "ran" } else { "waiting for d" }],
                 );
                 assert!(
                     Clock::system().now().since(started) >= Duration::from_secs(7),
@@ -54,6 +54,7 @@ async fn a_job_runs_after_a_crash_and_a_try_remembers() {
             });
         }
     });
+    assert!(!host.run("leasehold --json history plain").1.contains("running"));
     let lock = Leasehold::connect(&cluster.url()).await.unwrap().lock("plain");
     assert!(lock.try_acquire().await.unwrap().is_none());
     tokio::time::sleep(Duration::from_secs(7)).await;
@@ -113,7 +114,7 @@ fn client_go_and_lead_alternate_through_kills() {
     let (acquired, _standby) = (clock.now(), start(false));
     until("client-go leads", || leads(false));
     assert!(clock.now().since(acquired) >= DURATION - Duration::from_millis(500));
-    host.expect("leasehold status shared", 0, &["another client"]);
+    host.expect("leasehold status shared", 0, &["a third-party client"]);
 }
 
 #[tokio::test]
@@ -132,7 +133,7 @@ async fn only_our_own_idle_leases_are_deleted_and_a_deleted_one_is_lost() {
         let aged = json!({"metadata": {"annotations": {"leasehold.io/state": state.to_string()}}});
         cluster.leases("PATCH", &format!("/{name}"), &aged.to_string()).unwrap();
     }
-    host.expect("leasehold prune --yes", 0, &[]);
+    host.expect("leasehold prune", 0, &[]);
     assert!(cluster.leases("GET", "/ours", "").is_err());
     assert_eq!(cluster.leases("GET", "/theirs", "").unwrap()["metadata"]["annotations"]["a"], "b");
 
