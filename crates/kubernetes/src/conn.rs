@@ -1,15 +1,18 @@
 //! Requests to the API server: JSON, the server's time, and backoff when it limits them.
 
+mod token_file;
+
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use http::header::{CONTENT_TYPE, DATE, RETRY_AFTER, USER_AGENT};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, DATE, RETRY_AFTER, USER_AGENT};
 use http::{Method, Request, Response, StatusCode};
 use kube::client::Body;
 use leasehold_adapter::{Failure, Result};
 use leasehold_core::{Backoff, BootTime, Clock, ServerTime, StoreErrorKind};
 use serde_json::Value;
 
+use self::token_file::TokenFile;
 use crate::config::Settings;
 use crate::error;
 
@@ -19,6 +22,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), MAX_PAUSE).wit
 
 pub(crate) struct Api {
     client: kube::Client,
+    token_file: Option<TokenFile>,
     pub(crate) server: String,
     pub(crate) namespace: String,
     pub(crate) is_verified: bool,
@@ -35,10 +39,11 @@ pub(crate) struct Reply {
 }
 
 impl Api {
-    /// Loads the credentials. `kube` itself rereads a token file every minute.
+    /// Loads the credentials.
     pub(crate) async fn connect(settings: &Settings, clock: &Clock) -> Result<Self> {
         let mut config = settings.load().await?;
-        // It would also repeat writes with an unknown outcome.
+        let token_file = TokenFile::take(&mut config.auth_info, clock.now()).await?;
+        // `kube` would also repeat writes with an unknown outcome.
         config.default_retry = false;
         // `kube` uses the process's provider, and rustls panics if a program links two and has chosen neither.
         drop(rustls::crypto::ring::default_provider().install_default());
@@ -54,6 +59,7 @@ impl Api {
         let (namespace, timeout, clock) = (settings.namespace.clone(), settings.timeout, clock.clone());
         Ok(Self {
             client: client.map_err(error::transport)?,
+            token_file,
             server,
             namespace,
             is_verified,
@@ -120,7 +126,10 @@ impl Api {
             tokio::time::sleep(pause).await;
         }
         let request = Request::builder().method(method).uri(path).header(CONTENT_TYPE, "application/json");
-        let request = request.header(USER_AGENT, concat!("leasehold/", env!("CARGO_PKG_VERSION")));
+        let mut request = request.header(USER_AGENT, concat!("leasehold/", env!("CARGO_PKG_VERSION")));
+        if let Some(file) = &self.token_file {
+            request = request.header(AUTHORIZATION, file.header(self.clock.now()).await);
+        }
         let request =
             request.body(body.map_or_else(Body::empty, |body| body.to_string().into_bytes().into()));
         let request = request.map_err(|error| Failure::new(StoreErrorKind::Unexpected, error.to_string()))?;

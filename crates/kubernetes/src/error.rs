@@ -14,11 +14,8 @@ pub(crate) fn transport(error: kube::Error) -> Failure {
     let reason = causes.last().cloned().unwrap_or_else(|| error.to_string());
     if matches!(error, kube::Error::Auth(_)) || causes.iter().any(|cause| cause.starts_with("auth ")) {
         // A login plug-in's output may have credentials.
-        return Failure::new(
-            StoreErrorKind::Unavailable,
-            "cannot get a token from the token file or the login plug-in",
-        )
-        .help("check the kubeconfig's user with: kubectl auth whoami");
+        return Failure::new(StoreErrorKind::Unavailable, "cannot get a token from the login plug-in")
+            .help("check the kubeconfig's user with: kubectl auth whoami");
     }
     if reason.contains("invalid peer certificate") {
         return Failure::new(
