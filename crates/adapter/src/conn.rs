@@ -13,7 +13,7 @@ use crate::backend::{Backend, Profile};
 use crate::error::{Failure, Result};
 
 /// The requests that may be in flight in each lane. Each may need a connection of its own.
-const MAX_REQUESTS: usize = 12;
+pub(crate) const MAX_REQUESTS: usize = 12;
 /// The least time for connecting and logging in.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A request may have to open a further connection, which takes this many round trips.

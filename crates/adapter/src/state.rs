@@ -10,11 +10,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use leasehold_core::{Backoff, BootTime, Clock, Error, LockName, Op, ServerTime};
+use tokio::sync::Semaphore;
 
 use self::observed::Observations;
 use self::turns::Turns;
 use crate::backend::{Backend, Connection, Document, Key, Kind, Query, Read, Write};
-use crate::conn::{Lane, Link, Timed};
+use crate::conn::{Lane, Link, MAX_REQUESTS, Timed};
 use crate::error::{Failure, Result};
 use crate::schema;
 
@@ -79,6 +80,8 @@ pub(crate) struct Client<B: Backend> {
     pub(crate) observations: Observations,
     pub(crate) last_record: AtomicU64,
     turns: Turns,
+    /// Limits the updates in progress in each lane.
+    admissions: [Semaphore; 2],
     copies: Mutex<HashMap<Key, Document<Version<B>>>>,
     /// The store's last time, and when the request for it was sent.
     sample: Mutex<Option<(BootTime, BootTime)>>,
@@ -90,7 +93,8 @@ impl<B: Backend> Client<B> {
     pub(crate) fn new(backend: B, clock: Clock) -> Self {
         let (observations, last_record, turns, copies, sample, expects_new_names) = Default::default();
         let (label, link) = (backend.to_string(), Link::new(backend, clock));
-        Self { link, label, observations, last_record, turns, copies, sample, expects_new_names }
+        let admissions = [(); 2].map(|()| Semaphore::new(MAX_REQUESTS));
+        Self { link, label, observations, last_record, turns, admissions, copies, sample, expects_new_names }
     }
 
     /// Returns the function that completes a failure.
@@ -168,6 +172,8 @@ impl<B: Backend> Client<B> {
         mut step: impl FnMut(&Loaded<Version<B>>) -> Result<Step<T>>,
     ) -> Result<Updated<T>> {
         let _turn = self.turns.take(key).await;
+        // In a burst, updates then finish one after another, and the later ones can guess.
+        let mut admission = self.admissions[lane as usize].acquire().await.ok();
         let (mut next, mut may_be_stale, mut conflicts) = (self.guess(key, lane), true, 0);
         let mut is_quiet = true;
         loop {
@@ -222,6 +228,7 @@ impl<B: Backend> Client<B> {
             // A copy of a lock that others change would only cost a failed write.
             (is_quiet, may_be_stale) = (false, true);
             if loaded.source != Source::Guess && lane == Lane::Ordinary {
+                drop(admission.take());
                 tokio::time::sleep(CONFLICT_BACKOFF.delay(conflicts)).await;
                 conflicts += 1;
             }
