@@ -20,7 +20,7 @@
 //! - **Markers and cooldowns** are synced to disk before the call returns, and survive a reboot. Leases do
 //!   not.
 //! - **Waiters are notified** through a socket rather than by polling. On Windows, and on macOS with a path
-//!   of more than 77 bytes, they poll at least every 50 ms.
+//!   of more than 77 bytes, they poll every 50 ms, or up to every 250 ms on an overloaded machine.
 //! - **The program may open the files itself**, even with another copy of SQLite. On Unix the store uses open
 //!   file description locks, which closing another descriptor does not drop.
 //! - **Two versions that use one file** are either compatible, or the older one refuses the file. Two schemas

@@ -52,12 +52,13 @@ impl Watcher {
         let mut deaths = DeathWatch::default();
         loop {
             let mark = subscription.as_ref().map(Subscription::mark);
-            let request = name.clone();
+            let (request, started) = (name.clone(), self.time.now());
             let (view, dir) = client
                 .run(Op::Wait, Some(name), move |db, cancelled| {
                     Ok((db.poll(&request, watch, cancelled)?, db.liveness.dir().clone()))
                 })
                 .await?;
+            let took = self.time.now().since(started);
             let PollResult { readiness, blockers, detached } = view;
             if detached && commits.is_none() {
                 commits = Some(CommitWatch::watch(&client.path));
@@ -81,7 +82,7 @@ impl Watcher {
                 } => if ready { return Ok(()) },
                 () = async {
                     match &mut commits {
-                        Some(commits) => commits.next().await,
+                        Some(commits) => commits.next(took).await,
                         None => std::future::pending().await,
                     }
                 } => {}

@@ -19,6 +19,9 @@ const POLL_DELAYS: [Duration; 4] =
 /// Where the system reports no writes, the delay between polls doubles from the first of these to the second.
 const FIRST_POLL: Duration = Duration::from_millis(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// When many waiters overload the machine, each pauses for a multiple of its last poll's duration, up to a limit.
+const PAUSE_FACTOR: u32 = 10;
+const MAX_PAUSE: Duration = Duration::from_millis(250);
 /// How often a liveness file is checked where the system reports no deaths.
 const PROBE_INTERVAL: Duration = Duration::from_millis(25);
 
@@ -104,8 +107,8 @@ impl CommitWatch {
         Self { writes: Writes::watch(file), polls: 0 }
     }
 
-    /// Waits for a commit or for the next poll time.
-    pub(crate) async fn next(&mut self) {
+    /// Waits for a commit or for the next poll time. `took` is the duration of the last poll.
+    pub(crate) async fn next(&mut self, took: Duration) {
         if let Some(writes) = &self.writes {
             let delay = POLL_DELAYS[usize::from(self.polls).min(POLL_DELAYS.len() - 1)];
             if tokio::time::timeout(delay, writes.next()).await.is_ok() {
@@ -114,7 +117,8 @@ impl CommitWatch {
             }
         } else {
             let delay = FIRST_POLL.saturating_mul(2_u32.saturating_pow(self.polls.into()));
-            tokio::time::sleep(delay.min(POLL_INTERVAL)).await;
+            let pause = took.saturating_mul(PAUSE_FACTOR).min(MAX_PAUSE);
+            tokio::time::sleep(delay.min(POLL_INTERVAL).max(pause)).await;
         }
         self.polls = self.polls.saturating_add(1);
     }
