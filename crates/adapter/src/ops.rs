@@ -56,12 +56,14 @@ async fn change<B: Backend, T>(
         }
         let renewed = view.renewal().filter(|new| is_observed && Some(*new) != renewal);
         let write = view.to_write(is_forced);
+        let is_waiting = view.is_waiting;
         let result = (result, view, renewed, loaded.source, loaded.sent);
         Ok(match write {
             // A creation could arrive after any number of deletions, with a token that is too low.
             Some(_) if renewed.is_some() && loaded.document.is_none() => {
                 Step::Prepare(Write::of(schema::encode(&Lock::default(), loaded.now)))
             }
+            Some(write) if is_waiting => Step::Enqueue(write, result),
             Some(write) => Step::Write(write, result),
             None => Step::Keep(result),
         })
@@ -168,6 +170,7 @@ fn apply_claim<B: Backend>(
         (State::Granted(_), _) => (view.stale_for, view.certain_for) = (None, None),
         _ => {}
     }
+    view.is_waiting = matches!(state, State::Waiting { .. });
     // A write shows that a repeated grant is durable.
     let is_repeat = is_held && matches!(state, State::Granted(_));
     let status = queue_claim_status(&view.queue, claim.id, state, view.at);

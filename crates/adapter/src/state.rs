@@ -23,6 +23,8 @@ use crate::schema;
 const MAX_COPIES: usize = 10_000;
 /// How long the store's time may be extrapolated. The drift in that time is within the margin of any lease.
 const MAX_SAMPLE_AGE: Duration = Duration::from_secs(15);
+/// The longest that a waiter gives way after a conflict, before jitter. Its entry must not expire meanwhile.
+const MAX_YIELD: Duration = Duration::from_millis(400);
 const CONFLICT_BACKOFF: Backoff =
     Backoff::new(Duration::from_millis(2), Duration::from_millis(100)).with_jitter(0.9);
 
@@ -64,6 +66,8 @@ impl<V> Loaded<V> {
 pub(crate) enum Step<T> {
     Keep(T),
     Write(Write, T),
+    /// A waiter's write, which gives way to the others after a conflict.
+    Enqueue(Write, T),
     Delete(T),
     /// Write this, and decide again.
     Prepare(Write),
@@ -188,8 +192,12 @@ impl<B: Backend> Client<B> {
                 }
             };
             let previous = loaded.document.as_ref().map(|document| document.version.clone());
-            let (write, result) = match (step(&loaded), &previous) {
-                (Ok(Step::Write(write, result)), _) => (Some(write), Some(result)),
+            let step = step(&loaded);
+            let is_waiter = matches!(step, Ok(Step::Enqueue(..)));
+            let (write, result) = match (step, &previous) {
+                (Ok(Step::Write(write, result) | Step::Enqueue(write, result)), _) => {
+                    (Some(write), Some(result))
+                }
                 (Ok(Step::Prepare(write)), _) => (Some(write), None),
                 (Ok(Step::Delete(result)), Some(version)) => match self.delete(key, version).await? {
                     true => return Ok((result, None)),
@@ -206,8 +214,10 @@ impl<B: Backend> Client<B> {
             };
             if let Some(write) = write {
                 self.check_size(key, lane, &loaded, &write)?;
-                let is_remembered =
-                    key.kind == Kind::Lock && is_quiet && write.holder != crate::Holder::Foreign;
+                let is_remembered = key.kind == Kind::Lock
+                    && is_quiet
+                    && !is_waiter
+                    && write.holder != crate::Holder::Foreign;
                 match (self.write(key, lane, previous, write).await?, result) {
                     (Some(written), Some(result)) => {
                         let Loaded { document, now, sent, received, .. } = written;
@@ -229,7 +239,14 @@ impl<B: Backend> Client<B> {
             (is_quiet, may_be_stale) = (false, true);
             if loaded.source != Source::Guess && lane == Lane::Ordinary {
                 drop(admission.take());
-                tokio::time::sleep(CONFLICT_BACKOFF.delay(conflicts)).await;
+                // Waiters that retried at a fixed rate could starve the grant, once they overload the machine.
+                let took = self.link.clock.now().since(loaded.sent);
+                let backoff = if is_waiter {
+                    Backoff::new(took * 4, MAX_YIELD).with_jitter(1.0)
+                } else {
+                    CONFLICT_BACKOFF
+                };
+                tokio::time::sleep(backoff.delay(conflicts)).await;
                 conflicts += 1;
             }
         }

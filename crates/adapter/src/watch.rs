@@ -22,6 +22,8 @@ const LINGER: Duration = Duration::from_secs(5);
 const POLL: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(250)).with_jitter(0.3);
 /// The interval for polls beside notifications, and for holders, who also learn of a loss when they renew.
 const SLOW_POLL: Duration = Duration::from_secs(3);
+/// The longest that a waiter at the back of the queue ignores notifications.
+const MAX_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(crate) struct Streams(Mutex<HashMap<Key, Stream>>);
@@ -50,14 +52,27 @@ impl Streams {
             let mut changes = self.subscribe(&client.link, &key);
             let is_notified = changes.as_mut().is_some_and(|changes| *changes.borrow_and_update());
             let loaded = client.read(&key, Lane::Ordinary, true).await?;
-            let expiry = match View::load(client, &key.name, &loaded)?.queue.readiness(loaded.now, watch) {
+            let queue = View::load(client, &key.name, &loaded)?.queue;
+            let expiry = match queue.readiness(loaded.now, watch) {
                 Readiness::Ready => return Ok(()),
                 Readiness::NotBefore(until) => until.since(loaded.now),
                 Readiness::NotYet => SLOW_POLL,
             };
             let is_slow = is_notified || matches!(watch, Watch::Hold(_));
+            // Each waiter ahead needs a request of its own first, so a change concerns this one only later.
+            let waiters = queue.members.iter().filter(|entry| entry.held.is_none());
+            let ahead =
+                (0..).zip(waiters).find(|(_, entry)| matches!(watch, Watch::Turn(id) if id == entry.id));
+            let took = loaded.received.since(loaded.sent);
+            let pause = ahead.map_or(Duration::ZERO, |(ahead, _)| took.saturating_mul(ahead).min(MAX_PAUSE));
+            let changed = async {
+                if !pause.is_zero() {
+                    tokio::time::sleep(pause).await;
+                }
+                Some(changes.as_mut()?.changed().await)
+            };
             tokio::select! {
-                Some(Ok(())) = async { Some(changes.as_mut()?.changed().await) } => {}
+                Some(Ok(())) = changed => {}
                 () = tokio::time::sleep(if is_slow { SLOW_POLL } else { backoff.next_delay() }) => {}
                 () = clock.sleep_until(loaded.received.after(expiry)) => {}
             }

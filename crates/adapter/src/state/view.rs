@@ -30,6 +30,8 @@ pub(crate) struct View {
     pub(crate) stale_for: Option<Duration>,
     /// How long the holder's lease is certain to last, if this client can tell.
     pub(crate) certain_for: Option<Duration>,
+    /// Whether the change only adds or refreshes a waiter.
+    pub(crate) is_waiting: bool,
     timing: Timing,
     stored: Lock,
     foreign: Option<ClaimId>,
@@ -56,6 +58,7 @@ impl View {
             written,
             stale_for: None,
             certain_for: None,
+            is_waiting: false,
             timing,
             stored,
             foreign: None,
