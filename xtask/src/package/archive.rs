@@ -24,7 +24,9 @@ pub(super) fn build(packager: &Packager, target: Target) -> Result<PathBuf> {
     tree.copy("LICENSE-APACHE", "share/doc/leasehold/LICENSE-APACHE")?;
     tree.copy("CHANGELOG.md", "share/doc/leasehold/CHANGELOG.md")?;
     let package = packager.out.join(format!("{name}.tar.gz"));
-    let script = "tar --create --sort=name --mtime=\"@$3\" --owner=0 --group=0 --numeric-owner \"$2\" | gzip -9n > \"$1\"";
+    // Entries for directories would replace the owners, modes and symbolic links of those in /usr/local.
+    let script = "find \"$2\" ! -type d | LC_ALL=C sort | tar --create --files-from=- --mtime=\"@$3\" --owner=0 --group=0 \
+                  --numeric-owner | gzip -9n > \"$1\"";
     let args: [&OsStr; 3] = [package.as_ref(), name.as_ref(), packager.date.as_ref()];
     sh(script, &dir, &args)?;
     Ok(package)

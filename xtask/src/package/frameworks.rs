@@ -10,11 +10,12 @@ use std::path::{Path, PathBuf};
 use crate::Result;
 use crate::workspace::Workspace;
 
-/// Each framework, the crates that bind it, and how its symbols start. `rustls-native-certs` and `whoami` need them.
+/// Each framework, the crates that bind it, and how its symbols start. `rustls-native-certs`, `whoami` and
+/// MongoDB's resolver need them.
 const FRAMEWORKS: [(&str, &[&str], &[&str]); 3] = [
     ("CoreFoundation", &["core-foundation-sys", "objc2-core-foundation"], &["CF"]),
     ("Security", &["security-framework-sys"], &["Authorization", "CMS", "SSL", "Sec"]),
-    ("SystemConfiguration", &["objc2-system-configuration"], &["SC"]),
+    ("SystemConfiguration", &["objc2-system-configuration", "system-configuration-sys"], &["SC"]),
 ];
 
 /// Writes the stubs, and returns the directory for the linker to search.
