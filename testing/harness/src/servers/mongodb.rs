@@ -19,8 +19,8 @@ use super::{Recipe, Server, StartError, addresses, start_all, until};
 pub const DATABASE: &str = "leasehold";
 const PASSWORD: &str = "mongo-secret";
 const SET: &str = "locks";
-/// A command to a server that is stopped ends after this long.
-const TIMEOUT: Duration = Duration::from_secs(20);
+/// A new user waits for the initial sync of every member, which is slow on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The configuration of the servers. By default, it is that of one standalone server.
 #[derive(Debug, Clone, Copy, Default)]
@@ -187,6 +187,7 @@ impl Recipe for Config {
 
 /// Runs a command on one server. It has its own thread, because the caller may be in a runtime.
 fn run(address: SocketAddr, login: &str, database: &str, command: Document) -> io::Result<Document> {
+    let name = command.keys().next().cloned().unwrap_or_default();
     let request = async {
         let url =
             format!("mongodb://{login}{address}/admin?directConnection=true&serverSelectionTimeoutMS=2000");
@@ -194,7 +195,10 @@ fn run(address: SocketAddr, login: &str, database: &str, command: Document) -> i
     };
     let block = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(async { tokio::time::timeout(TIMEOUT, request).await })?.map_err(io::Error::other)
+        let reply = runtime.block_on(async { tokio::time::timeout(TIMEOUT, request).await });
+        reply
+            .map_err(|_| io::Error::other(format!("{name} has timed out on {address}")))?
+            .map_err(io::Error::other)
     };
     std::thread::scope(|scope| scope.spawn(block).join())
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
