@@ -228,7 +228,8 @@ def under_a_run(scene: Scene, kind: Kind) -> object:
     scene.nest(f"--once={PERIOD}")
     if (outcome := scene.run(kind, period=PERIOD)) != "held":
         return outcome
-    until(lambda: scene.history() != ["running"] and not scene.state().holders)
+    # `run` writes its record after the release.
+    until(lambda: scene.history() not in ([], ["running"]) and not scene.state().holders)
     return outcome, scene.history(), scene.other.once_per(PERIOD, scene.name).forget()
 
 
