@@ -54,7 +54,8 @@ class Scene:
 
     @functools.cached_property
     def redis(self) -> redis.Redis:
-        return self._cleanup.enter_context(redis.Redis.from_url(STORE, socket_timeout=TIMEOUT))
+        client: redis.Redis = self._cleanup.enter_context(redis.Redis.from_url(STORE, socket_timeout=TIMEOUT))
+        return client
 
     def configure(self, rule: str = "", *, top: str = "", store: str | None = None) -> None:
         """Writes the configuration: `rule` goes into this lock's `[[lock]]` table, and `top` before it."""

@@ -25,7 +25,11 @@ def behind_dead_waiter(scene: Scene, call: Call) -> str:
     return call.outcome()
 
 
-@row("held", Differs(PLAIN, "skipped", "`try_run`, and an acquire without a job's fields, are plain tries."), needs="queue")
+@row(
+    "held",
+    Differs(PLAIN, "skipped", "`try_run`, and an acquire without a job's fields, are plain tries."),
+    needs="queue",
+)
 def a_dead_waiter_does_not_skip_only_one(scene: Scene) -> object:
     return behind_dead_waiter(scene, scene.prepare("only_one"))
 

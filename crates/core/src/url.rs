@@ -460,7 +460,7 @@ mod tests {
 
     #[test]
     fn unknown_schemes_and_options_list_the_known_ones() {
-        assert!(parse("mongodb://h").unwrap_err().help().contains("sqlite: memory: redis:"));
+        assert!(parse("nosuch://h").unwrap_err().help().contains("sqlite: memory: redis:"));
         assert_eq!(parse("sqlite:x?mode=ro").unwrap_err().help(), "known: group");
         for bad in ["", "x", "memory:x", "redis:h", "redis://", "redis://h:0", "redis://h:x", "sqlite:%ff"] {
             assert!(parse(bad).is_err(), "{bad}");

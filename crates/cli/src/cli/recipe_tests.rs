@@ -130,7 +130,7 @@ fn recipe_command_lines_are_valid() {
     }
     assert_eq!(
         without_commands,
-        BTreeSet::from(["systemd/report.timer".into()]),
+        BTreeSet::from(["kubernetes/role.yaml".into(), "systemd/report.timer".into()]),
         "files without a command line"
     );
 }

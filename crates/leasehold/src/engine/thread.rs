@@ -33,7 +33,7 @@ pub(crate) fn start(shared: Arc<Shared>, open: Opener) -> Result<(Handle, Openin
     if shared.on_local_set {
         let store = open()?;
         drop(opened.send(Ok(store.clone())));
-        tokio::task::spawn_local(run(shared, store, commands, None));
+        tokio::task::spawn_local(run(shared, store, commands, None, false));
         return Ok((handle, opening));
     }
     // No exit hook for a simulation, whose clock stands still at exit.
@@ -83,17 +83,25 @@ fn serve(
                 .close(ConfigError::new(format!("cannot start the client's runtime: {error}")).into());
         }
     };
-    tokio::task::LocalSet::new().block_on(&runtime, run(shared, store, commands, at_exit));
+    // A program that is watched may close all descriptors as soon as `close` returns, so ours must be gone by then.
+    let run = run(shared, store, commands, at_exit, epoch.is_some());
+    let reply = tokio::task::LocalSet::new().block_on(&runtime, run);
     check();
+    if let Some(reply) = reply {
+        runtime.shutdown_background();
+        reply();
+    }
 }
 
-/// Runs the engine, from the first command until the last lease ends.
+/// Runs the engine, from the first command until the last lease ends. With `defers_reply`, it returns the reply to a close
+/// that leaves no lease behind.
 async fn run(
     shared: Arc<Shared>,
     store: Arc<dyn Store>,
     mut commands: mpsc::UnboundedReceiver<Command>,
     mut at_exit: Option<exit::Registration>,
-) {
+    defers_reply: bool,
+) -> Option<impl FnOnce()> {
     let engine = Rc::new(Engine::new(shared, store));
     let tasks = [
         engine.spawn(send_batches(engine.clone(), |engine| &engine.first_attempts, first::send)),
@@ -123,10 +131,14 @@ async fn run(
     tasks.iter().for_each(JoinHandle::abort);
     engine.shared.events.flush();
     drop(at_exit);
-    if let Some(reply) = closing {
-        panics::contain(|| drop(reply.send(closed)));
+    let reply = closing.map(|reply| move || _ = panics::contain(|| drop(reply.send(closed))));
+    let mut remaining = std::pin::pin!(shutdown::expire_remaining(&engine));
+    if defers_reply && remaining.as_mut().now_or_never().is_some() {
+        return reply;
     }
-    shutdown::expire_remaining(&engine).await;
+    reply.into_iter().for_each(|reply| reply());
+    remaining.await;
+    None
 }
 
 /// Passes each batch of an outbox to `send`, which runs as a task. Never returns.
