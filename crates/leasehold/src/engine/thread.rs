@@ -39,11 +39,7 @@ pub(crate) fn start(shared: Arc<Shared>, open: Opener) -> Result<(Handle, Openin
     // No exit hook for a simulation, whose clock stands still at exit.
     let at_exit = shared.idle.is_none().then(|| exit::register(&handle)).flatten();
     let body = move || match open() {
-        Ok(store) => {
-            // The caller may have gone away, in which case no commands follow either.
-            drop(opened.send(Ok(store.clone())));
-            serve(shared, store, commands, at_exit);
-        }
+        Ok(store) => serve(shared, store, opened, commands, at_exit),
         Err(error) => drop(opened.send(Err(error))),
     };
     match std::thread::Builder::new().name("leasehold".to_owned()).spawn(body) {
@@ -55,6 +51,7 @@ pub(crate) fn start(shared: Arc<Shared>, open: Opener) -> Result<(Handle, Openin
 fn serve(
     shared: Arc<Shared>,
     store: Arc<dyn Store>,
+    opened: oneshot::Sender<Result<Arc<dyn Store>>>,
     commands: mpsc::UnboundedReceiver<Command>,
     at_exit: Option<exit::Registration>,
 ) {
@@ -75,14 +72,17 @@ fn serve(
     };
     let runtime = match built {
         Ok(runtime) => runtime,
-        // For example, out of file descriptors. Dropping the commands fails each of them.
+        // For example, out of file descriptors.
         Err(error) => {
             tracing::error!(%error, "the client's runtime could not be started");
-            return shared
-                .queues
-                .close(ConfigError::new(format!("cannot start the client's runtime: {error}")).into());
+            let error = ConfigError::new(format!("cannot start the client's runtime: {error}"));
+            // A client that is made from an existing store does not wait for the opening.
+            shared.queues.close(error.clone().into());
+            return drop(opened.send(Err(error.into())));
         }
     };
+    // The caller may have gone away, in which case no commands follow either.
+    drop(opened.send(Ok(store.clone())));
     // A program that is watched may close all descriptors as soon as `close` returns, so ours must be gone by then.
     let run = run(shared, store, commands, at_exit, epoch.is_some());
     let reply = tokio::task::LocalSet::new().block_on(&runtime, run);
