@@ -61,7 +61,7 @@ async fn a_job_runs_after_a_crash_and_a_try_remembers() {
     assert!(lock.try_acquire().await.unwrap().is_some());
 }
 
-/// Whoever leads is killed, six times. The other must not take over before that, nor before the Lease has expired.
+/// The leader is killed six times. The standby must not take over before that, nor before the Lease has expired.
 #[test]
 fn client_go_and_lead_alternate_through_kills() {
     const DURATION: Duration = Duration::from_secs(6);
