@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
-use leasehold_core::{Check, ServerTime, Wake};
+use leasehold_core::{Check, LockName, ServerTime, StoreErrorKind, Wake};
 
-use crate::error::Result;
+use crate::error::{Failure, Result};
 
 /// A database and the settings for reaching it. It is displayed as the store's name, which must have no secret.
 #[async_trait]
@@ -61,6 +61,12 @@ pub trait Connection: Send + Sync + 'static {
         Ok(None)
     }
 
+    /// Notes the database's time for a waiter in [`Document::refreshed`], if the lock exists, and keeps the version.
+    /// It is called only with [`Profile::has_refresh`].
+    async fn refresh(&self, _key: &Key, _waiter: &str) -> Result<()> {
+        Err(Failure::new(StoreErrorKind::Unexpected, "the store does not implement `refresh`"))
+    }
+
     /// Returns a version's number, which is positive and rises with each write, also across a deletion. With
     /// [`Timing::Observed`] it is the source of tokens, and so is required.
     fn revision(_version: &Self::Version) -> Option<u64> {
@@ -103,6 +109,9 @@ pub struct Profile {
     pub timing: Timing,
     /// Whether [`Connection::watch`] is implemented. The default is [`Wake::Poll`].
     pub wake: Wake,
+    /// Whether [`Connection::refresh`] is implemented. By default, each waiter rewrites its lock three times in 2 s,
+    /// which suits about ten waiting processes.
+    pub has_refresh: bool,
     /// The longest text of a document, less a few kilobytes for releases. The default is 1 MiB.
     pub max_bytes: usize,
     /// The timeout of one request. The default is 1.5 s. It grows on a slow link.
@@ -113,7 +122,13 @@ impl Profile {
     /// Creates a profile with the defaults.
     #[must_use]
     pub fn new(timing: Timing) -> Self {
-        Self { timing, wake: Wake::Poll, max_bytes: 1 << 20, timeout: Duration::from_millis(1500) }
+        Self {
+            timing,
+            wake: Wake::Poll,
+            has_refresh: false,
+            max_bytes: 1 << 20,
+            timeout: Duration::from_millis(1500),
+        }
     }
 }
 
@@ -153,6 +168,12 @@ pub struct Key {
     pub name: String,
 }
 
+impl Key {
+    pub(crate) fn of(kind: Kind, name: &LockName) -> Self {
+        Self { kind, name: name.to_string() }
+    }
+}
+
 /// A stored document.
 #[derive(Debug, Clone)]
 pub struct Document<V> {
@@ -162,6 +183,15 @@ pub struct Document<V> {
     pub version: V,
     /// Set if another program has replaced the [`Holder`] that was written. Only [`Timing::Observed`] supports this.
     pub foreign: Option<Foreign>,
+    /// When each waiter was last [refreshed](Connection::refresh). A write keeps all but the [departed](Write::departed).
+    pub refreshed: Vec<(String, ServerTime)>,
+}
+
+impl<V> Document<V> {
+    /// Creates a document with only a text and a version.
+    pub fn new(text: String, version: V) -> Self {
+        Self { text, version, foreign: None, refreshed: Vec::new() }
+    }
 }
 
 /// The holder of a lock, as another program has written it.
@@ -198,11 +228,13 @@ pub struct Write {
     pub wakes: bool,
     /// Whether the document is a lock with a claim or a cooldown.
     pub is_active: bool,
+    /// The waiters to remove from [`Document::refreshed`].
+    pub departed: Vec<String>,
 }
 
 impl Write {
     pub(crate) fn of(text: String) -> Self {
-        Self { text, holder: Holder::Nobody, wakes: false, is_active: false }
+        Self { text, holder: Holder::Nobody, wakes: false, is_active: false, departed: Vec::new() }
     }
 }
 

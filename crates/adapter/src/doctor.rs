@@ -31,7 +31,7 @@ pub(crate) async fn checkup<B: Backend>(client: &Client<B>) -> Vec<Check> {
 /// Makes the two writes that any lock needs.
 pub(crate) async fn create_and_delete<B: Backend>(client: &Client<B>, name: &LockName) -> Result<()> {
     let (key, write) =
-        (crate::ops::key(name), Write::of(schema::encode(&Lock::default(), BootTime::default())));
+        (Key::of(Kind::Lock, name), Write::of(schema::encode(&Lock::default(), BootTime::default())));
     let Some(created) = client.write(&key, Lane::Ordinary, None, write).await?.and_then(|it| it.document)
     else {
         return Err(Failure::new(StoreErrorKind::Unavailable, "the lock is in use")

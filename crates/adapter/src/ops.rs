@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use leasehold_core::store_support::queue_claim_status;
 use leasehold_core::{
     Claim, ClaimId, ClaimStatus, LockName, Op, Owner, QueuePolicy, Release, ReleaseMode, Renew, Renewal,
     Result, ServerTime, State,
@@ -19,10 +18,7 @@ use crate::schema::{self, micros};
 use crate::state::observed::Evidence;
 use crate::state::view::View;
 use crate::state::{Client, Source, Step};
-
-pub(crate) fn key(name: &LockName) -> Key {
-    Key { kind: Kind::Lock, name: name.to_string() }
-}
+use crate::watch;
 
 /// The circumstances of a change, which complete its results.
 #[derive(Debug, Clone, Copy)]
@@ -39,7 +35,7 @@ async fn change<B: Backend, T>(
     op: Op,
     mut apply: impl FnMut(&mut View) -> (T, bool),
 ) -> Result<(T, Receipt)> {
-    let (key, is_observed) = (key(name), client.link.profile.timing == Timing::Observed);
+    let (key, is_observed) = (Key::of(Kind::Lock, name), client.link.profile.timing == Timing::Observed);
     let lane = if op == Op::Claim { Lane::Ordinary } else { Lane::Urgent };
     let updated = client.update(&key, lane, |loaded| {
         let mut view = View::load(client, &key.name, loaded)?;
@@ -55,8 +51,10 @@ async fn change<B: Backend, T>(
             return Ok(Step::Read);
         }
         let renewed = view.renewal().filter(|new| is_observed && Some(*new) != renewal);
-        let write = view.to_write(is_forced);
-        let is_waiting = view.is_waiting;
+        if let Some(waiter) = view.only_refreshes {
+            return Ok(Step::Refresh(waiter, (result, view, None, loaded.source, loaded.sent)));
+        }
+        let (write, is_waiting) = (view.to_write(is_forced), view.is_waiting);
         let result = (result, view, renewed, loaded.source, loaded.sent);
         Ok(match write {
             // A creation could arrive after any number of deletions, with a token that is too low.
@@ -125,7 +123,16 @@ pub(crate) async fn claim<B: Backend>(
     claim: &Claim,
     allowance: Duration,
 ) -> Result<ClaimStatus> {
-    let apply = |view: &mut View| apply_claim(client, view, claim, allowance);
+    let mut is_retry = false;
+    let apply = |view: &mut View| {
+        let lifetime = view.refreshable_for(claim.id).filter(|_| client.link.profile.has_refresh);
+        let result = apply_claim(client, view, claim, allowance);
+        // A refresh keeps the entry's lifetime. Another allowance is worth one attempt at a write.
+        let wanted = view.lifetime_of(claim.id);
+        let is_enough = lifetime.is_some_and(|it| is_retry || (wanted..=wanted * 2).contains(&it));
+        (view.only_refreshes, is_retry) = ((view.is_waiting && is_enough).then_some(claim.id), true);
+        result
+    };
     finish_claim(change(client, &claim.name, Op::Claim, apply).await)
 }
 
@@ -163,6 +170,8 @@ fn apply_claim<B: Backend>(
     };
     match (&mut state, view.stale_for) {
         (State::Waiting { .. }, Some(left)) => state = State::Stale { left },
+        // There is no queue to have a position in.
+        (State::Waiting { ahead, .. }, None) if view.server_time().is_none() => *ahead = None,
         (State::Granted(grant), _) if view.server_time().is_some() => grant.ttl = grant.ttl.min(claim.ttl),
         (State::Granted(grant), _) if is_held => {
             grant.ttl = view.certain_for.unwrap_or_else(|| restart_watch(view))
@@ -170,11 +179,11 @@ fn apply_claim<B: Backend>(
         (State::Granted(_), _) => (view.stale_for, view.certain_for) = (None, None),
         _ => {}
     }
-    view.is_waiting = matches!(state, State::Waiting { .. });
+    view.is_waiting = matches!(state, State::Waiting { .. } | State::Closed(_));
     // A write shows that a repeated grant is durable.
     let is_repeat = is_held && matches!(state, State::Granted(_));
-    let status = queue_claim_status(&view.queue, claim.id, state, view.at);
-    (Ok(status), is_repeat)
+    let cursor = watch::cursor(&view.queue, view.queue.watch(claim.id, &state), view.at.boot);
+    (Ok(ClaimStatus { state, cursor, server_time: view.server_time() }), is_repeat)
 }
 
 /// Renews the holder's lease, because other clients may have watched it for an unknown time. Returns its TTL.
@@ -216,7 +225,11 @@ pub(crate) async fn release<B: Backend>(
     mode: ReleaseMode,
 ) -> Result<Release> {
     // The write makes any claim fail that is still in flight.
-    let apply = |view: &mut View| (view.queue.release(view.at.boot, id, mode.clone()), true);
+    let apply = |view: &mut View| {
+        let release = view.queue.release(view.at.boot, id, mode.clone());
+        view.is_waiting = matches!(release, Release::Withdrawn);
+        (release, true)
+    };
     Ok(change(client, name, Op::Release, apply).await?.0)
 }
 

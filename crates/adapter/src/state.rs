@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{Backoff, BootTime, Clock, Error, LockName, Op, ServerTime};
+use leasehold_core::store_support::hex_id;
+use leasehold_core::{Backoff, BootTime, ClaimId, Clock, Error, LockName, Op, ServerTime};
 use tokio::sync::Semaphore;
 
 use self::observed::Observations;
@@ -68,6 +69,8 @@ pub(crate) enum Step<T> {
     Write(Write, T),
     /// A waiter's write, which gives way to the others after a conflict.
     Enqueue(Write, T),
+    /// Only this waiter's entry has to last longer.
+    Refresh(ClaimId, T),
     Delete(T),
     /// Write this, and decide again.
     Prepare(Write),
@@ -150,7 +153,7 @@ impl<B: Backend> Client<B> {
         };
         let Timed { value, sent, received } = self.link.write(lane, request).await?;
         let Some(written) = value else { return Ok(None) };
-        let document = Document { text: arguments.2.text.clone(), version: written.version, foreign: None };
+        let document = Document::new(arguments.2.text.clone(), written.version);
         let loaded = Loaded::of(
             Read { document: Some(document), now: written.now, may_be_stale: false },
             sent,
@@ -166,6 +169,14 @@ impl<B: Backend> Client<B> {
             async move { connection.delete(&key, &version).await }
         };
         Ok(self.link.write(Lane::Ordinary, request).await?.value)
+    }
+
+    async fn refresh(&self, key: &Key, waiter: ClaimId) -> Result<()> {
+        let request = |connection: Arc<B::Connection>| {
+            let key = key.clone();
+            async move { connection.refresh(&key, &hex_id(waiter)).await }
+        };
+        self.link.write(Lane::Ordinary, request).await.map(drop)
     }
 
     /// Changes a document as `step` decides, and starts over whenever another client has changed it first.
@@ -197,6 +208,9 @@ impl<B: Backend> Client<B> {
             let (write, result) = match (step, &previous) {
                 (Ok(Step::Write(write, result) | Step::Enqueue(write, result)), _) => {
                     (Some(write), Some(result))
+                }
+                (Ok(Step::Refresh(waiter, result)), _) if loaded.source != Source::Guess => {
+                    return self.refresh(key, waiter).await.map(|()| (result, None));
                 }
                 (Ok(Step::Prepare(write)), _) => (Some(write), None),
                 (Ok(Step::Delete(result)), Some(version)) => match self.delete(key, version).await? {
@@ -237,7 +251,7 @@ impl<B: Backend> Client<B> {
             }
             // A copy of a lock that others change would only cost a failed write.
             (is_quiet, may_be_stale) = (false, true);
-            if loaded.source != Source::Guess && lane == Lane::Ordinary {
+            if loaded.source != Source::Guess && (lane == Lane::Ordinary || is_waiter) {
                 drop(admission.take());
                 // Waiters that retried at a fixed rate could starve the grant, once they overload the machine.
                 let took = self.link.clock.now().since(loaded.sent);
@@ -285,7 +299,7 @@ impl<B: Backend> Client<B> {
         })
     }
 
-    fn remember(&self, key: &Key, copy: Document<Version<B>>) {
+    pub(crate) fn remember(&self, key: &Key, copy: Document<Version<B>>) {
         let mut copies = locked(&self.copies);
         if copies.len() >= MAX_COPIES {
             copies.clear();

@@ -10,7 +10,7 @@ use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
     Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult,
     Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime,
-    Snapshot, Store, Sweeper, Swept, TokenSource, Unsupported, Watch,
+    Snapshot, Store, Sweeper, Swept, TokenSource, Unsupported,
 };
 
 use crate::backend::{Backend, Timing};
@@ -93,8 +93,7 @@ impl<B: Backend> Store for Adapter<B> {
     }
 
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
-        let Some(watch) = Watch::parse(since) else { return Ok(()) };
-        self.0.1.wait(self.client(), name, watch).await.map_err(self.client().error(Op::Wait, Some(name)))
+        self.0.1.wait(self.client(), name, since).await.map_err(self.client().error(Op::Wait, Some(name)))
     }
 
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {

@@ -76,7 +76,7 @@ pub(crate) fn document(lease: Value) -> Document<Lease> {
         renewed: time(&spec["renewTime"]).map(ServerTime::from_micros),
     });
     let text = annotations[TEXT].as_str().unwrap_or_default().to_owned();
-    Document { text, foreign, version: version(lease) }
+    Document { foreign, ..Document::new(text, version(lease)) }
 }
 
 pub(crate) fn version(mut lease: Value) -> Lease {

@@ -1,6 +1,6 @@
 //! The adapter's requests, on one collection.
 //!
-//! A document is `{_id: "KIND:NAME", version, text, written, active, wakes}`. The version is random.
+//! A document is `{_id: "KIND:NAME", version, text, written, active, wakes, refreshed}`. The version is random.
 
 use std::fmt;
 
@@ -39,6 +39,7 @@ impl Backend for MongoDb {
     fn profile(&self) -> Profile {
         let mut profile = Profile::new(Timing::StoreClock);
         (profile.wake, profile.max_bytes, profile.timeout) = (Wake::Push, MAX_BYTES, self.0.timeout);
+        profile.has_refresh = true;
         profile
     }
 
@@ -51,18 +52,23 @@ fn id(kind: Kind, name: &str) -> String {
     format!("{}:{name}", kind.as_str())
 }
 
+fn to_time(value: &Bson) -> Option<ServerTime> {
+    let millis = u64::try_from(value.as_datetime()?.timestamp_millis()).ok()?;
+    Some(ServerTime::from_micros(millis.saturating_mul(1000)))
+}
+
 fn time(document: &Document, field: &str) -> Result<ServerTime> {
-    let millis =
-        document.get_datetime(field).ok().and_then(|time| u64::try_from(time.timestamp_millis()).ok());
     let missing = || Failure::new(StoreErrorKind::Protocol, "the server has not reported its time").unknown();
-    Ok(ServerTime::from_micros(millis.ok_or_else(missing)? * 1000))
+    document.get(field).and_then(to_time).ok_or_else(missing)
 }
 
 fn parse(stored: &Document) -> Result<adapter::Document<i64>> {
-    match (stored.get_str("text"), stored.get_i64("version")) {
-        (Ok(text), Ok(version)) => Ok(adapter::Document { text: text.to_owned(), version, foreign: None }),
-        _ => Err(Failure::foreign("the collection has another program's document under this name")),
-    }
+    let (Ok(text), Ok(version)) = (stored.get_str("text"), stored.get_i64("version")) else {
+        return Err(Failure::foreign("the collection has another program's document under this name"));
+    };
+    let waiters = stored.get_document("refreshed").into_iter().flatten();
+    let refreshed = waiters.filter_map(|(waiter, at)| Some((waiter.clone(), to_time(at)?))).collect();
+    Ok(adapter::Document { refreshed, ..adapter::Document::new(text.to_owned(), version) })
 }
 
 impl Server {
@@ -113,11 +119,15 @@ impl Connection for Server {
         let version = version.cast_signed();
         // No document has the second condition, so the upsert inserts, or fails as a duplicate.
         let condition = previous.map_or_else(|| doc! {"$type": "minKey"}, |previous| doc! {"$eq": *previous});
-        let update = doc! {
+        let mut update = doc! {
             "$set": {"version": version, "text": write.text.as_str(), "active": write.is_active},
             "$currentDate": {"written": true},
             "$inc": {"wakes": i64::from(write.wakes)},
         };
+        if !write.departed.is_empty() {
+            let fields = write.departed.iter().map(|waiter| (format!("refreshed.{waiter}"), Bson::Null));
+            update.insert("$unset", fields.collect::<Document>());
+        }
         let request = self
             .collection
             .find_one_and_update(doc! {"_id": id(key.kind, &key.name), "version": condition}, update);
@@ -132,6 +142,12 @@ impl Connection for Server {
             Err(error) if previous.is_none() && error::is_duplicate(&error) => Ok(None),
             Err(error) => Err(self.failure(&error)),
         }
+    }
+
+    async fn refresh(&self, key: &Key, waiter: &str) -> Result<()> {
+        let update = doc! {"$currentDate": {format!("refreshed.{waiter}"): true}};
+        let updated = self.collection.update_one(doc! {"_id": id(key.kind, &key.name)}, update).await;
+        updated.map(drop).map_err(|error| self.failure(&error))
     }
 
     async fn delete(&self, key: &Key, version: &i64) -> Result<bool> {

@@ -22,10 +22,6 @@ const NEWEST: usize = 32;
 const BATCH: usize = 16;
 const MAX_ARCHIVE_BYTES: usize = 2 << 20;
 
-fn key(kind: Kind, name: &LockName) -> Key {
-    Key { kind, name: name.to_string() }
-}
-
 pub(super) fn load<V>(loaded: &Loaded<V>) -> Result<History> {
     Ok(schema::decode(loaded.text())?.0)
 }
@@ -57,12 +53,13 @@ pub(crate) async fn append<B: Backend>(client: &Client<B>, record: &Record) -> R
     if size > limit {
         return Err(Failure::too_large("the history record", size, limit).help("write a shorter one"));
     }
-    let ((id, records), written) = edit(client, key(Kind::History, &record.name), |history, now| {
+    let ((id, overflow), written) = edit(client, Key::of(Kind::History, &record.name), |history, now| {
         let last =
             history.records.last().map_or(0, |last| last.id).max(client.last_record.load(Ordering::Relaxed));
         let id = micros(now).max(last + 1);
         history.records.push(StoredRecord::new(record, id));
-        ((id, history.records.clone()), true)
+        let excess = excess(&history.records, max_bytes / 4);
+        ((id, (excess > 0).then(|| (history.records.clone(), excess))), true)
     })
     .await?;
     client.last_record.fetch_max(id, Ordering::Relaxed);
@@ -70,17 +67,23 @@ pub(crate) async fn append<B: Backend>(client: &Client<B>, record: &Record) -> R
     if written.is_some_and(|now| now.as_micros() <= id) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    let mut bytes = 0;
-    let mut fits = |record: &&StoredRecord| {
-        bytes += record.size();
-        bytes <= max_bytes / 4
-    };
-    let fitting = records.iter().rev().take_while(&mut fits).count();
-    if fitting < records.len() || records.len() >= NEWEST + BATCH {
+    if let Some((records, excess)) = overflow {
         // The record is stored. After a failure, the next one tries again.
-        drop(archive(client, &record.name, records.split_at(records.len() - fitting.min(NEWEST))).await);
+        drop(archive(client, &record.name, records.split_at(excess)).await);
     }
     Ok(RecordId(id))
+}
+
+/// Returns how many of the oldest records are due for the archive.
+fn excess(records: &[StoredRecord], max_bytes: usize) -> usize {
+    let mut bytes = 0;
+    let fits = |record: &&StoredRecord| {
+        bytes += record.size();
+        bytes <= max_bytes
+    };
+    let fitting = records.iter().rev().take_while(fits).count();
+    let is_due = fitting < records.len() || records.len() >= NEWEST + BATCH;
+    if is_due { records.len() - fitting.min(NEWEST) } else { 0 }
 }
 
 async fn archive<B: Backend>(
@@ -90,7 +93,7 @@ async fn archive<B: Backend>(
 ) -> Result<()> {
     let limit = MAX_ARCHIVE_BYTES.min(client.link.profile.max_bytes / 2);
     let last = moved.last().map_or(0, |last| last.id);
-    let (oldest, _) = edit(client, key(Kind::Archive, name), |archive, _| {
+    let (oldest, _) = edit(client, Key::of(Kind::Archive, name), |archive, _| {
         let last = archive.records.last().map_or(last, |archived| archived.id.max(last));
         let mut all = merge([std::mem::take(&mut archive.records), moved.to_vec(), newer.to_vec()].concat());
         shrink(&mut all, last, limit);
@@ -98,7 +101,7 @@ async fn archive<B: Backend>(
         (archive.records.first().map(|oldest| oldest.id), true)
     })
     .await?;
-    edit(client, key(Kind::History, name), |history, _| {
+    edit(client, Key::of(Kind::History, name), |history, _| {
         history.records.retain(|record| record.id > last);
         history.archived_from = oldest;
         ((), true)
@@ -140,7 +143,7 @@ pub(crate) async fn read<B: Backend>(
 ) -> Result<Vec<(RecordId, Record)>> {
     let mut locks = Vec::new();
     if let Some(name) = name {
-        let loaded = client.read(&key(Kind::History, name), Lane::Ordinary, false).await?;
+        let loaded = client.read(&Key::of(Kind::History, name), Lane::Ordinary, false).await?;
         locks.push((name.clone(), load(&loaded)?, loaded.now));
     } else {
         let written_since = Some(ServerTime::from_micros(after.0.saturating_sub(60_000_000)));
@@ -167,7 +170,7 @@ pub(crate) async fn read<B: Backend>(
         reads.push(async move {
             if archived_from.is_some() && records.first().is_none_or(|oldest| oldest.id - 1 > floor) {
                 records.extend(
-                    load(&client.read(&key(Kind::Archive, &name), Lane::Ordinary, false).await?)?.records,
+                    load(&client.read(&Key::of(Kind::Archive, &name), Lane::Ordinary, false).await?)?.records,
                 );
             }
             let wanted = merge(records).into_iter().filter(|record| record.id > floor);
@@ -190,13 +193,13 @@ pub(crate) async fn prune<B: Backend>(
         let old = history.records.extract_if(.., |record| now.since(schema::time(record.id)) >= age);
         old.map(|record| record.id).collect::<BTreeSet<_>>()
     };
-    let ((mut removed, oldest), _) = edit(client, key(Kind::Archive, name), |archive, now| {
+    let ((mut removed, oldest), _) = edit(client, Key::of(Kind::Archive, name), |archive, now| {
         let removed = remove(archive, now);
         let is_changed = !removed.is_empty() && !dry_run;
         ((removed, archive.records.first().map(|oldest| oldest.id)), is_changed)
     })
     .await?;
-    let (newer, _) = edit(client, key(Kind::History, name), |history, now| {
+    let (newer, _) = edit(client, Key::of(Kind::History, name), |history, now| {
         let newer = remove(history, now);
         // The archive may have got records since it was read, unless this document agrees on what it had.
         let is_outdated =

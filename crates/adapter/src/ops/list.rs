@@ -3,14 +3,14 @@
 use leasehold_core::store_support::{PAGE_SIZE, is_listed};
 use leasehold_core::{LockName, Snapshot};
 
-use crate::backend::{Backend, Kind, Query};
+use crate::backend::{Backend, Key, Kind, Query};
 use crate::conn::Lane;
 use crate::error::Result;
 use crate::state::Client;
 use crate::state::view::View;
 
 pub(crate) async fn inspect<B: Backend>(client: &Client<B>, name: &LockName) -> Result<Snapshot> {
-    let loaded = client.read(&super::key(name), Lane::Ordinary, false).await?;
+    let loaded = client.read(&Key::of(Kind::Lock, name), Lane::Ordinary, false).await?;
     Ok(View::load(client, name.as_str(), &loaded)?.snapshot(name))
 }
 

@@ -1,11 +1,12 @@
 //! The document of a lock: its queue and its token counter.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use leasehold_core::store_support::hex_id;
 use leasehold_core::{
     BootTime, ClaimId, Counter, Held, LockDelay, LockMode, Note, Owner, Queue, QueueEntry, QueuePolicy,
-    StoredCooldown, Token,
+    ServerTime, StoredCooldown, Token,
 };
 use serde::{Deserialize, Serialize};
 
@@ -105,6 +106,21 @@ impl Lock {
             Some(queue)
         };
         Ok((queue().ok_or_else(damaged)?, Counter { last: self.token }))
+    }
+
+    /// Applies the waiters' refreshes. One that is after `limit` is from before a step of the clock.
+    pub(crate) fn refresh(&mut self, refreshed: &[(String, ServerTime)], limit: BootTime) {
+        let times: HashMap<_, _> = refreshed.iter().map(|(id, at)| (id, at.as_micros())).collect();
+        for waiter in self.claims.iter_mut().filter(|claim| claim.grant.is_none()) {
+            let at = times.get(&waiter.id).filter(|at| (waiter.renewed..=micros(limit)).contains(at));
+            if let Some(&at) = at {
+                (waiter.until, waiter.renewed) = (waiter.until.saturating_add(at - waiter.renewed), at);
+            }
+        }
+    }
+
+    pub(crate) fn has_waiter(&self, id: &str) -> bool {
+        self.claims.iter().any(|claim| claim.id == id && claim.grant.is_none())
     }
 
     /// Forgets the expired tombstones, which are not worth a write.

@@ -18,6 +18,8 @@ use crate::schema::{self, micros};
 
 /// How far a stored time may be ahead of the store's clock before that counts as a step back.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(2);
+/// A waiter with less time left rewrites the lock, so that no refresh revives an entry that others saw expire.
+const MIN_REFRESH_TIME: Duration = Duration::from_millis(300);
 
 #[derive(Debug)]
 pub(crate) struct View {
@@ -30,8 +32,13 @@ pub(crate) struct View {
     pub(crate) stale_for: Option<Duration>,
     /// How long the holder's lease is certain to last, if this client can tell.
     pub(crate) certain_for: Option<Duration>,
-    /// Whether the change only adds or refreshes a waiter.
+    /// Whether the change only adds, refreshes or removes a waiter.
     pub(crate) is_waiting: bool,
+    /// The waiter whose entry the change only prolongs.
+    pub(crate) only_refreshes: Option<ClaimId>,
+    /// Whether the store's clock has stepped back since the last write.
+    is_rewound: bool,
+    refreshed: Vec<String>,
     timing: Timing,
     stored: Lock,
     foreign: Option<ClaimId>,
@@ -46,9 +53,13 @@ impl View {
     ) -> Result<Self> {
         let ((mut stored, mut written), now) = (schema::decode::<Lock>(loaded.text())?, loaded.now);
         stored.forget_expired(now);
-        let (mut queue, counter) = stored.to_queue()?;
         // The store may have read its clock before a write that it then returned.
-        queue.rewind(&mut written, now.after(loaded.received.since(loaded.sent)).after(CLOCK_TOLERANCE));
+        let limit = now.after(loaded.received.since(loaded.sent)).after(CLOCK_TOLERANCE);
+        let refreshed = loaded.document.as_ref().map_or(&[][..], |document| &document.refreshed);
+        stored.refresh(refreshed, limit);
+        let (mut queue, counter) = stored.to_queue()?;
+        let is_rewound = written > limit;
+        queue.rewind(&mut written, limit);
         let (at, timing) =
             (Moment { boot: now, wall: ServerTime::from_micros(micros(now)) }, client.link.profile.timing);
         let mut view = Self {
@@ -59,6 +70,9 @@ impl View {
             stale_for: None,
             certain_for: None,
             is_waiting: false,
+            only_refreshes: None,
+            is_rewound,
+            refreshed: refreshed.iter().map(|(waiter, _)| waiter.clone()).collect(),
             timing,
             stored,
             foreign: None,
@@ -194,7 +208,15 @@ impl View {
             holder: holder.unwrap_or(Holder::Nobody),
             wakes,
             is_active,
+            departed: self.refreshed.iter().filter(|waiter| !lock.has_waiter(waiter)).cloned().collect(),
         })
+    }
+
+    /// Returns how long a refresh would make a waiter's entry last, unless it is too late for one.
+    pub(crate) fn refreshable_for(&self, id: ClaimId) -> Option<Duration> {
+        let entry = self.queue.members.iter().find(|entry| entry.id == id && entry.held.is_none())?;
+        let is_in_time = entry.until.since(self.at.boot) >= MIN_REFRESH_TIME;
+        (is_in_time && !self.is_rewound).then(|| self.lifetime_of(id))
     }
 
     /// Returns the store's time, if it decides expiry.
@@ -218,7 +240,7 @@ impl View {
     }
 
     /// Returns the time that an entry was last given. Its writer's estimate of the clock may have been ahead.
-    fn lifetime_of(&self, id: ClaimId) -> Duration {
+    pub(crate) fn lifetime_of(&self, id: ClaimId) -> Duration {
         let entry = self.queue.members.iter().find(|entry| entry.id == id);
         entry.map_or(Duration::ZERO, |entry| entry.until.since(entry.renewed))
     }

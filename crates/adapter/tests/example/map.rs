@@ -45,7 +45,9 @@ impl Backend for Map {
     type Connection = Self;
 
     fn profile(&self) -> Profile {
-        Profile::new(self.timing)
+        let mut profile = Profile::new(self.timing);
+        profile.has_refresh = true;
+        profile
     }
 
     async fn connect(&self) -> Result<Self> {
@@ -68,8 +70,20 @@ impl Connection for Map {
         }
         data.revision += 1;
         let version = data.revision;
-        data.documents.insert(key.clone(), Document { text: write.text.clone(), version, foreign: None });
+        let mut refreshed = data.documents.remove(key).map_or_else(Vec::new, |old| old.refreshed);
+        refreshed.retain(|(waiter, _)| !write.departed.contains(waiter));
+        let document = Document { refreshed, ..Document::new(write.text.clone(), version) };
+        data.documents.insert(key.clone(), document);
         Ok(Some(Written { version, now: self.now() }))
+    }
+
+    /// Optional. It keeps many waiters from conflicting with each other.
+    async fn refresh(&self, key: &Key, waiter: &str) -> Result<()> {
+        if let Some(document) = self.data.lock().unwrap().documents.get_mut(key) {
+            document.refreshed.retain(|(other, _)| other != waiter);
+            document.refreshed.push((waiter.to_owned(), self.now()));
+        }
+        Ok(())
     }
 
     async fn delete(&self, key: &Key, version: &u64) -> Result<bool> {

@@ -148,6 +148,53 @@ async fn a_lock_in_use_costs_two_writes_and_its_tombstones_are_bounded() {
 }
 
 #[tokio::test]
+async fn waiters_keep_their_places_without_rewriting_the_lock() {
+    let (map, held) = (database(Timing::StoreClock), claim());
+    let (client, revision) = (client(&map), || map.data.lock().unwrap().revision);
+    let waiters = [(); 6].map(|()| Claim { turn: QueuePolicy::Fifo, ..claim() });
+    let queued = async || client.inspect(&name()).await.unwrap().waiters.len();
+    granted(&client, &held).await;
+    for round in 0..10 {
+        for (ahead, waiter) in (1..).zip(&waiters) {
+            let state = client.claim(waiter).await.unwrap().state;
+            assert!(
+                matches!(state, State::Waiting { ahead: Some(it), .. } if it == ahead),
+                "{round}: {state:?}"
+            );
+        }
+        map.clock.advance(SECOND);
+    }
+    assert_eq!((revision(), queued().await), (7, 6));
+
+    // Another client's write keeps the refreshes, and the waiters that stop expire 2 s after their last.
+    client.release(&held.name, held.id, ReleaseMode::Open).await.unwrap();
+    client.claim(&waiters[5]).await.unwrap();
+    assert_eq!(queued().await, 6);
+    map.clock.advance(SECOND);
+    assert_eq!(queued().await, 1);
+    granted(&client, &waiters[5]).await;
+    assert!(map.data.lock().unwrap().documents.values().all(|lock| lock.refreshed.is_empty()));
+}
+
+#[tokio::test]
+async fn a_refresh_from_before_a_clock_step_never_shortens_a_lease() {
+    let map = database(Timing::StoreClock);
+    let (client, waiter) = (client(&map), Claim { turn: QueuePolicy::Fifo, ..claim() });
+    granted(&client, &claim()).await;
+    for _ in 0..2 {
+        client.claim(&waiter).await.unwrap();
+        map.clock.advance(SECOND);
+    }
+    map.clock.step_wall(-HOUR_MICROS);
+    for _ in 0..25 {
+        assert!(matches!(client.claim(&waiter).await.unwrap().state, State::Waiting { .. }));
+        map.clock.advance(SECOND);
+    }
+    map.clock.advance(10 * SECOND);
+    granted(&client, &waiter).await;
+}
+
+#[tokio::test]
 async fn a_clock_step_before_a_renewal_shortens_the_reported_lease() {
     let (map, held) = (database(Timing::StoreClock), claim());
     let holder = client(&map);
