@@ -196,8 +196,8 @@ pub(crate) struct Machine {
     spent_since: Option<BootTime>,
     /// Since when only waiters have blocked a job.
     holderless_since: Option<BootTime>,
-    /// Whether a job is outwaiting a holder that seems to be dead, although it would otherwise have given up.
-    is_outwaiting: bool,
+    /// Whether a job waits to take over from a holder that seems to be dead, although it would otherwise have given up.
+    awaits_takeover: bool,
     retries: u32,
     immediate_wakeups: u32,
     latency: ClaimLatency,
@@ -217,7 +217,7 @@ impl Machine {
             has_overslept: false,
             spent_since: None,
             holderless_since: None,
-            is_outwaiting: false,
+            awaits_takeover: false,
             retries: 0,
             immediate_wakeups: 0,
             latency: ClaimLatency::default(),
@@ -250,8 +250,8 @@ impl Machine {
         self.id = IdState::UNSENT;
     }
 
-    pub(crate) fn is_outwaiting(&self) -> bool {
-        self.is_outwaiting
+    pub(crate) fn awaits_takeover(&self) -> bool {
+        self.awaits_takeover
     }
 
     /// Returns the failures since the last success.
@@ -407,7 +407,7 @@ impl Machine {
 
     fn on_busy(&mut self, now: BootTime, timing: &Timing) -> Step {
         self.on_success();
-        (self.retries, self.spent_since, self.is_outwaiting) = (0, None, false);
+        (self.retries, self.spent_since, self.awaits_takeover) = (0, None, false);
         match self.policy.on_busy {
             OnBusy::FailIfHeld => Step::Inspect { timeout: timing.attempt },
             // The entry's lifetime may have started as soon as the claim was sent.
@@ -422,8 +422,8 @@ impl Machine {
     /// for long enough.
     fn on_stale(&mut self, left: Duration, now: BootTime, timing: &Timing) -> Step {
         let step = self.on_busy(now, timing);
-        self.is_outwaiting = self.policy.is_job && !matches!(step, Step::Wait { .. });
-        if self.is_outwaiting { Step::BackOff { until: now.after(left.min(STALE_DELAY)) } } else { step }
+        self.awaits_takeover = self.policy.is_job && !matches!(step, Step::Wait { .. });
+        if self.awaits_takeover { Step::BackOff { until: now.after(left.min(STALE_DELAY)) } } else { step }
     }
 
     fn on_changed(&mut self, now: BootTime, timing: &Timing) -> Step {
@@ -491,7 +491,7 @@ impl Machine {
         self.renewals_fail |= self.id.unconfirmed.is_some();
         let ends = self.gives_up_at(now, timing);
         let was_last =
-            self.is_past_deadline(self.began) && self.id.unconfirmed.is_none() && !self.is_outwaiting;
+            self.is_past_deadline(self.began) && self.id.unconfirmed.is_none() && !self.awaits_takeover;
         if was_last || ends.is_some_and(|ends| now >= ends) {
             let is_silent = is_first && has_timed_out && self.is_past_deadline(now);
             return Step::Fail(if is_silent { Failure::Unanswered(error) } else { Failure::Store(error) });

@@ -301,7 +301,7 @@ fn a_try_makes_one_attempt_and_a_job_outlasts_waiters() {
 }
 
 #[test]
-fn only_a_job_outwaits_a_holder_that_seems_dead() {
+fn only_a_job_waits_for_a_holder_that_seems_dead() {
     for (on_busy, deadline) in [(OnBusy::FailIfHeld, None), (OnBusy::Wait, Some(START))] {
         let mut machine =
             Machine::new(Policy { is_job: true, deadline, ..Policy::new(Kind::Single, on_busy) });

@@ -135,9 +135,9 @@ impl Driver {
 
     fn advance(&mut self, input: Input) -> Step {
         let stale = if let Input::Stale(left) = input { Some(left) } else { None };
-        let was_outwaiting = self.machine.is_outwaiting();
+        let was_waiting = self.machine.awaits_takeover();
         let step = self.machine.advance(input, self.engine.clock.now(), &self.engine.timing());
-        if let Some(left) = stale.filter(|_| self.machine.is_outwaiting() && !was_outwaiting) {
+        if let Some(left) = stale.filter(|_| self.machine.awaits_takeover() && !was_waiting) {
             let (name, seconds) = (&self.busy.name, left.as_secs_f64().ceil());
             tracing::warn!(target: "leasehold::job", %name, "the holder seems to be dead; waiting {seconds}s for a renewal before taking over");
         }
