@@ -41,7 +41,10 @@ Launch = Callable[[Sequence[str]], Program]
 
 
 class Options(TypedDict, total=False):
-    """Times are in milliseconds. With `url`, a library gets its store and timeout as arguments."""
+    """Times are in milliseconds. With `url`, a library gets its store and timeout as arguments.
+
+    With `connected`, a library has logged in before the call starts.
+    """
 
     wait: int
     ttl: int
@@ -53,6 +56,7 @@ class Options(TypedDict, total=False):
     period: str
     url: str
     timeout: int
+    connected: bool
 
 
 @dataclass(frozen=True)
@@ -64,7 +68,8 @@ class Request:
     def fields(self) -> dict[str, object]:
         """Returns the options as the CLI and HTTP write them."""
         names, times = {"period": "once", "url": "store"}, ("wait", "ttl", "at_least", "overdue", "timeout")
-        return {names.get(key, key): f"{value}ms" if key in times else value for key, value in self.options.items()}
+        options = {key: value for key, value in self.options.items() if key != "connected"}
+        return {names.get(key, key): f"{value}ms" if key in times else value for key, value in options.items()}
 
 
 class Call(Protocol):

@@ -46,7 +46,8 @@ def a_dead_waiter_does_not_skip_a_periodic_job(scene: Scene) -> object:
 
 @row("busy", Differs(CLI, "held", "Scripts use `try` to skip work, so it follows the rule for jobs."), needs="queue")
 def a_plain_try_does_not_wait_for_a_dead_waiter(scene: Scene) -> object:
-    return behind_dead_waiter(scene, scene.prepare("try"))
+    # A login can take longer than the waiter's entry lasts.
+    return behind_dead_waiter(scene, scene.prepare("try", connected=True))
 
 
 @row(("held", "held", "done"))

@@ -36,6 +36,7 @@ final class Driver {
         option("url").ifPresent(builder::url);
         duration("timeout").ifPresent(builder::timeout);
         Leasehold client = builder.connect();
+        option("connected").ifPresent(value -> client.inspect(arguments[1]));
         System.out.println("ready");
         INPUT.readLine();
         String kind = arguments[0];

@@ -61,6 +61,8 @@ def call(client: leasehold.Client) -> str:
 
 def main() -> None:
     client = leasehold.connect(OPTIONS.get("url"), timeout=duration("timeout"))
+    if "connected" in OPTIONS:
+        client.inspect(NAME)
     print("ready")
     input()
     try:

@@ -62,6 +62,9 @@ impl Arguments {
 pub(super) async fn run(arguments: Arguments) -> Result<()> {
     log::forward(WARNING, |_, text| eprintln!("{text}"));
     let client = arguments.connect().await?;
+    if arguments.option("connected").is_some() {
+        client.inspect(&arguments.name).await?;
+    }
     prompt("ready");
     match &Box::pin(call(&client, &arguments)).await {
         Ok(outcome) => println!("{outcome}"),
