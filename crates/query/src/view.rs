@@ -47,10 +47,15 @@ impl State {
         }
     }
 
+    /// Returns whether no lease, cooldown or pause keeps a new holder out.
+    pub fn is_free(self) -> bool {
+        matches!(self, Self::Free | Self::Expired)
+    }
+
     /// Returns the state including pauses. A paused lock that is still held shows as held.
     pub fn with(snapshot: &Snapshot, ledger_state: &LedgerState) -> Self {
         match Self::of(snapshot) {
-            Self::Free | Self::Cooling if ledger_state.paused.is_some() => Self::Paused,
+            Self::Free | Self::Cooling | Self::Expired if ledger_state.paused.is_some() => Self::Paused,
             state => state,
         }
     }

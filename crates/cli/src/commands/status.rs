@@ -84,7 +84,7 @@ pub(crate) async fn status(args: StatusArgs, global: &Global, printer: Printer) 
         print(&format!("{}\n", details(&client, &source, &snapshot, state, extra_rows, took)));
     }
     let code = match state {
-        State::Free => exit::FREE,
+        _ if state.is_free() => exit::FREE,
         State::Paused => exit::PAUSED,
         _ => exit::OK,
     };

@@ -261,7 +261,7 @@ impl Poller<'_> {
             |lock: &Snapshot, host: &str| lock.holders.iter().any(|entry| entry.owner.host == host);
         Ok(match until {
             // Ignore pauses here: after pausing a lock, a script uses this to wait for its holders to finish.
-            Until::Free => locks.values().all(|lock| matches!(State::of(lock), State::Free | State::Expired)),
+            Until::Free => locks.values().all(|lock| State::of(lock).is_free()),
             Until::Held => locks.values().any(|lock| !lock.holders.is_empty()),
             Until::HeldBy(host) => locks.values().any(|lock| is_held_by(lock, host)),
             Until::Done(_) => false,

@@ -129,7 +129,11 @@ async fn show(client: &Leasehold, source: &Source, plan: &Plan, printer: Printer
         ));
     }
     rows.push(("command", format::command_line(plan.command.iter().map(std::ffi::OsString::as_os_str))));
-    let action = if would == REPLACE { "replace: end the current holder's lease, then wait" } else { would };
+    let action = match (would, state) {
+        (REPLACE, _) => "replace: end the current holder's lease, then wait",
+        ("run", State::Expired) => "run, after waiting up to one TTL for the expired lease to end",
+        _ => would,
+    };
     rows.push(("action", action.to_owned()));
     let durations = advice::recent_success_durations(client, &plan.name).await;
     if let Some(advice) = Advice::of(&durations) {

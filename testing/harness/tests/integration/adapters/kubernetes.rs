@@ -55,6 +55,16 @@ async fn a_job_runs_after_a_crash_and_a_try_remembers() {
         }
     });
     assert!(!host.run("leasehold --json history plain").1.contains("running"));
+    host.expect("leasehold status plain", 1, &["EXPIRED"]);
+    host.expect("leasehold run plain --dry-run -- true", 0, &["after waiting up to one TTL"]);
+    let status: Value = serde_json::from_str(&host.run("leasehold --json status plain").1).unwrap();
+    for command in ["check", "renew"] {
+        host.expect(
+            &format!("env LEASE_TOKEN={} leasehold {command} plain", status["holders"][0]["token"]),
+            79,
+            &[],
+        );
+    }
     let lock = Leasehold::connect(&cluster.url()).await.unwrap().lock("plain");
     assert!(lock.try_acquire().await.unwrap().is_none());
     tokio::time::sleep(Duration::from_secs(7)).await;
