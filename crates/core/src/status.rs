@@ -187,7 +187,7 @@ pub struct Entry {
     pub tenure: u32,
     /// How long the claim has held the lock, or has waited.
     pub age: Duration,
-    /// The time since the lease was last renewed or the queue entry refreshed.
+    /// The time since the lease was last renewed or the queue entry refreshed. ZooKeeper does not record it, and reports the age.
     pub renewed: Duration,
     /// The number of renewals. May be too low, or zero, in a store that renews leases without writing.
     pub renewals: u32,
@@ -202,6 +202,20 @@ impl Entry {
     #[must_use]
     pub fn never_ends(&self) -> bool {
         self.left == Duration::MAX
+    }
+
+    /// Returns whether the entry's TTL has passed. A store without a clock shows such a holder until another client takes
+    /// over. A third-party client's ZooKeeper session has no known time left, and has not expired.
+    #[must_use]
+    pub fn has_expired(&self) -> bool {
+        self.left.is_zero() && self.ttl != Duration::MAX
+    }
+
+    /// Returns whether the renewal is late, which is due after a third of the TTL. That is never so on ZooKeeper, where a
+    /// lease has its whole TTL left for as long as its session lives.
+    #[must_use]
+    pub fn is_late(&self) -> bool {
+        self.renewed > self.ttl / 2 && self.left != self.ttl
     }
 }
 

@@ -238,7 +238,7 @@ impl EventTracker {
             (name.to_owned(), token.ok_or_else(|| entry.owner.id()))
         };
         for entry in holders.iter().filter(|entry| !self.reported.contains_key(&key(entry))) {
-            let suspect = entry.renewed > entry.ttl / 2;
+            let suspect = entry.is_late();
             let since = before(now, entry.age);
             let lease = self.leases.entry(key(entry)).or_insert_with(|| {
                 let lease =

@@ -204,8 +204,7 @@ pub async fn read(
 ) -> leasehold::Result<(Vec<Run>, Vec<(RecordId, Record)>)> {
     // Take the snapshot first, so that a run that ends in between appears in both rather than in neither.
     let mut snapshot = client.inspect(name).await?;
-    // Kubernetes shows a dead holder until another client takes over.
-    snapshot.holders.retain(|holder| !holder.left.is_zero());
+    snapshot.holders.retain(|holder| !holder.has_expired());
     let records = ledger::records(client, name, ledger::MAX_RECORDS).await?;
     let mut runs = runs(&records, &snapshot.holders, client.clock().wall_micros());
     if let Some(run) = runs.iter_mut().find(|run| run.is_running()) {

@@ -39,9 +39,8 @@ impl State {
         match holders.first() {
             None if snapshot.closed.is_some() => Self::Cooling,
             None => Self::Free,
-            Some(_) if holders.iter().all(|holder| holder.left.is_zero()) => Self::Expired,
-            // A lease is renewed after a third of its TTL.
-            Some(_) if holders.iter().any(|holder| holder.renewed > holder.ttl / 2) => Self::Suspect,
+            Some(_) if holders.iter().all(Entry::has_expired) => Self::Expired,
+            Some(_) if holders.iter().any(Entry::is_late) => Self::Suspect,
             Some(holder) if holder.share == LockMode::EXCLUSIVE => Self::Held,
             Some(_) => Self::Shared,
         }

@@ -82,7 +82,7 @@ async fn ask_store(
         let entry = snapshot.holders.iter().find(|entry| entry.token == Some(script_lease.token));
         // Use the store's verdict without a margin. Otherwise a lease reported as lost could still be
         // renewed.
-        let Some(entry) = entry.filter(|entry| !entry.left.is_zero()) else {
+        let Some(entry) = entry.filter(|entry| !entry.has_expired()) else {
             return Err(script_lease.missing_failure(&client).await);
         };
         // Count the remaining time from before the request, minus a margin for clock drift.

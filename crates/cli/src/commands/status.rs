@@ -155,6 +155,8 @@ fn details(
 fn foreign_rows(entry: &Entry) -> [(&'static str, String); 2] {
     let lease = if entry.never_ends() {
         "no expiry: it stays until it is deleted; check whether its holder is alive".to_owned()
+    } else if entry.left.is_zero() && !entry.has_expired() {
+        "until its session ends".to_owned()
     } else {
         format!("{} left", humanize(entry.left))
     };

@@ -124,7 +124,7 @@ async fn end_lease(
 fn cooldown_for(holder: &Entry) -> Duration {
     let lease = if holder.never_ends() {
         Duration::ZERO
-    } else if holder.renewed > holder.ttl / 2 || holder.ttl == Duration::MAX {
+    } else if holder.is_late() || holder.ttl == Duration::MAX {
         holder.left
     } else {
         holder.left.max(holder.ttl)

@@ -274,7 +274,7 @@ pub(crate) async fn timeout_failure(
     // The store knows of renewals, not whether the process is alive.
     failure.hint(if entry.never_ends() {
         format!("the lease never expires; {stop}")
-    } else if entry.renewed > entry.ttl / 2 {
+    } else if entry.is_late() {
         format!("the holder has not renewed for {renewed}; unless it does, its lease ends in {left}")
     } else {
         format!("the lease ends in {left} unless the holder renews it; {stop}")

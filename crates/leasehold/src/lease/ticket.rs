@@ -144,9 +144,8 @@ impl Leasehold {
     /// Dropping the future has no effect.
     pub async fn find(&self, name: impl AsRef<str>, token: Token) -> Result<Option<LeaseTicket>> {
         let snapshot = self.inspect(name).await?;
-        let holder = snapshot.holders.iter().find(|holder| holder.token == Some(token));
-        // A store without a clock shows an expired lease until another client takes over.
-        let holder = holder.filter(|holder| !holder.left.is_zero());
+        let holder =
+            snapshot.holders.iter().find(|holder| holder.token == Some(token) && !holder.has_expired());
         Ok(holder.and_then(|holder| LeaseTicket::of(&snapshot.name, holder)))
     }
 

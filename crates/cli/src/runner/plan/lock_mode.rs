@@ -130,7 +130,7 @@ pub(crate) fn conflicting_holders(mode: LockMode, snapshot: &Snapshot) -> Vec<&E
 }
 
 fn has_room(mode: LockMode, snapshot: &Snapshot) -> bool {
-    let held = snapshot.holders.iter().filter(|holder| !holder.left.is_zero()).map(|holder| holder.share);
+    let held = snapshot.holders.iter().filter(|holder| !holder.has_expired()).map(|holder| holder.share);
     let taken: u64 = held.clone().map(|held| u64::from(held.take())).sum();
     let max = held.map(LockMode::of).fold(mode.of(), u32::min);
     taken + u64::from(mode.take()) <= u64::from(max)

@@ -101,6 +101,14 @@ fn status_reports_a_renewal() {
 }
 
 #[test]
+fn status_does_not_suspect_an_old_lease() {
+    let env = TestEnv::new();
+    let _holder = env.start(&["--ttl", "6s"], "sleep 4; touch old; sleep 60");
+    wait_until("the lease is older than half of its TTL", || env.path("old").exists());
+    wait_until("the lease is shown as held", || env.status("demo")["state"] == "held");
+}
+
+#[test]
 fn list_prints_one_line_per_matching_lock() {
     let env = TestEnv::new();
     let output = env.leasehold(["list"]).output().unwrap();

@@ -1,7 +1,7 @@
 //! Interoperability with kazoo and Curator read-write locks: their readers share with ours, and their writers
 //! exclude both.
 
-use leasehold_core::{Claim, ClaimId, ClaimStatus, LockMode, Release, State, Store};
+use leasehold_core::{Claim, ClaimId, ClaimStatus, Entry, LockMode, Release, State, Store};
 use leasehold_harness::servers::zookeeper::{self, url};
 use zookeeper_client::{Acls, Client, CreateMode};
 
@@ -40,6 +40,7 @@ async fn foreign_readers_share_with_readers_and_block_writers() {
         let modes: Vec<_> =
             snapshot.holders.iter().map(|entry| (entry.share, entry.token.is_some())).collect();
         assert_eq!(modes, [(LockMode::SHARED, false), (LockMode::SHARED, true)], "{stem}");
+        assert!(!snapshot.holders.iter().any(Entry::has_expired), "{snapshot:?}");
         assert_eq!(end(&store, &reader).await, Release::Released);
         waits(&store, &writer).await;
         client.delete(&theirs, None).await.unwrap();
