@@ -132,10 +132,7 @@ fn parse(cursor: &Cursor) -> Option<(Watch, Duration)> {
         return Some((watch, Duration::ZERO));
     }
     let (watch, millis) = cursor.as_bytes().split_last_chunk()?;
-    Some((
-        Watch::parse(&Cursor::new(watch.to_vec()))?,
-        Duration::from_millis(u16::from_be_bytes(*millis).into()),
-    ))
+    Some((Watch::parse(&Cursor::new(watch))?, Duration::from_millis(u16::from_be_bytes(*millis).into())))
 }
 
 /// Returns when a waiter in a long queue should look again: halfway to its expected turn.
