@@ -251,14 +251,16 @@ def test_a_daemon_that_reuses_the_runtimes_socket_number_gets_a_clear_error(pyth
     script = """
         import socket
         leasehold.connect("memory:").close()
-        os.closerange(3, 1024)
-        pairs = [socket.socketpair() for _ in range(260)]
-        for pair in pairs:
-            pair[0].send(b"x"), pair[1].send(b"x")
+        # The number is taken first. Otherwise a background thread may restore the socket while it is free.
+        receiver, sender = (end.detach() for end in socket.socketpair())
+        for number in range(480, 496):
+            os.dup2(receiver, number)
+        os.write(os.dup2(sender, 500), b"x")
+        os.closerange(3, 480)
         try:
             leasehold.connect("memory:").lock("a").acquire()
         except leasehold.ConfigError as error:
             print("reused its descriptor" in str(error))
-        print(all(end.recv(1, socket.MSG_DONTWAIT) == b"x" for pair in pairs for end in pair))
+        print(socket.fromfd(480, socket.AF_UNIX, socket.SOCK_STREAM).recv(1, socket.MSG_DONTWAIT) == b"x")
     """
     assert output(python(script, url)) == ["True", "True"]
