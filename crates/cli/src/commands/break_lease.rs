@@ -244,7 +244,7 @@ impl Breaker<'_> {
         // Only a process of this host can be checked.
         let exists = (*host == self.client.owner().host).then(|| processes::find(*pid).is_some());
         let liveness = match exists {
-            _ if *renewed > *ttl / 2 => {
+            _ if entry.is_late() => {
                 format!("the lease has not been renewed for {ago}; unless it is, it expires in {left}")
             }
             Some(false) => format!(
