@@ -34,7 +34,7 @@ pub(crate) struct View {
     pub(crate) certain_for: Option<Duration>,
     /// Whether the change only adds, refreshes or removes a waiter.
     pub(crate) is_waiting: bool,
-    /// The waiter whose entry the change only prolongs.
+    /// The waiter whose entry the change only refreshes.
     pub(crate) only_refreshes: Option<ClaimId>,
     /// Whether the store's clock has stepped back since the last write.
     is_rewound: bool,
