@@ -28,12 +28,27 @@ struct Receipt {
     shortfall: Duration,
 }
 
-/// Sweeps a lock's queue, runs `apply` on it and stores the result. `apply` also returns whether to write in any case.
+/// How a change is stored. A batch takes the greatest of its requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Effect {
+    /// Only this waiter's entry has to last longer.
+    Refresh(ClaimId),
+    /// A waiter's write, if the queue has changed.
+    Wait,
+    /// A waiter's write, in any case.
+    Withdraw,
+    /// A write, if the queue has changed.
+    Update,
+    /// A write, in any case.
+    Force,
+}
+
+/// Sweeps a lock's queue, runs `apply` on it and stores the result.
 async fn change<B: Backend, T>(
     client: &Client<B>,
     name: &LockName,
     op: Op,
-    mut apply: impl FnMut(&mut View) -> (T, bool),
+    mut apply: impl FnMut(&mut View) -> (T, Effect),
 ) -> Result<(T, Receipt)> {
     let (key, is_observed) = (Key::of(Kind::Lock, name), client.link.profile.timing == Timing::Observed);
     let lane = if op == Op::Claim { Lane::Ordinary } else { Lane::Urgent };
@@ -45,23 +60,24 @@ async fn change<B: Backend, T>(
         if loaded.source == Source::Guess && view.queue.version != version {
             return Ok(Step::Read);
         }
-        let (result, is_forced) = apply(&mut view);
+        let (result, effect) = apply(&mut view);
+        let is_forced = matches!(effect, Effect::Withdraw | Effect::Force);
         // It errs late, which would lengthen a cooldown and understate the time left of a repeated grant.
         if loaded.source == Source::Guess && (view.queue.shut.is_some() || op == Op::Claim && is_forced) {
             return Ok(Step::Read);
         }
         let renewed = view.renewal().filter(|new| is_observed && Some(*new) != renewal);
-        if let Some(waiter) = view.only_refreshes {
+        if let Effect::Refresh(waiter) = effect {
             return Ok(Step::Refresh(waiter, (result, view, None, loaded.source, loaded.sent)));
         }
-        let (write, is_waiting) = (view.to_write(is_forced), view.is_waiting);
+        let write = view.to_write(is_forced, loaded.refreshed());
         let result = (result, view, renewed, loaded.source, loaded.sent);
         Ok(match write {
             // A creation could arrive after any number of deletions, with a token that is too low.
             Some(_) if renewed.is_some() && loaded.document.is_none() => {
                 Step::Prepare(Write::of(schema::encode(&Lock::default(), loaded.now)))
             }
-            Some(write) if is_waiting => Step::Enqueue(write, result),
+            Some(write) if effect < Effect::Update => Step::Enqueue(write, result),
             Some(write) => Step::Write(write, result),
             None => Step::Keep(result),
         })
@@ -91,7 +107,7 @@ async fn change_each<B: Backend, R: Sync, T: Send>(
     client: &Client<B>,
     op: Op,
     requests: &[(&LockName, R)],
-    apply: impl Fn(&mut View, &R) -> (T, bool) + Sync,
+    apply: impl Fn(&mut View, &R) -> (T, Effect) + Sync,
     on_result: impl Fn(usize, Result<(T, Receipt)>) + Sync,
 ) {
     let mut locks = BTreeMap::<&LockName, Vec<usize>>::new();
@@ -100,9 +116,9 @@ async fn change_each<B: Backend, R: Sync, T: Send>(
     for (name, indexes) in locks {
         changes.push(async move {
             let apply_all = |view: &mut View| {
-                let (results, forced): (Vec<_>, Vec<_>) =
+                let (results, effects): (Vec<_>, Vec<_>) =
                     indexes.iter().map(|index| apply(view, &requests[*index].1)).unzip();
-                (results, forced.contains(&true))
+                (results, effects.into_iter().max().unwrap_or(Effect::Update))
             };
             match change(client, name, op, apply_all).await {
                 Ok((results, receipt)) => {
@@ -123,15 +139,16 @@ pub(crate) async fn claim<B: Backend>(
     claim: &Claim,
     allowance: Duration,
 ) -> Result<ClaimStatus> {
-    let mut is_retry = false;
+    let mut has_tried_write = false;
     let apply = |view: &mut View| {
         let lifetime = view.refreshable_for(claim.id).filter(|_| client.link.profile.has_refresh);
-        let result = apply_claim(client, view, claim, allowance);
+        let (result, effect) = apply_claim(client, view, claim, allowance);
+        let Some(lifetime) = lifetime.filter(|_| effect == Effect::Wait) else { return (result, effect) };
         // A refresh keeps the entry's lifetime. Another allowance is worth one attempt at a write.
         let wanted = view.lifetime_of(claim.id);
-        let is_enough = lifetime.is_some_and(|it| is_retry || (wanted..=wanted * 2).contains(&it));
-        (view.only_refreshes, is_retry) = ((view.is_waiting && is_enough).then_some(claim.id), true);
-        result
+        let is_enough =
+            (wanted..=wanted * 2).contains(&lifetime) || std::mem::replace(&mut has_tried_write, true);
+        (result, if is_enough { Effect::Refresh(claim.id) } else { effect })
     };
     finish_claim(change(client, &claim.name, Op::Claim, apply).await)
 }
@@ -152,7 +169,7 @@ fn apply_claim<B: Backend>(
     view: &mut View,
     claim: &Claim,
     allowance: Duration,
-) -> (Result<ClaimStatus>, bool) {
+) -> (Result<ClaimStatus>, Effect) {
     let is_held = view.queue.members.iter().any(|entry| entry.id == claim.id && entry.held.is_some());
     let state = match client.link.profile.timing {
         Timing::StoreClock => {
@@ -166,7 +183,7 @@ fn apply_claim<B: Backend>(
     };
     let mut state = match state {
         Ok(state) => state,
-        Err(rejection) => return (Err(rejection.into_error(&client.label, claim)), false),
+        Err(rejection) => return (Err(rejection.into_error(&client.label, claim)), Effect::Update),
     };
     match (&mut state, view.stale_for) {
         (State::Waiting { .. }, Some(left)) => state = State::Stale { left },
@@ -179,11 +196,14 @@ fn apply_claim<B: Backend>(
         (State::Granted(_), _) => (view.stale_for, view.certain_for) = (None, None),
         _ => {}
     }
-    view.is_waiting = matches!(state, State::Waiting { .. } | State::Closed(_));
-    // A write shows that a repeated grant is durable.
-    let is_repeat = is_held && matches!(state, State::Granted(_));
+    let effect = match state {
+        State::Waiting { .. } | State::Closed(_) => Effect::Wait,
+        // A write shows that a repeated grant is durable.
+        State::Granted(_) if is_held => Effect::Force,
+        _ => Effect::Update,
+    };
     let cursor = watch::cursor(&view.queue, view.queue.watch(claim.id, &state), view.at.boot);
-    (Ok(ClaimStatus { state, cursor, server_time: view.server_time() }), is_repeat)
+    (Ok(ClaimStatus { state, cursor, server_time: view.server_time() }), effect)
 }
 
 /// Renews the holder's lease, because other clients may have watched it for an unknown time. Returns its TTL.
@@ -206,8 +226,9 @@ fn finish_claim(result: Result<(Result<ClaimStatus>, Receipt)>) -> Result<ClaimS
 pub(crate) async fn renew<B: Backend>(client: &Client<B>, batch: &[Renew]) -> Vec<Result<Renewal>> {
     let requests: Vec<_> = batch.iter().map(|renew| (&renew.claim.name, renew)).collect();
     let results = std::sync::Mutex::new(BTreeMap::new());
-    let apply =
-        |view: &mut View, renew: &&Renew| (view.queue.renew(view.at, renew.claim.id, &renew.tenure), false);
+    let apply = |view: &mut View, renew: &&Renew| {
+        (view.queue.renew(view.at, renew.claim.id, &renew.tenure), Effect::Update)
+    };
     let finish = |(renewal, Receipt { server_time, shortfall })| match renewal {
         Renewal::Kept { ttl, .. } => Renewal::Kept { ttl: ttl.saturating_sub(shortfall), server_time },
         Renewal::Lost => Renewal::Lost,
@@ -227,8 +248,8 @@ pub(crate) async fn release<B: Backend>(
     // The write makes any claim fail that is still in flight.
     let apply = |view: &mut View| {
         let release = view.queue.release(view.at.boot, id, mode.clone());
-        view.is_waiting = matches!(release, Release::Withdrawn);
-        (release, true)
+        let effect = if matches!(release, Release::Withdrawn) { Effect::Withdraw } else { Effect::Force };
+        (release, effect)
     };
     Ok(change(client, name, Op::Release, apply).await?.0)
 }
@@ -244,7 +265,7 @@ pub(crate) async fn release_settled<B: Backend>(
         let tombstones = std::mem::take(&mut view.queue.tombstones);
         let release = view.queue.release(view.at.boot, *id, ReleaseMode::Open);
         view.queue.tombstones = tombstones;
-        (release, false)
+        (release, Effect::Update)
     };
     let on_result =
         |index, result: Result<(Release, Receipt)>| on_result(index, result.map(|(release, _)| release));
@@ -256,5 +277,5 @@ pub(crate) async fn end_cooldown<B: Backend>(
     name: &LockName,
     by: &Owner,
 ) -> Result<bool> {
-    Ok(change(client, name, Op::Release, |view| (view.queue.end_cooldown(by), false)).await?.0)
+    Ok(change(client, name, Op::Release, |view| (view.queue.end_cooldown(by), Effect::Update)).await?.0)
 }

@@ -61,6 +61,10 @@ impl<V> Loaded<V> {
     pub(crate) fn text(&self) -> &str {
         self.document.as_ref().map_or("", |document| &document.text)
     }
+
+    pub(crate) fn refreshed(&self) -> &[(String, ServerTime)] {
+        self.document.as_ref().map_or(&[], |document| &document.refreshed)
+    }
 }
 
 /// What to do with a loaded document. A result stands once a write has succeeded, or a current read has confirmed it.

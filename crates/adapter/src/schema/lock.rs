@@ -1,6 +1,6 @@
 //! The document of a lock: its queue and its token counter.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use leasehold_core::store_support::hex_id;
@@ -119,8 +119,11 @@ impl Lock {
         }
     }
 
-    pub(crate) fn has_waiter(&self, id: &str) -> bool {
-        self.claims.iter().any(|claim| claim.id == id && claim.grant.is_none())
+    /// Returns the refreshed ids that are not waiting any more.
+    pub(crate) fn departed(&self, refreshed: &[(String, ServerTime)]) -> Vec<String> {
+        let waiters: HashSet<_> =
+            self.claims.iter().filter(|claim| claim.grant.is_none()).map(|claim| &claim.id).collect();
+        refreshed.iter().map(|(id, _)| id).filter(|id| !waiters.contains(id)).cloned().collect()
     }
 
     /// Forgets the expired tombstones, which are not worth a write.

@@ -32,13 +32,8 @@ pub(crate) struct View {
     pub(crate) stale_for: Option<Duration>,
     /// How long the holder's lease is certain to last, if this client can tell.
     pub(crate) certain_for: Option<Duration>,
-    /// Whether the change only adds, refreshes or removes a waiter.
-    pub(crate) is_waiting: bool,
-    /// The waiter whose entry the change only refreshes.
-    pub(crate) only_refreshes: Option<ClaimId>,
     /// Whether the store's clock has stepped back since the last write.
     is_rewound: bool,
-    refreshed: Vec<String>,
     timing: Timing,
     stored: Lock,
     foreign: Option<ClaimId>,
@@ -55,8 +50,7 @@ impl View {
         stored.forget_expired(now);
         // The store may have read its clock before a write that it then returned.
         let limit = now.after(loaded.received.since(loaded.sent)).after(CLOCK_TOLERANCE);
-        let refreshed = loaded.document.as_ref().map_or(&[][..], |document| &document.refreshed);
-        stored.refresh(refreshed, limit);
+        stored.refresh(loaded.refreshed(), limit);
         let (mut queue, counter) = stored.to_queue()?;
         let is_rewound = written > limit;
         queue.rewind(&mut written, limit);
@@ -69,10 +63,7 @@ impl View {
             written,
             stale_for: None,
             certain_for: None,
-            is_waiting: false,
-            only_refreshes: None,
             is_rewound,
-            refreshed: refreshed.iter().map(|(waiter, _)| waiter.clone()).collect(),
             timing,
             stored,
             foreign: None,
@@ -169,7 +160,7 @@ impl View {
     }
 
     /// Returns the write that stores the queue, unless nothing has changed and `is_forced` is not set.
-    pub(crate) fn to_write(&self, is_forced: bool) -> Option<Write> {
+    pub(crate) fn to_write(&self, is_forced: bool, refreshed: &[(String, ServerTime)]) -> Option<Write> {
         let mut queue = self.queue.clone();
         let foreign = queue.members.pop_if(|entry| Some(entry.id) == self.foreign);
         queue.version =
@@ -208,7 +199,7 @@ impl View {
             holder: holder.unwrap_or(Holder::Nobody),
             wakes,
             is_active,
-            departed: self.refreshed.iter().filter(|waiter| !lock.has_waiter(waiter)).cloned().collect(),
+            departed: lock.departed(refreshed),
         })
     }
 
