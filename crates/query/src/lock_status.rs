@@ -74,6 +74,8 @@ struct HolderStatus {
     ttl_ms: Option<u64>,
     /// The time left on the lease. Null if it never expires.
     left_ms: Option<u64>,
+    /// Whether more than half of the TTL has passed without a renewal.
+    late: bool,
     /// The number of renewals, if the store counts them.
     renewals: Option<u32>,
     /// When `--at-most` stops the command. Null without that limit, and in the command's first second.
@@ -193,6 +195,7 @@ impl HolderStatus {
             expires_at: now.plus(entry.left).filter(|_| expires),
             ttl_ms: (expires && ours).then(|| millis(entry.ttl)),
             left_ms: expires.then(|| millis(entry.left)),
+            late: entry.is_late(),
             renewals: ours.then_some(entry.renewals),
             at_most_at: Deadline::AtMost.left(&ledger_state.deadlines, entry).and_then(|left| now.plus(left)),
             leftovers: leftovers::of(&ledger_state.deadlines, &owner.id()).map(Into::into),

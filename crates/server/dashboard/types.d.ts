@@ -14,6 +14,7 @@ interface Holder {
   expires_at: Time | null;
   ttl_ms: number | null;
   left_ms: number | null;
+  late: boolean;
   renewals: number | null;
 }
 

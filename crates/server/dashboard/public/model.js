@@ -165,11 +165,8 @@ export const lastRun = (lock) => lock.recent.find((run) => run.outcome !== "runn
 /** @param {{outcome: string} | undefined} run */
 export const isFailure = (run) => ["failed", "at_most", "lost", "not_started"].includes(run?.outcome ?? "");
 
-/**
- * Whether more than half of the lease had passed without a renewal.
- * @param {Holder} holder
- */
-export const isLate = ({ left_ms, ttl_ms }) => left_ms !== null && ttl_ms !== null && left_ms < ttl_ms / 2;
+/** @param {Holder} holder */
+export const isLate = (holder) => holder.late;
 
 /**
  * Returns the time left on a lease, or null if it never expires. A lease that was on time is not counted down past

@@ -24,6 +24,7 @@ const HOLDER_KEYS: &[&str] = &[
     "expires_at",
     "host",
     "id",
+    "late",
     "left_ms",
     "leftovers",
     "note",
