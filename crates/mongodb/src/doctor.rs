@@ -1,10 +1,13 @@
-//! Health checks: the members of the replica set, and TLS.
+//! Health checks: the user's permissions, the members of the replica set, and TLS.
 
 use leasehold_adapter::Result;
 use leasehold_core::{Check, Code};
-use mongodb::bson::doc;
+use mongodb::bson::{Bson, Document, doc};
 
 use crate::conn::Server;
+use crate::error::grant_help;
+
+const REQUIRED: [&str; 4] = ["find", "insert", "update", "remove"];
 
 pub(crate) async fn describe(server: &Server) -> Result<String> {
     let build = server.client.database("admin").run_command(doc! {"buildInfo": 1}).await;
@@ -19,7 +22,42 @@ pub(crate) async fn describe(server: &Server) -> Result<String> {
     Ok(format!("MongoDB {}, {topology}, TLS {tls}, {user}", build.get_str("version").unwrap_or("?")))
 }
 
-pub(crate) fn checkup(server: &Server) -> Vec<Check> {
+/// Checks the actions on the collection, unless the server does not list the user's privileges.
+async fn rights(server: &Server) -> Option<Check> {
+    let command = doc! {"connectionStatus": 1, "showPrivileges": true};
+    let status = server.client.database("admin").run_command(command).await.ok()?;
+    let privileges = status.get_document("authInfo").ok()?.get_array("authenticatedUserPrivileges").ok()?;
+    let namespace = server.collection.namespace();
+    let covers = |resource: &Document| {
+        let has = |field, name: &str| resource.get_str(field).is_ok_and(|it| it.is_empty() || it == name);
+        resource.contains_key("anyResource") || has("db", &namespace.db) && has("collection", &namespace.coll)
+    };
+    let granted: Vec<_> = (privileges.iter().filter_map(Bson::as_document))
+        .filter(|privilege| privilege.get_document("resource").is_ok_and(covers))
+        .flat_map(|privilege| privilege.get_array("actions").into_iter().flatten().filter_map(Bson::as_str))
+        .collect();
+    // A server without access control lists none, and allows everything.
+    if granted.is_empty() {
+        return None;
+    }
+    let lacks = |action: &str| !granted.contains(&action) && !granted.contains(&"anyAction");
+    let (missing, fix) =
+        (REQUIRED.into_iter().filter(|it| lacks(it)).collect::<Vec<_>>(), grant_help(&namespace.db));
+    let effects = [
+        (lacks("changeStream") && server.is_replicated(), "without changeStream, waiters poll"),
+        (lacks("createIndex"), "without createIndex, a listing also reads the idle locks"),
+    ];
+    let effects: Vec<_> = effects.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect();
+    Some(if !missing.is_empty() {
+        Check::failed("rights", Code::RIGHTS, format!("missing on {namespace}: {}", missing.join(", ")), fix)
+    } else if !effects.is_empty() {
+        Check::warning("rights", Code::RIGHTS, effects.join("; "), fix)
+    } else {
+        Check::ok("rights", format!("all that is needed on {namespace}"))
+    })
+}
+
+pub(crate) async fn checkup(server: &Server) -> Vec<Check> {
     const NAME: &str = "members";
     let count = |field| server.hello.get_array(field).map_or(0, Vec::len);
     let (members, arbiters) = (count("hosts") + count("passives"), count("arbiters"));
@@ -47,5 +85,5 @@ pub(crate) fn checkup(server: &Server) -> Vec<Check> {
         ),
         None => Check::ok("cleartext", "no TLS; a SCRAM login does not send the password"),
     };
-    vec![members, tls]
+    rights(server).await.into_iter().chain([members, tls]).collect()
 }

@@ -25,6 +25,12 @@ pub(crate) fn is_duplicate(error: &Error) -> bool {
     code_and_message(error).is_some_and(|(code, _)| code == DUPLICATE_KEY)
 }
 
+pub(crate) fn grant_help(database: &str) -> String {
+    format!(
+        r#"log in as a user with this role: db.grantRolesToUser("USER", [{{role: "readWrite", db: "{database}"}}])"#
+    )
+}
+
 pub(crate) fn classify(error: &Error, database: &str) -> Failure {
     // Some messages quote the whole command, or describe every server.
     let short = |text: &str| {
@@ -46,9 +52,7 @@ pub(crate) fn classify(error: &Error, database: &str) -> Failure {
                 .help("log in: mongodb://USER@host/database?password_file=/path")
         }
         (_, Some((code, message))) if code == UNAUTHORIZED || message.contains("not allowed to do action") => {
-            Failure::new(StoreErrorKind::Denied, short(message)).code(Code::RIGHTS).help(format!(
-                r#"log in as a user with this role: db.grantRolesToUser("USER", [{{role: "readWrite", db: "{database}"}}])"#
-            ))
+            Failure::new(StoreErrorKind::Denied, short(message)).code(Code::RIGHTS).help(grant_help(database))
         }
         (ErrorKind::Authentication { .. }, _) if !is_interrupted(error) => {
             Failure::new(StoreErrorKind::Denied, "the server has refused the login").help(

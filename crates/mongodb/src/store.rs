@@ -214,7 +214,7 @@ impl Connection for Server {
     }
 
     async fn checkup(&self) -> Result<Vec<Check>> {
-        Ok(doctor::checkup(self))
+        Ok(doctor::checkup(self).await)
     }
 
     async fn close(&self) {

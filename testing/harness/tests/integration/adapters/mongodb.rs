@@ -43,6 +43,24 @@ fn a_standalone_server_works_with_tls_and_errors_name_their_fix() {
     assert!(code != 0 && output.contains("another program's document"), "{output}");
 }
 
+#[test]
+fn a_minimal_role_works_and_doctor_names_what_it_lacks() {
+    let Some(set) = or_skip(MongoDb::one_member()) else { return };
+    let user_with = |name: &str, actions: &[&str]| {
+        let privilege = doc! {"resource": {"db": DATABASE, "collection": "leasehold"}, "actions": actions};
+        set.admin(DATABASE, doc! {"createRole": name, "privileges": [privilege], "roles": []}).unwrap();
+        set.add_user(name, "secret", name).unwrap();
+        Host::new(set.url_as(&format!("{name}:secret"), set.servers[0].address()))
+    };
+    let minimal = user_with("minimal", &["find", "insert", "update", "remove"]);
+    minimal.expect("leasehold run a --once daily -- echo ran", 0, &["ran"]);
+    minimal.expect("leasehold list", 0, &[]);
+    minimal.expect("leasehold doctor", 0, &["without changeStream", "without createIndex", "readWrite"]);
+    let (code, output) = user_with("keeper", &["find", "insert", "update"]).run("leasehold doctor");
+    assert!(code != 0 && output.contains("missing on leasehold.leasehold: remove"), "{output}");
+    Host::new(set.url()).expect("leasehold doctor", 0, &["all that is needed"]);
+}
+
 #[tokio::test]
 async fn a_listing_has_every_page_and_waiters_use_a_change_stream() {
     let Some(set) = or_skip(MongoDb::one_member()) else { return };
