@@ -59,15 +59,24 @@ fn script_flush_and_client_kill_are_harmless() {
     assert_eq!(code(output.status), 0, "{output:?}");
 }
 
-/// Simulates a firewall that has lost its connection state.
+/// The engine cancels the renewal of 4 s at 7 s, before the store's own timeout. SIGTERM is due at 8.8 s.
 #[test]
 fn check_12_silent_connection_is_replaced() {
+    survives_a_silent_connection("10s", "3s");
+}
+
+/// The renewal of 4 s times out at 6 s. SIGTERM is due at 7.8 s.
+#[test]
+fn silent_connection_is_replaced_after_one_timeout() {
+    survives_a_silent_connection("2s", "4s");
+}
+
+/// Simulates a firewall that has lost its connection state. The lease has no time to wait for a second response.
+fn survives_a_silent_connection(timeout: &str, grace: &str) {
     let Some(env) = TestEnv::redis() else { return };
     let (network, url) = network(&env);
-    // The renewal at 4 s times out after 2 s, and the retry soon after 6 s succeeds. SIGTERM is due at 7.8 s,
-    // so there is no time to wait for a second response.
-    let url = format!("{url}?timeout=2s");
-    let flags = ["-s", &url, "--ttl", "12s", "--grace", "4s"];
+    let url = format!("{url}?timeout={timeout}");
+    let flags = ["-s", &url, "--ttl", "12s", "--grace", grace];
     let holder = env.start(&flags, UNTIL_DONE);
     env.wait_for_renewal("demo");
     network.set(Mode::FreezeOld);

@@ -70,10 +70,11 @@ async fn unknown_outcome_is_not_resent() {
     let before = calls();
     cluster.servers[node].signal(Signal::STOP).unwrap();
     let error = store.release(&claim.name, claim.id, ReleaseMode::Open).await.unwrap_err();
-    assert!(error.outcome_unknown(), "{error:?}");
+    // A second attempt would fail to connect, and report that nothing was sent.
+    assert!(error.outcome_unknown(), "a release with an unknown outcome must not be resent: {error:?}");
     assert!(error.to_string().contains(&cluster.servers[node].address().to_string()), "{error}");
     cluster.servers[node].signal(Signal::CONT).unwrap();
-    wait_until("it has done what it was output", async || calls() > before).await;
+    wait_until("the node has executed the release", async || calls() > before).await;
     // A resent request would have arrived by the time this later one succeeds.
     wait_until("the node responds again", async || store.inspect(&claim.name).await.is_ok()).await;
     // One release and one inspect.
