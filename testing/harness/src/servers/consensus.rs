@@ -1,11 +1,15 @@
 //! A common interface to etcd and ZooKeeper clusters, for injecting faults and checking for leaks.
 
 use std::io;
+use std::time::Duration;
 
 use super::etcd::{self, Etcd, Members};
 use super::net::Host;
 use super::zookeeper::{self, Ensemble, ZooKeeper};
 use super::{Server, StartError, until};
+
+/// The time for the sessions of killed clients to expire. The longest, for requests without a claim, lasts 32 s.
+pub const SESSION_EXPIRY: Duration = Duration::from_secs(36);
 
 /// The kind of cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

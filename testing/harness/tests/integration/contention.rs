@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold::Leasehold;
 use leasehold_conformance::direct::{claim, end, granted};
 use leasehold_core::{Claim, Clock, QueuePolicy, Store as _};
-use leasehold_harness::servers::consensus::{Consensus, ConsensusKind};
+use leasehold_harness::servers::consensus::{Consensus, ConsensusKind, SESSION_EXPIRY};
 use leasehold_harness::servers::database::Database;
 use leasehold_harness::servers::or_skip;
 use leasehold_harness::workloads::contention::{run_on, run_until_conclusive};
@@ -14,8 +14,6 @@ use leasehold_witness::contention::ContentionTest;
 
 /// The duration in TTLs.
 const DURATION_TTLS: u32 = 6;
-/// The time for the sessions of these clients to expire. The longest, for requests without a claim, lasts 12 s.
-const SESSION_EXPIRY: Duration = Duration::from_secs(16);
 
 #[tokio::test]
 async fn two_hundred_processes_on_sqlite_never_overlap_or_leak() {

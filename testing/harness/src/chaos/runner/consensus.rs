@@ -13,11 +13,8 @@ use super::catalog::{ConsensusFault, Fault};
 use super::environment::{Environment, FaultLog, FaultWindow, sleep_measured, victims};
 use crate::faults::proxy::{Mode, Proxy};
 use crate::servers::StartError;
-use crate::servers::consensus::{Consensus, ConsensusKind};
+use crate::servers::consensus::{Consensus, ConsensusKind, SESSION_EXPIRY};
 use leasehold_witness::Worker;
-
-/// The time for the sessions of these clients to expire. The longest, for requests without a claim, lasts 32 s.
-const SESSION_EXPIRY: Duration = Duration::from_secs(36);
 
 /// The environment of an etcd or ZooKeeper chaos test.
 #[derive(Debug)]
