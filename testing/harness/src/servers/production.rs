@@ -87,6 +87,11 @@ pub trait Redundant: Deployment {
     ///
     /// Fails if the store cannot fail that way, or does not recover.
     fn fail(&mut self, role: Role, failure: Failure) -> io::Result<()>;
+
+    /// Returns the TTL that outlasts this failure, according to the store's page.
+    fn ttl_for(&self, _role: Role, _failure: Failure) -> std::time::Duration {
+        leasehold::config::DEFAULT_TTL
+    }
 }
 
 /// A store whose servers limit their connections.

@@ -3,7 +3,9 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
 
+use leasehold::config::DEFAULT_TTL;
 use serde_json::json;
 
 use super::{Deployment, Failure, PASSWORD, Redundant, Role, addresses_of, fail_process};
@@ -84,6 +86,12 @@ impl Redundant for MongoDb {
     fn fail(&mut self, role: Role, failure: Failure) -> io::Result<()> {
         let member = (self.0.primary()? + usize::from(role == Role::Member)) % self.0.servers.len();
         fail_process(&mut self.0.servers[member], failure)?;
-        self.0.primary().map(drop)
+        // A new primary has no majority until the other member stops reading from a hung one, some 7 s later.
+        let write = doc! {"insert": "probe", "documents": [{}], "writeConcern": {"w": "majority"}};
+        self.0.admin(DATABASE, write).map(drop)
+    }
+
+    fn ttl_for(&self, role: Role, failure: Failure) -> Duration {
+        if role == Role::Leader && matches!(failure, Failure::Hung) { 2 * DEFAULT_TTL } else { DEFAULT_TTL }
     }
 }

@@ -81,10 +81,8 @@ pub(super) async fn connection_limit(deployment: &mut impl Limited) {
 
 async fn one_fails(deployment: &mut impl Redundant, role: Role, failure: Failure) {
     let access = Access::to(deployment);
-    let fleet = match role {
-        Role::Member => Fleet::start(&access).await.with_waiters().await,
-        Role::Leader => Fleet::start(&access).await,
-    };
+    let fleet = Fleet::with_ttl(&access, deployment.ttl_for(role, failure)).await;
+    let fleet = if role == Role::Member { fleet.with_waiters().await } else { fleet };
     deployment.fail(role, failure).unwrap();
     fleet.all_are_served().await;
 }

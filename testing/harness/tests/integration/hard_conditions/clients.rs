@@ -55,11 +55,16 @@ pub(super) async fn connect(url: &str) -> Leasehold {
     Leasehold::connect(url).await.unwrap()
 }
 
-/// Takes `count` free locks at once. Those that time out are taken again only if the machine was measurably starved.
 pub(super) async fn take(client: &Leasehold, prefix: &str, count: usize) -> Vec<Lease> {
+    take_for(client, prefix, count, DEFAULT_TTL).await
+}
+
+/// Takes `count` free locks at once. Those that time out are taken again only if the machine was measurably starved.
+async fn take_for(client: &Leasehold, prefix: &str, count: usize, ttl: Duration) -> Vec<Lease> {
     let (mut leases, mut rounds) = (Vec::new(), 0);
     loop {
-        let take = async |index| client.lock(format!("{prefix}-{rounds}-{index}")).try_acquire().await;
+        let take =
+            async |index| client.lock(format!("{prefix}-{rounds}-{index}")).ttl(ttl).try_acquire().await;
         let (starvation, mut errors) = (Starvation::watch(), Vec::new());
         for result in join_all((leases.len()..count).map(take)).await {
             match result {
@@ -99,13 +104,17 @@ struct Group {
 pub(super) struct Fleet(Vec<Group>);
 
 impl Fleet {
-    /// Starts a holder of 100 leases and a bystander for each URL.
     pub(super) async fn start(access: &Access) -> Self {
+        Self::with_ttl(access, DEFAULT_TTL).await
+    }
+
+    /// Starts a holder of 100 leases and a bystander for each URL.
+    pub(super) async fn with_ttl(access: &Access, ttl: Duration) -> Self {
         let mut groups = Vec::new();
         for (index, url) in access.urls.iter().enumerate() {
             let (holder, bystander) = (connect(url).await, connect(url).await);
             release(take(&bystander, &format!("before-{index}"), CALLERS).await).await;
-            let leases = take(&holder, &format!("held-{index}"), LEASES).await;
+            let leases = take_for(&holder, &format!("held-{index}"), LEASES, ttl).await;
             groups.push(Group { url: url.clone(), holder, leases, bystander, waiter: None });
         }
         Self(groups)
@@ -161,7 +170,9 @@ impl Fleet {
     pub(super) async fn carries_on(self) {
         let leases = self.0.iter().flat_map(|group| &group.leases);
         let losses = leases.map(|lease| Box::pin(async move { (lease.name(), lease.lost().await) }));
-        if let Ok(((name, lost), ..)) = tokio::time::timeout(DEFAULT_TTL, select_all(losses)).await {
+        if let Ok(((name, lost), ..)) =
+            tokio::time::timeout(self.0[0].leases[0].ttl(), select_all(losses)).await
+        {
             panic!("{name} was lost: {lost}");
         }
         for (index, Group { holder, leases, bystander, waiter, .. }) in self.0.into_iter().enumerate() {
