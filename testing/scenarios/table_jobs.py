@@ -1,9 +1,10 @@
 """The scenarios of jobs: skips, periods, pauses, history, the list of jobs and nesting."""
 
-from front_ends import CLI, FAILURE, HTTP, LIBRARIES, Call, Kind
+from front_ends import CLI, FAILURE, HTTP, LIBRARIES, Kind, Options
 from rows import MINUTE, PERIOD, SECOND, Differs, row
 from scene import Scene
 from support import until
+from typing_extensions import Unpack
 
 PLAIN = ("rust", *HTTP)
 """The front ends in which `only_one` is a plain try."""
@@ -19,7 +20,10 @@ def a_holder_skips_a_job(scene: Scene) -> object:
     return scene.run("job"), scene.run("once", period=PERIOD), scene.run("only_one")
 
 
-def behind_dead_waiter(scene: Scene, call: Call) -> str:
+def behind_dead_waiter(scene: Scene, kind: Kind, **options: Unpack[Options]) -> str:
+    # A login can take longer than the waiter's entry lasts.
+    options["connected"] = True
+    call = scene.prepare(kind, **options)
     scene.leave_dead_waiter()
     call.start()
     return call.outcome()
@@ -31,23 +35,22 @@ def behind_dead_waiter(scene: Scene, call: Call) -> str:
     needs="queue",
 )
 def a_dead_waiter_does_not_skip_only_one(scene: Scene) -> object:
-    return behind_dead_waiter(scene, scene.prepare("only_one"))
+    return behind_dead_waiter(scene, "only_one")
 
 
 @row("held", needs="queue")
 def a_dead_waiter_does_not_skip_a_job(scene: Scene) -> object:
-    return behind_dead_waiter(scene, scene.prepare("job"))
+    return behind_dead_waiter(scene, "job")
 
 
 @row("held", needs="queue")
 def a_dead_waiter_does_not_skip_a_periodic_job(scene: Scene) -> object:
-    return behind_dead_waiter(scene, scene.prepare("once", period=PERIOD))
+    return behind_dead_waiter(scene, "once", period=PERIOD)
 
 
 @row("busy", Differs(CLI, "held", "Scripts use `try` to skip work, so it follows the rule for jobs."), needs="queue")
 def a_plain_try_does_not_wait_for_a_dead_waiter(scene: Scene) -> object:
-    # A login can take longer than the waiter's entry lasts.
-    return behind_dead_waiter(scene, scene.prepare("try", connected=True))
+    return behind_dead_waiter(scene, "try")
 
 
 @row(("held", "held", "done"))
