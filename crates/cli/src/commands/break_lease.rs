@@ -21,7 +21,7 @@ use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::{Printer, print};
-use crate::sys::processes;
+use crate::sys::processes::{self, State};
 
 pub(crate) const BREAK_HELP: &str = "\
 A second job may start at once, while the first is still running. The first holder notices at its
@@ -242,15 +242,19 @@ impl Breaker<'_> {
         let Owner { host, user, pid, program, .. } = owner;
         let (ago, left) = (humanize(*renewed), humanize(*left));
         // Only a process of this host can be checked.
-        let exists = (*host == self.client.owner().host).then(|| processes::find(*pid).is_some());
-        let liveness = match exists {
+        let state = (*host == self.client.owner().host).then(|| processes::find(*pid).map(|it| it.state));
+        let liveness = match state {
+            _ if entry.has_expired() => format!("the lease has expired: it has not been renewed for {ago}"),
             _ if entry.is_late() => {
                 format!("the lease has not been renewed for {ago}; unless it is, it expires in {left}")
             }
-            Some(false) => format!(
+            Some(Some(State::Stopped)) => {
+                format!("process {pid} is stopped; unless it is renewed, the lease expires in {left}")
+            }
+            Some(None) => format!(
                 "no process {pid} is visible on this host; unless it is renewed, the lease expires in {left}"
             ),
-            Some(true) => {
+            Some(Some(_)) => {
                 format!(
                     "the holder is ALIVE: renewed {ago} ago. Breaking lets a second job start within seconds."
                 )

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::test_env::{BINARY, Running, TestEnv, code, spawn_in_terminal, stderr, stdout, timed, wait_until};
+use crate::test_env::{
+    BINARY, Running, TestEnv, code, signal, spawn_in_terminal, stderr, stdout, timed, wait_until,
+};
 
 fn token(env: &TestEnv) -> u64 {
     env.status("demo")["token"].as_u64().unwrap()
@@ -112,6 +114,10 @@ fn prompts_for_the_name_at_a_terminal() {
     ] {
         assert!(text.contains(part), "{part} is missing in {text}");
     }
+    signal(holder.pid(), "STOP");
+    let text = stdout(&confirm("demi\n"));
+    signal(holder.pid(), "CONT");
+    assert!(text.contains(&format!("process {} is stopped; ", holder.pid())), "{text}");
     assert!(holder.is_running() && !env.is_free("demo"));
     let output = confirm("demo\n");
     assert_eq!(code(output.status), 0, "{}", stdout(&output));
