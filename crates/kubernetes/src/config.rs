@@ -65,6 +65,10 @@ impl Settings {
         let options = KubeConfigOptions { context: self.context.clone(), ..KubeConfigOptions::default() };
         let config = async { Config::from_custom_kubeconfig(files?, &options).await };
         config.await.map_err(|error| {
+            if let (KubeconfigError::LoadContext(_), Some(context)) = (&error, &self.context) {
+                let failure = unusable(format!("the kubeconfig has no context {context:?}")).code(Code::URL);
+                return failure.help("choose one of: kubectl config get-contexts");
+            }
             // The parser's message quotes the file, which has credentials.
             let reason = match error {
                 KubeconfigError::Parse(_) => "it is not valid YAML of a kubeconfig".to_owned(),
@@ -78,7 +82,7 @@ impl Settings {
 }
 
 fn unusable(message: String) -> Failure {
-    Failure::new(StoreErrorKind::Denied, message).code(Code::CONFIG)
+    Failure::new(StoreErrorKind::Denied, message)
 }
 
 /// Returns whether `text` is a part of an object's name, between two dots.

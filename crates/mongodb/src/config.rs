@@ -52,7 +52,11 @@ impl Settings {
         let StoreUrl { scheme, user, password: _, hosts, path, options } = url;
         let hosts = match scheme {
             Scheme::Mongodb => url.each_once(DEFAULT_PORT, "server", "list each server once")?,
-            Scheme::MongodbSrv => hosts.clone(),
+            Scheme::MongodbSrv if matches!(hosts[..], [Endpoint { port: None, .. }]) => hosts.clone(),
+            Scheme::MongodbSrv => {
+                let message = "a mongodb+srv URL has one host name and no port";
+                return Err(UrlError::new(message, "mongodb+srv://user@cluster.example.com/database"));
+            }
             _ => return Err(UrlError::new(format!("{url} is not a MongoDB URL"), "mongodb://host/database")),
         };
         let base = hosts.iter().map(Endpoint::to_string).collect::<Vec<_>>().join(",");
@@ -182,6 +186,7 @@ mod tests {
             "mongodb://me:hunter2@a?ca=/no/such/file",
             "mongodb://me:hunter2@a?tls=true&TLS=true",
             "mongodb+srv://me:hunter2@a.b.c,d.e.f",
+            "mongodb+srv://me:hunter2@a.b.c:27017",
         ] {
             let error = parse(bad).unwrap_err();
             assert!(!error.help().is_empty() && !format!("{error:?}").contains("hunter2"), "{bad}: {error}");

@@ -66,7 +66,12 @@ pub(crate) fn classify(error: &Error, database: &str) -> Failure {
             Failure::new(StoreErrorKind::Protocol, short(message)).help("use MongoDB 4.4 or later")
         }
         (ErrorKind::ServerSelection { message, .. }, _) => unreachable(&short(&reasons(message))),
-        (ErrorKind::DnsResolve { message, .. }, _) => unavailable(short(message)).help("check the host name in the URL"),
+        (ErrorKind::DnsResolve { message, .. }, _) => {
+            // The resolver's message for an unknown name is a dump of its query.
+            let is_unknown = message.contains("no records found");
+            unavailable(if is_unknown { "DNS has no SRV record for the URL's host".to_owned() } else { short(message) })
+                .help("check the host name in the URL, and the DNS server")
+        }
         (_, Some((_, message))) => unavailable(short(message)).unknown(),
         (other, None) => unavailable(short(&other.to_string())).unknown(),
     }
@@ -81,8 +86,12 @@ pub(crate) fn unreachable(reason: &str) -> Failure {
         )
         .help("name its CA with tlsCAFile=PATH, and use a host name that the certificate has");
     }
-    Failure::new(StoreErrorKind::Unavailable, format!("no primary is reachable: {reason}"))
-        .help("check the servers, and that tls= matches them; a replica set must be reachable under the names in rs.conf()")
+    let help = if reason.contains("failed to lookup address") {
+        "check the host name: it comes from the URL, its SRV records or rs.conf()"
+    } else {
+        "check the servers, and that tls= matches them; a replica set must be reachable under the names in rs.conf()"
+    };
+    Failure::new(StoreErrorKind::Unavailable, format!("no primary is reachable: {reason}")).help(help)
 }
 
 /// Returns whether a login has failed for another reason than its credentials, such as a lost connection or a shutdown.

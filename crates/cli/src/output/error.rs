@@ -133,6 +133,8 @@ impl From<&Error> for Failure {
             Error::Lost(_) => exit::LOST,
             Error::Store(store) => match store.kind {
                 StoreErrorKind::Unavailable | StoreErrorKind::Full => exit::UNAVAILABLE,
+                // Some mistakes in a URL show only when the client connects.
+                StoreErrorKind::Denied if store.code == Code::URL => exit::CONFIG,
                 StoreErrorKind::Denied => exit::NOPERM,
                 StoreErrorKind::Protocol => exit::PROTOCOL,
                 _ => exit::BUG,

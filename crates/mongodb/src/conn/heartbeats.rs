@@ -42,7 +42,7 @@ impl Heartbeats {
                     (event.server_address, judge(&event.reply, set.as_deref()))
                 }
                 SdamEvent::ServerHeartbeatFailed(event) => {
-                    let reason = event.failure.kind.to_string();
+                    let reason = format!("{}: {}", event.server_address, event.failure.kind);
                     let (failure, is_outage) =
                         (error::unreachable(&reason), !reason.contains(error::UNTRUSTED));
                     (event.server_address, Seen::Unusable { failure, is_outage })

@@ -24,7 +24,7 @@ fn a_standalone_server_works_with_tls_and_errors_name_their_fix() {
     // None of these is an outage.
     let in_outage = "leasehold run a --store-down run -- true";
     Host::new(format!("{by_name}&tls=true&timeout=30s")).expect(in_outage, 77, &["not trusted", "tlsCAFile"]);
-    Host::new(format!("{by_name}&replicaSet=other")).expect(in_outage, 77, &["remove replicaSet="]);
+    Host::new(format!("{by_name}&replicaSet=other")).expect(in_outage, 78, &["remove replicaSet="]);
     let output = Host::new(server.url_as("locks:hunter2", address)).expect(
         run,
         77,
@@ -32,7 +32,7 @@ fn a_standalone_server_works_with_tls_and_errors_name_their_fix() {
     );
     assert!(!output.contains("hunter2"));
     let other_case = format!("mongodb://root:root-secret@{address}/LEASEHOLD?authSource=admin");
-    Host::new(other_case).expect(in_outage, 77, &["different case", "correct the URL"]);
+    Host::new(other_case).expect(in_outage, 78, &["different case", "correct the URL"]);
     server.add_user("reader", "secret", "read").unwrap();
     Host::new(server.url_as("reader:secret", address)).expect(run, 77, &["not authorized", "readWrite"]);
     Host::new(format!("mongodb://{address}")).expect(run, 77, &["requires authentication", "log in"]);
