@@ -30,7 +30,7 @@ use crate::engine::state::caller::poll_as_thread;
 pub use crate::engine::thread::descriptors::Epoch;
 pub use crate::engine::thread::exit::flush_before_exit;
 use crate::lease::Lease;
-pub use crate::lease::admin::{Broken, break_lease};
+pub use crate::lease::admin::{Broken, break_lease, remove_expired};
 use crate::primitives::election::Election;
 use crate::primitives::election::term::Term;
 use crate::primitives::multi::LockAll;
@@ -50,6 +50,11 @@ pub async fn create_schema(url: &leasehold_core::StoreUrl) -> Result<()> {
 /// Returns a second handle to a lease, which does not release it when it is dropped.
 pub fn view(lease: &Lease) -> Lease {
     lease.view()
+}
+
+/// Fails as an acquire would if the store does not support this lock, without making a request.
+pub fn check_supported(client: &Leasehold, lock: &Lock, no_wait: bool) -> Result<()> {
+    client.capabilities().check(&client.client.shared.claims.new_claim(&lock.options(no_wait)?)?)
 }
 
 /// Applies the rules for a job. A try is refused only for a confirmed holder or a cooldown. Any wait outlasts a server

@@ -182,6 +182,11 @@ impl HolderStatus {
     fn new(entry: &Entry, ledger_state: &LedgerState, now: Now) -> Self {
         let (expires, ours) = (!entry.never_ends(), !view::is_foreign(entry));
         let owner = &entry.owner;
+        let expires_at = if entry.has_expired() {
+            now.minus(entry.renewed.saturating_sub(entry.ttl))
+        } else {
+            now.plus(entry.left)
+        };
         Self {
             id: owner.id(),
             host: owner.host.clone(),
@@ -192,7 +197,7 @@ impl HolderStatus {
             note: entry.note.text().map(str::to_owned),
             acquired_at: now.minus(entry.age).filter(|_| ours),
             renewed_at: now.minus(entry.renewed).filter(|_| ours),
-            expires_at: now.plus(entry.left).filter(|_| expires),
+            expires_at: expires_at.filter(|_| expires),
             ttl_ms: (expires && ours).then(|| millis(entry.ttl)),
             left_ms: expires.then(|| millis(entry.left)),
             late: entry.is_late(),

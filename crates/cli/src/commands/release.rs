@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use clap::Args;
-use leasehold::Error;
+use leasehold::{Error, bindings};
 use leasehold_query::format::humanize;
 
 use crate::context::connect;
@@ -36,6 +36,11 @@ pub(crate) async fn release(args: ReleaseArgs, global: &Global, printer: Printer
                 Error::Lost(_) => script_lease.failure(&error),
                 error => connect::failure(&error, &effect, false),
             })
+        }
+        Err(failure) if failure.exit == exit::LOST => {
+            // The loss is what the script has to know, even if this fails.
+            drop(bindings::remove_expired(&client, script_lease.name.as_str(), script_lease.token).await);
+            Err(failure)
         }
         Err(failure) => Err(failure),
     };

@@ -53,6 +53,17 @@ pub async fn break_lease(
     Ok(Some(Broken { holder, recorded }))
 }
 
+/// Removes the lease with `token` if it has expired, for its holder. Kubernetes would keep it, and delay the next holder.
+pub async fn remove_expired(client: &Leasehold, name: &str, token: Token) -> Result<()> {
+    let snapshot = client.inspect(name).await?;
+    let entry = snapshot.holders.iter().find(|holder| holder.token == Some(token) && holder.has_expired());
+    let Some(entry) = entry else { return Ok(()) };
+    match client.client.release_by_id(snapshot.name.clone(), entry.id, entry.ttl, ReleaseMode::Open).await {
+        Err(Error::Lost(_)) => Ok(()),
+        released => released,
+    }
+}
+
 impl Leasehold {
     /// Forcibly ends the lease on `name` that has `token`. Returns its holder, or `None` if there is no such
     /// lease.

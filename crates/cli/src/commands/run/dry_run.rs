@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::config::{Config, OnBusy, OnPaused, exact};
-use leasehold::{BootTime, Busy, Clock, Leasehold, LockMode, Result, Unsupported};
+use leasehold::{BootTime, Busy, Clock, Leasehold, LockMode, Result};
 use leasehold_query::advice::{self, Advice};
 use leasehold_query::format::{self, host_of, humanize, sanitize};
 use leasehold_query::json::{self, V1, Version};
@@ -17,6 +17,7 @@ use crate::context::connect::{self, Source};
 use crate::output::error::format_rows;
 use crate::output::printer::{Printer, print};
 use crate::process::deadlines::StopDeadlines;
+use crate::runner::acquire::request::LockRequest;
 use crate::runner::plan::{Plan, lock_mode};
 
 /// The library's margin for clock drift.
@@ -68,12 +69,7 @@ async fn show(client: &Leasehold, source: &Source, plan: &Plan, printer: Printer
         free &= lock_mode::fits(plan.mode, &client.inspect(name).await?);
     }
     let would = predict(plan, &ledger_state, free);
-    let allowed = &client.capabilities().ttl;
-    if !allowed.contains(&plan.ttl) {
-        let (ttl, min, max) = (exact(plan.ttl), exact(*allowed.start()), exact(*allowed.end()));
-        let error = Unsupported::new(format!("a TTL of {ttl}: expected {min} to {max}"));
-        return Err(error.help("choose a TTL within that range").into());
-    }
+    LockRequest::of(plan).check_supported(client, plan.wait.is_none())?;
     if printer.json {
         print(&json::line(&DryRunOutput {
             v: V1,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::bindings::{all_for_job, for_job};
+use leasehold::bindings::{all_for_job, check_supported, for_job};
 use leasehold::config::{StoreDown, Wait};
 use leasehold::{Leasehold, Lock, LockAll, LockMode, LockName, Note, Result};
 use leasehold_query::reservation;
@@ -37,6 +37,11 @@ impl<'a> LockRequest<'a> {
     pub(crate) fn prepare(&self, client: &Leasehold) -> Result<PreparedLocks> {
         let names = std::iter::once(self.name).chain(self.also).cloned().collect();
         Ok(PreparedLocks { locks: self.locks(client)?, client: client.clone(), names })
+    }
+
+    /// Fails if the store does not support the locks' mode, TTL or queueing.
+    pub(crate) fn check_supported(&self, client: &Leasehold, no_wait: bool) -> Result<()> {
+        check_supported(client, &self.lock(client), no_wait)
     }
 
     fn locks(&self, client: &Leasehold) -> Result<Locks> {

@@ -37,6 +37,7 @@ async fn a_job_runs_after_a_crash_and_a_try_remembers() {
         ["run a -- echo ran", "run b --wait 1s -- echo ran", "run c --once daily -- echo ran", "acquire d"];
     std::thread::scope(|scope| {
         scope.spawn(|| crash(&host, "plain"));
+        scope.spawn(|| crash(&host, "slow"));
         for line in lines {
             let host = &host;
             scope.spawn(move || {
@@ -45,7 +46,10 @@ async fn a_job_runs_after_a_crash_and_a_try_remembers() {
                 host.expect(
                     &format!("leasehold {line}"),
                     0,
-                    &[if line.contains("echo") { "ran" } else { "waiting for d" }],
+                    &[
+                        if line.contains("echo") { "ran" } else { "waiting for d" },
+                        "a takeover takes one TTL (7s)",
+                    ],
                 );
                 assert!(
                     Clock::system().now().since(started) >= Duration::from_secs(7),
@@ -58,6 +62,13 @@ async fn a_job_runs_after_a_crash_and_a_try_remembers() {
     host.expect("leasehold status plain", 1, &["EXPIRED"]);
     host.expect("leasehold run plain --dry-run -- true", 0, &["after waiting up to one TTL"]);
     let status: Value = serde_json::from_str(&host.run("leasehold --json status plain").1).unwrap();
+    let seconds = |field: &str| status["holders"][0][field].as_str().unwrap()[17..23].parse::<f64>().unwrap();
+    let ttl = (seconds("expires_at") - seconds("renewed_at")).rem_euclid(60.0);
+    assert!((6.9..7.1).contains(&ttl), "{status}");
+    assert_eq!(status["holders"][0]["late"], true);
+    let slow: Value = serde_json::from_str(&host.run("leasehold --json status slow").1).unwrap();
+    host.expect(&format!("env LEASE_TOKEN={} leasehold release slow", slow["holders"][0]["token"]), 79, &[]);
+    assert_eq!(holder(&cluster, "slow"), "", "the next job would wait for a TTL");
     for command in ["check", "renew"] {
         host.expect(
             &format!("env LEASE_TOKEN={} leasehold {command} plain", status["holders"][0]["token"]),
@@ -177,7 +188,8 @@ async fn errors_name_their_fix_and_a_token_can_be_rotated() {
             .contains("missing on Leases: get, list, watch, create, update, delete")
     );
     as_user("absent", json!({"token": ADMIN})).expect(run, 77, &["kubectl create namespace absent"]);
-    for flag in ["--shared", "--slots 2", "--fair --wait 1s"] {
+    Host::new(format!("{}&context=absent", cluster.url())).expect(run, 78, &["no context \"absent\""]);
+    for flag in ["--shared", "--slots 2", "--fair --wait 1s", "--shared --dry-run", "--ttl 48h --dry-run"] {
         let (code, output) = Host::new(cluster.url()).run(&format!("leasehold run a {flag} -- true"));
         assert!(code != 0 && output.contains(&Code::UNSUPPORTED.to_string()), "{flag}: {output}");
     }
