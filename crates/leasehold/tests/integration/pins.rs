@@ -144,6 +144,7 @@ fn futures_are_send() {
     drop(send(client.find("x", token)));
     drop(send(client.break_lease("x", token)));
     drop(send(client.break_lease_with_cooldown("x", token, Duration::ZERO, "")));
+    drop(send(leasehold::bindings::remove_expired(&client, "x", token)));
     drop(send(client.end_cooldown("x", client.owner())));
     drop(send(client.liveness_fd()));
     drop(send(client.clone().close_within(second)));
