@@ -5,6 +5,7 @@
 
 mod claims;
 mod default_file;
+pub mod durations;
 mod failure;
 mod foreign;
 mod listings;

@@ -25,6 +25,7 @@ use crate::client::builder::Builder;
 pub use crate::client::login::Login;
 pub use crate::client::shared_read::SharedRead;
 pub use crate::engine::claim::is_unconfirmed;
+use crate::engine::ops::acquire;
 pub use crate::engine::shared::paths::Paths;
 use crate::engine::state::caller::poll_as_thread;
 pub use crate::engine::thread::descriptors::Epoch;
@@ -54,7 +55,8 @@ pub fn view(lease: &Lease) -> Lease {
 
 /// Fails as an acquire would if the store does not support this lock, without making a request.
 pub fn check_supported(client: &Leasehold, lock: &Lock, no_wait: bool) -> Result<()> {
-    client.capabilities().check(&client.client.shared.claims.new_claim(&lock.options(no_wait)?)?)
+    let claim = client.client.shared.claims.new_claim(&lock.options(no_wait)?)?;
+    acquire::check_supported(&claim, client.capabilities(), client.client.limiting_option())
 }
 
 /// Applies the rules for a job. A try is refused only for a confirmed holder or a cooldown. Any wait outlasts a server

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::queue::{duplicate_name_error, first_duplicate};
+use crate::store_support::durations::exact;
 use crate::{Claim, LockDelay, LockMode, QueuePolicy, Result, Unsupported};
 
 /// The strength of a store's fencing tokens.
@@ -155,8 +156,8 @@ impl Capabilities {
             return unsupported("a cooldown after an unclean exit");
         }
         if !ttl.contains(&claim.ttl) {
-            let (low, high) = (ttl.start(), ttl.end());
-            let what = format!("a TTL of {:?}: expected {low:?} to {high:?}", claim.ttl);
+            let [ttl, low, high] = [claim.ttl, *ttl.start(), *ttl.end()].map(exact);
+            let what = format!("a TTL of {ttl}: expected {low} to {high}");
             return Err(Unsupported::new(what).help("choose a TTL within that range").into());
         }
         Ok(())

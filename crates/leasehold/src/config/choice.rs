@@ -8,8 +8,9 @@ use leasehold_core::{Code, ConfigError, Reach};
 use serde::Deserialize;
 use serde::de::{self, Deserializer};
 
-use super::duration::{exact, parse_duration};
+use super::duration::parse_duration;
 use super::error::{invalid, one_line};
+use super::exact;
 
 macro_rules! choices {
     ($($(#[$doc:meta])+ $name:ident { $($(#[$word_doc:meta])+ $variant:ident = $word:literal),+ $(,)? })+) => { $(

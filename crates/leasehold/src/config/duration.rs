@@ -1,15 +1,14 @@
-//! Parses and formats durations such as `90s`, `1h30m` and `PT2M`.
+//! Parses durations such as `90s`, `1h30m` and `PT2M`.
 
 use std::time::Duration;
 
+use leasehold_core::store_support::durations::{UNITS, exact};
 use leasehold_core::{Code, ConfigError};
 use serde::Deserialize;
 use serde::de::{self, Deserializer, Visitor};
 
 use super::error::one_line;
 
-/// Units and their length in milliseconds. A duration uses each at most once, in this order.
-const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
 /// The units of the long spellings, and the words for each.
 const WORDS: [(&str, u64, &[&str]); 6] = [
     ("w", 604_800_000, &["wk", "wks", "week", "weeks"]),
@@ -154,22 +153,6 @@ fn parse_units(text: &str, units: &[(&str, u64)]) -> Option<Duration> {
         }
     }
     if text.is_empty() { None } else { Some(sum) }
-}
-
-/// Formats a duration to the millisecond, in the syntax of [`parse_duration`]: `1h30m`, `250ms`, `0`.
-#[must_use]
-pub fn exact(duration: Duration) -> String {
-    let mut rest = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    let mut text = String::new();
-    for (unit, millis) in UNITS {
-        // Use days only for whole days, so that `26h` is printed as it was written.
-        let is_days_and_more = unit == "d" && rest % millis != 0;
-        if rest >= millis && !is_days_and_more {
-            text.push_str(&format!("{}{unit}", rest / millis));
-            rest %= millis;
-        }
-    }
-    if text.is_empty() { "0".to_owned() } else { text }
 }
 
 /// A duration in a configuration file.

@@ -13,8 +13,9 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use leasehold_core::ConfigError;
 
-use super::duration::{exact, parse_compact};
+use super::duration::parse_compact;
 use super::error::invalid;
+use super::exact;
 
 /// Default marker lifetime for a constant key, which has no period to derive one from.
 const KEY_LIFETIME: Duration = Duration::from_secs(30 * DAY);

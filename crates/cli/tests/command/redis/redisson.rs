@@ -104,7 +104,9 @@ fn redissons_locks_are_shown_and_data_is_not_on_redis() {
 #[test]
 fn what_the_layout_lacks_is_refused_on_redis() {
     let Some(env) = Env::start() else { return };
-    for flags in ["--shared", "--slots 2", "--fair --wait 1s", "--also b --fair --wait 1s"] {
+    for flags in
+        ["--shared", "--slots 2", "--fair --wait 1s", "--also b --fair --wait 1s", "--shared --dry-run"]
+    {
         let output = env.shell(&format!("$LH run a {flags} -- echo ran")).output().unwrap();
         assert!(!output.status.success() && output.stdout.is_empty(), "{output:?}");
         assert!(stderr(&output).contains("with layout=redisson"), "{output:?}");

@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
-use leasehold_core::{Claim, Error, QueuePolicy, Queueing, Result, WAITER_TTL, fault};
+use leasehold_core::{Capabilities, Claim, Error, QueuePolicy, Queueing, Result, WAITER_TTL, fault};
 
 use crate::engine::claim::REFRESH;
 use crate::engine::claim::policy::{Kind, OnBusy, Outage, Outlasts, Policy};
@@ -49,12 +49,21 @@ pub(super) fn new_claim(engine: &Engine, options: &AcquireOptions) -> Result<Cla
             claim.turn = QueuePolicy::Fifo;
         }
     }
-    match (capabilities.check(&claim), engine.store.limiting_option()) {
+    check_supported(&claim, &capabilities, engine.store.limiting_option()).map(|()| claim)
+}
+
+/// Fails if the store does not support a claim, naming the URL option that is the cause.
+pub(crate) fn check_supported(
+    claim: &Claim,
+    capabilities: &Capabilities,
+    option: Option<&str>,
+) -> Result<()> {
+    match (capabilities.check(claim), option) {
         // No option limits the range of TTLs.
         (Err(Error::Unsupported(error)), Some(option)) if capabilities.ttl.contains(&claim.ttl) => {
             Err(error.with_option(option).into())
         }
-        (checked, _) => checked.map(|()| claim),
+        (checked, _) => checked,
     }
 }
 

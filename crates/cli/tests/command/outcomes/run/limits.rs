@@ -47,6 +47,7 @@ fn extreme_values_run_on_a_free_lock_and_never_on_a_held_one_on_sqlite() {
     }
     let dry = fixture.run(&["run", "free", "--dry-run", "--ttl", LONGEST, "--", "true"]);
     assert_eq!(dry.code, Some(78), "a dry run refuses what the real one would: {dry:?}");
+    assert!(dry.stderr.contains("a TTL of 36600d: expected 100ms to 1d"), "{dry:?}");
     let longest = fixture.run(&["run", "free", "--wait", LONGEST, "--", "echo", "ran"]);
     assert_eq!((longest.code, longest.stdout.as_str()), (Some(0), "ran\n"), "{longest:?}");
 }
