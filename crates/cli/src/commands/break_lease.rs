@@ -21,7 +21,7 @@ use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::{Printer, print};
-use crate::sys::processes::{self, State};
+use crate::sys::processes;
 
 pub(crate) const BREAK_HELP: &str = "\
 A second job may start at once, while the first is still running. The first holder notices at its
@@ -248,7 +248,7 @@ impl Breaker<'_> {
             _ if entry.is_late() => {
                 format!("the lease has not been renewed for {ago}; unless it is, it expires in {left}")
             }
-            Some(Some(State::Stopped)) => {
+            Some(Some(state)) if state.is_paused() => {
                 format!("process {pid} is stopped; unless it is renewed, the lease expires in {left}")
             }
             Some(None) => format!(

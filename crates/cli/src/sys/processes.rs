@@ -34,6 +34,13 @@ pub(crate) enum State {
     Zombie,
 }
 
+impl State {
+    /// Returns whether a signal or a debugger has stopped the process.
+    pub(crate) fn is_paused(self) -> bool {
+        matches!(self, Self::Stopped | Self::Traced)
+    }
+}
+
 /// Returns a process, or `None` if it does not exist or is hidden.
 pub(crate) fn find(pid: impl TryInto<i32>) -> Option<Process> {
     kernel::find(pid.try_into().ok()?)

@@ -17,7 +17,7 @@ use crate::context::connect;
 use crate::context::leases::Leases;
 use crate::output::exit;
 use crate::runner::acquire::request;
-use crate::sys::processes::{self, State};
+use crate::sys::processes;
 use crate::sys::{fd_passing, ffi};
 
 /// How long to wait for a response before checking whether the parent is stopped.
@@ -169,5 +169,5 @@ async fn hand_over(
 
 /// Returns whether a process is stopped, for example by Ctrl-Z.
 fn is_stopped(pid: u32) -> bool {
-    processes::find(pid).is_some_and(|process| matches!(process.state, State::Stopped | State::Traced))
+    processes::find(pid).is_some_and(|process| process.state.is_paused())
 }
