@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use leasehold::{Error, ErrorDetail, Event, Observer};
 use leasehold_query::format::{self, humanize, millis};
 use leasehold_query::view;
+use tokio::sync::Notify;
 
 use crate::context::{connect, store_activity};
 use crate::output::printer::Printer;
@@ -14,6 +15,7 @@ use crate::output::printer::Printer;
 pub(crate) struct ClientObserver {
     printer: Printer,
     state: Mutex<ObservedState>,
+    takeover: Notify,
 }
 
 /// The latest state derived from events.
@@ -23,6 +25,8 @@ pub(crate) struct ObservedState {
     pub(crate) ahead: Option<u32>,
     /// Whether the store has ever queued or granted a request of this client.
     pub(crate) was_admitted: bool,
+    /// Whether an acquire has begun to wait out a holder that seems to be dead.
+    pub(crate) awaits_takeover: bool,
     /// The store and error message of the last renewal, if it failed.
     pub(crate) renewal_error: Option<String>,
     /// Whether that renewal failed because the store was unreachable.
@@ -33,7 +37,12 @@ pub(crate) struct ObservedState {
 
 impl ClientObserver {
     pub(crate) fn new(printer: Printer) -> Self {
-        Self { printer, state: Mutex::default() }
+        Self { printer, state: Mutex::default(), takeover: Notify::new() }
+    }
+
+    /// Returns once an acquire waits out a holder that seems to be dead.
+    pub(crate) async fn takeover_started(&self) {
+        self.takeover.notified().await;
     }
 
     pub(crate) fn state(&self) -> ObservedState {
@@ -62,6 +71,12 @@ impl Observer for ClientObserver {
                 drop(state);
                 let ahead = ahead.map_or_else(|| "some".to_owned(), |ahead| ahead.to_string());
                 printer.trace(format_args!("{name}: waiting, {ahead} ahead"));
+            }
+            Event::AwaitingTakeover { name, left } => {
+                self.lock().awaits_takeover = true;
+                self.takeover.notify_one();
+                printer
+                    .trace(format_args!("{name}: taking over in {}, unless it is renewed", humanize(*left)));
             }
             Event::Acquired { name, token, waited, .. } => {
                 self.lock().was_admitted = true;

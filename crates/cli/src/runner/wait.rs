@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use leasehold::config::{OnBusy, Wait, exact};
 use leasehold::jobs::replace::is_replacement;
-use leasehold::{BootTime, Busy, Clock, Code, Entry, Error, Holder, Leasehold, Scheme, Snapshot};
+use leasehold::{BootTime, Busy, Clock, Code, Entry, Error, Holder, Leasehold, Snapshot};
 use leasehold_query::format::{hms, humanize, ordinal, sanitize};
+use leasehold_query::view;
 
 use crate::context::leases::Leases;
 use crate::context::observer::ClientObserver;
@@ -95,8 +96,8 @@ struct Progress<'a> {
     seen: Option<SeenHolder>,
     /// This waiter's position in the queue, and the queue's length.
     position: Option<(u32, usize)>,
-    /// The TTL of an expired lease that the store does not remove, and that this client must therefore watch.
-    takeover: Option<Duration>,
+    /// The expired lease that this client is waiting out.
+    takeover: Option<Entry>,
     frame: u32,
 }
 
@@ -109,17 +110,10 @@ impl Progress<'_> {
             return std::future::pending().await;
         }
         // Without a wait, only a takeover takes long.
-        while self.plan.wait.is_none() && self.takeover.is_none() {
-            tokio::time::sleep(LOG_TIMES[0]).await;
-            if self.keeps_expired_leases() && !store_activity::is_failing() {
-                self.refresh().await;
-            }
+        if self.plan.wait.is_none() {
+            self.observer.takeover_started().await;
         }
         if self.printer.tty { self.redraw_line().await } else { self.log_lines().await }
-    }
-
-    fn keeps_expired_leases(&self) -> bool {
-        self.plan.store.url.scheme == Scheme::Kubernetes
     }
 
     async fn redraw_line(&mut self) {
@@ -169,9 +163,8 @@ impl Progress<'_> {
             let position = snapshot.waiters.iter().position(|waiter| waiter.owner.id() == own.id());
             let position = position.and_then(|position| u32::try_from(position + 1).ok());
             self.position = position.map(|position| (position, snapshot.waiters.len()));
-            let expired =
-                snapshot.holders.first().filter(|holder| holder.has_expired() && self.keeps_expired_leases());
-            self.takeover = expired.map(|holder| holder.ttl);
+            let expired = snapshot.holders.first().filter(|holder| holder.has_expired());
+            self.takeover = expired.filter(|_| self.observer.state().awaits_takeover).cloned();
             let busy = Busy::from_snapshot(&snapshot, None, own);
             if name == &self.plan.name {
                 self.seen = SeenHolder::of(&busy, &self.clock).or(self.seen.take());
@@ -188,18 +181,21 @@ impl Progress<'_> {
         let name = self.plan.title();
         let waited = self.clock.now().since(self.start);
         let mut text = format!("waiting for {name}  {}", hms(waited));
-        if let (Some(Wait::For(timeout)), None) = (self.plan.wait, self.takeover) {
+        if let (Some(Wait::For(timeout)), None) = (self.plan.wait, &self.takeover) {
             text.push_str(&format!(" / {}", hms(timeout)));
         }
         if store_activity::is_failing() {
             // The position and the holder were seen before the outage.
             return sanitize(&format!("{text} · the store is unreachable, retrying"));
         }
-        if let (Some(ttl), Some(busy)) = (self.takeover, &self.busy) {
-            let (ttl, command) = (exact(ttl), self.plan.command_line("break", Some(busy)));
-            return sanitize(&format!(
-                "{text} · its lease has expired, and a takeover takes one TTL ({ttl}); `{command}` frees it at once"
-            ));
+        if let Some(holder) = &self.takeover {
+            let ttl = exact(holder.ttl);
+            text.push_str(&format!(" · its lease has expired, and a takeover takes one TTL ({ttl})"));
+            if !view::is_foreign(holder) {
+                let command = self.plan.command_line("break", self.busy.as_ref());
+                text.push_str(&format!("; `{command}` frees it at once"));
+            }
+            return sanitize(&text);
         }
         if let Some((position, all)) = self.position {
             text.push_str(&format!(" · {} of {all}", ordinal(position)));

@@ -250,10 +250,6 @@ impl Machine {
         self.id = IdState::UNSENT;
     }
 
-    pub(crate) fn awaits_takeover(&self) -> bool {
-        self.awaits_takeover
-    }
-
     /// Returns the failures since the last success.
     pub(crate) fn outage(&self) -> Option<&Outage> {
         self.outage.as_ref()

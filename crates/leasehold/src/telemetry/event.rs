@@ -16,6 +16,14 @@ pub enum Event {
         /// The number of holders and waiters ahead, if the store reports it.
         ahead: Option<u32>,
     },
+    /// The holder seems to be dead, and the store cannot expire its lease (Kubernetes). The acquire takes the lock over
+    /// unless the holder renews first. Reported again only after a renewal or a change of holder.
+    AwaitingTakeover {
+        /// The lock.
+        name: LockName,
+        /// How much longer the client must watch the lease.
+        left: Duration,
+    },
     /// A lease was granted.
     Acquired {
         /// The lock.

@@ -30,6 +30,9 @@ pub(crate) fn may_be_traced(event: &Event) -> bool {
 pub(crate) fn trace(event: &Event) {
     match event {
         Event::Waiting { name, ahead } => tracing::debug!(target: TARGET, %name, ahead, "waiting"),
+        Event::AwaitingTakeover { name, left } => tracing::warn!(
+            target: TARGET, %name, left_ms = ms(left), "the holder seems to be dead; taking over unless it renews"
+        ),
         Event::Acquired { name, token, waited, .. } => {
             tracing::debug!(target: TARGET, %name, %token, waited_ms = ms(waited), "acquired");
         }

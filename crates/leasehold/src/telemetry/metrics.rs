@@ -132,7 +132,10 @@ fn describe(histogram: &'static str, what: &'static str) {
 impl Observer for Metrics {
     fn on(&self, event: &Event) {
         match event {
-            Event::Waiting { .. } | Event::Reshaped { .. } | Event::OptionsIgnored { .. } => {}
+            Event::Waiting { .. }
+            | Event::AwaitingTakeover { .. }
+            | Event::Reshaped { .. }
+            | Event::OptionsIgnored { .. } => {}
             Event::WaitsForItself { name, .. } => {
                 self.count("leasehold_stuck_total", name, [("kind", "itself")]);
             }

@@ -16,6 +16,7 @@ use crate::engine::ops::deliver::Granted;
 use crate::engine::ops::refusal::Refusal;
 use crate::engine::ops::{release, renew};
 use crate::engine::shared::waiter::PerLock;
+use crate::telemetry::event::Event;
 
 /// A fresh claim that was sent once, in a batch or on a direct connection.
 #[derive(Debug)]
@@ -41,6 +42,7 @@ pub(super) struct Driver {
     /// What blocked the claim last, and whether that was looked up.
     busy: Box<Busy>,
     is_inspected: bool,
+    has_reported_takeover: bool,
     cursor: Cursor,
 }
 
@@ -58,6 +60,7 @@ impl Driver {
             grants,
             busy,
             is_inspected,
+            has_reported_takeover: false,
             cursor,
         }
     }
@@ -135,11 +138,13 @@ impl Driver {
 
     fn advance(&mut self, input: Input) -> Step {
         let stale = if let Input::Stale(left) = input { Some(left) } else { None };
-        let was_waiting = self.machine.awaits_takeover();
+        self.has_reported_takeover &= !matches!(input, Input::Busy);
         let step = self.machine.advance(input, self.engine.clock.now(), &self.engine.timing());
-        if let Some(left) = stale.filter(|_| self.machine.awaits_takeover() && !was_waiting) {
-            let (name, seconds) = (&self.busy.name, left.as_secs_f64().ceil());
-            tracing::warn!(target: "leasehold::job", %name, "the holder seems to be dead; waiting {seconds}s for a renewal before taking over");
+        if let Some(left) = stale
+            && matches!(step, Step::Wait { .. } | Step::BackOff { .. })
+            && !std::mem::replace(&mut self.has_reported_takeover, true)
+        {
+            self.engine.emit(&Event::AwaitingTakeover { name: self.busy.name.clone(), left });
         }
         step
     }

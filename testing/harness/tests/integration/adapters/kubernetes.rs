@@ -48,7 +48,7 @@ async fn a_job_runs_after_a_crash_and_a_try_remembers() {
                     0,
                     &[
                         if line.contains("echo") { "ran" } else { "waiting for d" },
-                        "a takeover takes one TTL (7s)",
+                        "a takeover takes one TTL (7s); `leasehold break",
                     ],
                 );
                 assert!(
@@ -80,6 +80,17 @@ async fn a_job_runs_after_a_crash_and_a_try_remembers() {
     assert!(lock.try_acquire().await.unwrap().is_none());
     tokio::time::sleep(Duration::from_secs(7)).await;
     assert!(lock.try_acquire().await.unwrap().is_some());
+}
+
+/// `break` refuses such a holder, so the notice must not suggest it.
+#[test]
+fn a_job_waits_out_a_dead_client_go_holder() {
+    let Some(cluster) = or_skip(Kubernetes::start()) else { return };
+    let spec = json!({"holderIdentity": "pod-1", "leaseDurationSeconds": 5, "renewTime": "2020-01-01T00:00:00.000000Z"});
+    cluster.leases("POST", "", &json!({"metadata": {"name": "theirs"}, "spec": spec}).to_string()).unwrap();
+    let (code, output) = Host::new(cluster.url()).run("leasehold run theirs -- echo ran");
+    assert!(code == 0 && output.contains("ran"), "{output}");
+    assert!(output.contains("a takeover takes one TTL (5s)") && !output.contains("break"), "{output}");
 }
 
 /// The leader is killed six times. The standby must not take over before that, nor before the Lease has expired.
