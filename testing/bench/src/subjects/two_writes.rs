@@ -21,8 +21,9 @@ impl LockClient for TwoWrites {
     type Lock = String;
     type Held = ();
 
+    /// Leasehold leaves a document under each name that it has used, and those names are the same in every process.
     fn lock(&self, name: &str) -> String {
-        name.to_owned()
+        format!("bare-{name}")
     }
 
     /// Makes both writes. Nothing is done while a lock is held, so that costs the same.
