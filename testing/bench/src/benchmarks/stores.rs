@@ -41,10 +41,15 @@ pub(super) fn sqlite(budget: Budget) -> Rows {
     uncontended("SQLite", url, SQLITE_STATEMENTS, 16, budget)
 }
 
+/// A new name costs one more write than a name that has its Lease.
 pub(super) fn kubernetes(budget: Budget) -> Rows {
     durable::require_disk()?;
     let cluster = Kubernetes::start()?;
-    uncontended("Kubernetes", cluster.url(), TWO_WRITES, 8, budget)
+    let [ours, theirs] =
+        Runner::new(cluster.url(), budget).measure([LEASEHOLD, TWO_WRITES], &RoundRequest::uncontended(8))?;
+    let mut rows = uncontended("Kubernetes", cluster.url(), TWO_WRITES, 8, budget)?;
+    rows.push(Row::rate("Kubernetes, 8 callers that reuse their names", &ours, &theirs));
+    Ok(rows)
 }
 
 pub(super) fn mongodb(budget: Budget) -> Rows {
