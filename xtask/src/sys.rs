@@ -2,7 +2,7 @@
 
 #[cfg(unix)]
 // Shared by path: xtask must build while the other crates do not.
-#[path = "../../testing/harness/src/signals.rs"]
+#[path = "../../testing/testbed/src/signals.rs"]
 #[expect(unreachable_pub, reason = "it is public in the harness")]
 mod signals;
 #[cfg(unix)]

@@ -9,8 +9,8 @@ use std::sync::{Mutex, PoisonError};
 
 use leasehold_conformance::{Check, Fixture, Suite};
 use leasehold_etcd::EtcdStore;
-use leasehold_harness::servers::etcd::{Etcd, Members, start_proxy, url};
-use leasehold_harness::servers::{Server, StartError, require};
+use leasehold_testbed::servers::etcd::{Etcd, Members, start_proxy, url};
+use leasehold_testbed::servers::{Server, StartError, require};
 
 /// The cluster that a suite's cases share. Each case uses its own key prefix.
 struct Cluster {

@@ -16,6 +16,8 @@ mod error;
 mod schema;
 mod store;
 
+use std::sync::Arc;
+
 use leasehold_adapter::Adapter;
 use leasehold_core::{Clock, Result, Store, StoreUrl};
 
@@ -36,4 +38,10 @@ pub fn open(url: &StoreUrl) -> Result<impl Store + use<>> {
 pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<impl Store + use<>> {
     let settings = config::Settings::parse(url)?;
     Ok(Adapter::with_clock(store::Kubernetes { settings, clock: clock.clone() }, clock))
+}
+
+/// Opens the store for `leasehold`. It is not generic, so the store's code is compiled once, in this crate.
+#[doc(hidden)]
+pub fn open_dyn(url: &StoreUrl, clock: Clock) -> Result<Arc<dyn Store>> {
+    Ok(Arc::new(open_with(url, clock)?))
 }

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use leasehold_conformance::{Check, Fixture, Suite};
-use leasehold_harness::servers::kubernetes::Kubernetes;
-use leasehold_harness::servers::require;
 use leasehold_kubernetes::open;
+use leasehold_testbed::servers::kubernetes::Kubernetes;
+use leasehold_testbed::servers::require;
 
 fn main() -> ExitCode {
     // Started by the first case, and stopped here.

@@ -14,6 +14,8 @@ mod doctor;
 mod error;
 mod store;
 
+use std::sync::Arc;
+
 use leasehold_adapter::Adapter;
 use leasehold_core::{Clock, Result, Store, StoreUrl};
 
@@ -33,4 +35,10 @@ pub fn open(url: &StoreUrl) -> Result<impl Store + use<>> {
 /// As [`open`].
 pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<impl Store + use<>> {
     Ok(Adapter::with_clock(store::MongoDb(config::Settings::parse(url)?), clock))
+}
+
+/// Opens the store for `leasehold`. It is not generic, so the store's code is compiled once, in this crate.
+#[doc(hidden)]
+pub fn open_dyn(url: &StoreUrl, clock: Clock) -> Result<Arc<dyn Store>> {
+    Ok(Arc::new(open_with(url, clock)?))
 }

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use leasehold_conformance::{Check, Fixture, Suite};
-use leasehold_harness::servers::mongodb::{Config, MongoDb};
-use leasehold_harness::servers::require;
 use leasehold_mongodb::open;
+use leasehold_testbed::servers::mongodb::{Config, MongoDb};
+use leasehold_testbed::servers::require;
 
 /// Started by the first case that needs it, and stopped by `main`.
 type Shared = Arc<Mutex<Option<MongoDb>>>;

@@ -38,7 +38,18 @@ mod doctor;
 mod error;
 mod watch;
 
+use std::sync::Arc;
+
 pub use database::MySql;
+use leasehold_core::{Clock, Result, Store, StoreUrl};
 
 /// A store that keeps locks in MySQL or MariaDB tables. Clones share one connection pool.
 pub type MySqlStore = leasehold_sql::SqlStore<MySql>;
+
+/// Opens the store for `leasehold`. It is not generic, so the store's code is compiled once, in this crate.
+#[doc(hidden)]
+pub fn open_dyn(url: &StoreUrl, clock: Clock, few_connections: bool) -> Result<Arc<dyn Store>> {
+    let store = MySqlStore::open_with(url, clock)?;
+    let store = if few_connections { store.few_connections() } else { store };
+    Ok(Arc::new(store))
+}

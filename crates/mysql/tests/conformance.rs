@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use leasehold_conformance::{Check, Fixture, Suite};
 use leasehold_core::{LockName, Store as _};
-use leasehold_harness::servers::mysql::{Flavor, LOGIN, Mysqld, query};
-use leasehold_harness::servers::schema_pool::{InUse, SchemaPool};
-use leasehold_harness::servers::{Server, require};
 use leasehold_mysql::MySqlStore;
+use leasehold_testbed::servers::mysql::{Flavor, LOGIN, Mysqld, query};
+use leasehold_testbed::servers::schema_pool::{InUse, SchemaPool};
+use leasehold_testbed::servers::{Server, require};
 
 /// Started by the first case that needs it. `main` stops it, because statics are never dropped.
 type Shared = Arc<Mutex<Option<Server>>>;

@@ -40,9 +40,27 @@ mod error;
 mod sys;
 mod watch;
 
+use std::sync::Arc;
+
 pub use database::Postgres;
+use futures_util::future::BoxFuture;
+use leasehold_core::{Clock, Result, Store, StoreUrl};
 
 /// A store that keeps locks in PostgreSQL. Clones share one connection pool.
 ///
 /// See the [crate] documentation for guarantees and limitations.
 pub type PostgresStore = leasehold_sql::SqlStore<Postgres>;
+
+/// Opens the store for `leasehold`. It is not generic, so the store's code is compiled once, in this crate.
+#[doc(hidden)]
+pub fn open_dyn(url: &StoreUrl, clock: Clock, few_connections: bool) -> Result<Arc<dyn Store>> {
+    let store = PostgresStore::open_with(url, clock)?;
+    let store = if few_connections { store.few_connections() } else { store };
+    Ok(Arc::new(store))
+}
+
+/// Calls `PostgresStore::create_schema` for `leasehold`. The future is boxed for the same reason as in [`open_dyn`].
+#[doc(hidden)]
+pub fn create_schema_dyn(url: &StoreUrl) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move { PostgresStore::open(url)?.create_schema().await })
+}

@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use leasehold_conformance::{Check, Fixture, Suite};
 use leasehold_core::{LockName, Store as _};
-use leasehold_harness::servers::pgbouncer::{self, PgBouncer};
-use leasehold_harness::servers::postgres::{self, Postgres};
-use leasehold_harness::servers::schema_pool::{InUse, SchemaPool};
-use leasehold_harness::servers::{Server, StartError, require};
 use leasehold_postgres::PostgresStore;
+use leasehold_testbed::servers::pgbouncer::{self, PgBouncer};
+use leasehold_testbed::servers::postgres::{self, Postgres};
+use leasehold_testbed::servers::schema_pool::{InUse, SchemaPool};
+use leasehold_testbed::servers::{Server, StartError, require};
 
 /// The servers that a suite's cases share. Each case uses its own schema.
 struct Servers {

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use leasehold_conformance::{Check, Fixture, Suite};
-use leasehold_harness::servers::zookeeper::{Ensemble, TOOL, ZooKeeper};
-use leasehold_harness::servers::{StartError, require};
+use leasehold_testbed::servers::zookeeper::{Ensemble, TOOL, ZooKeeper};
+use leasehold_testbed::servers::{StartError, require};
 use leasehold_zookeeper::ZooKeeperStore;
 
 /// Started by the first case that needs it. `main` stops it, because statics are never dropped.

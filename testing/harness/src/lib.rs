@@ -1,19 +1,16 @@
-//! Real servers, injected faults and multi-process workloads for the tests of Leasehold.
+//! Multi-process workloads, and the chaos and linearizability tests of Leasehold.
 //!
 //! Not published. Its child processes are subcommands of `leasehold-harness`, and it ends each by its process id.
 
 pub mod chaos;
-pub mod faults;
 pub mod interop;
 pub mod linearizability;
 pub mod programs;
 pub mod servers;
-pub mod signals;
 pub mod starvation;
 pub mod workloads;
 
-/// The stores' text encoding, for tests that inspect a server directly.
-pub use leasehold_core::encoding;
+pub use leasehold_testbed::{encoding, faults, signals};
 
 /// Any error.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;

@@ -6,8 +6,8 @@ mod doctor;
 mod third_party;
 mod torture;
 
-use leasehold_harness::servers::redis::{Redis, query, socket_url as url};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::servers::redis::{Redis, query, socket_url as url};
+use leasehold_testbed::servers::{Server, or_skip};
 
 /// Starts Redis with these configuration lines. Returns `None`, and reports a skip, if it is not installed.
 fn start(lines: &[&str]) -> Option<Server> {

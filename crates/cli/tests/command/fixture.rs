@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-use leasehold_harness::faults::proxy::Proxy;
-use leasehold_harness::servers::etcd::{self, Etcd};
-use leasehold_harness::servers::mysql::Mysqld;
-use leasehold_harness::servers::postgres::Postgres;
-use leasehold_harness::servers::redis::Redis;
-use leasehold_harness::servers::zookeeper::{self, ZooKeeper};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::faults::proxy::Proxy;
+use leasehold_testbed::servers::etcd::{self, Etcd};
+use leasehold_testbed::servers::mysql::Mysqld;
+use leasehold_testbed::servers::postgres::Postgres;
+use leasehold_testbed::servers::redis::Redis;
+use leasehold_testbed::servers::zookeeper::{self, ZooKeeper};
+use leasehold_testbed::servers::{Server, or_skip};
 use tempfile::TempDir;
 
 use crate::tools::{self, kill_command, poll};
@@ -118,7 +118,7 @@ impl Fixture {
 
     /// Any program, with a clean environment that selects this store. `$LH` is the binary under test.
     pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
-        leasehold_harness::signals::reset_for_children();
+        leasehold_testbed::signals::reset_for_children();
         let mut command = Command::new(program);
         command
             .env_clear()

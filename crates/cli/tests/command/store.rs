@@ -15,7 +15,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use leasehold_harness::servers::{Server, StartError, or_skip};
+use leasehold_testbed::servers::{Server, StartError, or_skip};
 use rustix::process::Signal;
 
 const VARIABLE: &str = "LEASEHOLD_TEST_STORE";
@@ -125,7 +125,7 @@ impl Capabilities {
         match (self.start)(directory) {
             Ok(driver) => driver,
             Err(missing @ StartError::Missing(_)) if std::env::args().any(|word| word == "--exact") => {
-                leasehold_harness::servers::skip(missing);
+                leasehold_testbed::servers::skip(missing);
                 std::process::exit(0)
             }
             Err(error) => panic!("{error}"),

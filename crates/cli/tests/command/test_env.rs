@@ -8,8 +8,8 @@ use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::Duration;
 
 use leasehold::Clock;
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::redis::Redis;
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::redis::Redis;
 use tempfile::TempDir;
 
 use crate::store::{self, Capabilities, Driver, redis, sqlite};
@@ -129,7 +129,7 @@ impl TestEnv {
 
     /// Applies this test's environment to a command.
     pub(crate) fn configure(&self, command: &mut Command) {
-        leasehold_harness::signals::reset_for_children();
+        leasehold_testbed::signals::reset_for_children();
         command
             .env_clear()
             .env("PATH", tools::path())

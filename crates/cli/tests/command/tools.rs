@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use leasehold::Clock;
-use leasehold_harness::servers::find;
+use leasehold_testbed::servers::find;
 
 /// The programs that shell lines call, with one for each package that they come from.
 const PROGRAMS: [&str; 12] =

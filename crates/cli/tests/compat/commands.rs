@@ -1,7 +1,7 @@
 //! Every released subcommand, flag, environment variable, config key and exit code still works.
 
-use leasehold_harness::faults::proxy::Mode;
-use leasehold_harness::servers::redis;
+use leasehold_testbed::faults::proxy::Mode;
+use leasehold_testbed::servers::redis;
 
 use crate::data;
 use crate::fixture::{Fixture, Kind, Process};

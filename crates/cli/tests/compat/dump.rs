@@ -1,6 +1,6 @@
 //! Saves a store's contents as text and loads them again, without using Leasehold.
 
-use leasehold_harness::servers::{etcd, mysql, postgres};
+use leasehold_testbed::servers::{etcd, mysql, postgres};
 use serde_json::{Value, json};
 use zookeeper_client::{Acls, Client, CreateMode};
 
@@ -187,7 +187,7 @@ fn with_zookeeper<T>(fixture: &Fixture, work: impl AsyncFnOnce(&Client) -> T) ->
 
 /// The persistent nodes, in the order of their creation.
 fn save_zookeeper(fixture: &Fixture) -> Vec<String> {
-    let nodes = leasehold_harness::servers::zookeeper::nodes(fixture.server(), "/").unwrap();
+    let nodes = leasehold_testbed::servers::zookeeper::nodes(fixture.server(), "/").unwrap();
     with_zookeeper(fixture, async |client| {
         let mut lines = Vec::new();
         for (path, text) in nodes.into_iter().filter(|(path, _)| !path.starts_with("/zookeeper")) {

@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use leasehold_harness::servers::mysql::Mysqld;
-use leasehold_harness::servers::postgres::Postgres;
-use leasehold_harness::servers::{nodes, or_skip};
+use leasehold_testbed::servers::mysql::Mysqld;
+use leasehold_testbed::servers::postgres::Postgres;
+use leasehold_testbed::servers::{nodes, or_skip};
 
 use crate::fixture::{Fixture, Kind};
 

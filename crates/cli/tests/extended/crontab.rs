@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_harness::faults::proxy::Mode;
+use leasehold_testbed::faults::proxy::Mode;
 
 use crate::backend::{Backend, Store};
 use crate::fixture::{binary, wait_until};

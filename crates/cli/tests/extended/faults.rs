@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_harness::faults::proxy::{Fault, Mode};
+use leasehold_testbed::faults::proxy::{Fault, Mode};
 
 use crate::backend::{Backend, Store};
 use crate::fixture::{Finished, wait_until};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use leasehold::blocking::{Lease, Leasehold};
 use leasehold::{Clock, Snapshot};
-use leasehold_harness::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use serde_json::Value;
 
 use crate::backend::{Backend, Store};

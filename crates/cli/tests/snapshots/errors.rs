@@ -1,7 +1,7 @@
 //! Errors for invalid command lines and unusable stores. Each suggests a fix.
 
-use leasehold_harness::servers::redis::{Redis, url};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::servers::redis::{Redis, url};
+use leasehold_testbed::servers::{Server, or_skip};
 
 use crate::test_env::{TestEnv, stdout, wait_until};
 use crate::transcript::Transcript;

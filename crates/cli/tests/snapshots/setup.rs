@@ -1,7 +1,7 @@
 //! The output seen during setup: the first screen, `doctor`, `bench` and completions.
 
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::redis::{Redis, url};
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::redis::{Redis, url};
 
 use crate::run::non_root_prefix;
 use crate::test_env::TestEnv;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use leasehold_conformance::direct::{claim, granted, soon};
 use leasehold_core::{Clock, Note, ReleaseMode, Store as _};
 use leasehold_etcd::EtcdStore;
-use leasehold_harness::servers::etcd::{Etcd, url};
-use leasehold_harness::servers::or_skip;
+use leasehold_testbed::servers::etcd::{Etcd, url};
+use leasehold_testbed::servers::or_skip;
 
 #[tokio::test]
 async fn the_writer_ends_its_cooldown_when_it_is_over() {

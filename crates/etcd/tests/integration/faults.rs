@@ -9,9 +9,9 @@ use leasehold_core::{
     Renewal, State, Store, SuspectedLoss, Token,
 };
 use leasehold_etcd::EtcdStore;
-use leasehold_harness::faults::proxy::{Fault, Mode, Proxy};
-use leasehold_harness::servers::etcd::{Etcd, encode_base64, query, url, url_at};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::faults::proxy::{Fault, Mode, Proxy};
+use leasehold_testbed::servers::etcd::{Etcd, encode_base64, query, url, url_at};
+use leasehold_testbed::servers::{Server, or_skip};
 
 fn start(etcd: Etcd) -> Option<Server> {
     or_skip(etcd.start())

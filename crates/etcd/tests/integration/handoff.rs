@@ -5,8 +5,8 @@ use leasehold_core::{
     Claim, Clock, Cursor, Note, Release, ReleaseMode, Renewal, State, Store, Token, WAITER_TTL,
 };
 use leasehold_etcd::EtcdStore;
-use leasehold_harness::servers::etcd::{Etcd, query, url};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::servers::etcd::{Etcd, query, url};
+use leasehold_testbed::servers::{Server, or_skip};
 
 use crate::fresh::{fresh_one, lease_of, revoke, settle, token};
 

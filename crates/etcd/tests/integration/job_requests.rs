@@ -8,8 +8,8 @@ use leasehold_core::{
     RecordKind, Store as _,
 };
 use leasehold_etcd::EtcdStore;
-use leasehold_harness::servers::etcd::{Etcd, query, requests, url, url_at};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::servers::etcd::{Etcd, query, requests, url, url_at};
+use leasehold_testbed::servers::{Server, or_skip};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;

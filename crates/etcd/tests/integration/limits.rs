@@ -5,8 +5,8 @@ use std::time::Duration;
 use leasehold_conformance::direct::{claim, end, granted, renewed};
 use leasehold_core::{Claim, Error, LockName, Release, Renewal, Store as _, StoreErrorKind};
 use leasehold_etcd::EtcdStore;
-use leasehold_harness::servers::etcd::{Etcd, put_all, requests, url};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::servers::etcd::{Etcd, put_all, requests, url};
+use leasehold_testbed::servers::{Server, or_skip};
 
 fn start() -> Option<(Server, EtcdStore)> {
     let server = or_skip(Etcd::default().start())?;

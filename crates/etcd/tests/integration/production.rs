@@ -4,9 +4,9 @@ use futures_util::future::join_all;
 use leasehold_conformance::direct::{claim, granted, soon};
 use leasehold_core::{Doctor as _, Health, LockName, Store as _};
 use leasehold_etcd::EtcdStore;
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::etcd::{Etcd, Members, put_all, url, url_at};
-use leasehold_harness::servers::or_skip;
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::etcd::{Etcd, Members, put_all, url, url_at};
+use leasehold_testbed::servers::or_skip;
 
 fn open(url: &str) -> EtcdStore {
     EtcdStore::open(&url.parse().unwrap()).unwrap()

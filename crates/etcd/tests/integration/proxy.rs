@@ -7,8 +7,8 @@ use leasehold_core::{
     Ledger as _, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind, Renewal, Store as _,
 };
 use leasehold_etcd::EtcdStore;
-use leasehold_harness::servers::etcd::{Etcd, start_proxy, url};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::servers::etcd::{Etcd, start_proxy, url};
+use leasehold_testbed::servers::{Server, or_skip};
 
 fn start() -> Option<(EtcdStore, [Server; 2])> {
     let server = or_skip(Etcd::default().start())?;

@@ -3,8 +3,8 @@
 use leasehold_conformance::direct::{claim, count_queue_requests, end, granted, soon, waits};
 use leasehold_core::{Clock, LockMode, State, Store, WAITER_TTL};
 use leasehold_etcd::EtcdStore;
-use leasehold_harness::servers::etcd::{Etcd, keys_from, requests, url};
-use leasehold_harness::servers::or_skip;
+use leasehold_testbed::servers::etcd::{Etcd, keys_from, requests, url};
+use leasehold_testbed::servers::or_skip;
 
 use crate::fresh::{cycle, fresh_one, settle, token};
 

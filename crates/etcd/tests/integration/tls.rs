@@ -7,9 +7,9 @@ use std::time::Duration;
 use leasehold_conformance::direct::{claim, granted};
 use leasehold_core::{Check, Clock, Code, Doctor, Error, Health, LockName, Store};
 use leasehold_etcd::EtcdStore;
-use leasehold_harness::servers::certificates::{CertificateKind, Certificates, HOST, authority};
-use leasehold_harness::servers::etcd::{Etcd, query};
-use leasehold_harness::servers::{Port, or_skip, require};
+use leasehold_testbed::servers::certificates::{CertificateKind, Certificates, HOST, authority};
+use leasehold_testbed::servers::etcd::{Etcd, query};
+use leasehold_testbed::servers::{Port, or_skip, require};
 
 use crate::fresh::{cycle, fresh_one};
 use crate::watches::series;

@@ -8,8 +8,8 @@ use futures_util::FutureExt;
 use leasehold_conformance::direct::{TIMEOUT, claim, end, soon};
 use leasehold_core::{Claim, Clock, Cursor, State, Store};
 use leasehold_etcd::EtcdStore;
-use leasehold_harness::servers::etcd::{Etcd, put_all, remove, url};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::servers::etcd::{Etcd, put_all, remove, url};
+use leasehold_testbed::servers::{Server, or_skip};
 use tokio::task::JoinHandle;
 
 const HOLDER: &str = "lock/job/1";

@@ -100,9 +100,8 @@ pub(crate) fn open(url: &StoreUrl, clock: Clock, detached: bool, few_connections
         }
         #[cfg(feature = "mysql")]
         Scheme::Mysql | Scheme::Mariadb => {
-            let store = leasehold_mysql::MySqlStore::open_with(url, clock)?;
-            let store = if few_connections { store.few_connections() } else { store };
-            Ok(Opened { store: Arc::new(store), created: None })
+            let store = leasehold_mysql::open_dyn(url, clock, few_connections)?;
+            Ok(Opened { store, created: None })
         }
         #[cfg(feature = "zookeeper")]
         Scheme::Zookeeper | Scheme::Zookeepers => {
@@ -111,17 +110,16 @@ pub(crate) fn open(url: &StoreUrl, clock: Clock, detached: bool, few_connections
         }
         #[cfg(feature = "postgres")]
         Scheme::Postgres => {
-            let store = leasehold_postgres::PostgresStore::open_with(url, clock)?;
-            let store = if few_connections { store.few_connections() } else { store };
-            Ok(Opened { store: Arc::new(store), created: None })
+            let store = leasehold_postgres::open_dyn(url, clock, few_connections)?;
+            Ok(Opened { store, created: None })
         }
         #[cfg(feature = "kubernetes-base")]
         Scheme::Kubernetes => {
-            Ok(Opened { store: Arc::new(leasehold_kubernetes::open_with(url, clock)?), created: None })
+            Ok(Opened { store: leasehold_kubernetes::open_dyn(url, clock)?, created: None })
         }
         #[cfg(feature = "mongodb-base")]
         Scheme::Mongodb | Scheme::MongodbSrv => {
-            Ok(Opened { store: Arc::new(leasehold_mongodb::open_with(url, clock)?), created: None })
+            Ok(Opened { store: leasehold_mongodb::open_dyn(url, clock)?, created: None })
         }
         other => Err(ConfigError::new(format!("this build does not support {}: URLs", other.as_str()))
             .code(Code::URL)
@@ -188,7 +186,7 @@ pub fn setup(url: &StoreUrl) -> Result<Setup> {
 pub(crate) async fn create_schema(url: &StoreUrl) -> Result<()> {
     match url.scheme {
         #[cfg(feature = "postgres")]
-        Scheme::Postgres => leasehold_postgres::PostgresStore::open(url)?.create_schema().await,
+        Scheme::Postgres => leasehold_postgres::create_schema_dyn(url).await,
         _ => Ok(()),
     }
 }

@@ -2,11 +2,11 @@
 
 use leasehold_conformance::direct::{claim, end, granted, soon, waits};
 use leasehold_core::{Claim, Doctor as _, Health, Note, Release, Store as _};
-use leasehold_harness::servers::certificates::{Certificates, HOST};
-use leasehold_harness::servers::mysql::{Flavor, Mysqld, query, url};
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::replica::Replica;
 use leasehold_mysql::MySqlStore;
+use leasehold_testbed::servers::certificates::{Certificates, HOST};
+use leasehold_testbed::servers::mysql::{Flavor, Mysqld, query, url};
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::replica::Replica;
 
 fn open(url: &str) -> MySqlStore {
     MySqlStore::open(&url.parse().unwrap()).unwrap()

@@ -8,11 +8,11 @@ use leasehold_core::{
     Claim, Clock, Doctor, Health, LockName, Marker, MarkerKind, MarkerOutcome, Note, Owner, Release, Renewal,
     State, Store, SuspectedLoss,
 };
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::mysql::{Flavor, LOGIN, Mysqld, kill_connections, query, url};
-use leasehold_harness::servers::{Server, or_skip};
 use leasehold_mysql::{MySql, MySqlStore};
 use leasehold_sql::{Connection as _, Database, Statement};
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::mysql::{Flavor, LOGIN, Mysqld, kill_connections, query, url};
+use leasehold_testbed::servers::{Server, or_skip};
 use rustix::process::Signal;
 
 fn start(server: Mysqld) -> Option<Server> {
@@ -273,7 +273,7 @@ async fn rejected_login_comes_with_help(flavor: Flavor) {
     let error = open(&wrong).claim(&claim("job")).await.unwrap_err();
     assert!(error.help().unwrap().contains("password_file="), "{error}");
     assert!(!format!("{error} {error:?}").contains("hunter2"));
-    let right = leasehold_harness::servers::mysql::url(&server);
+    let right = leasehold_testbed::servers::mysql::url(&server);
     let none = right.strip_suffix("/locks").unwrap().to_owned() + "/nowhere";
     let error = open(&format!("{none}?timeout=10s")).claim(&claim("job")).await.unwrap_err();
     assert!(error.help().is_some(), "{error}");

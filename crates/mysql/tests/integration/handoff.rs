@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, soon, waits};
 use leasehold_core::{Clock, Store as _};
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::mysql::{Flavor, Mysqld, query, url};
-use leasehold_harness::servers::or_skip;
 use leasehold_mysql::MySqlStore;
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::mysql::{Flavor, Mysqld, query, url};
+use leasehold_testbed::servers::or_skip;
 
 /// Keeps every entry for ten minutes, however slow the machine is, and counts the waiters' offers.
 const OFFERS: &str = "UPDATE leasehold_claim SET until_at = renewed + 600000000;

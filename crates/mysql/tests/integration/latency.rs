@@ -7,9 +7,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leasehold_conformance::direct::{claim, end};
 use leasehold_core::{BootTime, Clock, State, Store, WAITER_TTL};
-use leasehold_harness::servers::mysql::{Mysqld, query, url};
-use leasehold_harness::servers::{Server, or_skip};
 use leasehold_mysql::MySqlStore;
+use leasehold_testbed::servers::mysql::{Mysqld, query, url};
+use leasehold_testbed::servers::{Server, or_skip};
 
 /// How long each waiter holds the lock.
 const HOLD: Duration = Duration::from_millis(20);

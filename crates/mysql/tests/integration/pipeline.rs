@@ -7,10 +7,10 @@ use leasehold_core::{
     Claim, Clock, Ledger as _, MarkerKind, MarkerOutcome, Note, Release, ReleaseMode, ServerTime, State,
     Store as _,
 };
-use leasehold_harness::faults::proxy::Proxy;
-use leasehold_harness::servers::mysql::{Flavor, LOGIN, Mysqld, query, url};
-use leasehold_harness::servers::{Server, or_skip};
 use leasehold_mysql::MySqlStore;
+use leasehold_testbed::faults::proxy::Proxy;
+use leasehold_testbed::servers::mysql::{Flavor, LOGIN, Mysqld, query, url};
+use leasehold_testbed::servers::{Server, or_skip};
 
 fn open(server: &Server) -> MySqlStore {
     MySqlStore::open(&format!("{}?timeout=30s", url(server)).parse().unwrap()).unwrap()

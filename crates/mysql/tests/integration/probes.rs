@@ -6,9 +6,9 @@ use std::thread::spawn;
 
 use leasehold_conformance::direct::{claim, end, granted, waits};
 use leasehold_core::Release;
-use leasehold_harness::servers::mysql::{LOGIN, Mysqld};
-use leasehold_harness::servers::or_skip;
 use leasehold_mysql::MySqlStore;
+use leasehold_testbed::servers::mysql::{LOGIN, Mysqld};
+use leasehold_testbed::servers::or_skip;
 
 /// Starts a proxy that misspells `words` in requests, so that the server refuses them.
 fn misspelling(server: SocketAddr, words: &'static [&str]) -> SocketAddr {

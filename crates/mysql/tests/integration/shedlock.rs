@@ -7,9 +7,9 @@ use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
     Claim, Doctor as _, Health, QueuePolicy, Release, ReleaseMode, Renewal, State, Store as _,
 };
-use leasehold_harness::servers::mysql::{Flavor, Mysqld, query, url};
-use leasehold_harness::servers::{Server, or_skip};
 use leasehold_mysql::MySqlStore;
+use leasehold_testbed::servers::mysql::{Flavor, Mysqld, query, url};
+use leasehold_testbed::servers::{Server, or_skip};
 use sqlx::{Connection as _, MySqlConnection};
 
 const TABLE: &str = "CREATE TABLE shedlock (name VARCHAR(64) NOT NULL, lock_until TIMESTAMP(3) NOT NULL,

@@ -2,10 +2,10 @@
 
 use leasehold_conformance::direct::{claim, granted};
 use leasehold_core::{Doctor as _, Health, Store as _};
-use leasehold_harness::servers::certificates::{Certificates, HOST};
-use leasehold_harness::servers::mysql::{Flavor, LOGIN, Mysqld, query};
-use leasehold_harness::servers::or_skip;
 use leasehold_mysql::MySqlStore;
+use leasehold_testbed::servers::certificates::{Certificates, HOST};
+use leasehold_testbed::servers::mysql::{Flavor, LOGIN, Mysqld, query};
+use leasehold_testbed::servers::or_skip;
 
 async fn certificate_issuer_and_host_name_are_verified(flavor: Flavor) {
     let Some(server) = or_skip(Mysqld { tls: true, ..Mysqld::new(flavor) }.start()) else { return };

@@ -5,9 +5,9 @@ use std::time::Duration;
 use leasehold_conformance::direct::{claim, end, granted, soon};
 use leasehold_core::{Claim, LockMode, Release, Renew, Renewal, State, Store as _, Token};
 use leasehold_fence::mysql::KEEP_LEASE;
-use leasehold_harness::servers::mysql::{Flavor, Mysqld, query, url};
-use leasehold_harness::servers::{Server, or_skip};
 use leasehold_mysql::MySqlStore;
+use leasehold_testbed::servers::mysql::{Flavor, Mysqld, query, url};
+use leasehold_testbed::servers::{Server, or_skip};
 use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection};
 
 async fn connect(server: &Server) -> MySqlConnection {

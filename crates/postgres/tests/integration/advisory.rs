@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use leasehold_conformance::direct::soon;
 use leasehold_core::{LockName, StoreUrl};
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::pgbouncer::{self, PgBouncer};
-use leasehold_harness::servers::postgres::{LOGIN, Postgres, query, terminate_backends, url};
-use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::advisory::SessionLock;
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::pgbouncer::{self, PgBouncer};
+use leasehold_testbed::servers::postgres::{LOGIN, Postgres, query, terminate_backends, url};
+use leasehold_testbed::servers::{Server, or_skip};
 
 fn job() -> LockName {
     LockName::parse("job").unwrap()

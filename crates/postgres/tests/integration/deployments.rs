@@ -8,12 +8,12 @@ use std::process::Command;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{Doctor as _, Health, Release, Renewal, Store as _, SuspectedLoss};
-use leasehold_harness::servers::pgbouncer::PgBouncer;
-use leasehold_harness::servers::postgres::{LOGIN, PASSWORD, Postgres, query, url};
-use leasehold_harness::servers::standby::Standby;
-use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::PostgresStore;
 use leasehold_sql::Database as _;
+use leasehold_testbed::servers::pgbouncer::PgBouncer;
+use leasehold_testbed::servers::postgres::{LOGIN, PASSWORD, Postgres, query, url};
+use leasehold_testbed::servers::standby::Standby;
+use leasehold_testbed::servers::{Server, or_skip};
 
 fn open(url: &str) -> PostgresStore {
     PostgresStore::open(&url.parse().unwrap()).unwrap()

@@ -8,13 +8,13 @@ use leasehold_core::{
     Claim, Clock, Note, QueuePolicy, Record, RecordId, RecordKind, Release, ReleaseMode, Renewal, State,
     Store, SuspectedLoss, Token,
 };
-use leasehold_harness::faults::proxy::{Fault, Mode, Proxy};
-use leasehold_harness::servers::clock::{self, FakeClock};
-use leasehold_harness::servers::pgbouncer::{self, PgBouncer};
-use leasehold_harness::servers::postgres::{LOGIN, Postgres, query, restart, terminate_backends, url};
-use leasehold_harness::servers::standby::Standby;
-use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::PostgresStore;
+use leasehold_testbed::faults::proxy::{Fault, Mode, Proxy};
+use leasehold_testbed::servers::clock::{self, FakeClock};
+use leasehold_testbed::servers::pgbouncer::{self, PgBouncer};
+use leasehold_testbed::servers::postgres::{LOGIN, Postgres, query, restart, terminate_backends, url};
+use leasehold_testbed::servers::standby::Standby;
+use leasehold_testbed::servers::{Server, or_skip};
 
 const HOUR: i64 = 3_600_000_000_000;
 const SHORT: Duration = Duration::from_secs(2);

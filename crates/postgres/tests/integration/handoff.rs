@@ -7,10 +7,10 @@ use leasehold_core::{
     Claim, ClaimId, Clock, Cursor, Note, QueuePolicy, Release, ReleaseMode, Renewal, SHORT_GRANT, State,
     Store as _,
 };
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::Server;
-use leasehold_harness::servers::postgres::{LOGIN, query};
 use leasehold_postgres::PostgresStore;
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::Server;
+use leasehold_testbed::servers::postgres::{LOGIN, query};
 
 use crate::shortcuts::{fresh, race, start, statements, token};
 

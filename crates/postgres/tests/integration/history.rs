@@ -2,9 +2,9 @@
 
 use leasehold_conformance::direct::{claim, granted};
 use leasehold_core::Sweeper as _;
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::postgres::{Postgres, query, url};
 use leasehold_postgres::PostgresStore;
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::postgres::{Postgres, query, url};
 
 #[tokio::test]
 async fn a_sweep_removes_old_skips_and_counts_only_other_records_against_runs() {

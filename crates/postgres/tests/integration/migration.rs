@@ -6,10 +6,10 @@ use async_trait::async_trait;
 use futures_util::future::join_all;
 use leasehold_conformance::direct::{claim, granted, soon};
 use leasehold_core::{Check, Store as _, StoreUrl, UrlError};
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::postgres::{self, query, url};
 use leasehold_postgres::Postgres;
 use leasehold_sql::{Database, Dialect, ListenCallback, Result, SqlStore};
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::postgres::{self, query, url};
 
 /// A back end with only the required items, so it has no [`Database::FIND_LAYOUT_TABLE`].
 #[derive(Debug)]

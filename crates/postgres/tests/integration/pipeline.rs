@@ -4,11 +4,11 @@ use futures_util::future::try_join_all;
 use leasehold_conformance::direct::{claim, soon};
 use leasehold_conformance::stages::{count_stage_requests, marker};
 use leasehold_core::{Clock, Doctor as _, Ledger as _, Marker, MarkerKind, MarkerOutcome, Store as _};
-use leasehold_harness::faults::proxy::{Fault, Proxy};
-use leasehold_harness::servers::pgbouncer::PgBouncer;
-use leasehold_harness::servers::postgres::{LOGIN, query, url};
-use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::PostgresStore;
+use leasehold_testbed::faults::proxy::{Fault, Proxy};
+use leasehold_testbed::servers::pgbouncer::PgBouncer;
+use leasehold_testbed::servers::postgres::{LOGIN, query, url};
+use leasehold_testbed::servers::{Server, or_skip};
 use tokio_postgres::NoTls;
 
 use crate::shortcuts::start;

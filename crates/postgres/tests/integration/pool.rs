@@ -5,11 +5,11 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use leasehold_conformance::direct::{claim, granted, renewed, soon};
 use leasehold_core::{Doctor as _, Renewal};
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::postgres::{LOGIN, Postgres, query, url};
 use leasehold_postgres::PostgresStore;
 use leasehold_sql::Database as _;
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::postgres::{LOGIN, Postgres, query, url};
 use tokio::time::timeout;
 
 fn open(url: &str) -> PostgresStore {

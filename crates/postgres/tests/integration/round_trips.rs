@@ -2,11 +2,11 @@
 
 use leasehold_conformance::direct::count_queue_requests;
 use leasehold_core::{Clock, LockMode, WAITER_TTL};
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::pgbouncer::{self, PgBouncer};
-use leasehold_harness::servers::postgres::{Postgres, url};
 use leasehold_postgres::PostgresStore;
 use leasehold_sql::{Connection as _, Database as _};
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::pgbouncer::{self, PgBouncer};
+use leasehold_testbed::servers::postgres::{Postgres, url};
 
 const WAITERS: usize = 32;
 

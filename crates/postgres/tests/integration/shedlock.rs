@@ -8,9 +8,9 @@ use leasehold_core::{
     Claim, Code, Doctor as _, Health, LockMode, Note, QueuePolicy, Release, ReleaseMode, Renewal, State,
     Store as _,
 };
-use leasehold_harness::servers::postgres::{Postgres, query, url};
-use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::PostgresStore;
+use leasehold_testbed::servers::postgres::{Postgres, query, url};
+use leasehold_testbed::servers::{Server, or_skip};
 use tokio_postgres::{Client, NoTls};
 
 const TABLE: &str =

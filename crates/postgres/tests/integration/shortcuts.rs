@@ -9,11 +9,11 @@ use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
     Claim, ClaimStatus, Note, Owner, Release, ReleaseMode, Result, ServerTime, State, Store as _, Token,
 };
-use leasehold_harness::faults::proxy::{Fault, Proxy};
-use leasehold_harness::servers::pgbouncer::{self, PgBouncer};
-use leasehold_harness::servers::postgres::{LOGIN, Postgres, query, url};
-use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::PostgresStore;
+use leasehold_testbed::faults::proxy::{Fault, Proxy};
+use leasehold_testbed::servers::pgbouncer::{self, PgBouncer};
+use leasehold_testbed::servers::postgres::{LOGIN, Postgres, query, url};
+use leasehold_testbed::servers::{Server, or_skip};
 use tokio_postgres::{Client, NoTls};
 
 /// Records each statement that changes a claim.

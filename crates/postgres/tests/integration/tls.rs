@@ -1,10 +1,10 @@
 //! Certificate verification, client certificates and channel binding.
 
 use leasehold_core::Doctor as _;
-use leasehold_harness::servers::certificates::{CertificateKind, Certificates, HOST};
-use leasehold_harness::servers::postgres::{Postgres, url};
-use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::PostgresStore;
+use leasehold_testbed::servers::certificates::{CertificateKind, Certificates, HOST};
+use leasehold_testbed::servers::postgres::{Postgres, url};
+use leasehold_testbed::servers::{Server, or_skip};
 
 const IP: &str = "127.0.0.1";
 
@@ -27,7 +27,7 @@ async fn verify_ca_with_a_file_skips_only_the_host_name() {
     let Some(server) = start(CertificateKind::Issued, false) else { return };
     let ca = Certificates::of(server.folder()).ca.display().to_string();
     let stranger = server.folder().join("stranger.pem");
-    std::fs::write(&stranger, leasehold_harness::servers::certificates::authority().unwrap().pem()).unwrap();
+    std::fs::write(&stranger, leasehold_testbed::servers::certificates::authority().unwrap().pem()).unwrap();
     for (host, options, expected) in [
         (HOST, format!("sslmode=verify-full&sslrootcert={ca}"), true),
         (IP, format!("sslmode=verify-ca&sslrootcert={ca}"), true),
@@ -70,7 +70,7 @@ async fn self_signed_certificate_is_its_own_authority_until_it_expires() {
         let Some(server) = start(certificate, false) else { return };
         let own = format!("sslrootcert={}", Certificates::of(server.folder()).certificate.display());
         let stranger = server.folder().join("stranger.pem");
-        std::fs::write(&stranger, leasehold_harness::servers::certificates::authority().unwrap().pem())
+        std::fs::write(&stranger, leasehold_testbed::servers::certificates::authority().unwrap().pem())
             .unwrap();
         assert_eq!(connects(&server, HOST, &own).await, is_valid);
         assert_eq!(connects(&server, IP, &format!("{own}&sslmode=verify-ca")).await, is_valid);

@@ -6,9 +6,9 @@ use std::time::Duration;
 use leasehold_conformance::direct::{claim, end, granted, soon};
 use leasehold_core::{Claim, LockMode, QueuePolicy, Release, Renew, Renewal, State, Store as _, Token};
 use leasehold_fence::postgres::KEEP_LEASE;
-use leasehold_harness::servers::postgres::{Postgres, query, url};
-use leasehold_harness::servers::{Server, or_skip};
 use leasehold_postgres::{PostgresStore, advisory};
+use leasehold_testbed::servers::postgres::{Postgres, query, url};
+use leasehold_testbed::servers::{Server, or_skip};
 use tokio_postgres::{Client, NoTls};
 
 async fn connect(server: &Server) -> Client {

@@ -6,10 +6,10 @@ use leasehold_core::{
     BatchResult, Claim, Clock, Cursor, Error, QueuePolicy, Release, ReleaseMode, Renew, Renewal, State,
     Store, SuspectedLoss, Token,
 };
-use leasehold_harness::servers::cluster::{Cluster, ClusterConfig};
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::redis::query;
 use leasehold_redis::RedisStore;
+use leasehold_testbed::servers::cluster::{Cluster, ClusterConfig};
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::redis::query;
 use rustix::process::Signal;
 
 use crate::support::wait_until;

@@ -12,7 +12,7 @@ fn store(server: &Server) -> RedisStore {
 #[tokio::test]
 async fn baseline_lock_leaves_keys_unchanged() {
     if let Some(reason) = skip_reason() {
-        return leasehold_harness::servers::skip(reason);
+        return leasehold_testbed::servers::skip(reason);
     }
     let server = Server::start(&[]).unwrap();
     let (store, name) = (store(&server), LockName::parse("job").unwrap());
@@ -30,11 +30,11 @@ async fn baseline_lock_leaves_keys_unchanged() {
 #[tokio::test]
 async fn ping_returns_the_server_time() {
     if let Some(reason) = skip_reason() {
-        return leasehold_harness::servers::skip(reason);
+        return leasehold_testbed::servers::skip(reason);
     }
     let server = match Server::with_clock(&[]) {
         Ok(server) => server,
-        Err(error) => return leasehold_harness::servers::skip(error),
+        Err(error) => return leasehold_testbed::servers::skip(error),
     };
     let (store, clock) = (store(&server), Clock::system());
     let hour = 3600;

@@ -13,13 +13,13 @@ macro_rules! server {
     (without_login $(, $option:literal)*) => {
         match skip_reason() {
             None => Server::without_login(&[$($option),*]).unwrap(),
-            Some(reason) => return leasehold_harness::servers::skip(reason),
+            Some(reason) => return leasehold_testbed::servers::skip(reason),
         }
     };
     ($($option:literal),*) => {
         match skip_reason() {
             None => Server::start(&[$($option),*]).unwrap(),
-            Some(reason) => return leasehold_harness::servers::skip(reason),
+            Some(reason) => return leasehold_testbed::servers::skip(reason),
         }
     };
 }

@@ -11,7 +11,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 fn start(options: &[&str]) -> Option<Server> {
     if let Some(reason) = skip_reason() {
-        leasehold_harness::servers::skip(reason);
+        leasehold_testbed::servers::skip(reason);
         return None;
     }
     Some(Server::start(options).unwrap())

@@ -6,10 +6,10 @@ use leasehold_conformance::direct::{end, granted, renewed};
 use leasehold_core::{
     Claim, Clock, Cursor, LockDelay, LockName, Note, QueuePolicy, Release, ReleaseMode, Renewal, State, Store,
 };
-use leasehold_harness::servers::cluster::{Cluster, ClusterConfig};
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::redis::{self as servers, Redis};
 use leasehold_redis::RedisStore;
+use leasehold_testbed::servers::cluster::{Cluster, ClusterConfig};
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::redis::{self as servers, Redis};
 use redis::FromRedisValue;
 
 use crate::support::wait_until;
@@ -27,7 +27,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// One server or a cluster.
 enum Deployment {
-    Single(leasehold_harness::servers::Server),
+    Single(leasehold_testbed::servers::Server),
     Cluster(Cluster),
 }
 

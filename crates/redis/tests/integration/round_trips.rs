@@ -50,7 +50,7 @@ fn total(counts: &BTreeMap<String, u64>) -> u64 {
 /// Starts a server and clients that have made each request once, so that one-time setup is not counted.
 async fn warm(clients: usize) -> Option<(Server, Vec<Arc<RedisStore>>)> {
     if let Some(reason) = skip_reason() {
-        leasehold_harness::servers::skip(reason);
+        leasehold_testbed::servers::skip(reason);
         return None;
     }
     let server = Server::start(&[]).unwrap();
@@ -245,7 +245,7 @@ fn stat(server: &Server, name: &str) -> u64 {
 /// Starts a server, runs `script` on it, and opens a store whose clock stands still.
 fn filled(script: &str) -> Option<(Server, RedisStore)> {
     if let Some(reason) = skip_reason() {
-        leasehold_harness::servers::skip(reason);
+        leasehold_testbed::servers::skip(reason);
         return None;
     }
     let server = Server::start(&[]).unwrap();

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use leasehold_harness::servers::Server;
-use leasehold_harness::servers::redis::query;
+use leasehold_testbed::servers::Server;
+use leasehold_testbed::servers::redis::query;
 
 pub(crate) mod claims;
 pub(crate) mod host;

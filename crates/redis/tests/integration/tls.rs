@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use leasehold_core::{Code, Error, LockName, Store};
-use leasehold_harness::servers::certificates::{CertificateKind, Certificates, HOST, authority};
-use leasehold_harness::servers::redis::{self as servers, LOGIN, Redis};
 use leasehold_redis::RedisStore;
+use leasehold_testbed::servers::certificates::{CertificateKind, Certificates, HOST, authority};
+use leasehold_testbed::servers::redis::{self as servers, LOGIN, Redis};
 
 use crate::support::server::{Server, skip_reason};
 
 /// Starts a TLS server with an optional extra config line, or prints why the test is skipped.
 fn server(line: Option<&str>) -> Option<Server> {
     if let Some(reason) = skip_reason() {
-        leasehold_harness::servers::skip(reason);
+        leasehold_testbed::servers::skip(reason);
         return None;
     }
     let redis = Redis { tls: true, ..Redis::default() };
@@ -118,7 +118,7 @@ async fn each_kind_of_certificate_is_verified_as_far_as_asked() {
     use CertificateKind::{Expired, Issued, SelfSigned, Version1};
 
     if let Some(reason) = skip_reason() {
-        return leasehold_harness::servers::skip(reason);
+        return leasehold_testbed::servers::skip(reason);
     }
     let queries = ["ca=CA&server_name=localhost", "ca=CA&ssl_check_hostname=false", "ssl_cert_reqs=none"];
     let never =

@@ -2,8 +2,8 @@
 
 use leasehold_conformance::direct::{claim, granted};
 use leasehold_core::{Doctor as _, Health, LockName, Store as _};
-use leasehold_harness::servers::zookeeper::{Ensemble, ZooKeeper, url};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::servers::zookeeper::{Ensemble, ZooKeeper, url};
+use leasehold_testbed::servers::{Server, or_skip};
 use leasehold_zookeeper::ZooKeeperStore;
 
 fn start() -> Option<Server> {

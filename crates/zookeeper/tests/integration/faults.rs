@@ -17,9 +17,9 @@ use leasehold_core::{
     Claim, ClaimId, Clock, QueuePolicy, Release, ReleaseMode, Renewal, State, Store, SuspectedLoss,
     WAITER_TTL,
 };
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::zookeeper::{self, Ensemble, ZooKeeper, url};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::zookeeper::{self, Ensemble, ZooKeeper, url};
+use leasehold_testbed::servers::{Server, or_skip};
 use leasehold_zookeeper::ZooKeeperStore;
 use rustix::process::Signal;
 use zookeeper_client::{Acls, Client, CreateMode};

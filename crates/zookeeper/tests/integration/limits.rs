@@ -5,8 +5,8 @@ use std::time::Duration;
 use leasehold_conformance::direct::{claim, soon};
 use leasehold_core::StoreErrorKind::Protocol;
 use leasehold_core::{Ledger as _, LockName, MarkerKind, RecordId, Store as _};
-use leasehold_harness::servers::zookeeper::{self, ZooKeeper, query, url};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::servers::zookeeper::{self, ZooKeeper, query, url};
+use leasehold_testbed::servers::{Server, or_skip};
 use leasehold_zookeeper::ZooKeeperStore;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions};
 

@@ -3,8 +3,8 @@
 use leasehold_conformance::direct::{claim, granted, waits};
 use leasehold_core::StoreErrorKind::Denied;
 use leasehold_core::{Doctor as _, Ledger as _, MarkerOutcome, Store as _};
-use leasehold_harness::servers::zookeeper::{ZooKeeper, url};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::servers::zookeeper::{ZooKeeper, url};
+use leasehold_testbed::servers::{Server, or_skip};
 use leasehold_zookeeper::ZooKeeperStore;
 use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, Error, Permission};
 

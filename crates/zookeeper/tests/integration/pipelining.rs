@@ -8,9 +8,9 @@ use leasehold_core::{
     Claim, Clock, Ledger as _, Marker, MarkerKind, MarkerOutcome, Note, QueuePolicy, RecordId, ReleaseMode,
     State, Store as _,
 };
-use leasehold_harness::faults::proxy::Proxy;
-use leasehold_harness::servers::zookeeper::{self, query, url, url_at};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::faults::proxy::Proxy;
+use leasehold_testbed::servers::zookeeper::{self, query, url, url_at};
+use leasehold_testbed::servers::{Server, or_skip};
 use leasehold_zookeeper::ZooKeeperStore;
 
 use crate::round_trips::received;

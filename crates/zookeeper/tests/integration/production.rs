@@ -6,9 +6,9 @@ use futures_util::future::join_all;
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon};
 use leasehold_core::StoreErrorKind::Protocol;
 use leasehold_core::{Claim, Renewal, State, Store as _};
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::zookeeper::{ZooKeeper, query, url, url_at};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::zookeeper::{ZooKeeper, query, url, url_at};
+use leasehold_testbed::servers::{Server, or_skip};
 use leasehold_zookeeper::ZooKeeperStore;
 
 use crate::support::{assert_error, name, open, use_lock};

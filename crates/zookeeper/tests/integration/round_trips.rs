@@ -3,8 +3,8 @@
 
 use leasehold_conformance::direct::{RequestCounts, count_queue_requests};
 use leasehold_core::{Clock, LockMode, WAITER_TTL};
-use leasehold_harness::servers::zookeeper::{ZooKeeper, query, url};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::servers::zookeeper::{ZooKeeper, query, url};
+use leasehold_testbed::servers::{Server, or_skip};
 use leasehold_zookeeper::ZooKeeperStore;
 
 const WAITERS: usize = 32;

@@ -7,7 +7,7 @@ use leasehold_core::{
     Error, Ledger as _, LockName, Marker, MarkerKind, Record, RecordId, RecordKind, Release, Renewal, Result,
     StoreErrorKind,
 };
-use leasehold_harness::servers::zookeeper::ZooKeeper;
+use leasehold_testbed::servers::zookeeper::ZooKeeper;
 use leasehold_zookeeper::ZooKeeperStore;
 
 pub(crate) fn server_config() -> ZooKeeper {

@@ -3,9 +3,9 @@
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::StoreErrorKind::Denied;
 use leasehold_core::{Doctor as _, Health, Renewal, Store as _};
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::certificates::{Certificates, HOST};
-use leasehold_harness::servers::{Port, Server, or_skip};
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::certificates::{Certificates, HOST};
+use leasehold_testbed::servers::{Port, Server, or_skip};
 
 use crate::support::{assert_error, name, open, server_config, use_lock};
 

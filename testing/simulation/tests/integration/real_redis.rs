@@ -2,8 +2,8 @@
 
 use fastrand::Rng;
 use leasehold_core::Clock;
-use leasehold_harness::servers::redis::{self as servers, Redis};
 use leasehold_simulation::redis::{Reply, Server};
+use leasehold_testbed::servers::redis::{self as servers, Redis};
 
 const ROUNDS: usize = 20_000;
 /// A TTL that does not expire during the test.
@@ -116,7 +116,7 @@ fn normalize(name: &str, reply: Reply) -> Reply {
 
 #[test]
 fn random_commands_match_a_real_server() {
-    let Some(real) = leasehold_harness::servers::or_skip(Redis::default().start()) else { return };
+    let Some(real) = leasehold_testbed::servers::or_skip(Redis::default().start()) else { return };
     let client = redis::Client::open(servers::url(&real)).unwrap();
     let mut connection = client.get_connection().unwrap();
     let simulated = Server::new(Clock::system());

@@ -1,6 +1,6 @@
 //! Checks 11, 12 and 14 over a network: the server dies, or traffic is dropped while connections stay open.
 
-use leasehold_harness::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use rustix::process::Signal;
 
 use crate::any_store::lease_loss::{IGNORES_SIGTERM, TTL, assert_killed_before, inject_after_renewal};

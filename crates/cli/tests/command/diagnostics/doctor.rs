@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_harness::servers::Server;
+use leasehold_testbed::servers::Server;
 use serde_json::Value;
 
 use super::{keys, redis_command, start, url};

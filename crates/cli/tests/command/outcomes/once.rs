@@ -4,8 +4,8 @@ mod outages;
 mod pauses;
 mod periods;
 
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::redis::{Redis, query};
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::redis::{Redis, query};
 
 use crate::fixture::{Finished, Fixture, Kind};
 

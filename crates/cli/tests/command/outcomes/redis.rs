@@ -1,7 +1,7 @@
 //! Outcomes that are specific to Redis and Valkey.
 
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::redis::{Redis, query, tls_url, url};
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::redis::{Redis, query, tls_url, url};
 
 use crate::fixture::{Fixture, Kind, Process};
 

@@ -4,10 +4,10 @@ mod ledger;
 
 use std::time::Duration;
 
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::nodes::{self, Nodes};
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::redis::{LOGIN, Redis, query};
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::nodes::{self, Nodes};
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::redis::{LOGIN, Redis, query};
 
 use crate::fixture::{Fixture, wait_until};
 

@@ -4,8 +4,8 @@ mod limits;
 mod outages;
 mod replace;
 
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::zookeeper::ZooKeeper;
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::zookeeper::ZooKeeper;
 use serde_json::Value;
 
 use crate::fixture::{Fixture, Kind, Process, wait_until};

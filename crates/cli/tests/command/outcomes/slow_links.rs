@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use leasehold::Leasehold;
-use leasehold_harness::faults::proxy::Mode;
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::postgres::Postgres;
-use leasehold_harness::servers::redis::Redis;
+use leasehold_testbed::faults::proxy::Mode;
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::postgres::Postgres;
+use leasehold_testbed::servers::redis::Redis;
 
 use crate::fixture::{Fixture, Kind, wait_until};
 

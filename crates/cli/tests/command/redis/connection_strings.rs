@@ -2,12 +2,12 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use leasehold_harness::servers::cluster::{Cluster, ClusterConfig};
-use leasehold_harness::servers::mysql::{Flavor, Mysqld};
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::postgres::{PASSWORD, Postgres};
-use leasehold_harness::servers::redis::{Redis, query, socket};
-use leasehold_harness::servers::sentinel::{NAME, SentinelConfig, SentinelDeployment};
+use leasehold_testbed::servers::cluster::{Cluster, ClusterConfig};
+use leasehold_testbed::servers::mysql::{Flavor, Mysqld};
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::postgres::{PASSWORD, Postgres};
+use leasehold_testbed::servers::redis::{Redis, query, socket};
+use leasehold_testbed::servers::sentinel::{NAME, SentinelConfig, SentinelDeployment};
 
 use crate::test_env::{TestEnv, code, stderr, stdout};
 

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::redis::{LOGIN, Redis};
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::redis::{LOGIN, Redis};
 
 use crate::any_store::lease_loss::{IGNORES_SIGTERM, TTL, assert_killed_before, inject_after_renewal};
 use crate::test_env::{MAX_DELAY, Running, TestEnv, code, stderr, timed, wait_until};

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use leasehold_harness::servers::redis::query;
+use leasehold_testbed::servers::redis::query;
 
 use crate::test_env::{Running, TestEnv, code, stderr, stdout, wait_until};
 

@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use leasehold_harness::servers::redis::Redis;
+use leasehold_testbed::servers::redis::Redis;
 
 use crate::any_store::guard::guard_of;
 use crate::any_store::kill_points::{KillOnDrop, test_processes};

@@ -5,8 +5,8 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 use std::process::Output;
 
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::redis::{LOGIN, Redis};
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::redis::{LOGIN, Redis};
 
 use crate::any_store::store_errors::run;
 use crate::test_env::{MAX_DELAY, TestEnv, code, stderr, timed};

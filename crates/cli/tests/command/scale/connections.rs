@@ -1,9 +1,9 @@
 //! More waiting processes than a server has connections.
 
-use leasehold_harness::servers::mysql::{self, Mysqld};
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::postgres::{self, Postgres};
-use leasehold_harness::servers::zookeeper::{self, ZooKeeper};
+use leasehold_testbed::servers::mysql::{self, Mysqld};
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::postgres::{self, Postgres};
+use leasehold_testbed::servers::zookeeper::{self, ZooKeeper};
 
 use crate::fixture::{Fixture, Kind, Process, wait_until};
 

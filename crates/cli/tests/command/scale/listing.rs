@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use leasehold::Leasehold;
-use leasehold_harness::faults::proxy::Mode;
-use leasehold_harness::servers::nodes;
-use leasehold_harness::servers::redis;
-use leasehold_harness::servers::redis::LOGIN;
+use leasehold_testbed::faults::proxy::Mode;
+use leasehold_testbed::servers::nodes;
+use leasehold_testbed::servers::redis;
+use leasehold_testbed::servers::redis::LOGIN;
 
 use super::round_trips::RoundTrips;
 use crate::fixture::{Finished, Fixture, Kind};

@@ -1,6 +1,6 @@
 //! Oversized rows that another program wrote to the tables of PostgreSQL, MariaDB or SQLite.
 
-use leasehold_harness::servers::{mysql, postgres};
+use leasehold_testbed::servers::{mysql, postgres};
 
 use crate::fixture::{Fixture, Kind};
 

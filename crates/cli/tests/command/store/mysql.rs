@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use leasehold_harness::servers::Server;
-use leasehold_harness::servers::mysql::{LOGIN, Mysqld, query};
+use leasehold_testbed::servers::Server;
+use leasehold_testbed::servers::mysql::{LOGIN, Mysqld, query};
 
 use super::{Capabilities, Driver};
 

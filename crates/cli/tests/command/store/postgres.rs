@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use leasehold_harness::servers::Server;
-use leasehold_harness::servers::postgres::{LOGIN, Postgres, query};
+use leasehold_testbed::servers::Server;
+use leasehold_testbed::servers::postgres::{LOGIN, Postgres, query};
 
 use super::{Capabilities, Driver};
 

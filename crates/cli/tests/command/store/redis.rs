@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use leasehold_harness::servers::Server;
-use leasehold_harness::servers::redis::{Redis, query};
+use leasehold_testbed::servers::Server;
+use leasehold_testbed::servers::redis::{Redis, query};
 
 use super::{Capabilities, Driver};
 

@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use leasehold_harness::servers::Server;
-use leasehold_harness::servers::nodes::{self, Nodes};
-use leasehold_harness::servers::redis::{Redis, query};
+use leasehold_testbed::servers::Server;
+use leasehold_testbed::servers::nodes::{self, Nodes};
+use leasehold_testbed::servers::redis::{Redis, query};
 
 use super::{Capabilities, Driver, redis};
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use leasehold_harness::servers::Server;
+use leasehold_testbed::servers::Server;
 use rusqlite::Connection;
 
 use super::{Blocked, Capabilities, Driver};

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use leasehold_harness::encoding;
-use leasehold_harness::servers::Server;
-use leasehold_harness::servers::zookeeper::{ZooKeeper, nodes, remove, url_at};
+use leasehold_testbed::encoding;
+use leasehold_testbed::servers::Server;
+use leasehold_testbed::servers::zookeeper::{ZooKeeper, nodes, remove, url_at};
 
 use super::{Capabilities, Driver};
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use leasehold_fence::mysql::{HIGHEST_TOKEN, SHOW_TOKEN, TABLE};
-use leasehold_harness::servers::mysql::{Flavor, Mysqld, query, url};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::servers::mysql::{Flavor, Mysqld, query, url};
+use leasehold_testbed::servers::{Server, or_skip};
 use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection};
 
 use super::wait_until;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use leasehold_fence::postgres::{SHOW_TOKEN, TABLE};
-use leasehold_harness::servers::postgres::{Postgres, query, url};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::servers::postgres::{Postgres, query, url};
+use leasehold_testbed::servers::{Server, or_skip};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error, NoTls};
 

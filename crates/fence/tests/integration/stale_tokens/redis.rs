@@ -1,8 +1,8 @@
 //! Redis: the token check and the command run atomically.
 
 use leasehold_fence::redis::{SCRIPT, STALE_TOKEN, fence_key};
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::redis::{Redis, query, url};
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::redis::{Redis, query, url};
 use redis::{Commands as _, Connection, RedisResult, Script, Value};
 
 /// Runs one fenced command on a key that has the same name as its lock.

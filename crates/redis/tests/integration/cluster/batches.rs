@@ -3,8 +3,8 @@
 use std::sync::Mutex;
 
 use leasehold_core::ClaimStatus;
-use leasehold_harness::servers::certificates::{CertificateKind, Certificates};
-use leasehold_harness::servers::redis::Redis;
+use leasehold_testbed::servers::certificates::{CertificateKind, Certificates};
+use leasehold_testbed::servers::redis::Redis;
 
 use crate::cluster::*;
 use crate::support::claims::{claim, fresh, fresh_grants, numbered, settle, settle_all};

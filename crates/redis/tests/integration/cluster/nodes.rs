@@ -1,7 +1,7 @@
 //! Nodes that hang, crash or are replaced.
 
-use leasehold_harness::servers::certificates::{Certificates, HOST};
-use leasehold_harness::servers::redis::{LOGIN, Redis, tls_url};
+use leasehold_testbed::servers::certificates::{Certificates, HOST};
+use leasehold_testbed::servers::redis::{LOGIN, Redis, tls_url};
 
 use crate::cluster::*;
 
@@ -176,7 +176,7 @@ async fn one_seed_discovers_all_nodes() {
     let replica = cluster.replicas_of(0).unwrap()[0];
     let address = cluster.servers[replica].address();
     // Nothing listens at the first address.
-    let unused = leasehold_harness::servers::Port::reserve().unwrap();
+    let unused = leasehold_testbed::servers::Port::reserve().unwrap();
     let dead_address = format!("127.0.0.1:{}", unused.number());
     let url = format!("redis+cluster://{LOGIN}{dead_address},{address}");
     let store = RedisStore::open(&url.parse().unwrap()).unwrap();
@@ -239,7 +239,7 @@ async fn tls_uses_the_server_name_for_an_announced_address() {
 
 async fn waiter_is_notified_over_tls(lines: &[&str], more: &str) {
     if let Some(reason) = crate::support::server::skip_reason() {
-        return leasehold_harness::servers::skip(reason);
+        return leasehold_testbed::servers::skip(reason);
     }
     // Use a single node, because test nodes have no common CA to trust each other by.
     let mut redis = Redis { tls: true, ..Redis::default() }.clustered().line("tls-cluster yes");

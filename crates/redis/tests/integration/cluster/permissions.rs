@@ -1,7 +1,7 @@
 //! The ACL permissions that a cluster user needs, and the errors when some are missing.
 
 use leasehold_core::{Check, Health};
-use leasehold_harness::servers::redis::LOGIN;
+use leasehold_testbed::servers::redis::LOGIN;
 
 use crate::cluster::*;
 use crate::support::setup::{CLUSTER_PERMISSIONS, MIN_PERMISSIONS};

@@ -17,11 +17,11 @@ async fn step(server: &Server, seconds: i64) {
 #[tokio::test]
 async fn backward_step_does_not_extend_leases() {
     if let Some(reason) = skip_reason() {
-        return leasehold_harness::servers::skip(reason);
+        return leasehold_testbed::servers::skip(reason);
     }
     let server = match Server::with_clock(&[]) {
         Ok(server) => server,
-        Err(reason) => return leasehold_harness::servers::skip(reason),
+        Err(reason) => return leasehold_testbed::servers::skip(reason),
     };
     let store = store(&server, "");
     let (plain, reader) = (claim("back"), shared("back:read"));

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use leasehold_core::{Clock, Code, Ledger, MarkerOutcome, Release, State, Store};
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::redis::LOGIN;
 use leasehold_redis::RedisStore;
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::redis::LOGIN;
 use rustix::process::Signal;
 
 use crate::faults::*;

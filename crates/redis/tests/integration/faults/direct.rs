@@ -3,8 +3,8 @@
 use std::os::unix::fs::symlink;
 
 use leasehold_core::{State, Store};
-use leasehold_harness::servers::certificates::Certificates;
-use leasehold_harness::servers::redis::{LOGIN, Redis, tls_url};
+use leasehold_testbed::servers::certificates::Certificates;
+use leasehold_testbed::servers::redis::{LOGIN, Redis, tls_url};
 use rustix::process::Signal;
 
 use crate::faults::*;
@@ -125,7 +125,7 @@ async fn another_server_at_the_same_address_is_not_used() {
 #[tokio::test]
 async fn works_over_tls_with_a_client_certificate() {
     if let Some(reason) = skip_reason() {
-        return leasehold_harness::servers::skip(reason);
+        return leasehold_testbed::servers::skip(reason);
     }
     for protocol in ["TLSv1.2", "TLSv1.3"] {
         let redis = Redis { tls: true, ..Redis::default() }.line("tls-auth-clients yes");

@@ -14,7 +14,7 @@ const KEYS_WITHOUT_EXPIRY: &str = "
 /// Starts a server whose clock follows the returned one, and a store in it.
 fn start() -> Option<(Server, RedisStore, Clock)> {
     if let Some(reason) = skip_reason() {
-        leasehold_harness::servers::skip(reason);
+        leasehold_testbed::servers::skip(reason);
         return None;
     }
     let (server, clock) = (Server::with_clock(&[]).unwrap(), Clock::frozen());

@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use leasehold_core::{Clock, State, Store};
-use leasehold_harness::faults::proxy::{Fault, Proxy};
-use leasehold_harness::servers::redis::LOGIN;
 use leasehold_redis::{Dial, Transport};
+use leasehold_testbed::faults::proxy::{Fault, Proxy};
+use leasehold_testbed::servers::redis::LOGIN;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 

@@ -13,7 +13,7 @@ const SHORT_TTL: Duration = Duration::from_millis(1400);
 /// runs between the notification and the waiter's next claim.
 async fn ttl_after(waited: Duration, meanwhile: impl AsyncFnOnce(&Server, &RedisStore)) -> Option<Duration> {
     if let Some(reason) = skip_reason() {
-        leasehold_harness::servers::skip(reason);
+        leasehold_testbed::servers::skip(reason);
         return None;
     }
     let server = Server::with_clock(&[]).unwrap();
@@ -65,7 +65,7 @@ async fn reconnect_resubmits_the_claim() {
 #[tokio::test]
 async fn default_waiter_is_handed_the_lock_unless_a_new_period_has_begun() {
     if let Some(reason) = skip_reason() {
-        return leasehold_harness::servers::skip(reason);
+        return leasehold_testbed::servers::skip(reason);
     }
     let server = Server::with_clock(&[]).unwrap();
     let store = store(&server, "?timeout=20s");
@@ -92,7 +92,7 @@ async fn default_waiter_is_handed_the_lock_unless_a_new_period_has_begun() {
 #[tokio::test]
 async fn newcomer_overtakes_the_waiter_of_a_freed_lock_only_if_that_is_gone() {
     if let Some(reason) = skip_reason() {
-        return leasehold_harness::servers::skip(reason);
+        return leasehold_testbed::servers::skip(reason);
     }
     let server = Server::with_clock(&[]).unwrap();
     let second = Clock::system().wall_micros() / 1_000_000 * 1_000_000;

@@ -4,9 +4,9 @@ use futures_util::future::join_all;
 use leasehold_core::{
     BatchResult, Clock, Code, Doctor, Health, Ledger, Record, RecordKind, Renew, State, Store,
 };
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::redis_proxy::{RedisProxy, Rule};
-use leasehold_harness::servers::twemproxy::Twemproxy;
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::redis_proxy::{RedisProxy, Rule};
+use leasehold_testbed::servers::twemproxy::Twemproxy;
 
 use crate::faults::*;
 use crate::support::setup::Setup;
@@ -18,7 +18,7 @@ fn open(url: &str) -> RedisStore {
 /// Starts servers whose clocks stand still, and a proxy in front of them.
 fn behind(rule: Rule, count: usize) -> Option<(Vec<Server>, RedisProxy)> {
     if let Some(reason) = skip_reason() {
-        leasehold_harness::servers::skip(reason);
+        leasehold_testbed::servers::skip(reason);
         return None;
     }
     let servers: Vec<_> = (0..count).map(|_| Server::with_clock(&[]).unwrap()).collect();
@@ -107,7 +107,7 @@ async fn full_history_drops_skips_before_the_oldest_run() {
 #[tokio::test]
 async fn endpoint_and_cluster_clients_share_locks_and_tokens() {
     if let Some(reason) = skip_reason() {
-        return leasehold_harness::servers::skip(reason);
+        return leasehold_testbed::servers::skip(reason);
     }
     let host = Setup::Endpoint.start().unwrap();
     host.set_time(Clock::system().wall_micros());

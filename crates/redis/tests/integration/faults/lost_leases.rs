@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use leasehold_core::{Claim, Release, ReleaseMode, Store};
-use leasehold_harness::faults::proxy::{Fault, Mode, Proxy};
-use leasehold_harness::servers::redis::LOGIN;
+use leasehold_testbed::faults::proxy::{Fault, Mode, Proxy};
+use leasehold_testbed::servers::redis::LOGIN;
 
 use crate::faults::*;
 

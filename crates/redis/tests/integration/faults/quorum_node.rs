@@ -1,8 +1,8 @@
 //! Batches on a Redlock node, which must have exactly the effects of single claims and releases.
 
 use leasehold_core::{Clock, ServerTime, State};
-use leasehold_harness::servers::redis::LOGIN;
 use leasehold_redis::RedisNodes;
+use leasehold_testbed::servers::redis::LOGIN;
 
 use crate::faults::*;
 use crate::support::setup::MIN_PERMISSIONS;

@@ -46,7 +46,7 @@ fn has_caught_up(master: &Server) -> bool {
 /// Starts a master on a TCP port and a fully synced replica.
 async fn with_replica() -> Option<(Server, Server)> {
     if let Some(reason) = skip_reason() {
-        leasehold_harness::servers::skip(reason);
+        leasehold_testbed::servers::skip(reason);
         return None;
     }
     let master = Server::start(&["--repl-diskless-sync-delay", "0"]).unwrap();

@@ -6,7 +6,7 @@ use crate::faults::*;
 
 fn without(commands: &[&str]) -> Option<Server> {
     if let Some(reason) = skip_reason() {
-        leasehold_harness::servers::skip(reason);
+        leasehold_testbed::servers::skip(reason);
         return None;
     }
     let options: Vec<&str> = commands.iter().flat_map(|name| ["--rename-command", name, "\"\""]).collect();

@@ -1,8 +1,8 @@
 //! Batches and direct requests in Redisson's layout.
 
-use leasehold_harness::servers::redis::query;
-use leasehold_harness::servers::redis_proxy::{RedisProxy, Rule};
-use leasehold_harness::servers::sentinel::{SentinelConfig, SentinelDeployment};
+use leasehold_testbed::servers::redis::query;
+use leasehold_testbed::servers::redis_proxy::{RedisProxy, Rule};
+use leasehold_testbed::servers::sentinel::{SentinelConfig, SentinelDeployment};
 
 use super::permissions::store_with;
 use super::*;

@@ -1,9 +1,9 @@
 //! What the lock's key holds, and who is excluded by it.
 
 use leasehold_core::{BatchResult, Code, LockMode, StoreUrl};
-use leasehold_harness::servers::redis::query;
-use leasehold_harness::servers::sentinel::{SentinelConfig, SentinelDeployment};
 use leasehold_redis::RedisNodes;
+use leasehold_testbed::servers::redis::query;
+use leasehold_testbed::servers::sentinel::{SentinelConfig, SentinelDeployment};
 
 use super::*;
 

@@ -1,8 +1,8 @@
 //! The documented ACL, and what happens without a part of it.
 
 use leasehold_core::{Check, Doctor as _, Health};
-use leasehold_harness::servers::redis::query;
-use leasehold_harness::servers::sentinel::{SentinelConfig, SentinelDeployment};
+use leasehold_testbed::servers::redis::query;
+use leasehold_testbed::servers::sentinel::{SentinelConfig, SentinelDeployment};
 
 use super::*;
 use crate::support::setup::{CLUSTER_PERMISSIONS, REDISSON_PERMISSIONS};

@@ -3,10 +3,10 @@
 use std::io;
 use std::time::Duration;
 
-use leasehold_harness::servers::clock::{self, FakeClock};
-use leasehold_harness::servers::cluster::{Cluster, ClusterConfig};
-use leasehold_harness::servers::redis::{Redis, query};
-use leasehold_harness::servers::redis_proxy::{RedisProxy, Rule};
+use leasehold_testbed::servers::clock::{self, FakeClock};
+use leasehold_testbed::servers::cluster::{Cluster, ClusterConfig};
+use leasehold_testbed::servers::redis::{Redis, query};
+use leasehold_testbed::servers::redis_proxy::{RedisProxy, Rule};
 
 use super::server::Server;
 use super::setup::Setup;

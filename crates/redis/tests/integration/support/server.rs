@@ -5,10 +5,10 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use leasehold_harness::servers as harness;
-use leasehold_harness::servers::clock::{self, FakeClock};
-use leasehold_harness::servers::redis::{self as servers, Redis};
-use leasehold_harness::servers::sentinel::{SentinelConfig, SentinelDeployment};
+use leasehold_testbed::servers as harness;
+use leasehold_testbed::servers::clock::{self, FakeClock};
+use leasehold_testbed::servers::redis::{self as servers, Redis};
+use leasehold_testbed::servers::sentinel::{SentinelConfig, SentinelDeployment};
 use rustix::process::Signal;
 
 /// A server that stops on drop.

@@ -3,9 +3,9 @@
 use std::io;
 use std::sync::LazyLock;
 
-use leasehold_harness::servers::cluster::ClusterConfig;
-use leasehold_harness::servers::redis::{self as servers, Redis};
-use leasehold_harness::servers::redis_proxy::Rule;
+use leasehold_testbed::servers::cluster::ClusterConfig;
+use leasehold_testbed::servers::redis::{self as servers, Redis};
+use leasehold_testbed::servers::redis_proxy::Rule;
 
 use super::host::Host;
 use super::server::{Server, with_test_clock};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use leasehold_core::Clock;
-use leasehold_harness::servers::synced::Synced;
 use leasehold_redis::RedisStore;
+use leasehold_testbed::servers::synced::Synced;
 
 use super::host::Host;
 use super::setup::Setup;

@@ -2,7 +2,7 @@
 //! exclude both.
 
 use leasehold_core::{Claim, ClaimId, ClaimStatus, Entry, LockMode, Release, State, Store};
-use leasehold_harness::servers::zookeeper::{self, url};
+use leasehold_testbed::servers::zookeeper::{self, url};
 use zookeeper_client::{Acls, Client, CreateMode};
 
 use crate::faults::{claim, end, granted, open, or_skip, server_config, soon, waits};

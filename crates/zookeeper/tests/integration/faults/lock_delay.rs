@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use leasehold_core::{Claim, Clock, LockDelay, QueuePolicy, Release, ReleaseMode, Renewal, State, Store};
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::Server;
-use leasehold_harness::servers::zookeeper::{self, url};
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::Server;
+use leasehold_testbed::servers::zookeeper::{self, url};
 use leasehold_zookeeper::ZooKeeperStore;
 
 use crate::faults::{TIMEOUT, claim, end, granted, nodes, open, or_skip, renewed, server_config, soon};

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use leasehold_core::{Clock, Release, Store};
-use leasehold_harness::servers::zookeeper::{self, query, url};
+use leasehold_testbed::servers::zookeeper::{self, query, url};
 use leasehold_zookeeper::ZooKeeperStore;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};

@@ -10,9 +10,9 @@ use futures_util::FutureExt as _;
 use leasehold_core::{
     Claim, Clock, Grant, LockDelay, Release, ReleaseMode, Renewal, Result, SHORT_GRANT, State, Store,
 };
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::Server;
-use leasehold_harness::servers::zookeeper::{self, url};
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::Server;
+use leasehold_testbed::servers::zookeeper::{self, url};
 use leasehold_zookeeper::ZooKeeperStore;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use leasehold_core::{Release, Renewal, Store, Token};
 
 use crate::faults::{claim, end, granted, nodes, open, or_skip, renewed, server_config, soon, waits};
-use leasehold_harness::servers::zookeeper::{self, url};
+use leasehold_testbed::servers::zookeeper::{self, url};
 
 #[tokio::test]
 async fn renewal_from_another_session_takes_over() {

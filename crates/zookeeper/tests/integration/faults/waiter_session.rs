@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use leasehold_core::{Clock, Release, ReleaseMode, Renewal, State, Store, WAITER_TTL};
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::zookeeper::{self, url};
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::zookeeper::{self, url};
 use leasehold_zookeeper::ZooKeeperStore;
 
 use crate::faults::{claim, end, granted, nodes, open, or_skip, renewed, server_config, soon, waits};

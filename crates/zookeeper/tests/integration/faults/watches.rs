@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use leasehold_core::{Clock, Store};
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::Server;
-use leasehold_harness::servers::zookeeper::{self, query, url};
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::Server;
+use leasehold_testbed::servers::zookeeper::{self, query, url};
 use leasehold_zookeeper::ZooKeeperStore;
 
 use crate::faults::{claim, end, granted, or_skip, server_config, soon, waits};

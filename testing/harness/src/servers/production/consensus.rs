@@ -13,8 +13,7 @@ use crate::BoxError;
 use crate::servers::consensus::Consensus;
 use crate::servers::members::{Kind, Members};
 use crate::servers::net::Net;
-use crate::servers::raw_client::stdout_of;
-use crate::servers::{StartError, etcd, require, until, zookeeper};
+use crate::servers::{StartError, etcd, require, stdout_of, until, zookeeper};
 
 /// ZooKeeper's default `maxClientCnxns`.
 const MAX_CONNECTIONS: usize = 60;

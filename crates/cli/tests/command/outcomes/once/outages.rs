@@ -1,6 +1,6 @@
 //! Markers that are written or withdrawn while the store is unreachable.
 
-use leasehold_harness::faults::proxy::{Fault, Mode};
+use leasehold_testbed::faults::proxy::{Fault, Mode};
 
 use super::{job, runs};
 use crate::fixture::{Fixture, Kind, Process, wait_until};

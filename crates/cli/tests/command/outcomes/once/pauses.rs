@@ -1,7 +1,7 @@
 //! How `run` handles a pause, and what `pause` and `resume` report.
 
-use leasehold_harness::faults::proxy::{Fault, Mode};
-use leasehold_harness::servers::redis::query;
+use leasehold_testbed::faults::proxy::{Fault, Mode};
+use leasehold_testbed::servers::redis::query;
 
 use super::{job, runs, write_config};
 use crate::fixture::{Fixture, Kind, Process};

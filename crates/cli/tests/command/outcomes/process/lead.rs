@@ -1,8 +1,8 @@
 //! `lead` with a standby: leftover processes, signals and outages.
 
-use leasehold_harness::faults::proxy::Mode;
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::redis::Redis;
+use leasehold_testbed::faults::proxy::Mode;
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::redis::Redis;
 
 use super::{is_alive, kill, pid_in, spawn, spawn_service, status, touch, wait_for_waiter};
 use crate::fixture::{Fixture, Kind, Process, wait_until};
@@ -155,5 +155,5 @@ fn a_standby_outlives_a_late_rotation_of_its_password_file_on_redis() {
 
 fn redis_command(fixture: &Fixture, line: &str) {
     let words: Vec<_> = line.split(' ').collect();
-    assert_eq!(leasehold_harness::servers::redis::query(fixture.server(), &words).unwrap(), "+OK\r\n");
+    assert_eq!(leasehold_testbed::servers::redis::query(fixture.server(), &words).unwrap(), "+OK\r\n");
 }

@@ -1,6 +1,6 @@
 //! Which of the command's processes get a signal, and how long a requested stop may take.
 
-use leasehold_harness::faults::proxy::Mode;
+use leasehold_testbed::faults::proxy::Mode;
 
 use super::{is_alive, kill, pid_in, spawn_service, state, status, touch, wait_for_waiter};
 use crate::fixture::{Finished, Fixture, Kind, Process, wait_until};

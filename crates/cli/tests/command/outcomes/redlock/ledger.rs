@@ -1,8 +1,8 @@
 //! Markers, pauses and history on Redlock, when nodes are down, have lost data or refuse the user.
 
-use leasehold_harness::faults::proxy::{Mode, Proxy};
-use leasehold_harness::servers::nodes::{self, Nodes};
-use leasehold_harness::servers::redis::{LOGIN, query};
+use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::servers::nodes::{self, Nodes};
+use leasehold_testbed::servers::redis::{LOGIN, query};
 use serde_json::Value;
 
 use super::three_nodes;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use leasehold::Clock;
-use leasehold_harness::faults::proxy::Mode;
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::zookeeper::ZooKeeper;
+use leasehold_testbed::faults::proxy::Mode;
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::zookeeper::ZooKeeper;
 
 use super::{HOLD, finish, hold, wait_for_waiters};
 use crate::fixture::{Fixture, Kind, wait_until};

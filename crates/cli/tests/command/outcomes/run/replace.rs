@@ -1,6 +1,6 @@
 //! `--busy replace`: no command starts until the replaced one has stopped.
 
-use leasehold_harness::faults::proxy::Mode;
+use leasehold_testbed::faults::proxy::Mode;
 
 use super::wait_for_waiters;
 use crate::fixture::{Fixture, Kind, Process, wait_until};

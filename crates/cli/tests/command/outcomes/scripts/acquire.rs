@@ -1,9 +1,9 @@
 //! `acquire`, `try` and the commands that use their lease.
 
-use leasehold_harness::faults::proxy::Mode;
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::redis::Redis;
-use leasehold_harness::servers::zookeeper::ZooKeeper;
+use leasehold_testbed::faults::proxy::Mode;
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::redis::Redis;
+use leasehold_testbed::servers::zookeeper::ZooKeeper;
 
 use super::{expect, hold, run, shell, spawn, spawn_to_files, status, write_config};
 use crate::fixture::{Fixture, Kind, Process, wait_until};
@@ -93,7 +93,7 @@ fn release_finds_the_store_and_namespace_of_its_lease_on_sqlite() {
 #[test]
 fn exports_have_no_password_and_release_uses_the_configured_one_on_redis() {
     let Some(server) = or_skip(Redis::default().without_login().start()) else { return };
-    leasehold_harness::servers::redis::query(&server, &["CONFIG", "SET", "requirepass", "hunter2"]).unwrap();
+    leasehold_testbed::servers::redis::query(&server, &["CONFIG", "SET", "requirepass", "hunter2"]).unwrap();
     let fixture = Fixture::with_server(Kind::Redis, server);
     let url = fixture.url().replace("//", "//:hunter2@");
     let exports = run(&fixture, &format!("-s {url} acquire x --print sh")).stdout;

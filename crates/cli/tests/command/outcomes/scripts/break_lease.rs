@@ -1,6 +1,6 @@
 //! `break`, and unintended cooldowns.
 
-use leasehold_harness::servers::redis;
+use leasehold_testbed::servers::redis;
 
 use super::{expect, hold, run, shell, status};
 use crate::fixture::{Fixture, Kind};

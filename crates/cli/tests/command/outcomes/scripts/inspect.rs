@@ -1,6 +1,6 @@
 //! `status`, `list`, `history` and `watch`, and which store a command uses.
 
-use leasehold_harness::faults::proxy::Mode;
+use leasehold_testbed::faults::proxy::Mode;
 
 use super::{expect, hold, run, shell, spawn, spawn_to_files, status, write_config};
 use crate::fixture::{Fixture, Kind, Process, wait_until};

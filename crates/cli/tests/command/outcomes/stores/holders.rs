@@ -1,7 +1,7 @@
 //! What holders and observers learn about a lease.
 
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::zookeeper::ZooKeeper;
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::zookeeper::ZooKeeper;
 
 use crate::fixture::{Fixture, Kind, wait_until};
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use leasehold::Clock;
-use leasehold_harness::servers::etcd::{self, Etcd};
-use leasehold_harness::servers::{or_skip, zookeeper};
+use leasehold_testbed::servers::etcd::{self, Etcd};
+use leasehold_testbed::servers::{or_skip, zookeeper};
 
 use crate::fixture::{Fixture, Kind, wait_until};
 

@@ -1,10 +1,10 @@
 //! A wrong configuration is refused with exit 77, also under a fail-open policy.
 
-use leasehold_harness::servers::certificates::HOST;
-use leasehold_harness::servers::mysql::{self, Mysqld};
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::pgbouncer::PgBouncer;
-use leasehold_harness::servers::postgres::{self, Postgres};
+use leasehold_testbed::servers::certificates::HOST;
+use leasehold_testbed::servers::mysql::{self, Mysqld};
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::pgbouncer::PgBouncer;
+use leasehold_testbed::servers::postgres::{self, Postgres};
 
 use crate::fixture::Fixture;
 

@@ -1,8 +1,8 @@
 //! A SQL store that shares its server with the application: schemas, table locks and poolers.
 
-use leasehold_harness::servers::mysql::{self, Flavor, Mysqld};
-use leasehold_harness::servers::pgbouncer::{self, PgBouncer};
-use leasehold_harness::servers::{or_skip, postgres};
+use leasehold_testbed::servers::mysql::{self, Flavor, Mysqld};
+use leasehold_testbed::servers::pgbouncer::{self, PgBouncer};
+use leasehold_testbed::servers::{or_skip, postgres};
 
 use crate::fixture::{Fixture, Kind, Process, wait_until};
 

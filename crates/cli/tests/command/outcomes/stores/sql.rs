@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use leasehold::Clock;
-use leasehold_harness::servers::mysql::{self, Mysqld};
-use leasehold_harness::servers::{or_skip, postgres};
+use leasehold_testbed::servers::mysql::{self, Mysqld};
+use leasehold_testbed::servers::{or_skip, postgres};
 
 use crate::fixture::{Fixture, Kind, wait_until};
 

@@ -1,9 +1,9 @@
 //! TLS settings with which psql, mysql or a JDBC driver refuses a server. Leasehold refuses it too, or warns.
 
-use leasehold_harness::servers::certificates::{self, Certificates, HOST};
-use leasehold_harness::servers::mysql::Mysqld;
-use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::postgres::Postgres;
+use leasehold_testbed::servers::certificates::{self, Certificates, HOST};
+use leasehold_testbed::servers::mysql::Mysqld;
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::postgres::Postgres;
 
 use self::Outcome::{Connects, Exits, Warns};
 use crate::fixture::{Fixture, Kind, Process};
@@ -117,7 +117,7 @@ fn postgres_with_scram_over_tls_1_3() {
     let mut config = Postgres::default();
     config.tls = true;
     let Some(server) = or_skip(config.start()) else { return };
-    let url = leasehold_harness::servers::postgres::url(&server);
+    let url = leasehold_testbed::servers::postgres::url(&server);
     let fixture = Fixture::sqlite();
     let variables = [("PGREQUIREAUTH", "scram-sha-256"), ("PGSSLMINPROTOCOLVERSION", "TLSv1.3")];
     let init =

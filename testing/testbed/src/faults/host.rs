@@ -81,7 +81,7 @@ impl HostEnv {
     }
 
     /// Returns a command that runs `program` in this environment.
-    pub(crate) fn command(&self, program: &Path) -> Command {
+    pub fn command(&self, program: &Path) -> Command {
         match &self.mechanism {
             Mechanism::Group(group) => group.command(program),
             Mechanism::Clock { library, folder, .. } => {
@@ -94,7 +94,7 @@ impl HostEnv {
 
     /// Injects the fault repeatedly until `until`, every third time for longer than a TTL. Returns a record
     /// of each injection.
-    pub(crate) async fn inject(&self, ttl: Duration, until: BootTime, seed: u64) -> io::Result<Vec<Record>> {
+    pub async fn inject(&self, ttl: Duration, until: BootTime, seed: u64) -> io::Result<Vec<Record>> {
         let (clock, mut rng) = (Clock::system(), fastrand::Rng::with_seed(seed ^ self.host_fault as u64));
         let pass = |ttls: f64| clock.sleep_until(clock.now().after(ttl.mul_f64(ttls)).min(until));
         let mut records = Vec::new();

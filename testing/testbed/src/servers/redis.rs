@@ -150,7 +150,8 @@ pub fn query(server: &Server, args: &[&str]) -> io::Result<String> {
 #[doc(hidden)]
 pub use self::query as ask;
 
-pub(crate) fn query_socket(socket: &Path, password: Option<&str>, args: &[&str]) -> io::Result<String> {
+/// Sends a command over a Unix socket and returns the raw reply.
+pub fn query_socket(socket: &Path, password: Option<&str>, args: &[&str]) -> io::Result<String> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(Duration::from_secs(2)))?;
     if let Some(password) = password {
@@ -188,7 +189,7 @@ pub(super) fn tls_lines(port: u16, folder: &Path) -> io::Result<[String; 5]> {
 }
 
 /// Sends a command and returns its bulk string reply.
-pub(crate) fn bulk_reply(server: &Server, args: &[&str]) -> io::Result<String> {
+pub fn bulk_reply(server: &Server, args: &[&str]) -> io::Result<String> {
     let answer = query(server, args)?;
     check_reply(&answer)?;
     let text = answer.split_once("\r\n").map(|(_length, text)| text.trim_end());
@@ -196,12 +197,12 @@ pub(crate) fn bulk_reply(server: &Server, args: &[&str]) -> io::Result<String> {
 }
 
 /// Converts an error reply to an error.
-pub(crate) fn check_reply(answer: &str) -> io::Result<()> {
+pub fn check_reply(answer: &str) -> io::Result<()> {
     if answer.starts_with('-') { Err(io::Error::other(answer.trim().to_owned())) } else { Ok(()) }
 }
 
 /// Sends a command and expects `+OK`.
-pub(crate) fn ok(server: &Server, args: &[&str]) -> io::Result<()> {
+pub fn ok(server: &Server, args: &[&str]) -> io::Result<()> {
     let answer = query(server, args)?;
     if answer.starts_with("+OK") { Ok(()) } else { Err(io::Error::other(format!("{args:?}: {answer}"))) }
 }

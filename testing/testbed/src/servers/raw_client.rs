@@ -74,7 +74,7 @@ fn http_with(
 }
 
 /// Runs a command and returns its stdout. On failure the error contains its output.
-pub(super) fn stdout_of(command: &mut Command) -> io::Result<String> {
+pub fn stdout_of(command: &mut Command) -> io::Result<String> {
     let output = command.output()?;
     let [reply, stderr] = [output.stdout, output.stderr].map(|text| {
         let text = String::from_utf8_lossy(&text);
