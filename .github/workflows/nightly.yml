@@ -1,4 +1,4 @@
-# The full tier, and a check for dependencies with known vulnerabilities.
+# The full tier, torture, the fuzzer, old and new clients, and a check for dependencies with known vulnerabilities.
 name: nightly
 
 on:
@@ -11,9 +11,32 @@ permissions:
 
 jobs:
   full:
-    uses: ./.github/workflows/test.yml
+    uses: ./.github/workflows/linux.yml
     with:
-      options: --full
+      command: test --strict --full
+      cache: full
+
+  torture:
+    strategy:
+      fail-fast: false
+      matrix:
+        store: [sqlite, redis, quorum, sentinel, cluster, zookeeper, etcd, postgres, mysql, kubernetes, mongodb]
+    uses: ./.github/workflows/linux.yml
+    with:
+      command: torture --store ${{ matrix.store }} --for 20m --at-once 1
+      cache: torture
+
+  fuzz:
+    uses: ./.github/workflows/linux.yml
+    with:
+      command: prove fuzz --seconds 300
+      cache: fuzz
+
+  old-and-new:
+    uses: ./.github/workflows/linux.yml
+    with:
+      command: extended old-and-new
+      cache: test
 
   advisories:
     runs-on: ubuntu-24.04
@@ -25,4 +48,5 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - uses: Swatinem/rust-cache@v2
       - run: cargo xtask test advisories

@@ -24,6 +24,7 @@ jobs:
         run: |
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends gcc-mingw-w64-x86-64-win32 qemu-user
+      - uses: Swatinem/rust-cache@v2
       - run: cargo xtask package all
       - uses: actions/upload-artifact@v4
         with:

@@ -1,0 +1,57 @@
+# Runs one `cargo xtask` command on Debian 12, for the other workflows.
+name: linux
+
+on:
+  workflow_call:
+    inputs:
+      command:
+        description: The arguments of `cargo xtask`
+        type: string
+        required: true
+      cache:
+        description: The name of the cache; commands that build the same dependencies share one
+        type: string
+        required: true
+
+permissions:
+  contents: read
+
+jobs:
+  xtask:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    # xtask downloads the servers on Debian 12. The partition tests create network namespaces.
+    container:
+      image: rust:1.95.0-bookworm
+      options: --privileged --init --shm-size 6g
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The compatibility tests build earlier releases.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Install the tools that xtask does not download
+        run: |
+          apt-get update
+          apt-get install --yes --no-install-recommends default-jdk-headless maven python3-venv
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: Swatinem/rust-cache@v2
+        with:
+          shared-key: ${{ inputs.cache }}
+          cache-on-failure: true
+      - run: cargo xtask ${{ inputs.command }}
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: logs of ${{ inputs.command }}
+          # The logs, and the inputs that broke a parser.
+          path: |
+            target/xtask
+            target/fuzz/broken-*
