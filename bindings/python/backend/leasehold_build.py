@@ -37,15 +37,18 @@ prepare_metadata_for_build_wheel = maturin.prepare_metadata_for_build_wheel
 def build_wheel(wheel_directory: str, config_settings: Settings = None, metadata_directory: str | None = None) -> str:
     """Builds the executable, and then the wheel."""
     settings = dict(config_settings or {})
-    profile = ["--profile", settings.pop("profile", "release")]
+    options = ["--profile", settings.pop("profile", "release")]
     if PLATFORM != "win32":
-        _build_executable(profile)
-    settings["maturin.build-args"] = [*maturin.get_maturin_pep517_args(settings), *profile]
+        # With this feature, both builds have the same dependencies, so the second compiles only the module.
+        options += ["--features", "with-cli"]
+        _build_executable(options)
+    settings["maturin.build-args"] = [*maturin.get_maturin_pep517_args(settings), *options]
     return str(maturin.build_wheel(wheel_directory, settings, metadata_directory))
 
 
-def _build_executable(profile: list[str]) -> None:
-    command = ["cargo", "build", "--locked", "--package", "leasehold-cli", *profile]
+def _build_executable(options: list[str]) -> None:
+    packages = ["--package", "leasehold-cli", "--package", "leasehold-python"]
+    command = ["cargo", "build", "--locked", *packages, "--bin", "leasehold", *options]
     build = subprocess.run(
         [*command, "--message-format", "json-render-diagnostics"], stdout=subprocess.PIPE, check=True
     )
