@@ -3,6 +3,7 @@ package io.leasehold;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import io.leasehold.support.Environment;
+import io.leasehold.support.ReleasedApi;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;

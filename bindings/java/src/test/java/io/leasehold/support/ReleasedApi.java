@@ -1,6 +1,8 @@
-package io.leasehold;
+package io.leasehold.support;
 
 import java.io.IOException;
+import java.lang.annotation.Retention;
+import java.lang.annotation.Target;
 import java.lang.reflect.Executable;
 import java.lang.reflect.Field;
 import java.lang.reflect.Member;
@@ -17,7 +19,7 @@ import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
 /** Lists what a program can rely on in the public classes, one fact on each line. */
-final class ReleasedApi {
+public final class ReleasedApi {
     private ReleasedApi() {
     }
 
@@ -26,12 +28,13 @@ final class ReleasedApi {
         facts(Path.of(args[0])).forEach(System.out::println);
     }
 
-    static Set<String> facts(Path classes) throws IOException, ClassNotFoundException {
+    /** Returns the facts of the class files in a directory. */
+    public static Set<String> facts(Path classes) throws IOException, ClassNotFoundException {
         Set<String> facts = new TreeSet<>();
         try (Stream<Path> files = Files.walk(classes)) {
             for (Path file : files.filter(path -> path.toString().endsWith(".class")).toList()) {
                 String name = classes.relativize(file).toString().replace(".class", "").replace('/', '.');
-                Class<?> type = Class.forName(name, false, Leasehold.class.getClassLoader());
+                Class<?> type = Class.forName(name, false, ReleasedApi.class.getClassLoader());
                 if (isPublic(type)) {
                     describe(type).forEach(fact -> facts.add(shorten(name + ": " + fact)));
                 }
@@ -50,6 +53,8 @@ final class ReleasedApi {
             facts.add("has only " + List.of(type.getEnumConstants()));
         } else if (type.isRecord()) {
             facts.add("has only " + List.of(type.getRecordComponents()));
+        } else if (type.isAnnotation()) {
+            facts.addAll(describeAnnotation(type));
         } else if (type.isSealed()) {
             facts.add("permits only " + Stream.of(type.getPermittedSubclasses()).map(Class::getName).sorted().toList());
         } else if (type.isInterface() || !Modifier.isFinal(type.getModifiers()) && type.getConstructors().length > 0) {
@@ -64,6 +69,26 @@ final class ReleasedApi {
             if (method.getDeclaringClass().getName().startsWith("io.leasehold.")) {
                 facts.add(member(method, method.getGenericReturnType()) + signature(method));
             }
+        }
+        return facts;
+    }
+
+    private static Set<String> describeAnnotation(Class<?> type) {
+        Set<String> facts = new TreeSet<>();
+        Set<String> required = new TreeSet<>();
+        for (Method element : type.getDeclaredMethods()) {
+            if (element.getDefaultValue() == null) {
+                required.add(element.getName());
+            } else {
+                facts.add(element.getName() + " defaults to \"" + element.getDefaultValue() + "\"");
+            }
+        }
+        facts.add("requires only " + required);
+        for (Target target : type.getAnnotationsByType(Target.class)) {
+            Stream.of(target.value()).forEach(place -> facts.add("applies to " + place));
+        }
+        for (Retention retention : type.getAnnotationsByType(Retention.class)) {
+            facts.add("has the retention " + retention.value());
         }
         return facts;
     }
