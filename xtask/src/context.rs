@@ -150,9 +150,10 @@ impl<'a> Session<'a> {
     pub(crate) fn capture(&mut self, command: &CommandLine) -> Result<Outcome> {
         let start = self.log.seek(SeekFrom::End(0))?;
         writeln!(self.log, "$ {command}")?;
-        // Incremental state takes gigabytes and slows a first build; only the quick tier gains from it.
+        // Incremental state takes gigabytes and slows a first build; only runs that follow an edit gain from it.
         let command = match self.context.tier {
             _ if std::env::var_os("CARGO_INCREMENTAL").is_some() => command.clone(),
+            _ if !self.context.filter.is_empty() => command.clone(),
             Tier::Quick => command.clone(),
             Tier::Default | Tier::Full => command.clone().env("CARGO_INCREMENTAL", "0"),
         };

@@ -81,7 +81,12 @@ impl Part {
 
 pub(crate) const PARTS: &[Part] = &[
     part("fmt", Tier::Quick, lints::fmt, "Formatting"),
-    part("structure", Tier::Quick, lints::structure, "Imports, file sizes, links and contract numbers"),
+    part(
+        "structure",
+        Tier::Quick,
+        lints::structure,
+        "Imports, features, file sizes, links and contract numbers",
+    ),
     part("deny", Tier::Quick, lints::deny, "Licences, banned crates and sources, by deny.toml"),
     part("build", Tier::Quick, runner::build, "Compiles the tests").per_store().portable(),
     part("servers", Tier::Default, runner::servers, "Unpacks servers and tools under target/")
@@ -103,7 +108,8 @@ pub(crate) const PARTS: &[Part] = &[
     part("java", Tier::Default, java::binding, "JUnit and Checkstyle for the Java binding")
         .concurrent()
         .portable(),
-    part("scenarios", Tier::Default, scenarios::run, "The CLI, Rust, Python, Java and HTTP behave alike")
+    part("scenarios", Tier::Default, scenarios::run, "The front ends behave alike, and jobs on every store")
+        .per_store()
         .portable(),
     part(
         "adapters",

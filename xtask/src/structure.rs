@@ -2,6 +2,7 @@
 
 mod contract;
 mod cycles;
+mod features;
 mod files;
 mod imports;
 mod layers;
@@ -22,6 +23,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<Vec<String>> {
     let stores: Vec<String> = names.filter(|name| name != "leasehold" && name != "leasehold_core").collect();
     let problems = [
         imports::check(workspace, &files)?,
+        features::check(&workspace.workspace_root)?,
         layers::check(&files)?,
         cycles::check(&files)?,
         surface::check(workspace, &libraries, &files)?,

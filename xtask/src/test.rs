@@ -38,7 +38,7 @@ pub(crate) struct Args {
     /// Only the tests of this store
     #[arg(long, value_name = "NAME", value_parser = STORES)]
     store: Option<String>,
-    /// Only the tests, or the checks of `platforms`, whose id contains this text; may be repeated
+    /// Only the tests, or the checks of `platforms`, whose id contains this text; builds only their targets; may be repeated
     #[arg(long, value_name = "TEXT")]
     filter: Vec<String>,
     /// Tests the code that macOS runs, by compiling the workspace with `--cfg leasehold_portable`

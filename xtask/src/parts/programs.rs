@@ -9,6 +9,10 @@ use crate::context::Session;
 
 /// Includes the build.
 pub(super) const TIME_LIMIT: Duration = Duration::from_secs(1800);
+/// Cargo's arguments with which single packages reuse the dependencies of the whole workspace's build.
+pub(super) const WORKSPACE_FEATURES: &str = "--all-features --package leasehold-features";
+/// The packages whose executables and native libraries the tests in other languages use.
+const PROGRAMS: [&str; 4] = ["leasehold-cli", "leasehold-harness", "leasehold-java", "leasehold-python"];
 
 fn run(session: &mut Session<'_>, cargo: &str) -> Result<()> {
     session.run_checked(&session.context.cargo(cargo)?.timeout(TIME_LIMIT)).map(drop)
@@ -32,8 +36,8 @@ pub(super) fn simulation(session: &mut Session<'_>) -> Result<()> {
 
 /// Builds the executables and native libraries, and returns whether that succeeded.
 pub(super) fn build_programs(session: &mut Session<'_>) -> Result<bool> {
-    // The selection of the part `build`, whose dependencies are therefore not compiled again.
-    let build = session.context.cargo("build --workspace --all-features --lib --bins --tests")?;
+    let build = session.context.cargo(&format!("build {WORKSPACE_FEATURES}"))?;
+    let build = build.args(PROGRAMS.iter().flat_map(|package| ["--package", package]));
     let mut built = session.context.programs_built.lock().map_err(|_| "a part panicked")?;
     *built = *built || session.run_checked(&build.timeout(TIME_LIMIT))?;
     Ok(*built)

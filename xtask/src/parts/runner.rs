@@ -5,6 +5,7 @@ mod cgroup;
 mod load;
 mod plan;
 mod pool;
+mod targets;
 
 pub(crate) use binary::TestBinary;
 use cgroup::Cgroup;
@@ -12,11 +13,11 @@ pub(crate) use plan::{ADAPTED_STORES, STORES};
 use plan::{Plan, Test};
 use tempfile::TempDir;
 
-use super::programs::build_programs;
+use super::programs::{WORKSPACE_FEATURES, build_programs};
 use crate::command::CommandLine;
 use crate::context::{Session, Tier};
 use crate::servers::{VERSIONS, provide_version};
-use crate::{Result, sys};
+use crate::{Result, sources, sys};
 
 /// Servers sync their data files, which is slow and uneven on a shared disk.
 const MEMORY_DISK: &str = "/dev/shm";
@@ -39,8 +40,8 @@ pub(super) fn tests(session: &mut Session<'_>) -> Result<()> {
     let (context, plan) = (session.context, Plan::load(session.context.root())?);
     let all = list(session, &plan)?;
     // Only a complete list can show that a pattern is stale.
-    if context.strict && context.store.is_none() && context.tier != Tier::Quick && session.problems.is_empty()
-    {
+    let is_complete = context.store.is_none() && context.filter.is_empty() && context.tier != Tier::Quick;
+    if context.strict && is_complete && session.problems.is_empty() {
         session.problems.extend(plan.stale_patterns(&all));
     }
     let mut tests = plan.select(all, context.tier, context.store.as_deref());
@@ -82,12 +83,39 @@ fn binaries<'a>(session: &mut Session<'a>) -> Result<&'a [TestBinary]> {
     if let Some(binaries) = built.get() {
         return Ok(binaries);
     }
-    // Always the whole workspace: another selection changes features and compiles dependencies again.
+    let binaries =
+        if session.context.filter.is_empty() { build_all(session)? } else { build_matching(session)? };
+    Ok(binaries.map_or(&[], |binaries| built.get_or_init(|| binaries)))
+}
+
+fn build_all(session: &mut Session<'_>) -> Result<Option<Vec<TestBinary>>> {
     let mut cargo = session.context.cargo("test --workspace --all-features --no-run")?;
     if session.context.tier == Tier::Quick {
         cargo = cargo.args(["--lib", "--test", "command", "--test", "conformance"]);
     }
-    Ok(TestBinary::build(session, &cargo)?.map_or(&[], |binaries| built.get_or_init(|| binaries)))
+    TestBinary::build(session, &cargo)
+}
+
+/// Builds only the targets that may have a test that the filter selects.
+fn build_matching(session: &mut Session<'_>) -> Result<Option<Vec<TestBinary>>> {
+    let context = session.context;
+    let files = sources::read(context.root())?;
+    let mut all = Vec::new();
+    for (package, targets) in targets::matching(&context.workspace, &files, &context.filter) {
+        let cargo =
+            context.cargo(&format!("test --no-run {WORKSPACE_FEATURES} --package {}", package.name))?;
+        let cargo = cargo.args(targets.iter().flat_map(|target| targets::cargo_args(target)));
+        let Some(binaries) = TestBinary::build(session, &cargo)? else { return Ok(None) };
+        all.extend(binaries);
+        // These tests also start the command, which Cargo does not know.
+        if package.name == "leasehold-harness" && targets.iter().any(|target| target.name == "integration") {
+            let command = context.cargo(&format!("build {WORKSPACE_FEATURES} --package leasehold-cli"))?;
+            if !session.run_checked(&command)? {
+                return Ok(None);
+            }
+        }
+    }
+    Ok(Some(all))
 }
 
 fn list(session: &mut Session<'_>, plan: &Plan) -> Result<Vec<Test>> {

@@ -7,12 +7,15 @@ use std::time::Duration;
 use cargo_metadata::{Message, Target};
 
 use super::plan::Test;
+use super::targets;
 use crate::Result;
 use crate::command::{CommandLine, Exit};
 use crate::context::{Session, run_captured};
 
 /// Listing a conformance suite may start a server.
 const LIST_TIME_LIMIT: Duration = Duration::from_secs(120);
+/// The crates that start servers.
+const SERVER_CRATES: [&str; 2] = ["leasehold-harness", "leasehold-testbed"];
 
 /// A test or example executable.
 #[derive(Debug)]
@@ -53,13 +56,21 @@ impl TestBinary {
 
     /// The tests that are not ignored, and those that `--portable` ignores. An example counts as one test.
     pub(super) fn tests(&self, session: &mut Session<'_>) -> Result<Vec<Test>> {
-        let package = self.package().file_name().unwrap_or_default().to_string_lossy();
+        let mut members = session.context.workspace.members();
+        let package = members.find(|package| package.manifest_path == self.manifest_path);
+        let package = package.ok_or("Cargo built a test outside the workspace")?;
+        let prefix = targets::id_prefix(package, &self.target);
         if self.target.is_example() {
-            return Ok(vec![Test::new(format!("{package}/example::{}", self.target.name), self.command())]);
+            return Ok(vec![Test::new(format!("{prefix}{}", self.target.name), self.command())]);
         }
         // The variable tells the conformance suite that each test has its own process.
         let base = self.command().env("NEXTEST", "1").hidden_env("LEASEHOLD_TEST_COUNTS_SKIPS", "1");
-        let base = base.prepend_path(session.context.tools().bin_dir());
+        // With a filter, only tests that may start a server wait for the downloads.
+        let starts_servers = SERVER_CRATES.iter().any(|name| {
+            package.name == *name || package.dependencies.iter().any(|other| other.name == *name)
+        });
+        let needs_tools = starts_servers || session.context.filter.is_empty();
+        let base = if needs_tools { base.prepend_path(session.context.tools().bin_dir()) } else { base };
         let mut names = |extra_args: &[&str]| -> Result<BTreeSet<String>> {
             let list = base.clone().args(["--list", "--format", "terse"]).args(extra_args.iter().copied());
             let listed = run_captured(&list.clone().timeout(LIST_TIME_LIMIT), session.context.root())?;
@@ -70,12 +81,8 @@ impl TestBinary {
             Ok(names.map(str::to_owned).collect())
         };
         let (all, ignored) = (names(&[])?, names(&["--ignored"])?);
-        let target = if self.target.is_test() { self.target.name.as_str() } else { "lib" };
         let test = |name: &String| {
-            Test::new(
-                format!("{package}/{target}::{name}"),
-                base.clone().args([name, "--exact", "--show-output"]),
-            )
+            Test::new(format!("{prefix}{name}"), base.clone().args([name, "--exact", "--show-output"]))
         };
         let mut tests: Vec<_> = all.difference(&ignored).map(test).collect();
         if session.context.portable && !ignored.is_empty() {
