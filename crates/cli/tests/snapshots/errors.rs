@@ -3,7 +3,7 @@
 use leasehold_testbed::servers::redis::{Redis, url};
 use leasehold_testbed::servers::{Server, or_skip};
 
-use crate::test_env::{TestEnv, stdout, wait_until};
+use crate::test_env::TestEnv;
 use crate::transcript::Transcript;
 
 #[test]
@@ -44,16 +44,7 @@ fn store_errors() {
     );
     for store in ["redis://127.0.0.1:1", &format!("redis://{}", secure.address()), &url(&replica), &quorum] {
         let line = format!("leasehold run report:daily --store {store} --timeout 1s -- ./report.sh");
-        let mut output = Transcript::start(&env, &line).output();
-        // The error names the cause only if it is found before the timeout, so retry on a busy machine.
-        wait_until("the error names the cause", || {
-            let has_cause = !stdout(&output).contains("(no response in ");
-            if !has_cause {
-                output = Transcript::start(&env, &line).output();
-            }
-            has_cause
-        });
-        transcript.write(&line, &output);
+        transcript.write(&line, &Transcript::start(&env, &line).output());
     }
     transcript.run("leasehold run report:daily --scope fleet -- ./report.sh");
     transcript.assert_snapshot("store_trouble");

@@ -60,8 +60,6 @@ const LONG_HOLDERS: usize = 2;
 pub const RECOVERY: u32 = 8;
 /// The maximum number of rounds per chaos test.
 const MAX_ROUNDS: u64 = 5;
-/// A thread that wakes this late shows that the machine was too busy for deadlines to be judged.
-const MAX_WAKE_DELAY: Duration = TTL.checked_div(8).unwrap();
 
 /// The reason a chaos test did not pass.
 #[derive(Debug, thiserror::Error)]
@@ -84,8 +82,7 @@ impl From<StartError> for ChaosError {
 }
 
 /// Runs rounds of this length under one fault until their summed counts are conclusive, and checks each
-/// round. A round is repeated only if it missed a deadline while the machine was measurably starved, and
-/// never after a violation.
+/// round. The first failure is final. The deadlines are tight, so run it on an otherwise idle machine.
 ///
 /// # Errors
 ///
@@ -139,15 +136,11 @@ fn run_rounds<S: Environment>(
         // A violation is reported before a fault that could not be injected.
         let verdict =
             if result.is_safe() { injection_check.and_then(|()| result.verify()) } else { result.verify() };
-        match verdict {
-            Ok(()) => rounds.push(result),
-            Err(late) if starved > MAX_WAKE_DELAY && result.is_safe() => {
-                println!("{from}: repeating, the machine was starved for {starved:?} ({late})");
-                failure = late.during(from);
-                continue;
-            }
-            Err(to_error) => return Err(ChaosError::Broken(to_error.during(from))),
+        if let Err(failure) = verdict {
+            let context = format!("{from}, while threads woke up to {starved:.0?} late");
+            return Err(ChaosError::Broken(failure.during(context)));
         }
+        rounds.push(result);
         match RoundResult::conclusive(&rounds) {
             Ok(()) => return Ok(rounds),
             Err(inconclusive) => failure = inconclusive.during(from),

@@ -18,8 +18,7 @@ use crate::{BoxError, programs};
 const MAX_ROUNDS: u64 = 10;
 
 /// Runs rounds of a contention test until their summed counts reach `min`. Every round is checked, and the
-/// first failure is final. The only exception is a late successor while the machine was measurably starved: that is
-/// printed, and the round's counts are left out.
+/// first failure is final.
 ///
 /// # Errors
 ///
@@ -39,13 +38,10 @@ pub async fn run_until_conclusive(
         if !report.violations.is_empty() {
             return Err(format!("seed {}: {:?}", plan.seed, report.violations).into());
         }
-        match result.check_recovery(&plan) {
-            Ok(()) => {}
-            Err(late) if result.orphans == 0 && starved > plan.ttl / 4 => {
-                println!("repeating a round: the machine was starved for {starved:?} ({late})");
-                continue;
-            }
-            Err(error) => return Err(format!("seed {}: {error}", plan.seed).into()),
+        if let Err(error) = result.check_recovery(&plan) {
+            return Err(
+                format!("seed {}, while threads woke up to {starved:.0?} late: {error}", plan.seed).into()
+            );
         }
         sum.grants += report.grants;
         sum.contended += report.contended;

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, select_all};
 use leasehold::config::DEFAULT_TTL;
-use leasehold::{Error, Lease, Leasehold, Queueing};
+use leasehold::{Lease, Leasehold, Queueing};
 use leasehold_harness::servers::production::{Deployment, PASSWORD};
-use leasehold_harness::starvation::Starvation;
 use tempfile::NamedTempFile;
 use tokio::task::JoinHandle;
 
@@ -15,9 +14,6 @@ use tokio::task::JoinHandle;
 const LEASES: usize = 100;
 /// Enough concurrent callers to use all connections of a pool.
 const CALLERS: usize = 20;
-/// A machine that wakes a thread this late may be too slow for the default timeout.
-const MAX_WAKE_DELAY: Duration = Duration::from_millis(10);
-const MAX_ROUNDS: u32 = 3;
 /// How long to wait for something that must happen.
 pub(super) const PATIENCE: Duration = Duration::from_secs(90);
 
@@ -59,26 +55,18 @@ pub(super) async fn take(client: &Leasehold, prefix: &str, count: usize) -> Vec<
     take_for(client, prefix, count, DEFAULT_TTL).await
 }
 
-/// Takes `count` free locks at once. Those that time out are taken again only if the machine was measurably starved.
+/// Takes `count` free locks at once.
 async fn take_for(client: &Leasehold, prefix: &str, count: usize, ttl: Duration) -> Vec<Lease> {
-    let (mut leases, mut rounds) = (Vec::new(), 0);
-    loop {
-        let take =
-            async |index| client.lock(format!("{prefix}-{rounds}-{index}")).ttl(ttl).try_acquire().await;
-        let (starvation, mut errors) = (Starvation::watch(), Vec::new());
-        for result in join_all((leases.len()..count).map(take)).await {
-            match result {
-                Ok(lease) => leases.push(lease.expect("the lock is free")),
-                Err(error) => errors.push(error),
-            }
+    let take = |index| async move { client.lock(format!("{prefix}-{index}")).ttl(ttl).try_acquire().await };
+    let (mut leases, mut errors) = (Vec::new(), Vec::new());
+    for result in join_all((0..count).map(take)).await {
+        match result {
+            Ok(lease) => leases.push(lease.expect("the lock is free")),
+            Err(error) => errors.push(error),
         }
-        let (starved, Some(error)) = (starvation.worst(), errors.first()) else { return leases };
-        let report = format!("{prefix}: {} of {count} acquires failed: {error}", errors.len());
-        rounds += 1;
-        assert!(starved > MAX_WAKE_DELAY && rounds < MAX_ROUNDS, "{report}");
-        assert!(errors.iter().all(Error::is_retryable), "{report}");
-        println!("repeating, the machine was starved for {starved:?} ({report})");
     }
+    assert!(errors.is_empty(), "{prefix}: {} of {count} acquires failed: {}", errors.len(), errors[0]);
+    leases
 }
 
 pub(super) async fn release(leases: Vec<Lease>) {
