@@ -1,5 +1,5 @@
-//! Tests that run on the store that `LEASEHOLD_TEST_STORE` names. Redlock has no queue or shared locks,
-//! so `.config/tests.toml` selects only some of them for it.
+//! Tests that run on the store that `LEASEHOLD_TEST_STORE` names. Redlock and Kubernetes have no queue or
+//! shared locks, so `.config/tests.toml` leaves some of them out there.
 
 /// The start of a shell command that becomes an orphan at once. Without a subreaper, it must stay in the command's
 /// process group to be guarded.

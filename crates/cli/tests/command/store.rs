@@ -2,7 +2,10 @@
 //!
 //! A new store needs a module with a [`Capabilities`] constant and a [`Driver`], and a row in [`ALL`].
 
+mod adapter;
 mod etcd;
+mod kubernetes;
+mod mongodb;
 mod mysql;
 mod postgres;
 pub(crate) mod redis;
@@ -19,7 +22,7 @@ use leasehold_testbed::servers::{Server, StartError, or_skip};
 use rustix::process::Signal;
 
 const VARIABLE: &str = "LEASEHOLD_TEST_STORE";
-const ALL: [&Capabilities; 8] = [
+const ALL: [&Capabilities; 10] = [
     &sqlite::CAPABILITIES,
     &redis::CAPABILITIES,
     &redlock::CAPABILITIES,
@@ -28,6 +31,8 @@ const ALL: [&Capabilities; 8] = [
     &postgres::CAPABILITIES,
     &mysql::MARIADB,
     &mysql::MYSQL,
+    &kubernetes::CAPABILITIES,
+    &mongodb::CAPABILITIES,
 ];
 
 type Started = Result<Box<dyn Driver>, StartError>;
@@ -43,6 +48,8 @@ pub(crate) struct Capabilities {
     /// False for a file, which locks on one host, can be read while it is blocked, and keeps a lease for as long as a
     /// process of the command lives.
     pub(crate) is_server: bool,
+    /// Whether waiters join a queue, which `status` shows and `--fair` needs.
+    pub(crate) has_queue: bool,
     /// The unit in which it reports ages and remaining times.
     pub(crate) resolution: Duration,
     /// Whether `status` shows the remaining time of a lease, as opposed to its whole TTL.
@@ -82,6 +89,11 @@ pub(crate) trait Driver: Any {
     fn records(&self, name: &str) -> Vec<(String, String)>;
     /// Whether this process holds `demo`. Much faster than `status`.
     fn is_held_by(&self, pid: u32) -> bool;
+
+    /// The number of processes that wait for the only held lock, if the store has no queue that `status` could show.
+    fn unqueued_waiters(&self) -> Option<usize> {
+        None
+    }
 
     fn url(&self) -> String {
         self.url_at(&self.servers().iter().map(Server::address).collect::<Vec<_>>())

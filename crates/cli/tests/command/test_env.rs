@@ -191,9 +191,10 @@ impl TestEnv {
         serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
     }
 
-    /// Returns the length of a lock's queue.
+    /// Returns the number of a lock's waiters. On a store without a queue, no other lock may be in use.
     pub(crate) fn waiters(&self, name: &str) -> usize {
-        self.status(name)["waiters"].as_array().unwrap().len()
+        let queued = || self.status(name)["waiters"].as_array().unwrap().len();
+        self.store.unqueued_waiters().unwrap_or_else(queued)
     }
 
     /// Returns when a lock's lease expires unless renewed, or `None` if the lock is not held.

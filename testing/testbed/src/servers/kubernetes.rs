@@ -109,6 +109,23 @@ impl Kubernetes {
         self.admin(method, &format!("/apis/coordination.k8s.io/v1/namespaces/{NAMESPACE}/leases{rest}"), body)
     }
 
+    /// Returns the number of open watches of single Leases.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the server does not report its metrics.
+    pub fn lease_watches(&self) -> io::Result<usize> {
+        let metrics = request(self.api.folder(), self.api.address(), ADMIN, "GET", "/metrics", "")?;
+        let labels = [r#"resource="leases""#, r#"scope="resource""#, r#"verb="WATCH""#];
+        let gauge = metrics.lines().find(|line| {
+            line.starts_with("apiserver_longrunning_requests{")
+                && labels.iter().all(|label| line.contains(label))
+        });
+        // The gauge does not exist before the first watch.
+        let count = gauge.and_then(|line| line.rsplit(' ').next()).unwrap_or("0");
+        count.parse().map_err(io::Error::other)
+    }
+
     /// Writes a kubeconfig file for the server at `address`. `user` is its credentials, such as `{"token": ".."}`.
     ///
     /// # Errors

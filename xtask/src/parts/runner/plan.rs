@@ -22,7 +22,7 @@ pub(crate) const STORES: [&str; 10] = [
     "kubernetes",
     "mongodb",
 ];
-/// The stores on the record adapter. The command suite has no driver for them, and the scenarios run on them instead.
+/// The stores on the record adapter.
 pub(crate) const ADAPTED_STORES: [&str; 2] = ["kubernetes", "mongodb"];
 
 /// One run of one test.
@@ -106,7 +106,7 @@ impl Plan {
         let for_store = |store| {
             Test { id: format!("{}@{store}", test.id), ..test.clone() }.env("LEASEHOLD_TEST_STORE", store)
         };
-        STORES.into_iter().filter(|store| !ADAPTED_STORES.contains(store)).map(for_store).collect()
+        STORES.into_iter().map(for_store).collect()
     }
 
     pub(super) fn select(&self, mut tests: Vec<Test>, tier: Tier, store: Option<&str>) -> Vec<Test> {
@@ -162,6 +162,7 @@ mod tests {
         );
         assert_eq!(ids(Tier::Default, Some("etcd")), ["cli/c::any::core@etcd", "h/i::on_etcd"]);
         assert_eq!(ids(Tier::Default, Some("mysql")), ["cli/c::any::core@mysql", "mysql/lib::a"]);
+        assert_eq!(ids(Tier::Default, Some("kubernetes")), ["cli/c::any::core@kubernetes"]);
         assert_eq!(ids(Tier::Default, Some("mariadb")).len(), 3);
         assert_eq!(ids(Tier::Full, Some("redis")), ["cli/c::any::core@redis", "cli/c::any::rare@redis"]);
         assert_eq!(ids(Tier::Full, Some("redlock")), [""; 0]);

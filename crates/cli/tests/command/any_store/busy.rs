@@ -57,9 +57,9 @@ fn wait_ends_on_release_or_timeout() {
     let output = env.leasehold(["run", "demo", "--wait", "0", "--", "true"]).output().unwrap();
     assert_eq!(code(output.status), 75, "--wait 0 is a single attempt: {output:?}");
 
-    let waiter = Running::spawn(
-        env.leasehold(["run", "demo", "--wait", "forever", "--fair", "--", "echo", "my turn"]),
-    );
+    let fair = env.capabilities.has_queue.then_some("--fair");
+    let args = ["run", "demo", "--wait", "forever"].into_iter().chain(fair).chain(["--", "echo", "my turn"]);
+    let waiter = Running::spawn(env.leasehold(args));
     wait_until("the waiter is queued", || env.waiters("demo") == 1);
     env.write("done", "");
     assert_eq!(code(holder.output().status), 0);

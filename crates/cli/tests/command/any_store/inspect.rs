@@ -57,7 +57,11 @@ fn status_shows_holders_and_waiters() {
     let held = env.status("demo");
     assert_eq!(keys(&held), KEYS);
     assert_eq!(keys(&held["holders"][0]), HOLDER_KEYS);
-    assert_eq!(keys(&held["waiters"][0]), WAITER_KEYS);
+    if env.capabilities.has_queue {
+        assert_eq!(keys(&held["waiters"][0]), WAITER_KEYS);
+    } else {
+        assert_eq!(held["waiters"], serde_json::json!([]));
+    }
     assert_eq!(held["state"], "held");
     assert_eq!(held["kind"], "mutex");
     assert_eq!(held["scope"], if env.capabilities.is_server { "fleet" } else { "host" });
@@ -79,11 +83,10 @@ fn status_shows_holders_and_waiters() {
     let output = env.leasehold(["status", "demo"]).output().unwrap();
     let text = stdout(&output);
     assert_eq!(code(output.status), 0);
-    for part in
-        [" HELD   token ", "  holder    ", "lease     2m, acquired ", "waiting   1     1. ", "store     "]
-    {
+    for part in [" HELD   token ", "  holder    ", "lease     2m, acquired ", "store     "] {
         assert!(text.contains(part), "{part}: {text}");
     }
+    assert_eq!(text.contains("waiting   1     1. "), env.capabilities.has_queue, "{text}");
     let output = env.leasehold(["status", "demo", "-q"]).output().unwrap();
     assert!(output.stdout.is_empty() && output.stderr.is_empty(), "{output:?}");
     assert_eq!(code(output.status), 0);

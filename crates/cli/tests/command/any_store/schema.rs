@@ -87,7 +87,7 @@ fn check_25_json_output_matches_its_schema() {
     assert_eq!(check("report", &env.read("report.json")), 1);
     let holder = env.start(&["--note", "hotfix", "--ttl", "2m"], "sleep 60");
     let waiter = Running::spawn(env.leasehold(["run", "demo", "-w", "1m", "--", "true"]));
-    wait_until("the waiter is queued", || env.status("demo")["waiters"].as_array().unwrap().len() == 1);
+    wait_until("the waiter is queued", || env.waiters("demo") == 1);
     let token = env.status("demo")["token"].to_string();
 
     let mut checked = BTreeSet::from(["run", "check", "report", "error", "warning"]);

@@ -14,6 +14,7 @@ pub(super) const CAPABILITIES: Capabilities = Capabilities {
     start: |_| Ok(Box::new(Store(Etcd::default().start()?))),
     display_prefix: "etcd://127.0.0.1:",
     is_server: true,
+    has_queue: true,
     resolution: Duration::from_secs(1),
     reports_remaining: true,
     pushes_loss: true,

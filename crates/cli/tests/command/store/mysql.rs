@@ -13,6 +13,7 @@ pub(super) const MARIADB: Capabilities = Capabilities {
     start: |_| Ok(Box::new(Store(Mysqld::mariadb().start()?))),
     display_prefix: "mysql://127.0.0.1:",
     is_server: true,
+    has_queue: true,
     resolution: Duration::from_millis(1),
     reports_remaining: true,
     pushes_loss: false,

@@ -13,6 +13,7 @@ pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     start: |_| Ok(Box::new(Store(Redis::default().start()?))),
     display_prefix: "redis://127.0.0.1:",
     is_server: true,
+    has_queue: true,
     resolution: Duration::ZERO,
     reports_remaining: true,
     pushes_loss: false,

@@ -12,6 +12,7 @@ pub(super) const CAPABILITIES: Capabilities = Capabilities {
     name: "redlock",
     start: |_| Ok(Box::new(Store(Nodes::start(3, &Redis::default())?))),
     display_prefix: "redlock+redis://127.0.0.1:",
+    has_queue: false,
     ..redis::CAPABILITIES
 };
 
@@ -60,5 +61,12 @@ impl Driver for Store {
 
     fn is_held_by(&self, pid: u32) -> bool {
         self.values().filter(|value| value.contains(&format!("/{pid}/"))).count() > 1
+    }
+
+    fn unqueued_waiters(&self) -> Option<usize> {
+        // The holder and each waiter have one connection that runs scripts.
+        let node = &self.servers()[0];
+        let clients = query(node, &["CLIENT", "LIST"]).unwrap().matches(" cmd=eval").count();
+        Some(clients.saturating_sub(1))
     }
 }

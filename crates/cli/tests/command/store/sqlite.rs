@@ -14,6 +14,7 @@ pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     start: |directory| Ok(Box::new(Store { file: directory.join("locks.db") })),
     display_prefix: "~/locks.db",
     is_server: false,
+    has_queue: true,
     resolution: Duration::ZERO,
     reports_remaining: true,
     pushes_loss: false,

@@ -15,6 +15,7 @@ pub(super) const CAPABILITIES: Capabilities = Capabilities {
     start: |_| Ok(Box::new(Store(ZooKeeper::default().line("maxSessionTimeout=600000").start()?))),
     display_prefix: "zookeeper://127.0.0.1:",
     is_server: true,
+    has_queue: true,
     resolution: Duration::ZERO,
     reports_remaining: false,
     pushes_loss: true,
