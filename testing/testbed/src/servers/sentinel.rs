@@ -222,7 +222,7 @@ impl SentinelDeployment {
     }
 
     /// Returns the URL option with the sentinels' password, if they have one.
-    pub(super) fn password_option(&self) -> Option<String> {
+    pub fn password_option(&self) -> Option<String> {
         let file = self.sentinels[0].folder().join(PASSWORD_FILE);
         password_of(&self.sentinels[0]).map(|_| format!("sentinel_password_file={}", file.display()))
     }
