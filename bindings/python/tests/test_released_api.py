@@ -11,7 +11,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 PINS = Path(__file__).with_name("released_api.txt")
-MODULES = ["leasehold", *(f"leasehold.{name}" for name in ["aio", "errors", "info", "redis", "testing"])]
+SUBMODULES = ["aio", "errors", "info", "redis", "testing", "redis.asyncio"]
+MODULES = ["leasehold", *(f"leasehold.{name}" for name in SUBMODULES)]
 PUBLIC = re.compile(r"[a-zA-Z]\w*|__(init|call|a?enter|a?exit|await|a?iter|a?next|len|bool|getitem|contains|eq)__")
 REQUIRES = " requires "
 
@@ -20,6 +21,9 @@ def function_facts(path: str, function: Callable[..., object]) -> Iterator[str]:
     is_async = inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
     yield f"{path} is {'an async' if is_async else 'a'} function"
     if path.endswith("__") and not path.endswith(("__init__", "__call__")):
+        return
+    if function.__module__.startswith("redis."):
+        # A wrapper has the parameters of the installed redis-py.
         return
     parameters = [each for each in inspect.signature(function).parameters.values() if each.name != "self"]
     for position, parameter in enumerate(parameters):
