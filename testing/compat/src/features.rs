@@ -28,3 +28,14 @@ fn released_features_still_exist() {
     );
     check(include_str!("../../../crates/fence/Cargo.toml"), &[], &["http"]);
 }
+
+#[test]
+fn features_of_0_1_2_still_exist() {
+    let stores = ["kubernetes", "mongodb"];
+    check(
+        include_str!("../../../crates/leasehold/Cargo.toml"),
+        &[],
+        &[stores, ["kubernetes-base", "mongodb-base"]].concat(),
+    );
+    check(include_str!("../../../crates/cli/Cargo.toml"), &stores, &[]);
+}
