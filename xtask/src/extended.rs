@@ -7,7 +7,7 @@ use crate::{Result, releases, shell};
 /// The same features as `cargo xtask test`, so that nothing is built twice.
 const SELECTION: &str = "--workspace --all-features --test extended";
 const PARTS: [&str; 5] = ["old-and-new", "crontab", "faults", "limits", "combinations"];
-const STORES: [&str; 10] = [
+const STORES: [&str; 12] = [
     "sqlite",
     "redis",
     "etcd",
@@ -18,12 +18,15 @@ const STORES: [&str; 10] = [
     "redlock",
     "redisson",
     "redisson-fenced",
+    "kubernetes",
+    "mongodb",
 ];
 
 /// Runs the command's sweeps over every store.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "old-and-new builds each release from git history. No other part uses the Redisson layouts."
+    after_help = "old-and-new builds each release from git history. No other part uses the Redisson layouts, \
+                  Kubernetes or MongoDB."
 )]
 pub(crate) struct Args {
     /// Which parts to run [default: all]

@@ -11,13 +11,20 @@ use crate::workspace::Workspace;
 use crate::{Result, shell};
 
 /// Oldest first. `crates/cli/tests/compat/version.rs` has the same list.
-pub(crate) const COMMITS: [&str; 2] = ["45515a8", "fd507719"];
+pub(crate) const COMMITS: [&str; 3] = ["45515a8", "fd507719", "344ab8f8"];
 const CLIENT: &str = "testing/compat/src/bin/client.rs";
+const EXPORTER: &str = "testing/compat/released/export.rs";
+/// The releases that cannot export a lease.
+const WITHOUT_EXPORT: [&str; 2] = ["45515a8", "fd507719"];
 
-/// Builds the release's command, and today's `compat-client` on the release's library.
+/// Builds the release's command, and the programs of today's `testing/compat` on the release's library.
 pub(crate) fn build(workspace: &Workspace, commit: &str) -> Result<()> {
     // Selecting an example enables the features of dev-dependencies, as in the build of the tests.
-    run_cargo(workspace, commit, &format!("--workspace --all-features --example compat-client-{commit}"))
+    let mut args = format!("--workspace --all-features --example compat-client-{commit}");
+    if !WITHOUT_EXPORT.contains(&commit) {
+        args += &format!(" --example compat-export-{commit}");
+    }
+    run_cargo(workspace, commit, &args)
 }
 
 /// Builds the release's command as a user does, and returns its path.
@@ -33,6 +40,7 @@ fn run_cargo(workspace: &Workspace, commit: &str, args: &str) -> Result<()> {
     let cli = source.join("crates/cli/src");
     link(&cli.join("main.rs"), &cli.join(format!("bin/leasehold-{commit}.rs")))?;
     link(&root.join(CLIENT), &source.join(format!("examples/examples/compat-client-{commit}.rs")))?;
+    link(&root.join(EXPORTER), &source.join(format!("examples/examples/compat-export-{commit}.rs")))?;
     // Cargo hashes the wrapper's path into the file names of workspace members only. Without one, a release with the
     // current version number would overwrite the current crates.
     let wrapper = source.join("env");

@@ -1,5 +1,7 @@
 //! Every released route, parameter, JSON key and metric of `leasehold serve` remains.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
 use regex::Regex;
@@ -83,6 +85,8 @@ fn use_routes(service: &Service) {
     let broken = service.acquire("b", &[], r#"{"ttl": "10m"}"#).json(201);
     service.request("POST /v1/locks/b/break", &[], &format!(r#"{{"token": {}}}"#, broken["token"])).text(200);
     service.renew(&broken).text(410);
+    service.release(&broken, "").text(410);
+    assert_eq!(service.acquire("-", &["Lock-Name: e%2Ff"], "").json(201)["name"], "e/f");
     service.request("PUT /v1/pauses/c", &[], r#"{"for": "1h"}"#).text(200);
     wait_until("the server leads", || service.request("GET /v1/leader/leader", &[], "").status == 200);
     for route in [
@@ -92,6 +96,7 @@ fn use_routes(service: &Service) {
         "GET /v1/locks/a",
         "GET /v1/locks/a/history?limit=1",
         "GET /v1/events?match=a*",
+        "GET /v1/jobs",
         "GET /v1/overview",
         "GET /v1/overview/locks",
         "GET /v1/overview/locks/a",
@@ -101,6 +106,20 @@ fn use_routes(service: &Service) {
         "GET /",
     ] {
         assert_eq!(service.request(route, &[], "").status, 200, "{route}");
+    }
+}
+
+#[test]
+fn released_headers_carry_a_token() {
+    const SECRET: &str = "0123456789abcdef";
+    let fixture = Fixture::sqlite();
+    let file = fixture.path("tokens.toml");
+    std::fs::write(&file, format!("[[token]]\nname = 'ci'\nsecret = '{SECRET}'\nread = ['*']\n")).unwrap();
+    std::fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
+    let service = Service::start(fixture.leasehold(&[]), &["--auth-file", "tokens.toml"]);
+    service.request("GET /v1/locks", &[], "").text(401);
+    for header in ["Authorization: Bearer", "Leasehold-Token:"] {
+        service.request("GET /v1/locks", &[&format!("{header} {SECRET}")], "").text(200);
     }
 }
 

@@ -3,19 +3,21 @@
 #![expect(clippy::unwrap_used, reason = "test helpers fail the test by panicking")]
 
 mod commands;
+mod documents;
 mod dump;
 mod facts;
-#[expect(dead_code, reason = "shared with other test targets")]
 #[path = "../command/fixture.rs"]
 mod fixture;
 mod http;
 mod json;
+mod notifications;
 mod service;
 mod stored;
 #[expect(dead_code, reason = "shared with other test targets")]
 #[path = "../command/tools.rs"]
 mod tools;
 mod version;
+mod webhook;
 
 /// The path of a file in the `data` directory.
 fn data(name: &str) -> std::path::PathBuf {

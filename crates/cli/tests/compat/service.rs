@@ -11,7 +11,7 @@ use crate::fixture::Process;
 
 pub(crate) struct Service {
     address: String,
-    _process: Process,
+    process: Process,
 }
 
 pub(crate) struct Response {
@@ -31,9 +31,15 @@ impl Service {
         drop(command);
         let line = BufReader::new(reader).lines().next().transpose().unwrap().unwrap_or_default();
         match line.strip_prefix("listening on http://") {
-            Some(address) => Self { address: address.to_owned(), _process: process },
+            Some(address) => Self { address: address.to_owned(), process },
             None => panic!("{line}: {:?}", process.wait()),
         }
+    }
+
+    /// Ends the server as an operator does, so that it releases its own leases.
+    pub(crate) fn stop(self) {
+        self.process.signal("TERM");
+        self.process.wait();
     }
 
     /// `route` is a method and a path. HTTP/1.0 keeps the response free of chunks.

@@ -1,17 +1,23 @@
 //! Data that a release wrote still counts, on every store.
 
 mod clients;
+mod export;
+mod jobs;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use leasehold::LeaseTicket;
 use leasehold::blocking::Leasehold;
+use leasehold_testbed::servers::kubernetes::Kubernetes;
+use leasehold_testbed::servers::mongodb::MongoDb;
+use leasehold_testbed::servers::or_skip;
 use regex::{Captures, Regex};
 use serde_json::Value;
 
+use crate::documents::Documents;
 use crate::fixture::{Finished, Fixture, Kind, Process, binary};
 use crate::version::Version;
 use crate::{data, dump};
@@ -31,34 +37,101 @@ const COUNTER: u64 = 8_000_000_000_000_000;
 /// The release that `record` writes the dumps of.
 const LATEST: Version = Version::RELEASES[Version::RELEASES.len() - 1];
 
-/// A store with the URL option `layout`, if any.
+/// What one dump of a release is of.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Target {
+    Plain(Kind),
+    /// Redis with this value of the URL option `layout`.
+    Layout(&'static str),
+    Kubernetes,
+    MongoDb,
+}
+
 struct Store {
-    kind: Kind,
-    layout: Option<&'static str>,
+    target: Target,
+    url: String,
+    /// Only a home directory, if the store has `documents`.
     fixture: Fixture,
+    documents: Option<Documents>,
 }
 
 impl Store {
-    fn start(kind: Kind, layout: Option<&'static str>) -> Option<Self> {
-        Fixture::start(kind).map(|fixture| Self { kind, layout, fixture })
+    fn start(target: Target) -> Option<Self> {
+        let documents = match target {
+            Target::Plain(kind) => return Self::on_fixture(target, kind, ""),
+            Target::Layout(name) => return Self::on_fixture(target, Kind::Redis, &format!("?layout={name}")),
+            Target::Kubernetes => Documents::Kubernetes(Box::new(or_skip(Kubernetes::start())?)),
+            Target::MongoDb => Documents::MongoDb(or_skip(MongoDb::one_member())?),
+        };
+        Some(Self { target, url: documents.url(), fixture: Fixture::sqlite(), documents: Some(documents) })
+    }
+
+    fn on_fixture(target: Target, kind: Kind, options: &str) -> Option<Self> {
+        let fixture = Fixture::start(kind)?;
+        Some(Self { target, url: fixture.url() + options, fixture, documents: None })
     }
 
     fn file(&self, release: Version) -> PathBuf {
-        let kind = format!("{:?}", self.kind).to_lowercase();
-        data(&format!("{}/{}.txt", release.name(), self.layout.unwrap_or(&kind)))
-    }
-
-    fn url(&self) -> String {
-        self.fixture.url() + &self.layout.map(|layout| format!("?layout={layout}")).unwrap_or_default()
+        let name = match self.target {
+            Target::Plain(kind) => format!("{kind:?}"),
+            Target::Layout(name) => name.to_owned(),
+            Target::Kubernetes | Target::MongoDb => format!("{:?}", self.target),
+        };
+        data(&format!("{}/{}.txt", release.name(), name.to_lowercase()))
     }
 
     fn restores_leases(&self) -> bool {
-        !matches!(self.kind, Kind::Sqlite | Kind::Zookeeper)
+        !matches!(self.target, Target::Plain(Kind::Sqlite | Kind::Zookeeper))
+    }
+
+    fn has_counter(&self) -> bool {
+        !matches!(self.target, Target::Plain(Kind::Etcd | Kind::Zookeeper) | Target::Kubernetes)
+    }
+
+    fn documents(&self) -> &Documents {
+        self.documents.as_ref().unwrap()
+    }
+
+    fn save(&self) -> String {
+        match self.target {
+            Target::Plain(kind) => dump::save(kind, &self.fixture),
+            Target::Layout(_) => dump::save(Kind::Redis, &self.fixture),
+            Target::Kubernetes | Target::MongoDb => self.documents().save(),
+        }
+    }
+
+    fn load(&self, contents: &str) {
+        match self.target {
+            Target::Plain(kind) => dump::load(kind, &self.fixture, contents),
+            Target::Layout(_) => dump::load(Kind::Redis, &self.fixture, contents),
+            Target::Kubernetes | Target::MongoDb => self.documents().load(contents),
+        }
+    }
+
+    /// Sets the last token of the lock `counter` to [`COUNTER`].
+    fn raise_counter(&self) {
+        let set = |key: &str| {
+            let mut connection = dump::redis_connection(&self.fixture);
+            redis::cmd("SET").arg(key).arg(COUNTER).exec(&mut connection).unwrap();
+        };
+        match self.target {
+            Target::Layout("redisson-fenced") => set("redisson_lock_token:{counter}"),
+            Target::Plain(Kind::Redis) | Target::Layout(_) => set("leasehold:tokens"),
+            Target::Plain(Kind::Sqlite) => {
+                let sql = format!("UPDATE state SET last = {COUNTER}, high_water = {COUNTER}");
+                dump::execute(Kind::Sqlite, &self.fixture, &sql);
+            }
+            Target::Plain(kind) => {
+                let sql = format!("UPDATE leasehold_name SET last_token = {COUNTER} WHERE name = 'counter'");
+                dump::execute(kind, &self.fixture, &sql);
+            }
+            Target::Kubernetes | Target::MongoDb => self.documents().set_counter("counter", COUNTER),
+        }
     }
 
     fn leasehold(&self, args: &[&str]) -> Command {
         let mut command = self.fixture.leasehold(args);
-        command.env("LEASEHOLD_STORE", self.url());
+        command.env("LEASEHOLD_STORE", &self.url);
         command
     }
 
@@ -66,17 +139,13 @@ impl Store {
         Process::spawn(&mut self.leasehold(args)).wait()
     }
 
-    /// Runs the library client of the latest release, and returns the line that it prints.
-    fn released_client(&self, args: &[&str]) -> String {
-        let mut command = self.fixture.command(LATEST.client());
-        let finished = Process::spawn(command.args(args).env("LEASEHOLD_STORE", self.url())).wait();
+    /// Runs a program on the library of a release, and returns the line that it prints.
+    fn output(&self, program: &Path, args: &[&str]) -> String {
+        let mut command = self.fixture.command(program);
+        let finished = Process::spawn(command.args(args).env("LEASEHOLD_STORE", &self.url)).wait();
         assert_eq!(finished.code, Some(0), "{args:?}: {finished:?}");
         finished.stdout.trim().to_owned()
     }
-}
-
-fn has_counter(kind: Kind) -> bool {
-    !matches!(kind, Kind::Etcd | Kind::Zookeeper)
 }
 
 /// The current time, once it is far enough from the full hour that a test stays within one period.
@@ -108,7 +177,10 @@ fn shift(dump: &str, recorded: Timestamp, now: Timestamp) -> String {
         let width = text.len();
         unit.map_or_else(|| text.to_owned(), |per_second| format!("{:0width$}", number + delta * per_second))
     });
-    shifted.into_owned()
+    // The list of jobs counts days since 1970.
+    let [then, today] = [recorded, now].map(|time| time.as_second() / 86_400);
+    let day = Regex::new(&format!(r#"(last\\*":){then}\b"#)).unwrap();
+    day.replace_all(&shifted, format!("${{1}}{today}")).into_owned()
 }
 
 fn json_lines(store: &Store, args: &[&str]) -> Vec<Value> {
@@ -124,15 +196,16 @@ fn report(store: &Store, name: &str, flags: &[&str]) -> Value {
     serde_json::from_str(&store.fixture.read("report")).unwrap()
 }
 
-fn check(release: Version, kind: Kind, layout: Option<&'static str>) {
-    let Some(store) = Store::start(kind, layout) else { return };
+fn check(release: Version, target: Target) {
+    let Some(store) = Store::start(target) else { return };
     let text = std::fs::read_to_string(store.file(release)).unwrap();
     let (recorded, rest) = text.split_once('\n').unwrap();
     let rest = shift(rest, recorded.parse().unwrap(), now_within_one_hour());
     let (ticket, rest) = rest.split_once('\n').unwrap();
     let (kept, contents) =
-        if release == Version::V0_1_0 { ("", rest) } else { rest.split_once('\n').unwrap() };
-    dump::load(kind, &store.fixture, contents);
+        if release == Version::V0_1_0 { ("{}", rest) } else { rest.split_once('\n').unwrap() };
+    let kept: Value = serde_json::from_str(kept).unwrap();
+    store.load(contents);
 
     for (name, flags) in MARKERS {
         assert_eq!(report(&store, name, flags)["reason"], "done", "the marker of {name}");
@@ -153,10 +226,14 @@ fn check(release: Version, kind: Kind, layout: Option<&'static str>) {
 
     check_lease(&store, LeaseTicket::from_bytes(ticket.as_bytes()).unwrap());
     if release > Version::V0_1_0 {
-        clients::check(&store, &serde_json::from_str(kept).unwrap());
+        clients::check(&store, &kept);
+    }
+    if release >= Version::V0_1_2 {
+        jobs::check(&store);
+        export::check(&store, &kept["exported"]);
     }
 
-    if has_counter(kind) {
+    if store.has_counter() {
         let last = json_lines(&store, &["history", "counter"])[0]["token"].as_u64().unwrap();
         let next = report(&store, "counter", &[])["token"].as_u64().unwrap();
         assert!(COUNTER < last && last < next, "{last}, then {next}");
@@ -175,17 +252,17 @@ fn check_lease(store: &Store, ticket: LeaseTicket) {
     let mut renew = store.leasehold(&["renew", "held"]);
     let renewed = renew.env("LEASE_TOKEN", status["token"].to_string()).output().unwrap();
     assert!(renewed.status.success(), "{renewed:?}");
-    if has_counter(store.kind) {
+    if store.has_counter() {
         assert_eq!(status["token"], ticket.token().get());
-        let client = Leasehold::connect(&store.url()).unwrap();
+        let client = Leasehold::connect(&store.url).unwrap();
         client.resume(ticket).unwrap().release().unwrap();
         assert_eq!(report(store, "held", &[])["outcome"], "ok");
     }
 }
 
-fn record(kind: Kind, layout: Option<&'static str>) {
+fn record(target: Target) {
     assert_eq!(binary(), LATEST.binary(), "LEASEHOLD_TEST_BINARY must name the latest release");
-    let store = Store::start(kind, layout).unwrap();
+    let store = Store::start(target).unwrap();
     let started = now_within_one_hour();
     for (name, flags) in MARKERS {
         report(&store, name, flags);
@@ -194,56 +271,65 @@ fn record(kind: Kind, layout: Option<&'static str>) {
     report(&store, "history", &[]);
     assert_eq!(store.run(&["run", "history", "-c", "exit 3"]).code, Some(3));
     let token = store.run(&["acquire", "held", "--ttl", "10m", "--note", "import"]).stdout;
-    let ticket = store.released_client(&["find", "held", token.trim()]);
-    let kept = clients::record(&store);
+    let ticket = store.output(&LATEST.client(), &["find", "held", token.trim()]);
+    let mut kept = clients::record(&store);
+    kept["exported"] = export::record(&store);
+    jobs::record(&store);
 
-    if has_counter(kind) {
+    if store.has_counter() {
         report(&store, "counter", &[]);
-        let sql = match kind {
-            Kind::Sqlite => format!("UPDATE state SET last = {COUNTER}, high_water = {COUNTER}"),
-            _ => format!("UPDATE leasehold_name SET last_token = {COUNTER} WHERE name = 'counter'"),
-        };
-        if kind == Kind::Redis {
-            let mut connection = dump::redis_connection(&store.fixture);
-            let is_fenced = layout == Some("redisson-fenced");
-            let key = if is_fenced { "redisson_lock_token:{counter}" } else { "leasehold:tokens" };
-            redis::cmd("SET").arg(key).arg(COUNTER).exec(&mut connection).unwrap();
-        } else {
-            dump::execute(kind, &store.fixture, &sql);
-        }
+        store.raise_counter();
         report(&store, "counter", &[]);
     }
-    let contents = dump::save(kind, &store.fixture);
+    let contents = store.save();
     let ended = Timestamp::now();
     assert!(ended.duration_since(started).as_secs() < 30, "the dump would not fit into one period");
     std::fs::write(store.file(LATEST), format!("{ended}\n{ticket}\n{kept}\n{contents}\n")).unwrap();
 }
 
+/// Declares the tests of a store. The dumps of each release since the named one are checked.
 macro_rules! store {
-    ($name:ident: $kind:ident, $layout:expr, $($test:ident: $release:ident),+) => {
+    ($name:ident: $target:expr, since $first:ident) => {
         mod $name {
-            $(#[test]
-            fn $test() {
-                super::check(super::Version::$release, super::Kind::$kind, $layout);
-            })+
+            use super::*;
+
+            const TARGET: Target = $target;
+
+            store!($first);
 
             #[test]
             #[ignore = "overwrites the dump; see README.md: cargo test -p leasehold-cli --all-features --test compat -- --ignored record"]
             fn record() {
-                super::record(super::Kind::$kind, $layout);
+                super::record(TARGET);
             }
         }
     };
-    ($name:ident: $kind:ident) => {
-        store!($name: $kind, None, data_of_0_1_0_still_counts: V0_1_0, data_of_0_1_1_still_counts: V0_1_1);
+    (V0_1_0) => {
+        store!(data_of_0_1_0_still_counts = V0_1_0);
+        store!(V0_1_1);
+    };
+    (V0_1_1) => {
+        store!(data_of_0_1_1_still_counts = V0_1_1);
+        store!(V0_1_2);
+    };
+    (V0_1_2) => {
+        store!(data_of_0_1_2_still_counts = V0_1_2);
+    };
+    ($test:ident = $release:ident) => {
+        #[test]
+        fn $test() {
+            check(Version::$release, TARGET);
+        }
     };
 }
 
-store!(sqlite: Sqlite);
-store!(redis_server: Redis);
-store!(redis_redisson: Redis, Some("redisson"), data_of_0_1_1_still_counts: V0_1_1);
-store!(redis_redisson_fenced: Redis, Some("redisson-fenced"), data_of_0_1_1_still_counts: V0_1_1);
-store!(etcd: Etcd);
-store!(zookeeper: Zookeeper);
-store!(postgres: Postgres);
-store!(mysql: Mysql);
+store!(sqlite: Target::Plain(Kind::Sqlite), since V0_1_0);
+store!(redis_server: Target::Plain(Kind::Redis), since V0_1_0);
+store!(redis_redisson: Target::Layout("redisson"), since V0_1_1);
+store!(redis_redisson_fenced: Target::Layout("redisson-fenced"), since V0_1_1);
+store!(etcd: Target::Plain(Kind::Etcd), since V0_1_0);
+store!(zookeeper: Target::Plain(Kind::Zookeeper), since V0_1_0);
+store!(postgres: Target::Plain(Kind::Postgres), since V0_1_0);
+store!(mysql: Target::Plain(Kind::Mysql), since V0_1_0);
+store!(kubernetes: Target::Kubernetes, since V0_1_2);
+store!(mongodb: Target::MongoDb, since V0_1_2);

@@ -8,17 +8,19 @@ use crate::fixture::binary;
 pub(crate) enum Version {
     V0_1_0,
     V0_1_1,
+    V0_1_2,
     Current,
 }
 
 impl Version {
-    pub(crate) const RELEASES: [Self; 2] = [Self::V0_1_0, Self::V0_1_1];
+    pub(crate) const RELEASES: [Self; 3] = [Self::V0_1_0, Self::V0_1_1, Self::V0_1_2];
 
     /// The commit of a release.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::V0_1_0 => "45515a8",
             Self::V0_1_1 => "fd507719",
+            Self::V0_1_2 => "344ab8f8",
             Self::Current => "current",
         }
     }
@@ -32,6 +34,11 @@ impl Version {
     pub(crate) fn client(self) -> PathBuf {
         let released = format!("examples/compat-client-{}", self.name());
         built(if self == Self::Current { "compat-client" } else { &released })
+    }
+
+    /// The program that exports leases with the library of a release, since 0.1.2.
+    pub(crate) fn exporter(self) -> PathBuf {
+        built(&format!("examples/compat-export-{}", self.name()))
     }
 }
 

@@ -30,6 +30,7 @@ mod limits;
 mod old_and_new;
 mod runner;
 mod sandbox;
+#[expect(dead_code, reason = "shared with other test targets")]
 #[path = "../compat/service.rs"]
 mod service;
 #[expect(dead_code, reason = "shared with other test targets")]

@@ -1,5 +1,6 @@
 //! Each release and the current code share each store, as in a half-upgraded fleet.
 
+mod export;
 mod http;
 mod library;
 
@@ -14,6 +15,7 @@ use crate::version::Version;
 
 sweep!(6 at once, also on redlock: Redlock);
 sweep!(6 at once on redisson: Redisson, redisson_fenced: RedissonFenced);
+sweep!(6 at once on kubernetes: Kubernetes, mongodb: MongoDb);
 
 const SHORT_JOB: &str = "sh job $$ & sleep 0.05; touch $$.stop; wait";
 
@@ -39,14 +41,24 @@ const PERIODS: [&[&str]; 10] = [
 
 fn cases(backend: &Backend) -> Vec<Case> {
     let store = backend.store;
-    let oldest = if matches!(store, Store::Redisson | Store::RedissonFenced) {
-        Version::V0_1_1
-    } else {
-        Version::V0_1_0
+    let oldest = match store {
+        Store::Kubernetes | Store::MongoDb => Version::V0_1_2,
+        Store::Redisson | Store::RedissonFenced => Version::V0_1_1,
+        Store::Sqlite
+        | Store::Redis
+        | Store::Redlock
+        | Store::Etcd
+        | Store::Zookeeper
+        | Store::Postgres
+        | Store::MariaDb
+        | Store::MySql => Version::V0_1_0,
     };
     // Later versions have to accept the tables of the oldest. 0.1.0 cannot create them on MySQL 9.6.
     let creator = if store == Store::MySql { Version::V0_1_1 } else { oldest };
-    creator.spawn(&Sandbox::new(backend, "setup"), "run NAME -- true").exits(0);
+    // On SQLite, each case creates its own file.
+    if store != Store::Sqlite {
+        creator.spawn(&Sandbox::new(backend, "setup"), "run NAME -- true").exits(0);
+    }
 
     let mut cases = Vec::new();
     for release in Version::RELEASES.into_iter().filter(|release| *release >= oldest) {
@@ -73,6 +85,7 @@ fn in_turn(store: Store, first: Version, second: Version) -> Vec<Case> {
     let has_service = first.min(second) >= Version::V0_1_1;
     let has_ledger = first.min(second) >= Version::V0_1_1 || store != Store::Redlock;
     let has_idempotency = has_service && store.has_queue() && store != Store::Zookeeper;
+    let has_jobs = first.min(second) >= Version::V0_1_2;
     let label = |what: &str| format!("{what}, {} then {}", first.name(), second.name());
     let mut cases = Vec::new();
     let mut add = |what: &str, is_supported: bool, body: fn(&Sandbox, Version, Version)| {
@@ -85,6 +98,8 @@ fn in_turn(store: Store, first: Version, second: Version) -> Vec<Case> {
     add("cooldown", has_ledger, cooldown);
     add("pause", has_ledger, pause);
     add("history", has_ledger, history);
+    add("list of jobs", has_jobs, list_of_jobs);
+    add("export", has_jobs && store.has_transfers(), export::ticket);
     add("library holder", true, library::holder);
     add("library ticket", true, library::ticket);
     add("library readers", store.has_queue(), library::readers);
@@ -92,6 +107,7 @@ fn in_turn(store: Store, first: Version, second: Version) -> Vec<Case> {
     add("library once", has_ledger, library::once);
     add("HTTP handle", has_service, http::handle);
     add("HTTP once", has_service, http::once);
+    add("HTTP job", has_jobs, http::job);
     add("HTTP Idempotency-Key", has_idempotency, http::idempotency_key);
     for period in PERIODS.into_iter().filter(|_| has_ledger) {
         let label = label(&format!("--once {}", period.join(" ")));
@@ -176,6 +192,18 @@ fn history(sandbox: &Sandbox, first: Version, second: Version) {
         let runs = printed.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
         assert_eq!(runs.map(|run| run["outcome"].clone()).collect::<Vec<_>>(), ["failed", "ok"]);
     }
+}
+
+fn list_of_jobs(sandbox: &Sandbox, first: Version, second: Version) {
+    let listed = |version: Version| version.spawn(sandbox, "jobs NAME --json").wait().stdout;
+    let state =
+        |version| serde_json::from_str::<serde_json::Value>(&listed(version)).unwrap()["state"].clone();
+    first.spawn(sandbox, "run NAME --overdue 1h --no-history -- false").exits(1);
+    assert_eq!(state(second), "failed");
+    second.spawn(sandbox, "run NAME --overdue 1h --no-history -- true").exits(0);
+    assert_eq!(state(first), "ok");
+    second.spawn(sandbox, "jobs retire NAME").exits(0);
+    assert_eq!(listed(first), "");
 }
 
 fn once(sandbox: &Sandbox, period: &[&str], first: Version, second: Version) {

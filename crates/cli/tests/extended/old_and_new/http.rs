@@ -26,9 +26,18 @@ pub(super) fn handle(sandbox: &Sandbox, first: Version, second: Version) {
 }
 
 pub(super) fn once(sandbox: &Sandbox, first: Version, second: Version) {
-    let acquire = |status| {
-        serve(sandbox, first).acquire(&sandbox.name, &[], r#"{"ttl": "5m", "once_key": "k"}"#).json(status)
-    };
+    run_once(sandbox, r#"{"ttl": "5m", "once_key": "k"}"#, first, second);
+}
+
+pub(super) fn job(sandbox: &Sandbox, first: Version, second: Version) {
+    run_once(sandbox, r#"{"ttl": "5m", "job": true, "once_key": "k", "overdue": "1h"}"#, first, second);
+    let listed = &sandbox.json("jobs NAME")[0];
+    assert_eq!(listed["state"], "ok");
+    assert_eq!(listed["overdue_limit_ms"], 3_600_000);
+}
+
+fn run_once(sandbox: &Sandbox, body: &str, first: Version, second: Version) {
+    let acquire = |status| serve(sandbox, first).acquire(&sandbox.name, &[], body).json(status);
     let lease = acquire(201);
     renew_and_release(sandbox, &serve(sandbox, second), &lease, r#"{"succeeded": true}"#);
     assert_eq!(acquire(409)["reason"], "done");

@@ -1,0 +1,75 @@
+//! Every released notification of `leasehold serve` keeps its request and its JSON keys.
+
+use serde_json::Value;
+
+use crate::facts::{self, Facts};
+use crate::fixture::Fixture;
+use crate::service::Service;
+use crate::webhook::{Notification, Webhook};
+
+/// The keys whose values do not depend on the time or the host, and are not prose.
+const CONSTANT: [&str; 5] = ["/v", "/event", "/namespace", "/job/name", "/job/state"];
+
+/// Adds the type of a value, and of all that it contains.
+fn collect(value: &Value, path: &str, facts: &mut Facts) {
+    let kind = match value {
+        Value::Null => "null",
+        Value::Bool(_) => "boolean",
+        Value::Number(_) => "number",
+        Value::String(_) => "string",
+        Value::Array(items) => {
+            items.iter().for_each(|item| collect(item, &format!("{path}[]"), facts));
+            "array"
+        }
+        Value::Object(fields) => {
+            fields.iter().for_each(|(key, field)| collect(field, &format!("{path}.{key}"), facts));
+            "object"
+        }
+    };
+    facts.insert(format!("{path}: {kind}"));
+}
+
+fn describe(notification: &Notification, facts: &mut Facts) {
+    let Notification { head, body } = notification;
+    let event = body["event"].as_str().unwrap();
+    let key = format!("idempotency-key: {}", body["id"].as_str().unwrap());
+    for line in ["post /hook http/1.1", "content-type: application/json", &key] {
+        assert!(head.iter().any(|sent| sent == line), "{line}: {head:?}");
+    }
+    collect(body, event, facts);
+    for pointer in CONSTANT {
+        facts.insert(format!("{event}{} = {}", pointer.replace('/', "."), body.pointer(pointer).unwrap()));
+    }
+}
+
+/// The facts of one notification of each kind.
+fn facts() -> Facts {
+    let fixture = Fixture::sqlite();
+    let run = |name, limit, script| {
+        fixture.run(&["--namespace", "ns", "run", name, "--overdue", limit, "-c", script]).code
+    };
+    let webhook = Webhook::start();
+    let mut serve = fixture.leasehold(&["--namespace", "ns"]);
+    serve.env("LEASEHOLD_NOTIFY_URL", webhook.url());
+    let mut facts = Facts::new();
+
+    assert_eq!(run("backup", "26h", "exit 3"), Some(3));
+    let _service = Service::start(serve, &[]);
+    describe(&webhook.next_of("backup"), &mut facts);
+    assert_eq!(run("backup", "26h", "true"), Some(0));
+    describe(&webhook.next_of("backup"), &mut facts);
+    assert_eq!(run("report", "1s", "true"), Some(0));
+    describe(&webhook.next_of("report"), &mut facts);
+    facts
+}
+
+#[test]
+fn released_notifications_keep_their_keys() {
+    facts::assert_remain("notifications.txt", &facts());
+}
+
+#[test]
+#[ignore = "adds to the pins; see README.md: cargo test -p leasehold-cli --all-features --test compat -- --ignored record"]
+fn record() {
+    facts::record("notifications.txt", &facts());
+}

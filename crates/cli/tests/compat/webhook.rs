@@ -1,0 +1,57 @@
+//! A webhook that accepts the notifications of `leasehold serve`.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpListener;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::fixture::wait_until;
+
+pub(crate) struct Webhook(TcpListener);
+
+pub(crate) struct Notification {
+    /// The request line and the headers, in lower case.
+    pub(crate) head: Vec<String>,
+    pub(crate) body: Value,
+}
+
+impl Webhook {
+    pub(crate) fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        Self(listener)
+    }
+
+    pub(crate) fn url(&self) -> String {
+        format!("http://{}/hook", self.0.local_addr().unwrap())
+    }
+
+    /// Accepts notifications until one is about this job.
+    pub(crate) fn next_of(&self, job: &str) -> Notification {
+        loop {
+            let notification = self.accept();
+            if notification.body["job"]["name"].as_str().unwrap() == job {
+                return notification;
+            }
+        }
+    }
+
+    fn accept(&self) -> Notification {
+        let mut accepted = None;
+        wait_until("a notification arrives", || {
+            accepted = self.0.accept().ok();
+            accepted.is_some()
+        });
+        let (mut stream, _) = accepted.unwrap();
+        stream.set_nonblocking(false).unwrap();
+        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        let mut reader = BufReader::new(&stream);
+        let lines = reader.by_ref().lines().map(|line| line.unwrap().to_lowercase());
+        let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+        let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
+        let body = serde_json::from_reader(reader.take(length.parse().unwrap())).unwrap();
+        stream.write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n").unwrap();
+        Notification { head, body }
+    }
+}

@@ -1,0 +1,45 @@
+//! One version exports a lease, as the Python package does. The other takes it over.
+
+use std::time::Duration;
+
+use leasehold::Leasehold;
+use leasehold::bindings::export;
+
+use crate::sandbox::Sandbox;
+use crate::version::Version;
+
+/// The current library runs in the test process.
+fn with_client<T>(sandbox: &Sandbox, work: impl AsyncFnOnce(&Leasehold) -> leasehold::Result<T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(async {
+        let client = Leasehold::connect(&sandbox.url).await.unwrap();
+        let result = work(&client).await.unwrap();
+        client.close().await.unwrap();
+        result
+    })
+}
+
+fn released(sandbox: &Sandbox, release: Version, args: [&str; 2]) -> String {
+    sandbox.start(sandbox.command(release.exporter()).args(args)).exits(0).stdout
+}
+
+pub(super) fn ticket(sandbox: &Sandbox, first: Version, second: Version) {
+    let ticket = if first == Version::Current {
+        with_client(sandbox, async |client| {
+            let lease = client.lock(&sandbox.name).acquire().await?;
+            export::export(lease, Some(Duration::from_secs(600))).await
+        })
+    } else {
+        released(sandbox, first, ["export", &sandbox.name])
+    };
+    second.spawn(sandbox, "try NAME").exits(75);
+    if second == Version::Current {
+        with_client(sandbox, async |client| {
+            let (_, lease) = export::take_over(client, export::parse(&ticket)?).await?;
+            lease.release().await
+        });
+    } else {
+        released(sandbox, second, ["take-over", &ticket]);
+    }
+    first.spawn(sandbox, "run NAME --busy fail -- true").exits(0);
+}
