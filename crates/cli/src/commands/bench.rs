@@ -110,11 +110,13 @@ async fn measure(
     let rounds =
         u32::try_from(duration.as_millis() / (SLICE * slices).as_millis()).unwrap_or(u32::MAX).max(ROUNDS);
     let slice = duration / (rounds * slices);
+    // The baseline needs unused names, and a released lock keeps its document on Kubernetes and MongoDB.
+    let baseline_prefix = format!("{prefix}baseline:");
     for _ in 0..rounds {
         for row in &mut *rows {
             let clock = Clock::system();
             let started = clock.now();
-            if let Some(baseline) = client.baseline(prefix, row.clients, slice).await? {
+            if let Some(baseline) = client.baseline(&baseline_prefix, row.clients, slice).await? {
                 row.baseline_elapsed += clock.now().since(started);
                 row.baseline_name = Some(baseline.what);
                 row.raw.extend(baseline.took);
