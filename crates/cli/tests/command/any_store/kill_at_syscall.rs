@@ -277,7 +277,8 @@ fn kill_at_all_points() {
         spread(candidates, count).enumerate().map(move |(number, call)| Point {
             victim,
             call,
-            early: number % 2 == 1,
+            // Without a queue, the next holder could get the lock before the first.
+            early: number % 2 == 1 && store::selected().has_queue,
         })
     });
     let points: Vec<Point> = chosen.collect();

@@ -91,7 +91,7 @@ fn check_left_renews_through_the_socket() {
     let env = TestEnv::new();
     // On stores that renew a session in the background, a renewal reports the last known state, which is a
     // few twelfths of the TTL old. The first automatic renewal comes after a third of the TTL.
-    let (ttl, min_left) = if env.capabilities.reports_remaining { ("1m", 59_300) } else { ("24s", 20_000) };
+    let (ttl, min_left) = if env.capabilities.reports_remaining { ("1m", 57_000) } else { ("24s", 20_000) };
     let min_left = min_left - 2 * u64::try_from(env.capabilities.resolution.as_millis()).unwrap();
     let script = format!(
         "

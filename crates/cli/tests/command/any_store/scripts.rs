@@ -159,12 +159,12 @@ fn check_left_renews_when_needed() {
     }
     let before = env.expires_at("demo");
     wait_until("part of the TTL has passed", || {
-        env.remaining("demo") + 2 * env.capabilities.resolution < Duration::from_millis(59_300)
+        env.remaining("demo") + 2 * env.capabilities.resolution < Duration::from_millis(57_000)
     });
     let remaining = env.remaining("demo");
     assert_eq!(run_with_token(&env, &["check", "--left", "30s"], &token), 0);
     assert!(env.remaining("demo") <= remaining, "no renewal was needed");
-    assert_eq!(run_with_token(&env, &["check", "--left", "59300ms"], &token), 0);
+    assert_eq!(run_with_token(&env, &["check", "--left", "57s"], &token), 0);
     assert!(env.is_renewed(before, env.expires_at("demo")));
     assert_eq!(run_with_token(&env, &["check", "--left", "2m"], &token), 78, "--left exceeds the TTL");
 }
