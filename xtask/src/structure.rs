@@ -23,7 +23,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<Vec<String>> {
     let stores: Vec<String> = names.filter(|name| name != "leasehold" && name != "leasehold_core").collect();
     let problems = [
         imports::check(workspace, &files)?,
-        features::check(&workspace.workspace_root)?,
+        features::check(workspace, &libraries)?,
         layers::check(&files)?,
         cycles::check(&files)?,
         surface::check(workspace, &libraries, &files)?,

@@ -15,7 +15,7 @@ fn run_as(program: &str, args: &[&str]) -> (Output, String) {
     (output, text)
 }
 
-/// Runs a few of the scenarios of `cargo xtask test`.
+/// Runs the first few of the scenarios of the part `simulation`.
 #[test]
 fn guarantees_hold_under_random_faults() {
     let (output, text) = run(&["--stories", "30"]);
