@@ -1,4 +1,4 @@
-//! `prove cold`: measures the time from a fresh clone and an empty cargo home to the first successful run.
+//! `prove cold`: measures the time from a fresh clone and an empty cargo home to the end of the README's first command.
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -12,9 +12,9 @@ use crate::context::format_seconds;
 use crate::stopwatch::Stopwatch;
 
 /// The longest acceptable wait for a new user.
-const MAX_DURATION: Duration = Duration::from_secs(4 * 60);
+const MAX_DURATION: Duration = Duration::from_secs(3 * 60);
 /// The expected output of the first command.
-const EXPECTED_OUTPUT: &str = "hi";
+const EXPECTED_OUTPUT: &str = "hello";
 /// Variables that could let the build reuse earlier artifacts.
 const CACHE_VARS: &[&str] = &[
     "CARGO_BUILD_TARGET_DIR",
@@ -44,7 +44,7 @@ pub(super) fn run(job: &mut Job) -> Result<bool> {
     }
     let clone_time = stopwatch.elapsed();
     let mut cargo = Command::new("cargo");
-    cargo.args(["run", "--", "run", "demo", "--", "echo", EXPECTED_OUTPUT]).current_dir(&clone);
+    cargo.args(first_cargo_args(&fs::read_to_string(clone.join("README.md"))?)?).current_dir(&clone);
     cargo.env("CARGO_HOME", &cargo_home).env("XDG_STATE_HOME", dir.path()).env("XDG_CONFIG_HOME", dir.path());
     // As root, the default is the system-wide store, which a measurement must not touch.
     let store = format!("sqlite:{}", dir.path().join("cold.db").display());
@@ -66,6 +66,12 @@ pub(super) fn run(job: &mut Job) -> Result<bool> {
     Ok(elapsed <= MAX_DURATION)
 }
 
+/// Returns the arguments of the README's first `cargo` command.
+fn first_cargo_args(readme: &str) -> Result<Vec<String>> {
+    let args = readme.lines().find_map(|line| line.strip_prefix("cargo "));
+    Ok(shell_words::split(args.ok_or("README.md has no cargo command")?)?)
+}
+
 /// Returns the path of the user's cargo configuration, if it exists.
 fn cargo_config(cargo_home: Option<&OsStr>, home: Option<&OsStr>) -> Option<PathBuf> {
     let dir = cargo_home.map(PathBuf::from).or_else(|| Some(Path::new(home?).join(".cargo")))?;
@@ -75,6 +81,12 @@ fn cargo_config(cargo_home: Option<&OsStr>, home: Option<&OsStr>) -> Option<Path
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_readme_starts_with_a_job_that_prints_the_expected_text() {
+        let args = first_cargo_args(include_str!("../../../README.md")).unwrap().join(" ");
+        assert!(args.starts_with("run ") && args.ends_with(&format!("-- echo {EXPECTED_OUTPUT}")), "{args}");
+    }
 
     #[test]
     fn finds_the_cargo_config() {
