@@ -314,21 +314,6 @@ pub(crate) fn wait_until(what: &str, holds: impl FnMut() -> bool) {
     assert!(poll(TIMEOUT, holds), "timed out waiting until {what}");
 }
 
-/// Repeats a command on a busy lock until its message names the holder. The message omits the holder if the
-/// lookup is slow, as on a loaded machine.
-pub(crate) fn retry_until_holder_named(mut run: impl FnMut() -> Output) -> Output {
-    let mut output = run();
-    wait_until("the message names the holder", || {
-        let named = stderr(&output).contains(" is held by ");
-        if !named {
-            assert!(stderr(&output).contains(" is busy"), "{output:?}");
-            output = run();
-        }
-        named
-    });
-    output
-}
-
 /// The delay before retyping input that had no effect.
 const RETYPE_DELAY: Duration = Duration::from_millis(700);
 

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use super::job_control::{foreground, sleep_for, start_suspended};
 use crate::test_env::{
-    BINARY, MAX_DELAY, Running, TestEnv, code, retry_until_holder_named, spawn_in_terminal, stderr, stdout,
-    timed, wait_until,
+    BINARY, MAX_DELAY, Running, TestEnv, code, spawn_in_terminal, stderr, stdout, timed, wait_until,
 };
 use crate::tools::has;
 
@@ -37,7 +36,7 @@ fn busy_lock_is_named_and_the_others_stay_free() {
     let env = TestEnv::new();
     let _holder = env.start(&[], "sleep 60");
     let args = ["run", "a", "--also", "demo", "--busy", "fail", "--", "touch", "ran"];
-    let output = retry_until_holder_named(|| env.leasehold(args).output().unwrap());
+    let output = env.leasehold(args).output().unwrap();
     assert_eq!(code(output.status), 75, "{output:?}");
     let text = stderr(&output);
     assert!(

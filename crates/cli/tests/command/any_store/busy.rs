@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use crate::test_env::{
-    MAX_DELAY, Running, TestEnv, code, retry_until_holder_named, stderr, stdout, timed, wait_until,
-};
+use crate::test_env::{MAX_DELAY, Running, TestEnv, code, stderr, stdout, timed, wait_until};
 
 #[test]
 fn check_05_skips_silently_without_a_terminal() {
@@ -16,7 +14,7 @@ fn check_05_skips_silently_without_a_terminal() {
     assert!(!env.path("ran").exists());
 
     let args = ["run", "demo", "-v", "--", "touch", "ran"];
-    let output = retry_until_holder_named(|| env.leasehold(args).output().unwrap());
+    let output = env.leasehold(args).output().unwrap();
     assert_eq!(code(output.status), 0);
     assert!(stderr(&output).contains("skipped, demo is held by"), "{output:?}");
 }
@@ -26,7 +24,7 @@ fn check_05_busy_fail_names_the_holder() {
     let env = TestEnv::new();
     let holder = env.start(&["--note", "job #5512"], "sleep 60");
     let args = ["run", "demo", "--busy", "fail", "--", "touch", "ran"];
-    let output = retry_until_holder_named(|| env.leasehold(args).output().unwrap());
+    let output = env.leasehold(args).output().unwrap();
     assert_eq!(code(output.status), 75);
     let text = stderr(&output);
     assert!(text.starts_with("error[LH0011]: demo is held by "), "{text}");

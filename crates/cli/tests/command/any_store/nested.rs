@@ -1,8 +1,6 @@
 //! Check 17: a `run` nested in a `run` of the same lock reuses the outer lease. Other processes cannot.
 
-use crate::test_env::{
-    MAX_DELAY, TestEnv, code, retry_until_holder_named, stderr, stdout, timed, wait_until,
-};
+use crate::test_env::{MAX_DELAY, TestEnv, code, stderr, stdout, timed, wait_until};
 
 #[test]
 fn check_17_inner_run_reuses_the_token() {
@@ -50,7 +48,7 @@ fn check_17_leaked_environment_grants_no_lease() {
         assert!(leaked.iter().any(|(leaked, _)| leaked == name), "{name}: {leaked:?}");
     }
     let args = ["run", "demo", "--busy", "fail", "--", "touch", "ran"];
-    let output = retry_until_holder_named(|| env.leasehold(args).envs(leaked.clone()).output().unwrap());
+    let output = env.leasehold(args).envs(leaked.clone()).output().unwrap();
     assert_eq!(code(output.status), 75, "{output:?}");
     assert!(stderr(&output).starts_with("error[LH0011]: demo is held by "), "{output:?}");
     // A leaked environment does not prevent acquiring a free lock either.

@@ -3,9 +3,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use crate::test_env::{
-    MAX_DELAY, Running, TestEnv, code, retry_until_holder_named, stderr, stdout, timed, wait_until,
-};
+use crate::test_env::{MAX_DELAY, Running, TestEnv, code, stderr, stdout, timed, wait_until};
 
 /// The default TTL.
 const TTL: Duration = Duration::from_secs(30);
@@ -62,7 +60,7 @@ fn failed_acquire_prints_nothing() {
     let env = TestEnv::new();
     let _holder = env.start(&["--note", "job #5512"], "sleep 60");
     let script = "vars=$(\"$LH\" try demo --print sh) || exit; eval \"$vars\"; touch ran";
-    let output = retry_until_holder_named(|| env.shell(script).output().unwrap());
+    let output = env.shell(script).output().unwrap();
     assert_eq!((code(output.status), output.stdout.len()), (75, 0), "{output:?}");
     let text = stderr(&output);
     for part in
