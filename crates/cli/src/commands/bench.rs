@@ -66,7 +66,7 @@ pub(crate) async fn bench(args: BenchArgs, global: &Global, printer: Printer) ->
         "",
         format_args!(
             "for {}, up to {} clients acquire and release their own locks ({prefix}*) as fast as {} \
-             responds; leftover data expires within seconds",
+             responds; leftover data expires by itself",
             exact(args.duration),
             args.clients,
             format::store(client.store()),
