@@ -116,7 +116,8 @@ impl Session {
 
     /// Returns the value of a claim whose node belongs to this session.
     pub(crate) fn claim_value(&self, claim: &Claim) -> ClaimValue {
-        ClaimValue::new(claim, self.effective_ttl(claim.ttl))
+        let value = ClaimValue::new(claim, self.effective_ttl(claim.ttl));
+        if self.waiters_only { value.waiting() } else { value }
     }
 
     /// Returns whether an ephemeral node belongs to this session.

@@ -23,15 +23,19 @@ const NO_WAIT: Duration = Duration::from_millis(1);
 const MAX_IMMEDIATE_WAKEUPS: u32 = 16;
 /// A step that ends this late means that the process was stopped or starved, which is not the store's fault.
 const OVERSLEPT: Duration = Duration::from_millis(500);
-/// How long a job retries a lock that only waiters block. A dead waiter's queue entry lasts 2 s, and a grant to it
-/// at most as long.
-const HOLDERLESS_LIMIT: Duration = Duration::from_secs(5);
+/// How long a job retries a lock that has no confirmed holder. A dead waiter usually blocks it for 2 s, but for up to
+/// 40 s with the allowance of a slow link, or in a ZooKeeper session.
+const HOLDERLESS_LIMIT: Duration = Duration::from_secs(60);
+/// How long it retries while the store shows no waiter either.
+const UNEXPLAINED_LIMIT: Duration = Duration::from_secs(5);
 /// The delay between those retries.
 const HOLDERLESS_DELAY: Duration = Duration::from_millis(100);
 /// How often a job checks on a holder that seems to be dead.
 const STALE_DELAY: Duration = Duration::from_secs(1);
 /// Stores may round a TTL down by this much.
 const TTL_PRECISION: Duration = Duration::from_millis(1);
+/// The age and the time left of an entry may come from different readings of the store's clock, this far apart.
+const SNAPSHOT_PRECISION: Duration = Duration::from_millis(100);
 
 /// Whether the store remembers a claim's id, and so would not grant it again (clause 20 of the store contract).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -106,11 +110,31 @@ pub(crate) enum Input {
     },
     /// The grant ended before its renewal.
     Lost,
-    /// Whether the lock [is held](is_held). A refusal that cannot be looked up stands.
-    Inspected {
-        is_held: bool,
-    },
+    Inspected(Blocker),
     Failed(Error),
+}
+
+/// What a snapshot shows as the cause of a refusal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Blocker {
+    /// A confirmed holder or a cooldown.
+    Holder,
+    /// Only waiters, which may be dead. One of them may have an [unconfirmed](is_unconfirmed) grant.
+    Waiters,
+    /// Nothing: the lock has been freed since, or a minority of a quorum has a claim.
+    Nobody,
+}
+
+impl Blocker {
+    pub(crate) fn of(snapshot: &Snapshot) -> Self {
+        if snapshot.closed.is_some() || !snapshot.holders.iter().all(is_unconfirmed) {
+            Self::Holder
+        } else if snapshot.holders.is_empty() && snapshot.waiters.is_empty() {
+            Self::Nobody
+        } else {
+            Self::Waiters
+        }
+    }
 }
 
 /// Why an acquire has failed.
@@ -141,12 +165,16 @@ pub(crate) fn is_recent(ttl: Duration, sent: BootTime, now: BootTime) -> bool {
 
 /// Returns whether a holder is a waiter that was granted the lock and has not confirmed it. It may be dead.
 pub fn is_unconfirmed(holder: &Entry) -> bool {
-    holder.age < WAITER_TTL && holder.left <= WAITER_TTL && holder.left < holder.ttl / 2
-}
-
-/// Returns whether a lock has a confirmed holder or a cooldown.
-pub(crate) fn is_held(snapshot: &Snapshot) -> bool {
-    snapshot.closed.is_some() || !snapshot.holders.iter().all(is_unconfirmed)
+    // etcd and ZooKeeper show a waiter as the holder once nothing is ahead of it. A third-party lock has no token.
+    if holder.tenure == 0 && holder.token.is_some() {
+        return true;
+    }
+    if holder.age >= WAITER_TTL || holder.left > WAITER_TTL {
+        return false;
+    }
+    // A full grant and every renewal last until at least one TTL after the grant.
+    let is_short_grant = holder.age + holder.left + SNAPSHOT_PRECISION < holder.ttl;
+    is_short_grant || holder.left < holder.ttl / 2
 }
 
 /// What is known about the current id.
@@ -196,6 +224,8 @@ pub(crate) struct Machine {
     spent_since: Option<BootTime>,
     /// Since when only waiters have blocked a job.
     holderless_since: Option<BootTime>,
+    /// When a snapshot last showed one of them.
+    waiter_seen_at: Option<BootTime>,
     /// Whether a job waits to take over from a holder that seems to be dead, although it would otherwise have given up.
     awaits_takeover: bool,
     retries: u32,
@@ -217,6 +247,7 @@ impl Machine {
             has_overslept: false,
             spent_since: None,
             holderless_since: None,
+            waiter_seen_at: None,
             awaits_takeover: false,
             retries: 0,
             immediate_wakeups: 0,
@@ -280,8 +311,7 @@ impl Machine {
             Input::Spent => self.start_over(Failure::Busy, now, timing),
             Input::Renewed { ttl } => self.on_renewed(ttl, now, timing),
             Input::Lost => self.start_over(Failure::TooSlow, now, timing),
-            Input::Inspected { is_held: true } => Step::Fail(Failure::Busy),
-            Input::Inspected { is_held: false } => self.on_holderless(now),
+            Input::Inspected(blocker) => self.on_inspected(blocker, now),
             Input::Failed(_) if has_overslept => self.request(now, timing),
             Input::Failed(error) => self.on_failed(error, now, timing),
         };
@@ -432,9 +462,16 @@ impl Machine {
         self.request(now, timing)
     }
 
-    fn on_holderless(&mut self, now: BootTime) -> Step {
-        let waited = now.since(*self.holderless_since.get_or_insert(now));
-        if waited >= HOLDERLESS_LIMIT {
+    fn on_inspected(&mut self, blocker: Blocker, now: BootTime) -> Step {
+        match blocker {
+            Blocker::Holder => return Step::Fail(Failure::Busy),
+            Blocker::Waiters => self.waiter_seen_at = Some(now),
+            Blocker::Nobody => {}
+        }
+        let since = *self.holderless_since.get_or_insert(now);
+        let waited = now.since(since);
+        let unexplained_for = now.since(self.waiter_seen_at.unwrap_or(since));
+        if waited >= HOLDERLESS_LIMIT || unexplained_for >= UNEXPLAINED_LIMIT {
             return Step::Fail(Failure::NoHolder(waited));
         }
         Step::BackOff { until: now.after(HOLDERLESS_DELAY) }

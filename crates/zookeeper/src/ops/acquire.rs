@@ -334,10 +334,21 @@ async fn acquire_queued(
     // This server may lag: the node may be gone and the next waiter may hold the lock. Confirm with a
     // write.
     let sent = cx.clock.now();
-    if !fault!("zookeeper_turn_not_confirmed") && !session.quorum_exists(&node.path).await? {
+    if !fault!("zookeeper_turn_not_confirmed") && !confirm_turn(cx, claim, session, node).await? {
         return start_over(cx, claim);
     }
     record_grant(cx, claim, session, node.clone(), sent, started).await
+}
+
+/// Tests with a write whether a waiter's node exists. If the node is marked as a waiter's, that write removes the mark.
+async fn confirm_turn(cx: &Context, claim: &Claim, session: &Session, node: &Node) -> Result<bool> {
+    let is_marked =
+        cx.claims.get(claim.id).and_then(|local| local.value).is_some_and(|value| value.is_waiting());
+    if !is_marked {
+        return session.quorum_exists(&node.path).await;
+    }
+    let value = ClaimValue { token: Some(node.token), ..session.claim_value(claim) };
+    session.write(&node.path, &value.to_bytes()).await
 }
 
 /// Adopts a claim's node after a lost response, if it belongs to this session or to the one it was being

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{
-    BootTime, LockDelay, Op, Renew, Renewal, Result as StoreResult, StoreErrorKind, TOMBSTONE_TTL, Tenure,
-    Verdict, admit, fault,
+    BootTime, LockDelay, Op, Renew, Renewal, Result as StoreResult, StoreErrorKind, TOMBSTONE_TTL, Verdict,
+    admit, fault,
 };
 
 use crate::conn::Session;
@@ -61,10 +61,7 @@ async fn extend_lease(cx: &Arc<Context>, renew: &Renew) -> Result<Option<Duratio
         session.quorum_exists(&node.path).await?
     } else {
         // Update the node's data, which also proves that the node exists.
-        let Tenure { count, token: _, note } = tenure;
-        let token = Some(node.token);
-        let value = ClaimValue { tenure: *count, token, note: note.clone(), ..session.claim_value(claim) };
-        session.write(&node.path, &value.to_bytes()).await?
+        session.write(&node.path, &session.claim_value(claim).renewed(tenure).to_bytes()).await?
     };
     if !exists && !fault!("zookeeper_renews_what_is_gone") {
         return take_back_or_lose(cx, renew, started, &session).await;
@@ -126,7 +123,7 @@ async fn take_over(
         let (count, note) = (tenure.count, tenure.note.clone());
         let kept = Some(token).filter(|_| !fault!("zookeeper_token_of_the_new_node"));
         let ttl = session.effective_ttl(claim.ttl);
-        let value = ClaimValue { tenure: count, token: kept, ttl, note: note.clone(), ..value };
+        let value = ClaimValue { token: kept, ttl, ..value.renewed(tenure) };
         let sent = cx.clock.now();
         // The node has moved again or is gone.
         let Some(next) = replace_node(&session, &path, &value).await? else { continue };

@@ -13,7 +13,6 @@ use leasehold_core::{BootTime, Claim, LockDelay, Renew, SHORT_GRANT, StoreErrorK
 use crate::conn::Session;
 use crate::error::{Failure, Result};
 use crate::schema::node::moved_path;
-use crate::schema::value::ClaimValue;
 use crate::state::Context;
 use crate::state::claims::{LocalGrant, Node};
 use crate::state::relocate::replace_node_with;
@@ -74,8 +73,7 @@ pub(crate) async fn move_short_grant(
         return Err(overtaken());
     }
     let (count, note) = (tenure.count, tenure.note.clone());
-    let value =
-        ClaimValue { tenure: count, token: Some(node.token), note: note.clone(), ..to.claim_value(claim) };
+    let value = to.claim_value(claim).renewed(tenure);
     let sent = cx.clock.now();
     if !replace_node_with(&to, &node.path, &next, &value).await?
         && !to.write(&next, &value.to_bytes()).await?

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Note, Owner, Token, encoding};
+use leasehold_core::{Claim, Note, Owner, Tenure, Token, encoding};
 
 /// The data of a claim's node. The claim's id and lock mode are in the node's name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ClaimValue {
-    /// The tenure count.
+    /// The tenure count, or 0 for a waiter that has not confirmed a grant.
     pub(crate) tenure: u32,
     /// The token, if it can differ from the node's czxid, as it does after a move to another session.
     pub(crate) token: Option<Token>,
@@ -21,6 +21,21 @@ impl ClaimValue {
     pub(crate) fn new(claim: &Claim, ttl: Duration) -> Self {
         let Claim { note, owner, .. } = claim;
         Self { tenure: 1, token: None, ttl, note: note.clone(), owner: Owner::clone(owner) }
+    }
+
+    /// Marks the claim as a waiter's. Without this, a dead waiter that becomes first would look like a holder.
+    pub(crate) fn waiting(self) -> Self {
+        Self { tenure: 0, ..self }
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.tenure == 0
+    }
+
+    /// Updates the value for a renewal. A `tenure` that was taken from a snapshot may have the count of a waiter.
+    pub(crate) fn renewed(self, tenure: &Tenure) -> Self {
+        let Tenure { count, token, note } = tenure;
+        Self { tenure: (*count).max(1), token: Some(*token), note: note.clone(), ..self }
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {

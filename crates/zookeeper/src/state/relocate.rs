@@ -53,7 +53,8 @@ pub(crate) async fn replace_node_with(
     }
 }
 
-/// Moves a waiter to the waiter session. Returns whether it is still in the queue.
+/// Moves a waiter to the waiter session if that helps, and marks its node as a waiter's. Returns whether it is still
+/// in the queue.
 ///
 /// This is not part of the first claim request, whose response would otherwise depend on opening a second
 /// connection. A 50 ms wait could then time out before the caller learned that the lock is busy.
@@ -63,15 +64,43 @@ pub(crate) async fn move_to_waiter_session(cx: &Context, id: ClaimId) -> Result<
     else {
         return Ok(true);
     };
-    // A short session would time out between two round trips of a slow link.
-    let slow = cx.slow_link.load(Ordering::Relaxed);
-    if slow || from.waiters_only || from.lifetime <= WAITER_TTL || fault!("zookeeper_waits_by_its_lease") {
+    if from.waiters_only {
         return Ok(true);
     }
-    // If another connection cannot be opened, wait in the current session.
-    let Ok(to) = cx.sessions.for_waiters().await else { return Ok(true) };
-    // The servers' minimum session timeout may make the waiter session no shorter.
-    Ok(to.lifetime >= from.lifetime || move_claim(cx, id, value, &from, &node, &to).await?.is_some())
+    match shorter_session(cx, &from).await {
+        Some(to) => Ok(move_claim(cx, id, value.waiting(), &from, &node, &to).await?.is_some()),
+        None if value.is_waiting() => Ok(true),
+        None => mark_as_waiting(cx, id, value, &from, &node).await,
+    }
+}
+
+/// Returns the waiter session, or `None` if a waiter should stay in `current`.
+async fn shorter_session(cx: &Context, current: &Session) -> Option<Arc<Session>> {
+    // A short session would time out between two round trips of a slow link.
+    let slow = cx.slow_link.load(Ordering::Relaxed);
+    if slow || current.lifetime <= WAITER_TTL || fault!("zookeeper_waits_by_its_lease") {
+        return None;
+    }
+    // Another connection may be refused, and the servers' minimum session timeout may make it no shorter.
+    cx.sessions.for_waiters().await.ok().filter(|session| session.lifetime < current.lifetime)
+}
+
+/// Marks a node that stays in the session for its TTL as a waiter's. Returns whether it is still in the queue.
+async fn mark_as_waiting(
+    cx: &Context,
+    id: ClaimId,
+    value: ClaimValue,
+    session: &Session,
+    node: &Node,
+) -> Result<bool> {
+    let value = ClaimValue { token: Some(node.token), ..value.waiting() };
+    // Record the mark before sending it, so that the grant removes it even if the response is lost.
+    let mut is_waiting = false;
+    let _ = cx.claims.update(id, |local| {
+        is_waiting = local.granted.is_none();
+        local.value = Some(value.clone());
+    });
+    Ok(!is_waiting || session.write(&node.path, &value.to_bytes()).await?)
 }
 
 /// Moves a claim's node. Returns the new node and the time the request was sent, or `None` if the node is

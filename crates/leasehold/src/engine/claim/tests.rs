@@ -191,7 +191,7 @@ impl World {
                     self.now = self.now.max(until);
                     Input::Time
                 }
-                Step::Inspect { .. } => Input::Inspected { is_held: false },
+                Step::Inspect { .. } => Input::Inspected(Blocker::Nobody),
                 Step::NewId { .. } => {
                     assert!(!matches!(input, Input::Failed(_)), "seed {seed}: a retry must use the same id");
                     assert!(self.policy.kind.can_change_id(), "seed {seed}");
@@ -298,6 +298,27 @@ fn a_try_makes_one_attempt_and_a_job_outlasts_waiters() {
             (_, Err(failure)) => panic!("seed {}: {failure:?}", world.seed),
         }
     }
+}
+
+#[test]
+fn a_job_retries_for_as_long_as_a_dead_waiter_can_last() {
+    let gives_up_after = |waiter_lasts: Duration| {
+        let mut machine = Machine::new(Policy::new(Kind::Single, OnBusy::FailIfHeld));
+        let mut now = START;
+        loop {
+            machine.advance(Input::Time, now, &TIMING);
+            machine.advance(Input::Busy, now, &TIMING);
+            let blocker = if now.since(START) <= waiter_lasts { Blocker::Waiters } else { Blocker::Nobody };
+            match machine.advance(Input::Inspected(blocker), now, &TIMING) {
+                Step::BackOff { until } => now = until,
+                Step::Fail(Failure::NoHolder(waited)) => return waited,
+                step => panic!("{step:?}"),
+            }
+        }
+    };
+    assert_eq!(gives_up_after(Duration::ZERO), UNEXPLAINED_LIMIT);
+    assert_eq!(gives_up_after(ms(42_000)), ms(42_000) + UNEXPLAINED_LIMIT);
+    assert_eq!(gives_up_after(Duration::MAX), HOLDERLESS_LIMIT);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use leasehold_core::{
 };
 
 use crate::engine::claim::policy::{Outage, Policy};
-use crate::engine::claim::{self, Failure, Input, Machine, Step};
+use crate::engine::claim::{self, Blocker, Failure, Input, Machine, Step};
 use crate::engine::context::Engine;
 use crate::engine::ops::deliver::Granted;
 use crate::engine::ops::refusal::Refusal;
@@ -253,10 +253,10 @@ impl Driver {
         self.is_inspected = true;
         let Ok(snapshot) = self.engine.inspect(&self.busy.name, timeout).await else {
             // Reporting an outage would let a caller with a fallback start beside the holder.
-            return Input::Inspected { is_held: true };
+            return Input::Inspected(Blocker::Holder);
         };
         *self.busy = Busy::from_snapshot(&snapshot, self.busy.ahead, &self.engine.shared.owner);
-        Input::Inspected { is_held: claim::is_held(&snapshot) }
+        Input::Inspected(Blocker::of(&snapshot))
     }
 
     async fn change_ids(&mut self, withdraw: bool) -> Input {
