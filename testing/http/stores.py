@@ -5,10 +5,19 @@ import re
 
 import pytest
 
-# The harness gives some stores a request timeout that a loaded machine can exceed.
-URLS = re.sub(r"\btimeout=\w+", "timeout=5s", os.environ["LEASEHOLD_TEST_URLS"]).split()
+
+def read_urls(variable):
+    # The harness gives some stores a request timeout that a loaded machine can exceed.
+    return re.sub(r"\btimeout=\w+", "timeout=5s", os.environ[variable]).split()
+
+
+URLS = read_urls("LEASEHOLD_TEST_URLS")
 REDLOCK = os.environ["LEASEHOLD_TEST_REDLOCK"]
-URLS_WITH_REDLOCK = [*URLS, REDLOCK]
+
+
+def urls_by_name():
+    """Returns every store that is running. Unlike a scheme, a name tells MariaDB from MySQL."""
+    return dict(each.split("=", 1) for each in read_urls("LEASEHOLD_TEST_NAMED_URLS"))
 
 
 def scheme(url):

@@ -26,13 +26,12 @@ def compile_java(source: Path, directory: Path) -> list[str]:
     return ["java", *quick_start, library, "-cp", f"{JAVA_CLASSES}:{directory}", source.stem]
 
 
-def library_drivers(directory: Path) -> dict[str, list[str]]:
+def library_drivers(directory: Path, *, with_java: bool) -> dict[str, list[str]]:
     """Returns the command of each library's driver. Java's is compiled into `directory`."""
-    return {
-        "rust": [HARNESS, "scenario"],
-        "python": [sys.executable, "-S", "-u", str(DRIVERS / "driver.py")],
-        "java": compile_java(DRIVERS / "Driver.java", directory),
-    }
+    drivers = {"rust": [HARNESS, "scenario"], "python": [sys.executable, "-S", "-u", str(DRIVERS / "driver.py")]}
+    if with_java:
+        drivers["java"] = compile_java(DRIVERS / "Driver.java", directory)
+    return drivers
 
 
 class Program(contextlib.AbstractContextManager["Program"]):

@@ -3,7 +3,8 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from scene import FEATURES, Feature, Scene
+from features import Feature, Store
+from scene import Scene
 
 SECOND, MINUTE = 1000, 60_000
 # A period that does not end during a test.
@@ -26,6 +27,15 @@ class Row:
     scenario: Scenario
     outcome: object
     differences: tuple[Differs, ...]
+    needs: Feature | None
+
+    @property
+    def is_job(self) -> bool:
+        """Whether it runs on every store. Such a row has no relay, which cannot stand in for a file or a cluster."""
+        return self.scenario.__module__ == "table_jobs"
+
+    def applies_to(self, store: Store) -> bool:
+        return self.needs is None or store.has(self.needs)
 
     def expected(self, front_end: str) -> object:
         return next((each.outcome for each in self.differences if front_end in each.front_ends), self.outcome)
@@ -34,15 +44,12 @@ class Row:
 class Table:
     def __init__(self) -> None:
         self.rows: dict[str, Row] = {}
-        self.names: set[str] = set()
 
     def row(self, outcome: object, *differences: Differs, needs: Feature | None = None) -> Callable[[Scenario], None]:
-        """Returns a decorator that adds a scenario under its function's name, if the store has what it `needs`."""
+        """Returns a decorator that adds a scenario under its function's name, for stores with what it `needs`."""
 
         def add(scenario: Scenario) -> None:
-            self.names.add(scenario.__name__)
-            if needs is None or needs in FEATURES:
-                self.rows[scenario.__name__] = Row(scenario, outcome, differences)
+            self.rows[scenario.__name__] = Row(scenario, outcome, differences, needs)
 
         return add
 

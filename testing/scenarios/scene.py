@@ -5,61 +5,79 @@ import functools
 import json
 import os
 import signal
+import sys
 import time
 import uuid
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any
 
 import redis
+from features import Store
 from front_ends import Call, CliCall, Ending, HttpCall, Kind, LibraryCall, Options, Request
 from programs import EXECUTABLE, Program
 from relay import Relay
-from stores import url_of
 from support import TIMEOUT, Processes, until
 from typing_extensions import Unpack
 
 import leasehold
 
-# A wait queue, shared locks and permits, or Redis's own commands and options.
-Feature = Literal["queue", "modes", "redis"]
-STORES: dict[str, set[Feature]] = {
-    "redis": {"queue", "modes", "redis"},
-    "mongodb": {"queue", "modes"},
-    "kubernetes": set(),
-}
-SCHEME = os.environ.get("LEASEHOLD_TEST_STORE", "redis")
-FEATURES = STORES[SCHEME]
-STORE: str = url_of(SCHEME).partition("?")[0] if SCHEME == "redis" else url_of(SCHEME)
+_HOLD_WRITE_LOCK = """
+import sqlite3, sys
+file = sqlite3.connect(sys.argv[1], timeout=60, isolation_level=None)
+file.execute("BEGIN IMMEDIATE")
+print("locked")
+input()
+"""
 
 
 class Scene:
-    """The front end reaches the store through `relay`. `other` and `redis` are clients that reach it directly."""
+    """The front end reaches the store through `relay`. `other` and `redis` are clients that reach it directly.
+
+    Without `is_relayed`, so does the front end.
+    """
 
     def __init__(
-        self, front_end: str, drivers: Mapping[str, Sequence[str]], directory: Path, cleanup: contextlib.ExitStack
+        self,
+        store: Store,
+        front_end: str,
+        drivers: Mapping[str, Sequence[str]],
+        directory: Path,
+        cleanup: contextlib.ExitStack,
+        *,
+        is_relayed: bool,
     ) -> None:
         self._front_end, self._drivers, self._cleanup = front_end, drivers, cleanup
+        self._store = store
         self._started: list[Call] = []
         self._outer_run: list[str] = []
         self.directory = directory
         self.name = f"scenario-{uuid.uuid4().hex[:12]}"
-        self.other = cleanup.enter_context(leasehold.connect(STORE, timeout=TIMEOUT))
-        self.relay = cleanup.enter_context(Relay(STORE))
+        self.other = cleanup.enter_context(leasehold.connect(store.patient_url, timeout=TIMEOUT))
+        self._relay = cleanup.enter_context(Relay(store.url)) if is_relayed else None
         self._processes = cleanup.enter_context(Processes(directory))
         self._serve = functools.cache(functools.partial(self._processes.serve, store=""))
         self.environment: dict[str, str] = self._processes.environment
         self.environment["LEASEHOLD_CONFIG"] = str(directory / "config.toml")
+        if not is_relayed:
+            # No request is meant to fail, and a busy machine can exceed the default.
+            self.environment["LEASEHOLD_TIMEOUT"] = f"{TIMEOUT // 2}s"
         self.configure()
+
+    @property
+    def relay(self) -> Relay:
+        assert self._relay, "a row of table_jobs.py has no relay"
+        return self._relay
 
     @functools.cached_property
     def redis(self) -> redis.Redis:
-        client: redis.Redis = self._cleanup.enter_context(redis.Redis.from_url(STORE, socket_timeout=TIMEOUT))
+        client: redis.Redis = self._cleanup.enter_context(redis.Redis.from_url(self._store.url, socket_timeout=TIMEOUT))
         return client
 
     def configure(self, rule: str = "", *, top: str = "", store: str | None = None) -> None:
         """Writes the configuration: `rule` goes into this lock's `[[lock]]` table, and `top` before it."""
-        text = f'store = "{store or self.relay.url}"\n{top}\n[[lock]]\nmatch = "{self.name}"\n{rule}\n'
+        url = store or (self._relay.url if self._relay else self._store.patient_url)
+        text = f'store = "{url}"\n{top}\n[[lock]]\nmatch = "{self.name}"\n{rule}\n'
         path = Path(self.environment["LEASEHOLD_CONFIG"])
         # The URL has a password.
         path.touch(0o600)
@@ -83,7 +101,7 @@ class Scene:
     def enqueue(self, **options: Unpack[Options]) -> Call:
         """Returns a call that waits in the store's queue, or has found the lock busy if there is none."""
         call = self.start("lock", **options)
-        if "queue" not in FEATURES:
+        if not self._store.has("queue"):
             self.await_waiter()
             return call
         [first] = until(lambda: self.state().waiters)
@@ -93,7 +111,7 @@ class Scene:
 
     def await_waiter(self) -> None:
         """Waits until the front end is in the queue. Without one, until it has kept sending requests for a while."""
-        if "queue" in FEATURES:
+        if self._store.has("queue"):
             until(lambda: self.state().waiters)
             return
         times: list[float] = []
@@ -121,13 +139,32 @@ class Scene:
         self._cleanup.callback(lease.release)
         return lease
 
-    def leave_dead_waiter(self) -> None:
-        """Leaves the lock free, with a fair waiter in its queue that will never take it."""
+    def behind_dead_waiter(
+        self, kind: Kind, *flags: str, death: signal.Signals = signal.SIGSTOP, **options: Unpack[Options]
+    ) -> str:
+        """Makes a call on a free lock whose fair waiter, a run with these flags, will never take it."""
+        # A login can take longer than the waiter's entry lasts.
+        options["connected"] = True
+        call = self.prepare(kind, **options)
         lease = self.hold()
-        waiter = self._launch([EXECUTABLE, "run", "--fair", "--wait=forever", self.name, "--", "true"])
-        until(lambda: self.state().waiters)
-        waiter.process.send_signal(signal.SIGSTOP)
+        waiter = self._launch([EXECUTABLE, "run", "-vv", "--fair", "--wait=forever", *flags, self.name, "--", "true"])
+        # By its second request, a waiter on ZooKeeper has marked its node.
+        until(lambda: waiter.stderr().count(f"request to acquire {self.name}: ok") >= 2)
+        self._stop(waiter, death)
         lease.release()
+        call.start()
+        self._started.append(call)
+        return call.outcome()
+
+    def _stop(self, program: Program, death: signal.Signals) -> None:
+        with contextlib.ExitStack() as meanwhile:
+            if self._store.name == "sqlite":
+                # A process that froze inside a transaction would block the whole file.
+                path = self._store.url.removeprefix("sqlite:")
+                writer = Program([sys.executable, "-S", "-u", "-c", _HOLD_WRITE_LOCK, path], {}, self.directory)
+                meanwhile.enter_context(writer).expect("locked")
+            program.process.send_signal(death)
+            os.waitid(os.P_PID, program.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def nest(self, *flags: str) -> None:
         """Makes the next call under a `leasehold run` of the same lock. An HTTP client can only call during one."""
@@ -153,7 +190,7 @@ class Scene:
 
     def cli(self, *arguments: object) -> list[dict[str, Any]]:
         """Runs a command as an operator would, and returns its JSON lines."""
-        process = self._processes.run("--json", *arguments, store=STORE)
+        process = self._processes.run("--json", *arguments, store=self._store.patient_url)
         # `status` exits with 1 for a free lock.
         assert process.returncode in (0, 1), process
         return [json.loads(line) for line in process.stdout.splitlines()]

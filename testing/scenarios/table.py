@@ -121,6 +121,11 @@ def a_try_gets_only_a_free_lock(scene: Scene) -> object:
     return free, scene.run("try")
 
 
+@row("busy", Differs(CLI, "held", "Scripts use `try` to skip work, so it follows the rule for jobs."), needs="queue")
+def a_plain_try_does_not_wait_for_a_dead_waiter(scene: Scene) -> object:
+    return scene.behind_dead_waiter("try")
+
+
 @row(("busy", "timed out"))
 def a_wait_ends_without_a_held_lock(scene: Scene) -> object:
     scene.hold()
@@ -197,13 +202,14 @@ def a_release_reports_a_break(scene: Scene) -> object:
     return call.end()
 
 
+@row("lost broken", NO_REASON)
+def a_job_reports_a_break(scene: Scene) -> object:
+    call = scene.enter("job", ttl=10 * MINUTE)
+    scene.break_lease()
+    return call.end()
+
+
 # Cooldowns.
-
-
-@row(("cooldown", "skipped", "skipped"))
-def a_cooldown_refuses_a_lock_and_skips_a_job(scene: Scene) -> object:
-    scene.hold().release(cooldown="10m")
-    return scene.run("lock", wait=0), scene.run("job"), scene.run("only_one")
 
 
 @row("held")

@@ -1,15 +1,25 @@
-"""The scenarios of jobs: skips, periods, pauses, history, the list of jobs and nesting."""
+"""The scenarios of jobs: skips, periods, pauses, history, the list of jobs and nesting. They run on every store."""
 
-from front_ends import CLI, FAILURE, HTTP, LIBRARIES, Kind, Options
+import signal
+
+from front_ends import CLI, FAILURE, HTTP, LIBRARIES, Kind
 from rows import MINUTE, PERIOD, SECOND, Differs, row
 from scene import Scene
 from support import until
-from typing_extensions import Unpack
 
 PLAIN = ("rust", *HTTP)
 """The front ends in which `only_one` is a plain try."""
 
 UNKNOWN_LEASE = "The store forgets a broken lease, so a server cannot tell its handle from an expired or released one."
+
+SHORT_TTL = 12 * SECOND
+"""Its first renewal reports a break soon, and a busy machine does not let it expire."""
+
+
+def without_reason(outcome: str) -> str:
+    """A holder that notices a break before its record can be read reports that the store forgot the lease."""
+    return "lost" if outcome in ("lost broken", "lost store_forgot") else outcome
+
 
 # Skips and periods.
 
@@ -20,13 +30,10 @@ def a_holder_skips_a_job(scene: Scene) -> object:
     return scene.run("job"), scene.run("once", period=PERIOD), scene.run("only_one")
 
 
-def behind_dead_waiter(scene: Scene, kind: Kind, **options: Unpack[Options]) -> str:
-    # A login can take longer than the waiter's entry lasts.
-    options["connected"] = True
-    call = scene.prepare(kind, **options)
-    scene.leave_dead_waiter()
-    call.start()
-    return call.outcome()
+@row(("cooldown", "skipped", "skipped"))
+def a_cooldown_refuses_a_lock_and_skips_a_job(scene: Scene) -> object:
+    scene.hold().release(cooldown="10m")
+    return scene.run("lock", wait=0), scene.run("job"), scene.run("only_one")
 
 
 @row(
@@ -35,22 +42,28 @@ def behind_dead_waiter(scene: Scene, kind: Kind, **options: Unpack[Options]) -> 
     needs="queue",
 )
 def a_dead_waiter_does_not_skip_only_one(scene: Scene) -> object:
-    return behind_dead_waiter(scene, "only_one")
+    return scene.behind_dead_waiter("only_one")
 
 
 @row("held", needs="queue")
 def a_dead_waiter_does_not_skip_a_job(scene: Scene) -> object:
-    return behind_dead_waiter(scene, "job")
+    return scene.behind_dead_waiter("job")
 
 
 @row("held", needs="queue")
 def a_dead_waiter_does_not_skip_a_periodic_job(scene: Scene) -> object:
-    return behind_dead_waiter(scene, "once", period=PERIOD)
+    return scene.behind_dead_waiter("once", period=PERIOD)
 
 
-@row("busy", Differs(CLI, "held", "Scripts use `try` to skip work, so it follows the rule for jobs."), needs="queue")
-def a_plain_try_does_not_wait_for_a_dead_waiter(scene: Scene) -> object:
-    return behind_dead_waiter(scene, "try")
+@row("held", needs="queue")
+def a_killed_waiter_does_not_skip_a_job(scene: Scene) -> object:
+    return scene.behind_dead_waiter("job", death=signal.SIGKILL, period=PERIOD)
+
+
+@row("held", needs="queue")
+def a_dead_waiter_with_a_short_ttl_does_not_skip_a_job(scene: Scene) -> object:
+    """Its unconfirmed grant lasts for most of this TTL. On ZooKeeper, it has no shorter session to wait in."""
+    return scene.behind_dead_waiter("job", "--ttl=2s", period=PERIOD)
 
 
 @row(("held", "held", "done"))
@@ -130,11 +143,12 @@ def the_history_has_the_reason_for_a_failure(scene: Scene) -> object:
     return scene.history("error")
 
 
-@row(("lost broken", ["broken"], False), Differs(HTTP, ("lost", ["broken"], False), UNKNOWN_LEASE))
+@row(("lost", ["broken"], False))
 def a_job_that_loses_its_lease_is_not_done(scene: Scene) -> object:
-    call = scene.enter("job", period=PERIOD, ttl=6 * SECOND)
+    call = scene.enter("job", period=PERIOD, ttl=SHORT_TTL)
     scene.break_lease()
-    return call.end("await_loss"), scene.history(), scene.other.job(scene.name, period=PERIOD).forget()
+    outcome = without_reason(call.end("await_loss"))
+    return outcome, scene.history(), scene.other.job(scene.name, period=PERIOD).forget()
 
 
 @row(("stopped", ["at_most"], False))
@@ -251,18 +265,25 @@ def once_per_runs_under_a_run_of_the_same_name(scene: Scene) -> object:
     return under_a_run(scene, "once")
 
 
-@row(("lost broken", "started"), Differs(HTTP, ("lost", "started"), UNKNOWN_LEASE))
+@row(("lost", "started"))
 def a_replaced_job_is_told_to_stop(scene: Scene) -> object:
-    call = scene.enter("job", ttl=6 * SECOND)
+    call = scene.enter("job", ttl=SHORT_TTL)
     replacement = scene.replace()
-    return call.end("await_loss"), replacement.receive()
+    return without_reason(call.end("await_loss")), replacement.receive()
 
 
-@row((None, "lost broken", "started"), Differs(HTTP, (None, "lost", "waiting"), UNKNOWN_LEASE), needs="queue")
+@row((False, "lost", "started"), Differs(HTTP, (False, "lost", "waiting"), UNKNOWN_LEASE), needs="queue")
 def a_replacement_starts_when_the_job_has_stopped(scene: Scene) -> object:
     """With this TTL, only the job's report can end the cooldown in time."""
     call = scene.enter("job", ttl=10 * MINUTE)
     replacement = scene.replace()
-    until(lambda: (state := scene.state()).cooldown and state.waiters)
-    before, outcome = replacement.poll(), call.end()
-    return before, outcome, "waiting" if scene.state().cooldown else replacement.receive()
+
+    def has_stopped() -> bool:
+        """On etcd and ZooKeeper, `run` may learn of the break by itself, and stop its command."""
+        return "LH0031" in call.messages()
+
+    until(lambda: has_stopped() or ((state := scene.state()).cooldown and state.waiters))
+    started = replacement.poll()
+    is_early = started is not None and not has_stopped()
+    outcome = without_reason(call.end())
+    return is_early, outcome, started or ("waiting" if scene.state().cooldown else replacement.receive())

@@ -84,7 +84,7 @@ class Prometheus:
 def run_jobs(processes: Processes, client: leasehold.Client, cleanup: contextlib.ExitStack) -> None:
     """Leaves one job of each kind from each front end."""
     directory, server = processes.directory, processes.serve(store="")
-    drivers = library_drivers(directory)
+    drivers = library_drivers(directory, with_java=True)
 
     def launch(command: Sequence[str]) -> Program:
         return cleanup.enter_context(Program(command, processes.environment, directory))

@@ -1,4 +1,4 @@
-"""The README's samples contend on every store while callers stall, and no two blocks overlap."""
+"""The README's samples contend on the stores while callers stall, and no two blocks overlap."""
 
 import contextlib
 import signal
@@ -9,12 +9,13 @@ from concurrent.futures import Future
 import pytest
 import samples
 from concurrent_cases import start_cases
+from features import STORES
 from programs import Program
-from stores import URLS_WITH_REDLOCK, scheme
 from support import TIMEOUT, Processes, until
 
 import leasehold
 
+NAMES = ("sqlite", "redis", "redlock", "etcd", "zookeeper", "postgres", "mariadb", "mysql")
 STALL_SECONDS = 3
 # Who stalls, and how: the whole process, or only the caller while its engine keeps running.
 ROUNDS = [
@@ -82,19 +83,20 @@ def tokens(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     commands = samples.build(directory)
 
     def contend(store: str) -> list[int]:
-        environment = Processes(directory).environment | {"LEASEHOLD_STORE": store}
+        url = STORES[store].url
+        environment = Processes(directory).environment | {"LEASEHOLD_STORE": url}
         with contextlib.ExitStack() as cleanup:
-            other = cleanup.enter_context(leasehold.connect(store, timeout=TIMEOUT))
+            other = cleanup.enter_context(leasehold.connect(url, timeout=TIMEOUT))
             programs = {}
             for name, command in commands.items():
                 programs[name] = cleanup.enter_context(Program(command, environment, directory))
                 programs[name].expect("ready")
             return [token for stalls in ROUNDS for token in play_round(programs, stalls, other)]
 
-    yield from start_cases(request, contend, len(URLS_WITH_REDLOCK))
+    yield from start_cases(request, contend, len(NAMES))
 
 
-@pytest.mark.parametrize("store", URLS_WITH_REDLOCK, ids=scheme)
+@pytest.mark.parametrize("store", NAMES)
 def test_no_two_blocks_overlap(store: str, tokens: Tokens, request: pytest.FixtureRequest) -> None:
     in_order = tokens[request.node.name].result()
     assert in_order == sorted(set(in_order))

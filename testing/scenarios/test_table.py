@@ -1,14 +1,16 @@
-"""Runs every row of the table through every front end."""
+"""Runs the rows of the table through the front ends, on the stores that are running."""
 
 import contextlib
 import importlib
+import itertools
 import re
 from collections.abc import Iterator
 from concurrent.futures import Future
 from pathlib import Path
 
 import pytest
-from concurrent_cases import start_cases
+from concurrent_cases import selected_cases, start_cases
+from features import STORES
 from front_ends import FRONT_ENDS
 from programs import library_drivers
 from rows import TABLE
@@ -18,27 +20,41 @@ for module in ("table", "table_jobs", "table_keys"):
     importlib.import_module(module)
 
 THREADS = 16
+# The front ends through which the rows of jobs run on every store.
+ON_EVERY_STORE = ("cli", "python")
+ADAPTERS = ("kubernetes", "mongodb")
 Results = dict[str, Future[tuple[object, str]]]
+
+
+def cases() -> Iterator[object]:
+    for name, row in TABLE.rows.items():
+        for front_end, store in itertools.product(FRONT_ENDS, STORES.values()):
+            if not row.applies_to(store):
+                continue
+            if store.name == "redis" or (row.is_job and front_end in ON_EVERY_STORE):
+                yield pytest.param(name, front_end, store.name)
+            elif store.name in ADAPTERS:
+                yield pytest.param(name, front_end, store.name, marks=pytest.mark.adapters)
 
 
 @pytest.fixture(scope="module")
 def results(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Results]:
     root = tmp_path_factory.mktemp("table")
-    drivers = library_drivers(root)
+    with_java = any(case["front_end"] == "java" for case in selected_cases(request).values())
+    drivers = library_drivers(root, with_java=with_java)
 
-    def run(row: str, front_end: str) -> tuple[object, str]:
-        directory = root / f"{list(TABLE.rows).index(row)}-{front_end}"
+    def run(row: str, front_end: str, store: str) -> tuple[object, str]:
+        directory = root / f"{list(TABLE.rows).index(row)}-{front_end}-{store}"
         directory.mkdir()
         with contextlib.ExitStack() as cleanup:
-            scene = Scene(front_end, drivers, directory, cleanup)
+            scene = Scene(STORES[store], front_end, drivers, directory, cleanup, is_relayed=not TABLE.rows[row].is_job)
             return TABLE.rows[row].scenario(scene), scene.messages()
 
     yield from start_cases(request, run, THREADS)
 
 
-@pytest.mark.parametrize("front_end", FRONT_ENDS)
-@pytest.mark.parametrize("row", TABLE.rows)
-def test_row(row: str, front_end: str, results: Results, request: pytest.FixtureRequest) -> None:
+@pytest.mark.parametrize(("row", "front_end", "store"), list(cases()))
+def test_row(row: str, front_end: str, store: str, results: Results, request: pytest.FixtureRequest) -> None:
     outcome, messages = results[request.node.name].result()
     print(messages)
     assert outcome == TABLE.rows[row].expected(front_end)
@@ -48,4 +64,4 @@ def test_every_key_of_a_lock_rule_has_a_row() -> None:
     page = (Path(__file__).parents[2] / "docs/reference/config.md").read_text()
     [listed] = re.findall(r"^  \[run\] and \[\[lock\]\](.*?)^  \[stores", page, re.DOTALL | re.MULTILINE)
     keys = re.findall(r"\w+", listed.replace("[[lock]] only", ""))
-    assert {f"key_{key}" for key in keys} == {name for name in TABLE.names if name.startswith("key_")}
+    assert {f"key_{key}" for key in keys} == {name for name in TABLE.rows if name.startswith("key_")}

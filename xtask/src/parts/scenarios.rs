@@ -1,17 +1,42 @@
-//! The part that requires the same behaviour from the CLI, Rust, Python, Java and HTTP.
+//! The part that requires the same behaviour from the CLI, Rust, Python, Java and HTTP, and of jobs on every store.
 
 use super::java;
 use super::programs::text;
 use super::python::{Staged, run_tests};
-use super::runner::ADAPTED_STORES;
+use super::runner::{ADAPTED_STORES, STORES};
 use crate::Result;
+use crate::command::CommandLine;
 use crate::context::Session;
 
 const TESTS: &str = "testing/scenarios";
+const TABLE: &str = "testing/scenarios/test_table.py";
+/// The store on which the default tier runs the whole table, through every front end.
+const REDIS: &str = "redis";
+/// The other deployments of that store.
+const REDIS_DEPLOYMENTS: [&str; 2] = ["sentinel", "cluster"];
+/// The tests of the default tier.
+const DEFAULT_MARKER: &str = "not full and not adapters";
 
-/// Lints and runs the scenarios, except those that need Prometheus.
+/// Lints and runs the scenarios of the default tier. With `--store`, only the table runs, on that store.
 pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
-    run_marked(session, "not full", &session.context.filter.join(" or "))
+    let context = session.context;
+    let only = context.store.as_deref();
+    let mut stores: Vec<_> =
+        STORES.into_iter().filter(|store| only.is_none_or(|only| only == *store)).collect();
+    let has_redis = stores.contains(&REDIS);
+    if has_redis {
+        stores.extend(REDIS_DEPLOYMENTS);
+    }
+    let Some(staged) = Staged::new(session)? else { return Ok(()) };
+    if has_redis && !java::build(session, "compile", &[])? {
+        return Ok(());
+    }
+    if only.is_none() {
+        lint(session, &staged)?;
+    }
+    let tests = if only.is_some() { TABLE } else { TESTS };
+    let pytest = pytest(session, &staged).env("LEASEHOLD_TEST_STORES", stores.join(" "));
+    run_tests(session, &pytest.args([tests, "-m", DEFAULT_MARKER, "-k", &context.filter.join(" or ")]))
 }
 
 /// This rebuilds files of the parts `python` and `java`, so it cannot run beside them.
@@ -20,15 +45,12 @@ pub(super) fn run_marked(session: &mut Session<'_>, marker: &str, filter: &str) 
     if !java::build(session, "compile", &[])? {
         return Ok(());
     }
-    for lint in ["-m ruff check --no-cache", "-m ruff format --no-cache --diff", "-m mypy"] {
-        session.run_checked(&staged.python(lint).args([TESTS]))?;
-    }
-    let classes = text(&session.context.target().join("java/build/classes"));
-    let pytest = staged.pytest(session).args([TESTS, "-m", marker, "-k", filter]);
-    run_tests(session, &pytest.env("LEASEHOLD_TEST_JAVA_CLASSES", classes))
+    lint(session, &staged)?;
+    let pytest = pytest(session, &staged);
+    run_tests(session, &pytest.args([TESTS, "-m", marker, "-k", filter]))
 }
 
-/// Runs the table, and Python's test of threads and forks, on each store of the record adapter.
+/// Runs the whole table, and Python's test of threads and forks, on each store of the record adapter.
 pub(super) fn on_adapters(session: &mut Session<'_>) -> Result<()> {
     let context = session.context;
     let stores =
@@ -38,15 +60,23 @@ pub(super) fn on_adapters(session: &mut Session<'_>) -> Result<()> {
         if !java::build(session, "compile", &[])? {
             return Ok(());
         }
-        let pytest = staged.pytest(session).env("LEASEHOLD_TEST_STORE", store);
-        let table =
-            pytest.clone().args([&format!("{TESTS}/test_table.py"), "-k", &context.filter.join(" or ")]);
-        run_tests(
-            session,
-            &table.env("LEASEHOLD_TEST_JAVA_CLASSES", text(&context.target().join("java/build/classes"))),
-        )?;
+        let table = pytest(session, &staged).env("LEASEHOLD_TEST_STORES", store);
+        run_tests(session, &table.args([TABLE, "-k", &context.filter.join(" or ")]))?;
         let forks = ["bindings/python/tests/test_stores.py", "-k", &format!("never_overlap and {store}")];
+        let pytest = staged.pytest(session).env("LEASEHOLD_TEST_STORE", store);
         run_tests(session, &pytest.args(["-p", "leasehold._pytest_plugin"]).args(forks))?;
     }
     Ok(())
+}
+
+fn lint(session: &mut Session<'_>, staged: &Staged) -> Result<()> {
+    for lint in ["-m ruff check --no-cache", "-m ruff format --no-cache --diff", "-m mypy"] {
+        session.run_checked(&staged.python(lint).args([TESTS]))?;
+    }
+    Ok(())
+}
+
+fn pytest(session: &Session<'_>, staged: &Staged) -> CommandLine {
+    let classes = session.context.target().join("java/build/classes");
+    staged.pytest(session).env("LEASEHOLD_TEST_JAVA_CLASSES", text(&classes))
 }
