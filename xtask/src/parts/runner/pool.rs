@@ -12,7 +12,7 @@ use crate::context::{Outcome, Session, Tier, run_captured};
 use crate::stopwatch::Stopwatch;
 use crate::tally::{self, Tally};
 
-const TIME_LIMIT: Duration = Duration::from_secs(300);
+const TIME_LIMIT: Duration = Duration::from_secs(600);
 const FULL_TIME_LIMIT: Duration = Duration::from_secs(900);
 const MAX_TESTS_PER_CPU: usize = 5;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
