@@ -5,6 +5,8 @@ use std::time::Duration;
 use leasehold_core::{Claim, ClaimId, Clock, QueuePolicy, Release, ReleaseMode, State, Store};
 use leasehold_sqlite::SqliteStore;
 
+#[cfg(unix)]
+use crate::support::connection;
 use crate::support::{ChildProcess, claim, granted, name, open};
 
 #[tokio::test]
@@ -95,12 +97,11 @@ async fn frozen_waiter_with_a_full_socket_blocks_nobody_and_is_woken() {
     while store.inspect(&mine.name).await.unwrap().waiters.is_empty() {
         tokio::task::yield_now().await;
     }
-    // A process stopped in the middle of a write would lock the file, so retry until it stops elsewhere.
-    other.signal(rustix::process::Signal::STOP);
-    while store.claim(&claim("free", QueuePolicy::Now)).await.is_err() {
-        other.signal(rustix::process::Signal::CONT);
-        other.signal(rustix::process::Signal::STOP);
-    }
+    // A process that stopped in the middle of a write would lock the file, so keep it from writing until it has stopped.
+    let writer = connection(&path);
+    writer.execute_batch("BEGIN IMMEDIATE").unwrap();
+    other.stop();
+    writer.execute_batch("ROLLBACK").unwrap();
     // Make more changes than the notification socket can buffer. Each one notifies the first waiter.
     let start = clock.now();
     for _ in 0..40 {

@@ -143,6 +143,17 @@ impl ChildProcess {
         rustix::process::kill_process(rustix::process::Pid::from_child(&self.child), signal).unwrap();
     }
 
+    /// Sends SIGSTOP, and waits until the child has stopped.
+    #[cfg(unix)]
+    pub(crate) fn stop(&self) {
+        use rustix::process::{Pid, Signal, WaitOptions, waitpid};
+
+        self.signal(Signal::STOP);
+        let (_, status) =
+            waitpid(Some(Pid::from_child(&self.child)), WaitOptions::UNTRACED).unwrap().unwrap();
+        assert!(status.stopped(), "{status:?}");
+    }
+
     /// Kills the child with SIGKILL.
     pub(crate) fn kill(mut self) {
         self.child.kill().unwrap();
