@@ -169,7 +169,8 @@ impl Server {
     /// Starts a server on a free port and waits until it responds.
     pub(crate) fn start(recipe: impl Recipe + 'static) -> Result<Self, StartError> {
         let program = require(recipe.tool())?;
-        let (folder, port) = (tempfile::tempdir()?, Port::reserve()?);
+        let folder = tempfile::tempdir()?;
+        let port = Port::reserve()?;
         let mut server = Self { recipe: Box::new(recipe), program, folder, port, child: None };
         server.restart()?;
         Ok(server)

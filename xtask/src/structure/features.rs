@@ -32,7 +32,8 @@ fn other_drivers(package: &Package) -> Vec<String> {
 /// Reports the dependencies to which `leasehold-features` gives other features than the workspace does. Each line of the
 /// arguments is `PACKAGE|FEATURES`.
 fn compare(workspace: &str, ours: &str) -> Vec<String> {
-    let (workspace, ours) = (builds(workspace), builds(ours));
+    let workspace = builds(workspace);
+    let ours = builds(ours);
     let is_shared = |package: &str| ours.iter().any(|(other, _)| *other == package);
     let missing = workspace.difference(&ours).filter(|(package, _)| is_shared(package));
     missing

@@ -58,7 +58,8 @@ pub(super) async fn take(client: &Leasehold, prefix: &str, count: usize) -> Vec<
 /// Takes `count` free locks at once.
 async fn take_for(client: &Leasehold, prefix: &str, count: usize, ttl: Duration) -> Vec<Lease> {
     let take = |index| async move { client.lock(format!("{prefix}-{index}")).ttl(ttl).try_acquire().await };
-    let (mut leases, mut errors) = (Vec::new(), Vec::new());
+    let mut leases = Vec::new();
+    let mut errors = Vec::new();
     for result in join_all((0..count).map(take)).await {
         match result {
             Ok(lease) => leases.push(lease.expect("the lock is free")),
