@@ -4,6 +4,7 @@
 
 mod crontab;
 mod ops;
+mod persist;
 mod slot;
 mod spec;
 

@@ -159,6 +159,21 @@ pub trait Ledger: Send + Sync {
     /// Fails if the store cannot be queried.
     async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>>;
 
+    /// Returns those of [`marks`](Ledger::marks) that have this key. That is at most one, except in a quorum whose nodes
+    /// disagree.
+    ///
+    /// The default reads them all. A store that keeps markers apart should read only this one, because a lock may have
+    /// many thousands.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the store cannot be queried.
+    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+        let mut markers = self.marks(kind, name).await?;
+        markers.retain(|marker| marker.key == key);
+        Ok(markers)
+    }
+
     /// Removes a marker, and returns whether it existed.
     ///
     /// # Errors

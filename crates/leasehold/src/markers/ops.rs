@@ -3,10 +3,10 @@
 use futures_util::future::BoxFuture;
 use leasehold_core::{Error, ErrorDetail, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Result};
 
+use super::persist::persist;
 use super::slot::{PeriodSlot, SlotMarker, is_alias, is_old, is_start_of, token_of};
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
-use crate::engine::options::STORE_BACKOFF;
 
 /// The result of [`write()`].
 #[derive(Debug)]
@@ -138,23 +138,6 @@ pub async fn eviction_warning(client: &Leasehold, what: &str) -> Option<String> 
         "{} may evict the {what} when its memory is full ({policy}); use noeviction",
         client.store()
     ))
-}
-
-async fn persist<T: Send + 'static>(
-    client: &Leasehold,
-    request: impl AsyncLedger<T> + Clone,
-    retry: &mut impl FnMut(&Error) -> bool,
-) -> Result<T> {
-    let mut backoff = STORE_BACKOFF;
-    loop {
-        let error = match client.with_ledger(request.clone()).await {
-            Err(error) if error.is_retryable() || error.outcome_unknown() => error,
-            result => return result,
-        };
-        if client.client.pause(backoff.next_delay()).await.is_err() || !retry(&error) {
-            return Err(error);
-        }
-    }
 }
 
 #[derive(Clone)]
