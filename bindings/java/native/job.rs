@@ -75,7 +75,7 @@ pub(crate) fn set_failure_reason(lease: Handle, mut request: Request<'_>) -> Res
 /// Finishes the run. It has succeeded if there is no failure and its lease is valid.
 pub(crate) fn end(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     let run = lease::take(lease).and_then(|held| held.run).ok_or(Lost::new(LostReason::Released))?;
-    let ending = Ending { failure: request.optional_text(), cooldown: request.duration() };
+    let ending = Ending { failure: request.optional_text(), cooldown: request.duration(), is_stopped: false };
     call::start(async move { run.finish(ending).await.map(|()| Reply::done()) })
 }
 

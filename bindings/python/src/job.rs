@@ -159,6 +159,6 @@ impl JobRun {
     /// Finishes the run. It has succeeded if there is no `failure` and its lease is valid.
     fn end(&self, py: Python<'_>, failure: Option<String>) -> Call {
         let run = self.run.take(py).and_then(|run| run.ok_or(Lost::new(LostReason::Released)));
-        Call::new(async move { run?.finish(Ending { failure, cooldown: None }).await })
+        Call::new(async move { run?.finish(Ending { failure, ..Ending::default() }).await })
     }
 }

@@ -10,6 +10,7 @@ pub(crate) mod login;
 pub(crate) mod prune;
 pub(crate) mod shared_read;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -86,6 +87,8 @@ pub(crate) struct Client {
     seq: AtomicU64,
     /// Each run of a job has a clone until it is recorded.
     pub(crate) runs: Arc<()>,
+    /// The renewal ids of the leases that cancelled runs keep until their ending is stored.
+    pub(crate) ending_runs: Mutex<BTreeSet<u64>>,
     process: Process,
 }
 
@@ -108,6 +111,7 @@ impl Client {
             starting: Mutex::new(()),
             seq: AtomicU64::new(1),
             runs: Arc::default(),
+            ending_runs: Mutex::default(),
             process: Process::this(),
         })
     }

@@ -29,6 +29,17 @@ pub fn utc(micros: u64) -> Option<String> {
     jiff::Timestamp::from_millisecond(millis).ok().map(|time| time.to_string())
 }
 
+/// Returns a short stand-in for a name, which may be too long to be part of another. It is FNV-1a, and is stored.
+pub(crate) fn digest(name: &str) -> String {
+    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    format!("{:016x}", name.bytes().fold(0xcbf2_9ce4_8422_2325, step))
+}
+
+/// Returns whether a slot's key begins with a year, as that of every period does.
+pub(crate) fn is_dated(slot: &str) -> bool {
+    slot.split_once('-').is_some_and(|(year, _)| year.len() == 4 && year.parse::<u16>().is_ok())
+}
+
 /// Returns the host of an owner's id, `host/pid/tag`.
 #[must_use]
 pub fn host_of(id: &str) -> &str {

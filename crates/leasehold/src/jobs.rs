@@ -12,23 +12,22 @@ mod attempt;
 mod begin;
 pub(crate) mod job;
 pub mod list;
+pub mod nested;
 pub(crate) mod once;
 pub mod pauses;
 pub mod replace;
 pub(crate) mod run;
+mod series;
 mod settings;
 
+pub use self::attempt::busy::BusyWarning;
 pub use self::attempt::record::Overdue;
 pub use self::attempt::saved::SavedAttempt;
 pub use self::attempt::{Attempt, Refusal, Remedy, Runner, Warning};
 pub use self::run::Ending;
+pub use self::series::{End, Forgotten, GiveUp, forget};
 pub use self::settings::{
-    InvalidSetting, JobOptions, JobSettings, OnceSettings, Recording, Rules, lock_mode,
+    DEFAULT_RETRY_DELAY, InvalidSetting, JobOptions, JobSettings, OnceSettings, Recording, Recovery, Rules,
+    lock_mode,
 };
-pub use crate::lease::outer::{CHAIN_VARIABLE, SLOTS_VARIABLE, slots_for_command};
-
-/// Returns a short stand-in for a name, which may be too long to be part of another. It is FNV-1a, and is stored.
-fn digest(name: &str) -> String {
-    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    format!("{:016x}", name.bytes().fold(0xcbf2_9ce4_8422_2325, step))
-}
+pub use crate::lease::outer::{CHAIN_VARIABLE, has_started_this, unreachable_run_error};

@@ -2,6 +2,7 @@
 
 pub(crate) mod acquire;
 pub(crate) mod admin;
+pub(crate) mod break_marker;
 mod deadline;
 pub(crate) mod outer;
 pub(crate) mod refcount;

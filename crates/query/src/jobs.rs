@@ -139,7 +139,7 @@ enum DayOutcome {
 impl JobOutput {
     pub fn new(job: &JobStatus, store: &str) -> Self {
         let before = |age: Duration| Time::from_micros(job.at.saturating_sub(micros(age)));
-        let run = |EndedRun { ago, host, ms, reason }| Run { ended_at: before(ago), host, ms, reason };
+        let run = |EndedRun { ago, host, ms, reason, .. }| Run { ended_at: before(ago), host, ms, reason };
         let day = |&Day { succeeded, failed }| match (succeeded, failed) {
             (false, false) => DayOutcome::None,
             (true, false) => DayOutcome::Ok,

@@ -54,6 +54,15 @@ pub(crate) enum Refusal {
     Paused,
     /// The job has already succeeded in this period.
     Done,
+    /// The job's work may not be done, but this request must not start it, as when no attempt is left.
+    GaveUp,
+}
+
+impl Refusal {
+    /// Returns whether the same request would be refused again, however long it waited.
+    pub(crate) fn is_final(self) -> bool {
+        matches!(self, Self::Done | Self::GaveUp)
+    }
 }
 
 /// The holder of a lock.
@@ -113,7 +122,8 @@ impl Problem {
     pub(crate) fn refused(reason: Refusal, has_waited: bool, detail: impl Into<String>) -> Self {
         let mut problem =
             Self::new(StatusCode::CONFLICT, if has_waited { Code::TIMED_OUT } else { Code::BUSY }, detail);
-        (problem.0.reason, problem.0.retryable) = (Some(reason), reason != Refusal::Done);
+        problem.0.reason = Some(reason);
+        problem.0.retryable = !reason.is_final();
         problem
     }
 

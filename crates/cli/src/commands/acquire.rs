@@ -155,7 +155,8 @@ impl Acquisition {
         let CommonArgs { name, ttl, note, .. } = common.clone();
         let config = settings::config(global)?;
         Log::global().set_lock(&name, &config)?;
-        let plan = Plan::new(customize(RunArgs { name, ttl, note, ..RunArgs::default() }), global, &config)?;
+        let plan =
+            Plan::for_script(customize(RunArgs { name, ttl, note, ..RunArgs::default() }), global, &config)?;
         if let Some(other) = plan.also.first() {
             let message = format!("{} is configured to be held together with {other}", plan.name);
             let failure = Failure::new(Code::CONFIG, exit::CONFIG, message);

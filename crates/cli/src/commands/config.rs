@@ -92,6 +92,8 @@ fn rows(config: &Config, name: Option<&str>) -> Result<Vec<Row>, Failure> {
     let (once, once_key) = if lock.once_is_key { (None, lock.once) } else { (lock.once, None) };
     let period = once.as_ref().and_then(|once| once.value.parse::<Period>().ok());
     let zone = period.map_or_else(Zone::default, |period| period.default_zone());
+    let has_standby = lock.standby.as_ref().is_some_and(|standby| !standby.value.is_zero());
+    let default_on_interrupt = if has_standby { OnInterrupt::Fail } else { OnInterrupt::Accept };
     Ok(vec![
         Row { key: "store", value: store.to_string(), origin: store.origin.clone() },
         row("namespace", Some(config.namespace()), |text| text.clone())
@@ -141,11 +143,15 @@ fn rows(config: &Config, name: Option<&str>) -> Result<Vec<Row>, Failure> {
         row("history_keep", lock.history_keep, |keep| exact(*keep))
             .unwrap_or_else(|| default("history_keep", "none")),
         row("on_interrupt", lock.on_interrupt, ToString::to_string)
-            .unwrap_or_else(|| default("on_interrupt", OnInterrupt::Accept.word())),
+            .unwrap_or_else(|| default("on_interrupt", default_on_interrupt.word())),
         row("signal_scope", lock.signal_scope, ToString::to_string)
             .unwrap_or_else(|| default("signal_scope", "")),
         row("stop_grace", lock.stop_grace, |grace| exact(*grace))
             .unwrap_or_else(|| default("stop_grace", "the same as grace")),
+        row("standby", lock.standby, |time| exact(*time)).unwrap_or_else(|| default("standby", "")),
+        row("retries", lock.retries, ToString::to_string).unwrap_or_else(|| default("retries", "0")),
+        row("retry_delay", lock.retry_delay, |delay| exact(*delay))
+            .unwrap_or_else(|| default("retry_delay", &exact(leasehold::jobs::DEFAULT_RETRY_DELAY))),
     ])
 }
 

@@ -1,11 +1,11 @@
-//! `leasehold forget`: deletes a `--once` marker.
+//! `leasehold forget`: deletes a `--once` marker, and the attempts at its slot.
 
 use std::ffi::OsString;
 use std::str::FromStr;
 
 use clap::Args;
-use leasehold::jobs::OnceSettings;
-use leasehold::markers::{self, OnceSpec};
+use leasehold::jobs::{self, Forgotten, OnceSettings};
+use leasehold::markers::OnceSpec;
 use leasehold::{Clock, MarkerKind};
 use leasehold_query::format::sanitize;
 use leasehold_query::json::{self, V1, Version};
@@ -51,6 +51,8 @@ pub(crate) struct ForgetOutput<'a> {
     slot: &'a str,
     /// Whether the marker existed.
     was_done: bool,
+    /// Whether the slot had attempts, as a job with a standby or retries stores them.
+    had_attempts: bool,
 }
 
 /// Deletes a `--once` marker.
@@ -69,25 +71,33 @@ pub(crate) async fn forget(args: ForgetArgs, global: &Global, printer: Printer) 
     };
     let (client, store) = connect::connect(&config, Some(name.as_str()), NOTHING_DONE, printer).await?;
     let slot = once.slot(Clock::system().wall_micros());
-    let existed = markers::forget(&client, &ledger::full_name(&client, &name)?, &slot).await;
-    let existed = existed.map_err(|error| {
+    let forgotten = jobs::forget(&client, &name, &slot).await;
+    let Forgotten { was_done: existed, had_attempts } = forgotten.map_err(|error| {
         write_failure(&error, "the marker may or may not have been removed; run this again")
     })?;
     let slot = slot.key();
     let marker = ListMarkers { kind: MarkerKind::Once, name: ledger::full_name(&client, &name)? };
     // Only for a hint: the period or zone may differ from the run's.
-    let others = if existed || printer.json {
+    let others = if existed || had_attempts || printer.json || once.spec.is_literal() {
         Vec::new()
     } else {
         client.read_ledger(marker).await.unwrap_or_default()
     };
     if printer.json {
-        print(&json::line(&ForgetOutput { v: V1, name: name.as_str(), slot, was_done: existed }));
+        print(&json::line(&ForgetOutput {
+            v: V1,
+            name: name.as_str(),
+            slot,
+            was_done: existed,
+            had_attempts,
+        }));
     } else if printer.level >= 0 {
         print(&if existed {
             // "on" a date, "for" any other slot or key.
             let when = if slot.parse::<jiff::civil::Date>().is_ok() { "on" } else { "for" };
             format!("forgot that {name} was done {when} {slot}; the next run will run it\n")
+        } else if had_attempts {
+            format!("forgot the attempts of {name} for {slot}; the next run will run it\n")
         } else {
             let newest = others.first().map_or_else(String::new, |marker| {
                 format!(

@@ -4,8 +4,10 @@ pub(crate) mod dry_run;
 
 use std::ffi::OsString;
 use std::sync::Arc;
+use std::time::Duration;
 
-use leasehold::config::exact;
+use leasehold::Leasehold;
+use leasehold::config::{Config, exact};
 
 use crate::context::global::Global;
 use crate::context::observer::ClientObserver;
@@ -16,8 +18,13 @@ use crate::output::log::Log;
 use crate::output::printer::Printer;
 use crate::runner::args::RunArgs;
 use crate::runner::plan::{self, Plan};
+use crate::runner::report::Skipped;
 use crate::runner::run::{NOT_RUN, Run, catch_signals, outer_lease, start_guard};
 use crate::runner::store_timeout;
+use crate::sys::signals::Signals;
+
+/// The pause between a standby's tries to open a store that is down, as a fraction of the TTL.
+const REOPEN_FRACTION: u32 = 4;
 
 pub(crate) const RUN_HELP: &str = "\
 Examples:
@@ -25,6 +32,7 @@ Examples:
   leasehold run deploy:prod --wait 5m -- ./deploy.sh  wait up to 5 minutes for the lock
   leasehold run stock --busy fail -- ./stock.sh       exit 75 if another server holds the lock
   leasehold run report --once daily -- ./report.sh    once a day, on the first server to try
+  leasehold run report --once daily --standby 2h -- ./report.sh   and take over if that one dies
   leasehold run smtp --slots 5 -w 10m -- ./send.sh    five at once, the others wait
 
 If the lease cannot be renewed, the command gets TERM, then KILL, before it expires (exit 79).
@@ -60,21 +68,10 @@ pub(crate) async fn run(
     // Spawn the guard first, so that its startup overlaps with the store request.
     let guard = if plan.options.only_errors { None } else { Some(start_guard(&plan, printer)?) };
     let run = Run::new(&plan, argv, global, &observer, printer, guard);
-    let opened = {
-        let program = plan::program(&plan);
-        let open = connect::open_to_lock(
-            &config,
-            &plan.store,
-            (program.as_deref(), plan.wait.is_some()),
-            &observer,
-            printer,
-        );
-        let open = store_timeout::within_wait(&plan, run.start, plan.wait, open);
-        tokio::select! {
-            biased;
-            signal = signals.next_termination() => Err(Ok(exit::signalled(signal))),
-            opened = open => opened.map_err(Err),
-        }
+    let opened = tokio::select! {
+        biased;
+        signal = signals.next_termination() => Err(Ok(exit::signalled(signal))),
+        opened = open(&run, &plan, &config, &observer, printer) => opened.map_err(Err),
     };
     let (client, result) = match opened {
         Ok(client) => {
@@ -84,17 +81,87 @@ pub(crate) async fn run(
         Err(Err(error)) => (None, Box::pin(run.traced(run.on_store_error(&error, &mut signals))).await),
         Err(Ok(signalled)) => (None, Ok(signalled)),
     };
-    // Print the error first, because the remaining store requests may be slow.
-    let code = result.as_ref().copied().unwrap_or_else(|failure| {
-        printer.error(failure);
-        failure.exit
-    });
+    let mut last = Finished::new(run, result, printer);
+    if let Some(client) = &client {
+        last = Box::pin(last.retry(client, &mut signals, printer)).await;
+    }
     if let Some(report) = report {
-        run.bookkeeper.report(report, &plan.store.to_string(), &result);
+        last.run.bookkeeper.report(report, &plan.store.to_string(), &last.result);
     }
     if let Some(client) = client {
-        run.record_outcome(&client, &result).await;
-        run.close(client).await;
+        last.record(&client).await;
+        last.run.close(client).await;
     }
-    Ok(code)
+    Ok(last.result.unwrap_or_else(|failure| failure.exit))
+}
+
+/// Opens the store. A run with a standby waits for one that is down.
+async fn open(
+    run: &Run<'_>,
+    plan: &Plan,
+    config: &Config,
+    observer: &Arc<ClientObserver>,
+    printer: Printer,
+) -> leasehold::Result<Leasehold> {
+    let program = plan::program(plan);
+    let standby = plan.options.job.standby();
+    let may_wait = plan.wait.is_some() || standby.is_some();
+    loop {
+        let open =
+            connect::open_to_lock(config, &plan.store, (program.as_deref(), may_wait), observer, printer);
+        let opened = store_timeout::within_wait(plan, run.start, plan.wait, open).await;
+        let left = run.start.after(standby.unwrap_or_default()).since(run.clock.now());
+        match opened {
+            Err(error) if error.is_retryable() && left > Duration::ZERO => {
+                printer.debug(format_args!("standing by until the store is back: {error}"));
+                tokio::time::sleep(left.min(plan.ttl / REOPEN_FRACTION)).await;
+            }
+            opened => return opened,
+        }
+    }
+}
+
+/// A run whose result is known.
+struct Finished<'a> {
+    run: Run<'a>,
+    result: Result<u8, Failure>,
+    is_recorded: bool,
+}
+
+impl<'a> Finished<'a> {
+    /// Prints the error at once, because the remaining store requests may be slow.
+    fn new(run: Run<'a>, result: Result<u8, Failure>, printer: Printer) -> Self {
+        if let Err(failure) = &result {
+            printer.error(failure);
+        }
+        Self { run, result, is_recorded: false }
+    }
+
+    async fn record(&mut self, client: &Leasehold) {
+        if !std::mem::replace(&mut self.is_recorded, true) {
+            self.run.record_outcome(client, &self.result).await;
+        }
+    }
+
+    /// Stands by for further attempts while any are left. Returns the run that decides the exit code: the last that ran
+    /// the command, or one that then saw another host succeed.
+    async fn retry(mut self, client: &Leasehold, signals: &mut Signals, printer: Printer) -> Self {
+        while signals.termination_signal().is_none()
+            && let Some(run) = self.run.next()
+        {
+            self.record(client).await;
+            let result = run.execute(client, signals).await;
+            let mut next = Self::new(run, result, printer);
+            let is_decisive = {
+                let info = next.run.bookkeeper.info();
+                info.started.is_some() || info.skipped == Some(Skipped::Done)
+            };
+            if !is_decisive {
+                next.record(client).await;
+                break;
+            }
+            self = next;
+        }
+        self
+    }
 }

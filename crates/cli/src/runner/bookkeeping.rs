@@ -1,6 +1,7 @@
 //! The bookkeeping of a `run`: takes the library's steps of a job, and reports their results.
 
 mod once_marker;
+mod standby;
 
 use std::cell::{Cell, Ref, RefCell};
 use std::time::Duration;
@@ -29,6 +30,15 @@ use crate::runner::report::{RunInfo, SeenHolder, Skipped};
 use crate::runner::run::NOT_RUN;
 use crate::sys::signals;
 
+/// Whether the command starts under a lease that has been granted.
+pub(crate) enum Start {
+    Now,
+    /// The run goes on standing by.
+    Later,
+    /// The run is skipped.
+    Never,
+}
+
 /// The state of one run, apart from its lease.
 pub(crate) struct Bookkeeper<'a> {
     plan: &'a Plan,
@@ -49,7 +59,15 @@ impl<'a> Bookkeeper<'a> {
         if let Some(warning) = plan.options.job.once.as_ref().and_then(|once| once.spec.lookalike_warning()) {
             printer.warn(format_args!("{}: --once {warning}. For a key, use --once-key", plan.name));
         }
+        if let Some(warning) = plan.options.job.once.as_ref().and_then(|once| once.spec.template_warning()) {
+            printer.warn(format_args!("{}: {warning}", plan.name));
+        }
         let attempt = Attempt::new(plan.name.clone(), plan.also.clone(), plan.options.job.clone(), wall);
+        Self::of(attempt, plan, clock, printer)
+    }
+
+    fn of(attempt: Attempt, plan: &'a Plan, clock: Clock, printer: Printer) -> Self {
+        let wall = clock.wall_micros();
         Self {
             plan,
             requested: clock.now(),
@@ -63,8 +81,13 @@ impl<'a> Bookkeeper<'a> {
         }
     }
 
+    /// Returns the variables that tell the command its period and attempt.
+    pub(crate) fn variables(&self, lease: Option<&Leases>) -> [(&'static str, Option<String>); 4] {
+        self.attempt.variables(lease.map(Leases::token))
+    }
+
     /// Returns the key of the `--once` slot.
-    pub(crate) fn slot(&self) -> Option<&str> {
+    fn slot(&self) -> Option<&str> {
         self.attempt.slot().map(PeriodSlot::key)
     }
 
@@ -78,9 +101,13 @@ impl<'a> Bookkeeper<'a> {
     }
 
     /// Returns whether to try to acquire the lock. A run with no wait and no `--once` slot checks for pauses
-    /// only under the lock, which saves a round trip.
+    /// only under the lock, which saves a round trip. A standby waits here.
     pub(crate) async fn may_acquire(&self, client: &Leasehold) -> Result<bool> {
-        if self.checks_under_lock() { Ok(true) } else { self.may_run(client).await }
+        if self.checks_under_lock() {
+            return Ok(true);
+        }
+        let refusal = self.attempt.stand_by(client, self.plan.ttl, self.requested);
+        Ok(self.is_allowed(self.announcing_standby(Box::pin(refusal)).await?))
     }
 
     fn checks_under_lock(&self) -> bool {
@@ -112,7 +139,8 @@ impl<'a> Bookkeeper<'a> {
         match &refusal {
             Some(Refusal::Paused { name, pause, is_done }) => self.report_paused(name, pause, *is_done),
             Some(Refusal::Done(marker)) => self.report_done(marker),
-            None => {}
+            Some(Refusal::GaveUp(why)) => self.report_gave_up(*why),
+            Some(Refusal::Postponed) | None => {}
         }
         refusal.is_none()
     }
@@ -139,7 +167,7 @@ impl<'a> Bookkeeper<'a> {
 
     /// Repeats the check under the lock, because the previous holder may just have completed the slot. With
     /// `--once-after start`, also writes the marker.
-    pub(crate) async fn may_start(&self, client: &Leasehold, lease: &Leases) -> Result<bool> {
+    pub(crate) async fn may_start(&self, client: &Leasehold, lease: &Leases) -> Result<Start> {
         {
             let mut info = self.info.borrow_mut();
             info.waited = Some(self.clock.now().since(self.requested));
@@ -151,13 +179,16 @@ impl<'a> Bookkeeper<'a> {
         if started.is_err() {
             self.withdraw_start_marker(client).await;
         }
+        if matches!(started, Ok(Some(Refusal::Postponed))) {
+            return Ok(Start::Later);
+        }
         if !self.is_allowed(started?) {
-            return Ok(false);
+            return Ok(Start::Never);
         }
         if self.plan.is_leader && self.plan.options.job.writes_history {
             self.record_term_start(client, lease).await;
         }
-        Ok(true)
+        Ok(Start::Now)
     }
 
     /// Records the start of a leader's term. Standbys do not poll the leader, so a leader that dies would
@@ -214,7 +245,7 @@ impl<'a> Bookkeeper<'a> {
         let info = self.info.borrow();
         let RecordText { token, started_at, waited_ms, .. } = info.record(&Ok(exit::OK), now);
         let text = RecordText { token, started_at, waited_ms, ..RecordText::default() };
-        KilledRun::encode(&self.attempt, client.owner(), info.requested_at, now, text)
+        KilledRun::encode(&self.attempt, client.owner(), now, text)
     }
 
     pub(crate) fn ended(&self, ended: &Ended, leftovers: Option<Leftovers>) {

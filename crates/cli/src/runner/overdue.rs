@@ -115,7 +115,7 @@ mod tests {
             ago: Duration::from_secs(111_600),
             host: "web-1".to_owned(),
             ms: 250_000,
-            reason: None,
+            ..EndedRun::default()
         });
         let run = PastRun { outcome: "failed".to_owned(), code: Some(3), ms: 9000, host: "web-3".to_owned() };
         let mut history = History::default();

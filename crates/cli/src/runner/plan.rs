@@ -48,6 +48,8 @@ pub(crate) struct Plan {
     pub(crate) wait: Option<Wait>,
     pub(crate) fair: bool,
     pub(crate) busy: OnBusy,
+    /// Whether `--busy` was chosen, so that a skip for a busy lock is no surprise.
+    pub(crate) expects_busy: bool,
     /// Whether this run is a term of `lead`.
     pub(crate) is_leader: bool,
     /// Whether `command` starts with `lead`'s hook wrapper.
@@ -68,6 +70,14 @@ pub(crate) struct Plan {
 impl Plan {
     pub(crate) fn new(args: RunArgs, global: &Global, config: &Config) -> Result<Self, Failure> {
         Self::build(args, global, config, |rules| rules)
+    }
+
+    /// Builds the plan for a script's `acquire` or `try`, which has no standby and keeps its configured wait.
+    pub(crate) fn for_script(args: RunArgs, global: &Global, config: &Config) -> Result<Self, Failure> {
+        Self::build(args, global, config, |mut rules| {
+            rules.standby = None;
+            rules
+        })
     }
 
     /// Builds the plan for a term of `lead`. Ignores config settings that only apply to finite jobs.
@@ -148,12 +158,19 @@ impl Plan {
             None => deadlines::default_grace(ttl.value),
             Some(grace) => checked_grace(&grace, &ttl)?,
         };
-        let busy = busy.or(file_busy.map(|busy| busy.value)).unwrap_or(DEFAULTS.1);
+        let chosen_busy = busy.or(file_busy.map(|busy| busy.value));
+        let busy = chosen_busy.unwrap_or(DEFAULTS.1);
+        let store_down = store_down.or(file_store_down.map(|down| down.value)).unwrap_or(DEFAULTS.2);
+        let excludes_standby = match (busy, store_down) {
+            (OnBusy::Replace, _) => Some("--busy replace"),
+            (_, StoreDown::Run) => Some("--store-down run"),
+            _ => None,
+        };
         let descendants = descendants.or(file_descendants.map(|descendants| descendants.value));
         let store = config.store(Some(name.as_str()))?;
         // This comes last because it truncates the previous report, which an invalid plan must not do.
         let file = lock_mode::check(&mode, &options, rules)?;
-        let options = Options::new(options, wait, at_most, file)?;
+        let options = Options::new(options, wait, at_most, excludes_standby, file)?;
         Ok(Self {
             store,
             // `--busy replace` implies waiting for the lock.
@@ -162,11 +179,12 @@ impl Plan {
             fair: fair || file_fair.is_some_and(|fair| fair.value) || mode.value == LockMode::SHARED,
             mode: mode.value,
             busy,
+            expects_busy: chosen_busy.is_some(),
             is_leader: false,
             has_hooks: false,
             stop_grace: stop_grace.or(file_stop_grace.map(|grace| grace.value)),
             signal_scope: signal_scope.or(file_signal_scope.map(|scope| scope.value)),
-            store_down: store_down.or(file_store_down.map(|down| down.value)).unwrap_or(DEFAULTS.2),
+            store_down,
             nested: nested.unwrap_or_default(),
             on_lost: on_lost.or(file_on_lost.map(|lost| lost.value)).unwrap_or(OnLost::Stop),
             descendants: descendants.unwrap_or(Descendants::Wait),

@@ -28,6 +28,7 @@ pub(crate) enum Skipped {
     Done,
     Paused,
     StoreDown,
+    GaveUp,
 }
 
 /// How the run ended.

@@ -15,7 +15,7 @@ use std::sync::{Arc, Once};
 
 use futures_util::future::join;
 use leasehold::config::{OnBusy, Origin, StoreDown, Wait};
-use leasehold::{BootTime, Busy, Clock, Code, Error, Leasehold, Lost};
+use leasehold::{BootTime, Busy, Clock, Code, Error, Leasehold, Lost, jobs};
 use leasehold_query::deadlines::{Deadline, Published};
 use leasehold_query::format::{self, humanize};
 use leasehold_query::{leftovers, reservation};
@@ -129,24 +129,36 @@ impl<'a> Run<'a> {
         guard: Option<Guard>,
     ) -> Self {
         let clock = Clock::system();
-        let bookkeeper = Bookkeeper::new(plan, clock.clone(), printer);
-        let (guard, liveness_fd) = (RefCell::new(guard), RefCell::default());
-        let (start, requested, cleanup_deadline) = (clock.now(), Cell::default(), Cell::default());
         Self {
             plan,
             argv,
             observer,
-            clock,
             printer,
-            bookkeeper,
+            bookkeeper: Bookkeeper::new(plan, clock.clone(), printer),
             global,
-            guard,
-            liveness_fd,
-            start,
-            requested,
-            cleanup_deadline,
+            guard: RefCell::new(guard),
+            liveness_fd: RefCell::default(),
+            start: clock.now(),
+            clock,
+            requested: Cell::default(),
+            cleanup_deadline: Cell::default(),
             published: Published::default(),
         }
+    }
+
+    /// Returns the run that stands by for the next attempt, if this one has failed or lost its lease and another is left.
+    pub(crate) fn next(&self) -> Option<Self> {
+        Some(Self {
+            bookkeeper: self.bookkeeper.next()?,
+            guard: RefCell::default(),
+            liveness_fd: RefCell::default(),
+            start: self.clock.now(),
+            clock: self.clock.clone(),
+            requested: Cell::new(true),
+            cleanup_deadline: Cell::default(),
+            published: Published::default(),
+            ..*self
+        })
     }
 }
 
@@ -154,7 +166,13 @@ impl Run<'_> {
     /// Acquires the lock and runs the command under it.
     pub(crate) async fn execute(&self, client: &Leasehold, signals: &mut Signals) -> Result<u8, Failure> {
         self.traced(async {
-            self.bookkeeper.apply_refusal(Box::pin(self.acquire_and_run(client, signals)).await)
+            loop {
+                if let Some(result) = Box::pin(self.acquire_and_run(client, signals)).await {
+                    return self.bookkeeper.apply_refusal(result);
+                }
+                self.bookkeeper.stand_by_again();
+                self.cleanup_deadline.set(None);
+            }
         })
         .await
     }
@@ -170,36 +188,44 @@ impl Run<'_> {
         result
     }
 
-    async fn acquire_and_run(&self, client: &Leasehold, signals: &mut Signals) -> Result<u8, Failure> {
+    /// Returns `None` if the run goes on standing by.
+    async fn acquire_and_run(
+        &self,
+        client: &Leasehold,
+        signals: &mut Signals,
+    ) -> Option<Result<u8, Failure>> {
         let (plan, printer) = (self.plan, self.printer);
         // Clear the token of an earlier term of `lead`.
         Log::global().set_lease(plan.title(), None, None);
         let may_acquire = retry_while_full(self.start, plan.wait, || self.bookkeeper.may_acquire(client));
         let may_acquire = store_timeout::within_wait(plan, self.start, plan.wait, may_acquire);
+        let guard = self.guard.borrow().as_ref().and_then(Guard::pid);
+        let may_acquire = orphans::reaping_as_init(guard, Box::pin(may_acquire));
         let may_run = tokio::select! {
             biased;
-            signal = signals.next_termination() => return Ok(exit::signalled(signal)),
+            signal = signals.next_termination() => return Some(Ok(exit::signalled(signal))),
             may_run = may_acquire => may_run,
         };
         match may_run {
             Ok(true) => {}
-            Ok(false) => return Ok(exit::OK),
-            Err(error) => return self.on_store_error(&error, signals).await,
+            Ok(false) => return Some(Ok(exit::OK)),
+            Err(error) => return Some(self.on_store_error(&error, signals).await),
         }
         let gives_up = match plan.wait {
             // The wait is suspended while a replaced command stops.
             Some(Wait::For(wait)) if plan.busy != OnBusy::Replace => Some((client, self.start.after(wait))),
             Some(Wait::For(_) | Wait::Forever) | None => None,
         };
-        let acquire = self.showing(Deadline::Wait, gives_up, Box::pin(self.acquire(client)));
-        let guard = self.guard.borrow().as_ref().and_then(Guard::pid);
+        let acquire = self.bookkeeper.while_waiting(client, Box::pin(self.acquire(client)));
+        let acquire = self.showing(Deadline::Wait, gives_up, Box::pin(acquire));
         let acquire = orphans::reaping_as_init(guard, Box::pin(acquire));
-        match wait::acquire(client, plan, Box::pin(acquire), signals, self.observer, printer).await {
+        Some(match wait::acquire(client, plan, Box::pin(acquire), signals, self.observer, printer).await {
             wait::WaitResult::Signalled(signal) => Ok(exit::signalled(signal)),
             wait::WaitResult::Held(lease, seen) => {
                 self.bookkeeper.set_seen_holder(seen);
-                self.run_with_lease(client, lease, signals).await
+                self.start_with_lease(client, lease, signals).await?
             }
+            wait::WaitResult::Refused(error) if self.bookkeeper.stays_after(client, &error) => return None,
             wait::WaitResult::Refused(Error::Busy(busy)) => self.on_busy(client, &busy).await,
             wait::WaitResult::Refused(Error::TimedOut { waited, busy, .. }) => {
                 self.bookkeeper.held_by(&busy);
@@ -213,7 +239,7 @@ impl Run<'_> {
                 Err(failure)
             }
             wait::WaitResult::Refused(error) => self.on_store_error(&error, signals).await,
-        }
+        })
     }
 
     /// Runs `work`, and meanwhile lets `status` show its deadline, if it has one.
@@ -265,6 +291,10 @@ impl Run<'_> {
         if self.cleanup(self.bookkeeper.is_paused_too(client)).await == Some(true) {
             return Ok(exit::OK);
         }
+        if let Some(holder) = busy.holder.as_ref().filter(|holder| jobs::has_started_this(holder, client)) {
+            let error = jobs::unreachable_run_error(&busy.name, holder);
+            return Err(Failure { exit: exit::TEMPFAIL, ..Failure::from(&error) }.row("effect", NOT_RUN));
+        }
         let lookups = Box::pin(join(reservation::explain(client, busy), leftovers::explain(client, busy)));
         let (reservation, ended) = self.cleanup(lookups).await.unwrap_or_default();
         if reservation.is_some() {
@@ -285,6 +315,9 @@ impl Run<'_> {
             self.printer.warn(format_args!(
                 "skipped, {text}. If that is intended, --descendants wait silences this\n  status   {status}"
             ));
+        } else if let Some(warning) = self.cleanup(self.bookkeeper.busy_warning(client, busy)).await.flatten()
+        {
+            self.printer.warn(warning);
         } else if self.printer.info_enabled() {
             let usual = self
                 .cleanup(self.bookkeeper.history(client))

@@ -49,6 +49,8 @@ pub(crate) mod schema;
 mod scripts;
 mod sd_notify;
 mod signals;
+mod skips;
+mod standby;
 pub(crate) mod store_errors;
 mod terminal;
 mod watch;

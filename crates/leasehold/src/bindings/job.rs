@@ -1,7 +1,8 @@
 //! Jobs of every kind, whose work the caller runs itself between a begin and a finish.
 
 use std::ops::ControlFlow;
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use leasehold_core::{Code, ConfigError, Result};
 
@@ -13,7 +14,7 @@ use crate::config::period::{Zone, timestamp};
 use crate::jobs::job::{Job, JobOutcome, Skip, parse_once, parse_period};
 use crate::jobs::once::{Once, OnceOutcome};
 use crate::jobs::run::JobRun;
-use crate::jobs::{Ending, JobOptions, Rules};
+use crate::jobs::{Attempt, Ending, JobOptions, Rules};
 use crate::lease::Lease;
 use crate::markers::OnceSpec;
 
@@ -33,6 +34,9 @@ pub struct Options {
     pub overdue: Option<Duration>,
     pub remember: Option<Duration>,
     pub respect_pauses: Option<bool>,
+    pub standby: Option<Duration>,
+    pub retries: Option<u32>,
+    pub retry_delay: Option<Duration>,
     /// The options of the job's lock.
     pub lock: Vec<Setting>,
 }
@@ -60,6 +64,10 @@ impl Options {
             on_fail: self.on_fail.as_deref().map(str::parse).transpose()?,
             respect_pauses: self.respect_pauses,
             no_history: None,
+            standby: self.standby,
+            retries: self.retries,
+            retry_delay: self.retry_delay,
+            excludes_standby: None,
         })
     }
 }
@@ -121,7 +129,9 @@ impl Description {
         let job = self.job(client);
         Ok(match Box::pin(job.begin()).await? {
             ControlFlow::Continue(run) => ControlFlow::Continue(Run(run)),
-            ControlFlow::Break(skip @ Skip::Paused { .. }) if self.rules == Rules::Once => {
+            ControlFlow::Break(skip @ (Skip::Paused { .. } | Skip::GaveUp { .. }))
+                if self.rules == Rules::Once =>
+            {
                 ControlFlow::Break(match Once(job).outcome::<(), ()>(JobOutcome::Skipped(skip.clone()))? {
                     OnceOutcome::InProgress(busy) => Skip::Cooldown(busy),
                     OnceOutcome::Ran(_) | OnceOutcome::AlreadyDone { .. } => skip,
@@ -129,6 +139,27 @@ impl Description {
             }
             ControlFlow::Break(skip) => ControlFlow::Break(skip),
         })
+    }
+
+    /// Stands by for the attempt that follows a finished run of this caller, and begins it. A skip means that another host
+    /// has then succeeded. `None` means that the outcome of that run stands.
+    pub async fn begin_after(
+        &self,
+        client: &Leasehold,
+        previous: &Previous,
+    ) -> Option<ControlFlow<Skip, Run>> {
+        Some(Box::pin(self.job(client).begin_after(&previous.0)).await?.map_continue(Run))
+    }
+}
+
+/// What the next attempt needs to know of a run.
+#[derive(Debug, Clone)]
+pub struct Previous(Arc<Attempt>);
+
+impl Previous {
+    /// Returns whether the run is finished, has failed or lost its lease, and another attempt is left. It makes no request.
+    pub fn has_next(&self) -> bool {
+        self.0.next_attempt().is_some()
     }
 }
 
@@ -144,13 +175,13 @@ pub fn check_period(text: &str, method: &str) -> Result<()> {
 /// A skip, in the form that other languages present.
 #[derive(Debug, Default)]
 pub struct Skipped {
-    /// `held`, `cooldown`, `paused` or `done`.
+    /// `held`, `cooldown`, `paused`, `done` or `gave_up`.
     pub reason: &'static str,
     /// The state of a lock that is held or in cooldown.
     pub busy: Option<leasehold_core::Busy>,
     /// Who paused the job, or who did it.
     pub by: Option<String>,
-    /// The note of the pause or cooldown.
+    /// The note of the pause or cooldown, or why the run gave up.
     pub note: Option<String>,
     /// The time until the pause or cooldown ends.
     pub left: Option<Duration>,
@@ -174,6 +205,7 @@ impl From<Skip> for Skipped {
             Skip::Done { by, age, remembered: _ } => {
                 Self { reason: "done", by: Some(by), age: Some(age), ..none }
             }
+            Skip::GaveUp { why } => Self { reason: "gave_up", note: Some(why), ..none },
         }
     }
 }
@@ -186,6 +218,21 @@ impl Run {
     /// Returns handles that do not release the leases. The job's own comes first.
     pub fn leases(&self) -> Vec<Lease> {
         self.0.leases().into_iter().map(leases::view).collect()
+    }
+
+    /// Returns the argument of [`Description::begin_after`], for use once this run is finished.
+    pub fn previous(&self) -> Previous {
+        Previous(self.0.steps())
+    }
+
+    /// See [`JobRun::attempt`].
+    pub fn attempt(&self) -> u32 {
+        self.0.attempt()
+    }
+
+    /// See [`JobRun::period_start`].
+    pub fn period_start(&self) -> Option<SystemTime> {
+        self.0.period_start()
     }
 
     /// See [`JobRun::set_failure_reason`].

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::ops::ControlFlow;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use leasehold_core::{Lost, Result, Token};
 use serde::Serialize;
@@ -42,6 +42,9 @@ impl Job {
         option remember(duration: Duration);
         option after(after: OnceAfter);
         option wait(wait: Duration);
+        option standby(time: Duration);
+        option retries(count: u32);
+        option retry_delay(delay: Duration);
         option at_least(duration: Duration);
         option at_most(limit: Duration);
         option overdue(limit: Duration);
@@ -68,6 +71,44 @@ impl Job {
             ControlFlow::Continue(run) => run,
             ControlFlow::Break(skip) => return Ok(JobOutcome::Skipped(skip)),
         };
+        let steps = run.steps();
+        let outcome = Self::perform(run, work);
+        self.0.warn_if_retry_is_left(&steps);
+        outcome
+    }
+
+    /// Like [`run`](Self::run), for work that can be called again. Blocking version of [`crate::Job::run_retrying`].
+    ///
+    /// # Errors
+    ///
+    /// Same as the async [`Job::run`](crate::Job::run).
+    ///
+    /// # Panics
+    ///
+    /// Same as [`run`](Self::run). A panic is not retried here.
+    pub fn run_retrying<T, E>(
+        &self,
+        mut work: impl FnMut(&JobRun) -> Result<T, E>,
+    ) -> Result<JobOutcome<T, E>> {
+        let mut begun = wait(self.0.begin())?;
+        loop {
+            let run = match begun {
+                ControlFlow::Continue(run) => run,
+                ControlFlow::Break(skip) => return Ok(JobOutcome::Skipped(skip)),
+            };
+            let steps = run.steps();
+            let outcome = Self::perform(run, &mut work);
+            match wait(self.0.begin_after(&steps)) {
+                Some(next) => begun = next,
+                None => return outcome,
+            }
+        }
+    }
+
+    fn perform<T, E>(
+        run: crate::JobRun,
+        work: impl FnOnce(&JobRun) -> Result<T, E>,
+    ) -> Result<JobOutcome<T, E>> {
         let view = run.lease().view().into();
         let run = JobRun(run, view);
         let work = std::panic::AssertUnwindSafe(|| call_under(&run.0.leases(), || work(&run)));
@@ -90,6 +131,8 @@ pub struct JobRun(crate::JobRun, Lease);
 impl JobRun {
     mirror! { "JobRun"
         look token() -> Token;
+        look attempt() -> u32;
+        look period_start() -> Option<SystemTime>;
         call set_failure_reason(reason: impl AsRef<str>) -> ();
         call remember_text(text: impl Into<String>) -> Result<()>;
         call remember_value(value: &impl Serialize) -> Result<()>;

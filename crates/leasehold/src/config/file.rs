@@ -124,6 +124,9 @@ lock_tables! {
     on_interrupt: OnInterrupt,
     signal_scope: SignalScope,
     stop_grace: DurationValue,
+    standby: DurationValue,
+    retries: u32,
+    retry_delay: DurationValue,
 }
 
 impl<'de> Deserialize<'de> for Pattern {

@@ -47,6 +47,12 @@ pub struct LockSettings {
     pub once_keep: Option<Setting<Duration>>,
     /// How early a run may start and still count for the next period.
     pub once_tolerance: Option<Setting<Duration>>,
+    /// How long a run that cannot start stays, in order to take over.
+    pub standby: Option<Setting<Duration>>,
+    /// How many times a failed job starts again in one period, on all hosts together.
+    pub retries: Option<Setting<u32>>,
+    /// The delay before the first retry. It doubles with each further one.
+    pub retry_delay: Option<Setting<Duration>>,
     /// Whether `once_per`, `only_one` and the ShedLock provider obey pauses, as other jobs always do.
     pub respect_pauses: Option<Setting<bool>>,
     /// Whether runs and skips write no history records.
@@ -192,7 +198,7 @@ impl LockSettings {
         fill! {
             ttl wait fair grace busy paused store_down note at_least once once_after once_keep tz overdue
             once_tolerance respect_pauses on_fail only_errors on_lost descendants at_most shared slots also log
-            on_interrupt signal_scope stop_grace no_history history_keep
+            on_interrupt signal_scope stop_grace no_history history_keep standby retries retry_delay
         }
     }
 }

@@ -58,7 +58,7 @@ pub enum Period {
     Every(Duration),
     /// A constant key, which has a single slot.
     Text(String),
-    /// From one firing of a five-field crontab(5) expression to the next.
+    /// From one firing of a cron expression to the next. It has five fields, or six with the seconds first.
     Cron(String),
 }
 
@@ -186,16 +186,42 @@ impl Period {
             Self::Cron(expression) => return cron::Schedule::parse(expression)?.next(now, &zone.rules),
             Self::Hourly | Self::Daily | Self::Weekly | Self::Monthly | Self::Every(_) => {}
         }
-        // A search, so that the result agrees with `slot_at` across every clock change.
-        let (slot, mut inside) = (self.slot_at(now, zone), now.as_millisecond());
-        let mut after =
-            inside.checked_add(i64::try_from(self.keep().saturating_add(HOUR).as_millis()).ok()?)?;
-        while after - inside > 1 {
-            let middle = inside.midpoint(after);
-            let is_inside = self.slot_at(Timestamp::from_millisecond(middle).ok()?, zone) == slot;
-            *(if is_inside { &mut inside } else { &mut after }) = middle;
+        Some(self.slot_edge(now, zone, 1)?.1)
+    }
+
+    /// Returns when the slot of `now` began, or `None` for a constant key.
+    pub(crate) fn start(&self, now: Timestamp, zone: &Zone) -> Option<Timestamp> {
+        match self {
+            Self::Text(_) => None,
+            Self::Cron(expression) => cron::Schedule::parse(expression)?.latest(now, &zone.rules),
+            Self::Hourly => Some(aligned::start(now, HOUR, &zone.rules)),
+            Self::Every(length) => Some(aligned::start(now, *length, &zone.rules)),
+            Self::Daily | Self::Weekly | Self::Monthly => Some(self.slot_edge(now, zone, -1)?.0),
         }
-        Timestamp::from_millisecond(after).ok()
+    }
+
+    /// Returns the last millisecond inside the slot of `now` and the first outside it, going forward (1) or back (-1).
+    ///
+    /// It is a search, so that the result agrees with `slot_at` across every clock change.
+    fn slot_edge(&self, now: Timestamp, zone: &Zone, direction: i64) -> Option<(Timestamp, Timestamp)> {
+        let slot = self.slot_at(now, zone);
+        let reach = i64::try_from(self.keep().saturating_add(HOUR).as_millis()).ok()?;
+        let mut inside = now.as_millisecond();
+        let mut outside = inside.checked_add(direction * reach)?;
+        while outside.abs_diff(inside) > 1 {
+            let middle = inside.midpoint(outside);
+            if self.slot_at(Timestamp::from_millisecond(middle).ok()?, zone) == slot {
+                inside = middle;
+            } else {
+                outside = middle;
+            }
+        }
+        Timestamp::from_millisecond(inside).ok().zip(Timestamp::from_millisecond(outside).ok())
+    }
+
+    /// Returns whether its slots are named by the calendar, so that hosts in different zones share them.
+    pub(crate) fn is_calendar(&self) -> bool {
+        matches!(self, Self::Daily | Self::Weekly | Self::Monthly)
     }
 
     /// Returns the default time zone: the host's for a cron expression, because cron uses it, and UTC

@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold_core::{Holder, LockName, Record, RecordKind};
 use serde::{Deserialize, Serialize};
 
-use super::{Summary, micros, millis, utc};
+use super::{Summary, is_dated, micros, millis, utc};
 
 /// The longest reason for a failure, in bytes.
 const MAX_ERROR_BYTES: usize = 200;
@@ -22,9 +22,10 @@ pub struct RecordText {
     pub host: Option<String>,
     /// The user that caused an event.
     pub user: Option<String>,
-    /// How a run or a skip ended, such as `ok`, `failed` or `skipped`.
+    /// How a run or a skip ended, such as `ok`, `failed` or `skipped`. A standby records a run as `vanished` if it
+    /// has left no ending; that run may still write its own record later.
     pub outcome: Option<String>,
-    /// Why a run was skipped: `busy`, `done`, `paused` or `store_down`.
+    /// Why a run was skipped: `busy`, `done`, `paused`, `store_down` or `gave_up`.
     pub reason: Option<String>,
     /// The fencing token of the run, or of the lease that was broken.
     pub token: Option<u64>,
@@ -46,6 +47,12 @@ pub struct RecordText {
     pub error: Option<String>,
     /// The slot of a job with a period or key.
     pub slot: Option<String>,
+    /// The number of the run among the attempts at its slot, if the job has a standby or retries.
+    pub attempt: Option<u32>,
+    /// Set if the run took over from one that was stopped or killed, or had lost its lease.
+    pub takeover: Option<bool>,
+    /// The time within which another attempt should start, if one is left after this failure.
+    pub retry_within_ms: Option<u64>,
     /// Another holder's lease. A holder that dies or is partitioned writes no record of its own.
     pub held_by: Option<SeenRun>,
     /// The full names of the run's other locks, which get no record of their own.
@@ -147,9 +154,6 @@ impl RecordText {
 
     /// Returns whether its writer had a period or an overdue limit.
     pub(crate) fn shows_a_job(&self) -> bool {
-        let is_dated = |slot: &str| {
-            slot.split_once('-').is_some_and(|(year, _)| year.len() == 4 && year.parse::<u16>().is_ok())
-        };
         self.overdue_ms.is_some() || self.slot.as_deref().is_some_and(is_dated)
     }
 

@@ -60,6 +60,8 @@ pub struct EndedRun {
     pub ms: u64,
     /// Why it failed, if it did: `exit 3`, `ValueError`, `lost`.
     pub reason: Option<String>,
+    /// The time after its end within which another attempt should start, if it failed and one is left.
+    pub retry_within: Option<Duration>,
 }
 
 impl EndedRun {
@@ -74,7 +76,8 @@ impl EndedRun {
             (Some("at_most"), ..) => Some("at-most".to_owned()),
             (Some(outcome), ..) => Some(outcome.replace('_', " ")),
         };
-        Self { ago, host: text.host().to_owned(), ms: text.ms.unwrap_or(0), reason }
+        let retry_within = text.retry_within_ms.map(Duration::from_millis);
+        Self { ago, host: text.host().to_owned(), ms: text.ms.unwrap_or(0), reason, retry_within }
     }
 
     /// Returns how long ago it started.
@@ -185,7 +188,7 @@ impl History {
     #[must_use]
     pub fn summary(&self) -> Summary {
         let Self { upto, first_ago, ok, skips, hosts, success_ms, recent, .. } = self;
-        let ok = ok.as_ref().map(|EndedRun { ago, host, ms, reason: _ }| json!([millis(*ago), host, ms]));
+        let ok = ok.as_ref().map(|EndedRun { ago, host, ms, .. }| json!([millis(*ago), host, ms]));
         let recent =
             recent.iter().map(|PastRun { outcome, code, ms, host }| json!([outcome, code, ms, host]));
         Summary(json!({
@@ -218,7 +221,12 @@ impl History {
             upto: RecordId(value["upto"].as_u64()?),
             first_ago: aged(&value["first_ago_ms"]),
             ok: aged(&ok[0]).and_then(|ago| {
-                Some(EndedRun { ago, host: ok[1].as_str()?.to_owned(), ms: ok[2].as_u64()?, reason: None })
+                Some(EndedRun {
+                    ago,
+                    host: ok[1].as_str()?.to_owned(),
+                    ms: ok[2].as_u64()?,
+                    ..EndedRun::default()
+                })
             }),
             skips: value["skips"].as_u64().unwrap_or(0),
             hosts: texts(&value["hosts"]),
@@ -256,7 +264,12 @@ mod tests {
         let seen = History::of(&[record(1, RecordKind::Run, &one, 10)]);
         assert_eq!(
             seen.ok,
-            Some(EndedRun { ago: Duration::from_secs(10), host: "a".to_owned(), ms: 4000, reason: None })
+            Some(EndedRun {
+                ago: Duration::from_secs(10),
+                host: "a".to_owned(),
+                ms: 4000,
+                ..EndedRun::default()
+            })
         );
         // The first record has been evicted. The second was written 10 s after it, 90 s ago.
         let two = json!({"host": "b", "so_far": seen.summary()});

@@ -2,30 +2,43 @@
 //!
 //! | step | when |
 //! |---|---|
-//! | [`check`](Attempt::check) | before the acquire |
+//! | [`stand_by`](Attempt::stand_by), or only its [`check`](Attempt::check) | before the acquire |
+//! | [`while_waiting`](Attempt::while_waiting) | around the acquire |
+//! | [`busy_warning`](Attempt::busy_warning) | if the lock is busy |
 //! | [`start`](Attempt::start) | under the lease, before the work |
 //! | [`mark_done`](Attempt::mark_done) or [`mark_failed`](Attempt::mark_failed) | after the work |
 //! | [`with_release`](Attempt::with_release) | around the release |
 //! | [`record`](Attempt::record) | after the release, and after a skip |
+//! | [`next_attempt`](Attempt::next_attempt) | after a run that did not succeed |
 
+pub(super) mod busy;
+mod counted;
 mod marker;
 mod past;
+mod reads;
 pub(super) mod record;
 pub(super) mod saved;
+mod standby;
+pub(super) mod statement;
 
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::join;
+use futures_util::future::{join, join3};
 use leasehold_core::{Error, LockName, Marker, MarkerKind, Owner, Result, Token, fault};
+use serde_json::json;
 
+use self::standby::Seen;
+use self::statement::Statement;
 use super::list::entry::{self, Entry};
+use super::series::GiveUp;
 use super::{JobSettings, Recording, pauses};
 use crate::client::Leasehold;
 use crate::config::OnceAfter;
-use crate::history::host_of;
+use crate::history::{host_of, utc};
+use crate::lease::outer::{self, OuterLease};
 use crate::markers::{self, PeriodSlot, SlotMarker};
 
 /// Why a job must not start, although its lock may be free.
@@ -42,6 +55,10 @@ pub enum Refusal {
     },
     /// Its slot is done, as this marker shows.
     Done(Marker),
+    /// Its work may not be done, but this run must not start it.
+    GaveUp(GiveUp),
+    /// Its next attempt is not due yet. Release the lease, and [stand by](Attempt::stand_by) again.
+    Postponed,
 }
 
 /// Something that went wrong without changing the outcome of a run.
@@ -53,6 +70,8 @@ pub enum Warning {
     RanTwice(Box<Marker>),
     /// The marker may have outlived its withdrawal.
     MayStayDone(String),
+    /// The ending of its attempt is not stored.
+    EndNotStored(Error),
 }
 
 impl fmt::Display for Warning {
@@ -68,6 +87,9 @@ impl fmt::Display for Warning {
             Self::MayStayDone(reason) => {
                 write!(f, "may stay marked as done, which would skip later runs: {reason}")
             }
+            Self::EndNotStored(error) => {
+                write!(f, "could not store how this attempt ended, so a standby may take it over: {error}")
+            }
         }
     }
 }
@@ -79,6 +101,12 @@ pub enum Remedy {
     LocalZone,
     /// A tolerance for early starts.
     Tolerance,
+    /// A wait for the run in progress.
+    Wait,
+    /// A standby, or a longer one.
+    Standby,
+    /// A wait, or the lock as a further lock of the enclosing run.
+    WaitOrAlso,
 }
 
 impl fmt::Display for Remedy {
@@ -86,6 +114,9 @@ impl fmt::Display for Remedy {
         f.write_str(match self {
             Self::LocalZone => "set the job's tz to local",
             Self::Tolerance => "give the job a tolerance",
+            Self::Wait => "give the job a wait or a standby, or give each kind of work its own name",
+            Self::Standby => "give the job a standby that is long enough to take over",
+            Self::WaitOrAlso => "give the job a wait, or give the enclosing run this lock with --also",
         })
     }
 }
@@ -117,8 +148,12 @@ pub struct Attempt {
     /// Fixed at the request, so that a long wait cannot move the run into the next slot.
     slot: Option<PeriodSlot>,
     reads_pauses: bool,
-    /// Whether other runs may have the same token, as those under one enclosing run do.
-    shares_token: bool,
+    /// Whether it tells other runs its slot. Work that has a lock of its own, as with `once(key)`, need not.
+    states_work: bool,
+    /// The lock that it takes in place of its own, inside an enclosing run. All jobs in that run have the same token.
+    nested_name: Option<LockName>,
+    /// What the enclosing run says about its work.
+    outer: Option<Box<Statement>>,
     on_retry: RetryListener,
     state: Mutex<State>,
 }
@@ -143,6 +178,12 @@ struct State {
     has_failed_to_mark: bool,
     /// The read that was started for the record.
     past: Option<past::Pending>,
+    reads: reads::Reads,
+    watch: standby::Watch,
+    /// Its attempt, if the job stores them.
+    own: Option<counted::Own>,
+    /// The marker of its statement, from when the store may have it.
+    statement: Option<statement::Withdraw>,
 }
 
 impl Attempt {
@@ -150,23 +191,29 @@ impl Attempt {
     #[must_use]
     pub fn new(name: LockName, also: Vec<LockName>, settings: JobSettings, requested_at: u64) -> Self {
         let slot = settings.once.as_ref().map(|once| once.slot(requested_at));
-        let (marker_name, reads_pauses, state) = (name.clone(), settings.respects_pauses, Mutex::default());
         let log = |error: &Error| tracing::debug!(target: "leasehold::job", %error, "retrying the marker");
-        let on_retry = RetryListener(Box::new(log));
-        let listed_as = (settings.recording == Recording::List).then(|| Box::new(settings.clone()));
-        Self {
+        let attempt = Self {
+            marker_name: name.clone(),
             name,
             also,
-            marker_name,
-            settings,
-            listed_as,
+            listed_as: (settings.recording == Recording::List).then(|| Box::new(settings.clone())),
             requested_at,
+            reads_pauses: settings.respects_pauses,
+            states_work: slot.is_some() && settings.recording != Recording::Off,
             slot,
-            reads_pauses,
-            shares_token: false,
-            on_retry,
-            state,
-        }
+            settings,
+            nested_name: None,
+            outer: None,
+            on_retry: RetryListener(Box::new(log)),
+            state: Mutex::default(),
+        };
+        if attempt.settings.standby().is_none() { attempt.always_trying() } else { attempt }
+    }
+
+    /// Lets the run start even if the attempts before its request have used up the limits.
+    pub(super) fn always_trying(self) -> Self {
+        self.state().watch.always_try();
+        self
     }
 
     /// Reports each failed request to change the marker to `listener`, instead of logging it.
@@ -181,17 +228,50 @@ impl Attempt {
         Self { reads_pauses: false, ..self }
     }
 
-    /// Leaves pauses and records to an enclosing run. If that has the same slot, the marker goes under `own_name`.
+    /// Leaves pauses, records, standby and retries to an enclosing run. If that has the same period, in any zone, it alone
+    /// decides whether the slot is done, and the job's marker goes under `own_name`.
     ///
     /// The job still joins the list, with its period unless the run has another.
-    pub(super) fn within_outer_run(mut self, outer_slot: Option<&str>, own_name: LockName) -> Self {
-        let has_same_slot = self.slot().is_some_and(|slot| Some(slot.key()) == outer_slot);
-        let once = self.settings.once.clone().filter(|_| has_same_slot || outer_slot.is_none());
-        self.listed_as =
-            self.listed_as.map(|job| Box::new(JobSettings { once, respects_pauses: true, ..*job }));
-        let settings = JobSettings { recording: Recording::Off, at_least: Duration::ZERO, ..self.settings };
-        let marker_name = if has_same_slot { own_name } else { self.marker_name };
-        Self { settings, marker_name, reads_pauses: false, shares_token: true, ..self }
+    pub(super) fn within_outer_run(self, outer: &OuterLease, own_name: LockName) -> Self {
+        let stated = outer.work.clone().and_then(|work| serde_json::from_value::<Statement>(work).ok());
+        let shared_slot = self.slot.as_ref().and_then(|slot| match (&stated, &outer.slot) {
+            (Some(stated), _) => slot.within(&stated.work),
+            (None, key) => slot.is_within_key(key.as_ref()?).then(|| slot.clone()),
+        });
+        let has_same_key = shared_slot.as_ref().is_some_and(|slot| outer.slot.as_deref() == Some(slot.key()));
+        let shared_slot = shared_slot.filter(|_| has_same_key || !fault!("nested_job_shares_markers"));
+        let once = self.settings.once.clone().filter(|_| has_same_key || outer.slot.is_none());
+        Self {
+            listed_as: self
+                .listed_as
+                .map(|job| Box::new(JobSettings { once, respects_pauses: true, ..*job })),
+            settings: JobSettings {
+                recording: Recording::Off,
+                at_least: Duration::ZERO,
+                recovery: None,
+                ..self.settings
+            },
+            marker_name: if shared_slot.is_some() { own_name.clone() } else { self.marker_name },
+            slot: shared_slot.or(self.slot),
+            reads_pauses: false,
+            nested_name: Some(own_name),
+            outer: stated.map(Box::new),
+            ..self
+        }
+    }
+
+    /// Returns the variables that tell the command of this run its period and attempt. `None` removes one.
+    pub fn variables(&self, token: Option<Token>) -> [(&'static str, Option<String>); 4] {
+        let slot = token.zip(self.slot()).map(|(token, slot)| (token, json!(slot.key())));
+        let work = token.and_then(|token| Some((token, json!(self.statement(token)?))));
+        let start = self.slot().and_then(PeriodSlot::start_micros).and_then(utc);
+        [
+            (outer::SLOTS_VARIABLE, outer::extended(outer::SLOTS_VARIABLE, slot)),
+            (outer::WORK_VARIABLE, outer::extended(outer::WORK_VARIABLE, work)),
+            // Empty rather than missing, so that a script may read it under `set -u`.
+            ("LEASE_PERIOD_START", Some(start.unwrap_or_default())),
+            ("LEASE_ATTEMPT", Some(self.number().to_string())),
+        ]
     }
 
     /// Returns the job's name, without its namespace.
@@ -240,24 +320,37 @@ impl Attempt {
 
     /// Reads the pauses and the marker, and returns why the job must not start.
     pub async fn check(&self, client: &Leasehold) -> Result<Option<Refusal>> {
-        self.check_for(client, None).await
+        Ok(self.check_for(client, None).await?.0)
     }
 
-    /// The start marker of the lease with the token `own` does not count: its request is being repeated.
-    async fn check_for(&self, client: &Leasehold, own: Option<Token>) -> Result<Option<Refusal>> {
-        let (pauses, done) = join(self.read_pauses(client), self.read_marker(client)).await;
-        let (pauses, done) = (pauses?, done?);
-        let done = done.filter(|marker| !markers::is_start_of(marker, own));
+    /// Like [`check_for`](Self::check_for), and also reads the attempts of a job that stores them.
+    async fn check_with_attempts(
+        &self,
+        client: &Leasehold,
+        own: Option<Token>,
+    ) -> Result<(Option<Refusal>, Option<Seen>)> {
+        let (checked, seen) = join(self.check_for(client, own), Box::pin(self.read_attempts(client))).await;
+        let (refusal, has_later_marker) = checked?;
+        let mut seen = seen?;
+        if let Some(seen) = &mut seen {
+            seen.has_later_marker = has_later_marker;
+        }
+        Ok((refusal, seen))
+    }
+
+    /// Also returns whether a later slot is done. `own` is the token of the run's lease, if it has one.
+    async fn check_for(&self, client: &Leasehold, own: Option<Token>) -> Result<(Option<Refusal>, bool)> {
+        let (pauses, marked) = join(self.read_pauses(client), self.read_marker(client, own)).await;
+        let pauses = pauses?;
+        let reads::Marked { done, has_later } = marked?;
         let paused = self.names().find_map(|name| Some((name, pauses::longest(&pauses, name.as_str())?)));
         if let Some((name, pause)) = paused {
-            return Ok(Some(Refusal::Paused {
-                name: name.clone(),
-                pause: pause.clone(),
-                is_done: done.is_some(),
-            }));
+            let refusal =
+                Refusal::Paused { name: name.clone(), pause: pause.clone(), is_done: done.is_some() };
+            return Ok((Some(refusal), has_later));
         }
         self.state().is_done = done.is_some();
-        Ok(done.map(Refusal::Done))
+        Ok((done.map(Refusal::Done), has_later))
     }
 
     async fn read_pauses(&self, client: &Leasehold) -> Result<Vec<Marker>> {
@@ -269,15 +362,8 @@ impl Attempt {
         }
     }
 
-    async fn read_marker(&self, client: &Leasehold) -> Result<Option<Marker>> {
-        let Some(slot) = &self.slot else { return Ok(None) };
-        let markers =
-            markers::list(client, MarkerKind::Once, &self.marker_name.within(client.namespace())?).await?;
-        Ok(slot.find(&markers, client.clock().wall_micros()).filter(|_| !fault!("once_looks_away")).cloned())
-    }
-
     /// Repeats the check under the lease, because the previous holder may just have completed the slot. Then writes the
-    /// start marker, if the job has one, and notes the start in the list of jobs.
+    /// start marker or the attempt, if the job has one, and notes the start in the list of jobs.
     ///
     /// A failed write is retried while `is_held`. If the work does not start after all, or this is cancelled, call
     /// [`withdraw_marker`](Self::withdraw_marker).
@@ -287,33 +373,78 @@ impl Attempt {
         runner: Runner<'_>,
         is_held: impl Fn() -> bool,
     ) -> Result<Option<Refusal>> {
-        let own = Some(runner.token).filter(|_| !self.shares_token);
-        let (refusal, listed) = join(self.check_for(client, own), self.read_entry(client)).await;
-        if let Some(refusal) = refusal? {
-            return Ok(Some(refusal));
-        }
-        if self.marks_after(OnceAfter::Start)
-            && let Some(Warning::RanTwice(other)) = self.write_marker(client, runner, None, is_held).await?
-            && !markers::is_start_of(&other, own)
-        {
-            return Ok(Some(Refusal::Done(*other)));
+        let own = Some(runner.token).filter(|_| self.nested_name.is_none());
+        let (checked, listed, ()) = join3(
+            self.check_with_attempts(client, own),
+            self.read_entry(client),
+            Box::pin(self.write_statement(client, runner)),
+        )
+        .await;
+        let refusal = match checked? {
+            (Some(refusal), _) => Some(refusal),
+            (None, Some(seen)) => Box::pin(self.start_counted(client, runner, seen, is_held)).await?,
+            (None, None) if self.marks_after(OnceAfter::Start) => {
+                Box::pin(self.mark_started(client, runner, own, is_held)).await?
+            }
+            (None, None) => None,
+        };
+        if refusal.is_some() {
+            self.withdraw_statement(client).await;
+            return Ok(refusal);
         }
         // The record repeats a refused registration, and reports its failure.
         if let Some((listed, settings)) = listed.zip(self.listed_as.as_deref())
             && let Ok(name) = entry::Names::new(client, &self.name)
         {
-            let (facts, by) = (listed.on_start(settings, &runner.owner.host), runner.owner.id());
+            let run = if self.nested_name.is_some() {
+                self.outer.as_deref().cloned()
+            } else {
+                self.statement(runner.token)
+            };
+            let facts = listed.on_start(settings, &runner.owner.host, run);
             let is_listed = listed.is_listed_as(settings);
-            let write = client.with_ledger(entry::Write { name, by, known: listed, facts });
+            let write =
+                client.with_ledger(entry::Write { name, by: runner.owner.id(), known: listed, facts });
             // The work does not wait for the time of its start alone, which goes on in the background.
             drop(if is_listed { write.now_or_never() } else { Some(write.await) });
         }
         Ok(None)
     }
 
+    /// Writes the marker of a job that must never start twice.
+    async fn mark_started(
+        &self,
+        client: &Leasehold,
+        runner: Runner<'_>,
+        own: Option<Token>,
+        is_held: impl Fn() -> bool,
+    ) -> Result<Option<Refusal>> {
+        if self.settings.wait.is_some() && self.state().reads.has_gap {
+            return Ok(Some(Refusal::GaveUp(GiveUp::Unverified)));
+        }
+        Ok(match self.write_marker(client, runner, None, is_held).await? {
+            Some(Warning::RanTwice(other)) if !markers::is_start_of(&other, own) => {
+                Some(Refusal::Done(*other))
+            }
+            _ => None,
+        })
+    }
+
     async fn read_entry(&self, client: &Leasehold) -> Option<Entry> {
         let name = self.name.within(client.namespace()).ok().filter(|_| self.listed_as.is_some())?;
         client.with_ledger(entry::Read(name)).await.ok()
+    }
+
+    /// Returns whether a run that gives up must warn, because nothing else reports that its work is missing. A job in the
+    /// list alerts by itself when its last attempt fails, and an operator who breaks a lease knows of it.
+    pub fn warns_of(&self, why: GiveUp) -> bool {
+        match why {
+            GiveUp::NoRetryLeft { .. } => self.settings.recording != Recording::List,
+            GiveUp::Broken => false,
+            GiveUp::NoTakeoverLeft { .. } | GiveUp::Superseded | GiveUp::OutOfTime | GiveUp::Unverified => {
+                true
+            }
+        }
     }
 
     /// Returns a warning if a skip because of this marker was probably not intended, and what prevents it.

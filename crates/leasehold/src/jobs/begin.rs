@@ -1,21 +1,28 @@
 //! Begins a run of a [`Job`]: takes its locks, or finds why it must be skipped.
 
 use std::ops::ControlFlow;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
 
-use leasehold_core::{Busy, Code, ConfigError, Error, LockMode, LockName, RecordKind, Result};
+use futures_util::FutureExt as _;
+
+use leasehold_core::{BootTime, Busy, Code, ConfigError, Error, LockMode, LockName, RecordKind, Result};
 
 use super::job::{Job, Skip};
 use super::once::Remembered;
 use super::run::{JobRun, Recorder, warn};
-use super::{Attempt, JobSettings, Recording, Refusal, Rules, Runner, digest, lock_mode, pauses};
+use super::{Attempt, GiveUp, JobSettings, Recording, Refusal, Rules, Runner, lock_mode, pauses};
 use crate::config::period::{Zone, timestamp};
 use crate::config::{LockSettings, Wait};
-use crate::history::{RecordText, SeenRun, millis};
+use crate::history::{RecordText, SeenRun, digest, millis};
 use crate::lease::Lease;
 use crate::lease::acquire::revalidate;
 use crate::lease::outer::{self, OuterLease};
 use crate::markers;
 use crate::primitives::mutex::Lock;
+
+/// How long a run waits at a time for the release of an ended run of its own client.
+const RELEASE_WAIT: Duration = Duration::from_millis(100);
 
 /// Why a run did not start.
 enum Stop {
@@ -33,7 +40,8 @@ impl Job {
         let also = file.also.iter().filter(|_| self.rules == Rules::All).flat_map(|also| &also.value);
         let mut also = also.map(|other| LockName::parse(other)).collect::<Result<Vec<_>, _>>()?;
         also.retain(|other| *other != name);
-        Ok(Attempt::new(name, also, settings, self.client.clock().wall_micros()))
+        // The caller may be a task queue's own retry.
+        Ok(Attempt::new(name, also, settings, self.client.clock().wall_micros()).always_trying())
     }
 
     /// Returns the job's zone if that is only its default, and its current period would end at another time in `zone`.
@@ -77,13 +85,43 @@ impl Job {
         if let Some(warning) = once.and_then(|once| once.spec.lookalike_warning()) {
             tracing::warn!(target: "leasehold::once", name = %lock.full_name()?, "{warning}");
         }
+        if let Some(warning) = once.and_then(|once| once.spec.template_warning()) {
+            tracing::warn!(target: "leasehold::job", name = %lock.full_name()?, "{warning}");
+        }
         let mut borrowed = None;
-        if let Some(outer) = outer::find(&client.client, lock.full_name()?).await? {
+        if let Some(outer) = self.find_outer().await? {
             (attempt, lock) = self.within(&outer, attempt)?;
             borrowed = Some(outer.borrow(client).await?);
         }
+        self.begin_attempt(attempt, &lock, borrowed).await
+    }
+
+    /// Stands by for the attempt that follows a run of this caller. Returns `None` if that run's outcome stands: no attempt
+    /// is left, or this caller has neither got one nor seen another run succeed.
+    pub(crate) async fn begin_after(&self, previous: &Attempt) -> Option<ControlFlow<Skip, JobRun>> {
+        let attempt = previous.next_attempt()?;
+        let begun =
+            async { self.begin_attempt(attempt, &self.primary_lock(previous, &self.file())?, None).await };
+        match begun.await {
+            Ok(begun @ (ControlFlow::Continue(_) | ControlFlow::Break(Skip::Done { .. }))) => Some(begun),
+            Ok(ControlFlow::Break(_)) => None,
+            Err(error) => {
+                tracing::warn!(target: "leasehold::job", name = %self.name, %error, "the job cannot be retried");
+                None
+            }
+        }
+    }
+
+    async fn begin_attempt(
+        &self,
+        attempt: Attempt,
+        lock: &Lock,
+        borrowed: Option<Lease>,
+    ) -> Result<ControlFlow<Skip, JobRun>> {
+        let client = &self.client;
         let requested = client.clock().now();
-        let begun = Box::pin(self.start(&attempt, &lock, borrowed.as_ref())).await?;
+        let begun = Box::pin(self.outlast_others(&attempt, lock, borrowed.as_ref(), requested)).await?;
+        let attempt = Arc::new(attempt);
         let waited = client.clock().now().since(requested);
         let _run = client.client.runs.clone();
         let recorder = Recorder { client: client.clone(), attempt, rules: self.rules, waited, _run };
@@ -111,7 +149,53 @@ impl Job {
                 outer.describe()
             );
         }
-        Ok((attempt.within_outer_run(outer.slot().as_deref(), name), lock))
+        let has_recovery =
+            |options: &super::JobOptions| options.standby.is_some() || options.retries.is_some();
+        if self.options.as_ref().is_ok_and(has_recovery) && !outer.stores_attempts() {
+            tracing::warn!(
+                target: "leasehold::job",
+                "{}, so the job's standby and retries have no effect; give that run --standby and --retries instead",
+                outer.describe()
+            );
+        }
+        Ok((attempt.within_outer_run(outer, name), lock))
+    }
+
+    /// Starts the run. A job with a standby tries for as long as that lasts.
+    async fn outlast_others(
+        &self,
+        attempt: &Attempt,
+        lock: &Lock,
+        borrowed: Option<&Lease>,
+        requested: BootTime,
+    ) -> Result<ControlFlow<Stop, Vec<Lease>>> {
+        let client = &self.client;
+        let ttl = lock.options(true)?.ttl;
+        // Without a wait or a slot, one check under the lock is enough.
+        let is_checked = attempt.settings().wait.is_some() || attempt.slot().is_some();
+        loop {
+            if is_checked && let Some(refusal) = attempt.stand_by(client, ttl, requested).await? {
+                return Ok(ControlFlow::Break(Stop::Refused(refusal)));
+            }
+            let stop = match self.start(attempt, lock, borrowed).await {
+                Ok(ControlFlow::Continue(leases)) => return Ok(ControlFlow::Continue(leases)),
+                Ok(ControlFlow::Break(Stop::Refused(Refusal::Postponed))) => continue,
+                Ok(ControlFlow::Break(stop)) => stop,
+                Err(error) if attempt.stays_after(client, &error) => continue,
+                Err(Error::Busy(busy)) => {
+                    let refusal = if is_checked { None } else { attempt.check(client).await.ok().flatten() };
+                    refusal.map_or(Stop::Busy(busy), Stop::Refused)
+                }
+                Err(Error::TimedOut { busy, .. }) => Stop::TimedOut(busy),
+                Err(error) => return Err(error),
+            };
+            if let Stop::Busy(busy) | Stop::TimedOut(busy) = &stop
+                && let Some(holder) = busy.holder.as_ref().filter(|it| outer::has_started_this(it, client))
+            {
+                return Err(outer::unreachable_run_error(&busy.name, holder));
+            }
+            return Ok(ControlFlow::Break(stop));
+        }
     }
 
     async fn start(
@@ -121,27 +205,13 @@ impl Job {
         borrowed: Option<&Lease>,
     ) -> Result<ControlFlow<Stop, Vec<Lease>>> {
         let (client, wait) = (&self.client, attempt.settings().wait);
-        // Without a wait or a slot, one check under the lock is enough.
-        let is_checked = wait.is_some() || attempt.slot().is_some();
-        if is_checked && let Some(refusal) = attempt.check(client).await? {
-            return Ok(ControlFlow::Break(Stop::Refused(refusal)));
-        }
         let (started, mut was_lost) = (client.clock().now(), false);
         loop {
             let left = wait.map(|wait| match wait {
                 Wait::For(wait) => Wait::For(wait.saturating_sub(client.clock().now().since(started))),
                 Wait::Forever => wait,
             });
-            let leases = match self.acquire(attempt, lock, left).await {
-                Ok(leases) => leases,
-                Err(Error::TimedOut { busy, .. }) => return Ok(ControlFlow::Break(Stop::TimedOut(busy))),
-                Err(Error::Busy(busy)) => {
-                    let refusal = if is_checked { None } else { attempt.check(client).await.ok().flatten() };
-                    return Ok(ControlFlow::Break(refusal.map_or(Stop::Busy(busy), Stop::Refused)));
-                }
-                Err(error) => return Err(error),
-            };
-            let mut unused = Unused(leases);
+            let mut unused = Unused(attempt.while_waiting(client, self.acquire(attempt, lock, left)).await?);
             let all: Vec<_> = borrowed.into_iter().chain(&unused.0).collect();
             let runner = Runner { owner: client.owner(), token: all[0].token(), retry_for: all[0].ttl() };
             let is_held = || all.iter().all(|lease| lease.check().is_ok());
@@ -156,7 +226,7 @@ impl Job {
                     let lost = all.iter().find_map(|lease| lease.check().err());
                     Some(Err(super::run::marker_error(client, attempt, error, lost)))
                 }
-                Err(error) => return Err(error),
+                Err(error) => Some(Err(error)),
             };
             warn(attempt, attempt.withdraw_marker(client, client.client.shared.timeout).await);
             if !matches!(result, Some(Err(_))) {
@@ -168,8 +238,45 @@ impl Job {
         }
     }
 
-    /// Returns the leases, with that of `lock` first.
+    /// Returns the leases, with that of `lock` first. A run of this client that has ended does not make the lock busy: its
+    /// release is awaited, and if that never arrives the job fails.
     async fn acquire(&self, attempt: &Attempt, lock: &Lock, wait: Option<Wait>) -> Result<Vec<Lease>> {
+        let clock = self.client.clock();
+        let mut result = self.acquire_within(attempt, lock, wait).await;
+        // A holder that was gone before it could be looked up may have been such a run.
+        if matches!(&result, Err(Error::Busy(busy)) if busy.holder.is_none() && busy.closed.is_none()) {
+            result = self.acquire_within(attempt, lock, wait).await;
+        }
+        let gives_up_at = clock.now().after(lock.options(true)?.ttl.saturating_mul(2));
+        while let Err(Error::Busy(busy) | Error::TimedOut { busy, .. }) = &result
+            && self.is_held_by_ended_run(busy).await?
+        {
+            if clock.now() >= gives_up_at {
+                return Err(super::run::unreleased_error(&self.client, &busy.name));
+            }
+            result = match self.acquire_within(attempt, lock, Some(Wait::For(RELEASE_WAIT))).await {
+                Err(Error::TimedOut { busy, .. }) if wait.is_none() => Err(Error::Busy(busy)),
+                result => result,
+            };
+        }
+        result
+    }
+
+    async fn is_held_by_ended_run(&self, busy: &Busy) -> Result<bool> {
+        if busy.holder.as_ref().is_none_or(|holder| holder.id != self.client.owner().id()) {
+            return Ok(false);
+        }
+        let client = &self.client.client;
+        let name = busy.name.clone();
+        let live = client.on_engine(move |engine| {
+            async move { engine.watchdog.leases(|lease| lease.name == name).await }.boxed_local()
+        });
+        let live = live.await?;
+        let ending = client.ending_runs.lock().unwrap_or_else(PoisonError::into_inner);
+        Ok(live.iter().all(|lease| ending.contains(&lease.renewal_id)))
+    }
+
+    async fn acquire_within(&self, attempt: &Attempt, lock: &Lock, wait: Option<Wait>) -> Result<Vec<Lease>> {
         macro_rules! acquire {
             ($lock:expr) => {
                 match wait {
@@ -212,6 +319,11 @@ impl Drop for Unused {
 /// Records a skip, and describes it.
 async fn skip(recorder: &Recorder, stop: Stop) -> Skip {
     let (Recorder { attempt, waited, .. }, now) = (recorder, recorder.client.clock().wall_micros());
+    if let Stop::Busy(busy) | Stop::TimedOut(busy) = &stop
+        && let Some(warning) = attempt.busy_warning(&recorder.client, busy).await
+    {
+        tracing::warn!(target: "leasehold::job", "skipped, {busy}: {warning}");
+    }
     let blocked = |busy: Box<Busy>| {
         let holder = busy.holder.as_ref().filter(|_| attempt.names().count() == 1);
         let seen = holder.map(|holder| SeenRun::of(holder, now));
@@ -225,6 +337,10 @@ async fn skip(recorder: &Recorder, stop: Stop) -> Skip {
             let (by, note) = (pauses::paused_by(&pause), pauses::note(&pause));
             ("skipped", Some("paused"), (Skip::Paused { by, note, left: pause.lasting }, None))
         }
+        Stop::Refused(Refusal::Postponed) => {
+            ("skipped", Some("gave_up"), (gave_up(attempt, GiveUp::OutOfTime), None))
+        }
+        Stop::Refused(Refusal::GaveUp(why)) => ("skipped", Some("gave_up"), (gave_up(attempt, why), None)),
         Stop::Refused(Refusal::Done(marker)) => {
             if let Some((warning, remedy)) = attempt.skip_warning(&marker, now) {
                 tracing::warn!(target: "leasehold::job", name = %attempt.name(), "{warning}; {remedy}");
@@ -244,4 +360,12 @@ async fn skip(recorder: &Recorder, stop: Stop) -> Skip {
         recorder.record(RecordKind::Skip, text).await;
     }
     skip
+}
+
+fn gave_up(attempt: &Attempt, why: GiveUp) -> Skip {
+    if attempt.warns_of(why) {
+        let slot = attempt.slot().map_or("", |slot| slot.key());
+        tracing::warn!(target: "leasehold::job", "skipped, {} is not started for {slot}: {why}", attempt.name());
+    }
+    Skip::GaveUp { why: why.to_string() }
 }

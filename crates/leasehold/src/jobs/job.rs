@@ -8,11 +8,12 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use leasehold_core::{Busy, Code, ConfigError, Result};
 
+use super::nested::Enclosing;
 use super::once::Remembered;
 use super::run::{Ending, JobRun};
-use super::{JobOptions, Rules};
+use super::{Attempt, JobOptions, Rules};
 use crate::client::Leasehold;
-use crate::config::period::KEY_FLAG_ADVICE;
+use crate::config::period::{KEY_FLAG_ADVICE, cron};
 use crate::config::{LockSettings, OnFail, OnceAfter, Wait};
 use crate::markers::OnceSpec;
 use crate::primitives::mutex::Lock;
@@ -36,6 +37,7 @@ pub struct Job {
     pub(super) lock: Lock,
     pub(super) rules: Rules,
     pub(super) options: Result<JobOptions, ConfigError>,
+    pub(super) enclosing: Option<Box<Enclosing>>,
 }
 
 /// The result of running a [`Job`].
@@ -75,6 +77,13 @@ pub enum Skip {
         age: Duration,
         /// The result that the run stored, if any.
         remembered: Option<Remembered>,
+    },
+    /// The work may not be done, but this run must not start it. That is how a [standby](Job::standby) ends if no attempt
+    /// is left, if an operator has broken the last run, or if a later period has begun to run.
+    #[non_exhaustive]
+    GaveUp {
+        /// The reason, for people.
+        why: String,
     },
 }
 
@@ -118,15 +127,22 @@ pub(crate) fn parse_period(text: &str, example: &str) -> Result<OnceSpec, Config
     if !spec.is_constant() {
         return Ok(spec);
     }
-    let help =
-        format!("write {example}, or hourly, weekly, monthly, a duration or a five-field cron expression");
+    let general = || format!("write {example}, or hourly, weekly, monthly, a duration or a cron expression");
+    let help = cron::weekday_advice(text).map_or_else(general, str::to_owned);
     Err(ConfigError::new(format!("{text:?} is not a period")).code(Code::VALUE).help(help))
 }
 
 impl Job {
     /// Creates a job that runs under `lock`, which has the name `name`.
     pub(crate) fn new(client: &Leasehold, name: &str, lock: Lock, rules: Rules) -> Self {
-        Self { client: client.clone(), name: name.into(), lock, rules, options: Ok(JobOptions::default()) }
+        Self {
+            client: client.clone(),
+            name: name.into(),
+            lock,
+            rules,
+            options: Ok(JobOptions::default()),
+            enclosing: None,
+        }
     }
 
     /// Changes the options. The first error is reported on use.
@@ -152,8 +168,8 @@ impl Job {
 
     /// Skips the job once it has succeeded in the current period, on any host.
     ///
-    /// `period` is `hourly`, `daily`, `weekly`, `monthly`, a duration such as `15m`, or a crontab schedule such as
-    /// `30 2 * * 1-5`. Like cron, each run determines the current period from this host's wall clock.
+    /// `period` is `hourly`, `daily`, `weekly`, `monthly`, a duration such as `15m`, or a cron expression such as
+    /// `30 2 * * 1-5`, or `0 30 2 * * MON-FRI` with seconds. Like cron, each run determines the current period from this host's wall clock.
     pub fn period(self, period: impl AsRef<str>) -> Self {
         self.with(|options| parse_period(period.as_ref(), "daily").map(|spec| options.once = Some(spec)))
     }
@@ -164,7 +180,7 @@ impl Job {
     }
 
     /// Sets the time zone of the period, such as `Europe/Berlin`, or `local` for the host's zone. Defaults to UTC, or to
-    /// the host's zone for a five-field cron expression.
+    /// the host's zone for a cron expression.
     pub fn tz(self, zone: impl AsRef<str>) -> Self {
         self.with(|options| zone.as_ref().parse().map(|zone| options.tz = Some(zone)))
     }
@@ -189,6 +205,26 @@ impl Job {
     /// Waits up to `wait` for a run in progress elsewhere, instead of skipping at once.
     pub fn wait(self, wait: Duration) -> Self {
         self.set(|options| options.wait = Some(Wait::For(wait)))
+    }
+
+    /// Stays for up to `time` if the job cannot start, and takes over if the run in progress is stopped, dies or fails with
+    /// a retry left. It also waits out a cooldown and a store that is down. The job needs a period or a key.
+    ///
+    /// A job that is taken over starts from the beginning. A call that finds the lock free always starts the job, whatever
+    /// attempts came before it, because it may be the retry of a task queue.
+    pub fn standby(self, time: Duration) -> Self {
+        self.set(|options| options.standby = Some(time))
+    }
+
+    /// Starts the job again after a failure, at most `count` times per period or key on all hosts together. Defaults to
+    /// zero. The job needs a period or a key. Only [`run_retrying`](Self::run_retrying) can repeat its own work.
+    pub fn retries(self, count: u32) -> Self {
+        self.set(|options| options.retries = Some(count))
+    }
+
+    /// Sets the delay before the first retry. It doubles with each further one. Defaults to one minute.
+    pub fn retry_delay(self, delay: Duration) -> Self {
+        self.set(|options| options.retry_delay = Some(delay))
     }
 
     /// Keeps other runs out until `duration` after the start, even if the job ends earlier. Defaults to zero.
@@ -246,6 +282,72 @@ impl Job {
             ControlFlow::Continue(run) => run,
             ControlFlow::Break(skip) => return Ok(JobOutcome::Skipped(skip)),
         };
+        let steps = run.steps();
+        let outcome = Self::perform(run, work).await;
+        self.warn_if_retry_is_left(&steps);
+        outcome
+    }
+
+    /// Like [`run`](Self::run), for work that can be called again. After a failure or a lost lease, the call stands by for
+    /// the next attempt, as far as [`retries`](Self::retries) and [`standby`](Self::standby) allow.
+    ///
+    /// It returns the outcome of its last attempt, or [`Skip::Done`] if another host has then succeeded.
+    ///
+    /// ```
+    /// # leasehold::doc_test(async {
+    /// use std::time::Duration;
+    /// use leasehold::{JobOutcome, JobRun};
+    ///
+    /// let client = leasehold::Leasehold::memory();
+    /// let report = client.job("report").period("daily").standby(Duration::from_secs(7200));
+    /// let report = report.retries(2).retry_delay(Duration::from_millis(10));
+    /// let build = async |run: &JobRun| if run.attempt() < 3 { Err("the database is busy") } else { Ok(17) };
+    /// assert!(matches!(report.run_retrying(build).await?, JobOutcome::Ran(Ok(17))));
+    /// # Ok(()) });
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Same as [`run`](Self::run).
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`run`](Self::run).
+    pub async fn run_retrying<T, E>(
+        &self,
+        mut work: impl AsyncFnMut(&JobRun) -> Result<T, E>,
+    ) -> Result<JobOutcome<T, E>> {
+        let mut begun = Box::pin(self.begin()).await?;
+        loop {
+            let run = match begun {
+                ControlFlow::Continue(run) => run,
+                ControlFlow::Break(skip) => return Ok(JobOutcome::Skipped(skip)),
+            };
+            let steps = run.steps();
+            let outcome = Self::perform(run, &mut work).await;
+            match Box::pin(self.begin_after(&steps)).await {
+                Some(next) => begun = next,
+                None => return outcome,
+            }
+        }
+    }
+
+    /// Warns that a caller whose work cannot be called again leaves the next attempt to others.
+    pub(crate) fn warn_if_retry_is_left(&self, steps: &Attempt) {
+        if steps.next_attempt().is_some() {
+            tracing::warn!(
+                target: "leasehold::job",
+                name = %self.name,
+                "another attempt is left, but only a standby elsewhere can make it; use run_retrying to repeat the work here"
+            );
+        }
+    }
+
+    /// Does the work of a run that has begun, and finishes it.
+    async fn perform<T, E>(
+        run: JobRun,
+        work: impl AsyncFnOnce(&JobRun) -> Result<T, E>,
+    ) -> Result<JobOutcome<T, E>> {
         let leases = run.leases();
         // A panic may end the process, so its record cannot be left to the background.
         let worked = AssertUnwindSafe(work_under(&leases, work(&run))).catch_unwind().await;
@@ -263,7 +365,8 @@ impl Job {
         }
     }
 
-    /// Deletes the marker of the current period or key, so that the job can run again. Returns whether there was one.
+    /// Deletes the marker and the attempts of the current period or key, so that the job can run again. Returns whether
+    /// there was a marker.
     ///
     /// # Errors
     ///
@@ -273,8 +376,9 @@ impl Job {
     ///
     /// If the future is dropped, the marker may have been deleted.
     pub async fn forget(&self) -> Result<bool> {
-        match self.attempt(&self.file())?.slot() {
-            Some(slot) => crate::markers::forget(&self.client, self.lock.full_name()?, slot).await,
+        let attempt = self.attempt(&self.file())?;
+        match attempt.slot() {
+            Some(slot) => Ok(super::forget(&self.client, attempt.name(), slot).await?.was_done),
             None => Ok(false),
         }
     }

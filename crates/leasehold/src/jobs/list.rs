@@ -15,10 +15,11 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all, try_join, try_join_all, try_join3};
 use leasehold_core::{
     Error, Ledger, LockName, Marker, MarkerKind, RecordId, RecordKind, Result, StoreErrorKind, StoreUrl,
+    Token,
 };
 
 use self::entry::{Dated, Definition, Entry, Fact, Names, newer};
-pub use self::status::{DAYS, Day, JobState, JobStatus};
+pub use self::status::{DAYS, Day, JobState, JobStatus, LastAttempt};
 use super::{JobOptions, JobSettings, Rules, pauses};
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
@@ -187,12 +188,14 @@ struct Found {
     markers: Vec<Marker>,
     /// Whether the run that wrote the newest of them still holds the lock.
     is_marked_by_holder: bool,
+    /// Whether the run that started last still holds the lock. It is looked up only after a failure with a retry left.
+    is_running: bool,
 }
 
 impl Found {
     /// Returns the newest marker if it is the only trace of a run, as older libraries leave it.
     fn unrecorded_marker(&self) -> Option<&Marker> {
-        let Self { entry, history, markers, is_marked_by_holder } = self;
+        let Self { entry, history, markers, is_marked_by_holder, .. } = self;
         let ends = [&history.ok, &history.failed, &entry.succeeded, &entry.failed];
         let is_recorded =
             |marker: &Marker| ends.into_iter().flatten().any(|run| run.ago <= marker.age + AGE_TOLERANCE);
@@ -216,7 +219,7 @@ impl Found {
             host: host_of(&marker.by).to_owned(),
             ..EndedRun::default()
         });
-        let Self { mut entry, mut history, markers, is_marked_by_holder: _ } = self;
+        let Self { mut entry, mut history, markers, is_marked_by_holder: _, is_running } = self;
         history.ok = newer(history.ok.take(), marked);
         entry.complete(&mut history);
         let mut facts = Vec::new();
@@ -243,10 +246,16 @@ impl Found {
         }
         facts.iter().for_each(|fact| entry.add(String::new(), fact.clone(), Duration::ZERO));
         entry.complete(&mut history);
-        Some((
-            JobStatus::new(name.short.clone(), (&entry, entry.definition.as_ref()?), &history, file, now),
-            facts,
-        ))
+        let job =
+            JobStatus::new(name.short.clone(), (&entry, entry.definition.as_ref()?), &history, file, now);
+        Some((JobStatus { is_running, ..job }, facts))
+    }
+
+    /// Returns whether its last run failed with a retry left.
+    fn may_be_retrying(&self) -> bool {
+        let Entry { succeeded, failed, .. } = &self.entry;
+        let is_newest = |failed: &EndedRun| succeeded.as_ref().is_none_or(|ok| failed.ago < ok.ago);
+        failed.as_ref().is_some_and(|failed| failed.retry_within.is_some() && is_newest(failed))
     }
 }
 
@@ -295,12 +304,15 @@ async fn read_all(client: &Leasehold, names: &[Names]) -> Result<Vec<Found>> {
         .iter()
         .map(|name| &name.short)
         .zip(&mut all)
-        .filter(|(_, found)| found.unrecorded_marker().is_some())
+        .filter(|(_, found)| found.unrecorded_marker().is_some() || found.may_be_retrying())
         .unzip();
     for (found, snapshot) in suspects.into_iter().zip(client.inspect_many(&names).await?) {
-        let token = found.markers.first().and_then(markers::token_of);
-        found.is_marked_by_holder =
-            snapshot.is_ok_and(|lock| lock.holders.iter().any(|holder| holder.token == token));
+        let holders = snapshot.map(|lock| lock.holders).unwrap_or_default();
+        let marked_by = found.markers.first().and_then(markers::token_of);
+        found.is_marked_by_holder = holders.iter().any(|holder| holder.token == marked_by);
+        let last_run = found.entry.last_run.as_ref().and_then(|run| Token::new(run.token));
+        found.is_running = last_run.is_some()
+            && holders.iter().any(|holder| holder.token == last_run && !holder.has_expired());
     }
     Ok(all)
 }
@@ -322,7 +334,13 @@ async fn find(ledger: &dyn Ledger, name: &LockName) -> Result<Found> {
     let (entry, records, mut markers) =
         try_join3(entry, records, ledger.marks(MarkerKind::Once, name)).await?;
     markers.retain(|marker| !markers::is_alias(marker));
-    Ok(Found { entry, history: History::of(&records), markers, is_marked_by_holder: false })
+    Ok(Found {
+        entry,
+        history: History::of(&records),
+        markers,
+        is_marked_by_holder: false,
+        is_running: false,
+    })
 }
 
 #[derive(Clone)]

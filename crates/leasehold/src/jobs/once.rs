@@ -155,7 +155,7 @@ impl Once {
     }
 
     /// Sets the time zone of the period, such as `Europe/Berlin`, or `local` for the host's zone. Defaults to
-    /// UTC, or to the host's zone for a five-field cron expression.
+    /// UTC, or to the host's zone for a cron expression.
     pub fn tz(self, zone: impl AsRef<str>) -> Self {
         Self(self.0.tz(zone))
     }
@@ -196,6 +196,9 @@ impl Once {
             JobOutcome::Skipped(Skip::Held(busy) | Skip::Cooldown(busy)) => OnceOutcome::InProgress(busy),
             JobOutcome::Skipped(Skip::Done { by, age, remembered }) => {
                 OnceOutcome::AlreadyDone { by, age, remembered }
+            }
+            JobOutcome::Skipped(Skip::GaveUp { .. }) => {
+                OnceOutcome::InProgress(Box::new(Busy::unknown(self.0.lock.full_name()?.clone(), None)))
             }
             JobOutcome::Skipped(Skip::Paused { by, note: _, left }) => {
                 let mut busy = Busy::unknown(self.0.lock.full_name()?.clone(), None);

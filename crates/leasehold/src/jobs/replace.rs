@@ -5,7 +5,7 @@ use leasehold_core::{Cooldown, LockName, Result};
 use crate::client::Leasehold;
 
 /// The note of the cooldown, and of the history record of each lease that is ended.
-pub const NOTE: &str = "--busy replace";
+pub const NOTE: &str = crate::lease::break_marker::REPLACE_NOTE;
 
 /// Whether a cooldown was started by `--busy replace`.
 #[must_use]

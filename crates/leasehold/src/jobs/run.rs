@@ -2,16 +2,17 @@
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures_util::future::{OptionFuture, join, join_all};
 use leasehold_core::{
-    BootTime, Code, ConfigError, Error, LockMode, Lost, LostReason, Op, RecordKind, Result, StoreError,
-    StoreErrorKind, Token,
+    BootTime, Code, ConfigError, Error, LockMode, LockName, Lost, LostReason, Op, RecordKind, Result,
+    StoreError, StoreErrorKind, Token,
 };
 use serde::Serialize;
 
-use super::{Attempt, Rules, Runner, Warning, replace};
+use super::nested::Enclosing;
+use super::{Attempt, End, Rules, Runner, Warning, replace};
 use crate::client::Leasehold;
 use crate::config::OnceAfter;
 use crate::history::{RecordText, millis, utc};
@@ -28,13 +29,15 @@ pub struct Ending {
     pub failure: Option<String>,
     /// A cooldown that replaces the job's own.
     pub cooldown: Option<Duration>,
+    /// Whether it failed because it was cancelled or told to stop. A standby then takes over, without using a retry.
+    pub is_stopped: bool,
 }
 
 impl Ending {
     /// Returns the ending of work that failed for this reason.
     #[must_use]
     pub fn failed(reason: &str) -> Self {
-        Self { failure: Some(reason.to_owned()), cooldown: None }
+        Self { failure: Some(reason.to_owned()), ..Self::default() }
     }
 
     pub(crate) fn of<T, E>(result: &Result<T, E>) -> Self {
@@ -44,10 +47,9 @@ impl Ending {
 
 /// The context that a [`Job`](crate::Job) or a [`Once`](crate::Once) passes to its work.
 pub struct JobRun {
-    /// The job's own lease comes first. One that belongs to an enclosing `leasehold run` is never released.
-    leases: Vec<Lease>,
+    attempt: Arc<Attempt>,
     notes: Mutex<Notes>,
-    running: Box<Unfinished>,
+    unfinished: Box<Unfinished>,
 }
 
 /// What the work has left for the marker and the record.
@@ -61,7 +63,7 @@ struct Notes {
 #[derive(Debug)]
 pub(super) struct Recorder {
     pub(super) client: Leasehold,
-    pub(super) attempt: Attempt,
+    pub(super) attempt: Arc<Attempt>,
     pub(super) rules: Rules,
     pub(super) waited: Duration,
     /// Keeps a client open that closes when it is idle.
@@ -115,13 +117,16 @@ impl Running {
         }
     }
 
-    fn record_in_background(self, text: RecordText) {
+    /// Keeps the leases until the ending of the attempt is stored.
+    fn record_in_background(self, text: RecordText, leases: Vec<Lease>) {
         let client = self.recorder.client.clone();
+        let leases = EndingLeases::new(&client, leases);
         let record = async move {
             let Recorder { client, attempt, .. } = &self.recorder;
             if !text.is_success() {
                 warn(attempt, attempt.mark_failed(client, client.client.shared.timeout).await);
             }
+            drop(leases);
             self.recorder.record(RecordKind::Run, text).await;
         };
         // A closed client records nothing.
@@ -129,18 +134,59 @@ impl Running {
     }
 }
 
-/// Records a run that is dropped before it is finished.
+/// The leases of a run that has ended. The next run of the same client waits for them, instead of being skipped.
+struct EndingLeases(Vec<Lease>);
+
+impl EndingLeases {
+    fn new(client: &Leasehold, leases: Vec<Lease>) -> Self {
+        let mut ending = client.client.ending_runs.lock().unwrap_or_else(PoisonError::into_inner);
+        ending.extend(leases.iter().map(|lease| lease.shared().renewal_id));
+        Self(leases)
+    }
+}
+
+impl Drop for EndingLeases {
+    fn drop(&mut self) {
+        for lease in self.0.drain(..) {
+            let client = lease.client().clone();
+            let id = lease.shared().renewal_id;
+            drop(lease);
+            client.ending_runs.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+        }
+    }
+}
+
+/// Releases and records a run that is dropped before it is finished.
 #[derive(Debug)]
-struct Unfinished(Option<Running>);
+struct Unfinished {
+    /// The job's own lease comes first. One that belongs to an enclosing `leasehold run` is never released.
+    leases: Vec<Lease>,
+    running: Option<Running>,
+}
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        if let Some(mut running) = self.0.take() {
-            let ended = running.ended.take();
-            let text =
-                ended.unwrap_or_else(|| running.text(None, Some("cancelled".to_owned()), running.took()));
-            running.record_in_background(text);
+        let Some(mut running) = self.running.take() else { return };
+        let ended = running.ended.take();
+        let text = ended.unwrap_or_else(|| running.text(None, Some("cancelled".to_owned()), running.took()));
+        let Recorder { client, attempt, .. } = &running.recorder;
+        attempt.note_end(client, End::Stopped);
+        if attempt.settings().recovery.is_none() {
+            self.leases.clear();
         }
+        running.record_in_background(text, std::mem::take(&mut self.leases));
+    }
+}
+
+/// Returns how the attempt of a run has ended.
+fn end_of(lost: Option<&Lost>, has_failed: bool, is_stopped: bool) -> End {
+    match lost.map(|lost| lost.reason) {
+        Some(LostReason::Broken) => End::Broken,
+        Some(LostReason::HeldTooLong | LostReason::Released) => End::Failed,
+        _ if has_failed && is_stopped => End::Stopped,
+        Some(_) => End::Lost,
+        None if has_failed => End::Failed,
+        None => End::Succeeded,
     }
 }
 
@@ -155,17 +201,45 @@ impl JobRun {
         let (leases, clock): (Vec<_>, _) =
             (borrowed.into_iter().chain(leases).collect(), recorder.client.clock());
         let started = (clock.now(), clock.wall_micros());
-        let running = Running { token: leases[0].token(), started, ended: None, recorder };
-        Self { leases, notes: Mutex::default(), running: Box::new(Unfinished(Some(running))) }
+        let attempt = recorder.attempt.clone();
+        let running = Some(Running { token: leases[0].token(), started, ended: None, recorder });
+        Self { attempt, notes: Mutex::default(), unfinished: Box::new(Unfinished { leases, running }) }
+    }
+
+    /// Returns the steps of this run, from which the next attempt follows once it is finished.
+    pub(crate) fn steps(&self) -> Arc<Attempt> {
+        self.attempt.clone()
+    }
+
+    /// Describes this run to a job inside it.
+    pub(super) fn enclosing(&self) -> Enclosing {
+        let token = self.token();
+        let statement = self.attempt.statement(token);
+        let slot = self.attempt.slot().map(|slot| slot.key().to_owned());
+        Enclosing { token, slot, work: statement.map(|statement| serde_json::json!(statement)) }
+    }
+
+    /// Returns the number of this run among the attempts at its period or key, on all hosts. It starts at 1, and is always
+    /// 1 for a job without a [standby](crate::Job::standby) or [retries](crate::Job::retries).
+    #[must_use]
+    pub fn attempt(&self) -> u32 {
+        self.attempt.number()
+    }
+
+    /// Returns when the run's period began, if the job has one. Use it instead of the current time to name the work, because
+    /// a takeover or a retry may start after the period has ended.
+    #[must_use]
+    pub fn period_start(&self) -> Option<SystemTime> {
+        Some(SystemTime::UNIX_EPOCH + Duration::from_micros(self.attempt.slot()?.start_micros()?))
     }
 
     /// Returns the lease that prevents concurrent runs.
     pub fn lease(&self) -> &Lease {
-        &self.leases[0]
+        &self.unfinished.leases[0]
     }
 
     pub(crate) fn leases(&self) -> Vec<&Lease> {
-        self.leases.iter().collect()
+        self.unfinished.leases.iter().collect()
     }
 
     /// Returns the fencing token. Send it with every write.
@@ -180,7 +254,7 @@ impl JobRun {
     ///
     /// Same as [`Lease::check`].
     pub fn check(&self) -> Result<Token, Lost> {
-        self.leases.iter().try_for_each(|lease| lease.check().map(drop)).map(|()| self.token())
+        self.unfinished.leases.iter().try_for_each(|lease| lease.check().map(drop)).map(|()| self.token())
     }
 
     fn notes(&self) -> MutexGuard<'_, Notes> {
@@ -228,14 +302,17 @@ impl JobRun {
 
     /// Writes or withdraws the marker, releases the leases and records the run. Fails if a lease was lost, or if a
     /// success could not be marked. `only_one` and ShedLock also fail as the release does.
-    pub(crate) async fn finish(self, Ending { failure, cooldown }: Ending) -> Result<()> {
+    pub(crate) async fn finish(self, Ending { failure, cooldown, is_stopped }: Ending) -> Result<()> {
         let (held, Notes { remembered, failure_reason }) = (self.check(), self.notes().clone());
-        let Self { leases, running: mut unfinished, notes: _ } = self;
-        let Some(running) = &mut unfinished.0 else { return Err(Lost::new(LostReason::Released).into()) };
+        let mut unfinished = self.unfinished;
+        let Unfinished { leases, running: Some(running) } = &mut *unfinished else {
+            return Err(Lost::new(LostReason::Released).into());
+        };
         let (failure, took) = (failure.map(|failure| failure_reason.unwrap_or(failure)), running.took());
         running.ended = Some(running.text(held.as_ref().err(), failure.clone(), took));
         let Recorder { client, attempt, rules, .. } = &running.recorder;
         let (succeeded, ttl, rules) = (failure.is_none() && held.is_ok(), leases[0].ttl(), *rules);
+        attempt.note_end(client, end_of(held.as_ref().err(), failure.is_some(), is_stopped));
         // After an expiry the store is probably down, and the caller must learn of the loss at once.
         let is_expired = held.as_ref().is_err_and(|lost| lost.reason == LostReason::Expired);
         let mut marked = Ok(());
@@ -253,6 +330,7 @@ impl JobRun {
             warn(attempt, attempt.mark_failed(client, ttl).await);
         }
         let is_exclusive = leases[0].shared().mode() == LockMode::EXCLUSIVE;
+        let leases = std::mem::take(leases);
         let released = if is_expired || marked.is_err() && !attempt.is_done() {
             drop(leases);
             None
@@ -269,7 +347,7 @@ impl JobRun {
             _ => None,
         };
         let text = running.text(lost.as_ref(), failure, took);
-        let Some(running) = unfinished.0.take() else { return marked };
+        let Some(running) = unfinished.running.take() else { return marked };
         let Recorder { client, attempt, .. } = &running.recorder;
         let name = attempt.name().clone();
         if matches!(released, Some(Ok(()) | Err(Error::Lost(_)))) {
@@ -285,7 +363,7 @@ impl JobRun {
                 tracing::warn!(%name, "{warning}");
             }
         } else {
-            running.record_in_background(text);
+            running.record_in_background(text, Vec::new());
         }
         held?;
         marked?;
@@ -319,6 +397,14 @@ fn ran_twice_error(client: &Leasehold, lease: &Lease, by: &str) -> Error {
         .with_message(format!("the work is done, but {by} had already marked it as done, so it ran twice"))
         .code(Code::LOST)
         .help("check for duplicate effects; a resource that checks fencing tokens would have rejected one of the runs")
+        .into()
+}
+
+/// Builds the error for a lock that an ended run of this client still holds.
+pub(super) fn unreleased_error(client: &Leasehold, name: &LockName) -> Error {
+    StoreError::new(StoreErrorKind::Unavailable, Op::Claim, client.store())
+        .about(name)
+        .with_message("an earlier run of this client has ended, but the store has not released its lease")
         .into()
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Code, ConfigError, Error, LockMode};
+use leasehold_core::{Code, ConfigError, Error, LockMode, MAX_DURATION};
 
 use crate::client::Leasehold;
 use crate::config::period::Zone;
@@ -10,6 +10,9 @@ use crate::config::{LockSettings, OnFail, OnceAfter, Origin, Setting, Wait, exac
 use crate::history::micros;
 use crate::markers::{OnceSpec, PeriodSlot};
 use crate::primitives::mutex::Lock;
+
+/// The delay before the first retry, unless the job sets one.
+pub const DEFAULT_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// The options that a caller gave. They override the configuration.
 #[derive(Debug, Clone, Default)]
@@ -27,6 +30,11 @@ pub struct JobOptions {
     pub on_fail: Option<OnFail>,
     pub respect_pauses: Option<bool>,
     pub no_history: Option<bool>,
+    pub standby: Option<Duration>,
+    pub retries: Option<u32>,
+    pub retry_delay: Option<Duration>,
+    /// An option of the front end that rules out the last three, such as `--busy replace`.
+    pub excludes_standby: Option<&'static str>,
 }
 
 /// Which keys of the configuration apply. An API keeps ignoring the keys that it ignored when it was released.
@@ -116,13 +124,69 @@ impl OnceSettings {
     }
 }
 
+/// How a job gets done after a run that did not succeed. Such a job stores its attempts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Recovery {
+    /// How long a run that cannot start stays. It is zero for a job that only has retries.
+    pub standby: Duration,
+    /// How many times the job starts again after a failure, on all hosts together.
+    pub retries: u32,
+    /// The delay before the first retry.
+    pub retry_delay: Duration,
+}
+
+impl Recovery {
+    /// Refuses explicit options that cannot work. Configured ones apply only where they can.
+    fn resolve(
+        options: &JobOptions,
+        file: Option<&LockSettings>,
+        once: Option<&OnceSettings>,
+    ) -> Result<Option<Self>, InvalidSetting> {
+        let given = [
+            ("standby", options.standby.is_some_and(|time| !time.is_zero())),
+            ("retries", options.retries.is_some_and(|count| count > 0)),
+            ("a retry delay", options.retry_delay.is_some()),
+        ];
+        let obstacle = match (once.map(|once| once.after), options.excludes_standby) {
+            (None, _) => Some((
+                "without a period or a key".to_owned(),
+                "give the job a period such as daily, so that its runs can tell whether it is done",
+            )),
+            (Some(OnceAfter::Start), _) => Some((
+                "with a job that is marked as done at its start".to_owned(),
+                "such a job never starts twice; mark it after its success, which is the default",
+            )),
+            (_, Some(option)) => Some((format!("with {option}"), "remove one of the two options")),
+            (Some(_), None) => None,
+        };
+        if let Some((obstacle, help)) = obstacle {
+            let Some((option, _)) = given.into_iter().find(|(_, is_given)| *is_given) else {
+                return Ok(None);
+            };
+            return Err(InvalidSetting::value(format!("{option} cannot be used {obstacle}"), help));
+        }
+        let standby = options.standby.or_else(|| value(&file?.standby, true)).unwrap_or_default();
+        let retries = options.retries.or_else(|| value(&file?.retries, true)).unwrap_or_default();
+        let retry_delay = options.retry_delay.or_else(|| value(&file?.retry_delay, true));
+        let recovery = Self { standby, retries, retry_delay: retry_delay.unwrap_or(DEFAULT_RETRY_DELAY) };
+        Ok((!standby.is_zero() || retries > 0).then_some(recovery))
+    }
+
+    /// Returns the delay before a retry that follows `earlier` other retries.
+    pub(super) fn delay(&self, earlier: u32) -> Duration {
+        self.retry_delay.saturating_mul(2_u32.saturating_pow(earlier)).min(MAX_DURATION)
+    }
+}
+
 /// The effective settings of a job.
 #[derive(Debug, Clone)]
 pub struct JobSettings {
     /// The period or key.
     pub once: Option<OnceSettings>,
-    /// How long to wait for the lock.
+    /// How long to wait for the lock. A job with a standby has no wait.
     pub wait: Option<Wait>,
+    /// Its standby and retries.
+    pub recovery: Option<Recovery>,
     /// For how long after its start a run keeps others out.
     pub at_least: Duration,
     /// The time limit of a run.
@@ -157,6 +221,10 @@ impl JobSettings {
             on_fail,
             respect_pauses,
             no_history,
+            // `Recovery` reads these.
+            standby: _,
+            retries: _,
+            retry_delay: _,
             // The client removes old records.
             history_keep: _,
             // These belong to the lock.
@@ -181,7 +249,7 @@ impl JobSettings {
             log: _,
         } = file;
         let (all, markers) = (rules == Rules::All, matches!(rules, Rules::All | Rules::Once));
-        let spec = match (options.once, once) {
+        let spec = match (options.once.clone(), once) {
             (None, Some(setting)) if all => {
                 let parsed = if *once_is_key { OnceSpec::key(&setting.value) } else { setting.value.parse() };
                 Some(parsed.map_err(|error| InvalidSetting::of(setting, error))?)
@@ -190,7 +258,7 @@ impl JobSettings {
         };
         let once = spec.map(|spec| {
             let default_zone = spec.period().default_zone();
-            let (zone, old_zone) = match (options.tz, tz) {
+            let (zone, old_zone) = match (options.tz.clone(), tz) {
                 (Some(zone), _) => (zone, None),
                 (None, Some(setting)) => (
                     setting.value.parse().map_err(|error| InvalidSetting::of(setting, error))?,
@@ -216,8 +284,19 @@ impl JobSettings {
         }
         let overdue = options.overdue.or(value(overdue, true)).filter(|limit| !limit.is_zero());
         let has_key = once.as_ref().map(|once| once.spec.is_constant());
+        let mut recovery = Recovery::resolve(&options, all.then_some(file), once.as_ref())?;
+        let mut wait = options.wait.or(value(wait, all));
+        if let Some(recovery) = recovery.as_mut().filter(|recovery| !recovery.standby.is_zero()) {
+            // A standby takes no place in the queue, so it covers the wait too.
+            let covered = wait.take().map_or(Duration::ZERO, |wait| match wait {
+                Wait::For(time) => time,
+                Wait::Forever => MAX_DURATION,
+            });
+            recovery.standby = recovery.standby.max(covered).min(MAX_DURATION);
+        }
         Ok(Self {
-            wait: options.wait.or(value(wait, all)),
+            wait,
+            recovery,
             at_least: options.at_least.or(value(at_least, all)).unwrap_or_default(),
             at_most: options.at_most.or(value(at_most, all)).filter(|limit| !limit.is_zero()),
             on_fail: options.on_fail.or(value(on_fail, all)).unwrap_or(OnFail::Hold),
@@ -233,6 +312,12 @@ impl JobSettings {
             once,
             overdue,
         })
+    }
+
+    /// Returns how long a run that cannot start stays, if the job has a standby.
+    #[must_use]
+    pub fn standby(&self) -> Option<Duration> {
+        Some(self.recovery?.standby).filter(|time| !time.is_zero())
     }
 
     /// Rejects settings under which a job would always run again.

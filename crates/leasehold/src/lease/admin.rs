@@ -9,6 +9,7 @@ use leasehold_core::{Error, Holder, LockName, Op, Owner, ReleaseMode, Result, St
 use crate::client::Leasehold;
 use crate::engine::ops::breaks;
 use crate::engine::options::parse_note;
+use crate::lease::break_marker::{self, REPLACE_NOTE};
 use crate::lease::ticket::LeaseTicket;
 
 /// A lease that has been broken.
@@ -40,6 +41,10 @@ pub async fn break_lease(
     let found =
         entry.and_then(|entry| LeaseTicket::of(&snapshot.name, entry).zip(Holder::of(entry, client.owner())));
     let Some((LeaseTicket { claim, .. }, holder)) = found else { return Ok(None) };
+    // The holder of an expired lease is dead, and the break only speeds up the takeover.
+    if note.text() != Some(REPLACE_NOTE) && entry.is_some_and(|entry| !entry.has_expired()) {
+        break_marker::store(client, &LockName::parse(name)?, token, by).await?;
+    }
     match client.client.release_by_id(claim.name, claim.id, claim.ttl, mode).await {
         Err(Error::Lost(_)) => return Ok(None),
         released => released?,
@@ -70,7 +75,8 @@ impl Leasehold {
     ///
     /// The holder finds out at its next renewal. Until then it may run concurrently with the next holder, and
     /// only their fencing tokens distinguish them. The break is written to the lock's history, if the store allows that,
-    /// and the holder then gets [`LostReason::Broken`](crate::LostReason::Broken).
+    /// and the holder then gets [`LostReason::Broken`](crate::LostReason::Broken). The
+    /// [standbys](crate::Job::standby) of a job do not take over a run that was broken.
     ///
     /// # Errors
     ///

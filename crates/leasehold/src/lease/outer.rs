@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use futures_util::FutureExt as _;
-use leasehold_core::{Code, ConfigError, Entry, Error, LockMode, LockName, Op, Result, Store, Token};
+use leasehold_core::{Code, ConfigError, Entry, Error, Holder, LockMode, LockName, Op, Result, Store, Token};
+use serde_json::Value;
 
 use crate::client::{Client, Leasehold};
+use crate::history::host_of;
 use crate::lease::Lease;
 use crate::lease::ticket::LeaseTicket;
 use crate::sys;
@@ -15,8 +17,12 @@ use crate::sys;
 /// The variable that lists the enclosing runs, as `v1;TOKEN@SOCKET;..`.
 pub const CHAIN_VARIABLE: &str = "LEASE_CHAIN";
 /// The variable that has the slot of each enclosing run that has one, as a JSON object by token.
-pub const SLOTS_VARIABLE: &str = "LEASE_SLOTS";
+pub(crate) const SLOTS_VARIABLE: &str = "LEASE_SLOTS";
+/// The variable that describes the period and the attempt of each of those runs, in the same way.
+pub(crate) const WORK_VARIABLE: &str = "LEASE_WORK";
 const COMMAND: &str = "leasehold";
+const HOLDER_VARIABLE: &str = "LEASE_HOLDER";
+const TOKEN_VARIABLE: &str = "LEASE_TOKEN";
 const MAX_GENERATIONS: usize = 256;
 
 /// Whether this process may descend from a run. `sudo` and `env -i` remove the variables.
@@ -36,6 +42,10 @@ pub(crate) struct OuterLease {
     name: LockName,
     entry: Entry,
     pub(crate) token: Token,
+    /// The key of the slot whose marker the run writes, if it has one.
+    pub(crate) slot: Option<String>,
+    /// Its entry in [`WORK_VARIABLE`]. Older versions set none.
+    pub(crate) work: Option<Value>,
     /// Whether this process has inherited its token. A pid alone may be that of another container.
     is_verified: bool,
 }
@@ -46,22 +56,23 @@ fn ancestors() -> impl Iterator<Item = (u32, String)> {
     all.skip(1).take(MAX_GENERATIONS).map(|process| (process.pid, process.name))
 }
 
-fn slots() -> BTreeMap<u64, String> {
-    std::env::var(SLOTS_VARIABLE).ok().and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()
+fn by_token(variable: &str) -> BTreeMap<u64, Value> {
+    std::env::var(variable).ok().and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()
 }
 
-/// Returns the value of [`SLOTS_VARIABLE`] for the command of a run that has this token and slot.
-#[must_use]
-pub fn slots_for_command(own: Option<(Token, &str)>) -> Option<String> {
-    let mut slots = slots();
-    slots.extend(own.map(|(token, slot)| (token.get(), slot.to_owned())));
-    serde_json::to_string(&slots).ok().filter(|_| !slots.is_empty())
+/// Returns the value of [`SLOTS_VARIABLE`] or [`WORK_VARIABLE`] for the command of a run, with that run's own entry.
+pub(crate) fn extended(variable: &str, own: Option<(Token, Value)>) -> Option<String> {
+    let mut entries = by_token(variable);
+    entries.extend(own.map(|(token, value)| (token.get(), value)));
+    serde_json::to_string(&entries).ok().filter(|_| !entries.is_empty())
+}
+
+fn is_in_chain(token: Token) -> bool {
+    std::env::var(CHAIN_VARIABLE).is_ok_and(|chain| chain.contains(&format!(";{token}@")))
 }
 
 fn is_inherited(entry: &Entry, token: Token) -> bool {
-    let link = format!(";{token}@");
-    std::env::var(CHAIN_VARIABLE).is_ok_and(|chain| chain.contains(&link))
-        || std::env::var("LEASE_HOLDER").is_ok_and(|holder| holder == entry.owner.id())
+    is_in_chain(token) || std::env::var(HOLDER_VARIABLE).is_ok_and(|holder| holder == entry.owner.id())
 }
 
 /// Returns the lease that an enclosing run has on the lock with this full name. Outside a run, it makes no request.
@@ -83,9 +94,43 @@ pub(crate) async fn find(client: &Client, name: &LockName) -> Result<Option<Oute
             name: name.clone(),
             entry,
             token,
+            slot: by_token(SLOTS_VARIABLE).get(&token.get()).and_then(Value::as_str).map(str::to_owned),
+            work: by_token(WORK_VARIABLE).remove(&token.get()),
             is_verified,
         })
     }))
+}
+
+/// Returns whether a holder is a run that started this program. Unlike [`find`], it also knows a run that is not visible
+/// as an ancestor, as from a container, by the variables that were passed on.
+#[must_use]
+pub fn has_started_this(holder: &Holder, client: &Leasehold) -> bool {
+    if !*MAY_BE_NESTED && std::env::var_os(HOLDER_VARIABLE).is_none() {
+        return false;
+    }
+    let innermost = std::env::var(HOLDER_VARIABLE).unwrap_or_default();
+    let has_token = std::env::var(TOKEN_VARIABLE).is_ok_and(|token| token == holder.token.to_string());
+    let is_ancestor = |(pid, program): (u32, String)| pid == holder.pid && program == COMMAND;
+    (innermost == holder.id && has_token)
+        || (host_of(&innermost) == holder.host && is_in_chain(holder.token))
+        || (holder.host == client.owner().host && ancestors().any(is_ancestor))
+}
+
+/// Builds the error for a job whose lock is held by a run that [started this program](has_started_this).
+#[must_use]
+pub fn unreachable_run_error(name: &LockName, holder: &Holder) -> Error {
+    let message = format!(
+        "{name} is held by the leasehold run that started this program ({}, token {}), and its lease cannot be \
+         reused from here",
+        holder.id, holder.token
+    );
+    let help = "use a different name for the inner job, or start the program without leasehold run";
+    ConfigError::new(message).code(Code::NESTED).help(help).into()
+}
+
+/// Returns the slot of an enclosing run, if one has a period or key.
+pub(crate) fn enclosing_slot() -> Option<String> {
+    by_token(SLOTS_VARIABLE).into_values().find_map(|slot| slot.as_str().map(str::to_owned))
 }
 
 /// Returns whether the innermost run has a lock of this name, in some store and namespace.
@@ -112,9 +157,17 @@ impl OuterLease {
         format!("{name} is held by the leasehold run that started this program ({holder}, token {token})")
     }
 
-    /// Returns the key of the slot whose marker the run writes, if it has one.
-    pub(crate) fn slot(&self) -> Option<String> {
-        slots().remove(&self.token.get())
+    /// Returns whether the run has a standby or retries.
+    pub(crate) fn stores_attempts(&self) -> bool {
+        self.work.as_ref().is_some_and(|work| work.get("count").is_some())
+    }
+
+    /// Returns the lease with `token` as that of an enclosing run, if it is held.
+    pub(crate) async fn with_token(client: &Leasehold, name: &str, token: Token) -> Result<Option<Self>> {
+        let snapshot = client.inspect(name).await?;
+        let entry = snapshot.holders.into_iter().find(|entry| entry.token == Some(token));
+        let name = snapshot.name;
+        Ok(entry.map(|entry| Self { name, entry, token, slot: None, work: None, is_verified: true }))
     }
 
     /// Builds the error for a lease that cannot be reused.

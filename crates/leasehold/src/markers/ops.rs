@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 use leasehold_core::{Error, ErrorDetail, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Result};
 
 use super::persist::persist;
-use super::slot::{PeriodSlot, SlotMarker, is_alias, is_old, is_start_of, token_of};
+use super::slot::{PeriodSlot, SlotMarker, beside_key, is_alias, is_old, is_start_of, token_of};
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 
@@ -33,16 +33,42 @@ pub(crate) async fn write(
     slot_marker: &SlotMarker,
     mut retry: impl FnMut(&Error) -> bool,
 ) -> Result<Written> {
-    let is_irrelevant = |marker: &Marker| !slot_marker.slot.is_done_by(marker, client.clock().wall_micros());
-    if let Some(existing) = put(client, &slot_marker.marker, is_irrelevant, &mut retry).await? {
-        return Ok(Written::Already(existing));
+    let SlotMarker { marker, alias, slot } = slot_marker;
+    let now = client.clock().wall_micros();
+    let is_irrelevant = |other: &Marker| !slot.is_done_by(other, now) && slot.rival(other, now).is_none();
+    if let Some(existing) = put(client, marker, is_irrelevant, &mut retry).await? {
+        let Some(rival) = slot.rival(&existing, now) else { return Ok(Written::Already(existing)) };
+        if let Some(existing) = put(client, &beside(marker), |_| false, &mut retry).await? {
+            return Ok(Written::Already(existing));
+        }
+        if slot.keep() > rival.keep()
+            && let Err(error) = displace(client, marker, &existing, &mut retry).await
+        {
+            return Ok(Written::WithoutAlias(error));
+        }
     }
-    let Some(alias) = &slot_marker.alias else { return Ok(Written::Made) };
+    let Some(alias) = alias else { return Ok(Written::Made) };
     // A current marker under the alias's key is left alone, since it also makes older versions skip the job.
     Ok(match put(client, alias, |marker| is_alias(marker) || is_old(marker), &mut retry).await {
         Ok(_) => Written::Made,
         Err(error) => Written::WithoutAlias(error),
     })
+}
+
+fn beside(marker: &Marker) -> Marker {
+    Marker { key: beside_key(marker), ..marker.clone() }
+}
+
+/// Gives a slot's key to the marker of the longer period, because older versions look only there. The key is empty for a
+/// moment, so both markers are first stored beside it.
+async fn displace(
+    client: &Leasehold,
+    longer: &Marker,
+    shorter: &Marker,
+    retry: &mut impl FnMut(&Error) -> bool,
+) -> Result<()> {
+    put(client, &beside(shorter), |_| false, retry).await?;
+    put(client, longer, |existing| existing.text == shorter.text, retry).await.map(drop)
 }
 
 /// Stores a marker, replacing an existing one if it is `replaceable`. Otherwise returns the existing marker.
@@ -83,8 +109,10 @@ pub(crate) async fn withdraw(
     slot_marker: &SlotMarker,
     mut retry: impl FnMut(&Error) -> bool,
 ) -> Result<bool> {
+    let SlotMarker { marker, alias, slot } = slot_marker;
+    let beside = slot.may_share_key().then(|| beside(marker));
     let mut found = false;
-    for marker in std::iter::once(&slot_marker.marker).chain(&slot_marker.alias) {
+    for marker in std::iter::once(marker).chain(&beside).chain(alias) {
         found |= persist(client, RemoveOwn(marker.clone()), &mut retry).await?;
     }
     Ok(found)
@@ -100,7 +128,12 @@ pub(crate) async fn withdraw(
 ///
 /// Some of the markers may have been removed.
 pub async fn forget(client: &Leasehold, name: &LockName, slot: &PeriodSlot) -> Result<bool> {
-    let markers = list(client, MarkerKind::Once, name).await?;
+    // A key that spells out a slot, such as `2025-06-03`, also removes the aliases of that slot.
+    let markers = if crate::history::is_dated(slot.key()) {
+        list(client, MarkerKind::Once, name).await?
+    } else {
+        list_for(client, name, slot).await?
+    };
     let now = client.clock().wall_micros();
     let (mut was_done, mut changed) = (false, false);
     for marker in &markers {
@@ -127,6 +160,14 @@ pub(crate) async fn list(client: &Leasehold, kind: MarkerKind, name: &LockName) 
     client.read_ledger(List(kind, name.clone())).await
 }
 
+/// Reads the markers that may say that a slot is done. For a constant key that is one, among any number.
+pub(crate) async fn list_for(client: &Leasehold, name: &LockName, slot: &PeriodSlot) -> Result<Vec<Marker>> {
+    match slot.constant_key() {
+        Some(key) => client.read_ledger(ListKey(name.clone(), key.to_owned())).await,
+        None => list(client, MarkerKind::Once, name).await,
+    }
+}
+
 /// Returns a warning if the server may evict `what` before it expires.
 ///
 /// # Cancel safety
@@ -150,7 +191,16 @@ impl AsyncLedger<Vec<Marker>> for List {
 }
 
 #[derive(Clone)]
-struct Put(Marker);
+struct ListKey(LockName, String);
+
+impl AsyncLedger<Vec<Marker>> for ListKey {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Vec<Marker>>> {
+        Box::pin(async move { ledger.marks_with_key(MarkerKind::Once, &self.0, &self.1).await })
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Put(pub(crate) Marker);
 
 impl AsyncLedger<MarkerOutcome> for Put {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<MarkerOutcome>> {
@@ -159,7 +209,7 @@ impl AsyncLedger<MarkerOutcome> for Put {
 }
 
 #[derive(Clone)]
-struct Remove(LockName, String);
+pub(crate) struct Remove(pub(crate) LockName, pub(crate) String);
 
 impl AsyncLedger<bool> for Remove {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<bool>> {
@@ -190,10 +240,10 @@ impl AsyncLedger<bool> for RemoveOwn {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<bool>> {
         Box::pin(async move {
             let Marker { kind, name, key, text, .. } = &self.0;
-            let markers = ledger.marks(*kind, name).await?;
+            let markers = ledger.marks_with_key(*kind, name, key).await?;
             // A repeated request has the start marker of its first attempt, which names another time.
             let is_own = |marker: &Marker| marker.text == *text || is_start_of(marker, token_of(&self.0));
-            let is_found = markers.iter().any(|marker| marker.key == *key && is_own(marker));
+            let is_found = markers.iter().any(is_own);
             Ok(is_found && ledger.unmark(*kind, name, key).await?)
         })
     }

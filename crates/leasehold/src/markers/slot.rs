@@ -4,19 +4,28 @@
 //! repeated jobs during a rolling upgrade, their markers count for the slot in which they were written, and
 //! each run also writes an alias under the old key. The `kind` field in a marker's text distinguishes current
 //! markers, old markers and aliases.
+//!
+//! Durations and cron expressions name a slot by its start, so two periods under one name can have the same key. The
+//! period in a marker's text tells them apart, and the second marker goes [beside](beside_key) the first.
+
+mod work;
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use leasehold_core::{LockName, Marker, MarkerKind, Token};
+use leasehold_core::{LockName, Marker, MarkerKind, Token, fault};
 use serde_json::{Value, json};
 
+pub(crate) use self::work::{Relation, Work};
 use super::OnceSpec;
 use crate::config::period::cron::Schedule;
 use crate::config::period::{Period, Zone, format_in, hour_key, timestamp};
+use crate::history::digest;
 
 const ALIAS: &str = "alias";
+/// Separates a slot's key from the digest of its period.
+const BESIDE: char = '~';
 /// The maximum by which a store overstates a marker's age. etcd reports whole seconds.
 const AGE_TOLERANCE: Duration = Duration::from_secs(2);
 /// How early a scheduler may seem to fire. It is under a minute, so that a job that retries each minute is not suspect.
@@ -58,7 +67,22 @@ pub(crate) struct SlotMarker {
 /// Whether the marker only exists for older versions.
 #[must_use]
 pub fn is_alias(marker: &Marker) -> bool {
-    fields(marker)["kind"] == ALIAS
+    let fields = fields(marker);
+    fields["kind"] == ALIAS || fields["slot"].is_string()
+}
+
+/// Returns the key that a marker gets if a marker of another period has the key of its slot.
+pub(super) fn beside_key(marker: &Marker) -> String {
+    let fields = fields(marker);
+    format!("{}{BESIDE}{}", marker.key, digest(&format!("{} {}", fields["period"], fields["tz"])))
+}
+
+/// Returns the key of the slot that a marker is for.
+fn slot_key(marker: &Marker) -> &str {
+    let split = marker.key.split_once(BESIDE);
+    let is_beside =
+        |(key, _): &(&str, &str)| key.parse::<Timestamp>().is_ok() && fields(marker)["kind"] == "slot";
+    split.filter(is_beside).map_or(&marker.key, |(key, _)| key)
 }
 
 /// Whether an older version wrote the marker.
@@ -165,10 +189,70 @@ impl PeriodSlot {
             return !is_alias(marker)
                 && self.period().slot_at(started(marker, now_micros), &self.zone) == self.key;
         }
-        if marker.key == self.key {
-            return !is_alias(marker);
+        let theirs = || Self::of_marker(marker, now_micros);
+        if slot_key(marker) == self.key {
+            let is_same = |theirs: Self| self.is_same_as(&theirs) || fault!("periods_share_markers");
+            return !is_alias(marker) && theirs().is_none_or(is_same);
         }
-        is_old(marker) && self.contains_old(marker, shifted(timestamp(now_micros), -millis(marker.age)))
+        if self.spec.is_constant() {
+            return false;
+        }
+        let fields = fields(marker);
+        if fields["kind"].is_null() {
+            return self.contains_old(marker, shifted(timestamp(now_micros), -millis(marker.age)));
+        }
+        if fields["kind"] != "slot" || is_alias(marker) {
+            return false;
+        }
+        // Version 0.1.2 took six cron fields for a constant key.
+        if self.spec.old_key.as_ref() == Some(&marker.key) {
+            return self.period().slot_at(started(marker, now_micros), &self.zone) == self.key;
+        }
+        // Another spelling may have other keys, as `hourly` and `0 * * * *` do.
+        fields["period"] != self.period().to_string()
+            && theirs().is_some_and(|theirs| self.is_same_as(&theirs))
+    }
+
+    /// Returns the slot that a marker is for, if its period is known.
+    fn of_marker(marker: &Marker, now_micros: u64) -> Option<Self> {
+        let key = slot_key(marker);
+        let at = key.parse().unwrap_or_else(|_| started(marker, now_micros));
+        Some(Self { at, key: key.to_owned(), ..Self::like(marker, now_micros)? })
+    }
+
+    /// Returns the slot of a marker that has this slot's key, but belongs to another period.
+    pub(super) fn rival(&self, marker: &Marker, now_micros: u64) -> Option<Self> {
+        let is_rival =
+            !is_alias(marker) && !self.is_from_old_zone(marker) && !self.is_done_by(marker, now_micros);
+        Self::of_marker(marker, now_micros).filter(|_| is_rival)
+    }
+
+    /// Returns whether another period may have a slot with this key.
+    pub(super) fn may_share_key(&self) -> bool {
+        matches!(self.period(), Period::Every(_) | Period::Cron(_))
+    }
+
+    /// Returns whether one of the markers is for a later slot of this period.
+    pub(crate) fn has_later_marker(&self, markers: &[Marker], now_micros: u64) -> bool {
+        let is_current = |marker: &&Marker| fields(marker)["kind"] == "slot" && !is_alias(marker);
+        let slots =
+            markers.iter().filter(is_current).filter_map(|marker| Self::of_marker(marker, now_micros));
+        slots.into_iter().any(|theirs| self.is_followed_by(&theirs))
+    }
+
+    /// Returns the key of its only possible marker, if it is a constant key.
+    pub(crate) fn constant_key(&self) -> Option<&str> {
+        self.spec.is_constant().then_some(&self.key)
+    }
+
+    /// Returns when it began, in wall-clock microseconds. A constant key has no start.
+    #[must_use]
+    pub fn start_micros(&self) -> Option<u64> {
+        u64::try_from(self.start()?.as_microsecond()).ok()
+    }
+
+    fn start(&self) -> Option<Timestamp> {
+        self.period().start(self.at, &self.zone)
     }
 
     fn is_from_old_zone(&self, marker: &Marker) -> bool {
@@ -236,7 +320,10 @@ impl PeriodSlot {
         let (kind, key, age) = (MarkerKind::Once, self.key.clone(), Duration::ZERO);
         let marker = Marker { kind, name, key, by, text: text.to_string(), lasting: duration, age };
         let alias = self.old_key().map(|key| {
-            text["kind"] = ALIAS.into();
+            // Version 0.1.2 ignores an alias, but needs this marker if it takes the period for a key.
+            if key.split_whitespace().count() != 6 {
+                text["kind"] = ALIAS.into();
+            }
             text["slot"] = self.key.as_str().into();
             Marker { key, text: text.to_string(), ..marker.clone() }
         });

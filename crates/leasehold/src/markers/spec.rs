@@ -5,7 +5,7 @@ use std::str::FromStr;
 use leasehold_core::ConfigError;
 
 use super::PeriodSlot;
-use crate::config::period::{Period, Zone, lookalike};
+use crate::config::period::{Period, Zone, cron, lookalike};
 
 /// The value of `--once` or `--once-key`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,11 +70,26 @@ impl OnceSpec {
     #[must_use]
     pub fn lookalike_warning(&self) -> Option<String> {
         let Period::Text(key) = &self.period else { return None };
-        (!self.literal && lookalike::looks_like_schedule(key)).then(|| {
+        if self.literal || !lookalike::looks_like_schedule(key) {
+            return None;
+        }
+        let advice = cron::weekday_advice(key).unwrap_or(
+            "write hourly, daily, weekly, monthly, a duration such as 24h, or a cron expression of five or six fields",
+        );
+        Some(format!(
+            "{key:?} is a constant key, not a schedule: the job runs once and is then skipped until its marker \
+             expires. For a schedule, {advice}"
+        ))
+    }
+
+    /// Returns a warning if this is a constant key that was probably meant as a template.
+    #[must_use]
+    pub fn template_warning(&self) -> Option<String> {
+        let Period::Text(key) = &self.period else { return None };
+        lookalike::looks_like_template(key).then(|| {
             format!(
-                "{key:?} is a constant key, not a schedule: the job runs once and is then skipped until its marker \
-                 expires. For a schedule, write hourly, daily, weekly, monthly, a duration such as 24h, or a \
-                 five-field cron expression"
+                "the key {key:?} is not a template: every call has this same key, so only the first one runs. \
+                 Compute the job's name and key for each call"
             )
         })
     }

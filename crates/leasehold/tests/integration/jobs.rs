@@ -1,8 +1,10 @@
 //! Jobs and the list of jobs, on a clock that the tests advance. It starts on Thursday, 2026-01-01, at midnight UTC.
 
 mod list;
+mod periods;
 mod retention;
 mod runs;
+mod standby;
 mod zones;
 
 use std::collections::BTreeSet;
@@ -114,6 +116,7 @@ fn label<T, E>(outcome: &JobOutcome<T, E>) -> &'static str {
         JobOutcome::Skipped(Skip::Cooldown(_)) => "cooldown",
         JobOutcome::Skipped(Skip::Paused { .. }) => "paused",
         JobOutcome::Skipped(Skip::Done { .. }) => "done",
+        JobOutcome::Skipped(Skip::GaveUp { .. }) => "gave up",
         _ => unreachable!(),
     }
 }

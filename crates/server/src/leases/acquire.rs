@@ -5,6 +5,7 @@ use std::time::Duration;
 use leasehold::bindings::detached::{self, Detached, SharedId, Validity};
 use leasehold::config::exact;
 use leasehold::jobs::{Attempt, Refusal as JobRefusal, Runner};
+use leasehold::markers::PeriodSlot;
 use leasehold::{Busy, Error, Unsupported};
 use leasehold_query::pauses;
 
@@ -21,6 +22,10 @@ pub(crate) struct Acquired {
     pub(crate) validity: Validity,
     /// The slot of a once lease.
     pub(crate) slot: Option<String>,
+    /// When its period began, in wall-clock microseconds.
+    pub(crate) period_start: Option<u64>,
+    /// Its number among the attempts at that slot.
+    pub(crate) attempt: Option<u32>,
 }
 
 impl Leases {
@@ -50,37 +55,54 @@ impl Leases {
             Some(id) => Some(Box::pin(SharedId::find(&self.client, &request.name, id)).await?),
             None => None,
         };
+        let may_outlast = || !request.stands_by() && clock.now() < deadline;
         loop {
             match self.attempt(request, id, busy).await {
-                Err(problem) if problem.0.reason == Some(Refusal::Paused) && clock.now() < deadline => {
+                Err(problem) if problem.0.reason == Some(Refusal::Paused) && may_outlast() => {
                     clock.sleep_until(clock.now().after(pauses::POLL_INTERVAL).min(deadline)).await;
                 }
-                result => return result,
+                Ok(None) => {}
+                Ok(Some(acquired)) => return Ok(acquired),
+                Err(problem) => return Err(problem),
             }
         }
     }
 
+    /// Returns `None` if the request goes on standing by.
     async fn attempt(
         &self,
         request: &Request,
         id: Option<SharedId>,
         busy: &mut Option<Box<Busy>>,
-    ) -> Result<Acquired> {
+    ) -> Result<Option<Acquired>> {
         // A retry must get its lease even if the lock is paused.
         if id.is_none_or(|id| id.held_for.is_none()) {
-            Box::pin(self.check_pause(request)).await?;
-            Box::pin(self.check_not_done(request)).await?;
+            if !request.stands_by() {
+                Box::pin(self.check_pause(request)).await?;
+            }
+            Box::pin(self.check_job(request)).await?;
         }
-        let Request { name, lock, owner, .. } = request;
-        let wait = request.received.after(request.wait).since(self.client.clock().now());
-        match detached::acquire(&self.client, detached::Request { name, lock, owner, wait, id }).await {
+        let Request { name, lock, owner, job, .. } = request;
+        let left = request.received.after(request.wait).since(self.client.clock().now());
+        let wait = if request.stands_by() { Duration::ZERO } else { left };
+        let acquire = detached::acquire(&self.client, detached::Request { name, lock, owner, wait, id });
+        let acquired = match job {
+            Some(job) => Box::pin(job.while_waiting(&self.client, acquire)).await,
+            None => acquire.await,
+        };
+        match acquired {
             Ok(lease) => Box::pin(self.finish(request, lease)).await,
-            Err(Error::Busy(found)) => Err(Problem::busy(busy.insert(found), !request.wait.is_zero())),
+            Err(error) if self.stays_after(request, &error) => Ok(None),
+            Err(Error::Busy(found)) => Err(Box::pin(self.busy_problem(request, busy.insert(found))).await),
             Err(error) => Err(error.into()),
         }
     }
 
-    async fn finish(&self, request: &Request, mut lease: Detached) -> Result<Acquired> {
+    fn stays_after(&self, request: &Request, error: &Error) -> bool {
+        request.stands_by() && request.job.as_ref().is_some_and(|job| job.stays_after(&self.client, error))
+    }
+
+    async fn finish(&self, request: &Request, mut lease: Detached) -> Result<Option<Acquired>> {
         if !request.wait.is_zero() && lease.held_for.is_none() {
             self.check_pause(request).await?;
         }
@@ -88,10 +110,12 @@ impl Leases {
         let earlier = request.job.as_ref().zip(lease.held_for).and_then(|(job, age)| job.backdated(age));
         let job = earlier.as_ref().or(request.job.as_deref());
         let handed_out = async {
-            if let Some(job) = job {
-                self.start_job(request, job, &lease).await?;
+            if let Some(job) = job
+                && !self.start_job(request, job, &lease).await?
+            {
+                return Ok(None);
             }
-            lease.hand_out().await.map_err(|error| match request.id {
+            lease.hand_out().await.map(Some).map_err(|error| match request.id {
                 Some(_) => error.into(),
                 None => {
                     Problem::unavailable("the store is too slow: the lease ended before it could be returned")
@@ -100,13 +124,21 @@ impl Leases {
         };
         let validity = handed_out.await;
         // A repeat of a request with a key would get the same lease.
-        if let Some(job) = job.filter(|_| validity.is_err() && request.id.is_none()) {
+        if let Some(job) = job.filter(|_| !matches!(validity, Ok(Some(_))) && request.id.is_none()) {
             self.warn(&request.name, job.withdraw_marker(&self.client, Duration::ZERO).await);
         }
-        let slot = job.and_then(Attempt::slot).map(|slot| slot.key().to_owned());
+        let Some(validity) = validity? else { return Ok(None) };
+        let slot = job.and_then(Attempt::slot);
         let handle =
             Handle { id: lease.id(), token: lease.token(), job: job.map(|job| Box::new(job.save())) };
-        Ok(Acquired { handle, lease, validity: validity?, slot })
+        Ok(Some(Acquired {
+            handle,
+            lease,
+            validity,
+            slot: slot.map(|slot| slot.key().to_owned()),
+            period_start: slot.and_then(PeriodSlot::start_micros),
+            attempt: slot.and(job).map(Attempt::number),
+        }))
     }
 
     /// Refuses a TTL that is longer than the store's longest session.
@@ -140,19 +172,32 @@ impl Leases {
         self.refuse(request, pause.map(refusal))
     }
 
-    async fn check_not_done(&self, request: &Request) -> Result<()> {
+    /// Checks that the job is not done. A standby waits here.
+    async fn check_job(&self, request: &Request) -> Result<()> {
         let Some(job) = &request.job else { return Ok(()) };
-        self.refuse(request, job.check(&self.client).await?)
+        let refusal = if request.stands_by() {
+            job.stand_by(&self.client, request.ttl, request.received).await?
+        } else {
+            job.check(&self.client).await?
+        };
+        self.refuse(request, refusal)
     }
 
-    /// Checks the marker again, because the previous holder may have finished the job, and notes the start.
-    async fn start_job(&self, request: &Request, job: &Attempt, lease: &Detached) -> Result<()> {
+    /// Checks the marker again, because the previous holder may have finished the job, and notes the start. Returns
+    /// `false` if the request goes on standing by.
+    async fn start_job(&self, request: &Request, job: &Attempt, lease: &Detached) -> Result<bool> {
         let runner = Runner { owner: &request.owner, token: lease.token(), retry_for: Duration::ZERO };
-        let refusal = job.start(&self.client, runner, || false).await?;
-        // No server gives out a lease once the job is done, so releasing is safe.
+        // The id of a request with an idempotency key is granted only once.
+        let may_stay = request.stands_by() && request.id.is_none();
+        let refusal = match job.start(&self.client, runner, || false).await {
+            Ok(Some(JobRefusal::Postponed)) if may_stay => return Ok(false),
+            Err(error) if may_stay && self.stays_after(request, &error) => return Ok(false),
+            started => started?,
+        };
+        // No server gives out a lease once the job is refused, so releasing is safe.
         if refusal.is_some() && request.id.is_some() {
             drop(detached::release(&self.client, &request.name, lease.id()));
         }
-        self.refuse(request, refusal)
+        self.refuse(request, refusal).map(|()| true)
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::bindings::detached;
 use leasehold::history::{RecordText, SeenRun};
-use leasehold::jobs::{Attempt, Recording, Refusal as JobRefusal, Runner, SavedAttempt, Warning};
+use leasehold::jobs::{Attempt, End, Recording, Refusal as JobRefusal, Runner, SavedAttempt, Warning};
 use leasehold::{Busy, Entry, Error, LockName, LostReason, Owner, RecordKind};
 use leasehold_query::format::{host_of, humanize, micros, millis, utc};
 use leasehold_query::pauses;
@@ -23,6 +23,19 @@ impl Leases {
                 let detail = format!("{name} is {}", pauses::describe(&pause, self.client.clock()));
                 Err(Problem::refused(Refusal::Paused, !request.wait.is_zero(), detail))
             }
+            Some(JobRefusal::Postponed) => {
+                let detail = format!("the next attempt of {} is not due yet", request.name);
+                Err(Problem::refused(Refusal::Cooldown, false, detail))
+            }
+            Some(JobRefusal::GaveUp(why)) => {
+                let job = request.job.as_deref();
+                let slot = job.and_then(Attempt::slot).map_or("", |slot| slot.key());
+                let detail = format!("{} is not started for {slot}: {why}", request.name);
+                if job.is_some_and(|job| job.warns_of(why)) {
+                    self.log.warn(&detail);
+                }
+                Err(Problem::refused(Refusal::GaveUp, false, detail))
+            }
             Some(JobRefusal::Done(marker)) => {
                 let (name, job) = (&request.name, request.job.as_deref());
                 let now = self.client.clock().wall_micros();
@@ -40,6 +53,15 @@ impl Leases {
         }
     }
 
+    /// Builds the error for a busy lock. It says so if that leaves a job's work undone.
+    pub(super) async fn busy_problem(&self, request: &Request, busy: &Busy) -> Problem {
+        let problem = Problem::busy(busy, !request.wait.is_zero());
+        let Some(job) = &request.job else { return problem };
+        let Some(warning) = job.busy_warning(&self.client, busy).await else { return problem };
+        self.log.warn(&format!("{} was skipped: {warning}", request.name));
+        problem.hint(warning.to_string())
+    }
+
     /// Records that a job in the list of jobs was skipped. Other refusals stay as cheap as those of a plain lock.
     pub(super) async fn record_skip(&self, request: &Request, reason: Refusal, busy: Option<&Busy>) {
         let Some(job) = request.job.as_ref().filter(|job| job.settings().recording == Recording::List) else {
@@ -48,7 +70,8 @@ impl Leases {
         let (outcome, reason) = match reason {
             Refusal::Paused => ("skipped", Some("paused")),
             Refusal::Done => ("skipped", Some("done")),
-            _ if request.wait.is_zero() => ("skipped", Some("busy")),
+            Refusal::GaveUp => ("skipped", Some("gave_up")),
+            _ if request.wait.is_zero() || request.stands_by() => ("skipped", Some("busy")),
             _ => ("timed_out", None),
         };
         let clock = self.client.clock();
@@ -74,7 +97,9 @@ impl Leases {
         error: Option<String>,
     ) -> Result<()> {
         let (client, file) = (&self.client, self.config.lock(name.as_str()));
-        let job = handle.job.as_deref().unwrap_or(&SavedAttempt::default()).restore(name, &file)?;
+        let plain = SavedAttempt::default();
+        let saved = handle.job.as_deref().unwrap_or(&plain);
+        let job = saved.restore(name, Vec::new(), &file)?;
         // The renewal proves that the lease is held, and keeps it while the marker is written.
         let (entry, _) = detached::renew(client, name, handle.id, None)
             .await
@@ -83,7 +108,11 @@ impl Leases {
         let has_succeeded = succeeded == Some(true) && !is_late;
         let token = entry.token.unwrap_or(handle.token);
         let runner = Runner { owner: &entry.owner, token, retry_for: Duration::ZERO };
-        job.resume(client, runner)?;
+        saved.resume(&job, client, runner)?;
+        if succeeded.is_none() && !is_late {
+            // The connection of a hold has closed, as it does when its client is killed.
+            job.note_end(client, End::Lost);
+        }
         let warning = match has_succeeded {
             true => job.mark_done(client, runner, None).await?,
             false => job.mark_failed(client, Duration::ZERO).await,

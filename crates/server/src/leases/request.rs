@@ -56,6 +56,12 @@ pub(crate) struct AcquireOptions {
     pub(crate) at_most: Option<String>,
     /// The time without a success after which the job is overdue.
     pub(crate) overdue: Option<String>,
+    /// How long to stay, up to `24h`, in order to take over if the run in progress dies. It needs `once` or `once_key`.
+    pub(crate) standby: Option<String>,
+    /// How many times a failed job may start again. A client retries by repeating its acquire, with `standby`.
+    pub(crate) retries: Option<u32>,
+    /// The delay before the first retry, which then doubles. The default is `1m`.
+    pub(crate) retry_delay: Option<String>,
 }
 
 /// A valid acquire.
@@ -65,6 +71,7 @@ pub(crate) struct Request {
     pub(super) lock: Lock,
     pub(super) owner: Arc<Owner>,
     pub(crate) ttl: Duration,
+    /// How long it may stay open, in the lock's queue or as a standby.
     pub(crate) wait: Duration,
     pub(crate) received: BootTime,
     pub(super) job: Option<Box<Attempt>>,
@@ -72,6 +79,13 @@ pub(crate) struct Request {
     pub(super) id: Option<ClaimId>,
     /// The mode, as part of that id.
     mode: (bool, u32),
+}
+
+impl Request {
+    /// Returns whether it spends its wait as a standby, outside the lock's queue.
+    pub(super) fn stands_by(&self) -> bool {
+        !self.wait.is_zero() && self.job.as_ref().is_some_and(|job| job.settings().standby().is_some())
+    }
 }
 
 impl Leases {
@@ -96,6 +110,9 @@ impl Leases {
             at_least,
             at_most,
             overdue,
+            standby,
+            retries,
+            retry_delay,
         } = options;
         let (client, rules) = (&self.client, if job == Some(true) { Rules::All } else { Rules::Http });
         let optional = |field, text: Option<String>| text.map(|text| duration(field, &text)).transpose();
@@ -106,12 +123,22 @@ impl Leases {
             at_least: optional("at_least", at_least)?,
             at_most: optional("at_most", at_most)?,
             overdue: optional("overdue", overdue)?,
+            standby: optional("standby", standby)?,
+            retries,
+            retry_delay: optional("retry_delay", retry_delay)?,
             ..JobOptions::default()
         };
+        for (field, time) in [("standby", options.standby), ("wait", options.wait.and_then(finite))] {
+            if time.is_some_and(|time| time > MAX_WAIT) {
+                return Err(ConfigError::new(format!("{field}: the longest is 24h"))
+                    .code(Code::VALUE)
+                    .into());
+            }
+        }
         let wait = options.wait;
         let (job, file) = self.job(&name, options, rules)?;
         let settings = job.as_deref().map(Attempt::settings);
-        let wait = settings.map_or(wait, |job| job.wait);
+        let wait = settings.map_or(wait, |job| job.standby().map(Wait::For).or(job.wait));
         let (mut shared, mut slots) = (shared, slots);
         if let Some(file) = file.as_ref().filter(|_| shared.is_none() && slots.is_none()) {
             let mode = lock_mode(file).map_err(Error::from)?.value;
@@ -172,11 +199,12 @@ impl Leases {
         options: JobOptions,
         rules: Rules,
     ) -> Result<(Option<Box<Attempt>>, Option<LockSettings>)> {
-        let JobOptions { once, tz, at_least, at_most, overdue, .. } = &options;
+        let JobOptions { once, tz, at_least, at_most, overdue, standby, retries, retry_delay, .. } = &options;
         if tz.is_some() && once.as_ref().map_or(rules != Rules::All, OnceSpec::is_literal) {
             return Err(Problem::invalid("tz needs once"));
         }
-        if rules != Rules::All && once.is_none() && at_least.or(*at_most).or(*overdue).is_none() {
+        let has_times = [at_least, at_most, overdue, standby, retry_delay].into_iter().any(Option::is_some);
+        if rules != Rules::All && once.is_none() && retries.is_none() && !has_times {
             return Ok((None, None));
         }
         let file = self.config.lock(name.as_str());
@@ -187,9 +215,15 @@ impl Leases {
             )
             .into());
         }
-        let settings = JobSettings::resolve(options, &file, rules).map_err(Error::from)?;
+        let mut settings = JobSettings::resolve(options, &file, rules).map_err(Error::from)?;
+        if let Some(recovery) = &mut settings.recovery {
+            recovery.standby = recovery.standby.min(MAX_WAIT);
+        }
+        let has_standby = settings.standby().is_some();
         let attempt = Attempt::new(name.clone(), Vec::new(), settings, self.client.clock().wall_micros());
-        Ok((Some(Box::new(attempt.without_reading_pauses())), (rules == Rules::All).then_some(file)))
+        // A standby must see a pause that begins while it waits.
+        let attempt = if has_standby { attempt } else { attempt.without_reading_pauses() };
+        Ok((Some(Box::new(attempt)), (rules == Rules::All).then_some(file)))
     }
 
     /// Derives the claim's id from an `Idempotency-Key`, so that every server arrives at the same one.
@@ -217,6 +251,13 @@ impl Leases {
         [key.as_bytes(), terms.as_bytes(), caller.identity()].into_iter().for_each(|part| hash.update(part));
         request.id = hash.finish().as_ref().first_chunk().copied().map(ClaimId::from_bytes);
         Ok(())
+    }
+}
+
+fn finite(wait: Wait) -> Option<Duration> {
+    match wait {
+        Wait::For(time) => Some(time),
+        Wait::Forever => None,
     }
 }
 

@@ -7,7 +7,7 @@ use leasehold::bindings::detached::Validity;
 use leasehold::{BootTime, Code, LockName, Token};
 use leasehold_query::breaks;
 use leasehold_query::format::millis;
-use leasehold_query::json::FencingToken;
+use leasehold_query::json::{FencingToken, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -50,12 +50,23 @@ pub(super) struct Granted {
     lease: String,
     /// The period or key of a once lease.
     slot: Option<String>,
+    /// When that period began. A takeover or a retry may start after it has ended.
+    period_start: Option<Time>,
+    /// The number of this run among the attempts at that period or key. It is always 1 without `standby` or `retries`.
+    attempt: Option<u32>,
 }
 
 impl Granted {
-    pub(super) fn new(request: &Request, Acquired { handle, validity, slot, lease: _ }: &Acquired) -> Self {
+    pub(super) fn new(request: &Request, acquired: &Acquired) -> Self {
+        let Acquired { handle, validity, slot, period_start, attempt, lease: _ } = acquired;
         let held = Held::new(&request.name, handle.token, *validity, request.received);
-        Self { held, lease: handle.encode(), slot: slot.clone() }
+        Self {
+            held,
+            lease: handle.encode(),
+            slot: slot.clone(),
+            period_start: period_start.and_then(Time::from_micros),
+            attempt: *attempt,
+        }
     }
 }
 
@@ -128,9 +139,7 @@ async fn acquire_within_limits(
         problem = until_refused(app, check_rights), if !wait.is_zero() => Err(problem),
     };
     match (result, place) {
-        (Err(problem), Err(full)) if problem.0.reason.is_some_and(|reason| reason != Refusal::Done) => {
-            Err(full)
-        }
+        (Err(problem), Err(full)) if problem.0.reason.is_some_and(|reason| !reason.is_final()) => Err(full),
         (result, _) => {
             let acquired = result?;
             app.stats.promised(&request.name, acquired.handle.token, acquired.validity.until());

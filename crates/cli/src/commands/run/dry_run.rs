@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use leasehold::config::{Config, OnBusy, OnPaused, exact};
+use leasehold::jobs::Recovery;
 use leasehold::{BootTime, Busy, Clock, Leasehold, LockMode, Result};
 use leasehold_query::advice::{self, Advice};
 use leasehold_query::format::{self, host_of, humanize, sanitize};
@@ -123,6 +124,12 @@ async fn show(client: &Leasehold, source: &Source, plan: &Plan, printer: Printer
                 once.zone
             ),
         ));
+    }
+    if let Some(recovery) = &plan.options.job.recovery {
+        let Recovery { standby, retries, retry_delay } = *recovery;
+        let text =
+            format!("up to {}; {retries} retries, the first after {}", exact(standby), exact(retry_delay));
+        rows.push(("standby", text));
     }
     rows.push(("command", format::command_line(plan.command.iter().map(std::ffi::OsString::as_os_str))));
     let action = match (would, state) {

@@ -2,11 +2,12 @@
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
+use std::time::Duration;
 
 use leasehold::config::LockSettings;
 use leasehold::history::{RecordText, millis};
-use leasehold::jobs::{Attempt, SavedAttempt};
-use leasehold::{BootTime, Leasehold, LockName, Owner, RecordKind};
+use leasehold::jobs::{Attempt, End, Runner, SavedAttempt};
+use leasehold::{BootTime, Leasehold, LockName, Owner, RecordKind, Token};
 use serde::{Deserialize, Serialize};
 
 /// The reason in the record.
@@ -26,7 +27,6 @@ pub(crate) struct KilledRun {
     /// The primary lock and then the others, without their namespace.
     names: Vec<String>,
     attempt: SavedAttempt,
-    requested_at: u64,
     /// On the boot clock, in nanoseconds.
     started: u64,
     /// The parts of the run's owner that the guard does not share.
@@ -37,27 +37,29 @@ pub(crate) struct KilledRun {
 
 impl KilledRun {
     /// Encodes a run of `owner` for the guard. `text` has the details that are known already.
-    pub(crate) fn encode(
-        attempt: &Attempt,
-        owner: &Owner,
-        requested_at: u64,
-        started: BootTime,
-        text: RecordText,
-    ) -> String {
+    pub(crate) fn encode(attempt: &Attempt, owner: &Owner, started: BootTime, text: RecordText) -> String {
         let (names, attempt) = (attempt.names().map(ToString::to_string).collect(), attempt.save());
         let (started, pid, tag) = (started.as_nanos(), owner.pid, owner.tag.clone());
-        serde_json::to_string(&Self { names, attempt, requested_at, started, pid, tag, text })
-            .unwrap_or_default()
+        serde_json::to_string(&Self { names, attempt, started, pid, tag, text }).unwrap_or_default()
     }
 
     /// Records the run as failed, even if its command had exited with 0: nothing has marked it as done.
     pub(super) async fn record(encoded: &str, client: &Leasehold, progress: Progress) -> Option<()> {
-        let Self { names, attempt, requested_at, started, pid, tag, text } =
-            serde_json::from_str(encoded).ok()?;
+        let Self { names, attempt: saved, started, pid, tag, text } = serde_json::from_str(encoded).ok()?;
         let mut names = names.iter().filter_map(|name| LockName::parse(name).ok());
         let name = names.next()?;
-        let settings = attempt.restore(&name, &LockSettings::default()).ok()?.settings().clone();
-        let attempt = Attempt::new(name, names.collect(), settings, requested_at);
+        let attempt = saved.restore(&name, names.collect(), &LockSettings::default()).ok()?;
+        let owner = Owner { pid, tag, ..client.owner().clone() };
+        if let Some(token) = text.token.and_then(Token::new) {
+            saved
+                .resume(&attempt, client, Runner { owner: &owner, token, retry_for: Duration::ZERO })
+                .ok()?;
+        }
+        if attempt.settings().recovery.is_some() {
+            attempt.note_end(client, End::Lost);
+            // Without this ending, a standby finds that the attempt has vanished.
+            attempt.mark_failed(client, Duration::ZERO).await;
+        }
         let (outcome, status) = match progress {
             Progress::NotStarted => ("not_started", None),
             Progress::Ended(status) => ("failed", status),
@@ -70,7 +72,6 @@ impl KilledRun {
             signal: status.and_then(|status| status.signal()).map(i64::from),
             ..text
         };
-        let owner = Owner { pid, tag, ..client.owner().clone() };
         attempt.record(client, &owner, RecordKind::Run, text).await.ok().map(drop)
     }
 }

@@ -42,7 +42,7 @@ impl Bookkeeper<'_> {
         if let Some((warning, remedy)) = self.attempt.skip_warning(marker, self.clock.wall_micros()) {
             let remedy = match remedy {
                 Remedy::LocalZone => "Use --tz local to follow this host's clock",
-                Remedy::Tolerance => "Use --once-tolerance to count an early run for the next slot",
+                _ => "Use --once-tolerance to count an early run for the next slot",
             };
             return self
                 .printer
@@ -55,7 +55,7 @@ impl Bookkeeper<'_> {
     }
 
     /// Returns the `leasehold forget` command for this run's slot.
-    fn forget_command(&self) -> String {
+    pub(super) fn forget_command(&self) -> String {
         let mut line = self.plan.command_line("forget", None);
         if let Some(once) = &self.plan.options.job.once {
             let (period, flag) =
@@ -78,10 +78,15 @@ impl Bookkeeper<'_> {
     /// If this is cancelled, it warns about the state of the marker.
     pub(crate) async fn settle_marker(&self, client: &Leasehold, token: Token, code: u8, still_held: bool) {
         if code != exit::OK {
-            self.kept_for_marker.set(still_held && self.attempt.withdraws_after_failure());
+            let has_writes =
+                self.attempt.withdraws_after_failure() || self.plan.options.job.recovery.is_some();
+            self.kept_for_marker.set(still_held && has_writes);
             return self.withdraw(self.attempt.mark_failed(client, self.plan.ttl)).await;
         }
-        if !still_held || !self.attempt.marks_after(OnceAfter::Success) {
+        if !still_held {
+            return self.store_loss(client).await;
+        }
+        if !self.attempt.marks_after(OnceAfter::Success) {
             return;
         }
         self.kept_for_marker.set(true);
@@ -116,9 +121,16 @@ impl Bookkeeper<'_> {
     }
 
     async fn withdraw(&self, step: impl Future<Output = Option<Warning>>) {
-        let text =
-            |warning: Warning| format!("{} {warning}\n  undo     {}", self.plan.name, self.forget_command());
-        let interrupted = text(Warning::MayStayDone("interrupted by a signal".to_owned()));
+        let name = &self.plan.name;
+        let text = |warning: Warning| match warning {
+            Warning::EndNotStored(_) => format!("{name} {warning}"),
+            _ => format!("{name} {warning}\n  undo     {}", self.forget_command()),
+        };
+        let interrupted = if self.plan.options.job.recovery.is_some() {
+            format!("{name}: the ending of this attempt may not be stored: interrupted by a signal")
+        } else {
+            text(Warning::MayStayDone("interrupted by a signal".to_owned()))
+        };
         if let Some(warning) = IfInterrupted::warn(self.printer, interrupted, step).await {
             self.printer.warn(text(warning));
         }

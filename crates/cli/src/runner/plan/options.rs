@@ -41,11 +41,20 @@ pub(crate) struct OptionArgs {
     /// Warn, even on skips, if no run has succeeded for this long
     #[arg(long, help_heading = "Failure handling", value_name = "DUR", value_parser = parse_limit)]
     pub(crate) overdue: Option<Duration>,
+    /// Stay up to this long, and take over if the run in progress dies; needs --once
+    #[arg(long, help_heading = "Failure handling", value_name = "DUR", value_parser = parse_duration)]
+    pub(crate) standby: Option<Duration>,
+    /// Start a failed job again up to N times, on all hosts together; needs --once
+    #[arg(long, help_heading = "Failure handling", value_name = "N", value_parser = parse_retries)]
+    pub(crate) retries: Option<u32>,
+    /// The delay before the first retry, which then doubles [default: 1m]
+    #[arg(long, help_heading = "Failure handling", value_name = "DUR", value_parser = parse_duration, hide_short_help = true)]
+    pub(crate) retry_delay: Option<Duration>,
     /// If the command fails: keep the --at-least cooldown [default] · let another host retry at once
     #[arg(long, help_heading = "Failure handling", value_name = "hold|release", value_parser = OnFail::from_str, hide_short_help = true)]
     pub(crate) on_fail: Option<OnFail>,
     /// If the command exits with 0 after SIGTERM, SIGINT, SIGHUP or SIGQUIT: a success [default] · a failure, which
-    /// --once does not mark as done
+    /// --once does not mark as done [default with --standby]
     #[arg(long, help_heading = "Failure handling", value_name = "accept|fail", value_parser = OnInterrupt::from_str, hide_short_help = true)]
     pub(crate) on_interrupt: Option<OnInterrupt>,
     /// If the lock is paused: exit 0 [default] · exit 75
@@ -77,11 +86,12 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Merges flags and config. Flags take precedence.
+    /// Merges flags and config. Flags take precedence. `excludes_standby` names an option that rules out a standby.
     pub(crate) fn new(
         args: OptionArgs,
         wait: Option<Wait>,
         at_most: Option<Duration>,
+        excludes_standby: Option<&'static str>,
         file: LockSettings,
     ) -> Result<Self, Failure> {
         let OptionArgs {
@@ -93,6 +103,9 @@ impl Options {
             once_tolerance,
             tz,
             overdue,
+            standby,
+            retries,
+            retry_delay,
             on_fail,
             on_interrupt,
             paused,
@@ -114,10 +127,18 @@ impl Options {
             on_fail,
             respect_pauses: None,
             no_history: no_history.then_some(true),
+            standby,
+            retries,
+            retry_delay,
+            excludes_standby,
         };
+        let job = JobSettings::resolve(job, &file, Rules::All)?;
+        // A command that a deployment stops has not done its work, and a standby is there to finish it.
+        let default_on_interrupt =
+            if job.standby().is_some() { OnInterrupt::Fail } else { OnInterrupt::Accept };
         Ok(Self {
-            job: JobSettings::resolve(job, &file, Rules::All)?,
-            on_interrupt: on_interrupt.or(value(file.on_interrupt)).unwrap_or(OnInterrupt::Accept),
+            job,
+            on_interrupt: on_interrupt.or(value(file.on_interrupt)).unwrap_or(default_on_interrupt),
             paused: paused.or(value(file.paused)).unwrap_or(OnPaused::Skip),
             // A dry run must not empty the report of a real one.
             report: report.filter(|_| !dry_run).map(|to| Report::open(&to)).transpose()?,
@@ -141,6 +162,12 @@ fn parse_limit(text: &str) -> Result<Duration, ConfigError> {
         "the limit must be longer than 0",
         "write a duration longer than the interval between runs, such as 26h",
     )
+}
+
+fn parse_retries(text: &str) -> Result<u32, ConfigError> {
+    let invalid =
+        |_| ConfigError::new("expected a whole number").code(Code::VALUE).help("write a number such as 2");
+    text.trim().parse().map_err(invalid)
 }
 
 fn not_zero(text: &str, message: &str, help: &str) -> Result<Duration, ConfigError> {

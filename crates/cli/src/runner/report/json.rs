@@ -57,6 +57,8 @@ struct ReportedSlot {
     slot: String,
     /// Whether the slot is known to be done.
     done: bool,
+    /// The number of this run among the attempts at the slot. Null if the command did not start.
+    attempt: Option<u32>,
 }
 
 /// The error that ended the run.
@@ -104,7 +106,12 @@ impl RunReport {
             once: attempt.and_then(|attempt| {
                 let slot = attempt.slot()?;
                 let (period, slot) = (Some(slot.period().to_string()), slot.key().to_owned());
-                Some(ReportedSlot { period, slot, done: attempt.is_done() })
+                Some(ReportedSlot {
+                    period,
+                    slot,
+                    done: attempt.is_done(),
+                    attempt: started.map(|_| attempt.number()),
+                })
             }),
             shut_ms: info.cooldown.map(millis),
             error,

@@ -63,6 +63,7 @@ impl Run<'_> {
             Ok(Some(started)) => started,
             other => {
                 if let Some(client) = client {
+                    self.bookkeeper.not_started(client, other.as_ref().err());
                     self.bookkeeper.withdraw_start_marker(client).await;
                 }
                 if let Some(lease) = lease {
@@ -150,7 +151,7 @@ impl Run<'_> {
         signals: &Signals,
     ) -> Result<Option<Started>, Failure> {
         let (plan, clock) = (self.plan, &self.clock);
-        let variables = variables(plan, lease, self.bookkeeper.slot(), socket, clock);
+        let variables = variables(plan, lease, self.bookkeeper.variables(lease), socket, clock);
         // Before the capture replaces stdout and stderr.
         if plan.options.only_errors {
             prepare_system(self.printer)?;

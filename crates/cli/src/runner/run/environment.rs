@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Clock, Scheme, jobs};
+use leasehold::{Clock, Scheme};
 use leasehold_query::format::{self, micros, millis};
 
 use crate::context::leases::Leases;
@@ -40,7 +40,7 @@ pub(super) async fn serve(socket: Option<&ControlSocket>, plan: &Plan, leases: &
 pub(super) fn variables(
     plan: &Plan,
     lease: Option<&Leases>,
-    slot: Option<&str>,
+    job_variables: [(&'static str, Option<String>); 4],
     socket: Option<&ControlSocket>,
     clock: &Clock,
 ) -> Vec<(&'static str, Option<String>)> {
@@ -56,7 +56,6 @@ pub(super) fn variables(
         ("LEASE_SOCK", socket.and_then(|socket| socket.path().to_str()).map(str::to_owned)),
         // Keep the outer runs in the chain even if this run has no socket.
         (nested::VARIABLE, extended.or(chain)),
-        (jobs::SLOTS_VARIABLE, jobs::slots_for_command(lease.map(Leases::token).zip(slot))),
         ("LEASE_NAME", Some(plan.title())),
         ("LEASE_TOKEN", lease.map(|lease| lease.token().to_string())),
         ("LEASE_TOKENS", lease.and_then(|lease| tokens(plan, lease))),
@@ -67,6 +66,7 @@ pub(super) fn variables(
     ];
     lease_variables
         .into_iter()
+        .chain(job_variables)
         .chain(exports::for_command())
         .chain(systemd_variables)
         .chain(traces::for_command())

@@ -14,27 +14,22 @@ use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::log::Log;
 use crate::process::supervisor::StopReason;
+use crate::runner::bookkeeping::Start;
 use crate::sys::signals::Signals;
 
 impl Run<'_> {
-    /// Runs the command under the lease, then releases the lease.
-    pub(super) async fn run_with_lease(
+    /// Repeats the checks under the lease, and runs the command if they allow it. Returns `None` if the run goes on
+    /// standing by.
+    pub(super) async fn start_with_lease(
         &self,
         client: &Leasehold,
         lease: Leases,
         signals: &mut Signals,
-    ) -> Result<u8, Failure> {
-        let (plan, printer) = (self.plan, self.printer);
-        let store = format::store(client.store());
+    ) -> Option<Result<u8, Failure>> {
         if let Some(signal) = signals.termination_signal() {
             drop(lease.unused());
-            return Ok(exit::signalled(signal));
+            return Some(Ok(exit::signalled(signal)));
         }
-        let local_note = if client.capabilities().reach < Reach::Fleet && plan.store.is_default() {
-            " · locks on this machine only"
-        } else {
-            ""
-        };
         let checks = async {
             self.warn_about_capped_ttl(client, &lease).await;
             self.bookkeeper.may_start(client, &lease).await
@@ -44,26 +39,42 @@ impl Run<'_> {
             signal = signals.next_termination() => Err(signal),
             may_start = checks => Ok(may_start),
         };
-        let may_start = match checked {
-            Ok(may_start) => may_start,
+        let result = match checked {
             Err(signal) => {
                 self.cleanup(self.bookkeeper.withdraw_start_marker(client)).await;
                 drop(lease.unused());
-                return Ok(exit::signalled(signal));
+                return Some(Ok(exit::signalled(signal)));
+            }
+            Ok(Ok(Start::Now)) => return Some(self.run_with_lease(client, lease, signals).await),
+            Ok(Ok(Start::Never)) => Some(Ok(exit::OK)),
+            Ok(Ok(Start::Later)) => None,
+            Ok(Err(error)) if self.bookkeeper.stays_after(client, &error) => {
+                drop(lease.unused());
+                return None;
+            }
+            Ok(Err(error)) => {
+                self.note_failure(&error);
+                Some(Err(connect::failure(&error, NOT_RUN, true)))
             }
         };
-        match may_start {
-            Ok(true) => {}
-            Ok(false) => {
-                self.release_unused(lease).await;
-                return Ok(exit::OK);
-            }
-            Err(error) => {
-                self.note_failure(&error);
-                self.release_unused(lease).await;
-                return Err(connect::failure(&error, NOT_RUN, true));
-            }
-        }
+        self.release_unused(lease).await;
+        result
+    }
+
+    /// Runs the command under the lease, then releases the lease.
+    async fn run_with_lease(
+        &self,
+        client: &Leasehold,
+        lease: Leases,
+        signals: &mut Signals,
+    ) -> Result<u8, Failure> {
+        let (plan, printer) = (self.plan, self.printer);
+        let store = format::store(client.store());
+        let local_note = if client.capabilities().reach < Reach::Fleet && plan.store.is_default() {
+            " · locks on this machine only"
+        } else {
+            ""
+        };
         Log::global().set_lease(plan.title(), Some(lease.token()), Some(lease.primary().owner_id()));
         printer.info(format_args!("{} held (token {}) in {store}{local_note}", plan.title(), lease.token()));
         let started = self.clock.now();
@@ -89,11 +100,13 @@ impl Run<'_> {
         let ran = self.clock.now().since(started);
         let code = ended.code();
         printer.debug(format_args!("the command exited with {code} after {}", humanize(ran)));
+        self.bookkeeper.note_end(client, &ended, &lease_check, signals.termination_signal().is_some());
         if let Some((cause, at)) = ended.stopped.filter(|(cause, _)| cause.is_lease_loss()) {
             let took = self.clock.now().since(at);
             let left = lease.as_ref().map(Leases::remaining).unwrap_or_default();
             let unreachable =
                 self.observer.state().unreachable && client.capabilities().reach == Reach::Fleet;
+            self.cleanup(self.bookkeeper.store_loss(client)).await;
             drop(lease);
             self.report_stopped(client).await;
             let reason = match cause {

@@ -4,7 +4,7 @@
 use crate::any_store::guard::{alive, guard_of};
 use crate::any_store::kill_points::{KillOnDrop, test_processes};
 use crate::any_store::lease_socket::{body, send};
-use crate::test_env::{Running, TestEnv, code, signal, stdout, wait_until};
+use crate::test_env::{Running, TestEnv, code, signal, stderr, stdout, wait_until};
 
 #[test]
 #[cfg_attr(leasehold_portable, ignore = "Linux only: the kill switch")]
@@ -49,4 +49,18 @@ fn check_08_killing_run_and_guard_keeps_the_lock_until_the_ttl() {
     assert!(next.parse::<u64>().unwrap() > token, "{next} after {token}");
     assert_eq!(alive(&[escaped]), [escaped], "the escaped process must survive");
     assert!(test_processes(&env).contains(&escaped));
+}
+
+#[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: the kill switch")]
+fn a_skip_for_a_dead_holder_warns() {
+    let Some(env) = TestEnv::any_server() else { return };
+    let running = env.start(&["--once", "daily"], "exec sleep 600");
+    let guard = guard_of(&running).expect("run has a guard");
+    signal(running.pid(), "STOP");
+    signal(guard, "KILL");
+    drop(running);
+    let output = env.leasehold(["run", "demo", "--once", "daily", "--", "false"]).output().unwrap();
+    let text = stderr(&output);
+    assert!(code(output.status) == 0 && text.contains("is gone") && text.contains("--standby"), "{output:?}");
 }

@@ -1,4 +1,4 @@
-//! Five-field cron expressions, with the semantics of crontab(5).
+//! Cron expressions: five fields with the semantics of crontab(5), or six with the seconds first, as in Spring and Quartz.
 
 use std::time::Duration;
 
@@ -14,15 +14,22 @@ pub(crate) struct Schedule(Cron);
 impl Schedule {
     pub(crate) fn parse(expression: &str) -> Option<Self> {
         let fields: Vec<_> = expression.split_whitespace().collect();
-        let [minute, hour, day, _, weekday] = fields[..] else { return None };
+        let has_seconds = fields.len() == 6;
+        let [minute, hour, day, _, weekday] = fields[usize::from(has_seconds)..] else { return None };
+        if has_seconds && is_numeric(weekday) {
+            return None;
+        }
         // Cron decides both rules by a field's first character, so `*/2` counts as a wildcard.
         let either_is_wildcard = |a: &str, b: &str| a.starts_with('*') || b.starts_with('*');
         let clock_changes =
             if either_is_wildcard(minute, hour) { FixedTimeRule::NoWildcard } else { FixedTimeRule::All };
         let parser = CronParser::builder()
-            .seconds(Seconds::Disallowed)
+            .seconds(if has_seconds { Seconds::Required } else { Seconds::Disallowed })
             .year(Year::Disallowed)
-            .dom_and_dow(either_is_wildcard(day, weekday))
+            // This allows `0/15`.
+            .sloppy_ranges(has_seconds)
+            // Six-field dialects disagree on two restricted day fields. If either is enough, no firing lacks a slot.
+            .dom_and_dow(!has_seconds && either_is_wildcard(day, weekday))
             .fixed_time_rule(clock_changes)
             .build();
         parser.parse(expression).ok().map(Self)
@@ -42,6 +49,22 @@ impl Schedule {
     }
 }
 
+/// Returns whether a weekday field depends on how the days are numbered. The number in `MON#2` counts weeks.
+fn is_numeric(weekdays: &str) -> bool {
+    let days = weekdays.split(',').filter_map(|item| item.split('#').next());
+    days.flat_map(str::chars).any(|c| c.is_ascii_digit())
+}
+
+/// Returns advice if the text would be a six-field expression, but for its numeric weekday.
+pub(crate) fn weekday_advice(text: &str) -> Option<&'static str> {
+    let fields: Vec<_> = text.split_whitespace().collect();
+    let (weekday, others) = fields.split_last().filter(|_| fields.len() == 6)?;
+    Schedule::parse(&format!("{} MON", others.join(" "))).filter(|_| is_numeric(weekday))?;
+    Some(
+        "write the weekday by name, such as MON or MON-FRI, because 1 is Monday in Spring and Sunday in Quartz",
+    )
+}
+
 fn whole_second(time: Timestamp) -> Timestamp {
     Timestamp::from_second(time.as_second()).unwrap_or(time)
 }
@@ -55,9 +78,9 @@ pub(super) fn normalize(expression: &str) -> Option<String> {
 /// An upper bound for the time between two firings.
 pub(super) fn longest_gap(expression: &str) -> Duration {
     let days = match expression.split_whitespace().collect::<Vec<_>>()[..] {
-        [_, _, "*", "*", "*"] => 2,
-        [_, _, "*", "*", _] => 8,
-        [_, _, _, "*", "*"] => 62,
+        [.., "*" | "?", "*", "*" | "?"] => 2,
+        [.., "*" | "?", "*", _] => 8,
+        [.., "*", "*" | "?"] => 62,
         // February 29 comes at least every eight years.
         _ => 8 * 366,
     };

@@ -1,4 +1,4 @@
-//! Recognises keys that were probably meant as a schedule, such as `24H` or `weekdays`.
+//! Recognises keys that were probably meant as a schedule, such as `24H` or `weekdays`, or as a template.
 
 use super::MISSPELT;
 
@@ -14,6 +14,17 @@ const FILLERS: [&str; 8] = ["every", "each", "per", "once", "twice", "a", "an", 
 pub(crate) fn looks_like_schedule(key: &str) -> bool {
     let key = key.trim().to_ascii_lowercase();
     key.starts_with('@') || is_cron_like(&key) || is_time_of_day(&key) || is_phrase(&key)
+}
+
+/// Returns whether a key has a placeholder that nothing has filled in: `{user}`, `${user}`, `#{user.id}` or `$(date)`.
+pub(crate) fn looks_like_template(key: &str) -> bool {
+    let is_placeholder = |after_brace: &str| {
+        let Some((inside, _)) = after_brace.split_once('}') else { return false };
+        let is_expression = inside.chars().all(|c| c.is_alphanumeric() || "_.[]#!".contains(c));
+        // Values have digits, as in `{4711}` or the Redis hash tag `{user7}`. The exception is the position `{0}`.
+        is_expression && (inside.len() == 1 || !inside.ends_with(|c: char| c.is_ascii_digit()))
+    };
+    key.contains("$(") || key.split('{').skip(1).any(is_placeholder)
 }
 
 /// A cron expression that is invalid, never fires, or has the wrong number of fields.

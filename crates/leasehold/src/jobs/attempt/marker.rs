@@ -3,13 +3,15 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::{Either, select};
-use leasehold_core::{BootTime, Error, Op, Result, StoreError, StoreErrorKind};
+use futures_util::FutureExt as _;
+use futures_util::future::{Either, OptionFuture, select};
+use leasehold_core::{BootTime, Error, Marker, MarkerOutcome, Op, Result, StoreError, StoreErrorKind};
 
 use super::{Attempt, Runner, Warning};
 use crate::client::Leasehold;
 use crate::config::{OnFail, OnceAfter, exact};
-use crate::markers::{self, SlotMarker, Stamp, Written};
+use crate::jobs::series::End;
+use crate::markers::{self, Put, SlotMarker, Stamp, Written};
 
 impl Attempt {
     /// Writes the marker after a success under a valid lease, unless it was written at the start. The lease may run out
@@ -23,7 +25,9 @@ impl Attempt {
         if !self.marks_after(OnceAfter::Success) {
             return Ok(None);
         }
-        self.write_marker(client, runner, remembered, || true).await
+        let marked = self.write_marker(client, runner, remembered, || true);
+        // The marker says that the slot is done, so the ending of the attempt may be missing.
+        self.with_end(client, End::Succeeded, runner.retry_for, marked).await.0
     }
 
     /// Returns whether a failure withdraws a marker.
@@ -31,13 +35,40 @@ impl Attempt {
         self.settings.on_fail == OnFail::Release && self.has_marker()
     }
 
-    /// Withdraws the start marker after a failure, if the job may then be retried.
+    /// Stores the ending of the attempt, which is a failure unless another was [noted](Self::note_end). Withdraws the start
+    /// marker, if the job may then be retried.
     pub async fn mark_failed(&self, client: &Leasehold, retry_for: Duration) -> Option<Warning> {
-        if self.withdraws_after_failure() { self.withdraw_marker(client, retry_for).await } else { None }
+        let withdraw = self.withdraws_after_failure().then(|| self.remove_marker(client, retry_for));
+        let (warning, unstored) =
+            self.with_end(client, End::Failed, retry_for, OptionFuture::from(withdraw)).await;
+        warning.flatten().or(unstored)
     }
 
-    /// Withdraws this run's marker, if the store may have it.
+    /// Withdraws whatever [`start`](Self::start) may have stored, because the work has not begun.
     pub async fn withdraw_marker(&self, client: &Leasehold, retry_for: Duration) -> Option<Warning> {
+        // Nobody waits for this: the store may be down.
+        self.withdraw_statement(client).now_or_never();
+        let (warning, unstored) =
+            self.with_end(client, End::Stopped, retry_for, self.remove_marker(client, retry_for)).await;
+        warning.or(unstored)
+    }
+
+    /// Stores a marker other than the slot's, with the same retries.
+    pub(super) async fn put(
+        &self,
+        client: &Leasehold,
+        marker: Marker,
+        retry_for: Duration,
+        may_retry: impl Fn() -> bool,
+    ) -> Result<MarkerOutcome> {
+        let mut retries = Retries::new(self, client, retry_for);
+        let mut retry = |error: &Error| retries.allow(error) && may_retry();
+        let put =
+            within(client, retry_for, Box::pin(markers::persist(client, Put(marker), &mut retry))).await;
+        put.unwrap_or_else(|limit| Err(retries.timed_out(limit)))
+    }
+
+    async fn remove_marker(&self, client: &Leasehold, retry_for: Duration) -> Option<Warning> {
         let marker = self.state().marker.take()?;
         let mut retries = Retries::new(self, client, retry_for);
         let withdrawn = within(

@@ -4,13 +4,15 @@ use std::fmt;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, OptionFuture, join};
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, OptionFuture, join, join3};
 use leasehold_core::{
     Code, Error, Ledger, Marker, MarkerKind, MarkerOutcome, Owner, Record, RecordId, RecordKind, Result,
 };
 
 use super::Attempt;
 use super::past::{self, Past};
+use super::statement::Statement;
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::config::exact;
@@ -53,7 +55,17 @@ impl Attempt {
                 self.state().past = Some(read.start(client.clone()));
             }
         };
-        join(release, read_ahead).await.0
+        join3(release, read_ahead, self.withdraw_statement(client)).await.0
+    }
+
+    /// Reads the statements under the job's lock. For a job in the list, that read also serves the record of its skip.
+    pub(super) async fn first_statements(&self, client: &Leasehold) -> Result<Vec<Statement>> {
+        let Some(read) = self.past_read(client)?.filter(|read| read.is_listed) else {
+            return self.read_statements(client).await;
+        };
+        let past = read.start(client.clone());
+        self.state().past = Some(past.clone());
+        Ok(Statement::all(&past.await?.entry.unwrap_or_default()))
     }
 
     /// Returns `None` if the job records nothing.
@@ -73,6 +85,21 @@ impl Attempt {
     /// Writes the record of a run or a skip by `owner`, and returns a warning if the job is overdue. The record of a run
     /// under a lease is retried for the client's timeout, because the job would seem overdue without it.
     pub async fn record(
+        &self,
+        client: &Leasehold,
+        owner: &Owner,
+        kind: RecordKind,
+        text: RecordText,
+    ) -> Result<Option<Overdue>> {
+        // A run that has lost its lease has had no release.
+        self.withdraw_statement(client).now_or_never();
+        let own = self.state().own.as_ref().map(|own| own.stored.clone()).filter(|_| kind == RecordKind::Run);
+        let text = own.into_iter().fold(text, |text, own| self.with_attempt(text, own.count, own.end));
+        self.record_as(client, owner, kind, text).await
+    }
+
+    /// Like [`record`](Self::record), for a run that may be another's.
+    pub(super) async fn record_as(
         &self,
         client: &Leasehold,
         owner: &Owner,

@@ -9,6 +9,7 @@ use super::{Attempt, Runner};
 use crate::client::Leasehold;
 use crate::config::{LockSettings, OnFail, OnceAfter};
 use crate::history::{micros, millis};
+use crate::jobs::series::Count;
 use crate::jobs::{JobOptions, JobSettings, Rules};
 use crate::markers::OnceSpec;
 
@@ -39,6 +40,14 @@ pub struct SavedAttempt {
     on_fail: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     no_history: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    standby_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retries: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry_delay_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    count: Option<Count>,
 }
 
 impl SavedAttempt {
@@ -54,8 +63,8 @@ impl SavedAttempt {
         self.once.is_some() || self.overdue_ms.is_some()
     }
 
-    /// Rebuilds the run. `file` supplies the overdue limit if the run has none.
-    pub fn restore(&self, name: &LockName, file: &LockSettings) -> Result<Attempt> {
+    /// Rebuilds the run, with its other locks. `file` supplies the overdue limit if the run has none.
+    pub fn restore(&self, name: &LockName, also: Vec<LockName>, file: &LockSettings) -> Result<Attempt> {
         let duration = |ms: Option<u64>| ms.map(Duration::from_millis);
         let once =
             self.once.as_deref().map(|text| if self.is_key { OnceSpec::key(text) } else { text.parse() });
@@ -75,13 +84,28 @@ impl SavedAttempt {
             wait: None,
             respect_pauses: None,
             no_history: self.no_history,
+            standby: duration(self.standby_ms),
+            retries: self.retries,
+            retry_delay: duration(self.retry_delay_ms),
+            excludes_standby: None,
         };
         let mut settings = JobSettings::resolve(options, file, Rules::Http)?;
         if let Some(once) = &mut settings.once {
             once.old_zone = self.old_tz.as_deref().map(str::parse).transpose()?;
         }
         let requested_at = self.at.saturating_sub(duration(self.tolerance_ms).map_or(0, micros));
-        Ok(Attempt::new(name.clone(), Vec::new(), settings, requested_at))
+        Ok(Attempt::new(name.clone(), also, settings, requested_at))
+    }
+
+    /// Tells the restored run who holds it, so that it knows what its start has stored.
+    pub fn resume(&self, attempt: &Attempt, client: &Leasehold, runner: Runner<'_>) -> Result<()> {
+        if attempt.marks_after(OnceAfter::Start) {
+            attempt.state().marker = attempt.marker(client, runner, None)?;
+        }
+        if let Some(count) = self.count {
+            attempt.adopt(runner, count);
+        }
+        attempt.resume_statement(client, runner)
     }
 }
 
@@ -95,6 +119,7 @@ impl Attempt {
             overdue,
             on_fail,
             wait: _,
+            recovery,
             respects_pauses: _,
             recording: _,
             writes_history,
@@ -115,6 +140,10 @@ impl Attempt {
             overdue_ms: overdue.map(millis),
             on_fail: (*on_fail != OnFail::Hold).then(|| on_fail.to_string()),
             no_history: (!writes_history).then_some(true),
+            standby_ms: recovery.map(|recovery| millis(recovery.standby)),
+            retries: recovery.map(|recovery| recovery.retries),
+            retry_delay_ms: recovery.map(|recovery| millis(recovery.retry_delay)),
+            count: self.count(),
         }
     }
 
@@ -123,13 +152,5 @@ impl Attempt {
         let at = self.requested_at.saturating_sub(micros(age));
         let earlier = Self::new(self.name.clone(), self.also.clone(), self.settings.clone(), at);
         (earlier.slot()?.key() != self.slot()?.key()).then_some(earlier)
-    }
-
-    /// Tells a restored run who holds it, so that it knows the start marker that was written.
-    pub fn resume(&self, client: &Leasehold, runner: Runner<'_>) -> Result<()> {
-        if self.marks_after(OnceAfter::Start) {
-            self.state().marker = self.marker(client, runner, None)?;
-        }
-        Ok(())
     }
 }

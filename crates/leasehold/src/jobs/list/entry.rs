@@ -17,8 +17,9 @@ use serde::{Deserialize, Serialize};
 use super::days::Days;
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
-use crate::history::{EndedRun, History, RecordText, micros, millis};
-use crate::jobs::{JobSettings, OnceSettings, digest};
+use crate::history::{EndedRun, History, RecordText, digest, micros, millis};
+use crate::jobs::attempt::statement::Statement;
+use crate::jobs::{JobSettings, OnceSettings};
 
 /// The most keys that one marker names. Any others wait for a later marker.
 const MAX_REPLACED: usize = 64;
@@ -99,6 +100,8 @@ pub(crate) struct End {
     host: String,
     ms: u64,
     reason: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry_within_ms: Option<u64>,
     /// The days on which a run ended like this one.
     days: Days,
 }
@@ -110,6 +113,8 @@ pub(crate) enum Fact {
     Known(Definition),
     Started {
         host: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        run: Option<Statement>,
     },
     Succeeded(End),
     Failed(End),
@@ -142,6 +147,8 @@ pub(crate) struct Entry {
     pub(super) definition: Option<Definition>,
     pub(super) first_seen: Option<Duration>,
     pub(super) started: Option<(Duration, String)>,
+    /// What the run that started last has said about its work.
+    pub(super) last_run: Option<Statement>,
     pub(super) succeeded: Option<EndedRun>,
     pub(super) failed: Option<EndedRun>,
     pub(super) good_days: Days,
@@ -176,15 +183,20 @@ impl Entry {
             .extend(self.keys.extract_if(.., |(_, key)| replaces.contains(key)).map(|(_, key)| key));
         self.keys.push((discriminant(&fact), key));
         let ago = age.saturating_add(Duration::from_millis(ago_ms));
-        let end = |last: &mut Option<EndedRun>, all: &mut Days, End { host, ms, reason, days }| {
-            *all = all.union(days);
-            *last = newer(last.take(), Some(EndedRun { ago, host, ms, reason }));
-        };
+        let end =
+            |last: &mut Option<EndedRun>, all: &mut Days, End { host, ms, reason, retry_within_ms, days }| {
+                *all = all.union(days);
+                let retry_within = retry_within_ms.map(Duration::from_millis);
+                *last = newer(last.take(), Some(EndedRun { ago, host, ms, reason, retry_within }));
+            };
         match fact {
             Fact::Known(definition) => {
                 (self.definition, self.first_seen) = (Some(definition), self.first_seen.max(Some(ago)));
             }
-            Fact::Started { host } => self.started = Some((ago, host)),
+            Fact::Started { host, run } => {
+                self.started = Some((ago, host));
+                self.last_run = run;
+            }
             Fact::Succeeded(run) => end(&mut self.succeeded, &mut self.good_days, run),
             Fact::Failed(run) => end(&mut self.failed, &mut self.bad_days, run),
             Fact::Retired => {
@@ -207,8 +219,8 @@ impl Entry {
     }
 
     /// Returns the facts to write when a run starts.
-    pub(crate) fn on_start(&self, settings: &JobSettings, host: &str) -> Vec<Dated> {
-        let started = Fact::Started { host: host.to_owned() }.dated(Duration::ZERO);
+    pub(crate) fn on_start(&self, settings: &JobSettings, host: &str, run: Option<Statement>) -> Vec<Dated> {
+        let started = Fact::Started { host: host.to_owned(), run }.dated(Duration::ZERO);
         self.definition_change(settings, Duration::ZERO).into_iter().chain([started]).collect()
     }
 
@@ -232,10 +244,11 @@ impl Entry {
     /// Returns the fact that a run has ended.
     pub(super) fn end(&self, run: EndedRun, now: u64) -> Dated {
         let day = Days::of(now.saturating_sub(micros(run.started_ago())));
-        let EndedRun { ago, host, ms, reason } = run;
-        match reason {
-            None => Fact::Succeeded(End { host, ms, reason, days: self.good_days.union(day) }),
-            Some(_) => Fact::Failed(End { host, ms, reason, days: self.bad_days.union(day) }),
+        let EndedRun { ago, host, ms, reason, retry_within } = run;
+        let end = End { host, ms, reason, retry_within_ms: retry_within.map(millis), days: day };
+        match end.reason {
+            None => Fact::Succeeded(End { days: self.good_days.union(day), ..end }),
+            Some(_) => Fact::Failed(End { days: self.bad_days.union(day), ..end }),
         }
         .dated(ago)
     }

@@ -22,7 +22,7 @@ pub enum JobState {
     Paused,
     /// It has not succeeded within its limit.
     Overdue,
-    /// Its last run failed.
+    /// Its last run failed, and no other attempt is due or running.
     Failed,
     /// A whole period has passed without a success.
     Late,
@@ -41,6 +41,17 @@ pub struct Day {
     pub failed: bool,
 }
 
+/// The run that started last, of a job with a standby or retries.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LastAttempt {
+    /// The key of its period or its key.
+    pub slot: String,
+    /// Its number among the attempts at that slot, from 1.
+    pub number: u32,
+    /// Whether it took over from a run that was stopped or killed, or had lost its lease.
+    pub is_takeover: bool,
+}
+
 /// A job in the list. Ages and times are as of [`at`](Self::at); times are wall-clock microseconds.
 #[derive(Debug, Clone)]
 pub struct JobStatus {
@@ -56,6 +67,10 @@ pub struct JobStatus {
     pub first_seen: Duration,
     /// How long ago the last run started, and on which host.
     pub last_start: Option<(Duration, String)>,
+    /// Which attempt that run was.
+    pub last_attempt: Option<LastAttempt>,
+    /// Whether that run is known to hold the lock.
+    pub(super) is_running: bool,
     /// The last successful run.
     pub last_success: Option<EndedRun>,
     /// The last failed run.
@@ -117,6 +132,15 @@ impl JobStatus {
             overdue_limit,
             first_seen,
             last_start,
+            last_attempt: entry.last_run.as_ref().and_then(|run| {
+                let count = run.count?;
+                Some(LastAttempt {
+                    slot: run.work.key.clone(),
+                    number: count.number,
+                    is_takeover: count.is_takeover,
+                })
+            }),
+            is_running: false,
             last_success: history.ok.clone(),
             last_failure: history.failed.clone(),
             skips: history.skips,
@@ -149,11 +173,23 @@ impl JobStatus {
         !self.is_paused() && self.late_at.is_some_and(|late| late.max(self.overdue_at.unwrap_or(0)) < self.at)
     }
 
-    /// Returns whether its last run failed.
+    /// Returns whether its last run failed, and no other attempt is due or running.
     #[must_use]
     pub fn has_failed(&self) -> bool {
-        let is_newest = |failed: &EndedRun| self.last_success.as_ref().is_none_or(|ok| failed.ago < ok.ago);
-        self.last_failure.as_ref().is_some_and(is_newest)
+        self.unresolved_failure().is_some() && !self.is_retrying()
+    }
+
+    /// Returns whether its last run failed, and another attempt is due or running.
+    #[must_use]
+    pub fn is_retrying(&self) -> bool {
+        let is_followed =
+            |failed: &EndedRun| failed.retry_within.is_some_and(|time| self.is_running || failed.ago < time);
+        self.unresolved_failure().is_some_and(is_followed)
+    }
+
+    fn unresolved_failure(&self) -> Option<&EndedRun> {
+        let is_newest = |failed: &&EndedRun| self.last_success.as_ref().is_none_or(|ok| failed.ago < ok.ago);
+        self.last_failure.as_ref().filter(is_newest)
     }
 
     /// Returns the worst that is true of it.

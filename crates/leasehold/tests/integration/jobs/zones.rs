@@ -23,7 +23,7 @@ impl World {
         if attempt.check(&self.client).await.unwrap().is_some() {
             return false;
         }
-        let attempt = attempt.save().restore(&name("a"), &self.config.lock("a")).unwrap();
+        let attempt = attempt.save().restore(&name("a"), Vec::new(), &self.config.lock("a")).unwrap();
         let runner = Runner {
             owner: self.client.owner(),
             token: Token::new(self.clock.wall_micros()).unwrap(),

@@ -1,0 +1,190 @@
+//! `--standby` and `--retries`: a job gets done although its run dies or fails, and starts no more often than allowed.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::guard::guard_of;
+use crate::test_env::{MAX_DELAY, Running, TestEnv, code, signal, stderr, stdout, timed, wait_until};
+
+/// The README's crontab line.
+const LINE: &str = "run report --once daily --tz local --standby 2h --retries 2 --overdue 26h";
+/// The start of a command that notes its attempt and its `run`.
+const NOTE_START: &str = "echo $LEASE_ATTEMPT $LEASE_HOLDER >> starts;";
+
+fn spawn(env: &TestEnv, line: &str, script: &str) -> Running {
+    let script = format!("{NOTE_START} {script}");
+    Running::spawn(env.leasehold(line.split(' ').chain(["--", "sh", "-c", &script])))
+}
+
+/// Returns the attempt of each start, and the pid of its `run`.
+fn starts(env: &TestEnv) -> Vec<(u32, u32)> {
+    let parse = |line: &str| {
+        let (attempt, holder) = line.split_once(' ')?;
+        Some((attempt.parse().ok()?, holder.split('/').nth(1)?.parse().ok()?))
+    };
+    env.read("starts").lines().filter_map(parse).collect()
+}
+
+fn attempts(env: &TestEnv) -> Vec<u32> {
+    starts(env).into_iter().map(|(attempt, _)| attempt).collect()
+}
+
+/// Waits for the start with this number, and takes its `run` out of the fleet.
+fn take_runner(env: &TestEnv, fleet: &mut Vec<Running>, number: usize) -> Running {
+    wait_until("the command has started", || starts(env).len() >= number);
+    let (_, pid) = starts(env)[number - 1];
+    fleet.remove(fleet.iter().position(|host| host.pid() == pid).unwrap())
+}
+
+/// Kills a run as the death of its host does.
+fn kill_with_guard(running: Running) {
+    let guard = guard_of(&running).expect("run has a guard");
+    // Stop `run` first, so that neither process can react to the other's death.
+    signal(running.pid(), "STOP");
+    signal(guard, "KILL");
+}
+
+fn json_lines(env: &TestEnv, args: &[&str]) -> Vec<Value> {
+    let output = env.leasehold(args).output().unwrap();
+    stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+/// Returns the outcomes of the recorded runs, in alphabetical order.
+fn run_outcomes(env: &TestEnv) -> Vec<String> {
+    let records = json_lines(env, &["history", "report", "--json"]);
+    let runs = records.iter().filter_map(|record| record["outcome"].as_str()).filter(|it| *it != "skipped");
+    let mut outcomes: Vec<_> = runs.map(str::to_owned).collect();
+    outcomes.sort_unstable();
+    outcomes
+}
+
+#[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: the kill switch")]
+fn fleet_completes_a_job_whose_host_dies() {
+    let env = TestEnv::new();
+    let ttl = Duration::from_secs(4);
+    let script = "[ $LEASE_ATTEMPT = 1 ] && exec sleep 600; echo $LEASE_PERIOD_START >> done";
+    let mut fleet: Vec<_> = (0..5).map(|_| spawn(&env, &format!("{LINE} --ttl 4s"), script)).collect();
+    kill_with_guard(take_runner(&env, &mut fleet, 1));
+    let ((), took) = timed(|| wait_until("another host has done the job", || !env.read("done").is_empty()));
+    assert!(took < 2 * ttl + MAX_DELAY, "{took:?}");
+    for host in fleet {
+        let output = host.output();
+        assert_eq!((code(output.status), stderr(&output).as_str()), (0, ""));
+    }
+    assert_eq!(attempts(&env), [1, 2]);
+    assert!(
+        env.read("done").ends_with(":00Z\n") && env.read("done").lines().count() == 1,
+        "{}",
+        env.read("done")
+    );
+    assert_eq!(run_outcomes(&env), ["ok", "vanished"]);
+}
+
+#[test]
+fn fleet_starts_a_failing_job_once_and_then_for_each_retry() {
+    let env = TestEnv::new();
+    let line = format!("{LINE} --retry-delay 200ms");
+    let fleet: Vec<_> = (0..3).map(|_| spawn(&env, &line, "exit 3")).collect();
+    let codes: Vec<_> = fleet.into_iter().map(|host| code(host.output().status)).collect();
+    assert!(codes.contains(&3) && codes.iter().all(|code| [0, 3].contains(code)), "{codes:?}");
+    // This host fires late.
+    let late = spawn(&env, &format!("{line} --report report.json"), "exit 3").output();
+    assert_eq!((code(late.status), stderr(&late).as_str()), (0, ""));
+    assert_eq!(serde_json::from_str::<Value>(&env.read("report.json")).unwrap()["reason"], "gave_up");
+    assert_eq!(attempts(&env), [1, 2, 3]);
+    assert_eq!(json_lines(&env, &["jobs", "--json"])[0]["state"], "failed");
+    let forget = env.leasehold(["forget", "report", "--once", "daily", "--tz", "local"]).output().unwrap();
+    assert!(stdout(&forget).starts_with("forgot the attempts of report"), "{forget:?}");
+    assert_eq!(code(spawn(&env, &line, "true").output().status), 0);
+    assert_eq!(attempts(&env), [1, 2, 3, 1]);
+}
+
+#[test]
+fn one_host_retries_by_itself_and_exits_as_its_last_attempt() {
+    let env = TestEnv::new();
+    let line = "run report --once-key k --retries 2 --retry-delay 50ms --report report.json";
+    assert_eq!(code(spawn(&env, line, "[ $LEASE_ATTEMPT = 3 ]").output().status), 0);
+    assert_eq!(attempts(&env), [1, 2, 3]);
+    assert_eq!(serde_json::from_str::<Value>(&env.read("report.json")).unwrap()["once"]["attempt"], 3);
+    assert_eq!(run_outcomes(&env), ["failed", "failed", "ok"]);
+    let missing = ["run", "other", "--once", "daily", "--standby", "1m", "--", "/no/such/command"];
+    let codes = [(); 2].map(|()| code(env.leasehold(missing).output().unwrap().status));
+    assert_eq!(codes, [127, 0], "a command that cannot start uses up its attempt");
+}
+
+#[test]
+fn a_run_that_is_stopped_or_killed_is_taken_over_without_a_retry() {
+    let env = TestEnv::new();
+    let script =
+        "[ $LEASE_ATTEMPT = 3 ] && exit 0; trap 'exit 0' TERM; echo > ready$LEASE_ATTEMPT; sleep 600 & wait";
+    let line = "run report --once daily --standby 1h --ttl 4s";
+    let mut fleet: Vec<_> = (0..3).map(|_| spawn(&env, line, script)).collect();
+    let stopped = take_runner(&env, &mut fleet, 1);
+    wait_until("the trap is set", || env.path("ready1").exists());
+    stopped.signal("TERM");
+    assert_eq!(code(stopped.output().status), 143);
+    take_runner(&env, &mut fleet, 2).signal("KILL");
+    assert_eq!(code(fleet.remove(0).output().status), 0);
+    assert_eq!(attempts(&env), [1, 2, 3]);
+    wait_until("the guard has recorded its run", || run_outcomes(&env) == ["failed", "failed", "ok"]);
+}
+
+#[test]
+fn a_standby_does_not_start_a_job_that_is_broken_or_paused() {
+    for command in ["break", "pause"] {
+        let env = TestEnv::new();
+        let line = format!("{LINE} --ttl 4s");
+        let mut fleet: Vec<_> = (0..2).map(|_| spawn(&env, &line, "exec sleep 600")).collect();
+        let runner = take_runner(&env, &mut fleet, 1);
+        let token = env.status("report")["token"].to_string();
+        let flags = if command == "break" { vec!["--token", &token, "--yes"] } else { vec!["--for", "1h"] };
+        assert!(env.leasehold([command, "report"].into_iter().chain(flags)).status().unwrap().success());
+        if command == "pause" {
+            runner.signal("TERM");
+        }
+        assert_ne!(code(runner.output().status), 0);
+        assert_eq!(code(fleet.remove(0).output().status), 0);
+        assert_eq!(attempts(&env), [1], "{command}");
+    }
+}
+
+#[test]
+fn a_standby_ends_as_held_outside_the_queue() {
+    let env = TestEnv::new();
+    let _holder = env.start(&["--once", "daily"], "exec sleep 600");
+    let mut standby = spawn(&env, "run demo --once daily --standby 1s", "true");
+    while standby.is_running() {
+        assert_eq!(env.status("demo")["waiters"], serde_json::json!([]));
+    }
+    let output = standby.output();
+    assert_eq!((code(output.status), stderr(&output).as_str()), (0, ""));
+    let other = spawn(&env, "run demo --once-key other --standby 100ms", "true").output();
+    assert!(stderr(&other).contains("Use a longer --standby"), "{other:?}");
+    assert!(attempts(&env).is_empty());
+}
+
+#[test]
+fn invalid_combinations_are_refused_as_flags_and_ignored_as_rules() {
+    let env = TestEnv::new();
+    let obstacles = [
+        "",
+        " --once daily --once-after start",
+        " --once daily --busy replace",
+        " --once daily --store-down run",
+    ];
+    for obstacle in obstacles {
+        for option in ["--standby 1h", "--retries 1", "--retry-delay 1s"] {
+            let output = spawn(&env, &format!("run report {option}{obstacle}"), "true").output();
+            assert!(code(output.status) == 64 && stderr(&output).contains("cannot be used"), "{output:?}");
+        }
+    }
+    env.write("rules.toml", "[run]\nstandby = '1h'\nretries = 5\nretry_delay = '1ms'\n");
+    for (number, obstacle) in obstacles.into_iter().enumerate() {
+        let output =
+            spawn(&env, &format!("run job{number} --config rules.toml{obstacle}"), "exit 3").output();
+        assert_eq!(code(output.status), 3, "{output:?}");
+    }
+    assert_eq!(attempts(&env), [1, 1, 1, 1]);
+}

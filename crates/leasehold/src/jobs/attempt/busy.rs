@@ -1,0 +1,124 @@
+//! Finds out whether a run that is skipped for a busy lock leaves its work undone.
+
+use std::fmt;
+use std::time::Duration;
+
+use leasehold_core::{Busy, Holder, Result};
+
+use super::statement::Statement;
+use super::{Attempt, Remedy};
+use crate::client::Leasehold;
+use crate::lease::outer;
+use crate::markers::Relation;
+use crate::sys;
+
+/// The pauses before each further look for the statement of a holder that has only just got its lease.
+const PAUSES_MS: [u64; 6] = [10, 20, 40, 80, 160, 320];
+
+/// Why a skip for a busy lock must not be silent.
+#[derive(Debug, Clone)]
+pub struct BusyWarning {
+    /// The cause, which follows the description of the lock.
+    pub cause: String,
+    /// What prevents such a skip.
+    pub remedy: Remedy,
+}
+
+impl fmt::Display for BusyWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; {}", self.cause, self.remedy)
+    }
+}
+
+/// What the holder of the lock is doing.
+enum Finding {
+    SameWork,
+    /// It has not said.
+    Unknown,
+    OtherWork(String),
+}
+
+impl Attempt {
+    /// Returns a warning unless another run is doing the same work, or has done it, or has left a cooldown.
+    pub async fn busy_warning(&self, client: &Leasehold, busy: &Busy) -> Option<BusyWarning> {
+        if let Some(holder) = busy.holder.as_ref().filter(|holder| is_dead(holder, client)) {
+            let cause = format!("its process {} is gone, so nobody is doing the work", holder.pid);
+            return Some(BusyWarning { cause, remedy: Remedy::Standby });
+        }
+        let is_cooldown = busy.holder.is_none() && busy.closed.is_some();
+        let finding = if self.states_work && !is_cooldown {
+            // The run is skipped anyway.
+            Box::pin(self.find_work(client, busy)).await.unwrap_or(Finding::Unknown)
+        } else {
+            Finding::Unknown
+        };
+        match finding {
+            Finding::SameWork => None,
+            Finding::OtherWork(cause) if self.settings.standby().is_some() => {
+                Some(BusyWarning { cause, remedy: Remedy::Standby })
+            }
+            Finding::OtherWork(cause) => Some(BusyWarning { cause, remedy: Remedy::Wait }),
+            Finding::Unknown => outer::enclosing_slot().map(|slot| BusyWarning {
+                cause: format!("the enclosing run will count {slot} as done without this work"),
+                remedy: Remedy::WaitOrAlso,
+            }),
+        }
+    }
+
+    async fn find_work(&self, client: &Leasehold, busy: &Busy) -> Result<Finding> {
+        let Some(slot) = &self.slot else { return Ok(Finding::Unknown) };
+        let own_lock = self.lock_name(client)?;
+        let mut holder = busy.holder.clone().filter(|_| busy.name == own_lock);
+        let mut statements = self.first_statements(client).await?;
+        for pause in PAUSES_MS.map(Duration::from_millis) {
+            if let Some(holder) = &holder {
+                if let Some(Statement { work, .. }) = Statement::of_holder(&statements, holder) {
+                    let theirs = match (slot.relation_to(work), &work.period) {
+                        (Relation::Same, _) => return Ok(Finding::SameWork),
+                        (Relation::Other, Some(period)) => format!("another period, {period:?}"),
+                        (Relation::Other, None) => format!("the key {:?}", work.key),
+                        (Relation::Earlier | Relation::Later, _) => work.key.clone(),
+                    };
+                    let cause =
+                        format!("that run is for {theirs}, so nobody is doing the work for {}", slot.key());
+                    return Ok(Finding::OtherWork(cause));
+                }
+                if holder.held >= Statement::DELAY {
+                    break;
+                }
+            }
+            // A simulated clock may never advance.
+            if client.clock().is_system() {
+                client.client.sleep(pause).await?;
+            }
+            let lock = client.inspect(self.nested_name.as_ref().unwrap_or(&self.name)).await?;
+            statements = self.read_statements(client).await?;
+            match lock.holders.first().map(|entry| Holder::of(entry, client.owner())) {
+                Some(Some(current)) => holder = Some(current),
+                // Another library's client, which has no token.
+                Some(None) => break,
+                None if lock.closed.is_some() || self.check(client).await?.is_some() => {
+                    return Ok(Finding::SameWork);
+                }
+                // A run in the list keeps its statement after it has ended.
+                None if holder.as_ref().is_some_and(|it| Statement::of_holder(&statements, it).is_some()) => {
+                }
+                None => {
+                    return Ok(Finding::OtherWork(format!("nobody is doing the work for {}", slot.key())));
+                }
+            }
+        }
+        Ok(Finding::Unknown)
+    }
+}
+
+/// Returns whether the holder was a process of this host that no longer exists.
+fn is_dead(holder: &Holder, client: &Leasehold) -> bool {
+    let own = client.owner();
+    // Without the right to see another user's processes, or on a system that shows none, nothing is known.
+    let is_visible = holder.host == own.host
+        && holder.user == own.user
+        && holder.pid != 0
+        && sys::process_info(None).is_some_and(|process| process.pid == own.pid);
+    is_visible && sys::process_info(Some(holder.pid)).is_none()
+}

@@ -1,0 +1,310 @@
+//! A run that cannot start watches the lock and the stored attempts, until it may start or has a reason to end.
+
+use std::time::Duration;
+
+use futures_util::future::{try_join_all, try_join3};
+use leasehold_core::{BootTime, Error, Holder, Marker, MarkerKind, Result, Snapshot};
+
+use super::counted::Own;
+use super::statement::Statement;
+use super::{Attempt, Refusal};
+use crate::client::Leasehold;
+use crate::engine::options::jitter;
+use crate::jobs::series::{self, Count, End, Found, GiveUp};
+use crate::lease::{break_marker, outer};
+use crate::markers::{self, Relation};
+
+/// The first interval between two looks. It doubles up to a quarter of the TTL, so a short job keeps nobody for long.
+const FIRST_INTERVAL: Duration = Duration::from_millis(250);
+const MIN_INTERVAL: Duration = Duration::from_millis(25);
+const MAX_INTERVAL: Duration = Duration::from_secs(45);
+
+/// What a standby remembers between its looks.
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    /// When it began to stand by, and the TTL of its lock.
+    began: Option<(BootTime, Duration)>,
+    /// The number of its looks.
+    looks: u32,
+    /// The attempt that the same caller has made before.
+    previous: Option<Own>,
+    /// Whether it starts regardless of the attempts that it finds at its first look.
+    always_tries: bool,
+    /// The token of the newest of those attempts, or 0.
+    newest_at_first: Option<u64>,
+    /// The token of the last holder that did the same work, or did not say.
+    watched: Option<u64>,
+    /// The token of the last holder whose work is settled. While it holds the lock, nothing else needs to be read.
+    known_holder: Option<u64>,
+    is_in_outage: bool,
+    /// Until when the marker of a run that ended in an outage may still arrive.
+    late_marker_until: Option<BootTime>,
+}
+
+impl Watch {
+    pub(super) fn follow(&mut self, previous: Own) {
+        self.previous = Some(previous);
+        self.always_tries = false;
+    }
+
+    pub(super) fn always_try(&mut self) {
+        self.always_tries = true;
+    }
+}
+
+/// What the store has about the other runs of a job.
+#[derive(Debug)]
+pub(super) struct Seen {
+    pub(super) attempts: Vec<Found>,
+    /// The markers of broken leases.
+    breaks: Vec<Marker>,
+    statements: Vec<Statement>,
+    pub(super) has_later_marker: bool,
+}
+
+/// What a run may do if no other run is doing its work.
+#[derive(Debug)]
+pub(super) enum Next {
+    Start(Count),
+    NotBefore(BootTime),
+    Refuse(Refusal),
+    /// It must give up if the last attempt has vanished, which is certain only under the lease.
+    GiveUpOnVanished(GiveUp),
+}
+
+/// The result of one look.
+enum Look {
+    /// The lock seems to be free, and an attempt is due.
+    Acquire,
+    Blocked,
+    NotBefore(BootTime),
+    Refuse(Refusal),
+}
+
+impl Attempt {
+    /// Like [`check`](Self::check). A job with a standby also waits until it is worth trying its lock, which has this
+    /// `ttl`, or until the standby that began at `since` ends. Repeat it if the run [stays](Self::stays_after) after
+    /// that try, or is [postponed](Refusal::Postponed).
+    pub async fn stand_by(
+        &self,
+        client: &Leasehold,
+        ttl: Duration,
+        since: BootTime,
+    ) -> Result<Option<Refusal>> {
+        let has_standby = self.settings.standby().is_some();
+        if !has_standby && self.state().watch.previous.is_none() {
+            return self.check(client).await;
+        }
+        self.state().watch.began = Some((since, ttl));
+        let clock = client.clock();
+        let ends = since.after(self.settings.standby().unwrap_or_default());
+        let mut wake_at = (self.state().watch.looks > 0).then(|| self.next_look(clock.now(), ttl).min(ends));
+        loop {
+            if let Some(time) = wake_at {
+                client.client.sleep(time.since(clock.now())).await?;
+            }
+            self.state().watch.looks += 1;
+            let look = Box::pin(self.look(client, ttl)).await;
+            let now = clock.now();
+            let next_look = self.next_look(now, ttl).min(ends);
+            wake_at = Some(match look {
+                Ok(Look::Refuse(refusal)) => return Ok(Some(refusal)),
+                Ok(Look::Acquire) => return Ok(None),
+                // The last try tells who is in the way.
+                Ok(Look::Blocked) if now >= ends => return Ok(None),
+                Ok(Look::Blocked) => next_look,
+                Ok(Look::NotBefore(time)) if !has_standby => time,
+                Ok(Look::NotBefore(time)) if time <= ends => time.min(next_look),
+                // The marker that it waits for may still come.
+                Ok(Look::NotBefore(time)) if now < ends && self.awaits_marker_until(time) => next_look,
+                Ok(Look::NotBefore(_)) => return Ok(Some(Refusal::GaveUp(GiveUp::OutOfTime))),
+                Err(error) if self.stays_after(client, &error) => next_look,
+                Err(error) => return Err(error),
+            });
+        }
+    }
+
+    /// Returns whether the run goes on standing by after this error of its acquire or start.
+    pub fn stays_after(&self, client: &Leasehold, error: &Error) -> bool {
+        let watch = &mut self.state().watch;
+        let Some((standby, (since, _))) = self.settings.standby().zip(watch.began) else { return false };
+        let may_pass = match error {
+            Error::Busy(busy) => !busy.holder.as_ref().is_some_and(|it| outer::has_started_this(it, client)),
+            error => error.is_retryable() || error.outcome_unknown(),
+        };
+        watch.is_in_outage |= matches!(error, Error::Store(_));
+        may_pass && client.clock().now() < since.after(standby)
+    }
+
+    fn awaits_marker_until(&self, time: BootTime) -> bool {
+        self.state().watch.late_marker_until == Some(time)
+    }
+
+    fn next_look(&self, now: BootTime, ttl: Duration) -> BootTime {
+        let doublings = self.state().watch.looks.saturating_sub(1);
+        let longest = (ttl / 4).min(self.reread_interval()).clamp(MIN_INTERVAL, MAX_INTERVAL);
+        now.after(jitter(FIRST_INTERVAL.saturating_mul(2_u32.saturating_pow(doublings)).min(longest)))
+    }
+
+    async fn look(&self, client: &Leasehold, ttl: Duration) -> Result<Look> {
+        let clock = client.clock();
+        let asked = clock.now();
+        // The locks come first. If they are free, the reads that follow see the ending of their last holder.
+        let locks = try_join_all(self.names().map(|name| client.inspect(name))).await?;
+        // Requests are repeated while the store is down, so a short outage shows only as a delay.
+        self.note_response(clock.now(), ttl, clock.now().since(asked) > ttl / 3);
+        let holders = || locks.iter().filter_map(|lock| live_holder(lock, client));
+        if holders().any(|holder| outer::has_started_this(&holder, client)) {
+            return Ok(Look::Acquire);
+        }
+        let holder = locks.first().and_then(|lock| live_holder(lock, client));
+        let is_known =
+            holder.as_ref().is_some_and(|it| self.state().watch.known_holder == Some(it.token.get()));
+        if is_known && !self.is_due_to_reread(clock.now()) {
+            return Ok(Look::Blocked);
+        }
+        let (refusal, seen) = self.check_with_attempts(client, None).await?;
+        let (None, Some(seen)) = (&refusal, seen) else {
+            return Ok(refusal.map_or(Look::Acquire, Look::Refuse));
+        };
+        let is_being_done = holder.is_some_and(|holder| self.note_holder(&holder, &seen));
+        let is_blocked =
+            locks.iter().any(|lock| lock.closed.is_some() || live_holder(lock, client).is_some());
+        Ok(match self.next_step(&seen, clock.now()) {
+            Next::Refuse(refusal @ (Refusal::Done(_) | Refusal::GaveUp(GiveUp::Superseded))) => {
+                Look::Refuse(refusal)
+            }
+            _ if is_being_done => Look::Blocked,
+            Next::Refuse(refusal) => Look::Refuse(refusal),
+            Next::NotBefore(time) => Look::NotBefore(time),
+            Next::Start(_) | Next::GiveUpOnVanished(_) if is_blocked => Look::Blocked,
+            Next::Start(_) | Next::GiveUpOnVanished(_) => Look::Acquire,
+        })
+    }
+
+    /// Starts the wait for a late marker if this response ends an outage. A link that is always slow does that once.
+    fn note_response(&self, now: BootTime, ttl: Duration, was_slow: bool) {
+        let watch = &mut self.state().watch;
+        let is_first_delay = was_slow && watch.late_marker_until.is_none();
+        if std::mem::take(&mut watch.is_in_outage) || is_first_delay {
+            watch.late_marker_until = Some(now.after(ttl));
+        } else if !was_slow {
+            watch.late_marker_until.take_if(|until| *until <= now);
+        }
+    }
+
+    /// Remembers the holder of the job's lock, and returns whether it counts as doing the same work.
+    fn note_holder(&self, holder: &Holder, seen: &Seen) -> bool {
+        let token = holder.token.get();
+        let by_attempt = seen.attempts.iter().find(|found| found.stored.token == token).map(|it| it.relation);
+        let stated = Statement::of_holder(&seen.statements, holder).zip(self.slot.as_ref());
+        let relation = by_attempt.or(stated.map(|(statement, slot)| slot.relation_to(&statement.work)));
+        let is_same = relation.is_none_or(|relation| relation == Relation::Same);
+        let watch = &mut self.state().watch;
+        if relation.is_some() || holder.held >= Statement::DELAY {
+            watch.known_holder = Some(token);
+        }
+        if is_same {
+            watch.watched = Some(token);
+        } else {
+            watch.watched.take_if(|watched| *watched == token);
+        }
+        is_same
+    }
+
+    /// Reads the attempts, the breaks and the statements, if the job stores attempts.
+    pub(super) async fn read_attempts(&self, client: &Leasehold) -> Result<Option<Seen>> {
+        let Some(slot) = self.slot.as_ref().filter(|_| self.settings.recovery.is_some()) else {
+            return Ok(None);
+        };
+        let (attempts, breaks, statements) = try_join3(
+            series::read(client, &self.series_name(client)?, slot),
+            markers::list(client, MarkerKind::Once, &break_marker::name(client, &self.name)?),
+            self.read_statements(client),
+        )
+        .await?;
+        Ok(Some(Seen { attempts, breaks, statements, has_later_marker: false }))
+    }
+
+    /// Returns the newest attempt at this run's slot. The caller's own counts even if the store has missed it.
+    pub(super) fn latest(&self, seen: &Seen, now: BootTime) -> Option<Found> {
+        let own = self.state().watch.previous.clone().map(|Own { stored, ended_at, .. }| {
+            let marker = stored.marker(self.name.clone(), stored.holder.clone(), Duration::ZERO);
+            let age = now.since(ended_at.unwrap_or(now));
+            Found { stored, marker: Marker { age, ..marker }, relation: Relation::Same }
+        });
+        let stored = seen.attempts.iter().filter(|found| found.relation == Relation::Same).cloned();
+        stored.chain(own).max_by_key(|found| (found.stored.token, found.stored.end.is_some()))
+    }
+
+    /// Decides what the run may do, supposing that no other run is doing its work.
+    pub(super) fn next_step(&self, seen: &Seen, now: BootTime) -> Next {
+        let latest = self.latest(seen, now);
+        let newest_token = latest.as_ref().map_or(0, |found| found.stored.token);
+        let is_superseded = self.is_superseded(seen);
+        let mut state = self.state();
+        let has_gap = state.reads.has_gap;
+        let watch = &mut state.watch;
+        let latest = match latest {
+            Some(Found { stored, marker, .. }) if stored.end == Some(End::Succeeded) => {
+                if watch.began.is_some_and(|(since, _)| marker.age <= now.since(since)) {
+                    return Next::Refuse(Refusal::Done(marker));
+                }
+                // The slot's marker has expired or was deleted before this run came, so it starts afresh.
+                None
+            }
+            latest => latest,
+        };
+        let is_broken = |token: u64| seen.breaks.iter().any(|marker| marker.key == token.to_string());
+        let last = latest.as_ref().map(|Found { stored, marker, .. }| {
+            let end = if is_broken(stored.token) { End::Broken } else { stored.end.unwrap_or(End::Vanished) };
+            (stored.count, end, marker.age)
+        });
+        let count = last.map_or(Count::FIRST, |(count, end, _)| count.after(end));
+        let is_unchanged = *watch.newest_at_first.get_or_insert(newest_token) == newest_token;
+        let is_exempt = watch.always_tries && is_unchanged && watch.watched.is_none();
+        if is_superseded && !(is_exempt && watch.looks <= 1) {
+            return Next::Refuse(Refusal::GaveUp(GiveUp::Superseded));
+        }
+        if is_exempt {
+            return Next::Start(count);
+        }
+        // A holder that has stored no attempt, such as an older version.
+        let uncounted = watch.watched.filter(|token| *token > newest_token);
+        if uncounted.is_some_and(is_broken) {
+            return Next::Refuse(Refusal::GaveUp(GiveUp::Broken));
+        }
+        if uncounted.is_some() && has_gap {
+            return Next::Refuse(Refusal::GaveUp(GiveUp::Unverified));
+        }
+        let is_unended = latest.is_some_and(|found| found.stored.end.is_none());
+        let marker_may_come = is_unended || uncounted.is_some();
+        if let Some(until) = watch.late_marker_until.filter(|until| marker_may_come && now < *until) {
+            return Next::NotBefore(until);
+        }
+        let Some(((last_count, end, age), recovery)) = last.zip(self.settings.recovery) else {
+            return Next::Start(count);
+        };
+        match last_count.next_delay(end, &recovery) {
+            Ok(delay) if age < delay => Next::NotBefore(now.after(delay - age)),
+            Ok(_) => Next::Start(count),
+            Err(why) if is_unended && end == End::Vanished => Next::GiveUpOnVanished(why),
+            Err(why) => Next::Refuse(Refusal::GaveUp(why)),
+        }
+    }
+
+    fn is_superseded(&self, seen: &Seen) -> bool {
+        let Some(slot) = &self.slot else { return false };
+        seen.has_later_marker
+            || seen.attempts.iter().any(|found| found.relation == Relation::Later)
+            || seen.statements.iter().any(|statement| slot.relation_to(&statement.work) == Relation::Later)
+    }
+}
+
+/// Returns the holder of a lock. A store without a clock also shows one whose lease has expired.
+fn live_holder(lock: &Snapshot, client: &Leasehold) -> Option<Holder> {
+    lock.holders
+        .iter()
+        .filter(|entry| !entry.has_expired())
+        .find_map(|entry| Holder::of(entry, client.owner()))
+}

@@ -1,0 +1,47 @@
+//! The marker that tells a job's standbys not to take over a lease that was broken.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use leasehold_core::{Error, Ledger, LockName, Marker, MarkerKind, Owner, Result, StoreErrorKind, Token};
+
+use crate::client::Leasehold;
+use crate::client::ledger::AsyncLedger;
+use crate::history::digest;
+
+/// The note of the breaks that `--busy replace` makes. The replacing run does the job, so they need no marker.
+pub(crate) const REPLACE_NOTE: &str = "--busy replace";
+/// It covers a monthly job. A holder that is alive also stores the break as the ending of its attempt.
+const LIFETIME: Duration = Duration::from_secs(35 * 86_400);
+
+/// Returns the name under which a lock has these markers. Their keys are the tokens.
+pub(crate) fn name(client: &Leasehold, short_name: &LockName) -> Result<LockName> {
+    Ok(LockName::parse(&format!("lh:breaks:{}", digest(short_name.as_str())))?.within(client.namespace())?)
+}
+
+/// Stores the marker. It fails only if the store is down: a break needs no ledger, and no permission to use one.
+pub(super) async fn store(client: &Leasehold, short_name: &LockName, token: Token, by: &Owner) -> Result<()> {
+    let marker = Marker {
+        kind: MarkerKind::Once,
+        name: name(client, short_name)?,
+        key: token.to_string(),
+        by: by.id(),
+        text: r#"{"v":1}"#.to_owned(),
+        lasting: LIFETIME,
+        age: Duration::ZERO,
+    };
+    match client.read_ledger(Store(marker)).await {
+        Err(Error::Store(error)) if error.kind == StoreErrorKind::Unavailable => Err(Error::Store(error)),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// It may be repeated.
+#[derive(Clone)]
+struct Store(Marker);
+
+impl AsyncLedger<()> for Store {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move { ledger.mark(&self.0).await.map(drop) })
+    }
+}

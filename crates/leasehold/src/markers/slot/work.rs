@@ -1,0 +1,181 @@
+//! Describes the slot of a run to other clients, and compares two slots.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::{PeriodSlot, shifted};
+use crate::markers::OnceSpec;
+
+const SECOND: i64 = 1000;
+const MINUTE: i64 = 60 * SECOND;
+const HOUR: i64 = 60 * MINUTE;
+const DAY: i64 = 24 * HOUR;
+/// The steps at which two schedules are compared, and the range of each. From a common firing, they reach every second
+/// of its minute, every minute of its hour, every hour of its day, and every day of the next year.
+const PROBES: [(i64, std::ops::RangeInclusive<i64>); 4] =
+    [(DAY, 1..=370), (HOUR, -24..=24), (MINUTE, -60..=60), (SECOND, -60..=60)];
+
+/// The work of a run: one slot of a period, or a key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Work {
+    /// The key of the slot.
+    pub(crate) key: String,
+    /// `None` for a constant key.
+    pub(crate) period: Option<String>,
+    tz: String,
+    /// The time that determined the slot.
+    at_ms: i64,
+}
+
+/// What another run's work is to a slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Relation {
+    Same,
+    /// An earlier slot of the same period.
+    Earlier,
+    /// A later slot of the same period.
+    Later,
+    /// Another period or key.
+    Other,
+}
+
+impl Work {
+    /// Returns `None` if this version or host does not know the period or zone.
+    fn slot(&self) -> Option<PeriodSlot> {
+        let spec = self.period.as_ref().map_or_else(|| OnceSpec::key(&self.key), |period| period.parse());
+        Some(PeriodSlot {
+            spec: spec.ok()?,
+            zone: self.tz.parse().ok()?,
+            at: Timestamp::from_millisecond(self.at_ms).ok()?,
+            key: self.key.clone(),
+            old_zone: None,
+        })
+    }
+}
+
+impl PeriodSlot {
+    pub(crate) fn work(&self) -> Work {
+        Work {
+            key: self.key.clone(),
+            period: (!self.spec.is_constant()).then(|| self.period().to_string()),
+            tz: self.zone.to_string(),
+            at_ms: self.at.as_millisecond(),
+        }
+    }
+
+    pub(crate) fn relation_to(&self, work: &Work) -> Relation {
+        let Some(theirs) = work.slot() else {
+            return if work.key == self.key { Relation::Same } else { Relation::Other };
+        };
+        if self.is_same_as(&theirs) {
+            Relation::Same
+        } else if self.is_followed_by(&theirs) {
+            Relation::Later
+        } else if theirs.is_followed_by(self) {
+            Relation::Earlier
+        } else {
+            Relation::Other
+        }
+    }
+
+    /// Returns this period's slot at the time of `outer`, if an enclosing run with that work has the same period, in
+    /// whatever zone, or the same key.
+    pub(crate) fn within(&self, outer: &Work) -> Option<Self> {
+        let theirs = outer.slot()?;
+        let own = Self { key: self.period().slot_at(theirs.at, &self.zone), at: theirs.at, ..self.clone() };
+        (self.period() == theirs.period() || own.is_same_as(&theirs)).then_some(own)
+    }
+
+    /// Returns whether an enclosing run that tells only its slot's key, as older versions do, has the same period.
+    pub(crate) fn is_within_key(&self, outer_key: &str) -> bool {
+        // Zones differ by up to 26 hours.
+        let nearby = [-26, -13, 13, 26].map(|hours| shifted(self.at, hours * HOUR));
+        let has_key = |time: &Timestamp| self.period().slot_at(*time, &self.zone) == outer_key;
+        self.key == outer_key || (self.period().is_calendar() && nearby.iter().any(has_key))
+    }
+
+    /// Returns whether both are the same work. A key that spells out a slot, such as `2025-06-03`, is that slot.
+    pub(super) fn is_same_as(&self, other: &Self) -> bool {
+        if self.spec.is_constant() || other.spec.is_constant() || self.period() == other.period() {
+            return self.key == other.key;
+        }
+        self.start() == other.start() && self.fires_with(other)
+    }
+
+    /// Returns whether `other` is a later slot of the same period.
+    pub(super) fn is_followed_by(&self, other: &Self) -> bool {
+        if self.spec.is_constant() || other.spec.is_constant() {
+            return false;
+        }
+        let is_spelt_alike = self.period() == other.period();
+        if is_spelt_alike && self.period().is_calendar() {
+            return self.key < other.key;
+        }
+        self.start() < other.start()
+            && ((is_spelt_alike && self.zone == other.zone) || self.fires_with(other))
+    }
+
+    /// Returns whether both periods begin their slots at the same times, as `15m` and `0,15,30,45 * * * *` do.
+    fn fires_with(&self, other: &Self) -> bool {
+        let Some(start) = self.start() else { return false };
+        let offsets = PROBES.into_iter().flat_map(|(step, range)| range.map(move |count| count * step));
+        let mut times = offsets.map(|offset| shifted(start, offset));
+        times.all(|time| self.period().start(time, &self.zone) == other.period().start(time, &other.zone))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn slot(period: &str, zone: &str, time: &str) -> PeriodSlot {
+        let micros = time.parse::<Timestamp>().unwrap().as_microsecond().unsigned_abs();
+        period.parse::<OnceSpec>().unwrap().slot(micros, &zone.parse().unwrap())
+    }
+
+    #[test]
+    fn schedules_with_the_same_firings_are_one_period() {
+        // A Monday, and the first of a month.
+        let now = "2027-02-01T00:00:00Z";
+        for (one, other, expected) in [
+            ("15m", "*/15 * * * *", Relation::Same),
+            ("0,15,30,45 * * * *", "0 0/15 * * * ?", Relation::Same),
+            ("hourly", "0 * * * *", Relation::Same),
+            ("daily", "0 0 * * *", Relation::Same),
+            ("weekly", "0 0 0 * * MON", Relation::Same),
+            ("0 0 * * 1-5", "0 0 * * mon-fri", Relation::Same),
+            ("daily", "2027-02-01", Relation::Same),
+            ("* * * * *", "0 0 * * *", Relation::Other),
+            ("* * * * *", "* 0-22 * * *", Relation::Other),
+            ("*/5 * * * *", "*/5 * * 1-11 *", Relation::Other),
+            ("0 0 * * *", "0 0 * * 1-5", Relation::Other),
+            ("0,59 * * * *", "0 * * * *", Relation::Other),
+            ("*/4 * * * * *", "*/2 * * * * *", Relation::Other),
+            ("daily", "weekly", Relation::Other),
+            ("order-1", "order-2", Relation::Other),
+        ] {
+            let (one, other) = (slot(one, "UTC", now), slot(other, "UTC", now));
+            assert_eq!(one.relation_to(&other.work()), expected, "{one:?} {other:?}");
+            assert_eq!(other.relation_to(&one.work()), expected, "{other:?} {one:?}");
+        }
+    }
+
+    #[test]
+    fn slots_of_one_period_are_ordered() {
+        let today = slot("daily", "Asia/Shanghai", "2027-02-01T18:00:00Z");
+        let relation = |period, zone, time| today.relation_to(&slot(period, zone, time).work());
+        assert_eq!(relation("daily", "UTC", "2027-02-02T18:00:00Z"), Relation::Same);
+        assert_eq!(relation("daily", "UTC", "2027-02-01T18:00:00Z"), Relation::Earlier);
+        assert_eq!(relation("0 0 * * *", "Asia/Shanghai", "2027-02-02T18:00:00Z"), Relation::Later);
+        assert_eq!(relation("hourly", "Asia/Shanghai", "2027-02-02T18:00:00Z"), Relation::Other);
+        assert_eq!(today.start().unwrap().to_string(), "2027-02-01T16:00:00Z");
+    }
+
+    #[test]
+    fn an_older_enclosing_run_in_another_zone_has_the_same_period() {
+        let inner = slot("daily", "UTC", "2027-02-01T18:00:00Z");
+        assert!(inner.is_within_key("2027-02-02"));
+        assert!(!inner.is_within_key("2027-02-01T18"));
+        assert!(!inner.is_within_key("2027-W05"));
+    }
+}

@@ -1,0 +1,117 @@
+//! A marker counts only for the work that it describes.
+
+use std::time::Duration;
+
+use leasehold::jobs::nested;
+use leasehold::{JobOutcome, Ledger as _, Marker, MarkerKind};
+use serde_json::{Value, json};
+
+use super::{DAY, HOUR, MINUTE, World, label, name, succeed};
+
+impl World {
+    /// Returns the period of the marker that 344ab8f8 would find under `key`.
+    async fn period_under(&self, key: &str) -> Value {
+        let markers = self.store.marks_with_key(MarkerKind::Once, &name("db"), key).await.unwrap();
+        let text: Value = serde_json::from_str(&markers[0].text).unwrap();
+        assert_eq!(text["kind"], "slot");
+        text["period"].clone()
+    }
+}
+
+#[tokio::test]
+async fn two_periods_that_begin_together_both_run_and_the_longer_keeps_the_key() {
+    for order in [["* * * * *", "0 2 * * *"], ["0 2 * * *", "* * * * *"], ["15m", "0 2 * * *"]] {
+        let world = World::new();
+        world.clock.advance(2 * HOUR);
+        let jobs = order.map(|period| world.client.job("db").period(period).tz("UTC"));
+        for expected in ["ran", "done"] {
+            for job in &jobs {
+                assert_eq!(succeed(job).await, expected, "{order:?}");
+            }
+        }
+        assert_eq!(world.period_under("2026-01-01T02:00:00Z").await, "0 2 * * *", "{order:?}");
+        assert!(jobs[0].forget().await.unwrap());
+        assert_eq!([succeed(&jobs[1]).await, succeed(&jobs[0]).await], ["done", "ran"], "{order:?}");
+        world.clock.advance(HOUR);
+        assert_eq!(succeed(&world.client.job("db").period("0 2 * * *").tz("UTC")).await, "done");
+    }
+}
+
+#[tokio::test]
+async fn one_schedule_runs_once_however_it_is_spelt() {
+    let world = World::new();
+    let spellings = ["0 * * * *", "hourly", "1h", "0 0 * * * ?", "0 0-23 * * *"];
+    for first in spellings {
+        assert_eq!(succeed(&world.client.job("db").period(first).tz("UTC")).await, "ran", "{first}");
+        world.clock.advance(MINUTE);
+        for other in spellings {
+            assert_eq!(
+                succeed(&world.client.job("db").period(other).tz("UTC")).await,
+                "done",
+                "{first}, {other}"
+            );
+        }
+        world.clock.advance(HOUR - MINUTE);
+    }
+}
+
+#[tokio::test]
+async fn a_job_inside_a_run_of_the_same_period_in_another_zone_runs_every_night() {
+    for (outer_zone, inner_zone) in [("Asia/Shanghai", "UTC"), ("UTC", "Asia/Shanghai")] {
+        let world = World::new();
+        world.clock.advance(18 * HOUR);
+        let outer = world.client.job("x").period("daily").tz(outer_zone);
+        let inner = world.other_client().job("x").period("daily").tz(inner_zone);
+        for night in 0..4 {
+            let ran = outer.run(async |run| {
+                let inner = nested::inside(inner.clone(), run);
+                Ok::<_, ()>([succeed(&inner).await, succeed(&inner).await])
+            });
+            let ran = ran.await.unwrap();
+            assert!(
+                matches!(ran, JobOutcome::Ran(Ok(["ran", "done"]))),
+                "{outer_zone}, night {night}: {ran:?}"
+            );
+            world.clock.advance(DAY);
+        }
+    }
+}
+
+#[tokio::test]
+async fn six_fields_are_a_period_that_older_versions_respect() {
+    let world = World::new();
+    let job = world.client.job("db").period("0 0 2 * * ?").tz("UTC");
+    world.clock.advance(2 * HOUR);
+    // 344ab8f8 took the expression for a key.
+    let at_ms = world.clock.wall_micros() / 1000;
+    let text =
+        json!({"v": 1, "period": "0 0 2 * * ?", "tz": "UTC", "kind": "slot", "at_ms": at_ms}).to_string();
+    let key = "0 0 2 * * ?".to_owned();
+    let (kind, by) = (MarkerKind::Once, "old/1/a".to_owned());
+    let marker = Marker { kind, name: name("db"), key, by, text, lasting: DAY + HOUR, age: Duration::ZERO };
+    world.store.mark(&marker).await.unwrap();
+    assert_eq!(succeed(&job).await, "done");
+    for _ in 0..3 {
+        world.clock.advance(DAY);
+        assert_eq!([succeed(&job).await, succeed(&job).await], ["ran", "done"]);
+        assert_eq!(world.period_under("0 0 2 * * ?").await, "0 0 2 * * ?");
+    }
+    assert_eq!(world.job().await.next_due, Some(world.clock.wall_micros() + 86_400_000_000));
+}
+
+#[tokio::test]
+async fn a_numeric_weekday_among_six_fields_is_refused() {
+    let world = World::new();
+    let error =
+        world.client.job("db").period("0 0 2 * * 1").run(async |_| Ok::<(), ()>(())).await.unwrap_err();
+    assert!(error.help().unwrap().contains("MON"), "{error:?}");
+    for period in ["0 0 2 * * MON-FRI", "0 0/15 * * * ?", "*/4 * * * * *", "0 0 2 ? * MON#2", "0 0 2 L * ?"] {
+        let outcome = world
+            .client
+            .job(format!("job{}", period.len()))
+            .period(period)
+            .run(async |_| Ok::<(), ()>(()))
+            .await;
+        assert_eq!(label(&outcome.unwrap()), "ran", "{period}");
+    }
+}
