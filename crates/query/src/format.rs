@@ -102,6 +102,12 @@ pub fn ordinal(number: u32) -> String {
     format!("{number}{ending}")
 }
 
+/// Describes an attempt other than the first: `attempt 2` or `attempt 2, takeover`.
+pub fn attempt(number: u32, is_takeover: bool) -> Option<String> {
+    let takeover = if is_takeover { ", takeover" } else { "" };
+    (number > 1).then(|| format!("attempt {number}{takeover}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -42,6 +42,10 @@ pub struct HistoryEntry {
     waited_ms: Option<u64>,
     /// The run's `--once` slot.
     slot: Option<String>,
+    /// Its number among the attempts at that slot. Null while it runs, and for a job without a standby or retries.
+    attempt: Option<u32>,
+    /// Whether it took over from a run that was stopped or killed, or had lost its lease.
+    takeover: bool,
     /// Who broke the lease, as `user@host`.
     broken_by: Option<String>,
     /// The hosts that skipped because this run held the lock or had done the slot.
@@ -77,6 +81,8 @@ impl HistoryEntry {
             token: run.token.map(FencingToken),
             waited_ms: run.waited.map(millis),
             slot: run.slot.clone(),
+            attempt: run.attempt,
+            takeover: run.is_takeover,
             broken_by: run.broken_by.clone(),
             skipped_by: skips.map(|(host, times)| SkipCount { host, times }).collect(),
         }

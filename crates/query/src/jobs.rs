@@ -10,7 +10,7 @@ use leasehold::{Clock, Leasehold, LockName, RecordId, Result, StoreUrl};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::format::{ago, humanize, micros, millis, utc_minutes};
+use crate::format::{self, ago, humanize, micros, millis, utc_minutes};
 use crate::json::{Time, V1, Version, display_json_name};
 use crate::ledger::{self, ReadStates};
 use crate::patterns::is_name;
@@ -35,8 +35,10 @@ pub struct JobOutput {
     overdue: bool,
     /// Whether a whole period and any overdue limit have passed without a success, and it is not paused.
     late: bool,
-    /// Whether its last run failed.
+    /// Whether its last run failed, and no other attempt is due or running.
     failed: bool,
+    /// Whether its last run failed, and another attempt is due or running.
+    retrying: bool,
     /// When its pause ends. Null if it has none.
     paused_until: Option<Time>,
     /// Whether it runs even while it is paused.
@@ -77,7 +79,7 @@ pub enum State {
     Paused,
     /// It has not succeeded within its limit.
     Overdue,
-    /// Its last run failed.
+    /// Its last run failed, and no other attempt is due or running.
     Failed,
     /// A whole period has passed without a success.
     Late,
@@ -108,6 +110,10 @@ impl From<JobState> for State {
 struct Start {
     at: Option<Time>,
     host: String,
+    /// Its number among the attempts at its period or key. Null for a job without a standby or retries.
+    attempt: Option<u32>,
+    /// Whether it took over from a run that was stopped or killed, or had lost its lease.
+    takeover: bool,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -154,13 +160,19 @@ impl JobOutput {
             overdue: job.is_overdue(),
             late: job.is_late(),
             failed: job.has_failed(),
+            retrying: job.is_retrying(),
             paused_until: pause_end.and_then(Time::from_micros),
             ignores_pauses: job.ignores_pauses,
             period: job.schedule.as_ref().map(|once| once.spec.period().to_string()),
             tz: job.schedule.as_ref().map(|once| once.zone.to_string()),
             overdue_limit_ms: job.overdue_limit.map(millis),
             first_seen_at: before(job.first_seen),
-            last_start: job.last_start.clone().map(|(age, host)| Start { at: before(age), host }),
+            last_start: job.last_start.clone().map(|(age, host)| Start {
+                at: before(age),
+                host,
+                attempt: job.last_attempt.as_ref().map(|last| last.number),
+                takeover: job.last_attempt.as_ref().is_some_and(|last| last.is_takeover),
+            }),
             last_success: job.last_success.clone().map(run),
             last_failure: job.last_failure.clone().map(run),
             skips_since_ok: job.skips,
@@ -235,10 +247,11 @@ pub fn describe_overdue(job: &JobStatus) -> Option<String> {
 pub fn row(job: &JobStatus, clock: &Clock) -> [String; 6] {
     let dash = || "-".to_owned();
     let state = match State::from(job.state()) {
+        State::New | State::Ok if job.is_retrying() => "retrying".to_owned(),
         state @ (State::New | State::Ok) => state.to_string(),
         state => state.to_string().to_uppercase(),
     };
-    let failure = job.last_failure.as_ref().filter(|_| job.has_failed());
+    let failure = job.last_failure.as_ref().filter(|_| job.has_failed() || job.is_retrying());
     let ignored = if job.ignores_pauses { ", which it ignores" } else { "" };
     let notes = [
         job.pause.as_ref().map(|pause| format!("{}{ignored}", pauses::describe(pause, clock))),
@@ -246,6 +259,7 @@ pub fn row(job: &JobStatus, clock: &Clock) -> [String; 6] {
         failure.map(|run| {
             format!("failed {} on {}: {}", ago(run.ago), run.host, run.reason.as_deref().unwrap_or("?"))
         }),
+        job.last_attempt.as_ref().and_then(|last| format::attempt(last.number, last.is_takeover)),
     ];
     [
         job.name.to_string(),

@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::format::{micros, sanitize};
+use crate::format::{self, micros, sanitize};
 use crate::json::display_json_name;
 use crate::ledger::ListMarkers;
 use crate::{breaks, ledger, leftovers, reservation};
@@ -48,6 +48,8 @@ pub enum RunOutcome {
     Running,
     /// Other runs saw its lease, but it left no record: it died, was partitioned, or did not use `run`.
     Unknown,
+    /// The run stored its start but no ending, and a standby then found its lock free: it died or was partitioned.
+    Vanished,
     /// Another client broke the lease.
     Broken,
     /// A recorded outcome that this version does not know. It is shown as it was stored.
@@ -87,6 +89,10 @@ pub struct Run {
     pub token: Option<u64>,
     pub waited: Option<Duration>,
     pub slot: Option<String>,
+    /// Its number among the attempts at that slot, if the job has a standby or retries.
+    pub attempt: Option<u32>,
+    /// Whether it took over from a run that was stopped or killed, or had lost its lease.
+    pub is_takeover: bool,
     /// Who broke its lease: `user@host`.
     pub broken_by: Option<String>,
     /// The lock that the run is still waiting for. It has only reserved this one, and its command has not
@@ -127,6 +133,11 @@ impl Run {
         }
     }
 
+    /// Returns its attempt for display, unless it is the first.
+    pub fn attempt_text(&self) -> Option<String> {
+        format::attempt(self.attempt?, self.is_takeover)
+    }
+
     fn from_record(id: RecordId, record: &Record, text: &RecordText, now: u64) -> Self {
         let took = text.ms.map(Duration::from_millis);
         let age_at_start = record.age + took.unwrap_or_default();
@@ -147,6 +158,8 @@ impl Run {
             token: text.token,
             waited: text.waited_ms.map(Duration::from_millis),
             slot: text.slot.clone(),
+            attempt: text.attempt,
+            is_takeover: text.takeover == Some(true),
             broken_by: None,
             waiting_for: None,
             skipped: Vec::new(),
@@ -186,6 +199,8 @@ impl Run {
             token: entry.token.map(leasehold::Token::get),
             waited: None,
             slot: None,
+            attempt: None,
+            is_takeover: false,
             broken_by: None,
             waiting_for: None,
             skipped: Vec::new(),
@@ -258,6 +273,10 @@ pub fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -> Vec<
             _ => {}
         }
     }
+    // A run that seemed to have vanished may have woken up and written its own record.
+    let has_vanished = |run: &Run| run.outcome == RunOutcome::Vanished;
+    let ended: HashSet<_> = runs.iter().filter(|run| !has_vanished(run)).map(|run| run.token).collect();
+    runs.retain(|run| !has_vanished(run) || !ended.contains(&run.token));
     for entry in holders {
         let run = Run::running(entry, now);
         // The holder may have finished between the snapshot and the read of the records.
@@ -420,6 +439,21 @@ mod tests {
         all.push(record(910, RecordKind::Skip, &json!({"reason": "busy", "held_by": seen(20)}), 50));
         let tokens: Vec<_> = runs(&all, &[], 0).iter().filter_map(|run| run.token).collect();
         assert_eq!(tokens, [6, 8, 20]);
+    }
+
+    #[test]
+    fn a_vanished_run_gives_way_to_its_own_late_record() {
+        let run =
+            |outcome: &str, token: u64| json!({"outcome": outcome, "token": token, "attempt": token - 6});
+        let mut all = vec![
+            record(1, RecordKind::Run, &run("vanished", 7), 90),
+            record(2, RecordKind::Run, &run("ok", 8), 80),
+        ];
+        let shown =
+            |all: &[_]| Vec::from_iter(runs(all, &[], 0).iter().map(|run| (run.outcome_text(), run.attempt)));
+        assert_eq!(shown(&all), [("vanished".to_owned(), Some(1)), ("ok".to_owned(), Some(2))]);
+        all.push(record(3, RecordKind::Run, &run("lost", 7), 70));
+        assert_eq!(shown(&all), [("ok".to_owned(), Some(2)), ("lost".to_owned(), Some(1))]);
     }
 
     #[test]

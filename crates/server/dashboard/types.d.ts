@@ -39,7 +39,12 @@ interface RecentRun {
   host: string;
 }
 
-interface Run extends RecentRun {
+interface Attempt {
+  attempt: number | null;
+  takeover: boolean;
+}
+
+interface Run extends RecentRun, Attempt {
   started_at: Time | null;
   ended_at: Time | null;
   signal: number | null;
@@ -63,9 +68,11 @@ interface Job {
   overdue: boolean;
   late: boolean;
   failed: boolean;
+  retrying: boolean;
   period: string | null;
   tz: string | null;
   overdue_limit_ms: number | null;
+  last_start: Attempt | null;
   last_success: JobRun | null;
   last_failure: JobRun | null;
   skips_since_ok: number;

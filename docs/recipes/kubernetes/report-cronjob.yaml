@@ -12,7 +12,14 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 3
-      # Includes the time spent waiting for the lock.
+      # leasehold retries a failed report itself. Replace only a pod that was killed, stopped or cut off from the store.
+      podFailurePolicy:
+        rules:
+          - action: FailJob
+            onExitCodes:
+              operator: NotIn
+              values: [69, 79, 137, 143]
+      # Includes the time spent standing by.
       activeDeadlineSeconds: 14400
       template:
         spec:
@@ -23,10 +30,10 @@ spec:
           containers:
             - name: report
               image: registry.example.org/report:1
-              # Wait instead of skipping. A waiter exits with 0 if the report is done by its turn, and runs it if the
-              # holder failed or died.
-              command: ["leasehold", "run", "report:daily", "--once", "daily", "--wait", "forever", "--ttl", "1m",
-                        "--at-most", "1h", "--on-interrupt", "fail", "--note", "on $(NODE_NAME)", "--", "/opt/app/report.sh"]
+              # A pod that finds the lock held stands by. It exits with 0 once the report is done, and takes over if the
+              # holder dies.
+              command: ["leasehold", "run", "report:daily", "--once", "daily", "--standby", "2h", "--retries", "2",
+                        "--at-most", "1h", "--note", "on $(NODE_NAME)", "--", "/opt/app/report.sh"]
               env:
                 - name: NODE_NAME
                   valueFrom:

@@ -25,6 +25,7 @@ Runs are listed newest first, as are the bars that show their durations. A store
 of a lock, and removes old skips first. Times come from the host on which each run happened.
 
   unknown     seen running but left no record: its host died or was cut off, or it was a plain lock
+  vanished    a standby found that it had died, and took over if an attempt was left
   reserved    held by a `run --also` that is waiting for another lock; its command has not started
 
 Examples:
@@ -77,7 +78,9 @@ fn text(runs: &[Run], shown: &[Run]) -> String {
             utc_seconds(run.started).unwrap_or_else(dash),
             run.host.clone(),
             if run.is_running() { format!("{took}…") } else { took },
-            run.outcome_text(),
+            run.attempt_text()
+                .into_iter()
+                .fold(run.outcome_text(), |text, attempt| format!("{text} ({attempt})")),
             run.token.map_or_else(dash, |token| token.to_string()),
             run.waited.map_or_else(dash, waited),
             run.skipped.iter().map(skipped).collect::<Vec<_>>().join(" "),

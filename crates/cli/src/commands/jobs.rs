@@ -25,7 +25,7 @@ A job is a name with a period or an overdue limit, or a ShedLock job. It stays i
 is retired. The list covers the default store and those that [[lock]] rules name.
 
 States: ok · new (no success yet) · LATE (a whole period without a success) · FAILED (its last run)
-        OVERDUE (no success within its limit) · PAUSED
+        retrying (another attempt is due or running) · OVERDUE (no success within its limit) · PAUSED
 
 Examples:
   leasehold jobs 'report:*'

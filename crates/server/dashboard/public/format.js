@@ -119,3 +119,10 @@ export const quote = (word) => (/^[\w:.,@/+=-]+$/.test(word) ? word : `'${word.r
 export function outcome(run) {
   return run.outcome === "failed" && run.exit_code ? `exit ${run.exit_code}` : run.outcome.replaceAll("_", " ");
 }
+
+/**
+ * Describes an attempt other than the first: `attempt 2` or `attempt 2, takeover`.
+ * @param {Attempt | null} run
+ */
+export const attempt = (run) =>
+  run?.attempt && run.attempt > 1 ? `attempt ${run.attempt}${run.takeover ? ", takeover" : ""}` : "";

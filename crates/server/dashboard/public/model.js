@@ -163,7 +163,8 @@ export const waitedFor = (waiter) => shownAt() - parse(waiter.since);
 export const lastRun = (lock) => lock.recent.find((run) => run.outcome !== "running");
 
 /** @param {{outcome: string} | undefined} run */
-export const isFailure = (run) => ["failed", "at_most", "lost", "not_started"].includes(run?.outcome ?? "");
+export const isFailure = (run) =>
+  ["failed", "at_most", "lost", "not_started", "vanished"].includes(run?.outcome ?? "");
 
 /** @param {Holder} holder */
 export const isLate = (holder) => holder.late;

@@ -3,7 +3,7 @@
 import { problemsOf, urgency } from "./attention.js";
 import { h } from "./dom.js";
 import { feed, now } from "./feed.js";
-import { duration, fullTime, number, parse } from "./format.js";
+import { attempt, duration, fullTime, number, parse } from "./format.js";
 import { compareNames, isHeld, matcher, memo, overdueDistance, searchable } from "./model.js";
 import { param } from "./route.js";
 import { table } from "./table.js";
@@ -29,11 +29,20 @@ const jobsOf = memo((/** @type {LockRow[]} */ locks) =>
 );
 
 /** @param {JobRow} row */
-const status = (row) => problemsOf(row)[0] ?? (isHeld(row) ? "running" : row.job.state);
+function status(row) {
+  const idle = row.job.retrying ? "retrying" : row.job.state;
+  return problemsOf(row)[0] ?? (isHeld(row) ? "running" : idle);
+}
 
 /** @param {JobRow} row */
-function lastFailure({ job: { failed, last_failure: run } }) {
-  if (!failed || !run) return muted();
+function jobName({ name, job }) {
+  const text = attempt(job.last_start);
+  return [lockLink(name), text && [" ", muted(text)]];
+}
+
+/** @param {JobRow} row */
+function lastFailure({ job: { failed, retrying, last_failure: run } }) {
+  if (!(failed || retrying) || !run) return muted();
   const title = `${run.reason} on ${run.host}, ${fullTime(parse(run.ended_at))}`;
   return h("span.bad.toned", { title }, run.reason);
 }
@@ -55,7 +64,7 @@ function deadline({ job }) {
 
 /** @type {Column<JobRow>[]} */
 const COLUMNS = [
-  { title: "Job", class: "", cell: (row) => lockLink(row.name) },
+  { title: "Job", class: "", cell: jobName },
   { title: "Status", class: "w-state", cell: (row) => badge(status(row)) },
   { title: "Last 30 days", class: "w-strip from-small", cell: ({ job }) => dayStrip(job) },
   { title: "Last success", class: "w-ago right", cell: ({ last_ok: ok }) => (ok ? ago(ok.ended_at) : muted("never")) },

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { feed, shownAt } from "./feed.js";
-import { DAY, MINUTE, count, dateTime, exact, fullTime, outcome, parse, partOf } from "./format.js";
+import { DAY, MINUTE, attempt, count, dateTime, exact, fullTime, outcome, parse, partOf } from "./format.js";
 import { icon } from "./icons.js";
 import { compareNames, groupBy, isFailure } from "./model.js";
 import { table } from "./table.js";
@@ -18,6 +18,7 @@ const CLOCK_TOLERANCE_MS = 2000;
 function details(run) {
   const skips = run.skipped_by.map(({ host, times }) => (times > 1 ? `${host} ×${times}` : host)).join(", ");
   return [
+    attempt(run),
     run.broken_by && `broken by ${run.broken_by}`,
     run.signal && `signal ${run.signal}`,
     run.slot && `slot ${run.slot}`,

@@ -35,11 +35,13 @@ const LOOKS = {
   reserved: ["idle", "lock"],
   resigned: ["idle", "unlock"],
   resumed: ["pause", "play"],
+  retrying: ["warn", "clock"],
   running: ["info", "play"],
   shared: ["info", "shared"],
   skipped: ["idle", "skip"],
   slow: ["warn", "clock"],
   suspect: ["warn", "alert"],
+  vanished: ["bad", "alert"],
   waiting: ["idle", "clock"],
   warning: ["warn", "alert"],
 };

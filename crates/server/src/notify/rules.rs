@@ -33,9 +33,10 @@ pub(super) struct Reported {
 }
 
 impl Reported {
-    /// Returns whether the job has failed since, even if it has succeeded again.
+    /// Returns whether the job has failed since, even if it has succeeded again. A failure with a retry left does not count.
     fn lacks_failure_of(&self, job: &JobStatus) -> bool {
-        job.last_failure.as_ref().filter(|run| run.ago < MAX_FAILURE_AGE).is_some_and(|run| {
+        let last = job.last_failure.as_ref().filter(|run| run.retry_within.is_none());
+        last.filter(|run| run.ago < MAX_FAILURE_AGE).is_some_and(|run| {
             let (ended, tolerance) = (job.at.saturating_sub(micros(run.ago)), micros(TIME_TOLERANCE));
             ended > self.at + tolerance || (ended + tolerance > self.at && self.failure_ms != Some(run.ms))
         })
@@ -52,7 +53,7 @@ pub(super) fn next(job: &JobStatus, old: Reported) -> Option<(Option<Event>, Rep
         Some((Some(Event::Failed), Reported { failed: true, ..now }))
     } else if overdue && !old.overdue {
         Some((Some(Event::Overdue), Reported { overdue, ..now }))
-    } else if (old.failed || old.overdue) && !failed && !overdue {
+    } else if (old.failed || old.overdue) && !failed && !overdue && !job.is_retrying() {
         Some((Some(Event::Recovered), Reported { failed, overdue, ..now }))
     } else {
         (old.overdue && !overdue).then_some((None, Reported { overdue, ..now }))

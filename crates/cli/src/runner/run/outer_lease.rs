@@ -41,7 +41,7 @@ pub(crate) async fn under_outer_lease(
 
 /// Warns of each flag that a run cannot honour under an outer lease. `applies` says whether a flag was given.
 fn warn_about_ignored_flags(plan: &Plan, applies: impl Fn(&str) -> bool, printer: Printer) {
-    for flag in ["--once", "--once-key", "--at-least", "--at-most", "--ttl"] {
+    for flag in ["--once", "--once-key", "--at-least", "--at-most", "--ttl", "--standby", "--retries"] {
         if applies(flag) {
             printer.warn(format_args!(
                 "{}: {flag} has no effect under an outer lease on the same lock",

@@ -98,10 +98,11 @@ impl Attempt {
         self.state().watch.began = Some((since, ttl));
         let clock = client.clock();
         let ends = since.after(self.settings.standby().unwrap_or_default());
-        let mut wake_at = (self.state().watch.looks > 0).then(|| self.next_look(clock.now(), ttl).min(ends));
+        let has_looked = self.state().watch.looks > 0;
+        let mut wake_at = has_looked.then(|| self.next_look(clock.now(), ttl).min(ends));
         loop {
             if let Some(time) = wake_at {
-                client.client.sleep(time.since(clock.now())).await?;
+                client.client.sleep_while_open(time.since(clock.now())).await?;
             }
             self.state().watch.looks += 1;
             let look = Box::pin(self.look(client, ttl)).await;

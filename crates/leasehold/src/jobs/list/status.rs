@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use leasehold_core::{LockName, Marker};
 
+use super::AGE_TOLERANCE;
 use super::entry::{Definition, Entry};
 use crate::config::period::{Period, timestamp};
 use crate::config::{LockSettings, OnceAfter};
@@ -189,7 +190,12 @@ impl JobStatus {
 
     fn unresolved_failure(&self) -> Option<&EndedRun> {
         let is_newest = |failed: &&EndedRun| self.last_success.as_ref().is_none_or(|ok| failed.ago < ok.ago);
-        self.last_failure.as_ref().filter(is_newest)
+        // A holder that wakes after its work was taken over records its failure after the success.
+        let is_taken_over = |failed: &&EndedRun| {
+            let began_later = |ok: &EndedRun| ok.started_ago() + AGE_TOLERANCE < failed.started_ago();
+            failed.retry_within.is_some() && self.last_success.as_ref().is_some_and(began_later)
+        };
+        self.last_failure.as_ref().filter(is_newest).filter(|failed| !is_taken_over(failed))
     }
 
     /// Returns the worst that is true of it.

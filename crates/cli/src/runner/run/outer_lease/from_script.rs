@@ -86,6 +86,7 @@ pub(super) async fn run(
             let applies = |flag: &str| match flag {
                 "--once" => plan.options.job.once.is_some(),
                 "--at-least" => !plan.options.job.at_least.is_zero(),
+                "--standby" | "--retries" => has_flag(argv, flag),
                 "--ttl" => has_flag(argv, flag) && plan.ttl > lease.ttl(),
                 _ => false,
             };
