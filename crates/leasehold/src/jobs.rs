@@ -24,6 +24,7 @@ pub use self::attempt::busy::BusyWarning;
 pub use self::attempt::record::Overdue;
 pub use self::attempt::saved::SavedAttempt;
 pub use self::attempt::{Attempt, Refusal, Remedy, Runner, Warning};
+pub use self::begin::bound_by_attempts;
 pub use self::run::Ending;
 pub use self::series::{End, Forgotten, GiveUp, forget};
 pub use self::settings::{

@@ -31,6 +31,11 @@ enum Stop {
     TimedOut(Box<Busy>),
 }
 
+/// Makes a job with a standby obey the stored attempts even if it finds the lock free, as `leasehold run --standby` does.
+pub fn bound_by_attempts(job: Job) -> Job {
+    Job { is_bound: true, ..job }
+}
+
 impl Job {
     /// Resolves the settings, and fixes the period.
     pub(super) fn attempt(&self, file: &LockSettings) -> Result<Attempt> {
@@ -40,8 +45,9 @@ impl Job {
         let also = file.also.iter().filter(|_| self.rules == Rules::All).flat_map(|also| &also.value);
         let mut also = also.map(|other| LockName::parse(other)).collect::<Result<Vec<_>, _>>()?;
         also.retain(|other| *other != name);
-        // The caller may be a task queue's own retry.
-        Ok(Attempt::new(name, also, settings, self.client.clock().wall_micros()).always_trying())
+        let attempt = Attempt::new(name, also, settings, self.client.clock().wall_micros());
+        // The caller of a direct run may be a task queue's own retry.
+        Ok(if self.is_bound { attempt } else { attempt.always_trying() })
     }
 
     /// Returns the job's zone if that is only its default, and its current period would end at another time in `zone`.

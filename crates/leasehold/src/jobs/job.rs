@@ -38,6 +38,8 @@ pub struct Job {
     pub(super) rules: Rules,
     pub(super) options: Result<JobOptions, ConfigError>,
     pub(super) enclosing: Option<Box<Enclosing>>,
+    /// Whether the stored attempts limit even a run that finds the lock free.
+    pub(super) is_bound: bool,
 }
 
 /// The result of running a [`Job`].
@@ -142,6 +144,7 @@ impl Job {
             rules,
             options: Ok(JobOptions::default()),
             enclosing: None,
+            is_bound: false,
         }
     }
 
