@@ -287,6 +287,10 @@ impl Ledger for Chaos {
         self.call(Op::Ledger, async { self.inner_ledger()?.marks(kind, name).await }).await
     }
 
+    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+        self.call(Op::Ledger, async { self.inner_ledger()?.marks_with_key(kind, name, key).await }).await
+    }
+
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         self.call(Op::Ledger, async { self.inner_ledger()?.unmark(kind, name, key).await }).await
     }

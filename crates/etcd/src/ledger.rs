@@ -73,6 +73,20 @@ pub(crate) async fn read_markers(cx: &Context, kind: MarkerKind, name: &LockName
     parse_markers(kind, name, read_prefix_with_age(cx, key_range(&all, &prefix_end(&all))).await?)
 }
 
+/// Returns the marker with this key, if there is one.
+pub(crate) async fn read_marker(
+    cx: &Context,
+    kind: MarkerKind,
+    name: &LockName,
+    key: &str,
+) -> Result<Vec<Marker>> {
+    let stored_key = keys::marker_key(&cx.settings.prefix, kind, name, Some(key));
+    if kind == MarkerKind::Once {
+        find_leases_ahead(cx, name);
+    }
+    parse_markers(kind, name, read_with_age(cx, single_key(&stored_key)).await?)
+}
+
 pub(crate) async fn delete_marker(
     cx: &Context,
     kind: MarkerKind,

@@ -15,7 +15,9 @@ use leasehold_core::{
 
 use crate::config::Settings;
 use crate::doctor::{baseline, checkup, greet, ping};
-use crate::ledger::{append_record, create_marker, delete_marker, prune, read_markers, read_records};
+use crate::ledger::{
+    append_record, create_marker, delete_marker, prune, read_marker, read_markers, read_records,
+};
 use crate::ops::acquire::batch::submit_batch;
 use crate::ops::acquire::fresh::submit_fresh;
 use crate::ops::acquire::{ClaimRequest, submit_claim};
@@ -169,6 +171,10 @@ impl Ledger for EtcdStore {
 
     async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         read_markers(&self.0, kind, name).await.map_err(self.0.error_for(Op::Ledger, Some(name)))
+    }
+
+    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+        read_marker(&self.0, kind, name, key).await.map_err(self.0.error_for(Op::Ledger, Some(name)))
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {

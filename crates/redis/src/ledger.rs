@@ -14,7 +14,7 @@ use crate::conn::commands::Eviction;
 use crate::error::{self, Failure};
 use crate::ops::Context;
 use crate::schema::reply::{self, Reply, number};
-use crate::schema::script::{READ_MARKERS, REMOVE_MARKER, SET_MARKER};
+use crate::schema::script::{READ_MARKER, READ_MARKERS, REMOVE_MARKER, SET_MARKER};
 
 /// The error code for a marker that this version cannot read, as in marker_format.lua.
 const UNKNOWN_FORMAT: &str = "MARKERFORMAT";
@@ -48,12 +48,7 @@ impl Context {
             let (attempt, value) =
                 self.router.run_routed(&SET_MARKER, slice::from_ref(&markers), &args).await?;
             self.await_replicas(&attempt).await?;
-            let mut reply = Reply::new(value)?;
-            let now = reply.unsigned()?;
-            match reply.next() {
-                Ok(existing) => parse_marker(*kind, name, key, &reply::text(existing)?, now),
-                Err(_) => Ok(None),
-            }
+            parse_reply(*kind, name, key, Reply::new(value)?)
         };
         let existing: error::Result<Option<Marker>> = request.await;
         Ok(existing
@@ -77,6 +72,21 @@ impl Context {
         found.await.map_err(self.marker_error(name, &markers))
     }
 
+    pub(crate) async fn marks_with_key(
+        &self,
+        kind: MarkerKind,
+        name: &LockName,
+        key: &str,
+    ) -> Result<Vec<Marker>> {
+        let markers = self.keys(name)?.markers(kind.word());
+        let found = async {
+            let value =
+                self.router.run(&READ_MARKER, slice::from_ref(&markers), &[key.as_bytes().to_vec()]).await?;
+            parse_reply(kind, name, key, Reply::new(value)?)
+        };
+        found.await.map(Vec::from_iter).map_err(self.marker_error(name, &markers))
+    }
+
     pub(crate) async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         let markers = self.keys(name)?.markers(kind.word());
         // Check and remove in one script. Otherwise a marker set in between would be removed without being
@@ -96,6 +106,20 @@ impl Context {
         let settings = join_all(nodes.iter().map(|node| Eviction::of(node))).await;
         let evicting = settings.into_iter().flatten().find(Eviction::may_evict)?;
         Some(format!("maxmemory-policy {}", evicting.policy))
+    }
+}
+
+/// Parses a reply that has the server's time and at most one marker.
+fn parse_reply(
+    kind: MarkerKind,
+    name: &LockName,
+    key: &str,
+    mut reply: Reply,
+) -> error::Result<Option<Marker>> {
+    let now = reply.unsigned()?;
+    match reply.next() {
+        Ok(stored) => parse_marker(kind, name, key, &reply::text(stored)?, now),
+        Err(_) => Ok(None),
     }
 }
 

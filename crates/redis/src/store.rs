@@ -211,6 +211,10 @@ impl Ledger for RedisStore {
         self.0.marks(kind, name).await
     }
 
+    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+        self.0.marks_with_key(kind, name, key).await
+    }
+
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         self.0.unmark(kind, name, key).await
     }

@@ -103,6 +103,18 @@ pub(crate) async fn markers<D: Database>(
     rows.into_iter().map(|row| decode_marker(row, kind, name)).collect()
 }
 
+/// Returns the marker with this key, if there is one.
+pub(crate) async fn marker<D: Database>(
+    client: &Arc<Client<D>>,
+    kind: MarkerKind,
+    name: &LockName,
+    key: &str,
+) -> Result<Vec<Marker>> {
+    let values = vec![kind.word().into(), name.as_str().into(), key.into()];
+    let rows = client.read(Statement::new(&client.queries.read_marker, values)).await?;
+    rows.into_iter().map(|row| decode_marker(row, kind, name)).collect()
+}
+
 pub(crate) async fn records<D: Database>(
     client: &Arc<Client<D>>,
     name: Option<&LockName>,

@@ -229,6 +229,10 @@ impl<D: Database> Ledger for SqlStore<D> {
         ledger::markers(self.client(), kind, name).await.map_err(self.failed(Op::Ledger, Some(name)))
     }
 
+    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+        ledger::marker(self.client(), kind, name, key).await.map_err(self.failed(Op::Ledger, Some(name)))
+    }
+
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         ledger::remove_marker(self.client(), kind, name, key)
             .await

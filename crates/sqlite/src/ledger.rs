@@ -73,6 +73,23 @@ pub(crate) async fn markers(client: &Client, kind: MarkerKind, name: &LockName) 
         .await
 }
 
+pub(crate) async fn marker(
+    client: &Client,
+    kind: MarkerKind,
+    name: &LockName,
+    key: &str,
+) -> Result<Option<Marker>> {
+    let request = name.clone();
+    let key = key.to_owned();
+    client
+        .run(Op::Ledger, Some(name), move |db, cancelled| {
+            db.read(cancelled, |db, at| {
+                find_marker(&db.connection, kind, &request, &key, to_sql(at.boot.as_nanos()))
+            })
+        })
+        .await
+}
+
 pub(crate) async fn remove_marker(
     client: &Client,
     kind: MarkerKind,

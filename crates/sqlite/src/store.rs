@@ -205,6 +205,10 @@ impl Ledger for SqliteStore {
         ledger::markers(self.client(), kind, name).await
     }
 
+    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+        Ok(Vec::from_iter(ledger::marker(self.client(), kind, name, key).await?))
+    }
+
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         ledger::remove_marker(self.client(), kind, name, key).await
     }

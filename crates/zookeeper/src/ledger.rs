@@ -4,6 +4,7 @@
 mod read;
 pub(crate) mod sweep;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{OptionFuture, join, join3};
@@ -65,12 +66,7 @@ pub(crate) async fn create_marker(cx: &Context, marker: &Marker) -> Result<Marke
 pub(crate) async fn read_markers(cx: &Context, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
     let session = cx.sessions.any().await?;
     let all = cx.paths.markers(kind, name);
-    let barrier = if kind == MarkerKind::Once {
-        survey_ahead(cx, &session, name);
-        Barrier::Quorum
-    } else {
-        Barrier::Sync
-    };
+    let barrier = prepare_read(cx, &session, kind, name);
     let Some((mut found, now)) = read_directory(cx, &session, &all, usize::MAX, barrier).await? else {
         return Ok(Vec::new());
     };
@@ -98,6 +94,33 @@ pub(crate) async fn read_markers(cx: &Context, kind: MarkerKind, name: &LockName
         });
     }
     Ok(markers)
+}
+
+/// Returns the marker with this key, if there is one. An expired node is left to the next write or sweep.
+pub(crate) async fn read_marker(
+    cx: &Context,
+    kind: MarkerKind,
+    name: &LockName,
+    key: &str,
+) -> Result<Vec<Marker>> {
+    let session = cx.sessions.any().await?;
+    let path = cx.paths.marker(kind, name, key);
+    let barrier = prepare_read(cx, &session, kind, name);
+    let (passed, stat) = join(barrier.pass(&session, &path), session.stat(&path)).await;
+    let Some(stat) = passed.and(stat)? else { return Ok(Vec::new()) };
+    check_data(&path, &stat)?;
+    let (now, found) = join(server_time(cx, &session), session.read_unchecked(&path)).await;
+    let Some((data, stat)) = found? else { return Ok(Vec::new()) };
+    Ok(Vec::from_iter(parse_marker(kind, name, &data, &stat, now?)?))
+}
+
+/// Returns the barrier that a read of markers needs, and starts the surveys for the reads that usually follow.
+fn prepare_read(cx: &Context, session: &Arc<Session>, kind: MarkerKind, name: &LockName) -> Barrier {
+    if kind != MarkerKind::Once {
+        return Barrier::Sync;
+    }
+    survey_ahead(cx, session, name);
+    Barrier::Quorum
 }
 
 pub(crate) async fn delete_marker(

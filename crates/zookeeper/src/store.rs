@@ -15,7 +15,9 @@ use leasehold_core::{
 
 use crate::config::Settings;
 use crate::doctor::{baseline, checkup, greet, ping};
-use crate::ledger::{append_record, create_marker, delete_marker, read_markers, read_records, sweep};
+use crate::ledger::{
+    append_record, create_marker, delete_marker, read_marker, read_markers, read_records, sweep,
+};
 use crate::ops::acquire::submit_claim;
 use crate::ops::inspect::read_snapshot;
 use crate::ops::list::{list_names, scan_names};
@@ -160,6 +162,10 @@ impl Ledger for ZooKeeperStore {
 
     async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         read_markers(&self.0, kind, name).await.map_err(self.0.error_for(Op::Ledger, Some(name)))
+    }
+
+    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+        read_marker(&self.0, kind, name, key).await.map_err(self.0.error_for(Op::Ledger, Some(name)))
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {

@@ -14,6 +14,8 @@ super::cases! {
     ledger_a_marker_can_be_removed [Ledger],
     ledger_a_removed_marker_is_reported [Ledger, OneCopy],
     ledger_markers_are_read_newest_first [Ledger],
+    ledger_a_marker_is_read_by_its_key [Ledger],
+    ledger_an_expired_marker_is_not_read_by_its_key [Ledger],
     ledger_markers_are_not_locks [Ledger],
     ledger_records_are_read_in_their_order [Ledger],
     ledger_the_newest_records_of_a_page [Ledger],
@@ -21,6 +23,8 @@ super::cases! {
     ledger_runs_outlast_skips [Ledger, SkipsFirst],
 }
 
+/// Two reads of a marker may use estimates of the store's time that are this far apart.
+const AGE_PRECISION: Duration = Duration::from_millis(10);
 /// How many times two clients race.
 const RACES: u64 = 125;
 
@@ -137,6 +141,47 @@ async fn ledger_markers_are_read_newest_first(ctx: &Context) -> Check {
     ensure!(keys == ["c", "a", "b"], "newest first: {marks:?}");
     ensure!(marks[0].age < marks[2].age, "markers must report their ages: {marks:?}");
     Ok(())
+}
+
+async fn ledger_a_marker_is_read_by_its_key(ctx: &Context) -> Check {
+    let (one, two) = ledger(ctx)?;
+    let name = name("report")?;
+    let read = |key| two.marks_with_key(MarkerKind::Once, &name, key);
+    ensure!(read("k").await?.is_empty(), "a lock without markers must have none for a key");
+    let keys = ["k", "K", "k ", "k/1", "k%", "", "ключ"];
+    for key in keys {
+        one.mark(&Marker { text: format!("of {key}"), ..mark(ctx, &name, key) }).await?;
+    }
+    one.mark(&Marker { kind: MarkerKind::Overdue, ..mark(ctx, &name, "other kind") }).await?;
+    ctx.advance(Duration::from_millis(20)).await;
+    let listed = two.marks(MarkerKind::Once, &name).await?;
+    for key in keys {
+        let found = read(key).await?;
+        let ([found], Some(listed)) = (&found[..], listed.iter().find(|marker| marker.key == key)) else {
+            return Err(Failure::new(format!("expected one marker for {key:?}: {found:?}")));
+        };
+        let expected = Marker { age: found.age, lasting: found.lasting, ..listed.clone() };
+        ensure!(*found == expected, "{found:?} must be the listed marker {listed:?}");
+        ensure!(
+            found.age + AGE_PRECISION >= listed.age && found.lasting <= listed.lasting + AGE_PRECISION,
+            "{found:?} must be no younger than {listed:?}, which was read before"
+        );
+    }
+    one.unmark(MarkerKind::Once, &name, "k").await?;
+    for key in ["k", "k/", "other kind"] {
+        ensure!(read(key).await?.is_empty(), "expected no marker for {key:?}");
+    }
+    Ok(())
+}
+
+async fn ledger_an_expired_marker_is_not_read_by_its_key(ctx: &Context) -> Check {
+    let (one, two) = ledger(ctx)?;
+    let name = name("report")?;
+    let short = Marker { lasting: Duration::from_secs(1), ..mark(ctx, &name, "k") };
+    one.mark(&mark(ctx, &name, "stays")).await?;
+    one.mark(&short).await?;
+    let gone = || async { Ok(two.marks_with_key(short.kind, &name, "k").await?.is_empty().then_some(())) };
+    ctx.eventually("the expiry of a marker", short.lasting, gone).await
 }
 
 async fn ledger_markers_are_not_locks(ctx: &Context) -> Check {

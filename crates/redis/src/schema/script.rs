@@ -61,6 +61,8 @@ scripts! {
     SET_MARKER = ["bounded", "marker_format", "set_marker"];
     /// Reads the markers of one name and kind.
     READ_MARKERS = ["bounded", "read_markers"];
+    /// Reads one marker.
+    READ_MARKER = ["bounded", "read_marker"];
     /// Removes a marker.
     REMOVE_MARKER = ["marker_format", "remove_marker"];
     /// Appends a history record.

@@ -51,6 +51,7 @@ pub(crate) struct Queries {
     pub(crate) has_marker: Arc<str>,
     /// Selects a marker even if it has expired, and keeps a sweep from deleting it.
     pub(crate) lock_marker: Arc<str>,
+    pub(crate) read_marker: Arc<str>,
     pub(crate) list_markers: Arc<str>,
     /// Inserts a marker unless it has a row.
     pub(crate) put_marker: Arc<str>,
@@ -163,6 +164,7 @@ impl Queries {
             ),
             has_marker: expand(&format!("SELECT made {one_marker} AND until_at > {{now}}")),
             lock_marker: expand(&format!("{marker} AND mark_key = ? FOR UPDATE")),
+            read_marker: expand(&format!("{marker} AND mark_key = ? AND until_at > {{now}}")),
             list_markers: expand(&format!(
                 "{marker} AND until_at > {{now}} ORDER BY made DESC, mark_key LIMIT {}",
                 MAX_MARKERS + 1

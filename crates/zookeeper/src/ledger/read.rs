@@ -27,10 +27,10 @@ pub(super) enum Barrier {
 }
 
 impl Barrier {
-    async fn pass(self, session: &Session, directory: &str) -> Result<()> {
+    pub(super) async fn pass(self, session: &Session, path: &str) -> Result<()> {
         match self {
-            Self::Sync => session.sync(directory).await,
-            Self::Quorum => session.quorum_exists(directory).await.map(drop),
+            Self::Sync => session.sync(path).await,
+            Self::Quorum => session.quorum_exists(path).await.map(drop),
         }
     }
 }

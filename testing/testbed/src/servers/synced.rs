@@ -218,6 +218,11 @@ impl Ledger for Synced {
         self.own_ledger()?.marks(kind, name).await
     }
 
+    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+        let _request = self.begin_request();
+        self.own_ledger()?.marks_with_key(kind, name, key).await
+    }
+
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         let _request = self.begin_request();
         self.own_ledger()?.unmark(kind, name, key).await

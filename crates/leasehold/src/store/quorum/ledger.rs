@@ -36,16 +36,15 @@ impl Ledger for Quorum {
     async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         let responses = self
             .on_ledgers(Some(name), (kind, name.clone()), |ledger, (kind, name)| ledger.marks(*kind, name));
-        let mut found = self.gather_ledgers(Some(name), responses).await;
-        if kind == MarkerKind::Pause {
-            found = self.unsupported_if_refused("pauses", found).await;
-        }
-        let mut markers = found?.concat();
-        // Of the copies of a marker, keep the one that lasts longest.
-        markers.sort_by(|a, b| (&a.key, &a.by, &a.text, b.lasting).cmp(&(&b.key, &b.by, &b.text, a.lasting)));
-        markers.dedup_by(|a, b| is_copy(a, b));
-        markers.sort_by_key(|marker| marker.age);
-        Ok(markers)
+        self.merge_markers(kind, name, responses).await
+    }
+
+    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+        let request = (kind, name.clone(), key.to_owned());
+        let responses = self.on_ledgers(Some(name), request, |ledger, (kind, name, key)| {
+            ledger.marks_with_key(*kind, name, key)
+        });
+        self.merge_markers(kind, name, responses).await
     }
 
     /// Needs every node, because a marker that stays on one of them counts again when that node is back.
@@ -135,6 +134,25 @@ impl Quorum {
     /// Returns the responses of the fastest majority.
     pub(super) async fn first_majority<T>(&self, name: &LockName, responses: Responses<T>) -> Result<Vec<T>> {
         self.gather(Op::Ledger, Some(name), responses, || Duration::ZERO).await
+    }
+
+    /// Merges the markers that the nodes have returned, newest first.
+    async fn merge_markers(
+        &self,
+        kind: MarkerKind,
+        name: &LockName,
+        responses: Responses<Vec<Marker>>,
+    ) -> Result<Vec<Marker>> {
+        let mut found = self.gather_ledgers(Some(name), responses).await;
+        if kind == MarkerKind::Pause {
+            found = self.unsupported_if_refused("pauses", found).await;
+        }
+        let mut markers = found?.concat();
+        // Of the copies of a marker, keep the one that lasts longest.
+        markers.sort_by(|a, b| (&a.key, &a.by, &a.text, b.lasting).cmp(&(&b.key, &b.by, &b.text, a.lasting)));
+        markers.dedup_by(|a, b| is_copy(a, b));
+        markers.sort_by_key(|marker| marker.age);
+        Ok(markers)
     }
 
     /// Treats a feature as missing if the nodes accept the login but refuse the request. Version 0.1.0 had no ledger on

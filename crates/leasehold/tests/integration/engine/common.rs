@@ -323,6 +323,10 @@ impl Ledger for FaultyStore {
         self.call(Op::Ledger, self.inner.marks(kind, name)).await
     }
 
+    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+        self.call(Op::Ledger, self.inner.marks_with_key(kind, name, key)).await
+    }
+
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         self.call(Op::Ledger, self.inner.unmark(kind, name, key)).await
     }

@@ -1,6 +1,6 @@
 //! Markers and records: several prefixes on one server, other versions' data, and eviction.
 
-use leasehold_core::{Code, Ledger, Record, RecordId, RecordKind};
+use leasehold_core::{Code, Ledger, MarkerOutcome, Record, RecordId, RecordKind};
 
 use crate::faults::*;
 
@@ -52,6 +52,7 @@ async fn unknown_marker_format_is_an_error() {
         let before: Vec<u8> = command(&server, &["DUMP", key]);
         for error in [
             store.marks(MarkerKind::Once, &name("job")).await.unwrap_err(),
+            store.marks_with_key(MarkerKind::Once, &name("job"), "today").await.unwrap_err(),
             store.mark(&marker("today")).await.unwrap_err(),
             store.mark(&marker("tomorrow")).await.unwrap_err(),
             store.unmark(MarkerKind::Once, &name("job"), "today").await.unwrap_err(),
@@ -61,6 +62,62 @@ async fn unknown_marker_format_is_an_error() {
         }
         assert_eq!(command::<Vec<u8>>(&server, &["DUMP", key]), before);
     }
+}
+
+const MARKERS: &str = "lh:{lock:job}:m:once";
+/// In the year 2100, in microseconds.
+const LATE: &str = "4102444800000000";
+
+/// Stores markers with the keys `<prefix>1` to `<prefix><count>`.
+fn seed(server: &Server, prefix: &str, count: u32, expiry: &str) {
+    let script =
+        "for n = 1, ARGV[2] do redis.call('HSET', KEYS[1], ARGV[1] .. n, '1|' .. ARGV[3] .. '|me|') end";
+    let _: () = command(server, &["EVAL", script, "1", MARKERS, prefix, &count.to_string(), expiry]);
+}
+
+#[tokio::test]
+async fn one_marker_among_many_is_changed_without_reading_the_others() {
+    let server = server!();
+    let store = store(&server, "");
+    let job = name("job");
+    seed(&server, "k", 70_000, LATE);
+    store.mark(&marker("first")).await.unwrap();
+
+    let _: () = command(&server, &["ACL", "SETUSER", "default", "-hgetall"]);
+    assert_eq!(store.mark(&marker("second")).await.unwrap(), MarkerOutcome::Made);
+    assert!(matches!(store.mark(&marker("k7")).await.unwrap(), MarkerOutcome::Already(_)));
+    assert_eq!(store.marks_with_key(MarkerKind::Once, &job, "second").await.unwrap().len(), 1);
+    assert!(store.unmark(MarkerKind::Once, &job, "second").await.unwrap());
+    let fifty_years = 50 * 365 * 24 * 3600;
+    assert!(command::<i64>(&server, &["TTL", MARKERS]) > fifty_years, "the hash outlives every marker");
+}
+
+#[tokio::test]
+async fn expired_markers_among_many_are_removed_by_later_writes() {
+    let server = server!();
+    let store = store(&server, "");
+    let job = name("job");
+    let has_expired_marker = || command::<bool>(&server, &["HEXISTS", MARKERS, "expired2"]);
+    seed(&server, "k", 200, LATE);
+    store.mark(&marker("first")).await.unwrap();
+    assert_eq!(store.marks(MarkerKind::Once, &job).await.unwrap().len(), 201, "the schedule is no marker");
+
+    seed(&server, "expired", 2, "2");
+    assert_eq!(store.mark(&marker("expired1")).await.unwrap(), MarkerOutcome::Made);
+    assert!(has_expired_marker());
+    for number in 0..100 {
+        store.mark(&marker(&number.to_string())).await.unwrap();
+    }
+    assert!(!has_expired_marker(), "after half as many writes as there were markers");
+
+    seed(&server, "expired", 2, "2");
+    let _: i64 = command(&server, &["HSET", MARKERS, "\0sweep", &format!("1|0|100|{LATE}")]);
+    store.mark(&marker("last")).await.unwrap();
+    assert!(!has_expired_marker(), "once the sweep is due");
+
+    assert_eq!(store.mark(&marker("\0sweep")).await.unwrap(), MarkerOutcome::Made);
+    store.mark(&marker("after")).await.unwrap();
+    assert_eq!(store.marks_with_key(MarkerKind::Once, &job, "\0sweep").await.unwrap().len(), 1);
 }
 
 #[tokio::test]
