@@ -2,6 +2,8 @@
 //! their own crates.
 
 mod connection_strings;
+mod denials;
+mod many_keys;
 mod outages;
 mod redisson;
 mod secrets;

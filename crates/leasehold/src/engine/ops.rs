@@ -5,6 +5,7 @@ pub(crate) mod breaks;
 pub(crate) mod convert;
 pub(super) mod deadlock;
 pub(crate) mod deliver;
+mod denial;
 pub(crate) mod driver;
 pub(super) mod first;
 mod refusal;

@@ -54,6 +54,28 @@ async fn survives_rotation(url: &str, rotate: impl Fn(&str)) {
         assert!(lease.check().is_ok());
         lease.release().await.unwrap();
     }
+
+    // The file follows the server late, and a job and a lease end in between.
+    let lease = by_file.lock("first").ttl(TTL).acquire().await.unwrap();
+    let (ended, has_ended) = tokio::sync::oneshot::channel();
+    let job = by_file.job("keyed").key("k").ttl(TTL);
+    let run = job.run(async |_| {
+        rotate("hunter3");
+        fails(&by_file, |error| error.code() == Code::DENIED).await;
+        ended.send(()).unwrap();
+        Ok::<_, Error>(())
+    });
+    let follow = async {
+        has_ended.await.unwrap();
+        let write = async {
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            std::fs::write(&file, "hunter3\n").unwrap();
+        };
+        tokio::join!(lease.release(), write).0.unwrap();
+    };
+    tokio::join!(run, follow).0.unwrap();
+    assert!(by_file.inspect("first").await.unwrap().holders.is_empty());
+    job.run(async |_| -> Result<(), Error> { panic!("the job has run again") }).await.unwrap();
 }
 
 fn rotate_redis(server: &leasehold_harness::servers::Server, password: &str) {

@@ -37,6 +37,10 @@ pub(crate) struct PendingRelease {
     /// When to report an error if the release is still failing. `None` once a result has been reported.
     pub(crate) report_by: Option<BootTime>,
     pub(crate) failures: u32,
+    /// Whether the last attempt was denied, and a refused login may be the cause.
+    pub(crate) was_denied: bool,
+    /// Whether the login was found to work just before the current attempt.
+    pub(crate) is_logged_in: bool,
     /// The lease, unless this releases a claim by its id.
     pub(crate) ending: Option<Ending>,
     pub(crate) reply: Option<oneshot::Sender<Result<()>>>,

@@ -2,7 +2,8 @@
 //! outcome. Batches and direct connections only supply the first response.
 //!
 //! Each release is retried until the store acknowledges it, fails permanently, or has dropped the claim itself. A claim
-//! that is tied to a live session never expires, and the session may carry other claims and last for days.
+//! that is tied to a live session never expires, and the session may carry other claims and last for days. A refused
+//! login is not permanent, because the password may be being rotated.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -163,6 +164,8 @@ impl PendingRelease {
             expires,
             report_by: Some(since.after(engine.shared.timeout)),
             failures: 0,
+            was_denied: false,
+            is_logged_in: false,
             ending: None,
             reply: None,
             _tracked: engine.cleanup.track_release(name, id, claim),
@@ -184,8 +187,9 @@ impl PendingRelease {
             if let Some(retries) = self.failures.checked_sub(1) {
                 let next = clock.now().after(BACKOFF.delay(retries));
                 Box::pin(clock.sleep_until(self.report_by.map_or(next, |by| by.min(next)))).await;
-                timeout =
-                    self.report_by.map_or(timeout, |by| by.since(clock.now()).max(engine.latency.lookup()));
+                self.is_logged_in = self.was_denied
+                    && Box::pin(engine.is_logged_in(&self.name, self.time_left(&engine))).await;
+                timeout = self.time_left(&engine);
             }
             let request = engine.store.release(&self.name, self.id, self.mode.clone());
             let cut_off = clock.now().after(timeout);
@@ -198,6 +202,12 @@ impl PendingRelease {
                 return;
             }
         }
+    }
+
+    /// Returns the timeout for a request after the first.
+    fn time_left(&self, engine: &Engine) -> Duration {
+        let left = |by: BootTime| by.since(engine.clock.now()).max(engine.latency.lookup());
+        self.report_by.map_or(engine.shared.timeout, left)
     }
 
     /// Handles the response to one attempt. Returns `false` if another is needed.
@@ -215,7 +225,9 @@ impl PendingRelease {
             engine.emit(&Event::ReleaseFailed { name: self.name.clone(), error: error.clone() });
         }
         self.failures = self.failures.saturating_add(1);
-        let (now, is_permanent) = (engine.clock.now(), is_permanent(&error));
+        self.was_denied = !self.is_logged_in && engine.may_be_refused_login(&error);
+        let is_permanent = is_permanent(&error) && !self.was_denied;
+        let now = engine.clock.now();
         // The TTL may be shorter than the timeout. In that case, report the store's error at expiry.
         if is_permanent || self.report_by.is_some_and(|by| now >= by.min(self.expires)) {
             self.report(engine, Err(error));
