@@ -305,12 +305,22 @@ impl Client {
 
     /// Sleeps for `time` by the client's clock, on any executor. Dropping the future cancels the timer.
     pub(crate) async fn sleep(&self, time: Duration) -> Result<()> {
+        self.timer(time, false).await
+    }
+
+    /// Like [`sleep`](Self::sleep), but fails as every wait does when the client begins to close.
+    pub(crate) async fn sleep_while_open(&self, time: Duration) -> Result<()> {
+        self.timer(time, true).await
+    }
+
+    async fn timer(&self, time: Duration, fails_on_close: bool) -> Result<()> {
         let (mut reply, elapsed) = oneshot::channel();
         self.send(Command::Run(Box::new(move |engine| {
             async move {
                 let clock = &engine.clock;
                 tokio::select! {
                     () = clock.sleep_until(clock.now().after(time)) => drop(reply.send(())),
+                    () = engine.closing.cancelled(), if fails_on_close => {}
                     () = reply.closed() => {}
                 }
             }
