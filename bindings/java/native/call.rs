@@ -85,10 +85,15 @@ impl Call {
 
 /// Creates a call, and returns the reply that names it.
 pub(crate) fn start(future: impl Future<Output = Result<Reply>> + Send + 'static) -> Result<Reply> {
+    Ok(Reply::done().number(add(future)))
+}
+
+/// Creates a call.
+pub(crate) fn add(future: impl Future<Output = Result<Reply>> + Send + 'static) -> Handle {
     let call = new_handle();
     let signal = Arc::new(Signal { call, state: Mutex::new(State::Waiting), changed: Condvar::new() });
     CALLS.insert(call, Arc::new(Call { future: Mutex::new(Some(future.boxed())), signal }));
-    Ok(Reply::done().number(call))
+    call
 }
 
 fn pending() -> Result<Reply> {

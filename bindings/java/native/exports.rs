@@ -86,6 +86,7 @@ export! {
     Java_io_leasehold_Native_letExpire => lease::let_expire,
     Java_io_leasehold_Native_forgetLease => lease::forget,
     Java_io_leasehold_Native_beginJob => job::begin,
+    Java_io_leasehold_Native_beginJobAfter => job::begin_after,
     Java_io_leasehold_Native_setFailureReason => job::set_failure_reason,
     Java_io_leasehold_Native_endJob => job::end,
     Java_io_leasehold_Native_forgetJob => job::forget,

@@ -1,15 +1,19 @@
 //! Jobs of every kind. Java runs the work between `begin` and `end`.
 
 use std::ops::ControlFlow;
+use std::time::UNIX_EPOCH;
 
-use leasehold::bindings::job::{Description, Options, Skipped, check_period};
+use leasehold::bindings::job::{Description, Options, Previous, Run, Skipped, check_period};
 use leasehold::bindings::lock::Setting;
 use leasehold::jobs::{Ending, Rules};
-use leasehold::{Lost, LostReason, Result};
+use leasehold::{Lost, LostReason, Result, Skip};
 
-use crate::handles::Handle;
+use crate::handles::{Handle, Table};
 use crate::message::{Reply, Request};
 use crate::{call, client, convert, lease};
+
+/// The runs that have ended with an attempt left, by the handles of their leases, until [`begin_after`] takes them.
+static RETRYABLE: Table<Previous> = Table::new();
 
 /// Reads what `JobSpec.java` writes.
 fn read_description(request: &mut Request<'_>) -> Result<Description> {
@@ -32,6 +36,9 @@ fn read_description(request: &mut Request<'_>) -> Result<Description> {
             "AT_MOST" => options.at_most = request.duration(),
             "OVERDUE" => options.overdue = request.duration(),
             "REMEMBER" => options.remember = request.duration(),
+            "STANDBY" => options.standby = request.duration(),
+            "RETRIES" => options.retries = request.number().try_into().ok(),
+            "RETRY_DELAY" => options.retry_delay = request.duration(),
             "RESPECT_PAUSES" => options.respect_pauses = Some(request.flag()),
             "TTL" => options.lock.extend(request.duration().map(Setting::Ttl)),
             "LOCK_AT_LEAST" => options.lock.extend(request.duration().map(Setting::AtLeast)),
@@ -49,20 +56,46 @@ fn read_description(request: &mut Request<'_>) -> Result<Description> {
 pub(crate) fn begin(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let (client, description) = (client::get(client)?, read_description(&mut request)?);
     call::start(async move {
-        Ok(match description.begin(&client).await? {
-            ControlFlow::Continue(run) => {
-                let names = [description.name().to_owned()];
-                lease::hold(Reply::done().flag(true), &names, run.leases(), Some(run)).await
-            }
-            ControlFlow::Break(skip) => {
-                let Skipped { reason, busy, by, note, left, age } = skip.into();
-                let holder = busy.and_then(|busy| busy.holder);
-                let reply = Reply::done().flag(false).text(reason).list(&holder, convert::holder);
-                let text = |reply: Reply, text: String| reply.text(&text);
-                reply.list(by, text).list(note, text).duration(left).duration(age)
-            }
-        })
+        let begun = description.begin(&client).await?;
+        Ok(describe(Reply::done(), &description, begun).await)
     })
+}
+
+/// Replies whether an attempt may follow the run that has ended under this lease, and then with a call that stands by for
+/// it. That call's result says whether the run's outcome is replaced, and then goes on as that of [`begin`].
+pub(crate) fn begin_after(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let previous = RETRYABLE.remove(request.number());
+    // A closed client makes no further attempt.
+    let Some((previous, client)) = previous.zip(client::get(client).ok()) else {
+        return Ok(Reply::done().flag(false));
+    };
+    let description = read_description(&mut request)?;
+    let call = call::add(async move {
+        Ok(match description.begin_after(&client, &previous).await {
+            Some(begun) => describe(Reply::done().flag(true), &description, begun).await,
+            None => Reply::done().flag(false),
+        })
+    });
+    Ok(Reply::done().flag(true).number(call))
+}
+
+async fn describe(reply: Reply, description: &Description, begun: ControlFlow<Skip, Run>) -> Reply {
+    match begun {
+        ControlFlow::Continue(run) => {
+            let names = [description.name().to_owned()];
+            let attempt = run.attempt();
+            let period_start = run.period_start().and_then(|start| start.duration_since(UNIX_EPOCH).ok());
+            let reply = lease::hold(reply.flag(true), &names, run.leases(), Some(run)).await;
+            reply.number(attempt.into()).duration(period_start)
+        }
+        ControlFlow::Break(skip) => {
+            let Skipped { reason, busy, by, note, left, age } = skip.into();
+            let holder = busy.and_then(|busy| busy.holder);
+            let reply = reply.flag(false).text(reason).list(&holder, convert::holder);
+            let text = |reply: Reply, text: String| reply.text(&text);
+            reply.list(by, text).list(note, text).duration(left).duration(age)
+        }
+    }
 }
 
 /// It does nothing once the run has ended.
@@ -72,11 +105,20 @@ pub(crate) fn set_failure_reason(lease: Handle, mut request: Request<'_>) -> Res
     Ok(Reply::done())
 }
 
-/// Finishes the run. It has succeeded if there is no failure and its lease is valid.
+/// Finishes the run. It has succeeded if there is no failure and its lease is valid. A caller that is stopped makes no
+/// further attempt, even if the run counts as lost or as too long.
 pub(crate) fn end(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     let run = lease::take(lease).and_then(|held| held.run).ok_or(Lost::new(LostReason::Released))?;
-    let ending = Ending { failure: request.optional_text(), cooldown: request.duration(), is_stopped: false };
-    call::start(async move { run.finish(ending).await.map(|()| Reply::done()) })
+    let ending =
+        Ending { failure: request.optional_text(), cooldown: request.duration(), is_stopped: request.flag() };
+    let previous = (!ending.is_stopped).then(|| run.previous());
+    call::start(async move {
+        let finished = run.finish(ending).await;
+        if let Some(previous) = previous.filter(Previous::has_next) {
+            RETRYABLE.insert(lease, previous);
+        }
+        finished.map(|()| Reply::done())
+    })
 }
 
 /// Replies with the job's zone, as a list of at most one, if it ignores the JVM's zone to some effect.

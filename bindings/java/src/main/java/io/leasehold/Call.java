@@ -6,7 +6,7 @@ import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.function.Supplier;
 
-/** A native operation that may wait. Each call must be waited for exactly once. */
+/** A native operation that may wait. Each call must be waited for exactly once, or ended. */
 final class Call {
     private static final byte[] NO_ARGUMENTS = {};
 
@@ -106,7 +106,8 @@ final class Call {
         }
     }
 
-    private void end() {
+    /** Cancels the call, unless it has ended. */
+    void end() {
         Dispatcher.forget(handle);
         Native.cancel(handle, NO_ARGUMENTS);
     }

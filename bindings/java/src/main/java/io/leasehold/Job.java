@@ -1,10 +1,13 @@
 package io.leasehold;
 
 import io.leasehold.JobSpec.Option;
+import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.time.ZoneId;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.function.BooleanSupplier;
 
 /**
  * The same job as {@code leasehold run NAME}: it obeys pauses, and each run is recorded. It is immutable. Its options
@@ -56,7 +59,7 @@ public final class Job {
      * Skips the job once it has succeeded in the current period, on any host.
      *
      * @param period {@code hourly}, {@code daily}, {@code weekly}, {@code monthly}, a duration, or a cron
-     *     expression with five fields (no seconds)
+     *     expression of five fields, or six with seconds first
      * @return a copy with this option
      */
     public Job period(String period) {
@@ -74,7 +77,7 @@ public final class Job {
     }
 
     /**
-     * Sets the zone in which periods begin. The default is UTC, or the host's zone for a five-field cron expression.
+     * Sets the zone in which periods begin. The default is UTC, or the host's zone for a cron expression.
      *
      * @param zone a region such as {@code Europe/Berlin}, or an offset of whole hours
      * @return a copy with this option
@@ -101,6 +104,40 @@ public final class Job {
      */
     public Job waitFor(Duration time) {
         return new Job(spec.with(Option.WAIT, time));
+    }
+
+    /**
+     * Stays if the job cannot start, and takes over if the run in progress is stopped, dies or fails with a retry left.
+     * It also waits out a cooldown and a store that is down. The job needs a period or a key.
+     *
+     * <p>A job that is taken over starts from the beginning. A call that finds the lock free always starts the job,
+     * whatever attempts came before it, because it may be the retry of a task queue.
+     *
+     * @param time the longest stay
+     * @return a copy with this option
+     */
+    public Job standby(Duration time) {
+        return new Job(spec.with(Option.STANDBY, time));
+    }
+
+    /**
+     * Starts the job again after a failure. The job needs a period or a key. The default is zero.
+     *
+     * @param count the most retries per period or key, on all hosts together
+     * @return a copy with this option
+     */
+    public Job retries(int count) {
+        return new Job(spec.with(Option.RETRIES, count));
+    }
+
+    /**
+     * Sets the delay before the first retry. It doubles with each further one. The default is one minute.
+     *
+     * @param delay the time from the failure
+     * @return a copy with this option
+     */
+    public Job retryDelay(Duration delay) {
+        return new Job(spec.with(Option.RETRY_DELAY, delay));
     }
 
     /**
@@ -187,12 +224,16 @@ public final class Job {
      * Does the work on this thread, unless the job is running elsewhere, in cooldown, paused or done. If the lease is
      * lost or {@link #atMost} passes, the thread is interrupted, and that interrupt is cleared before this returns.
      *
+     * <p>With {@link #standby} or {@link #retries}, an exception or a loss may be followed by another attempt. The call
+     * then ends as its last attempt did, or is skipped as done if another caller has succeeded. It makes no further
+     * attempt after an {@link Error}, or an interrupt by other code.
+     *
      * @param <T> the type of the job's result
      * @param <E> the type of its checked exception
      * @param work the work
      * @return what happened
      * @throws E what the work threw; the run is recorded as failed, and the job is not marked as done
-     * @throws InterruptedException if other code interrupts the thread before the work starts, or the work throws it,
+     * @throws InterruptedException if other code interrupts the thread before an attempt starts, or the work throws it,
      *     or returns while the thread is still interrupted; in the last two cases the run is recorded as failed
      * @throws IllegalArgumentException if the work returned a stream or a publisher, which would run without the lock
      * @throws CompletionException if the work returned a future that failed
@@ -202,12 +243,13 @@ public final class Job {
      */
     public <T, E extends Exception> JobResult<T> run(Work<T, E> work) throws E, InterruptedException {
         Arguments.required(work, "work");
-        return runIfBegun(spec.begin().await(), work);
+        return runIfBegun(spec.begin().await(), work, () -> false);
     }
 
     /**
      * Like {@link #run}, on a daemon thread. Cancelling the future, or ending it with {@code orTimeout},
-     * interrupts that thread. The lock is held until the work has stopped.
+     * interrupts that thread. The lock is held until the work has stopped. Only a standby that follows a failed
+     * attempt of this call occupies a thread.
      *
      * @param <T> the type of the job's result
      * @param work the work
@@ -215,7 +257,8 @@ public final class Job {
      */
     public <T> CompletableFuture<JobResult<T>> runAsync(Work<T, ? extends Exception> work) {
         Arguments.required(work, "work");
-        return Runner.async(spec::begin, reply -> runIfBegun(reply, work));
+        CompletableFuture<JobResult<T>> future = new CompletableFuture<>();
+        return Runner.async(future, spec::begin, reply -> runIfBegun(reply, work, future::isDone));
     }
 
     /**
@@ -227,13 +270,49 @@ public final class Job {
         return spec.forget();
     }
 
-    private static <T, E extends Exception> JobResult<T> runIfBegun(Reply reply, Work<T, E> work)
+    private <T, E extends Exception> JobResult<T> runIfBegun(Reply first, Work<T, E> work, BooleanSupplier isCancelled)
             throws E, InterruptedException {
-        return JobRun.hasBegun(reply)
-                ? new JobResult.Ran<>(runUnder(JobRun.around(reply), work)) : new JobResult.Skipped<>(reply);
+        Reply reply = first;
+        while (JobRun.hasBegun(reply)) {
+            JobRun run = JobRun.around(reply);
+            try {
+                return new JobResult.Ran<>(runUnder(run, work, isCancelled));
+            } catch (Throwable failure) {
+                Optional<Reply> next = standByAfter(run, failure);
+                if (next.isEmpty()) {
+                    throw failure;
+                }
+                reply = next.get();
+            }
+        }
+        return new JobResult.Skipped<>(reply);
     }
 
-    private static <T, E extends Exception> T runUnder(JobRun run, Work<T, E> work) throws E, InterruptedException {
+    /** Waits for the next attempt, or for another caller's success. Returns nothing if the failure stands. */
+    private Optional<Reply> standByAfter(JobRun run, Throwable failure) throws InterruptedException {
+        Optional<Call> standby = spec.beginAfter(run);
+        if (standby.isEmpty() || failure instanceof Error) {
+            standby.ifPresent(Call::end);
+            return Optional.empty();
+        }
+        // The caller never sees this exception if a later attempt is made.
+        String message = "attempt " + run.attempt() + " of " + spec.name() + " has failed; standing by for the next";
+        Threads.contain(() -> Logs.LOGGER.log(Level.WARNING, message, failure));
+        try {
+            Reply reply = standby.get().await();
+            if (reply.flag()) {
+                return Optional.of(reply);
+            }
+            Logs.flush();
+            return Optional.empty();
+        } catch (InterruptedException interrupt) {
+            interrupt.addSuppressed(failure);
+            throw interrupt;
+        }
+    }
+
+    private static <T, E extends Exception> T runUnder(JobRun run, Work<T, E> work, BooleanSupplier isCancelled)
+            throws E, InterruptedException {
         Interrupter interrupter = Interrupter.watch(run.lease());
         T value;
         boolean wasInterrupted;
@@ -247,7 +326,11 @@ public final class Job {
         } catch (Throwable failure) {
             LeaseLostException loss = interrupter.stop();
             boolean isWrapped = failure instanceof CompletionException && failure.getCause() != null;
-            run.fail(isWrapped ? failure.getCause() : failure);
+            // The interrupt for a loss has been taken back, but may have caused the exception.
+            boolean isInterrupted =
+                    Thread.currentThread().isInterrupted() || loss == null && Stops.isInterrupt(failure);
+            boolean isStopped = isInterrupted || isCancelled.getAsBoolean() || Stops.isJvmExiting();
+            run.fail(isWrapped ? failure.getCause() : failure, isStopped);
             if (loss != null && !(failure instanceof Error)) {
                 loss.addSuppressed(failure);
                 throw loss;

@@ -23,7 +23,7 @@ public sealed interface JobResult<T> {
     enum Reason {
         /** Another run holds the lock, or held it for the whole wait. */
         HELD,
-        /** The lock is in cooldown, as after a run with {@link Job#atLeast}. */
+        /** The lock is in cooldown, as after a run with {@link Job#atLeast}; or see {@link Skipped#hasGivenUp}. */
         COOLDOWN,
         /** {@code leasehold pause} has paused the job. */
         PAUSED,
@@ -38,6 +38,7 @@ public sealed interface JobResult<T> {
      */
     final class Skipped<T> implements JobResult<T> {
         private final Reason reason;
+        private final boolean hasGivenUp;
         private final Optional<Holder> holder;
         private final Optional<String> by;
         private final Optional<String> note;
@@ -45,7 +46,10 @@ public sealed interface JobResult<T> {
         private final Duration age;
 
         Skipped(Reply reply) {
-            reason = Reason.valueOf(reply.text().toUpperCase(Locale.ROOT));
+            String word = reply.text();
+            hasGivenUp = word.equals("gave_up");
+            // A new constant would break the exhaustive switches of released programs.
+            reason = hasGivenUp ? Reason.COOLDOWN : Reason.valueOf(word.toUpperCase(Locale.ROOT));
             holder = Holder.readOptional(reply);
             by = reply.list(Reply::text).stream().findFirst();
             note = reply.list(Reply::text).stream().findFirst();
@@ -58,6 +62,16 @@ public sealed interface JobResult<T> {
             return reason;
         }
 
+        /**
+         * Returns whether a {@linkplain Job#standby standby} has ended although the work may not be done: no attempt is
+         * left, an operator has broken the last run, or a later period has begun to run.
+         *
+         * @return whether it has; {@link #reason} is then {@link Reason#COOLDOWN}, and {@link #note} says why
+         */
+        public boolean hasGivenUp() {
+            return hasGivenUp;
+        }
+
         /** {@return the holder of the lock, if there is one and it is known} */
         public Optional<Holder> holder() {
             return holder;
@@ -68,7 +82,7 @@ public sealed interface JobResult<T> {
             return by;
         }
 
-        /** {@return the note of the pause or cooldown} */
+        /** {@return the note of the pause or cooldown, or why the call has given up} */
         public Optional<String> note() {
             return note;
         }
@@ -85,6 +99,9 @@ public sealed interface JobResult<T> {
 
         @Override
         public String toString() {
+            if (hasGivenUp) {
+                return "Skipped[gave up: " + note.orElse("") + "]";
+            }
             return "Skipped[" + reason + holder.map(Holder::toString).or(() -> by).map(" by "::concat).orElse("") + "]";
         }
     }

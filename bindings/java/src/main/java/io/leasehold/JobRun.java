@@ -2,14 +2,20 @@ package io.leasehold;
 
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.time.Instant;
+import java.util.Optional;
 
 /** One run of a {@link Job}, as its work receives it. Any thread may use it. */
 public final class JobRun {
     private final Lease lease;
+    private final int attempt;
+    private final Optional<Instant> periodStart;
 
     /** Reads a grant, and fails if it has already ended. */
     JobRun(Reply reply) {
         lease = Lease.receive(reply);
+        attempt = (int) Math.min(reply.number(), Integer.MAX_VALUE);
+        periodStart = Optional.ofNullable(reply.duration()).map(Instant.EPOCH::plus);
     }
 
     /** Reads the grant of a run that ends when its work returns, whatever that does with the lease. */
@@ -31,6 +37,25 @@ public final class JobRun {
     /** {@return the lease that prevents concurrent runs} Closing or releasing it takes effect when the run ends. */
     public Lease lease() {
         return lease;
+    }
+
+    /**
+     * Returns the number of this run among the attempts at its period or key, on all hosts.
+     *
+     * @return a number from 1; it is always 1 for a job without {@link Job#standby} or {@link Job#retries}
+     */
+    public int attempt() {
+        return attempt;
+    }
+
+    /**
+     * Returns when the run's period began. Name the work by it, because a takeover or a retry may start after the
+     * period has ended.
+     *
+     * @return the time, or nothing for a job without a period
+     */
+    public Optional<Instant> periodStart() {
+        return periodStart;
     }
 
     /**
@@ -56,11 +81,15 @@ public final class JobRun {
 
     /** Finishes the run, as a success if {@code failure} is {@code null}. A cooldown replaces the job's own. */
     void end(String failure, Duration cooldown) {
+        end(failure, cooldown, false);
+    }
+
+    private void end(String failure, Duration cooldown, boolean isStopped) {
         if (failure == null) {
             ReleaseObservers.tell(lease, true);
         }
         Request request = new Request().text(failure == null ? null : wellFormed(failure))
-                .duration(cooldown == null ? lease.deferredCooldown() : cooldown);
+                .duration(cooldown == null ? lease.deferredCooldown() : cooldown).flag(isStopped);
         try {
             lease.handOff(Native::endJob, request).awaitUninterruptibly();
         } finally {
@@ -68,10 +97,13 @@ public final class JobRun {
         }
     }
 
-    /** Finishes a run whose work threw. An error in doing so is added to that exception. */
-    void fail(Throwable failure) {
+    /**
+     * Finishes a run whose work threw. An error in doing so is added to that exception. If the work was told to stop, a
+     * standby takes over without using a retry.
+     */
+    void fail(Throwable failure, boolean isStopped) {
         try {
-            end(failure.getClass().getName(), null);
+            end(failure.getClass().getName(), null, isStopped);
         } catch (LeaseholdException error) {
             failure.addSuppressed(error);
         }

@@ -6,6 +6,7 @@ import java.time.ZoneOffset;
 import java.util.EnumMap;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Optional;
 
 /** The description of a job of any kind. {@code job.rs} reads it, with the names of both enums. */
 record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object> options) {
@@ -14,7 +15,7 @@ record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object
 
     enum Option {
         PERIOD, KEY, ZONE, ON_FAIL, AFTER, TOLERANCE, WAIT, AT_LEAST, AT_MOST, OVERDUE, REMEMBER, RESPECT_PAUSES,
-        TTL, LOCK_AT_LEAST, NOTE;
+        STANDBY, RETRIES, RETRY_DELAY, TTL, LOCK_AT_LEAST, NOTE;
 
         String label() {
             return name().toLowerCase(Locale.ROOT).replace('_', ' ');
@@ -41,6 +42,13 @@ record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object
         return set(option, flag);
     }
 
+    JobSpec with(Option option, int count) {
+        if (count < 0) {
+            throw new IllegalArgumentException(option.label() + " must not be negative: " + count);
+        }
+        return set(option, count);
+    }
+
     JobSpec in(ZoneId zone) {
         return set(Option.ZONE, ianaName(Arguments.required(zone, "zone")));
     }
@@ -52,6 +60,15 @@ record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object
             checkZone(ZoneId.systemDefault());
         }
         return client.call(Native::beginJob, request());
+    }
+
+    /**
+     * Starts a call that stands by for the attempt after a run that has failed, if one is left. Its result says whether
+     * the run's outcome is replaced, and then goes on as that of {@link #begin}.
+     */
+    Optional<Call> beginAfter(JobRun run) {
+        Reply reply = client.invoke(Native::beginJobAfter, describe(new Request().number(run.lease().handle())));
+        return reply.flag() ? Optional.of(new Call(reply)) : Optional.empty();
     }
 
     boolean forget() {
@@ -77,13 +94,19 @@ record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object
     }
 
     private Request request() {
-        Request request = new Request().text(rules.name()).text(name).number(options.size());
+        return describe(new Request());
+    }
+
+    private Request describe(Request request) {
+        request.text(rules.name()).text(name).number(options.size());
         options.forEach((option, value) -> {
             request.text(option.name());
             if (value instanceof Duration time) {
                 request.duration(time);
             } else if (value instanceof Boolean flag) {
                 request.flag(flag);
+            } else if (value instanceof Integer count) {
+                request.number(count);
             } else {
                 request.text((String) value);
             }

@@ -187,7 +187,7 @@ public final class Leasehold implements AutoCloseable {
      * Returns a job that succeeds once per period.
      *
      * @param period {@code hourly}, {@code daily}, {@code weekly}, {@code monthly}, a duration, or a cron
-     *     expression with five fields (no seconds)
+     *     expression of five fields, or six with seconds first
      * @param name the job's name
      * @return the job
      */

@@ -31,7 +31,7 @@ public final class Once {
     }
 
     /**
-     * Sets the zone in which periods begin. The default is UTC, or the host's zone for a five-field cron expression.
+     * Sets the zone in which periods begin. The default is UTC, or the host's zone for a cron expression.
      *
      * @param zone a region such as {@code Europe/Berlin}, or an offset of whole hours
      * @return a copy with this option
@@ -121,7 +121,7 @@ public final class Once {
         try {
             value = job.run(run.lease());
         } catch (Throwable failure) {
-            run.fail(failure);
+            run.fail(failure, false);
             throw failure;
         }
         run.end(null, null);

@@ -29,9 +29,13 @@ final class Runner {
      * call, or interrupts the body.
      */
     static <T> CompletableFuture<T> async(Supplier<Call> start, Body<T> body) {
+        return async(new CompletableFuture<>(), start, body);
+    }
+
+    /** Like the other {@code async}, for a body that needs to know its future. */
+    static <T> CompletableFuture<T> async(CompletableFuture<T> future, Supplier<Call> start, Body<T> body) {
         ClassLoader loader = Thread.currentThread().getContextClassLoader();
         CompletableFuture<Reply> replied = Call.async(start, Function.identity(), Lease::discardUnread);
-        CompletableFuture<T> future = new CompletableFuture<>();
         future.whenComplete((result, error) -> replied.cancel(false));
         replied.whenCompleteAsync((reply, error) -> {
             if (error != null) {
