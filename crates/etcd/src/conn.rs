@@ -1,6 +1,7 @@
 //! Manages the connection to the cluster: one member at a time, with a timeout on every request.
 
 pub(crate) mod client;
+mod dial;
 mod host;
 mod login;
 pub(crate) mod proto;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use leasehold_core::StoreErrorKind;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Identity};
 
+use super::dial::Dialer;
 use super::lock;
 use crate::config::Settings;
 use crate::error::{Failure, Result};
@@ -14,8 +15,6 @@ use crate::error::{Failure, Result};
 /// The HTTP/2 ping interval while requests are in flight. etcd disconnects clients that ping more often than
 /// every 5 s (`--grpc-keepalive-min-time`), so request timeouts usually detect a dead connection first.
 const PING_INTERVAL: Duration = Duration::from_secs(6);
-/// Idle time before a TCP keepalive, well below the 60 s after which common load balancers drop a connection.
-const TCP_KEEPALIVE: Duration = Duration::from_secs(15);
 
 pub(super) struct Host {
     pub(super) address: String,
@@ -53,7 +52,8 @@ impl Host {
             target = in_turn(addresses.collect(), generation);
         }
         let endpoint = endpoint(&self.address, target, settings)?;
-        Ok(lock(&self.state).channel.get_or_insert_with(|| endpoint.connect_lazy()).clone())
+        let connect = || endpoint.connect_with_connector_lazy(Dialer::new(settings.timeout));
+        Ok(lock(&self.state).channel.get_or_insert_with(connect).clone())
     }
 
     /// Gives up the channel of `generation`. Returns `false` if another request has done so already: the many requests
@@ -91,12 +91,7 @@ fn endpoint(address: &str, target: Option<SocketAddr>, settings: &Settings) -> R
         Some(target) => at(&target.to_string())?.origin(at(address)?.uri().clone()),
         None => at(address)?,
     };
-    let endpoint = endpoint
-        .connect_timeout(settings.timeout)
-        .http2_keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(settings.timeout)
-        .tcp_keepalive(Some(TCP_KEEPALIVE))
-        .tcp_nodelay(true);
+    let endpoint = endpoint.http2_keep_alive_interval(PING_INTERVAL).keep_alive_timeout(settings.timeout);
     let Some(tls) = &settings.tls else { return Ok(endpoint) };
     let (loaded, mut config) = (tls.current(), ClientTlsConfig::new());
     if let Some((cert, key)) = &loaded.identity {

@@ -30,6 +30,10 @@ const MAX_KEPT: usize = MAX_CONNECTIONS + MAX_URGENT_CONNECTIONS + MAX_RENEWAL_C
 
 /// How long a request waits for a spare login before it starts its own, besides the round trips of one.
 const SPARE_LOGIN_WAIT: Duration = Duration::from_millis(50);
+/// The least time for which a login is unanswered before a second one starts.
+const SECOND_LOGIN_DELAY: Duration = Duration::from_millis(500);
+/// The most second logins in one outage. MySQL blocks a host that abandons 100 logins in a row.
+const MAX_SECOND_LOGINS: usize = 16;
 /// A cancelled request counts as unanswered after this part of the timeout, besides a few round trips.
 const UNANSWERED_DIVISOR: u32 = 16;
 /// How long after a full server's refusal requests share the open connections without asking for another.
@@ -84,6 +88,8 @@ pub(crate) struct Pool<D: Database> {
     renewal: Semaphore,
     /// Limits the logins that go on after their request has found another connection.
     spare_logins: Arc<Semaphore>,
+    /// How many second logins may start before one succeeds. A pool that has never connected starts none.
+    second_logins: AtomicUsize,
     /// The identity of the server that the last connection reached.
     server: Mutex<Option<String>>,
     /// Whether the last connection attempt failed.
@@ -110,6 +116,7 @@ impl<D: Database> Pool<D> {
             urgent: Semaphore::new(MAX_URGENT_CONNECTIONS),
             renewal: Semaphore::new(MAX_RENEWAL_CONNECTIONS),
             spare_logins: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
+            second_logins: AtomicUsize::new(0),
             server: Mutex::default(),
             unreachable: AtomicBool::new(false),
             connect_lock: tokio::sync::Mutex::default(),
@@ -302,22 +309,42 @@ impl<D: Database> Pool<D> {
             } else {
                 None
             };
-            let started = Clock::system().now();
-            let connection = match set_up {
-                SetUp::AtOnce => self.database.connect().await?,
-                SetUp::WithFirstBatch => self.database.log_in().await?,
-            };
-            self.round_trip.record(Clock::system().now().since(started) / CONNECT_ROUND_TRIPS);
-            Ok(connection)
+            tokio::select! {
+                biased;
+                connection = self.log_in(set_up) => connection,
+                Some(connection) = self.log_in_again(set_up) => Ok(connection),
+            }
         };
         let connection =
             within(self.database.connect_timeout(), &timeout_message, connecting).await.flatten();
         self.unreachable.store(connection.is_err(), Ordering::Release);
         let connection = connection?;
+        self.second_logins.store(MAX_SECOND_LOGINS, Ordering::Relaxed);
         if set_up == SetUp::AtOnce {
             self.note_server(connection.server());
         }
         Ok(connection)
+    }
+
+    async fn log_in(&self, set_up: SetUp) -> Result<D::Connection> {
+        let started = Clock::system().now();
+        let connection = match set_up {
+            SetUp::AtOnce => self.database.connect().await?,
+            SetUp::WithFirstBatch => self.database.log_in().await?,
+        };
+        self.round_trip.record(Clock::system().now().since(started) / CONNECT_ROUND_TRIPS);
+        Ok(connection)
+    }
+
+    /// Starts a second login once the first is overdue. The kernel repeats a lost SYN only after a second or more, which
+    /// may be the rest of a lease, and this one's SYNs fall in between.
+    async fn log_in_again(&self, set_up: SetUp) -> Option<D::Connection> {
+        let usual = CONNECT_ROUND_TRIPS * self.round_trip.get();
+        tokio::time::sleep(SECOND_LOGIN_DELAY.max(2 * usual)).await;
+        self.second_logins
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
+            .ok()?;
+        self.log_in(set_up).await.ok()
     }
 
     fn note_server(&self, server: &str) {

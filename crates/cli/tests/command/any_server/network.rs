@@ -7,7 +7,7 @@ use crate::any_store::lease_loss::{IGNORES_SIGTERM, TTL, assert_killed_before, i
 use crate::test_env::{MAX_DELAY, TestEnv, code, stderr, timed, wait_until};
 
 /// Starts a proxy in front of each server. Returns the proxies and the URL that uses them.
-fn proxies(env: &TestEnv) -> (Vec<Proxy>, String) {
+pub(super) fn proxies(env: &TestEnv) -> (Vec<Proxy>, String) {
     let servers = env.store.servers().iter();
     let proxies: Vec<_> = servers.map(|server| Proxy::start(server.address(), 1).unwrap()).collect();
     let url = env.store.url_at(&proxies.iter().map(Proxy::address).collect::<Vec<_>>());

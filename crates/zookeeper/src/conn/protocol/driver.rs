@@ -24,7 +24,8 @@ use crate::error::Error;
 const MAX_PING_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after all servers have failed. It doubles up to the maximum, and is randomly shortened by up to half.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// It is short, because the session may be about to expire when a server returns.
+const MAX_PAUSE: Duration = Duration::from_millis(400);
 
 /// The state of a session, as far as the client knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
